@@ -1,4 +1,4 @@
-//! A line for each call, in the form of Java's gateway (`S3GAudit`).
+//! Builds the audit log entry of each request, in the format of Java Ozone's gateway (`S3GAudit`).
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use s3s::S3Error;
 use crate::http::operation::Operation;
 use crate::resource::Resource;
 
-/// What Java calls its calls; others have our names.
+/// Java Ozone's audit action names. Other operations are logged under their own name in upper case.
 const ACTIONS: [(Operation, &str); 23] = [
     (Operation::ListBuckets, "LIST_S3_BUCKETS"),
     (Operation::ListObjects, "GET_BUCKET"),
@@ -34,7 +34,7 @@ const ACTIONS: [(Operation, &str); 23] = [
     (Operation::AbortMultipartUpload, "ABORT_MULTIPART_UPLOAD"),
     (Operation::PutObjectAcl, "PUT_OBJECT_ACL"),
 ];
-/// Keys of one call that are named.
+/// The maximum number of keys that one audit entry lists.
 const KEYS_MAX: usize = 100;
 
 /// The name of an operation in the audit log.
@@ -43,7 +43,7 @@ pub fn action(operation: Operation) -> String {
     known.map_or_else(|| operation.name().to_ascii_uppercase(), |(_, action)| (*action).to_owned())
 }
 
-/// A call that begins.
+/// Creates the audit entry of a request, without its outcome.
 pub fn begin(
     action: &str,
     user: Option<&str>,
@@ -70,13 +70,13 @@ pub fn begin(
         user: user.unwrap_or_default().into(),
         ip: remote.map_or_else(|| "null".to_owned(), |remote| remote.to_string()),
         operation: action.to_ascii_uppercase(),
-        // The line puts braces around them.
+        // Strip the braces of the JSON object, because the audit log format adds its own.
         parameters: parameters[1..parameters.len() - 1].to_owned(),
         failure: None,
     }
 }
 
-/// With its outcome.
+/// Completes an audit entry with the outcome of its request.
 pub fn end(entry: Entry, failure: Option<&S3Error>) -> Entry {
     let text = |error: &S3Error| {
         format!("{} {}", error.code().as_str(), error.message().unwrap_or_default())

@@ -34,7 +34,8 @@ pub struct Invocation {
     request_id: Arc<str>,
     started: Instant,
     audit_entry: Option<Entry>,
-    /// The subjects and the origin of its events, if any webhook is configured.
+    /// The resources and the origin for the request's event notifications; `None` if no webhook is
+    /// configured.
     notification: Option<(Vec<Resource>, Origin)>,
 }
 
@@ -87,7 +88,8 @@ impl Service {
         }
     }
 
-    /// Counts and audits a request and sends its events. An error gets the request's id.
+    /// Records the metrics and audit entry of a finished request, and sends its event
+    /// notifications. Sets the request ID on an error.
     pub(crate) async fn after_handler(
         &self,
         invocation: Invocation,
@@ -107,7 +109,7 @@ impl Service {
         }
     }
 
-    /// `None` without an audit log.
+    /// Creates the audit entry of a request; `None` if the audit log is disabled.
     fn audit_entry(
         &self,
         operation: Operation,
@@ -115,7 +117,8 @@ impl Service {
         resources: &[Resource],
     ) -> Option<Entry> {
         self.audit.as_ref()?;
-        // `CreateBucket` has no place, because its bucket does not exist yet.
+        // `CreateBucket` has no resources to authorize, because its bucket does not exist yet. Take
+        // the name from the request instead.
         let named = [Resource::of(&head.uri, &head.headers, &self.settings.domains)];
         let resources = if resources.is_empty() { &named } else { resources };
         Some(RequestContext::of(&head.extensions).audit_entry(&audit::action(operation), resources))

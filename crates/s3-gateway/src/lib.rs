@@ -1,14 +1,17 @@
-//! S3 over the keys of Ozone: a bucket is a bucket of the volume `s3v`, an object is a key.
+//! The S3 gateway. An S3 bucket is a bucket of the Ozone volume `s3v`, and an object is a key.
 //!
 //! ```text
 //!  HTTP ─► authentication, chunked bodies ────► adapter and s3s ──────► objects, buckets, uploads, listings
-//!                                                                          └─► ozone-client, in the name of the caller
+//!                                                                          └─► ozone-client, on behalf of the caller
 //! ```
-//! * No part of a request is dropped: what is not served is rejected with 501 before anything is done (`http/adapter.rs`).
-//! * Data stream both ways; what a client sends is checked against what it says of it before the object appears.
-//! * An access key is a user's name. With access control its signature is checked (`authn/signing_keys.rs`); without, as in Java Ozone without
-//!   security, the access key alone identifies the user.
-//! * Who may make which call is decided in one place (`authz/admission.rs`).
+//! * No part of a request is ignored: an unsupported feature is rejected with 501 before anything
+//!   is changed (`http/adapter.rs`).
+//! * Data is streamed in both directions. An upload is verified against its declared length and
+//!   checksums before the object becomes visible.
+//! * An access key is a user name. With access control, signatures are verified
+//!   (`authn/signing_keys.rs`). Without it, as in Java Ozone without security, the access key alone
+//!   identifies the user.
+//! * All requests are authorized in one place (`authz/admission.rs`).
 //!
 //! Start reading at [`Gateway`], then `http/server.rs` and `service.rs`.
 
@@ -48,15 +51,15 @@ use metrics::Metrics;
 use service::Service;
 use settings::Settings;
 
-/// Validates the policy of a user, and returns the text to store.
+/// Validates a user policy, and returns the text to store.
 ///
 /// # Errors
-/// It is malformed, or says something that is not done here; the text tells what.
+/// The policy is malformed or uses an unsupported feature; the message names the problem.
 pub fn check_user_policy(text: &str) -> Result<String, String> {
     s3_policy::validate_user_policy(text)
 }
 
-/// Clients keep many connections open, and some are slow.
+/// The connection limits of the S3 port. S3 clients keep many connections open, and some are slow.
 const LIMITS: Limits = Limits {
     connections: 10_000,
     idle: Duration::from_secs(60),
@@ -74,10 +77,10 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Opens its port (9878).
+    /// Starts the gateway on its S3 port (9878 by default) and its admin port.
     ///
     /// # Errors
-    /// A setting is wrong, the port is taken, or `ozone.s3g.http.enabled` is false.
+    /// A setting is invalid, the S3 port is in use, or `ozone.s3g.http.enabled` is false.
     pub async fn start(conf: &Configuration) -> anyhow::Result<Self> {
         let settings = Settings::read(conf)?;
         let conf = &SecuritySettings::logged_in(conf, Daemon::S3Gateway, &host_name())?;
@@ -119,27 +122,27 @@ impl Gateway {
         Ok(Self { address, secure_address, server, pages, checks_keys: is_guarded })
     }
 
-    /// Where it listens: for HTTP, unless only HTTPS is open.
+    /// The address of the S3 port: the HTTP one, or the HTTPS one if only that is open.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where it listens for HTTPS.
+    /// The address of the S3 port for HTTPS, if it is open.
     pub fn secure_address(&self) -> Option<SocketAddr> {
         self.secure_address
     }
 
-    /// Where its pages are (19878); `None` when they are switched off.
+    /// The address of the admin HTTP server (port 19878 by default); `None` if it is disabled.
     pub fn pages_address(&self) -> Option<SocketAddr> {
         self.pages.address()
     }
 
-    /// Whether an access key must be one that the Ozone Manager knows, and its signature right.
+    /// Whether the gateway requires access keys that the OM knows, and verifies their signatures.
     pub fn checks_keys(&self) -> bool {
         self.checks_keys
     }
 
-    /// Takes no more calls, and finishes those under way.
+    /// Stops accepting requests, and waits for those in progress.
     pub async fn shutdown(self) {
         self.server.shutdown().await;
         self.pages.shutdown().await;

@@ -1,4 +1,5 @@
-//! Calls by kind and outcome, under the names of Java's gateway (`S3GatewayMetrics`).
+//! Request metrics by operation and outcome, under the names of Java Ozone's gateway
+//! (`S3GatewayMetrics`).
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use ozone_metrics::{Counter, Records, Timer};
 
 use crate::http::operation::Operation;
 
-/// What Java calls its calls; others have our names.
+/// Java Ozone's metric names for operations. Other operations use their S3 API name.
 const NAMES: [(Operation, &str); 24] = [
     (Operation::ListBuckets, "ListS3Buckets"),
     (Operation::CreateBucket, "CreateBucket"),
@@ -45,29 +46,30 @@ struct Outcomes {
     failed: Timer,
 }
 
-/// Transfers of object data of one kind.
+/// The metrics of one kind of data transfer: gets, puts or copies.
 #[derive(Default)]
 pub struct Transfers {
-    /// Plaintext bytes: of a write when it is committed, of a read as they are sent.
+    /// The plaintext bytes transferred. Writes are counted at commit, and reads as they are sent.
     pub bytes: Counter,
     /// The time to look up or open the key, before any data move.
     pub metadata: Timer,
 }
 
-/// Counts of one gateway.
+/// The request and transfer metrics of one gateway.
 pub struct Metrics {
-    /// By operation: where it is counted. Some operations share a name.
+    /// For each operation, its index in `outcomes`. Operations with the same metric name share an
+    /// index.
     slots: Vec<usize>,
     outcomes: Vec<(String, Outcomes)>,
     pub gets: Transfers,
     pub puts: Transfers,
     pub copies: Transfers,
-    /// Objects and common prefixes that listings returned.
+    /// The number of objects and common prefixes that listings have returned.
     pub listed_keys: Counter,
 }
 
 impl Metrics {
-    /// Of all operations.
+    /// Creates zeroed metrics for all operations.
     pub fn new() -> Self {
         let mut outcomes: Vec<(String, Outcomes)> = Vec::new();
         let slot = |operation: &Operation| {
@@ -83,14 +85,15 @@ impl Metrics {
         Self { slots, outcomes, gets, puts, copies, listed_keys }
     }
 
-    /// A call has ended. Data may still be on their way to the client.
+    /// Records the latency and outcome of a request whose handler has returned. The response body
+    /// may still be streaming.
     pub fn ended(&self, operation: Operation, took: Duration, has_failed: bool) {
         let (_, outcomes) = &self.outcomes[self.slots[operation as usize]];
         let timer = if has_failed { &outcomes.failed } else { &outcomes.succeeded };
         timer.took(took);
     }
 
-    /// For the pages.
+    /// Adds the current values to `records`, for the metrics endpoints of the admin HTTP server.
     pub fn collect(&self, records: &mut Records) {
         let mut record = records.record("S3GatewayMetrics");
         for (name, Outcomes { succeeded, failed }) in &self.outcomes {

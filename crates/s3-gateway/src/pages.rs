@@ -1,4 +1,5 @@
-//! The pages of the gateway (port 19878): those that all daemons have, and secrets of S3 for who has a Kerberos ticket.
+//! The gateway's admin HTTP server (port 19878). It serves the endpoints that all daemons have, and
+//! lets users with a Kerberos ticket create and revoke S3 secrets.
 
 use std::sync::Arc;
 
@@ -16,7 +17,8 @@ use serde_json::json;
 
 use crate::metrics::Metrics;
 
-/// Opens the port, if it is free.
+/// Starts the admin HTTP server. If its port is in use, a warning is logged and the gateway runs
+/// without it.
 ///
 /// # Errors
 /// A setting is malformed.
@@ -56,7 +58,7 @@ pub async fn start(
         names: NameRules::read(conf)?,
         client,
     };
-    // Several gateways may share a host, and S3 is what they are for.
+    // Several gateways may share a host, so a port conflict here must not prevent serving S3.
     let ports = Ports::open(settings).await.unwrap_or_else(|error| {
         tracing::warn!("failed to open the admin HTTP port; this gateway has no metrics or health endpoints (check ozone.s3g.webadmin.http-address): {error:#}");
         Ports::default()
@@ -65,7 +67,8 @@ pub async fn start(
 }
 
 struct Secrets {
-    /// `None` if the endpoint is disabled.
+    /// The S3 administrators, who may manage other users' secrets; `None` if the endpoint is
+    /// disabled.
     admins: Option<Administrators>,
     names: NameRules,
     client: OzoneClient,
@@ -100,7 +103,8 @@ impl Secrets {
             .with_state(Arc::new(self))
     }
 
-    /// Whose secret is meant, if the caller may ask for it.
+    /// Returns the user whose secret the request is for. Only an S3 administrator may name another
+    /// user.
     async fn owner(&self, caller: Caller, user: Option<String>) -> Result<String, Box<Response>> {
         let Some(admins) = &self.admins else {
             let text = "S3 Secret endpoint is disabled.";

@@ -1,4 +1,5 @@
-//! What reads bytes of clients, for the fuzz targets: each takes anything, and panics if something is wrong.
+//! Entry points for fuzzing the parsers of client input. Each function accepts arbitrary input, and
+//! panics only if a parser violates an invariant.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +20,7 @@ use crate::http::operation::{Operation, Payload};
 use crate::http::{conditions, xml};
 use s3_policy::{AccessRequest, Policy};
 
-/// A body in chunks, which comes in pieces of any length.
+/// Fuzzes the `aws-chunked` decoder with `data`, delivered in pieces of `piece` bytes.
 pub fn body(data: &[u8], piece: usize) {
     let pieces = data.chunks(piece.max(1)).map(Bytes::copy_from_slice);
     let pieces: Vec<io::Result<Bytes>> = pieces.map(Ok).collect();
@@ -29,7 +30,7 @@ pub fn body(data: &[u8], piece: usize) {
     assert!(bytes <= data.len(), "{bytes} bytes came out of {}", data.len());
 }
 
-/// The signature of a request: what is in its URL, and in its header `Authorization`.
+/// Fuzzes signature parsing with a request URI and an `Authorization` header.
 pub fn signed(uri: &str, authorization: &[u8]) {
     let request = Request::get(uri)
         .header("authorization", authorization)
@@ -41,7 +42,8 @@ pub fn signed(uri: &str, authorization: &[u8]) {
     let _ = identify(&mut parts, now);
 }
 
-/// Policies, ACLs, tokens, tags, conditions, XML documents and lifecycle rules.
+/// Fuzzes the parsers of policies, ACLs, session tokens, tags, ETag conditions, XML documents and
+/// lifecycle rules.
 pub fn text(text: &str) {
     let context = BTreeMap::from([("aws:username".to_owned(), vec!["alice".to_owned()])]);
     for of_user in [false, true] {

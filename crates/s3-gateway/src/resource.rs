@@ -1,13 +1,13 @@
-//! What a request is about.
+//! The bucket and key that a request addresses.
 
 use http::{HeaderMap, Uri};
 use percent_encoding::percent_decode_str;
 
-/// A bucket, or an object of it.
+/// A bucket, or an object in a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
     pub bucket: String,
-    /// Empty for the bucket itself.
+    /// The object key; empty if the resource is the bucket itself.
     pub key: String,
 }
 
@@ -18,8 +18,8 @@ fn label<'a>(headers: &'a HeaderMap, domains: &[String]) -> Option<&'a str> {
 }
 
 impl Resource {
-    /// As a request names it, before s3s has looked at it. The bucket is the first label of a host below one of `domains`, else the first
-    /// part of the path.
+    /// Extracts bucket and key from a request that `s3s` has not parsed yet. The bucket is the
+    /// subdomain if the host is under one of `domains`, and otherwise the first path segment.
     pub fn of(uri: &Uri, headers: &HeaderMap, domains: &[String]) -> Self {
         let path = uri.path().strip_prefix('/').unwrap_or_default();
         let (bucket, key) = match label(headers, domains) {
@@ -30,7 +30,8 @@ impl Resource {
         Self { bucket: decoded(bucket), key: decoded(key) }
     }
 
-    /// Whether the bucket is in the host, and not in the path.
+    /// Whether the request uses virtual-hosted style, with the bucket in the host name instead of
+    /// the path.
     pub fn is_in_host(headers: &HeaderMap, domains: &[String]) -> bool {
         label(headers, domains).is_some()
     }

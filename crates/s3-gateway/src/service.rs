@@ -1,4 +1,5 @@
-//! The calls that are served, each in the file of its noun; `http/adapter.rs` rejects the others.
+//! Implements the `S3` trait of `s3s` by dispatching each served operation to its handler.
+//! `http/adapter.rs` rejects all other operations.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -23,7 +24,7 @@ use crate::resource::Resource;
 use crate::settings::Settings;
 use crate::sse::master_keys::KeyProvider;
 
-/// Answers S3 calls about the buckets of one volume.
+/// Serves the S3 operations for the buckets of one volume.
 #[derive(Clone)]
 pub struct Service {
     client: OzoneClient,
@@ -38,7 +39,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Over a cluster.
+    /// Creates the service for the configured S3 volume of the cluster that `client` connects to.
     pub fn new(
         client: OzoneClient,
         settings: Settings,
@@ -65,24 +66,24 @@ impl Service {
         }
     }
 
-    /// The volume of all buckets.
+    /// The Ozone volume that holds the buckets of this service.
     pub fn volume(&self) -> &str {
         &self.buckets.volume
     }
 
-    /// The same for another volume.
+    /// Returns a service for the buckets of another volume, sharing all other state.
     pub fn in_volume(&self, volume: &str) -> Self {
         let mut other = self.clone();
         other.buckets.volume = volume.into();
         other
     }
 
-    /// The cluster in the name of the gateway itself.
+    /// The Ozone client that acts with the gateway's own identity.
     pub fn own_client(&self) -> &OzoneClient {
         &self.client
     }
 
-    /// The cluster in the name of somebody.
+    /// Returns an Ozone client that acts on behalf of `caller`.
     pub fn client_of(&self, caller: &Caller) -> OzoneClient {
         let client = caller.client(&self.client);
         match &caller.writer {
@@ -91,7 +92,8 @@ impl Service {
         }
     }
 
-    /// The cluster in the name of the caller.
+    /// Returns an Ozone client that acts on behalf of the request's caller, or `AccessDenied` if
+    /// there is no caller.
     pub fn client<T>(&self, request: &S3Request<T>) -> S3Result<OzoneClient> {
         let caller = RequestContext::of(&request.extensions).caller.as_ref();
         let caller = caller.ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
@@ -99,18 +101,18 @@ impl Service {
     }
 }
 
-/// A user as S3 shows him.
+/// Builds the S3 `Owner` element for a user, whose name is both ID and display name.
 pub fn owner(name: &str) -> Owner {
     Owner { id: Some(name.to_owned()), display_name: Some(name.to_owned()) }
 }
 
-/// From milliseconds since 1970, without what HTTP dates do not have.
+/// Converts milliseconds since 1970 to a timestamp in whole seconds, the precision of HTTP dates.
 pub fn time(milliseconds: i64) -> Timestamp {
     let seconds = u64::try_from(milliseconds / 1000).unwrap_or(0);
     Timestamp::from(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
 }
 
-/// A date that a client has sent.
+/// Converts an `s3s` timestamp from a request to a `chrono` date.
 pub fn date(time: &Timestamp) -> S3Result<DateTime<FixedOffset>> {
     let mut text = Vec::new();
     let written = time.format(TimestampFormat::DateTime, &mut text);
@@ -119,8 +121,9 @@ pub fn date(time: &Timestamp) -> S3Result<DateTime<FixedOffset>> {
     DateTime::parse_from_rfc3339(&text).map_err(|_| S3Error::new(S3ErrorCode::InvalidArgument))
 }
 
-/// What calls do. In brackets is what each is about; it must be what s3s has found in the request, so that nobody gets in with the
-/// rights for another bucket.
+/// Generates the `S3` methods, each of which authorizes the request and calls its handler. The
+/// brackets list the input fields that name the resources. They come from the input that `s3s`
+/// parsed, so that a request cannot be authorized for one bucket and executed on another.
 macro_rules! serve {
     (@resources $input:ident) => {
         Vec::new()

@@ -1,4 +1,4 @@
-//! What operators set.
+//! The configuration settings of the S3 gateway.
 
 use hdds_client::security::SecuritySettings;
 use hdds_types::ReplicationConfig;
@@ -10,48 +10,55 @@ use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 use crate::http::memory_budget;
 use crate::http::rate_limit;
 
-/// The least memory that a gateway can be given: the longest document fits into its eighth.
+/// The smallest allowed memory limit in bytes. An eighth of it is for buffered bodies, and must
+/// hold the largest XML document.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 
-/// `ozone.s3g.*`.
+/// The gateway's settings, mostly from the keys `ozone.s3g.*` and `ozonide.s3.*`.
 pub struct Settings {
-    /// `ozone.s3g.http-address`, port 9878.
+    /// The S3 port: `ozone.s3g.http-address`, default port 9878.
     pub http: HttpSettings,
-    /// `ozone.s3g.webadmin.http-address`, port 19878.
+    /// The admin HTTP port: `ozone.s3g.webadmin.http-address`, default port 19878.
     pub pages: HttpSettings,
-    /// `ozone.s3g.volume.name`, `s3v`: where buckets are.
+    /// The volume that holds S3 buckets: `ozone.s3g.volume.name`, default `s3v`.
     pub volume: String,
-    /// `ozone.s3g.domain.name`: below them buckets are hosts.
+    /// The domains for virtual-hosted style requests: `ozone.s3g.domain.name`.
     pub domains: Vec<String>,
-    /// `ozonide.s3.website.domains`: below them buckets are web sites.
+    /// The domains whose subdomains serve buckets as static websites: `ozonide.s3.website.domains`.
     pub sites: Vec<String>,
-    /// `ozone.s3g.default.bucket.layout`, OBJECT_STORE.
+    /// The layout of new buckets: `ozone.s3g.default.bucket.layout`, default OBJECT_STORE.
     pub layout: BucketLayoutProto,
-    /// `ozone.om.enable.filesystem.paths`, false: LEGACY buckets have directories.
+    /// Whether LEGACY buckets have directories: `ozone.om.enable.filesystem.paths`, default false.
     pub filesystem_paths: bool,
-    /// `ozone.s3g.list.max.keys.limit`, 1000.
+    /// The maximum number of keys in a listing page: `ozone.s3g.list.max.keys.limit`, default 1000.
     pub list_max: u32,
-    /// `ozonide.s3.access.control`: signatures are checked, and S3's own rules hold.
+    /// Whether signatures are verified and S3's access control model applies:
+    /// `ozonide.s3.access.control`, default false.
     pub access_control: bool,
-    /// Signatures are checked: with access control, and in a secure cluster, where the rights of Ozone hold.
+    /// Whether signatures are verified. This is the case with access control, and in a secure
+    /// cluster, where Ozone's permissions apply.
     pub signatures: bool,
-    /// Every user has an S3 secret under their name: there is access control, and neither Kerberos nor Ozone's ACLs.
+    /// Whether every user has an S3 secret under their own name. This holds if access control is
+    /// enabled, and neither Kerberos nor Ozone's ACLs are.
     pub knows_all_users: bool,
-    /// How objects are replicated that ask for nothing; `None`: as their bucket says.
+    /// The replication config of objects that are written without a storage class; `None` uses the
+    /// bucket's default.
     pub replication: Option<ReplicationConfig>,
-    /// `ozone.server.default.replication.type` is EC.
+    /// Whether `ozone.server.default.replication.type` is EC.
     pub defaults_to_ec: bool,
-    /// The Ozone Manager asks its own ACLs.
+    /// Whether the OM enforces Ozone's ACLs.
     pub ozone_acls: bool,
-    /// Of `ozonide.s3.memory.max`, 4 GB: for the data of objects, and an eighth for documents.
+    /// The memory budget for object data in bytes: seven eighths of `ozonide.s3.memory.max`,
+    /// default 4 GB. The remaining eighth is `document_bytes`, for buffered request bodies.
     pub data_bytes: u64,
     pub document_bytes: u64,
-    /// `ozonide.s3.requests.per.second`, 0: from one address.
+    /// The allowed requests per second from one IP address: `ozonide.s3.requests.per.second`,
+    /// default 0 (unlimited).
     pub rate: u64,
 }
 
 impl Settings {
-    /// Reads the keys named above.
+    /// Reads the gateway's settings from the configuration.
     ///
     /// # Errors
     /// A value is malformed.

@@ -1,4 +1,4 @@
-//! What an object is made of: its parts and checksums.
+//! `GetObjectAttributes`, and the lookup of an object's parts by part number.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,18 +14,19 @@ use crate::http::part_checksums;
 use crate::service::{Service, time};
 use crate::sse::customer_keys::{self, CustomerKey};
 
-/// A part that a request names.
+/// The part of an object that a request selects with `partNumber`.
 #[derive(PartialEq, Eq, Debug)]
 pub struct PartOfObject {
-    /// Where it is in the object.
+    /// The byte range of the part within the object.
     pub bytes: Range<u64>,
-    /// How many there are; `None` if the object was not uploaded in parts.
+    /// The number of parts in the object; `None` if the object is not from a multipart upload.
     pub count: Option<i32>,
-    /// How many are before it.
+    /// The zero-based index of the part among the object's parts.
     pub position: usize,
 }
 
-/// An object that was written in one is its own first part.
+/// Finds the part with part number `number`. An object that was written in one request has only
+/// part 1, which covers all its `size` bytes.
 pub(crate) fn part(parts: &[KeyPart], size: u64, number: i32) -> Option<PartOfObject> {
     if parts.is_empty() {
         return (number == 1).then_some(PartOfObject { bytes: 0..size, count: None, position: 0 });
@@ -50,7 +51,7 @@ impl Service {
         let version_id = versions::shown(&version, asked);
         let object = self.object(version.key, parts, customer.as_ref()).await?;
         let (key, parts) = (object.key, object.parts);
-        // Clients send one header with commas.
+        // Clients send the attribute names in one comma-separated header.
         let asked = input.object_attributes.iter().flat_map(|names| names.as_str().split(','));
         let asked: Vec<&str> = asked.map(str::trim).collect();
         let wants = |name: &str| asked.contains(&name);

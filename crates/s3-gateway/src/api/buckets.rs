@@ -1,4 +1,5 @@
-//! Buckets.
+//! Bucket operations: `ListBuckets`, `CreateBucket`, `HeadBucket`, `DeleteBucket` and
+//! `GetBucketLocation`.
 
 use om_proto::Status;
 use ozone_client::OzoneClient;
@@ -14,11 +15,13 @@ use crate::authz::admission::{ACL, BucketAccess};
 use crate::http::errors;
 use crate::service::{Service, owner, time};
 
-/// How the Ozone Manager, Java's too, says that only uploads keep a bucket from being deleted.
+/// The end of the error message with which an OM, also that of Java Ozone, reports that only
+/// multipart uploads prevent the deletion of a bucket.
 const ONLY_UPLOADS: &str = "incomplete multipart uploads";
-/// As at AWS.
+/// The largest `max-buckets` value that `ListBuckets` accepts, as at AWS.
 const PAGE_BUCKETS_MAX: i32 = 10_000;
-/// How many buckets are read at a time, of which few may be the caller's.
+/// The minimum number of buckets to request from the OM per page. The page is large because the
+/// caller may own only a few of its buckets.
 const SCAN_BUCKETS_MIN: usize = 1000;
 /// The region of a bucket that was created without one.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -26,7 +29,7 @@ const DEFAULT_REGION: &str = "us-east-1";
 fn region(bucket: &ozone_client::Bucket) -> &str {
     match bucket.metadata.get(configuration::LOCATION).map(String::as_str) {
         None | Some("") => DEFAULT_REGION,
-        // The one location constraint that is not the name of its region.
+        // `EU` is the only location constraint that differs from the name of its region.
         Some("EU") => "eu-west-1",
         Some(region) => region,
     }
@@ -49,7 +52,7 @@ impl Service {
             (!self.settings.access_control || bucket.owner.as_deref() == Some(client.user()))
                 && bucket_region.as_ref().is_none_or(|wanted| wanted == region(bucket))
         };
-        // One more than is shown tells whether there are more.
+        // Fetching one bucket more than the response holds shows whether the listing is truncated.
         let limit = most.saturating_add(1).max(SCAN_BUCKETS_MIN);
         let (mut buckets, mut after) = (Vec::new(), continuation_token);
         while buckets.len() <= most {
@@ -108,7 +111,8 @@ impl Service {
                 let found = client.bucket(self.volume(), bucket).await.map_err(errors::of)?;
                 let same = |(name, value)| found.metadata.get(name) == Some(value);
                 let is_same = asked.iter().all(same) && asked.get(ACL) == found.metadata.get(ACL);
-                // As in the oldest region of AWS: nobody minds who makes his bucket once more.
+                // As in AWS's us-east-1, the owner can create a bucket again with the same
+                // settings.
                 if found.owner.as_deref() == Some(client.user()) && is_same {
                     return Ok(S3Response::new(CreateBucketOutput {
                         location: Some(format!("/{bucket}")),
@@ -125,7 +129,7 @@ impl Service {
         request: S3Request<HeadBucketInput>,
     ) -> S3Result<S3Response<HeadBucketOutput>> {
         let found = self.find_bucket(&request, &request.input.bucket).await?;
-        // Earlier releases stored any text as a region.
+        // Earlier releases stored any text as the region, which may be invalid in a header.
         let is_name = |region: &&str| region.bytes().all(|byte| byte.is_ascii_graphic());
         Ok(S3Response::new(HeadBucketOutput {
             bucket_region: Some(region(&found)).filter(is_name).map(str::to_owned),
@@ -158,7 +162,8 @@ impl Service {
         Ok(S3Response::with_status(DeleteBucketOutput {}, http::StatusCode::NO_CONTENT))
     }
 
-    /// To S3, a bucket with nothing but uploads under way is empty.
+    /// Aborts all multipart uploads of a bucket before its deletion. In S3, a bucket that holds
+    /// only incomplete uploads counts as empty.
     async fn abort_all_uploads(&self, client: &OzoneClient, bucket: &str) -> S3Result<()> {
         let (mut key, mut id) = (String::new(), String::new());
         loop {

@@ -1,4 +1,5 @@
-//! `CompleteMultipartUpload`.
+//! `CompleteMultipartUpload`: verifies the listed parts and their checksums, and commits them as
+//! one object.
 
 use std::collections::BTreeMap;
 
@@ -24,27 +25,28 @@ use crate::sse::customer_keys::{self, CustomerKey};
 use crate::sse::encryption;
 use crate::sse::secret::decrypt_checksums;
 
-/// Plaintext bytes of each part but the last, at least.
+/// The minimum plaintext size in bytes of every part except the last.
 const PART_BYTES_MIN: u64 = 5 << 20;
 
 type Properties = BTreeMap<String, String>;
 
-/// A part as the request names it.
+/// A part as listed in a `CompleteMultipartUpload` request.
 struct NamedPart {
     number: u32,
     etag: String,
     checksums: Checksums,
 }
 
-/// The object of a completed upload.
+/// The object that a completed multipart upload created.
 struct Completed {
     etag: String,
     version_id: Option<String>,
-    /// With decrypted checksums.
+    /// The object's properties, with checksums decrypted.
     properties: Properties,
 }
 
-/// A client that sent a part again may name both: the later one counts, as with Java's gateway.
+/// Parses the parts that the request lists. A client that retried a part may list its number twice
+/// in a row; the later entry wins, as in Java Ozone's gateway.
 fn named_parts(parts: Vec<CompletedPart>) -> S3Result<Vec<NamedPart>> {
     let mut named: Vec<NamedPart> = Vec::with_capacity(parts.len());
     for part in parts {
@@ -66,7 +68,8 @@ fn named_parts(parts: Vec<CompletedPart>) -> S3Result<Vec<NamedPart>> {
     Ok(named)
 }
 
-/// The ETag of an object that is made of these parts.
+/// Computes the ETag of a multipart object: the MD5 of the parts' ETags, followed by the number of
+/// parts.
 fn etag_of(parts: &[NamedPart]) -> String {
     let mut sum = Md5::new();
     for part in parts {
@@ -79,8 +82,8 @@ fn invalid(text: String) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidRequest, text)
 }
 
-/// All parts of an upload; `None` if it does not exist or the caller may not list them. The completion itself then
-/// reports what is wrong.
+/// Lists all parts of a multipart upload. Returns `None` if the upload does not exist or the caller
+/// may not list its parts; the completion itself then reports any error.
 async fn list_all(client: &OzoneClient, upload: PartOf<'_>) -> S3Result<Option<UploadedParts>> {
     let mut all = UploadedParts { has_more: true, ..UploadedParts::default() };
     while all.has_more {
@@ -101,7 +104,8 @@ async fn list_all(client: &OzoneClient, upload: PartOf<'_>) -> S3Result<Option<U
     Ok(Some(all))
 }
 
-/// The uploaded parts that a request names; `None` if one is missing or has another ETag.
+/// Returns the uploaded parts that the request lists, or `None` if one of them is missing or has a
+/// different ETag.
 fn select(named: &[NamedPart], uploaded: &[UploadedPart]) -> Option<Vec<UploadedPart>> {
     let parts = named.iter().map(|named| {
         let at = uploaded.binary_search_by_key(&named.number, |part| part.number).ok()?;
@@ -120,7 +124,7 @@ fn check_sizes(parts: &[UploadedPart], expected: Option<i64>) -> S3Result<()> {
     }
 }
 
-/// Verifies every checksum that the request sends; returns the checksums that the object keeps.
+/// Verifies every checksum in the request, and returns the checksums to store with the object.
 fn verify_checksums(
     headers: &HeaderMap,
     mut wanted: Option<Wanted>,
@@ -132,7 +136,8 @@ fn verify_checksums(
         name.starts_with(CHECKSUM) && ![part_checksums::TYPE, ALGORITHM_HEADER].contains(name)
     });
     if let Some(name) = sent.min().filter(|_| wanted.is_none()) {
-        // An upload without an algorithm can still be verified if all its parts were sent with this one.
+        // An upload that was created without a checksum algorithm can still be verified if all its
+        // parts were sent with the algorithm of this header.
         let is_composite = header(name).is_some_and(|sum| sum.contains('-'));
         let kind = if is_composite { ChecksumType::COMPOSITE } else { ChecksumType::FULL_OBJECT };
         let algorithm =
@@ -164,8 +169,9 @@ fn verify_checksums(
 }
 
 impl Service {
-    /// The parts that a completion is verified against. Ozone's ACLs let a user overwrite a key that they cannot read, and
-    /// then deny them the listing of their own parts.
+    /// Returns the uploaded parts against which a completion is verified. Falls back to listing
+    /// them as the bucket owner, because Ozone's ACLs let a user overwrite a key that they cannot
+    /// read, but then deny them the listing of their own parts.
     async fn uploaded_parts<T>(
         &self,
         request: &S3Request<T>,
@@ -180,7 +186,7 @@ impl Service {
             return Ok(None);
         };
         match Box::pin(list_all(&self.client_of(&Caller::new(owner)), upload)).await {
-            // A secure Java Ozone Manager takes no request in the name of a user without their signature.
+            // A secure Java OM rejects a request on behalf of a user without that user's signature.
             Err(error) if error.status_code().is_some_and(|it| it.is_client_error()) => Ok(None),
             listed => listed,
         }
@@ -200,21 +206,21 @@ impl Service {
             return Ok((Properties::new(), shown));
         };
         let stored: Vec<_> = parts.iter().map(|part| (part.number, part.size)).collect();
-        // SSE-C needs the key here only for checksums.
+        // An SSE-C upload needs its key at completion only to decrypt checksums.
         let needs_key = customer.is_some() || parts.iter().any(|part| !part.checksums.is_empty());
         let secret = if needs_key { self.secret(&shown, customer).await? } else { None };
         for part in &mut parts {
             part.size = plaintext_size(&shown, part.size);
             decrypt_checksums(secret.as_ref(), &mut part.checksums);
         }
-        // The Ozone Manager sees only stored sizes.
+        // The OM sees only ciphertext sizes, so the gateway enforces the minimum plaintext size.
         let is_short = |part: &UploadedPart| part.size < PART_BYTES_MIN;
         if shown.contains_key(ENCRYPTION_FORMAT) && parts.iter().rev().skip(1).any(is_short) {
             return Err(S3Error::new(S3ErrorCode::EntityTooSmall));
         }
         check_sizes(&parts, request.input.mpu_object_size)?;
         if uploaded.owner.is_none() && shown.is_empty() {
-            // Java's Ozone Manager returns no checksums, and stores no properties at completion.
+            // A Java OM returns no part checksums, and stores no properties at completion.
             return Ok((Properties::new(), shown));
         }
         let mut added =
@@ -227,7 +233,8 @@ impl Service {
         Ok((added, shown))
     }
 
-    /// The object that this upload has created already: a client retries if the response was lost.
+    /// Returns the object that this upload has already created, if any. A client retries the
+    /// completion if the first response was lost.
     async fn completed_before(
         &self,
         client: &OzoneClient,
@@ -240,7 +247,7 @@ impl Service {
         let mut properties = key.filter(|key| key.summary.etag.as_ref() == Some(&etag))?.metadata;
         let is_of_upload = match properties.get(UPLOAD_ID) {
             Some(id) => id == upload.id,
-            // With Java's Ozone Manager the ETag is all there is.
+            // A Java OM does not store the upload id, so the matching ETag has to suffice.
             None => !client.knows_versions(upload.volume, upload.bucket).await,
         };
         if !is_of_upload {

@@ -1,5 +1,7 @@
-//! What clients set for a whole bucket. It is kept with the bucket, as a property that has the XML in which it came: every gateway and
-//! every Ozone Manager has it, Java's too.
+//! Bucket configuration: bucket policy, CORS, tags, Block Public Access and Object Ownership.
+//!
+//! Each configuration is stored as a bucket property that holds the client's document, so it is
+//! available through every gateway and every OM, including Java Ozone's.
 
 use std::collections::BTreeMap;
 
@@ -17,19 +19,20 @@ use crate::http::errors;
 use crate::service::Service;
 use s3_policy::Policy;
 
-/// The property that says which pages of other sites may call.
+/// The bucket property that holds the CORS configuration.
 pub const CORS: &str = "s3.cors";
 const TAGS: &str = "s3.tagging";
-/// The property that says what may not be opened to all.
+/// The bucket property that holds the Block Public Access configuration.
 pub const PUBLIC_ACCESS: &str = "s3.public-access-block";
-/// The property with the region that a client wanted its bucket in: all are the same here.
+/// The bucket property that holds the region given at creation. The region does not affect where
+/// data is stored.
 pub const LOCATION: &str = "s3.location";
-/// The property that says who owns objects.
+/// The bucket property that holds the Object Ownership controls.
 pub const OWNERSHIP: &str = "s3.ownership-controls";
-/// As at AWS.
+/// The maximum number of tags on a bucket, as at AWS.
 const BUCKET_TAGS_MAX: usize = 50;
 
-/// A configuration as text.
+/// Serializes a bucket configuration as XML, to be stored in a bucket property.
 pub fn to_text(configuration: &impl Serialize) -> S3Result<String> {
     let mut text = Vec::new();
     let written = configuration.serialize(&mut Serializer::new(&mut text));
@@ -37,7 +40,8 @@ pub fn to_text(configuration: &impl Serialize) -> S3Result<String> {
     String::from_utf8(text).map_err(S3Error::internal_error)
 }
 
-/// The configuration that a bucket has under a name; an empty property is none.
+/// Parses the XML configuration in the bucket property `name`. Returns `None` if the property is
+/// absent or empty.
 pub fn read<T: for<'xml> Deserialize<'xml>>(
     properties: &BTreeMap<String, String>,
     name: &str,
@@ -50,14 +54,14 @@ pub fn read<T: for<'xml> Deserialize<'xml>>(
     })
 }
 
-/// A configuration that a bucket does not have.
+/// Builds the 404 error for a configuration that the bucket does not have.
 pub fn missing(code: S3ErrorCode, what: &str) -> S3Error {
     let mut error = S3Error::with_message(code, format!("the bucket has no {what}"));
     error.set_status_code(StatusCode::NOT_FOUND);
     error
 }
 
-/// The tags in a validated `CreateBucketConfiguration`, which `s3s` skips.
+/// Parses the tags in a validated `CreateBucketConfiguration`, because `s3s` skips that element.
 pub fn tags_of_new_bucket(request: &http::Extensions) -> S3Result<Vec<Tag>> {
     let mut tags = Vec::new();
     let Some(document) = &RequestContext::of(request).document else { return Ok(tags) };
@@ -71,7 +75,7 @@ pub fn tags_of_new_bucket(request: &http::Extensions) -> S3Result<Vec<Tag>> {
     Ok(tags)
 }
 
-/// The properties of a new bucket: its region, its tags, and who owns its objects.
+/// Returns the properties that `CreateBucket` sets: region, tags and Object Ownership.
 pub fn of_new_bucket(request: &S3Request<CreateBucketInput>) -> S3Result<BTreeMap<String, String>> {
     let (input, mut properties) = (&request.input, BTreeMap::new());
     match request.headers.get("x-amz-bucket-namespace").map(http::HeaderValue::as_bytes) {
@@ -85,7 +89,7 @@ pub fn of_new_bucket(request: &S3Request<CreateBucketInput>) -> S3Result<BTreeMa
     }
     let configuration = input.create_bucket_configuration.as_ref();
     if let Some(region) = configuration.and_then(|wanted| wanted.location_constraint.as_ref()) {
-        // Any name is a region here. It is returned in a header.
+        // Any region name is accepted, provided that it can be returned in an HTTP header.
         if !region.as_str().bytes().all(|byte| byte.is_ascii_graphic()) {
             let text = format!("{} is not a valid region name", errors::excerpt(region.as_str()));
             return Err(S3Error::with_message(S3ErrorCode::InvalidLocationConstraint, text));
@@ -285,7 +289,8 @@ impl Service {
         Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
     }
 
-    /// Who writes an object owns it, as ever in Ozone, unless the bucket says otherwise.
+    /// Sets the bucket's Object Ownership. Without this setting the writer of an object owns it, as
+    /// usual in Ozone.
     pub(crate) async fn put_bucket_ownership_controls(
         &self,
         request: S3Request<PutBucketOwnershipControlsInput>,

@@ -28,22 +28,25 @@ use crate::sse::customer_keys::{self, CustomerKey};
 use crate::sse::encryption;
 use crate::sse::secret::Secret;
 
-/// A copy of at most so many bytes responds when it is done, so that a failure has its own status.
+/// The largest copy, in bytes, whose response waits until the copy is done, so that a failure gets
+/// its own HTTP status. Larger copies may send 200 early to keep the connection alive.
 const SHORT_COPY_BYTES_MAX: u64 = 8 << 20;
-/// How long the response waits for the version id of a copy, which is a header. SDKs time out after 30 to 60 s.
+/// How long a copy into a versioned bucket delays its response, so that the new version id can
+/// still be sent as a header. SDKs time out after 30 to 60 s.
 const VERSION_ID_WAIT: Duration = Duration::from_secs(20);
 
-/// The object that is copied.
+/// The source object of a copy.
 struct Source {
     object: Object,
-    /// A client that may read it.
+    /// A client that is authorized to read the source object.
     client: OzoneClient,
     version_id: Option<String>,
     customer: Option<CustomerKey>,
 }
 
 impl Source {
-    /// The headers of the response to a copy whose target has these properties.
+    /// Returns the response headers of a copy: the encryption of the target, whose properties are
+    /// `target`, and the version id of the source.
     fn headers(
         &self,
         target: &BTreeMap<String, String>,
@@ -65,7 +68,7 @@ struct Target {
     condition: Condition,
     secret: Option<Secret>,
     customer: Option<CustomerKey>,
-    /// The checksum that the request asks for.
+    /// The header name of the checksum that the request selects for the new object.
     checksum: Option<&'static str>,
 }
 
@@ -76,7 +79,8 @@ fn keep_alive(extensions: &Extensions, bytes: u64, delay: Duration, headers: &He
     }
 }
 
-/// Whether a property describes the stored data, so that it stays as long as they do.
+/// Whether a property describes the stored data (ETag, checksums, encryption), and so must be kept
+/// exactly as long as that data.
 fn describes_data(name: &str) -> bool {
     let is_of_encryption =
         encryption::PROPERTIES.contains(&name) || customer_keys::PROPERTIES.contains(&name);
@@ -94,7 +98,8 @@ fn inherited(source: &Key) -> BTreeMap<String, String> {
     metadata
 }
 
-/// Rejects a copy onto itself that would change nothing, or lose what a writer appends.
+/// Rejects a copy of an object onto itself if it would change nothing, or if the object is hsynced
+/// and the copy would lose data that its writer appends.
 fn check_self_copy(input: &CopyObjectInput, source: &Key, target: &Target) -> S3Result<()> {
     if matches!(&input.copy_source, CopySource::Bucket { version_id: Some(_), .. }) {
         return Ok(());
@@ -119,7 +124,7 @@ fn replaces_metadata(input: &CopyObjectInput) -> bool {
     input.metadata_directive.as_ref().is_some_and(|how| how.as_str() == MetadataDirective::REPLACE)
 }
 
-/// Whether the stored data of an object can serve its copy onto itself.
+/// Whether a copy of an object onto itself can keep the stored data and replace only the metadata.
 fn keeps_data(source: &Source, target: &Target, client: &OzoneClient) -> bool {
     let (key, new) = (&source.object.key, &target.new);
     source.version_id.is_none()
@@ -133,8 +138,9 @@ fn keeps_data(source: &Source, target: &Target, client: &OzoneClient) -> bool {
         && encryption::has_same_master_key(&key.metadata, &new.metadata)
 }
 
-/// Gives an object the metadata and tags of its copy. `None` if the data have to be copied after all: the Ozone
-/// Manager is older, the bucket has versioning, or the object has changed.
+/// Replaces an object's metadata and tags in place, for a copy onto itself. Returns `None` if the
+/// data must be copied after all: the OM is an older one, the bucket has versioning, or the object
+/// has changed.
 async fn replace_metadata(client: &OzoneClient, key: &Key, target: &Target) -> Option<Written> {
     let removed = key.metadata.keys().map(|name| (name.clone(), None));
     let set = target.new.metadata.iter().map(|(name, value)| (name.clone(), Some(value.clone())));
@@ -174,7 +180,8 @@ fn copy_response(
 }
 
 impl Service {
-    /// The source of a copy, if the caller may read it and the conditions hold.
+    /// Looks up the source of a copy, authorizes the caller to read it, and checks the
+    /// `x-amz-copy-source-if-*` conditions.
     async fn find_source<T>(
         &self,
         request: &S3Request<T>,
@@ -246,11 +253,13 @@ impl Service {
         let target = self.copy_target(&request, &client, &source.object).await?;
         let headers = source.headers(&target.new.metadata, target.customer.as_ref());
         let (key, size) = (&source.object.key, source.object.size);
-        // Behind a link, the source may be in another volume's bucket of the same name.
+        // Compare the volume too: behind a bucket link, the source may be in a bucket of the same
+        // name in another volume.
         let KeySummary { volume, bucket, name, .. } = &key.summary;
         if volume == self.volume() && *bucket == input.bucket && *name == input.key {
             check_self_copy(input, key, &target)?;
-            // `STANDARD` may leave the replication to the bucket.
+            // `STANDARD` may resolve to no explicit replication config and still change the storage
+            // class.
             let class = storage::class(key.summary.replication);
             let changes_class = target.new.replication.is_none()
                 && input.storage_class.as_ref().is_some_and(|wanted| wanted.as_str() != class);

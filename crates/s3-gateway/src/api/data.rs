@@ -1,4 +1,4 @@
-//! The data of objects: reading and writing them through encryption and checksums.
+//! Reads and writes object data, applying server-side encryption and checksums.
 
 use std::ops::Range;
 
@@ -25,16 +25,19 @@ use crate::sse::customer_keys::CustomerKey;
 use crate::sse::secret::{self, Encryptor, Secret};
 use crate::sse::segments::Decryptor;
 
-/// A counter-mode object of at most so many bytes is verified as a whole before any range of it is returned.
+/// The largest counter-mode encrypted object, in bytes, that is verified in full against its ETag
+/// before any range of it is returned.
 const VERIFIED_FIRST_BYTES_MAX: u64 = object::WHOLE_BYTES_MAX;
 
-/// An object as S3 shows it, with the key that decrypts it.
+/// An object as the S3 API presents it, with the secret that decrypts its data.
 pub(crate) struct Object {
-    /// Its checksums are decrypted, and it has an ETag. Its size is the stored one.
+    /// The Ozone key, with decrypted checksums and always with an ETag. Its size is the stored
+    /// size, not the plaintext size.
     pub key: Key,
-    /// Plaintext bytes.
+    /// The plaintext size of the object in bytes.
     pub size: u64,
-    /// With plaintext sizes; none if it was written in one piece.
+    /// The object's parts with their plaintext sizes; empty if the object is not from a multipart
+    /// upload.
     pub parts: Vec<KeyPart>,
     secret: Option<Secret>,
 }
@@ -49,10 +52,11 @@ fn unreadable(key: &Key, cause: &str) -> S3Error {
 }
 
 impl Service {
-    /// The object of a key that has these stored parts.
+    /// Builds the S3 view of an Ozone key and its stored parts: resolves the encryption key and
+    /// converts stored sizes to plaintext sizes.
     ///
     /// # Errors
-    /// Its encryption key is missing or wrong, or its stored size is impossible.
+    /// The encryption key is missing or wrong, or the stored size is not a valid ciphertext size.
     pub(crate) async fn object(
         &self,
         mut key: Key,
@@ -96,7 +100,7 @@ enum Decoder {
 
 struct CounterMode {
     cipher: Cipher,
-    /// Where the whole object is read.
+    /// Verifies the plaintext against the ETag; present only if the whole object is read.
     check: Option<EtagCheck>,
     /// The range to return once the whole object has been verified.
     withheld: Option<Range<usize>>,
@@ -104,14 +108,14 @@ struct CounterMode {
 
 /// Reads a plaintext range of an object.
 pub(crate) struct ObjectReader {
-    /// The reader of the stored bytes.
+    /// The reader of the stored bytes, which are ciphertext if the object is encrypted.
     pub stored: KeyReader,
     decoder: Decoder,
     fetched: Option<Bytes>,
 }
 
 impl Object {
-    /// A reader of a range, which must lie within the object.
+    /// Opens a reader for a plaintext byte range, which must lie within the object.
     pub async fn read(self, client: &OzoneClient, range: Range<u64>) -> S3Result<ObjectReader> {
         let Self { key, size, parts, secret } = self;
         let etag = key.summary.etag.as_deref().unwrap_or_default();
@@ -145,13 +149,14 @@ impl Object {
 }
 
 impl ObjectReader {
-    /// Reads the first piece while a failure can still have a status.
+    /// Reads the first piece of data before the response begins, so that a read failure can still
+    /// be reported as an HTTP status.
     pub async fn prefetched(mut self) -> S3Result<Self> {
         self.fetched = self.next().await?;
         Ok(self)
     }
 
-    /// The next piece; `None` at the end.
+    /// Returns the next piece of plaintext, or `None` at the end of the range.
     pub async fn next(&mut self) -> S3Result<Option<Bytes>> {
         if let Some(piece) = self.fetched.take() {
             return Ok(Some(piece));
@@ -192,7 +197,8 @@ impl CounterMode {
         Ok(Some(whole.freeze().slice(range)).filter(|piece| !piece.is_empty()))
     }
 
-    /// The last piece is returned only if the object has its ETag, so that no client sees a complete response.
+    /// Decrypts the next piece. The last piece is returned only if the plaintext matches the ETag,
+    /// so that no client receives a complete response with wrong data.
     async fn decrypt(&mut self, stored: &mut KeyReader) -> S3Result<Option<Bytes>> {
         let Some(piece) = stored.next().await.map_err(errors::of)? else { return Ok(None) };
         let piece = self.cipher.apply(piece);
@@ -204,18 +210,18 @@ impl CounterMode {
     }
 }
 
-/// Writes an object or a part.
+/// Writes an object or a part, computing its checksums and encrypting it if required.
 pub(crate) struct ObjectWriter {
     writer: KeyWriter,
     sums: Sums,
     md5: Hasher<Md5State>,
     body_sum: Option<Postponed>,
-    /// 0 for an object that is written in one piece.
+    /// The part number; 0 for an object that is not a multipart upload.
     part: u32,
     encryption: Option<(Secret, Encryptor)>,
 }
 
-/// The ETag and checksums of what was written, and its version where the bucket has versioning.
+/// The result of a write: ETag and checksums, and the version id if the bucket has versioning.
 pub(crate) type Written = (Summed, Option<String>);
 
 impl Service {
@@ -250,7 +256,8 @@ impl ObjectWriter {
             while let Some(piece) = body.next().await {
                 let piece = piece.map_err(incomplete)?;
                 written += piece.len() as u64;
-                // Its share of the memory follows from its length.
+                // Enforce the declared length, because the request's memory reservation is based on
+                // it.
                 if let Some(length) = length.filter(|length| length.cast_unsigned() < written) {
                     let text = format!(
                         "the body is longer than the declared content length of {length} bytes"
@@ -266,7 +273,7 @@ impl ObjectWriter {
         self.commit().await.inspect(|_| committed_bytes.add(written))
     }
 
-    /// Writes the data of another object.
+    /// Writes all data that `source` reads from another object, and commits the key.
     pub async fn copy(mut self, mut source: ObjectReader) -> S3Result<Written> {
         while let Some(piece) = source.next().await? {
             self.write(piece).await?;

@@ -19,23 +19,25 @@ use crate::http::context::RequestContext;
 use crate::http::errors;
 use crate::service::Service;
 
-/// Entries of one DeleteObjects, as at AWS.
+/// The maximum number of entries in one `DeleteObjects` request, as at AWS.
 const KEYS_MAX: usize = 1000;
-/// Requests for single keys that one DeleteObjects has in flight.
+/// The maximum number of single-key OM requests that one `DeleteObjects` has in flight.
 pub(crate) const DELETIONS_AT_ONCE: usize = 128;
 
 /// How the entries of a DeleteObjects were authorized, by position in the request.
 #[derive(Clone, Default)]
 pub(crate) struct BatchAccess {
-    /// With the reason.
+    /// The positions of the denied entries, each with the reason for the denial.
     pub denied: BTreeMap<usize, String>,
-    /// What S3 grants. The others are left to Ozone's ACLs.
+    /// The positions of the entries that S3 access control grants. Entries that are neither granted
+    /// nor denied are left to Ozone's ACLs.
     pub granted: BTreeSet<usize>,
-    /// In whose name the granted entries are deleted, if the request runs in the requester's.
+    /// The bucket owner, as whom the granted entries are deleted when the rest of the request runs
+    /// as the requester.
     pub bucket_owner: Option<Caller>,
 }
 
-/// The entries of a DeleteObjects that are deleted in the name of one user.
+/// The entries of a `DeleteObjects` request that are deleted on behalf of one user.
 #[derive(Default)]
 struct Entries {
     names: Vec<String>,
@@ -43,13 +45,13 @@ struct Entries {
     versions: Vec<(String, String)>,
 }
 
-/// What the deletion of a name did.
+/// The outcome of deleting an object by name, without a version id.
 pub(crate) enum Deleted {
-    /// There was no such object.
+    /// The object did not exist.
     Nothing,
-    /// The object is gone, if there was one.
+    /// The object was deleted, or did not exist.
     Object,
-    /// It added the delete marker with this version id.
+    /// The deletion added a delete marker with this version id.
     Marker(String),
 }
 
@@ -108,7 +110,8 @@ impl Report {
     }
 }
 
-/// As in general purpose buckets of AWS, the only condition is the ETag of the newest version.
+/// Rejects unsupported conditions on a delete. As in AWS's general purpose buckets, the only
+/// supported condition is the ETag of the current version.
 fn check_condition(has_etag: bool, has_version: bool, has_other: bool) -> S3Result<()> {
     if has_other || has_etag && has_version {
         let text = "a conditional delete supports only If-Match on the ETag of the current version";
@@ -224,13 +227,14 @@ impl Service {
             let outcome = Box::pin(outcome).await;
             report.object(key, outcome);
         }
-        // Versions first: a directory among the names may be empty only without them.
+        // Delete versions first: a directory among the names may be empty only once they are gone.
         let bypass = request.input.bypass_governance_retention == Some(true);
         match Box::pin(self.delete_versions(client, bucket, &versions, bypass)).await {
             Ok(outcomes) => {
                 versions.into_iter().zip(outcomes).for_each(|(id, it)| report.version(id, it));
             }
-            // Other entries may be deleted already, and the response has to report them.
+            // Report the denial per entry: other entries may already be deleted, and the response
+            // must list them.
             Err(error) if *error.code() == S3ErrorCode::AccessDenied => {
                 for (key, id) in versions {
                     report.failed(key, Some(id), &error);
@@ -243,7 +247,8 @@ impl Service {
         Ok(())
     }
 
-    /// Not from the cache: the layout or versioning of a second ago could cost data.
+    /// Looks up a bucket, bypassing the cache: deleting with a stale layout or versioning state
+    /// could lose data.
     async fn current_bucket<T>(
         &self,
         request: &S3Request<T>,
@@ -253,7 +258,7 @@ impl Service {
         Box::pin(self.bucket_of_request(request, name)).await
     }
 
-    /// Deletes one key or empty directory. A missing one is no error.
+    /// Deletes one key or empty directory. A missing key or a non-empty directory is not an error.
     pub(crate) async fn delete_key(
         &self,
         client: &OzoneClient,
@@ -271,7 +276,7 @@ impl Service {
         }
     }
 
-    /// Deletes the objects of these names, and returns the outcomes in the same order.
+    /// Deletes the objects in `names`, and returns the outcomes in the order of `names`.
     async fn delete_names(
         &self,
         client: &OzoneClient,
@@ -281,7 +286,8 @@ impl Service {
         if names.is_empty() || self.has_directories(bucket) {
             return Ok(self.delete_paths(client, &bucket.name, names).await);
         }
-        // Older Ozone Managers of Java report the layout of a link itself, so its source may have directories.
+        // Older Java OMs report the layout of a bucket link itself, although its source may have
+        // directories. So links never use a batch delete.
         let batch = match bucket.is_link() {
             true => None,
             false => match client.delete_batch(self.volume(), &bucket.name, names.to_vec()).await {
@@ -296,7 +302,7 @@ impl Service {
                 deletions.push(async move {
                     match batch.filter(|batch| !batch.failed.contains(name)) {
                         Some(batch) => Ok(Deleted::new(batch.markers.get(name).cloned())),
-                        // Only a request of its own returns the reason.
+                        // Only a single-key request returns the reason why a key was not deleted.
                         None => Box::pin(self.delete_key(client, &bucket.name, name)).await,
                     }
                 });
@@ -306,7 +312,8 @@ impl Service {
         Ok(outcomes)
     }
 
-    /// Deletes the object if it exists and, unless any will do, has this ETag.
+    /// Deletes an object if it exists and satisfies the `If-Match` condition `wanted`, which is an
+    /// ETag or `*`.
     async fn delete_if<T>(
         &self,
         request: &S3Request<T>,
@@ -316,14 +323,15 @@ impl Service {
     ) -> S3Result<Deleted> {
         let reader = match wanted {
             ETagCondition::Any => client.clone(),
-            // The response reveals what the object holds.
+            // Comparing an ETag reveals the object's content, so it requires read permission.
             ETagCondition::ETag(_) => {
                 let source =
                     CopySource::Bucket { bucket: bucket.into(), key: key.into(), version_id: None };
                 self.admit_source(request, &source).await?
             }
         };
-        // Java's Ozone Managers do not compare, and Ozonide's do not distinguish a delete marker from no key.
+        // Check the condition here first: Java OMs do not compare ETags, and Ozonide's OMs do not
+        // distinguish a delete marker from a missing key.
         let found = reader.key_version(self.volume(), bucket, key, "").await;
         if found.as_ref().is_ok_and(|(v, _)| v.is_marker && has_name(&v.key.summary, key)) {
             return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
@@ -332,7 +340,7 @@ impl Service {
         if !conditions::matches(wanted, &summary::of_key(&newest.key).etag.unwrap_or_default()) {
             return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
         }
-        // The Ozone Manager can compare only a stored ETag.
+        // The OM can compare only a stored ETag, not one that the gateway derived.
         let etag = newest.key.summary.etag.as_deref().filter(|_| !wanted.is_any());
         let deleted = client.delete_object_if(self.volume(), bucket, key, etag).await;
         deleted.map(Deleted::new).map_err(errors::of)
@@ -346,7 +354,8 @@ impl Service {
         versions: &[(String, String)],
         bypass: bool,
     ) -> S3Result<Vec<S3Result<bool>>> {
-        // Without versioning the version `null` is the object itself, which Java's Ozone Managers can delete, too.
+        // Without versioning, the version `null` is the object itself. It is deleted by name, which
+        // Java OMs support too.
         let is_versioned = bucket.metadata.contains_key(VERSIONING);
         let is_object = |id: &str| !is_versioned && id == NULL_VERSION;
         let (objects, kept): (Vec<_>, Vec<_>) =

@@ -1,7 +1,8 @@
-//! Directories as objects.
+//! Presents the directories of a bucket with file system semantics as S3 objects.
 //!
-//! `a/` is an object while its directory is empty, unless that was only created as a parent. A directory with user metadata can also be read while it has
-//! children: file systems such as s3fs-fuse keep its mode and owner there.
+//! `a/` is an object while its directory is empty, unless the directory was created only
+//! implicitly, as a parent. A directory with user metadata can also be read while it has children,
+//! because file systems such as s3fs-fuse keep its mode and owner there.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,8 @@ use crate::http::errors;
 use crate::service::Service;
 
 impl Service {
-    /// Whether a write of this name creates a directory.
+    /// Whether writing the object `name` creates a directory: the name ends with a slash, and the
+    /// bucket has directories.
     pub(crate) async fn is_directory_name(
         &self,
         client: &OzoneClient,
@@ -33,7 +35,8 @@ impl Service {
         Ok(self.has_directories(&bucket))
     }
 
-    /// Whether a directory of this bucket can be read as an object.
+    /// Whether a directory can be read as an object, which requires that it is empty or has user
+    /// metadata.
     pub(crate) async fn is_directory_object(
         &self,
         client: &OzoneClient,

@@ -19,14 +19,14 @@ use crate::authn::caller::Caller;
 use crate::http::errors;
 use crate::service::Service;
 
-/// Entries of a page while a bucket is searched for a file.
+/// The number of keys per listing page while a bucket is searched for a remaining file.
 const SEARCH_PAGE_ROWS: u32 = 100;
 
 fn path(name: &str) -> &str {
     name.trim_end_matches('/')
 }
 
-/// The positions of names, by level, the deepest level first.
+/// Groups the indices of `names` by path depth, deepest first.
 fn levels(names: &[String]) -> Vec<Vec<usize>> {
     let mut levels: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (position, name) in names.iter().enumerate() {
@@ -65,8 +65,11 @@ impl Service {
         outcomes
     }
 
-    /// `was_parent`: the same request has deleted a child of the directory `name`, so that was no object when the
-    /// request began. s3fs names such directories without a slash, and expects them to be gone with their last file.
+    /// Deletes the file or empty directory `name`.
+    ///
+    /// `was_parent` is true if this request has already deleted a child of `name`, which therefore
+    /// was a directory and not an object when the request began. s3fs names such directories
+    /// without a slash, and expects them to be deleted with their last file.
     async fn delete_path(
         &self,
         client: &OzoneClient,
@@ -105,7 +108,8 @@ impl Service {
         Ok(deleted)
     }
 
-    /// Looks up a path that the caller cannot read: deleting `a/` takes no permission on the file `a`.
+    /// Checks, as the bucket owner, whether a path that the caller cannot read is a directory.
+    /// Deleting `a/` must not require a permission on the file `a`.
     async fn is_directory_for_owner(
         &self,
         client: &OzoneClient,
@@ -117,8 +121,8 @@ impl Service {
         client.is_directory(self.volume(), bucket, path(name)).await.ok()
     }
 
-    /// The directories of a bucket, if it holds no file. They are what remains after a client has deleted every object
-    /// that it listed.
+    /// Returns the directories of a bucket that holds no files, and `None` otherwise. Such
+    /// directories remain after a client has deleted every object that it listed.
     pub(crate) async fn leftover_directories(
         &self,
         client: &OzoneClient,
@@ -128,7 +132,7 @@ impl Service {
         if !self.has_directories(&bucket) || bucket.is_link() {
             return None;
         }
-        // In a flat bucket, a directory that is listed is an object like any other.
+        // In a LEGACY bucket, a directory that appears in the listing counts as an object.
         if bucket.layout != BucketLayoutProto::FileSystemOptimized
             && !client.object_listing(&bucket, Query::new("", "", 1)).await.ok()?.items.is_empty()
         {

@@ -1,4 +1,5 @@
-//! Rules by which objects of a bucket go when their time has come. The Ozone Manager obeys them: `s3-lifecycle`.
+//! Bucket lifecycle configuration, and the response headers that announce expirations. The OM
+//! applies the rules, using the `s3-lifecycle` crate.
 
 mod validate;
 
@@ -16,14 +17,17 @@ use crate::http::errors::{excerpt, invalid_argument};
 use crate::service::{Service, time};
 use validate::{malformed, read};
 
-/// The property with the rules as they came.
+/// The bucket property that holds the lifecycle configuration as the client sent it.
 const AS_GIVEN: &str = "s3.lifecycle";
-/// The property with `x-amz-transition-default-minimum-object-size`. Its values do not differ for `STANDARD_IA`.
+/// The bucket property that holds `x-amz-transition-default-minimum-object-size`. Both of its
+/// values have the same effect on transitions to `STANDARD_IA`.
 const MINIMUM_SIZE: &str = "s3.lifecycle-minimum-object-size";
-/// What an id in a header keeps.
+/// The characters that are percent-encoded in the rule id of `x-amz-expiration`: all but letters,
+/// digits and `-_.~`.
 const AS_IS: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-/// The last second of the year 9999; a header has no later date.
+/// The latest date that an HTTP header can hold, in milliseconds since 1970: the last second of the
+/// year 9999.
 const DATE_MAX_MS: u64 = 253_402_300_799_000;
 
 fn rules(properties: &BTreeMap<String, String>) -> Option<Rules> {
@@ -43,14 +47,16 @@ fn minimum_size(given: Option<&str>) -> S3Result<TransitionDefaultMinimumObjectS
     }
 }
 
-/// When an upload was initiated, in milliseconds since 1970. Its id begins with a version 7 UUID of that time.
+/// Returns when a multipart upload was initiated, in milliseconds since 1970. The upload id begins
+/// with a version 7 UUID that holds this time.
 fn initiated(upload_id: &str) -> Option<u64> {
     let uuid = uuid::Uuid::try_parse(upload_id.get(..uuid::fmt::Hyphenated::LENGTH)?).ok()?;
     let (seconds, nanoseconds) = uuid.get_timestamp()?.to_unix();
     Some(seconds * 1000 + u64::from(nanoseconds / 1_000_000))
 }
 
-/// When an object will go, as its header says it.
+/// Formats the `x-amz-expiration` header for an object that was written at `written` (milliseconds
+/// since 1970). Returns `None` if no rule expires the object.
 fn expiration(
     properties: &BTreeMap<String, String>,
     (name, size, tags): (&str, u64, &BTreeMap<String, String>),
@@ -66,7 +72,8 @@ fn expiration(
 }
 
 impl Service {
-    /// When an object will go, if a rule wants it.
+    /// Returns the `x-amz-expiration` header of an object, if a lifecycle rule of the bucket
+    /// expires it.
     pub(crate) async fn expiration(
         &self,
         bucket: &str,
@@ -76,7 +83,8 @@ impl Service {
         expiration(&self.bucket_for_all(bucket).await.ok()?.metadata, object, written)
     }
 
-    /// When a rule will abort an upload, and the rule's id as a header can carry it.
+    /// Returns when a lifecycle rule will abort a multipart upload, and the rule's id escaped for
+    /// use in a header.
     pub(crate) async fn abort_rule(
         &self,
         bucket: &str,

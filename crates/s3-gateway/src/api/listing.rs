@@ -12,11 +12,11 @@ use crate::api::{storage, summary};
 use crate::http::{checksums, errors, part_checksums};
 use crate::service::{Service, owner, time};
 
-/// What `encoding-type=url` escapes.
+/// The characters that `encoding-type=url` percent-encodes.
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
 
-/// How names are written in a response.
+/// How key names and prefixes are encoded in a listing response.
 #[derive(Clone, Copy)]
 pub(crate) enum NameEncoding {
     Plain,
@@ -24,7 +24,7 @@ pub(crate) enum NameEncoding {
 }
 
 impl NameEncoding {
-    /// From the parameter `encoding-type`.
+    /// Parses the query parameter `encoding-type`.
     pub(crate) fn new(encoding: Option<&EncodingType>) -> S3Result<Self> {
         match encoding.map(EncodingType::as_str) {
             None => Ok(Self::Plain),
@@ -43,7 +43,7 @@ impl NameEncoding {
         }
     }
 
-    /// An empty delimiter is none.
+    /// Encodes the request's delimiter for the response. An empty delimiter is omitted.
     pub(crate) fn delimiter(self, given: Option<String>) -> Option<String> {
         given.filter(|delimiter| !delimiter.is_empty()).map(|delimiter| self.encode(&delimiter))
     }
@@ -53,7 +53,7 @@ impl NameEncoding {
     }
 }
 
-/// What a listing says about the checksums of an object.
+/// The checksum algorithms and checksum type that a listing reports for an object.
 pub(crate) struct Checksums {
     pub algorithms: Option<Vec<ChecksumAlgorithm>>,
     pub kind: Option<ChecksumType>,
@@ -69,7 +69,8 @@ impl Checksums {
     }
 }
 
-/// The value of `parameter` that a response repeats, and the entries that its page may have.
+/// Validates a page size parameter such as `max-keys`. Returns the value to echo in the response,
+/// and the number of entries to list, capped at `limit`.
 pub(crate) fn page_size(parameter: &str, asked: Option<i32>, limit: u32) -> S3Result<(i32, u32)> {
     let asked = asked.unwrap_or(1000);
     let count = u32::try_from(asked).map_err(|_| {
@@ -122,7 +123,8 @@ impl Service {
             .map(|text| text.as_deref().unwrap_or_default());
         let query = Query::new(prefix, delimiter, count).after(marker, "");
         let page = self.find_objects(&client, &input.bucket, query).await?;
-        // As at AWS, a listing without a delimiter continues after its last key.
+        // As at AWS, `NextMarker` is returned only with a delimiter. Otherwise the client continues
+        // after the last key.
         let next_marker = page.next_marker.as_ref().filter(|_| input.delimiter.is_some());
         Ok(S3Response::new(ListObjectsOutput {
             name: Some(input.bucket),
@@ -173,7 +175,8 @@ impl Service {
     }
 }
 
-/// A token does not look like a name, so that clients do not build their own.
+/// Encodes a key name as a continuation token. The token is opaque so that clients do not build
+/// their own.
 fn to_token(name: &str) -> String {
     hex::encode(name)
 }

@@ -1,5 +1,5 @@
-//! Object lock: versions that nobody can delete before a date, or as long as a legal hold lasts. The Ozone Manager keeps
-//! and enforces them; here they get their form.
+//! Object Lock: versions that cannot be deleted before a retention date or during a legal hold. The
+//! OM stores and enforces the locks; this module translates between S3 requests and key properties.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +13,11 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::service::{self, Service};
 
-/// Begins the names of the headers that lock a new version.
+/// The common prefix of the request headers that set Object Lock on a new version.
 pub const HEADERS: &str = "x-amz-object-lock-";
-/// What `Enabled` is in the configuration of a bucket.
+/// The only valid value of `ObjectLockEnabled` in a bucket's configuration.
 const ENABLED: &str = "Enabled";
-/// The longest default retention, as at AWS.
+/// The longest default retention in days, as at AWS.
 const RETENTION_DAYS_MAX: u32 = 36_500;
 const RETENTION_YEARS_MAX: u32 = 100;
 
@@ -38,7 +38,7 @@ fn parsed(date: &str) -> S3Result<DateTime<FixedOffset>> {
     })
 }
 
-/// A retention until a date, which must be in the future.
+/// Builds a retention that lasts until `date`, which must be in the future.
 fn retention(mode: Mode, date: DateTime<FixedOffset>) -> S3Result<Retention> {
     if date < Utc::now() {
         let text = "the retain-until date must be in the future";
@@ -56,10 +56,10 @@ fn retain_until_date(retention: Retention) -> Option<String> {
     Some(date.to_rfc3339_opts(SecondsFormat::Millis, true))
 }
 
-/// The lock that the headers of a write ask for.
+/// Returns the key properties for the retention and legal hold in the headers of a write.
 ///
 /// # Errors
-/// They make no sense.
+/// The mode, date or legal hold status is invalid, or only one of mode and date is given.
 pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
     let header = |name: &str| headers.get(format!("{HEADERS}{name}"))?.to_str().ok();
     let mut properties = BTreeMap::new();
@@ -89,7 +89,7 @@ pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
     Ok(properties)
 }
 
-/// The headers of a version with these properties.
+/// Returns the `x-amz-object-lock-*` response headers for a version with these properties.
 pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
     let lock = lock_in(properties);
     let values = [
@@ -106,7 +106,7 @@ pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
     headers
 }
 
-/// The configuration as the bucket stores it.
+/// Validates an Object Lock configuration, and returns the text to store in the bucket property.
 fn to_text(configuration: &ObjectLockConfiguration) -> S3Result<String> {
     let enabled = configuration.object_lock_enabled.as_ref().map(ObjectLockEnabled::as_str);
     if enabled != Some(ENABLED) {
@@ -148,7 +148,8 @@ fn from_text(text: &str) -> ObjectLockConfiguration {
     }
 }
 
-/// The properties of a new bucket with Object Lock.
+/// Returns the properties of a bucket that is created with Object Lock, which also enables
+/// versioning.
 pub fn of_new_bucket() -> [(String, String); 2] {
     [(VERSIONING, VERSIONS_ON.to_owned()), (OBJECT_LOCK, Configuration::default().to_string())]
         .map(|(name, value)| (name.to_owned(), value))
@@ -167,7 +168,8 @@ fn missing(is_found: bool, what: &str) -> S3Error {
 }
 
 impl Service {
-    /// The lock of a new version, if its bucket has any.
+    /// Adds the retention and legal hold in the request's headers to the properties of a new
+    /// version. Fails if they are requested in a bucket without Object Lock.
     pub(crate) async fn lock_of<T>(
         &self,
         request: &S3Request<T>,
@@ -230,7 +232,7 @@ impl Service {
         }
     }
 
-    /// The properties of a version, and whether its bucket has locks.
+    /// Returns the properties of a version, and whether its bucket has Object Lock enabled.
     async fn locked<T>(
         &self,
         request: &S3Request<T>,

@@ -1,4 +1,4 @@
-//! The operations of S3, by resource.
+//! The handlers of the S3 operations, grouped by resource or feature.
 
 pub(crate) mod attributes;
 pub(crate) mod buckets;

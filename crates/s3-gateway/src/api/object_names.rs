@@ -1,8 +1,8 @@
 //! Object names in buckets with directories.
 //!
-//! The Ozone Manager takes the names of such a bucket for paths: `a`, `a/`, `/a` and `x/../a` all reach the same
-//! file or directory. For S3 they are four objects. Here `a` names only the file, `a/` only the directory
-//! ([`super::directories`]), and the other two name nothing.
+//! The OM treats the key names of such a bucket as paths: `a`, `a/`, `/a` and `x/../a` all resolve
+//! to the same file or directory. In S3 they are four different objects. In the gateway, `a` names
+//! only the file, `a/` only the directory ([`super::directories`]), and the other two name nothing.
 
 use om_proto::BucketLayoutProto;
 use ozone_client::Bucket;
@@ -14,13 +14,13 @@ use crate::invocation::RequestHead;
 use crate::resource::Resource;
 use crate::service::Service;
 
-/// What a name stands for in a bucket with directories.
+/// What an object name refers to in a bucket with directories.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PathKind {
     File,
     /// The name ends with a slash.
     Directory,
-    /// Nothing: the Ozone Manager would normalize the name to that of another object.
+    /// The name refers to no object, because the OM would normalize it to the name of another one.
     Unnormalized,
 }
 
@@ -36,7 +36,8 @@ impl PathKind {
     }
 }
 
-/// Whether the key that the Ozone Manager found for a name really has that name.
+/// Whether the key that the OM returned has exactly the requested name. Path normalization can
+/// return a different key.
 pub(crate) fn has_name(found: &KeySummary, name: &str) -> bool {
     if found.is_file {
         return found.name == name;
@@ -65,7 +66,8 @@ fn check_new_name(name: &str, is_multipart: bool) -> S3Result<()> {
 }
 
 impl Service {
-    /// Whether the Ozone Manager takes the names of a bucket for paths.
+    /// Whether the OM treats the key names of a bucket as paths: in FSO buckets, and in LEGACY
+    /// buckets with file system paths enabled.
     pub(crate) fn has_directories(&self, bucket: &Bucket) -> bool {
         match bucket.layout {
             BucketLayoutProto::FileSystemOptimized => true,
@@ -74,7 +76,8 @@ impl Service {
         }
     }
 
-    /// Keeps an operation from reaching another object than the one that it names. Runs before every handler.
+    /// Prevents path normalization from directing an operation to an object other than the one it
+    /// names. Runs before every handler.
     pub(crate) async fn check_object_name(
         &self,
         operation: Operation,
@@ -92,7 +95,8 @@ impl Service {
             return Ok(());
         }
         match operation {
-            // Deleting nothing succeeds, and lookups compare the name that they find.
+            // These handlers check the name themselves: deleting a missing object succeeds, and
+            // lookups compare the name of the key found.
             Operation::DeleteObject
             | Operation::DeleteObjects
             | Operation::GetObject

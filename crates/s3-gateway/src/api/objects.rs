@@ -1,4 +1,4 @@
-//! `PutObject`.
+//! `PutObject`, and the lookup of an object's current version.
 
 use std::time::Instant;
 
@@ -18,7 +18,8 @@ use crate::service::Service;
 use crate::sse::customer_keys::{self, ALGORITHM, CustomerKey};
 use crate::sse::encryption;
 
-/// Reads the body for a directory to its end, where its checksum may be, and verifies it.
+/// Checks that the body of a `PutObject` that creates a directory is empty, and verifies its
+/// checksums. The body is read to its end, where a checksum trailer may follow.
 async fn verify_empty(mut body: Option<StreamingBlob>, sums: Sums) -> S3Result<()> {
     while let Some(body) = &mut body
         && let Some(piece) = body.next().await
@@ -32,7 +33,7 @@ async fn verify_empty(mut body: Option<StreamingBlob>, sums: Sums) -> S3Result<(
 }
 
 impl Service {
-    /// The newest version of an object.
+    /// Looks up the current version of an object.
     pub(crate) async fn find(
         &self,
         client: &OzoneClient,

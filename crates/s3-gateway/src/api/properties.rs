@@ -1,4 +1,5 @@
-//! What an object is said to be: headers that are kept with it, as properties of its key.
+//! Object metadata: maps the HTTP headers that are stored with an object to and from the properties
+//! of its key.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,8 @@ use crate::http::part_checksums;
 use crate::sse::customer_keys;
 use crate::sse::encryption;
 
-/// Headers, and the properties under which they are kept. Those of users are in small letters.
+/// The standard headers that are stored with an object, each with its property name. These names
+/// contain capitals, so they cannot collide with user metadata, which is lowercase.
 const KEPT: [(&str, &str); 7] = [
     ("content-type", "Content-Type"),
     ("cache-control", "Cache-Control"),
@@ -31,22 +33,24 @@ const KEPT: [(&str, &str); 7] = [
 ];
 /// The property with the website redirect, which a copy does not inherit.
 pub const REDIRECT: &str = "Website-Redirect-Location";
-/// Before the names that users give.
+/// The prefix of the headers that carry user metadata.
 const OWN: &str = "x-amz-meta-";
-/// Before the name of user metadata that the gateway or Ozone uses for a property. Names of users have no capitals.
+/// The prefix that escapes a user metadata name which collides with a property of the gateway or
+/// Ozone. User metadata names are lowercase, so none can begin with it.
 const ESCAPE: &str = "User-Meta-";
-/// The same limit as at AWS, in bytes.
+/// The maximum total size of an object's user metadata in bytes, as at AWS.
 const OWN_BYTES_MAX: usize = 2048;
-/// Properties of Ozone itself, beside those of encrypted keys.
+/// Internal key properties that are never returned as user metadata. Those for encryption are
+/// listed elsewhere.
 const INTERNAL: [&str; 5] = [ETAG, OBJECT_ACL, INITIATOR, "hsyncClientId", "leaseRecovery"];
-/// Properties of one version, which a copy does not have.
+/// The properties that belong to one version of an object, and that a copy does not inherit.
 pub const OF_VERSION: [&str; 7] =
     [VERSION_ID, VERSION_POSITION, DELETE_MARKER, COMMIT_TIME, LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD];
 
-/// The properties that a request gives.
+/// Returns the key properties for the standard headers and user metadata of a request.
 ///
 /// # Errors
-/// There are too many.
+/// The user metadata exceeds its size limit.
 pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
     let mut properties = BTreeMap::new();
     let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).trim().to_owned();
@@ -78,13 +82,15 @@ pub fn of_request(headers: &HeaderMap) -> S3Result<BTreeMap<String, String>> {
     Ok(properties)
 }
 
-/// The property for an entry of user metadata. Most keep their name, as with Java's gateway.
+/// Returns the property name for a user metadata entry. Names are stored unchanged, as by Java
+/// Ozone's gateway, unless they are reserved.
 fn property_of(name: &str) -> String {
     let is_reserved = name.starts_with(CHECKSUM) || gdpr::INTERNAL.contains(&name);
     if is_reserved { format!("{ESCAPE}{name}") } else { name.to_owned() }
 }
 
-/// How SDKs send a body is no property of the object.
+/// Removes `aws-chunked` from `Content-Encoding`, because it describes the transfer and not the
+/// object.
 fn without_chunks(encoding: &str) -> String {
     let codings = encoding.split(',').filter(|coding| coding.trim() != "aws-chunked");
     codings.collect::<Vec<_>>().join(",").trim().to_owned()
@@ -95,7 +101,8 @@ pub fn has_user_metadata(properties: &BTreeMap<String, String>) -> bool {
     headers(properties, false).keys().any(|name| name.as_str().starts_with(OWN))
 }
 
-/// The headers of an object with these properties. Checksums go only to who asks for them.
+/// Returns the response headers for an object with these properties. Checksum headers are included
+/// only if `with_checksums` is set.
 pub fn headers(properties: &BTreeMap<String, String>, with_checksums: bool) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let default = ("content-type".to_owned(), "binary/octet-stream".to_owned());
@@ -124,7 +131,7 @@ pub fn headers(properties: &BTreeMap<String, String>, with_checksums: bool) -> H
         Some((name, value.clone()))
     });
     for (name, value) in std::iter::once(default).chain(kept) {
-        // What was written otherwise than by S3 may be no header.
+        // Skip properties that are not valid HTTP headers; APIs other than S3 can write them.
         if let (Ok(name), Ok(value)) =
             (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()))
         {

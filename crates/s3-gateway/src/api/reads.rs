@@ -27,7 +27,8 @@ use crate::service::{Service, time};
 use crate::sse::customer_keys::{self, CustomerKey};
 use crate::sse::encryption;
 
-/// A piece on its way to a client; the last one outlives its reader.
+/// A piece of response data that holds the download's memory reservation until it is sent. The last
+/// piece outlives the reader.
 struct Sent {
     data: Bytes,
     _share: Arc<Share>,
@@ -39,7 +40,7 @@ impl AsRef<[u8]> for Sent {
     }
 }
 
-/// Data that are read as fast as the client takes them.
+/// Builds a streaming response body that reads the object only as fast as the client consumes it.
 fn body(reader: ObjectReader, share: Share, metrics: Arc<Metrics>) -> StreamingBlob {
     let state = (Box::new(reader), Arc::new(share), metrics);
     let pieces = stream::try_unfold(state, |(mut reader, share, metrics)| async move {
@@ -61,7 +62,8 @@ fn if_range_holds(headers: &HeaderMap, object: &KeySummary) -> bool {
     }
 }
 
-/// What a `GetObject` will read, as far as that is known before the lookup.
+/// Returns the byte range that a `GetObject` will read, as far as it is known before the key is
+/// looked up.
 fn extent(range: Option<Range>, headers: &HeaderMap) -> Extent {
     match range.filter(|_| !headers.contains_key(IF_RANGE)) {
         None => Extent::Whole,
@@ -73,7 +75,8 @@ fn extent(range: Option<Range>, headers: &HeaderMap) -> Extent {
     }
 }
 
-/// A part that does not exist is reported before a missing encryption key.
+/// Rejects a `partNumber` that the object does not have. This error takes precedence over that for
+/// a missing encryption key.
 fn check_part_number(parts: &[KeyPart], number: Option<i32>) -> S3Result<()> {
     if number.is_some_and(|number| attributes::part(parts, 0, number).is_none()) {
         return Err(S3Error::new(S3ErrorCode::InvalidPart));
@@ -81,7 +84,7 @@ fn check_part_number(parts: &[KeyPart], number: Option<i32>) -> S3Result<()> {
     Ok(())
 }
 
-/// The bytes of an object that a request asks for.
+/// The bytes of an object that a request selects with `Range` or `partNumber`.
 struct Selection {
     bytes: ops::Range<u64>,
     /// The value of `Content-Range`, if the response is partial.
@@ -120,7 +123,8 @@ impl Selection {
         (self.bytes.end - self.bytes.start).cast_signed()
     }
 
-    /// The headers for the object's properties. A range has no checksum, and a part has its own.
+    /// Returns the response headers for the object's properties. A byte range gets no checksum, and
+    /// a part gets the checksum of that part.
     fn headers(
         &self,
         object: &Object,
@@ -156,7 +160,8 @@ impl Selection {
     }
 }
 
-/// When the object was written, in milliseconds since 1970, if `Last-Modified` was set to an earlier time.
+/// The response header with the time at which the object was written, in milliseconds since 1970.
+/// It is sent only if `Last-Modified` was set to an earlier time.
 const COMMIT_TIME_HEADER: &str = "x-ozonide-commit-time";
 
 fn commit_time(Object { key, .. }: &Object) -> u64 {

@@ -1,9 +1,10 @@
-//! Storage classes: how the data of an object are replicated, as Java's gateway has them.
+//! Maps S3 storage classes to replication configs, as Java Ozone's gateway does.
 //!
 //! ```text
 //!  STANDARD  three replicas      REDUCED_REDUNDANCY  one      STANDARD_IA  erasure coded
 //! ```
-//! Some clients send `STANDARD` with every upload, so it is the same as no class unless that means erasure coding.
+//! Some clients send `STANDARD` with every upload, so it selects the default replication config,
+//! unless that default is erasure coding.
 
 use hdds_types::{ReplicationConfig, ReplicationFactor};
 use http::HeaderMap;
@@ -12,16 +13,17 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
 use crate::service::Service;
 
-/// Names the erasure coding of `STANDARD_IA`.
+/// The request header that selects the EC scheme for the storage class `STANDARD_IA`.
 const EC_HEADER: &str = "x-amz-meta-storage-config";
 const CLASS_HEADER: &str = "x-amz-storage-class";
 const EC_DEFAULT: &str = "rs-3-2-1024k";
 
 impl Service {
-    /// The replication that a request asks for; else what the gateway is set to, or `None`: the bucket decides.
+    /// Returns the replication config for the request's storage class, or else the gateway's
+    /// configured one. `None` leaves the choice to the bucket.
     ///
     /// # Errors
-    /// There is no such class or erasure coding.
+    /// The storage class or the EC scheme is invalid.
     pub(crate) async fn replication_of<T>(
         &self,
         request: &S3Request<T>,
@@ -30,7 +32,7 @@ impl Service {
         let configured = self.settings.replication;
         let mut default = configured;
         if default.is_none() && request.headers.contains_key(CLASS_HEADER) {
-            // The write itself reports a missing bucket.
+            // Ignore a failed lookup: the write itself reports a missing bucket.
             default =
                 self.bucket_of_request(request, bucket).await.ok().and_then(|it| it.replication);
         }
@@ -75,7 +77,7 @@ fn of_request(
     }
 }
 
-/// The class of an object.
+/// Returns the S3 storage class that corresponds to a replication config.
 pub fn class(replication: Option<ReplicationConfig>) -> &'static str {
     match replication {
         Some(ReplicationConfig::Ec(_)) => StorageClass::STANDARD_IA,
@@ -86,7 +88,8 @@ pub fn class(replication: Option<ReplicationConfig>) -> &'static str {
     }
 }
 
-/// The same in the head of an answer, which leaves the usual one out.
+/// Returns the storage class for the `x-amz-storage-class` response header, which is omitted for
+/// `STANDARD`.
 pub fn response_header(replication: Option<ReplicationConfig>) -> Option<StorageClass> {
     let class = class(replication);
     (class != StorageClass::STANDARD).then(|| StorageClass::from_static(class))

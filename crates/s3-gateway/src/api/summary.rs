@@ -1,20 +1,24 @@
-//! The size and ETag that S3 reports for a key.
+//! Computes the size and ETag that S3 reports for a key.
 //!
-//! An encrypted object stores more bytes than it has, and a key that another API wrote has no stored ETag.
+//! The stored size of an encrypted object exceeds its plaintext size, and a key that was written
+//! through another API has no stored ETag.
 
 use md5::{Digest, Md5};
 use om_proto::object::{self, ENCRYPTION_FORMAT, PART_SIZES};
 use ozone_client::key::{Key, KeySummary};
 
-/// Ends a derived ETag. Clients take no ETag with a dash for an MD5, and without a number it counts no parts.
+/// The suffix of a derived ETag. The dash keeps clients from treating the ETag as an MD5, and the
+/// lack of a number keeps them from reading a part count.
 const DERIVED: &str = "-key";
 
-/// Whether the gateway derived an ETag, so that the Ozone Manager cannot compare it.
+/// Whether an ETag was derived by the gateway. Such an ETag is not stored, so the OM cannot compare
+/// it.
 pub(crate) fn is_derived(etag: &str) -> bool {
     etag.ends_with(DERIVED)
 }
 
-/// An ETag from the fields that both listings and lookups return. A directory is an empty object.
+/// Derives an ETag for a key without one, from fields that both listings and lookups return. A
+/// directory gets the ETag of an empty object.
 fn derive(summary: &KeySummary) -> String {
     if !summary.is_file {
         return hex::encode(Md5::digest([]));
@@ -26,7 +30,8 @@ fn derive(summary: &KeySummary) -> String {
     hex::encode(digest.finalize()) + DERIVED
 }
 
-/// For a row of a listing, which has the plaintext size already.
+/// Adds a derived ETag to a summary that has none. This suffices for a listing entry, which already
+/// has the plaintext size.
 pub(crate) fn with_etag(mut summary: KeySummary) -> KeySummary {
     if summary.etag.is_none() {
         summary.etag = Some(derive(&summary));
@@ -34,7 +39,7 @@ pub(crate) fn with_etag(mut summary: KeySummary) -> KeySummary {
     summary
 }
 
-/// For a key with its properties.
+/// Returns the summary of a looked-up key as S3 reports it: with an ETag and the plaintext size.
 pub(crate) fn of_key(key: &Key) -> KeySummary {
     let mut summary = with_etag(key.summary.clone());
     if key.metadata.contains_key(ENCRYPTION_FORMAT) {

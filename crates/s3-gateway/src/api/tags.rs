@@ -1,4 +1,4 @@
-//! Tags of objects.
+//! Object tagging: the validation of tags, and the operations that get, put and delete them.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use crate::api::versions;
 use crate::http::errors;
 use crate::service::Service;
 
-/// As at AWS.
+/// The maximum number of tags on an object, as at AWS.
 const TAGS_MAX: usize = 10;
 
-/// `a=1&b=2`, as the header has it.
+/// Parses and validates the `x-amz-tagging` header, which has the form `a=1&b=2`.
 pub(crate) fn tags_of(header: Option<&str>) -> S3Result<BTreeMap<String, String>> {
     let pairs = form_urlencoded::parse(header.unwrap_or_default().as_bytes()).into_owned();
     let tags: Vec<Tag> =
@@ -23,7 +23,7 @@ pub(crate) fn tags_of(header: Option<&str>) -> S3Result<BTreeMap<String, String>
     checked(tags, TAGS_MAX)
 }
 
-/// Tags make sense, and are not more than that.
+/// Validates the keys and values of tags, and rejects more than `most` tags.
 pub(crate) fn checked(tags: Vec<Tag>, most: usize) -> S3Result<BTreeMap<String, String>> {
     let count = tags.len();
     let reject = |text: &str| Err(S3Error::with_message(S3ErrorCode::InvalidTag, text.to_owned()));
@@ -61,7 +61,7 @@ pub(crate) fn checked(tags: Vec<Tag>, most: usize) -> S3Result<BTreeMap<String, 
 }
 
 impl Service {
-    /// Gives a version other tags; says which one, if it was named.
+    /// Replaces the tags of an object version. Returns the version id if the request named one.
     async fn tag(
         &self,
         client: &OzoneClient,

@@ -1,4 +1,4 @@
-//! ListMultipartUploads.
+//! `ListMultipartUploads`: lists the incomplete multipart uploads of a bucket.
 
 use ozone_client::key::listing::Query;
 use s3s::dto::*;
@@ -31,7 +31,8 @@ impl Service {
         let last = last.filter(|last| page.next_marker.as_ref() == Some(&last.key));
         let mut next_upload_id_marker = last.map(|last| last.id.clone());
         if let Some(group) = page.next_marker.as_ref().filter(|_| last.is_none()) {
-            // The page ends with a common prefix, for which its first upload stands.
+            // The page ends with a common prefix. Use the id of the first upload under it as the
+            // marker.
             let first =
                 client.upload_listing(self.volume(), &input.bucket, Query::new(group, "", 1));
             next_upload_id_marker = first.await.map_err(errors::of)?.items.pop().map(|it| it.id);

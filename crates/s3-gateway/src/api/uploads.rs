@@ -1,4 +1,5 @@
-//! Multipart uploads.
+//! Multipart uploads: `CreateMultipartUpload`, `UploadPart`, `ListParts` and
+//! `AbortMultipartUpload`.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -24,9 +25,9 @@ use crate::sse::customer_keys::{self, ALGORITHM, CustomerKey};
 use crate::sse::encryption;
 use crate::sse::secret::decrypt_checksums;
 
-/// Names the checksum algorithm of an upload.
+/// The request header that selects the checksum algorithm of a multipart upload.
 pub(crate) const ALGORITHM_HEADER: &str = "x-amz-checksum-algorithm";
-/// Parts of an upload, as at AWS.
+/// The maximum number of parts in a multipart upload, as at AWS.
 const PARTS_MAX: i32 = 10_000;
 
 pub(crate) fn number(part: i32) -> S3Result<u32> {
@@ -41,7 +42,7 @@ fn initiator(name: &str) -> Initiator {
     Initiator { id: Some(name.to_owned()), display_name: Some(name.to_owned()) }
 }
 
-/// How many an answer may have.
+/// Returns the page size of `ListParts`: the value of `max-parts`, with 1000 as default and limit.
 fn most(asked: Option<i32>) -> S3Result<u32> {
     let count = u32::try_from(asked.unwrap_or(1000));
     let count = count.map_err(|_| S3Error::new(S3ErrorCode::InvalidArgument))?;
@@ -54,7 +55,8 @@ pub(crate) fn plaintext_size(upload: &BTreeMap<String, String>, stored: u64) -> 
     object::plaintext_size(stored).filter(|_| is_segmented).unwrap_or(stored)
 }
 
-/// The checksum that each part of an upload gets. SSE-C gets none by default: its completion would need the key.
+/// Returns the checksum to compute for each part of an upload. SSE-C uploads get none by default,
+/// because the completion would then need the customer key.
 pub(crate) fn checksum_of_part(
     wanted: Option<Wanted>,
     customer: Option<&CustomerKey>,
@@ -106,7 +108,8 @@ impl Service {
         self.open_object(&request, &request.input.bucket, &mut metadata).await?;
         let secret = self.encrypt(&request, &request.input.bucket, &mut metadata).await?;
         if secret.is_some() {
-            // Only it tells with what the parts have to be encrypted.
+            // Only an OM with versioning support returns the upload properties that are needed to
+            // encrypt each part.
             self.check_versions(&client, &request.input.bucket).await?;
         }
         let customer = CustomerKey::of(&request.headers, customer_keys::OWN)?;
@@ -225,14 +228,16 @@ impl Service {
         let next = found.parts.last().filter(|_| found.has_more);
         let next = next.and_then(|part| signed(part.number));
         let wanted = Wanted::of_upload(&found.properties);
-        // Without the key, the parts are listed without their encrypted checksums.
+        // If the encryption key is unavailable, the parts are listed without their encrypted
+        // checksums.
         let secret = match CustomerKey::of(&request.headers, customer_keys::OWN)? {
             Some(customer) => self.secret(&found.properties, Some(&customer)).await?,
             None => self.secret(&found.properties, None).await.ok().flatten(),
         };
         let shown = found.parts.into_iter().map(|mut part| {
             decrypt_checksums(secret.as_ref(), &mut part.checksums);
-            // Beside the client's checksum, the default one serves only the completion.
+            // If the client sent its own checksum, hide the default one, which only the completion
+            // uses.
             if part.checksums.len() > 1 {
                 part.checksums.remove(checksums::DEFAULT);
             }

@@ -1,4 +1,5 @@
-//! ListObjectVersions. In a bucket that never kept versions, each object is its own version `null`.
+//! `ListObjectVersions`. In a bucket that never had versioning, each object is listed with the
+//! version id `null`.
 
 use om_proto::s3::{NULL_VERSION, VERSIONING};
 use ozone_client::key::KeySummary;
@@ -78,7 +79,8 @@ async fn versioned(
     Ok(Page { rows, common_prefixes: page.common_prefixes, next_marker: page.next_marker, last_id })
 }
 
-/// The newer versions that the previous page listed may have been deleted since.
+/// Asks the OM whether `version` is the current version of its key. This is needed at the start of
+/// a page, because the newer versions on the previous page may have been deleted since.
 async fn is_latest(
     client: &OzoneClient,
     bucket: &Bucket,
@@ -121,8 +123,9 @@ fn split(rows: Vec<Row>, encoding: NameEncoding) -> (Vec<ObjectVersion>, Vec<Del
 #[derive(Clone)]
 struct RowOrder(Vec<bool>);
 
-/// `s3s` writes versions and delete markers as two lists. S3 interleaves them, newest first, and times in seconds do not let a client
-/// restore that order. Other responses stay as they are.
+/// Reorders a `ListObjectVersions` response so that versions and delete markers are interleaved,
+/// newest first, as in S3. `s3s` writes them as two lists, and timestamps in seconds do not let a
+/// client restore the order. Other responses are left unchanged.
 pub(crate) fn interleave(response: &mut http::Response<s3s::Body>) {
     let Some(RowOrder(order)) = response.extensions_mut().remove() else { return };
     let Some(body) = response.body().bytes().filter(|_| order.contains(&true)) else { return };

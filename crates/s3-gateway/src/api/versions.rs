@@ -1,7 +1,7 @@
-//! Versions of objects, in buckets that keep them.
+//! Versioning: the lookup of object versions, and the versioning configuration of buckets.
 //!
-//! The Ozone Manager keeps them beside the newest one, which is all that others than S3 see. Objects of other buckets have
-//! the version `null`.
+//! The OM stores noncurrent versions beside the current one, which is the only version that APIs
+//! other than S3 see. Objects in buckets without versioning have the version id `null`.
 
 use http::{HeaderMap, HeaderValue, StatusCode};
 use om_proto::Status;
@@ -21,14 +21,16 @@ use crate::service::Service;
 /// The property that a bucket has once `MfaDelete` was set, which can only be to `Disabled`.
 const MFA_DELETE: &str = "s3.mfa-delete";
 
-/// The version that an answer names: none where no versions are kept, unless it was asked for.
+/// Returns the version id to report in a response. An object written without versioning gets none,
+/// unless the request named a version.
 pub(crate) fn shown(version: &Version, asked: Option<&str>) -> Option<String> {
     let is_kept = [VERSION_ID, VERSION_POSITION];
     let is_kept = is_kept.iter().any(|name| version.key.metadata.contains_key(*name));
     (is_kept || asked.is_some()).then(|| version.id.clone())
 }
 
-/// There is nothing to read: the object was deleted.
+/// Builds the error for reading a delete marker: 405 if the request named its version id, and 404
+/// otherwise.
 fn deleted(marker: &Version, is_asked_for: bool) -> S3Error {
     let (code, status) = if is_asked_for {
         (S3ErrorCode::MethodNotAllowed, StatusCode::METHOD_NOT_ALLOWED)
@@ -46,7 +48,8 @@ fn deleted(marker: &Version, is_asked_for: bool) -> S3Error {
     error
 }
 
-/// Rejects what cannot be the id of a version. The longer ids of other stores are valid, and name no version.
+/// Rejects a malformed version id. The longer ids of other object stores are accepted, and match no
+/// version.
 pub(crate) fn check_version_id(id: &str) -> S3Result<()> {
     let is_digit = |c: u8| matches!(c, b'0'..=b'9' | b'a'..=b'f');
     let is_foreign = (26..=64).contains(&id.len())
@@ -59,7 +62,8 @@ pub(crate) fn check_version_id(id: &str) -> S3Result<()> {
 }
 
 impl Service {
-    /// An object in the version that is asked for, with its parts.
+    /// Looks up the version `asked` of an object, or else its current version, and returns it with
+    /// its parts.
     pub(crate) async fn find_version(
         &self,
         client: &OzoneClient,
@@ -71,7 +75,8 @@ impl Service {
         self.existing(client, (bucket, name), asked, found).await
     }
 
-    /// The version whose tags or lock a request is about. A delete marker has none, even if it is not named.
+    /// Looks up the version for a tagging or Object Lock request. A delete marker has neither tags
+    /// nor locks, and yields 405 even if the request does not name its version id.
     pub(crate) async fn find_properties(
         &self,
         client: &OzoneClient,
@@ -88,8 +93,9 @@ impl Service {
         }
     }
 
-    /// Why tags or a lock could not be changed: the Ozone Manager reports a missing version or a delete marker as a
-    /// missing key.
+    /// Returns the S3 error for a failed change of tags or Object Lock. The OM reports both a
+    /// missing version and a delete marker as a missing key, so the version is looked up to
+    /// distinguish them.
     pub(crate) async fn failed_change(
         &self,
         client: &OzoneClient,
@@ -106,7 +112,9 @@ impl Service {
         errors::of(error)
     }
 
-    /// What the Ozone Manager found for a name, if that is the object of this name ([`super::object_names`]).
+    /// Converts the result of an OM lookup to S3 semantics. Fails for a delete marker, for a
+    /// directory that is not an object, and for a key whose name differs from `name`
+    /// ([`super::object_names`]).
     pub(crate) async fn existing(
         &self,
         client: &OzoneClient,
@@ -179,7 +187,7 @@ impl Service {
         Ok(S3Response::new(PutBucketVersioningOutput::default()))
     }
 
-    /// The Ozone Manager keeps versions; those of Java do not.
+    /// Fails with `NotImplemented` unless the OM supports versioning. Java OMs do not.
     pub(crate) async fn check_versions(&self, client: &OzoneClient, bucket: &str) -> S3Result<()> {
         if client.knows_versions(self.volume(), bucket).await {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Who calls: the access key of a signature, which is taken off the request.
+//! Identifies the caller by the access key in a request's signature, and removes the signature from
+//! the request.
 
 use std::sync::Arc;
 
@@ -14,24 +15,24 @@ use crate::http::error_response::EXPIRED;
 use crate::http::errors::invalid_argument;
 use crate::http::query;
 
-/// Whoever sent a request.
+/// The user on whose behalf a request runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Caller {
-    /// The access key, which is the user's name: in this name the Ozone Manager is asked.
+    /// The access key, which is also the user name. Requests to the OM are made as this user.
     pub id: Arc<str>,
-    /// Who owns what is written, if that is somebody else.
+    /// The user who will own written objects, if different from `id`.
     pub writer: Option<Arc<str>>,
-    /// What he has signed, where the Ozone Manager wants to see it with each request.
+    /// The request's signature, if the OM must verify it with each request.
     pub signed: Option<Arc<Signed>>,
 }
 
 impl Caller {
-    /// With this access key.
+    /// Creates a caller with the access key `id`.
     pub fn new(id: impl Into<Arc<str>>) -> Self {
         Self { id: id.into(), writer: None, signed: None }
     }
 
-    /// A client in his name.
+    /// Returns a client that sends requests on behalf of this caller.
     pub fn client(&self, client: &OzoneClient) -> OzoneClient {
         match &self.signed {
             Some(signed) => client
@@ -42,10 +43,11 @@ impl Caller {
     }
 }
 
-/// Where signatures count, a request names nobody but whose signature is checked.
+/// Checks that the caller's access key is the one whose signature is verified. Used only if
+/// signature verification is enabled.
 ///
 /// # Errors
-/// It mixes fields of two kinds of signature, or lacks some.
+/// The request mixes fields of two kinds of signature, or lacks some.
 pub fn check_signer(caller: Option<&Caller>, signed: Option<&Signed>) -> S3Result<()> {
     if caller.map(|caller| &*caller.id) == signed.map(|signed| signed.id.as_str()) {
         return Ok(());
@@ -56,10 +58,10 @@ pub fn check_signer(caller: Option<&Caller>, signed: Option<&Signed>) -> S3Resul
     ))
 }
 
-/// A week, as at AWS.
+/// The longest validity of a presigned URL in seconds: one week, as at AWS.
 const PRESIGNED_SECONDS_MAX: i64 = 604_800;
 
-/// What presigned URLs add, in lower case.
+/// The query parameters that carry the signature of a presigned URL, in lower case.
 const SIGNED: [&str; 11] = [
     "x-amz-algorithm",
     "x-amz-credential",
@@ -84,17 +86,18 @@ pub fn malformed_query(text: &'static str) -> S3Error {
     S3Error::with_message(S3ErrorCode::AuthorizationQueryParametersError, text)
 }
 
-/// What [`malformed_query`] says of `X-Amz-Credential`.
+/// The message for [`malformed_query`] if `X-Amz-Credential` is invalid.
 pub const MALFORMED_CREDENTIAL: &str =
     "the credential must be KEY/YYYYMMDD/REGION/SERVICE/aws4_request";
-/// What [`malformed_query`] says of a missing part.
+/// The message for [`malformed_query`] if a signature parameter is missing.
 pub const INCOMPLETE_QUERY: &str = "Query-string authentication version 4 requires the X-Amz-Algorithm, X-Amz-Credential, \
     X-Amz-Signature, X-Amz-Date, X-Amz-SignedHeaders, and X-Amz-Expires parameters; version 2 requires AWSAccessKeyId, Signature and Expires";
 
-/// Takes the signature off a request; `None` if it has none.
+/// Removes the signature from a request without verifying it, and returns the caller that it names.
+/// Returns `None` for an anonymous request.
 ///
 /// # Errors
-/// It makes no sense, or a presigned URL has expired.
+/// The signature is malformed, or a presigned URL has expired.
 pub fn identify(parts: &mut Parts, now: DateTime<Utc>) -> S3Result<Option<Caller>> {
     let given = parts.headers.remove(AUTHORIZATION);
     let id = match given.filter(|header| !header.is_empty()) {
@@ -121,7 +124,8 @@ pub fn identify(parts: &mut Parts, now: DateTime<Utc>) -> S3Result<Option<Caller
     Ok(Some(Caller::new(id)))
 }
 
-/// `AWS4-HMAC-SHA256 Credential=KEY/20261222/us-east-1/s3/aws4_request, …`, or `AWS KEY:signature`.
+/// Extracts the access key from an `Authorization` header: `AWS4-HMAC-SHA256 Credential=KEY/…` or
+/// `AWS KEY:signature`.
 fn from_header(header: &str) -> Option<String> {
     let (kind, rest) = header.trim().split_once(' ')?;
     match kind {
@@ -134,7 +138,8 @@ fn from_header(header: &str) -> Option<String> {
     }
 }
 
-/// The key of `KEY/date/region/service/aws4_request`; keys may have slashes.
+/// Extracts the access key from the credential `KEY/date/region/service/aws4_request`. The access
+/// key may contain slashes.
 pub fn scope(credential: &str) -> Option<String> {
     let mut parts = credential.rsplitn(5, '/');
     let is_scope = parts.next() == Some("aws4_request");
@@ -161,7 +166,7 @@ fn from_query(pairs: &[(String, String)], now: DateTime<Utc>) -> S3Result<Option
         let seconds = get("X-Amz-Expires").ok_or_else(malformed)?.parse();
         let seconds = seconds.map_err(|_| malformed_query("X-Amz-Expires should be a number"))?;
         if !(0..=PRESIGNED_SECONDS_MAX).contains(&seconds) {
-            // AWS returns 400; ceph/s3-tests wants 403.
+            // AWS returns 400 for an invalid expiry, but ceph/s3-tests expects 403.
             let mut error = malformed_query("X-Amz-Expires must be from 0 to 604800 seconds");
             error.set_status_code(http::StatusCode::FORBIDDEN);
             return Err(error);

@@ -1,5 +1,5 @@
-//! Calls about users, of IAM and STS: who asks, and the policies of users, beside those of buckets. Users are those who have a secret;
-//! `ozone s3` makes them.
+//! The IAM and STS actions that the gateway serves: caller identity, user policies and temporary
+//! credentials. A user is an access key with an S3 secret; `ozone s3` creates them.
 
 use std::collections::BTreeMap;
 
@@ -22,16 +22,18 @@ use crate::http::context::RequestContext;
 use crate::http::errors;
 use s3_policy::{AccessRequest, Verdict};
 
-/// More than all policies of a user, as a form writes them.
+/// The maximum size of an IAM or STS request body in bytes. It exceeds the form-encoded size of all
+/// policies of a user.
 const BYTES_MAX: usize = 256 << 10;
-/// Of a temporary key: it travels in a header of each request.
+/// The maximum size of a session policy in bytes. The policy is part of the session token, which is
+/// sent in a header of every request.
 const POLICY_MAX: usize = 4096;
-/// As at AWS.
+/// The maximum length of a policy name in characters, as at AWS.
 const NAME_MAX: usize = 128;
 const USERS: &str = "arn:aws:iam:::user/";
 const NAMESPACE: &str = "https://iam.amazonaws.com/doc/2010-05-08/";
 
-/// The fields of a call.
+/// The form parameters of an IAM or STS request, by name.
 pub type IamParameters = BTreeMap<String, String>;
 
 fn s3_error(code: &'static str, status: StatusCode, text: impl Into<String>) -> S3Error {
@@ -48,17 +50,18 @@ fn missing(text: impl Into<String>) -> S3Error {
     s3_error("NoSuchEntity", StatusCode::NOT_FOUND, text)
 }
 
-/// Whether a request is no call of S3.
+/// Whether a request is for IAM or STS instead of S3: a URL-encoded form posted to `/`.
 pub fn is_asked(parts: &Parts) -> bool {
     let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let is_form = kind.is_some_and(|kind| kind.starts_with("application/x-www-form-urlencoded"));
     parts.method == Method::POST && parts.uri == "/" && is_form
 }
 
-/// Reads the fields. What the client has signed is the sum over them.
+/// Reads the form parameters from the body. Sets `x-amz-content-sha256` to the hash of the body,
+/// because the client's signature covers that hash.
 ///
 /// # Errors
-/// They are too long.
+/// The body is too large or cannot be read.
 pub async fn read(parts: &mut Parts, body: axum::body::Body) -> S3Result<IamParameters> {
     let body = Limited::new(body, BYTES_MAX).collect().await;
     let body = body.map_err(|error| invalid(format!("failed to parse the request: {error}")))?;
@@ -84,7 +87,9 @@ fn of(error: ClientError, user: &str) -> S3Error {
     }
 }
 
-/// Who asks: in his own name, if his policies do not let him do more.
+/// Returns the client with which to perform an IAM action on `user`: the gateway's own if the
+/// caller's policies allow the action, and the caller's if no policy applies. An explicit Deny is
+/// an error.
 fn client_of(
     client: &OzoneClient,
     parts: &Parts,
@@ -117,10 +122,11 @@ fn tagged(name: &str, text: &str) -> String {
     format!("<{name}>{text}</{name}>")
 }
 
-/// Answers who signed the call, if that is what it wants to know (`GetCallerIdentity` of STS). Each user is an account of his own.
+/// Serves the STS action `GetCallerIdentity`, and returns `None` for other actions. Each user is
+/// reported as a separate account.
 ///
 /// # Errors
-/// Nobody signed it.
+/// The request is anonymous.
 pub fn who_asks(parts: &Parts, call: &IamParameters) -> S3Result<Option<(String, String)>> {
     const ACTION: &str = "GetCallerIdentity";
     if call.get("Action").map(String::as_str) != Some(ACTION) {
@@ -132,10 +138,10 @@ pub fn who_asks(parts: &Parts, call: &IamParameters) -> S3Result<Option<(String,
     Ok(Some((ACTION.to_owned(), arn + &tagged("UserId", id) + &tagged("Account", id))))
 }
 
-/// Does what a call wants. Returns the name of the call, and what is found.
+/// Performs an IAM or STS action. Returns the action's name and the XML of its result.
 ///
 /// # Errors
-/// Nobody may do it, or there is no such user or policy.
+/// The action is denied, invalid or unsupported, or the user or policy does not exist.
 pub async fn answer(
     client: &OzoneClient,
     keys: &Keys,
@@ -195,7 +201,8 @@ pub async fn answer(
     Ok((action.to_owned(), found))
 }
 
-/// Rejects what would limit a session if it were supported: ignoring it would give the session all the permissions of its user.
+/// Rejects session restrictions that are unsupported or empty. Ignoring them would give the session
+/// all permissions of its user.
 fn check_session_limits(call: &IamParameters) -> S3Result<()> {
     let arn = call.iter().find(|(name, _)| name.starts_with("PolicyArns."));
     if let Some((_, arn)) = arn {
@@ -209,13 +216,14 @@ fn check_session_limits(call: &IamParameters) -> S3Result<()> {
     Ok(())
 }
 
-/// The text to store of a user policy or session policy.
+/// Validates a user policy or session policy, and returns the text to store.
 fn validated(document: &str) -> S3Result<String> {
     s3_policy::validate_user_policy(document)
         .map_err(|text| s3_error("MalformedPolicyDocument", StatusCode::BAD_REQUEST, text))
 }
 
-/// A key with the rights of the caller, or fewer, for a while. There are no roles; their names are only told again.
+/// Issues temporary credentials with the caller's permissions, optionally restricted by a session
+/// policy. Roles do not exist; a role ARN is only echoed in the response.
 async fn temporary_key<'a>(
     keys: &Keys,
     parts: &Parts,
@@ -260,7 +268,7 @@ async fn policies(asker: &OzoneClient, user: &str) -> S3Result<BTreeMap<String, 
     asker.s3_user_policies(user).await.map_err(|error| of(error, user))
 }
 
-/// The answer as IAM words it.
+/// Builds the HTTP response for the result or error of an action, in IAM's XML format.
 pub fn complete(answered: S3Result<(String, String)>, id: &str) -> Response<Body> {
     let id = tagged("RequestId", id);
     let (status, text) = match answered {

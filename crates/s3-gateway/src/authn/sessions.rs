@@ -1,7 +1,10 @@
-//! Temporary keys (`AssumeRole` and `GetSessionToken` of STS): a user's rights for a while, or fewer of them.
+//! Temporary credentials (STS `AssumeRole` and `GetSessionToken`), which grant some or all of a
+//! user's permissions for a limited time.
 //!
-//! Nothing is kept of them. The token says whose key it is, how long it counts and what it may do; the secret is what the user's own
-//! secret makes of the token. So a changed token has another secret, and all temporary keys of a user end when his own key is revoked.
+//! Sessions are not stored. The session token holds the user, the expiry and the session policy,
+//! and the temporary secret is the token's signature under the user's own secret. So a modified
+//! token has a different secret, and revoking a user's access key invalidates all their temporary
+//! credentials.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,24 +13,25 @@ use http::request::Parts;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use serde::{Deserialize, Serialize};
 
-/// How long a key can count, in seconds, as at AWS.
+/// The allowed lifetime of temporary credentials in seconds, as at AWS.
 pub const SECONDS: std::ops::RangeInclusive<i64> = 900..=129_600;
-/// What a user's secret signs for a token begins with this, as no request does.
+/// The prefix of the string that is signed to derive a temporary secret. No request's string to
+/// sign begins with it.
 const BEGINNING: &str = "ozonide temporary key\n";
 const HEADER: &str = "x-amz-security-token";
 
-/// What a token says.
+/// The contents of a session token.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Session {
-    /// Whose rights they are.
+    /// The user whose permissions the session has.
     pub user: String,
-    /// Seconds since 1970.
+    /// The expiry time, in seconds since 1970.
     pub until: i64,
-    /// What may be done at most.
+    /// The session policy, which limits the user's permissions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
-    /// Makes each key another one.
+    /// A random value that makes each session's token and secret unique.
     pub number: String,
 }
 
@@ -36,15 +40,15 @@ fn s3_error(code: S3ErrorCode, text: &str) -> S3Error {
 }
 
 impl Session {
-    /// As clients send it back.
+    /// Encodes the session as the token that clients send with each request.
     pub fn to_token(&self) -> String {
         URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).unwrap_or_default())
     }
 
-    /// What a client has sent.
+    /// Decodes the session token that a client sent with the access key `user`.
     ///
     /// # Errors
-    /// It is no token, is another user's, or counts no longer.
+    /// The token is malformed, belongs to another user, or has expired.
     pub fn read(token: &str, user: &str, now: DateTime<Utc>) -> S3Result<Self> {
         let read = URL_SAFE_NO_PAD.decode(token).ok();
         let read: Option<Self> = read.and_then(|text| serde_json::from_slice(&text).ok());
@@ -66,12 +70,12 @@ impl Session {
     }
 }
 
-/// What the user's secret signs to make that of the temporary key.
+/// Returns the string that the user's secret signs to derive the temporary secret for `token`.
 pub fn text_of(token: &str) -> String {
     format!("{BEGINNING}{token}")
 }
 
-/// The token of a request, in its head or its URL.
+/// Returns the session token of a request, from its headers or its query.
 pub fn token_of(parts: &Parts) -> Option<String> {
     if let Some(token) = parts.headers.get(HEADER) {
         return token.to_str().ok().map(str::to_owned);

@@ -1,8 +1,9 @@
-//! What a request is signed for, as AWS defines it: the text that both sides put together, and the signature of it.
+//! AWS request signatures: parses them, and builds the string to sign that client and gateway both
+//! compute.
 //!
 //! ```text
-//!  version 4   headers or query   HMAC-SHA256 under a key that is made for one day, region and service
-//!  version 2   headers or query   HMAC-SHA1 under the secret itself: URLs that older SDKs make
+//!  version 4   headers or query   HMAC-SHA256 under a key derived for one day, region and service
+//!  version 2   headers or query   HMAC-SHA1 under the secret itself; older SDKs presign URLs with it
 //! ```
 
 use std::collections::BTreeMap;
@@ -21,15 +22,16 @@ use crate::authn::caller::{INCOMPLETE_QUERY, MALFORMED_CREDENTIAL, malformed_que
 use crate::http::query;
 use crate::resource::Resource;
 
-/// What AWS leaves as it is in names and values of a query.
+/// The characters that SigV4 percent-encodes in query names and values: all but letters, digits and
+/// `-_.~`.
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-/// The same in a path.
+/// The characters that SigV4 percent-encodes in a path: as in a query, except for `/`.
 const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const TIME: &str = "%Y%m%dT%H%M%SZ";
-/// How far the clock of a client may be off.
+/// The maximum clock skew between client and gateway, in minutes.
 const SKEW_MINUTES: i64 = 15;
-/// Parts of a query that version 2 signs.
+/// The query parameters that Signature Version 2 includes in the string to sign.
 const SUBRESOURCES: [&str; 36] = [
     "accelerate",
     "acl",
@@ -69,7 +71,7 @@ const SUBRESOURCES: [&str; 36] = [
     "website",
 ];
 
-/// The day, region and service that a key of version 4 is for.
+/// The SigV4 credential scope: the day, region and service for which a signing key is valid.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Scope {
     pub day: String,
@@ -78,19 +80,20 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// The key of a secret for this scope.
+    /// Derives the signing key for this scope from a secret access key.
     pub fn signing_key(&self, secret: &str) -> s3_signature::SigningKey {
         s3_signature::SigningKey::derive(secret, &self.day, &self.region, &self.service)
     }
 
-    /// Of `KEY/20261222/us-east-1/s3/aws4_request`.
+    /// Parses the scope of a credential such as `KEY/20261222/us-east-1/s3/aws4_request`.
     pub fn of(credential: &str) -> Option<Self> {
         let mut parts = credential.rsplitn(5, '/').skip(1).map(str::to_owned);
         let (service, region, day) = (parts.next()?, parts.next()?, parts.next()?);
         Some(Self { day, region, service })
     }
 
-    /// A key of one day signs only requests of that day.
+    /// Checks that the scope's day is that of the request time `time`, and that the gateway serves
+    /// the scope's service.
     fn validate(&self, time: &str) -> Result<(), &'static str> {
         if time.get(..8) != Some(&self.day) {
             return Err("the date of the credential scope does not match X-Amz-Date");
@@ -106,27 +109,28 @@ impl Scope {
     }
 }
 
-/// How a request is signed.
+/// The signature version of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Version 4; the time of the request belongs to the signatures of chunks.
+    /// SigV4. The request time is kept because the signatures of body chunks cover it.
     V4 { scope: Scope, time: String },
-    /// Version 2.
+    /// The legacy Signature Version 2, which uses HMAC-SHA1.
     V2,
 }
 
-/// What somebody has signed.
+/// The parsed signature of a request, with the data needed to verify it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Signed {
-    /// The access key.
+    /// The access key of the signer.
     pub id: String,
-    /// How.
+    /// The signature version.
     pub kind: Kind,
-    /// What.
+    /// The string to sign, which the gateway computed from the request.
     pub text: String,
-    /// The signature, as it came.
+    /// The signature as the client sent it.
     pub signature: String,
-    /// What is said of the body.
+    /// The payload hash that was signed (`x-amz-content-sha256`); only for SigV4 in the
+    /// `Authorization` header.
     pub payload: Option<String>,
 }
 
@@ -143,7 +147,7 @@ fn encode(text: &str, set: &'static AsciiSet) -> String {
     percent_encoding::percent_encode(&bytes, set).to_string()
 }
 
-/// Names and values in the order of their written form.
+/// Returns the percent-encoded query parameters, sorted as the SigV4 canonical request requires.
 fn query_of(uri: &Uri) -> Vec<(String, String)> {
     let pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
     let written = |text: &str| utf8_percent_encode(text, IN_QUERY).to_string();
@@ -156,7 +160,7 @@ fn one_space(value: &str) -> String {
     value.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// What version 4 signs.
+/// Builds the SigV4 string to sign. `names` is the list of signed headers.
 fn text_of(parts: &Parts, time: &str, scope: &Scope, names: &str, payload: &str) -> String {
     let query = query_of(&parts.uri).into_iter().filter(|(name, _)| name != "X-Amz-Signature");
     let query: Vec<String> = query.map(|(name, value)| format!("{name}={value}")).collect();
@@ -173,7 +177,7 @@ fn text_of(parts: &Parts, time: &str, scope: &Scope, names: &str, payload: &str)
     format!("{ALGORITHM}\n{time}\n{}\n{sum}", scope.text())
 }
 
-/// The date of a request, in either of its headers, as version 4 writes it.
+/// Returns the request time from `X-Amz-Date` or `Date`, in the SigV4 format.
 fn time_of(headers: &HeaderMap) -> S3Result<String> {
     let given = header(headers, "x-amz-date").or_else(|| header(headers, "date"));
     let given = given.ok_or_else(|| {
@@ -195,7 +199,8 @@ fn check_clock(time: &str, now: DateTime<Utc>) -> S3Result<()> {
     Ok(())
 }
 
-/// Headers of S3 change what a request does: with one more, a URL that was signed for an upload would copy any object.
+/// Rejects unsigned `x-amz-*` headers, because they change what a request does. With one added
+/// header, a URL that was presigned for an upload could copy any object.
 fn check_all_signed(headers: &HeaderMap, names: &str) -> S3Result<()> {
     let mut own = headers
         .keys()
@@ -283,7 +288,8 @@ fn of_query(parts: &Parts, path: &str) -> S3Result<Option<Signed>> {
     Ok(Some(Signed { id, kind: Kind::V2, text, signature, payload: None }))
 }
 
-/// What version 2 signs; `date` is when a URL expires, or the date of the request.
+/// Builds the string to sign of Signature Version 2. `date` is the expiry of a presigned URL, or
+/// the date of the request.
 fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
     let mut given: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (name, value) in &parts.headers {
@@ -292,7 +298,7 @@ fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
     }
     let query = parts.uri.query().unwrap_or_default();
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
-        // A URL has headers in its query, such as the token of a temporary key.
+        // A presigned URL carries headers, such as the session token, in its query.
         if query::is_header(&name) {
             given.entry(name.to_ascii_lowercase()).or_insert_with(|| vec![value.into_owned()]);
         }
@@ -305,7 +311,7 @@ fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
     }
     text.push_str(path);
     if !path.trim_start_matches('/').contains('/') && !path.ends_with('/') {
-        // A bucket is written with a slash behind it.
+        // The canonical path of a bucket ends with a slash.
         text.push('/');
     }
     let query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
@@ -321,12 +327,13 @@ fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
     text
 }
 
-/// What a request is signed for; `None` if it is not signed.
+/// Parses the signature of a request and computes its string to sign. Returns `None` if the request
+/// is not signed.
 ///
 /// # Errors
-/// The signature makes no sense, or is too old.
+/// The signature is malformed or omits a header, or the request time is too far from `now`.
 pub fn of(parts: &Parts, domains: &[String], now: DateTime<Utc>) -> S3Result<Option<Signed>> {
-    // The bucket of a host belongs to what version 2 signs.
+    // Signature Version 2 signs the bucket as part of the path, also in virtual-hosted style.
     let bucket = Resource::is_in_host(&parts.headers, domains)
         .then(|| Resource::of(&parts.uri, &parts.headers, domains).bucket);
     let path = match bucket {
@@ -339,10 +346,10 @@ pub fn of(parts: &Parts, domains: &[String], now: DateTime<Utc>) -> S3Result<Opt
     }
 }
 
-/// Signs a request with all its headers, but not its body, as a client does with version 4.
+/// Signs a request with SigV4, as a client does. All headers are signed; the body is not.
 ///
 /// # Errors
-/// Access key or region cannot stand in a header.
+/// The access key or the region is not valid in a header value.
 pub fn sign(
     parts: &mut Parts,
     id: &str,
@@ -373,7 +380,8 @@ pub fn sign(
     Ok(())
 }
 
-/// What a form is signed for: its policy, as it came.
+/// Parses the signature of a POST Object form, whose fields `get` looks up. The string to sign is
+/// the `policy` field as it was sent.
 pub fn of_form(get: impl Fn(&str) -> Option<String>) -> Option<Signed> {
     let text = get("policy")?;
     if let (Some(credential), Some(signature)) = (get("x-amz-credential"), get("x-amz-signature")) {
@@ -386,13 +394,13 @@ pub fn of_form(get: impl Fn(&str) -> Option<String>) -> Option<Signed> {
 }
 
 impl Signed {
-    /// Whether this is the signature of the text, which is `right`.
+    /// Whether the client's signature equals the expected signature `right`.
     pub fn is(&self, right: &[u8]) -> bool {
         let given = match self.kind {
             Kind::V4 { .. } => hex::decode(&self.signature).ok(),
             Kind::V2 => STANDARD.decode(&self.signature).ok(),
         };
-        // The time that this takes says nothing of the right one.
+        // Compare in constant time, so that timing reveals nothing about the expected signature.
         given.is_some_and(|given| {
             given.len() == right.len()
                 && given.iter().zip(right).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
@@ -400,14 +408,15 @@ impl Signed {
     }
 }
 
-/// What the signature of a chunk is made of.
+/// Builds the string to sign of an `aws-chunked` chunk from the previous signature `before` and the
+/// chunk's SHA-256 `sum`.
 pub fn text_of_chunk(time: &str, scope: &Scope, before: &str, sum: &[u8]) -> String {
     let nothing = hex::encode(Sha256::digest(b""));
     let sum = hex::encode(sum);
     format!("{ALGORITHM}-PAYLOAD\n{time}\n{}\n{before}\n{nothing}\n{sum}", scope.text())
 }
 
-/// What the signature of the lines behind the last chunk is made of.
+/// Builds the string to sign of the trailers that follow the last `aws-chunked` chunk.
 pub fn text_of_trailers(time: &str, scope: &Scope, before: &str, sum: &[u8]) -> String {
     format!("{ALGORITHM}-TRAILER\n{time}\n{}\n{before}\n{}", scope.text(), hex::encode(sum))
 }

@@ -1,5 +1,6 @@
-//! Holds signatures against the secrets of users, which the Ozone Manager keeps. The gateway never sees one: it asks for what signs for one
-//! day, and keeps that for a while.
+//! Verifies request signatures against the S3 secrets that the OM stores. The gateway does not see
+//! a user's secret: it requests the SigV4 signing key for one day from the OM, and caches that key
+//! briefly.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,31 +19,32 @@ use crate::http::errors;
 use s3_authz::Principal;
 use s3_policy::Policy;
 
-/// For so long a key that was revoked goes on working.
+/// How long a signing key is cached, and so how long a revoked access key keeps working.
 const KEPT: Duration = Duration::from_secs(10);
 const KEPT_MAX: usize = 10_000;
-/// After this time an Ozone Manager of Java may have given way to one of ours.
+/// How long the gateway assumes that the OM is a Java one before it probes again. The OM may have
+/// been replaced by Ozonide's in the meantime.
 const JAVAS_FOR: Duration = Duration::from_secs(60);
 
-/// What a user may do, beside what buckets say.
+/// The identity-based permissions of a user, which apply in addition to bucket policies and ACLs.
 #[derive(Clone, Default)]
 pub struct OwnPolicies {
     policies: Arc<[Policy]>,
-    /// Whether the key is a temporary one.
+    /// Whether the request was signed with temporary credentials.
     pub is_session: bool,
     /// Whether the user may do everything with the buckets of their tenant.
     pub is_tenant_admin: bool,
-    /// What that may do at most.
+    /// The session policy, which limits the permissions of temporary credentials.
     most: Option<Arc<Policy>>,
 }
 
 impl OwnPolicies {
-    /// All of them.
+    /// Iterates over the user and group policies, followed by the session policy.
     pub fn iter(&self) -> impl Iterator<Item = &Policy> {
         self.policies.iter().chain(self.most.as_deref())
     }
 
-    /// The user with these policies, as the authorizer takes them.
+    /// Returns the authorizer's principal for `user` with these policies.
     pub fn principal<'a>(&'a self, user: Option<&'a str>) -> Principal<'a> {
         Principal {
             user,
@@ -53,7 +55,7 @@ impl OwnPolicies {
     }
 }
 
-/// Policies that cannot be read any more allow nothing, and deny what they did not allow.
+/// Parses the user and group policies of a user. If one cannot be parsed, the request is denied.
 pub fn read(user: &Identity) -> S3Result<OwnPolicies> {
     let id = &user.name;
     let read = user.policies.iter().chain(&user.group_policies).map(|(name, text)| {
@@ -66,26 +68,28 @@ pub fn read(user: &Identity) -> S3Result<OwnPolicies> {
     Ok(OwnPolicies { policies, ..OwnPolicies::default() })
 }
 
-/// A signature that is right.
+/// The result of a successful signature verification.
 pub struct Proven {
-    /// With it, what comes in chunks goes on being signed. `None` if only the Ozone Manager can say.
+    /// The SigV4 signing key, used to verify the signatures of body chunks. `None` if only the OM
+    /// can verify signatures.
     pub key: Option<SigningKey>,
-    /// What the user may do.
+    /// The policies of the user who signed the request.
     pub policies: OwnPolicies,
-    /// The Ozone Manager is one of Java, which wants to see the signature with each request.
+    /// Whether the signature must be forwarded with each OM request, as a Java OM requires.
     pub goes_along: bool,
 }
 
-/// Knows who signs how.
+/// Verifies signatures, and caches users' signing keys and policies.
 pub struct Keys {
     client: OzoneClient,
-    /// When an Ozone Manager did not know the question what a user's secret signs: it is of Java.
+    /// When the OM last rejected a signing request as an unknown command, which shows that it is a
+    /// Java OM.
     javas: Mutex<Option<Instant>>,
     known: Mutex<HashMap<(String, Scope), (Instant, SigningKey, OwnPolicies)>>,
 }
 
 impl Keys {
-    /// As the Ozone Manager of this client has them.
+    /// Creates a verifier that gets signing keys from the OM of `client`.
     pub fn new(client: OzoneClient) -> Self {
         Self { client, javas: Mutex::default(), known: Mutex::default() }
     }
@@ -107,24 +111,26 @@ impl Keys {
         Ok((signature, read(&user)?))
     }
 
-    /// The policies of a user have changed.
+    /// Evicts the cached signing keys and policies of a user and their sessions, after the user's
+    /// policies have changed.
     pub fn forget(&self, id: &str) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let temporary = format!("{id}\0");
         known.retain(|(known, _), _| known != id && !known.starts_with(&temporary));
     }
 
-    /// The secret of a user's temporary key.
+    /// Derives the temporary secret for a session token, and returns it with the user's policies.
     ///
     /// # Errors
-    /// The user is not known.
+    /// The access key is unknown, or the OM request failed.
     pub async fn temporary_secret(&self, id: &str, token: &str) -> S3Result<(String, OwnPolicies)> {
         let text = sessions::text_of(token);
         let (secret, policies) = self.ask(id, SignFor::Text(text)).await?;
         Ok((hex::encode(secret), policies))
     }
 
-    /// The secret of a temporary key that counts, and what it may do.
+    /// Validates a session token, and returns its temporary secret and the policies that apply to
+    /// the session.
     async fn session(&self, id: &str, token: &str) -> S3Result<(String, OwnPolicies)> {
         let session = Session::read(token, id, Utc::now())?;
         let (secret, policies) = self.temporary_secret(id, token).await?;
@@ -177,7 +183,7 @@ impl Keys {
         since.is_some_and(|since| since.elapsed() < JAVAS_FOR)
     }
 
-    /// Has an Ozone Manager of Java look at a signature.
+    /// Verifies a signature by sending it to a Java OM.
     async fn check_by_java(&self, signed: &Signed) -> S3Result<Proven> {
         let client = self.client.for_signed_text(&signed.id, &signed.text, &signed.signature);
         match client.s3_user().await {
@@ -187,12 +193,15 @@ impl Keys {
         }
     }
 
-    /// Refuses what somebody else has signed; `token` belongs to a temporary key.
+    /// Verifies the signature of a request. `token` is the session token if the request uses
+    /// temporary credentials.
     ///
     /// # Errors
-    /// `SignatureDoesNotMatch`, `InvalidAccessKeyId`.
+    /// `SignatureDoesNotMatch` for a wrong signature, or `InvalidAccessKeyId` for an unknown access
+    /// key.
     pub async fn check(&self, signed: &Signed, token: Option<&str>) -> S3Result<Proven> {
-        // It does not know temporary keys, nor what forms are signed for.
+        // A Java OM can verify only SigV4 requests, without temporary credentials or POST Object
+        // forms.
         let for_java = signed.text.starts_with("AWS4-") && token.is_none();
         if for_java && self.asks_java() {
             return self.check_by_java(signed).await;
@@ -232,7 +241,7 @@ fn wrong_signature() -> S3Error {
     S3Error::with_message(S3ErrorCode::SignatureDoesNotMatch, text)
 }
 
-/// What Java's Ozone Manager says of a request that it cannot read.
+/// Whether an error is how a Java OM rejects a request type that it does not know.
 fn is_unknown_question(error: &ClientError) -> bool {
     matches!(error, ClientError::Rpc(..)) && error.to_string().contains("required fields: cmdType")
 }

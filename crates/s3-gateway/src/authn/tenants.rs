@@ -1,4 +1,5 @@
-//! Access ids of tenants: each stands for a user, and has its buckets in the tenant's volume.
+//! Multi-tenancy: maps a tenant access id to its user, and to the tenant's volume, which holds its
+//! buckets.
 
 use std::time::Duration;
 
@@ -10,10 +11,11 @@ use crate::http::context::RequestContext;
 use crate::http::errors;
 use crate::service::Service;
 
-/// For so long an administrator of a tenant who was revoked stays one.
+/// How long a tenant access id is cached, and so how long a revoked tenant administrator keeps that
+/// role.
 const KEPT: Duration = Duration::from_secs(10);
 
-/// Knows what access ids stand for.
+/// Resolves tenant access ids through the OM, and caches the results.
 pub struct Tenants(Recent<S3Context>);
 
 impl Default for Tenants {
@@ -23,10 +25,11 @@ impl Default for Tenants {
 }
 
 impl Tenants {
-    /// The service for the volume of the caller's tenant, if they have one; the request is then that of their user.
+    /// Returns the service for the volume of the caller's tenant, or `None` if the caller has no
+    /// tenant. For a tenant, the caller of the request is changed to the user behind the access id.
     ///
     /// # Errors
-    /// The Ozone Manager cannot be asked.
+    /// The OM request failed.
     pub async fn enter(
         &self,
         usual: &Service,
@@ -44,7 +47,7 @@ impl Tenants {
             ),
         };
         if context.user.contains(DELIMITER) {
-            // A name like any other.
+            // The id is an ordinary user name that contains the delimiter, not a tenant access id.
             return Ok(None);
         }
         caller.id = context.user.as_str().into();

@@ -1,4 +1,5 @@
-//! Calls about ACLs of buckets and objects. What they mean: `authz/grants.rs`.
+//! The operations that get and put the S3 ACLs of buckets and objects. `authz/grants.rs` parses and
+//! interprets the grants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,8 @@ use crate::authz::grants::{self, Headers, Owners};
 use crate::http::errors;
 use crate::service::{Service, owner};
 
-/// The ACL that a request gives: in its headers, or as its body.
+/// Returns the text to store for the ACL in a request's headers or body, or `None` if the request
+/// has no ACL.
 fn of_request(
     headers: &http::HeaderMap,
     policy: Option<&AccessControlPolicy>,
@@ -37,14 +39,16 @@ fn no_acl() -> S3Error {
     S3Error::with_message(S3ErrorCode::MissingSecurityHeader, "the request has no ACL")
 }
 
-/// The properties of a new bucket with an ACL.
+/// Returns the bucket property for the ACL in a `CreateBucket` request; `None` if the bucket is
+/// private.
 pub fn of_new_bucket(headers: &http::HeaderMap) -> S3Result<Option<(String, String)>> {
     let acl = of_request(headers, None)?.filter(|acl| acl != "private");
     Ok(acl.map(|acl| (admission::ACL.to_owned(), acl)))
 }
 
 impl Service {
-    /// Notes the ACL of a new object, if it grants more than usual and may.
+    /// Adds the request's ACL to the properties of a new object, unless it is `private`. Fails if
+    /// the bucket's settings forbid that ACL.
     pub(crate) async fn open_object<T>(
         &self,
         request: &S3Request<T>,
@@ -66,7 +70,8 @@ impl Service {
         known.is_err_and(|error| error.status() == Some(Status::AccessIdNotFound))
     }
 
-    /// An ACL names users that have a key, where it is known who has one.
+    /// Rejects an ACL that names a user without an access key. The check runs only if access
+    /// control is enabled.
     async fn check_users(&self, acl: &str) -> S3Result<()> {
         if !self.settings.access_control || !acl.starts_with('<') {
             return Ok(());
@@ -147,7 +152,8 @@ impl Service {
         let bucket = self.find_bucket(&request, &input.bucket).await?;
         BucketAccess::of(&bucket.metadata)?.check_acl(&acl)?;
         let is_new = acl != *key.metadata.get(OBJECT_ACL).map_or("private", String::as_str);
-        // Setting the same ACL again also works where none can be stored, but takes the same right.
+        // Setting an unchanged ACL succeeds even if the OM cannot store ACLs, but requires the same
+        // permission as changing it.
         if is_new
             || self.settings.ozone_acls && client.knows_versions(self.volume(), object_path.0).await
         {

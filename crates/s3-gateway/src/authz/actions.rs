@@ -1,11 +1,12 @@
-//! The actions that an operation needs.
+//! Maps S3 operations to the policy actions that they require.
 
 use http::HeaderMap;
 use s3_authz::Action;
 
 use crate::http::operation::Operation;
 
-/// The action of an operation; [`Action::for_version`] gives that for a version.
+/// Returns the policy action of an operation. For a request with a version id,
+/// [`Action::for_version`] refines it.
 pub fn of_operation(operation: Operation) -> Action {
     match operation {
         Operation::ListBuckets => Action::ListAllMyBuckets,
@@ -83,7 +84,7 @@ pub fn creates_object(operation: Operation) -> bool {
     )
 }
 
-/// Whether the operation touches the version that its `versionId` names.
+/// Whether an action applies to the object version that the request's `versionId` names.
 pub fn takes_version(action: Action) -> bool {
     action.for_version(Some("any")) != action
         || matches!(
@@ -95,15 +96,17 @@ pub fn takes_version(action: Action) -> bool {
         )
 }
 
-/// An action of a request.
+/// A policy action that is authorized for a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Required {
     pub action: Action,
-    /// Whether something has to allow it. Otherwise it is enough that no policy denies it.
+    /// Whether the action must be explicitly granted. If false, it is enough that no policy denies
+    /// it.
     pub needs_grant: bool,
 }
 
-/// Every action that a request needs, its own first. `has_tags` says whether it gives the object or the new bucket tags.
+/// Returns all actions that a request requires, beginning with the operation's own. `has_tags` is
+/// true if the request sets tags on the object or the new bucket.
 pub fn required(
     operation: Operation,
     action: Action,
@@ -144,7 +147,9 @@ pub fn required(
     wanted.chain(acl_action.and_then(|action| for_acl(action, headers))).collect()
 }
 
-/// Many clients always send `private`, and many policies ask for `bucket-owner-full-control`. Neither opens anything to a third party.
+/// Returns the action that the ACL headers of a request require. `private` requires none, and
+/// `bucket-owner-full-control` needs no grant: many clients always send the first, many policies
+/// demand the second, and neither gives access to a third party.
 fn for_acl(action: Action, headers: &HeaderMap) -> Option<Required> {
     let has_grants = headers.keys().any(|name| name.as_str().starts_with("x-amz-grant-"));
     let needs_grant = match headers.get("x-amz-acl").map(http::HeaderValue::as_bytes) {

@@ -1,13 +1,14 @@
-//! Authorizes a request: every action that it needs, on every key that it names. Chooses in whose name it runs.
+//! Authorizes every action that a request requires on every key that it names, and chooses the user
+//! as whom the request runs.
 //!
 //! ```text
-//!  signatures not checked   the Ozone Manager alone decides, as with Java's gateway
-//!  access control off       an explicit Deny holds; otherwise the Ozone Manager decides
-//!  access control on        S3's model; what that does not grant is left to Ozone's ACLs, where they are enforced
+//!  signatures not checked   the OM alone decides, as with Java Ozone's gateway
+//!  access control off       an explicit Deny applies; otherwise the OM decides
+//!  access control on        S3's model; what it does not grant is left to Ozone's ACLs, if they are enforced
 //!  anonymous                S3's model
 //! ```
-//! What S3 grants to others than the bucket owner runs in the owner's name. The writer owns the object all the same, unless Object
-//! Ownership says otherwise.
+//! A request that S3 grants to a user other than the bucket owner runs as the bucket owner. The
+//! requester still owns the objects that it writes, unless Object Ownership overrides that.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -33,8 +34,9 @@ use crate::invocation::{Input, RequestHead};
 use crate::resource::Resource;
 use crate::service::Service;
 
-/// In whose name an authorized request runs. The requester's wins: the owner's would carry the whole request past Ozone's ACLs,
-/// including the parts that S3 does not grant. The keys of a batch are deleted each in its own.
+/// The user as whom an authorized request runs. If actions disagree, `Requester` wins: running as
+/// the owner would bypass Ozone's ACLs for the actions that S3 does not grant. `DeleteObjects`
+/// chooses the user separately for each key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RunAs {
     BucketOwner,
@@ -45,7 +47,8 @@ fn query(uri: &Uri) -> form_urlencoded::Parse<'_> {
     form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
 }
 
-/// An empty version id would be authorized as one thing and touch another.
+/// Rejects an empty version id, because authorization and the handler would interpret it
+/// differently.
 fn check_version(version: Option<&str>) -> S3Result<()> {
     if version == Some("") {
         let text = "Version id cannot be the empty string";
@@ -54,7 +57,8 @@ fn check_version(version: Option<&str>) -> S3Result<()> {
     Ok(())
 }
 
-/// Otherwise a link could have any public object served as a web page.
+/// Rejects `response-*` parameters in anonymous requests. Otherwise a link could make any public
+/// object be served as a web page.
 fn check_anonymous(uri: &Uri) -> S3Result<()> {
     if query(uri).any(|(name, _)| name.starts_with("response-")) {
         let text = "Request specific response headers cannot be used for anonymous GET requests.";
@@ -63,7 +67,7 @@ fn check_anonymous(uri: &Uri) -> S3Result<()> {
     Ok(())
 }
 
-/// The source of a copy that takes its tags along.
+/// Returns the source of a `CopyObject` request if the copy inherits the source's tags.
 fn source_of_tags(input: &dyn Any) -> Option<CopySource> {
     let copy = input.downcast_ref::<CopyObjectInput>()?;
     let directive = copy.tagging_directive.as_ref().map(TaggingDirective::as_str);
@@ -118,7 +122,8 @@ impl Service {
         Ok(())
     }
 
-    /// `None` if every key of a batch is denied.
+    /// Authorizes the request for each of its resources, and returns the user to run as. Returns
+    /// `None` if every key of a `DeleteObjects` is denied.
     async fn admit_resources(
         &self,
         operation: Operation,
@@ -168,7 +173,7 @@ impl Service {
         Ok(run_as)
     }
 
-    /// Authorizes all actions on one key.
+    /// Authorizes all required actions on one key or bucket, and returns the user to run as.
     async fn admit_actions(
         &self,
         requester: &Requester,
@@ -194,7 +199,8 @@ impl Service {
         Ok(run_as)
     }
 
-    /// `ListBuckets` and `CreateBucket`: a user's policies can deny them, and the Ozone Manager decides the rest.
+    /// Authorizes `ListBuckets` and `CreateBucket`. A user's policies can deny them; otherwise the
+    /// OM decides.
     async fn admit_without_bucket(
         &self,
         operation: Operation,
@@ -222,7 +228,8 @@ impl Service {
         self.admit_actions(&requester, &target, &required, access).await.map(drop)
     }
 
-    /// The tags that a copy gets from its source, if the requester may read that.
+    /// Returns the tags that a copy inherits from its source. Fails if the requester may not read
+    /// the source.
     async fn tags_of_source(
         &self,
         request: &RequestHead,
@@ -239,7 +246,7 @@ impl Service {
         }
     }
 
-    /// The client that may read the source of a copy.
+    /// Authorizes reading the source of a copy, and returns the client to read it with.
     pub(crate) async fn admit_source<T>(
         &self,
         request: &S3Request<T>,

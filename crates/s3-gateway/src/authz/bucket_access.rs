@@ -27,7 +27,7 @@ pub struct BucketAccess {
 }
 
 impl BucketAccess {
-    /// By the properties of the bucket.
+    /// Parses the access control settings from a bucket's properties.
     pub fn of(properties: &BTreeMap<String, String>) -> S3Result<Self> {
         let policy = properties.get(POLICY).filter(|text| !text.is_empty());
         let policy = policy.map(|text| Policy::read(text, false)).transpose();
@@ -44,12 +44,12 @@ impl BucketAccess {
         })
     }
 
-    /// Its ACL, as it is kept.
+    /// The bucket ACL as it is stored: a canned ACL name or XML.
     pub fn acl(&self) -> &str {
         &self.acl
     }
 
-    /// ACLs count for nothing: the owner of the bucket owns all.
+    /// Whether ACLs are disabled because Object Ownership is `BucketOwnerEnforced`.
     pub fn has_no_acls(&self) -> bool {
         self.ownership == ObjectOwnership::BUCKET_OWNER_ENFORCED
     }
@@ -67,7 +67,7 @@ impl BucketAccess {
             || grants::of_text(&self.acl, owners).is_ok_and(|grants| grants::is_public(&grants))
     }
 
-    /// An ACL may be set here.
+    /// Rejects an ACL that Object Ownership or Block Public Access forbids in this bucket.
     pub fn check_acl(&self, acl: &str) -> S3Result<()> {
         if self.has_no_acls() && acl != "bucket-owner-full-control" {
             let text = "ACLs are disabled because Object Ownership is BucketOwnerEnforced";
@@ -83,7 +83,7 @@ impl BucketAccess {
         Ok(())
     }
 
-    /// The ACL and who owns objects go together.
+    /// Rejects the combination of `BucketOwnerEnforced` and a bucket ACL other than `private`.
     pub fn check_new(&self) -> S3Result<()> {
         if self.has_no_acls() && self.acl != "private" {
             let text = "Object Ownership BucketOwnerEnforced requires the bucket ACL to be private";
@@ -92,7 +92,7 @@ impl BucketAccess {
         Ok(())
     }
 
-    /// A policy may be set here.
+    /// Rejects a public bucket policy if Block Public Access forbids it.
     pub fn check_policy(&self, policy: &Policy) -> S3Result<()> {
         if policy.is_public() && is_on(self.block.block_public_policy) {
             return Err(error(
@@ -103,7 +103,8 @@ impl BucketAccess {
         Ok(())
     }
 
-    /// The settings as the authorizer takes them, without names, owner and ACL.
+    /// Converts the settings to the authorizer's input. The caller adds the bucket's names, owner
+    /// and ACL.
     pub(super) fn facts(&self) -> s3_authz::Bucket<'_> {
         s3_authz::Bucket {
             policy: self.policy.as_ref(),

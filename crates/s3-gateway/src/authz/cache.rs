@@ -1,4 +1,5 @@
-//! What was looked at a moment ago: who may do what is asked for every request.
+//! Short-lived caches. Every request is authorized against its bucket's settings, so bucket lookups
+//! are cached.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,18 +7,19 @@ use std::time::{Duration, Instant};
 
 use ozone_client::Bucket;
 
-/// For so long another gateway may not notice what this one has changed.
+/// How long a bucket is cached, and so how long a change made through another gateway can go
+/// unnoticed.
 const KEPT: Duration = Duration::from_secs(1);
 const KEPT_MAX: usize = 10_000;
 
-/// Remembers things by name for a while.
+/// A cache by name whose entries expire after a fixed time.
 pub struct Recent<T> {
     kept: Duration,
     known: Mutex<HashMap<String, (Instant, Arc<T>)>>,
 }
 
 impl<T> Recent<T> {
-    /// For so long.
+    /// Creates an empty cache whose entries expire after `kept`.
     pub fn new(kept: Duration) -> Self {
         Self { kept, known: Mutex::default() }
     }
@@ -26,14 +28,14 @@ impl<T> Recent<T> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One that is known.
+    /// Returns the cached value for `name`, unless it has expired.
     pub fn get(&self, name: &str) -> Option<Arc<T>> {
         let known = self.lock();
         let (since, value) = known.get(name)?;
         (since.elapsed() < self.kept).then(|| Arc::clone(value))
     }
 
-    /// Remembers one.
+    /// Caches a value under `name`. A full cache is cleared first.
     pub fn keep(&self, name: String, value: T) -> Arc<T> {
         let (mut known, value) = (self.lock(), Arc::new(value));
         if known.len() >= KEPT_MAX {
@@ -44,7 +46,7 @@ impl<T> Recent<T> {
     }
 }
 
-/// Remembers the buckets of a volume for a second.
+/// A cache of the buckets of one volume, whose entries expire after one second.
 #[derive(Clone)]
 pub struct KnownBuckets {
     pub volume: Arc<str>,
@@ -54,7 +56,7 @@ pub struct KnownBuckets {
 }
 
 impl KnownBuckets {
-    /// None is known yet.
+    /// Creates an empty cache for the buckets of `volume`.
     pub fn new(volume: &str) -> Self {
         Self {
             volume: volume.into(),
@@ -67,7 +69,7 @@ impl KnownBuckets {
         format!("{}/{name}", self.volume)
     }
 
-    /// One that is known.
+    /// Returns the cached bucket `name`, unless its entry has expired.
     pub fn get(&self, name: &str) -> Option<Arc<Bucket>> {
         self.of_all_volumes.get(&self.path(name))
     }
@@ -91,14 +93,15 @@ impl KnownBuckets {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A bucket was changed. Links have the properties of their source, so any entry may be stale.
+    /// Clears the cache after a bucket was changed. Bucket links have the properties of their
+    /// source, so any entry may be stale.
     pub fn invalidate(&self) {
         let mut changes = self.changes();
         *changes += 1;
         self.of_all_volumes.lock().clear();
     }
 
-    /// The next request looks this one up.
+    /// Evicts one bucket, so that the next request fetches it from the OM.
     pub fn forget(&self, name: &str) {
         self.of_all_volumes.lock().remove(&self.path(name));
     }

@@ -1,4 +1,4 @@
-//! What conditions of policies can ask about a request.
+//! Collects the values of the policy condition keys for a request.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,8 @@ use crate::authn::signature::{Kind, Signed};
 use crate::http::context::RequestContext;
 use crate::sse::{customer_keys, encryption};
 
-/// How a request was signed, in the words of `s3:authType` and `s3:signatureversion`.
+/// How a request was signed, as the values of the condition keys `s3:authType` and
+/// `s3:signatureversion`.
 #[derive(Clone, Copy)]
 pub struct Signing {
     auth_type: &'static str,
@@ -20,7 +21,7 @@ pub struct Signing {
 }
 
 impl Signing {
-    /// Of a request that still has its signature.
+    /// Describes a signed request. Must be called before the signature is removed from the request.
     pub fn of(parts: &Parts, signed: &Signed) -> Self {
         let in_header =
             parts.headers.get(http::header::AUTHORIZATION).is_some_and(|header| !header.is_empty());
@@ -30,14 +31,14 @@ impl Signing {
         }
     }
 
-    /// Of a browser's form.
+    /// Describes a signed POST Object form.
     pub fn of_form(signed: &Signed) -> Self {
         let version = if matches!(signed.kind, Kind::V2) { "AWS" } else { "AWS4-HMAC-SHA256" };
         Self { auth_type: "POST", version }
     }
 }
 
-/// All that is known before the call is carried out.
+/// Returns the condition keys that come from a request's caller, headers, query and connection.
 pub fn context_of(
     headers: &HeaderMap,
     uri: &Uri,
@@ -76,10 +77,10 @@ pub fn context_of(
     context
 }
 
-/// The names of the tags that a request sets.
+/// The condition key that lists the keys of the tags that a request sets.
 pub const REQUEST_TAG_KEYS: &str = "s3:requestobjecttagkeys";
 
-/// Replaces the tags that the request sets.
+/// Replaces the condition keys for the tags that the request sets.
 pub fn set_request_tags(context: &mut Context, tags: impl IntoIterator<Item = (String, String)>) {
     context.retain(|key, _| !key.starts_with("s3:requestobjecttag"));
     for (name, value) in tags {
@@ -88,7 +89,8 @@ pub fn set_request_tags(context: &mut Context, tags: impl IntoIterator<Item = (S
     }
 }
 
-/// Describes a request for a part by what its multipart upload was created with: the request itself cannot carry these headers.
+/// Sets the encryption and ACL condition keys of a request for a part from the properties of its
+/// multipart upload, because that request cannot carry these headers itself.
 pub fn set_upload(context: &mut Context, upload: &BTreeMap<String, String>) {
     let (algorithm, kms_key) = encryption::response_headers(upload);
     let has_customer_key = customer_keys::PROPERTIES.iter().any(|name| upload.contains_key(*name));
@@ -104,7 +106,8 @@ pub fn set_upload(context: &mut Context, upload: &BTreeMap<String, String>) {
     }
 }
 
-/// Adds what only the body of a call says, of the object at this position in it.
+/// Adds the condition keys that come from the request body. For `DeleteObjects`, `at` is the index
+/// of the object in the request.
 pub fn with_body(mut context: Context, input: &dyn std::any::Any, at: usize) -> Context {
     if let Some(many) = input.downcast_ref::<s3s::dto::DeleteObjectsInput>() {
         let object = many.delete.objects.get(at);

@@ -1,4 +1,4 @@
-//! Decides one action: looks up the facts about the object that [`authorize`] needs, and no others.
+//! Authorizes one action, looking up only those facts about the object that [`authorize`] needs.
 
 use http::StatusCode;
 use om_proto::s3::INITIATOR;
@@ -22,24 +22,26 @@ use crate::http::errors;
 use crate::service::Service;
 use crate::sse::encryption;
 
-/// Who sent a request. It is kept with a request that runs in the name of the bucket owner.
+/// The user who sent a request. It stays attached to a request that runs as the bucket owner.
 #[derive(Clone)]
 pub struct Requester {
-    /// `None` for an anonymous request.
+    /// The identity of the sender; `None` for an anonymous request.
     pub caller: Option<Caller>,
-    /// The caller's short name, by which owners, policies and ACLs know them.
+    /// The caller's short user name, which is the form used for owners, policies and ACLs.
     pub user: Option<String>,
     pub policies: OwnPolicies,
     pub model: AccessModel,
 }
 
 impl Requester {
-    /// Whether any policy applies to them in this bucket.
+    /// Whether a bucket policy or one of the requester's own policies must be evaluated for this
+    /// bucket.
     pub fn meets_policies(&self, target: &Target) -> bool {
         target.access.policy.is_some() || self.policies.iter().next().is_some()
     }
 
-    /// Whether every action in this bucket runs in their own name, without a decision here.
+    /// Whether the gateway can skip authorization in this bucket, and run every action as the
+    /// requester.
     pub fn is_unrestricted(&self, target: &Target) -> bool {
         !self.meets_policies(target)
             && (self.model == AccessModel::Ozone || self.user.as_deref() == Some(target.owner()))
@@ -62,7 +64,8 @@ impl<'a> Access<'a> {
         Self { action, key, version: None, upload_id: None, creates: false, context }
     }
 
-    /// The action as policies name it.
+    /// Returns the action that policies are evaluated for, which is the version variant if the
+    /// request names a version.
     pub fn action(&self) -> Action {
         self.action.for_version(self.version)
     }
@@ -83,7 +86,7 @@ impl<'a> Access<'a> {
         })
     }
 
-    /// Why it is not allowed.
+    /// Returns the `AccessDenied` message that explains `decision`.
     pub fn denial_message(
         &self,
         decision: Decision,
@@ -107,7 +110,8 @@ impl<'a> Access<'a> {
     }
 }
 
-/// Whether a lookup failed because there is nothing to see. Any other failure must not pass for an object without tags.
+/// Whether a lookup failed because the object or upload does not exist. Any other failure must not
+/// be treated as an object without tags.
 pub fn is_absent(error: &S3Error) -> bool {
     error
         .status_code()
@@ -123,7 +127,7 @@ impl Service {
         self.own_client().for_access_id(name).user().to_owned()
     }
 
-    /// Who sent a request.
+    /// Returns the sender of a request, with their policies and the access model that applies.
     pub(super) fn requester(&self, context: &RequestContext) -> Requester {
         if let Some(known) = &context.requester {
             return known.clone();
@@ -138,7 +142,8 @@ impl Service {
         }
     }
 
-    /// The client that looks at the objects of a bucket for a decision.
+    /// Returns the client that looks up objects for an authorization decision. It acts as the
+    /// bucket owner if that is known.
     fn inspector(&self, target: &Target) -> OzoneClient {
         match target.owner() {
             "" => self.own_client().clone(),
@@ -146,10 +151,11 @@ impl Service {
         }
     }
 
-    /// Decides an action, and completes its condition keys.
+    /// Authorizes one action, and adds the condition keys of the object or upload to `access` if
+    /// they are needed.
     ///
     /// # Errors
-    /// A lookup failed; or the object does not exist, and the requester may learn that.
+    /// A lookup failed, or the object does not exist and the requester is allowed to learn that.
     pub(super) async fn decide(
         &self,
         requester: &Requester,
@@ -170,7 +176,7 @@ impl Service {
             && access.action().object_permission().is_some();
         if needs_object || object_may_grant {
             decision = match Box::pin(self.decide_by_object(requester, target, access)).await {
-                // Ozone's ACLs hide the object from the bucket owner: it grants nothing.
+                // Ozone's ACLs hide the object from the bucket owner, so its S3 ACL grants nothing.
                 Err(error) if !needs_object && *error.code() == S3ErrorCode::AccessDenied => {
                     decision
                 }
@@ -228,7 +234,8 @@ impl Service {
         Ok(access.authorize(requester, target, Object::Version { owner, acl, uses_kms }))
     }
 
-    /// Decides again with the initiator of a multipart upload, and with what it was created with.
+    /// Repeats the decision with the initiator of the multipart upload and the properties that the
+    /// upload was created with.
     async fn decide_by_upload(
         &self,
         requester: &Requester,
@@ -253,14 +260,14 @@ impl Service {
     }
 }
 
-/// A requester who may list a missing key gets `NoSuchKey`; others are denied.
+/// Whether the requester may list the key. If so, a missing key yields `NoSuchKey` instead of
+/// `AccessDenied`.
 fn may_list(requester: &Requester, target: &Target, access: &Access<'_>) -> bool {
     let mut listing = Access::new(Action::ListBucket, "", access.context.clone());
     listing.context.insert("s3:prefix".to_owned(), vec![access.key.to_owned()]);
     matches!(listing.authorize(requester, target, Object::Unknown), Decision::Allow(_))
 }
 
-/// The error of a denied request.
 pub fn access_denied(message: impl Into<String>) -> S3Error {
     S3Error::with_message(S3ErrorCode::AccessDenied, message.into())
 }

@@ -1,4 +1,5 @@
-//! How a gateway would authorize a user, and why: the decision of `authz/decision.rs` without a request.
+//! Explains whether and why the gateway would authorize a user's action, by running the logic of
+//! `authz/decision.rs` without a real request.
 
 use std::sync::Arc;
 
@@ -21,25 +22,25 @@ use crate::service::Service;
 use crate::settings::Settings;
 use crate::sse::master_keys::KeyProvider;
 
-/// A request that a user might send.
+/// A hypothetical request whose authorization is to be explained.
 pub struct Attempt<'a> {
-    /// Their access key.
+    /// The access key of the user.
     pub access_id: &'a str,
-    /// `s3:GetObject`.
+    /// The policy action, such as `s3:GetObject`.
     pub action: &'a str,
-    /// `bucket`, or `bucket/key`.
+    /// The resource, as `bucket` or `bucket/key`.
     pub path: &'a str,
-    /// What conditions would find, e.g. `aws:SourceIp`.
+    /// Condition keys, such as `aws:SourceIp`, and the values to assume for them.
     pub conditions: &'a [(String, String)],
 }
 
-/// What becomes of it.
+/// The authorization decision for an [`Attempt`], with its reasons.
 pub struct Explanation {
-    /// `None` where Ozone's ACLs have the last word.
+    /// Whether the request would be allowed; `None` if Ozone's ACLs decide.
     pub is_allowed: Option<bool>,
-    /// What decides it.
+    /// The grant or denial that determines the decision.
     pub reason: String,
-    /// What each policy says.
+    /// One line for the verdict of each policy, and one for the bucket's owner and ACL.
     pub details: Vec<String>,
 }
 
@@ -55,10 +56,10 @@ fn says(verdict: Verdict) -> &'static str {
     }
 }
 
-/// Decides as a gateway with access control does. `client` is that of an administrator.
+/// Decides `attempt` as a gateway with access control would. `client` must be an administrator's.
 ///
 /// # Errors
-/// There is no such user, action or bucket.
+/// The user, the action or the bucket does not exist.
 pub async fn explain(
     conf: &Configuration,
     client: OzoneClient,

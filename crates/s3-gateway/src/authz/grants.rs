@@ -1,4 +1,5 @@
-//! Access control lists of S3: the grants that a canned name stands for, or those that a client lists. They are kept as that name, or as XML.
+//! S3 ACLs: canned ACLs and explicit lists of grants. An ACL is stored as its canned name or as
+//! XML.
 
 use s3s::dto::*;
 use s3s::xml::{Deserialize, Deserializer};
@@ -16,15 +17,15 @@ const CANNED: [&str; 8] = [
     "bucket-owner-full-control",
     "log-delivery-write",
 ];
-/// Everybody, as S3 names them.
+/// The URI of the S3 group of all users, including anonymous ones.
 const ALL_USERS: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
-/// All who have a key.
+/// The URI of the S3 group of all authenticated users.
 const AUTHENTICATED: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
 const LOG_DELIVERY: &str = "http://acs.amazonaws.com/groups/s3/LogDelivery";
-/// As at AWS.
+/// The maximum number of grants in an ACL, as at AWS.
 const GRANTS_MAX: usize = 100;
 
-/// What headers can grant.
+/// The values of a request's `x-amz-grant-*` headers.
 pub struct Headers<'a> {
     pub full_control: Option<&'a String>,
     pub read: Option<&'a String>,
@@ -59,17 +60,18 @@ fn group(uri: &str, permission: &'static str) -> Grant {
     Grant { grantee: Some(grantee), permission: Some(Permission::from_static(permission)) }
 }
 
-/// Who owns what an ACL is for, and the bucket that it is in.
+/// The owner of the object or bucket that an ACL is attached to, and the owner of the bucket.
+/// Canned ACLs grant permissions to both.
 #[derive(Clone, Copy)]
 pub struct Owners<'a> {
     pub owner: &'a str,
     pub bucket_owner: &'a str,
 }
 
-/// The grants of an ACL that is kept as `text`; nothing is `private`.
+/// Returns the grants of a stored ACL, which is XML or a canned name. Empty text means `private`.
 ///
 /// # Errors
-/// It is no ACL.
+/// The XML cannot be parsed.
 pub fn of_text(text: &str, owners: Owners<'_>) -> S3Result<Vec<Grant>> {
     if text.starts_with('<') {
         let read = AccessControlPolicy::deserialize(&mut Deserializer::new(text.as_bytes()));
@@ -102,7 +104,7 @@ pub fn of_text(text: &str, owners: Owners<'_>) -> S3Result<Vec<Grant>> {
     Ok(grants)
 }
 
-/// `id="alice", uri="http://…"`.
+/// Parses an `x-amz-grant-*` header, such as `id="alice", uri="http://…"`.
 fn of_header(text: &str, permission: &'static str) -> S3Result<Vec<Grant>> {
     let grants = text.split(',').map(|one| {
         let (kind, value) = one.trim().split_once('=').unwrap_or_default();
@@ -159,10 +161,11 @@ fn check(grants: &[Grant]) -> S3Result<()> {
     Ok(())
 }
 
-/// The text of the ACL that a request gives; `None` if it gives none.
+/// Validates the ACL of a request, and returns the text to store. Returns `None` if the request has
+/// no ACL.
 ///
 /// # Errors
-/// It makes no sense.
+/// The ACL is invalid, or is given in more than one way.
 pub fn to_keep(
     canned: Option<&str>,
     headers: &Headers<'_>,
@@ -208,7 +211,7 @@ pub fn to_keep(
     to_text(&AccessControlPolicy { grants: Some(grants), owner }).map(Some)
 }
 
-/// As they are told: groups first.
+/// Sorts grants for a response: group grants come first.
 pub fn in_response_order(mut grants: Vec<Grant>) -> Vec<Grant> {
     grants.sort_by_key(|grant| grant.grantee.as_ref().is_none_or(|grantee| grantee.uri.is_none()));
     grants
@@ -219,13 +222,13 @@ pub fn users(grants: &[Grant]) -> impl Iterator<Item = &str> {
     grants.iter().filter_map(|grant| grant.grantee.as_ref()?.id.as_deref())
 }
 
-/// Whether an ACL opens something to all, with or without a key.
+/// Whether an ACL grants a permission to all users or to all authenticated users.
 pub fn is_public(grants: &[Grant]) -> bool {
     let uris = grants.iter().filter_map(|grant| grant.grantee.as_ref()?.uri.as_deref());
     uris.into_iter().any(|uri| uri != LOG_DELIVERY)
 }
 
-/// The grants as the authorizer takes them. `user_of` gives the short name of a user.
+/// Converts grants to the authorizer's types. `user_of` returns the short name of a user.
 pub fn typed(grants: &[Grant], user_of: impl Fn(&str) -> String) -> Vec<s3_authz::Grant> {
     let typed = grants.iter().filter_map(|grant| {
         let grantee = grant.grantee.as_ref()?;

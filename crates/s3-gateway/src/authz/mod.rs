@@ -1,7 +1,7 @@
 //! Authorization: whether a user may perform an operation.
 //!
-//! `admission` takes a request apart into actions (`actions`) and condition keys; `target` and `decision` look up the facts; and
-//! [`s3_authz::authorize`] decides.
+//! `admission` splits a request into policy actions (`actions`) and condition keys, `target` and
+//! `decision` look up the bucket and the object, and [`s3_authz::authorize`] decides.
 
 pub(crate) mod acl;
 pub(crate) mod actions;

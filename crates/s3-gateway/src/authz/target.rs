@@ -1,4 +1,4 @@
-//! The bucket that a request touches, with the source behind a link.
+//! Looks up the bucket of a request for authorization, following bucket links to their source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,25 +16,26 @@ use crate::http::context::RequestContext;
 use crate::http::errors;
 use crate::service::Service;
 
-/// The Ozone Manager follows no longer chain of links.
+/// The longest chain of bucket links that is followed, which is also the OM's limit.
 const LINK_HOPS_MAX: usize = 64;
 
-/// The facts about the bucket of a request.
+/// The names, owner and access control settings of the bucket that a request is authorized against.
 pub struct Target {
-    /// The name in the request.
+    /// The bucket name in the request.
     pub name: String,
-    /// The name of the bucket at the end of all links.
+    /// The name of the source bucket after following all bucket links.
     pub source_name: String,
-    /// The names that links lead through, as far as they are in the gateway's volume.
+    /// The names of the buckets along the chain of links that are in the gateway's volume.
     pub aliases: Vec<String>,
     pub access: BucketAccess,
-    /// `None` if it does not exist yet, or if Ozone's ACLs hide it.
+    /// The bucket as the OM returned it; `None` if it does not exist yet, or if Ozone's ACLs hide
+    /// it.
     bucket: Option<Arc<Bucket>>,
     acl: Vec<Grant>,
 }
 
 impl Target {
-    /// A bucket of which only the name is known.
+    /// Creates a target for a bucket of which only the name is known.
     pub fn named(name: &str) -> S3Result<Self> {
         Ok(Self {
             name: name.to_owned(),
@@ -46,12 +47,13 @@ impl Target {
         })
     }
 
-    /// The user in whose name the gateway does what S3 grants to others.
+    /// The bucket owner, as whom the gateway runs the requests that S3 grants to other users. Empty
+    /// if unknown.
     pub fn owner(&self) -> &str {
         self.bucket.as_ref().and_then(|bucket| bucket.owner.as_deref()).unwrap_or_default()
     }
 
-    /// As the authorizer takes it.
+    /// Converts the target to the authorizer's description of a bucket.
     pub fn facts(&self) -> s3_authz::Bucket<'_> {
         let bucket = self.bucket.as_deref();
         s3_authz::Bucket {
@@ -98,7 +100,7 @@ impl Service {
             target.acl = grants::typed(&acl, |name| self.short_name(name));
         }
         if bucket.source.is_some() && action == Action::DeleteBucket {
-            // Only the link is deleted; the policy is that of its source.
+            // `DeleteBucket` deletes only the link, so the source bucket's policy does not apply.
             target.access.policy = None;
         } else if bucket.source.is_some() && requester.meets_policies(&target) {
             Box::pin(self.follow_links(requester, bucket, &mut target)).await?;
@@ -118,7 +120,8 @@ impl Service {
             if volume == self.volume() {
                 target.aliases.push(name.clone());
             }
-            // The Ozone Manager denies a user a link that they cannot read.
+            // Stopping at a hidden bucket is safe: the OM denies access through a link that the
+            // user cannot read.
             match self.in_volume(&volume).visible_bucket(requester, &name).await? {
                 Some(next) => link = next,
                 None => break,
@@ -127,7 +130,8 @@ impl Service {
         Ok(())
     }
 
-    /// A bucket, unless it does not exist or is hidden from both the gateway and the requester.
+    /// Looks up a bucket. Returns `None` if it does not exist, or if neither the gateway nor the
+    /// requester may read it.
     async fn visible_bucket(
         &self,
         requester: &Requester,
@@ -147,7 +151,7 @@ impl Service {
         }
     }
 
-    /// A bucket as it was a moment ago, looked up in the name of the gateway.
+    /// Returns a bucket from the cache, or else looks it up with the gateway's own identity.
     pub(crate) async fn bucket_for_all(&self, name: &str) -> S3Result<Arc<Bucket>> {
         if let Some(known) = self.buckets.get(name) {
             return Ok(known);
@@ -157,7 +161,8 @@ impl Service {
             .map_err(errors::of)
     }
 
-    /// The same for a request: where Ozone's ACLs hide it from the gateway, the caller looks it up.
+    /// Returns a bucket like [`Self::bucket_for_all`], but retries as the request's caller if
+    /// Ozone's ACLs deny the gateway the lookup.
     pub(crate) async fn bucket_of_request<T>(
         &self,
         request: &S3Request<T>,

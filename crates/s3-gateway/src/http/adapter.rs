@@ -29,17 +29,17 @@ use crate::http::xml::IllegalCharacters;
 use crate::http::{checksum_elements, conditions, headers, keep_alive, post_object, query, xml};
 use crate::service::Service;
 
-/// As at AWS; `s3s` enforces it.
+/// The maximum length of an object key in bytes, as at AWS. `s3s` enforces it.
 const KEY_BYTES_MAX: usize = 1024;
 
-/// The handlers of one volume behind `s3s`.
+/// Validates requests, and passes them through `s3s` to the handlers of one volume.
 pub struct Adapter {
     s3s: S3Service,
     domains: Option<Domains>,
     service: Service,
 }
 
-/// What is needed to complete the response to a request.
+/// The data from a request that is needed to post-process the response of `s3s`.
 struct Completion {
     operation: Operation,
     overrides: HeaderMap,
@@ -47,6 +47,8 @@ struct Completion {
 }
 
 impl Adapter {
+    /// Wraps `service` in an `s3s` service.
+    ///
     /// # Errors
     /// `ozone.s3g.domain.name` has an invalid domain.
     pub fn new(service: Service) -> anyhow::Result<Self> {
@@ -76,7 +78,7 @@ impl Adapter {
         let path = self.path(&parts)?;
         let completion = prepare(&mut parts, &path)?;
         let operation = completion.operation;
-        // The error of a copy may be about its source.
+        // The error of a copy may concern its source, so do not name the target in it.
         subject.path = Some(path).filter(|_| !operation.is_copy());
         subject.condition = conditions::name(operation, &parts.headers);
         if !matches!(operation.payload(), Payload::Json | Payload::Xml(_)) {
@@ -94,7 +96,8 @@ impl Adapter {
         }
     }
 
-    /// What AWS reports for an invalid document: a missing bucket comes first, and an ACL has a code of its own.
+    /// Adjusts the error for an invalid request body to match AWS: a missing bucket takes
+    /// precedence, and a malformed ACL has its own error code.
     async fn document_error(
         &self,
         operation: Operation,
@@ -131,7 +134,7 @@ impl Adapter {
         completion.apply(response)
     }
 
-    /// The bucket and key, exactly as `s3s` finds them.
+    /// Parses the bucket and key of a request exactly as `s3s` does.
     fn path(&self, parts: &Parts) -> S3Result<S3Path> {
         let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
         let host = host.or_else(|| parts.uri.authority().map(http::uri::Authority::as_str));
@@ -164,7 +167,7 @@ fn prepare(parts: &mut Parts, path: &S3Path) -> S3Result<Completion> {
     query::drop_empty_version_of_lock(&mut parts.uri)?;
     let parameters = query::parse(&parts.uri);
     let has = |wanted: &str| {
-        // `list-type=1` is the default.
+        // `list-type=1` is the default, and must not select `ListObjectsV2`.
         parameters
             .iter()
             .any(|(name, value)| name == wanted && (name != "list-type" || value != "1"))
@@ -195,7 +198,7 @@ fn prepare(parts: &mut Parts, path: &S3Path) -> S3Result<Completion> {
     context.operation = Some(operation);
     context.withheld_headers = headers::prepare(operation, &mut parts.headers)?;
     if overrides.contains_key(http::header::EXPIRES) {
-        // s3s accepts only a date there.
+        // `s3s` accepts only a date in `response-expires`, so hide the parameter from it.
         let shorter = query::without(&parts.uri, |name| name == "response-expires")?;
         context.withheld_uri = Some(std::mem::replace(&mut parts.uri, shorter));
     }
@@ -204,7 +207,8 @@ fn prepare(parts: &mut Parts, path: &S3Path) -> S3Result<Completion> {
     Ok(Completion { operation, overrides, illegal_characters })
 }
 
-/// Reads a document, whose size `body_limits.rs` bounds, and verifies its checksums.
+/// Reads an XML or JSON request body, verifies its checksums, and canonicalizes XML.
+/// `body_limits.rs` bounds its size.
 async fn document(operation: Operation, parts: &mut Parts, body: Body) -> S3Result<Bytes> {
     let incomplete = |text: String| S3Error::with_message(S3ErrorCode::IncompleteBody, text);
     let mut bytes = body.collect().await.map_err(|error| incomplete(error.to_string()))?.to_bytes();
@@ -237,7 +241,8 @@ impl Completion {
         let (operation, status) = (self.operation, response.status());
         if status.is_client_error() || status.is_server_error() {
             let Some(error) = error_response::parse(&response) else { return Ok(response) };
-            // Handlers set the request ID, and log their own failures.
+            // An error without a request ID comes from `s3s`. Handlers set the ID and log their own
+            // failures.
             if status == StatusCode::INTERNAL_SERVER_ERROR && error.request_id().is_none() {
                 tracing::error!(?operation, %error, "failed to decode a request or encode a response");
             }
@@ -267,7 +272,8 @@ impl Completion {
     }
 }
 
-/// Only `GetObjectAttributes` returns the ETag without quotes.
+/// Removes the quotes around the ETag in a response. `GetObjectAttributes` is the only operation
+/// that returns it unquoted.
 fn unquote_etag(document: &[u8]) -> Bytes {
     let text = String::from_utf8_lossy(document).replace("&quot;", "\"");
     text.replace("<ETag>\"", "<ETag>").replace("\"</ETag>", "</ETag>").into()

@@ -1,7 +1,8 @@
-//! Bodies as they come in: none stands still for long, and what is gathered of them in memory is bounded.
+//! Limits on request bodies: an idle timeout, and a bound on the bytes that are buffered in memory.
 //!
-//! Whatever is read before a call begins is a document that s3s gathers whole, or the fields of a form; anybody can send those. The data of an
-//! object are read by the call itself, which has its share of the [`MemoryBudget`].
+//! Before a handler starts, the gateway buffers XML and JSON documents and form fields, which any
+//! client can send. Object data is streamed by the handler, which holds its own reservation in the
+//! [`MemoryBudget`].
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,12 +18,13 @@ use tokio::time::{Sleep, sleep};
 
 use crate::http::memory_budget::{self, MemoryBudget};
 
-/// The longest document: 10,000 parts with all their checksums, or 1,000 of the longest names, fit.
+/// The maximum size of a buffered request body in bytes. It fits 10,000 parts with all their
+/// checksums, or 1,000 keys of maximum length.
 pub const DOCUMENT_BYTES_MAX: u64 = 6 << 20;
-/// How long the next bytes of a body may take.
+/// The timeout for receiving the next bytes of a request body.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// What becomes of one body: an extension of its request.
+/// The state of the limits of one request body, shared between the body and the request's context.
 #[derive(Clone, Default)]
 pub struct BodyLimits(Arc<Mutex<State>>);
 
@@ -35,7 +37,8 @@ struct State {
 }
 
 impl BodyLimits {
-    /// Watches a body. The length of a form says nothing of its fields.
+    /// Wraps a body so that the limits are enforced as it is read. For a form (`is_form`), the
+    /// declared length is not checked, because it includes the file.
     pub fn watch(body: Body, budget: &MemoryBudget, is_form: bool) -> (Option<Self>, Body) {
         if body.is_end_stream() {
             return (None, body);
@@ -55,12 +58,13 @@ impl BodyLimits {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The call begins: what is read from now on is not gathered.
+    /// Marks the start of the handler. Bytes read from now on are streamed, and do not count
+    /// against the buffer limit.
     pub fn stream(&self) {
         self.state().streams = true;
     }
 
-    /// Why the body was cut off, if it was.
+    /// Takes the error with which the body was aborted, if it exceeded a limit.
     pub fn rejection(&self) -> Option<S3Error> {
         self.state().rejection.take()
     }
@@ -77,7 +81,8 @@ struct Watched {
 type Next = Option<Result<Frame<Bytes>, axum::Error>>;
 
 impl Watched {
-    /// So many bytes more have come.
+    /// Accounts for `bytes` more buffered bytes. Fails if the size limit or the memory budget is
+    /// exceeded.
     fn count(&self, bytes: u64) -> S3Result<()> {
         let mut state = self.body_limits.state();
         if state.streams {

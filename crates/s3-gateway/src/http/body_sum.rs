@@ -1,7 +1,8 @@
-//! The SHA-256 of a whole request body, computed together with those of other requests.
+//! Verifies the SHA-256 of a request body, hashing the bodies of concurrent requests together.
 //!
-//! A body with another sum ends with an error. The writer of an object postpones that check until its blocks are written:
-//! the later the digest is needed, the more bodies share the work.
+//! A body whose hash does not match ends with an error. The writer of an object postpones that
+//! check until its blocks are written: the later the digest is needed, the more bodies can be
+//! hashed together.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +14,7 @@ use s3s::S3ErrorCode;
 
 use crate::http::signed_body::BodyRejection;
 
-/// The check of one body; clones share it.
+/// The SHA-256 verification of one request body. Clones share its state.
 #[derive(Clone)]
 pub struct BodySum(Arc<Check>);
 
@@ -27,11 +28,11 @@ struct Check {
 struct Progress {
     is_postponed: bool,
     is_verified: bool,
-    /// Of a body that has ended without its check.
+    /// The hasher of a body that has ended but whose verification is postponed.
     hasher: Option<Hasher<Sha256State>>,
 }
 
-/// The duty to verify a body before anything is committed.
+/// A postponed SHA-256 verification, which must be performed before the object is committed.
 #[must_use]
 pub struct Postponed(BodySum);
 
@@ -40,7 +41,7 @@ impl BodySum {
         Self(Arc::new(Check { expected, body_rejection, progress: Mutex::default() }))
     }
 
-    /// The same body, hashed as it is read.
+    /// Wraps a body so that it is hashed as it is read, and verified at its end.
     pub fn watch<S, E>(
         &self,
         body: S,
@@ -60,7 +61,8 @@ impl BodySum {
         })
     }
 
-    /// From now on, a large body ends without an error whatever its sum is.
+    /// Moves the verification to the returned value. A large body then ends without an error even
+    /// if its hash is wrong.
     pub fn postpone(self) -> Postponed {
         self.progress().is_postponed = true;
         Postponed(self)
@@ -89,8 +91,10 @@ impl BodySum {
 }
 
 impl Postponed {
+    /// Completes the postponed verification of the body's SHA-256.
+    ///
     /// # Errors
-    /// The body has another sum, or was not read to its end.
+    /// The hash does not match, or the body was not read to its end.
     pub async fn verify(self) -> io::Result<()> {
         let hasher = self.0.progress().hasher.take();
         match hasher {

@@ -1,13 +1,15 @@
-//! Checksums in XML documents.
+//! Carries checksums between XML documents and the types of `s3s`.
 //!
-//! `s3s` has fields for five algorithms. A checksum of another one passes through it in the field of SHA256, as
-//! `ALGORITHM:VALUE`, and gets its own element outside. Base64 has no colon.
+//! `s3s` has fields for only five algorithms. A checksum of any other algorithm passes through
+//! `s3s` in the SHA256 field, as `ALGORITHM:VALUE`, and has its own XML element on the wire. This
+//! is unambiguous because Base64 has no colon.
 
 use bytes::Bytes;
 
 use crate::http::checksums::{self, Checksums, NAMES};
 
-/// How many of [`NAMES`] `s3s` knows. The last of them carries the others.
+/// The number of leading algorithms in [`NAMES`] for which `s3s` has a field. The last of these
+/// fields also carries the other algorithms.
 const KNOWN: usize = 5;
 const START: &str = "<ChecksumSHA256>";
 const END: &str = "</ChecksumSHA256>";
@@ -15,7 +17,7 @@ const END: &str = "</ChecksumSHA256>";
 /// The fields of `s3s` for CRC32, CRC32C, CRC64NVME, SHA1 and SHA256.
 pub type Fields = [Option<String>; KNOWN];
 
-/// The fields for the checksums among these properties.
+/// Converts the checksums among an object's properties to the fields of `s3s`.
 pub fn to_fields(properties: &Checksums) -> Fields {
     let mut fields: Fields = std::array::from_fn(|at| properties.get(NAMES[at]).cloned());
     let carried =
@@ -26,7 +28,7 @@ pub fn to_fields(properties: &Checksums) -> Fields {
     fields
 }
 
-/// The checksums in the fields of a request.
+/// Converts the checksum fields of `s3s` to checksums by header name.
 pub fn from_fields(fields: Fields) -> Checksums {
     let given = NAMES.into_iter().zip(fields).filter_map(|(name, value)| Some((name, value?)));
     let checksums = given.map(|(name, value)| {
@@ -41,7 +43,8 @@ fn carried(text: &str) -> Option<(&'static str, &str)> {
     Some((checksums::of_algorithm(algorithm)?, value))
 }
 
-/// Rewrites the canonical document of a request for `s3s`.
+/// Rewrites a canonical request document so that checksums unknown to `s3s` are in `ChecksumSHA256`
+/// elements.
 pub fn pack(document: &[u8]) -> Bytes {
     let mut text = String::from_utf8_lossy(document).into_owned();
     for algorithm in NAMES[KNOWN..].iter().map(|name| checksums::algorithm(name)) {
@@ -51,7 +54,8 @@ pub fn pack(document: &[u8]) -> Bytes {
     text.into()
 }
 
-/// Rewrites a response of `s3s` for the client. Its text is escaped, so the tags occur only as markup.
+/// Rewrites a response of `s3s` so that each checksum carried in `ChecksumSHA256` gets its own
+/// element. Text is escaped, so the tags occur only as markup.
 pub fn unpack(document: Bytes) -> Bytes {
     let Some(text) = std::str::from_utf8(&document).ok().filter(|text| text.contains(START)) else {
         return document;

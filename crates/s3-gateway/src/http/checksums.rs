@@ -21,7 +21,7 @@ use crate::http::context::RequestContext;
 use crate::http::errors::{bad_request, excerpt};
 use crate::http::sha256::Sha256;
 
-/// Header, trailer and property of each checksum.
+/// The names of the supported checksums. Each is used as header, trailer and key property.
 pub const NAMES: [&str; 10] = [
     "x-amz-checksum-crc32",
     "x-amz-checksum-crc32c",
@@ -44,20 +44,20 @@ const XXHASH3: &str = "x-amz-checksum-xxhash3";
 const XXHASH128: &str = "x-amz-checksum-xxhash128";
 const CONTENT_MD5: &str = "content-md5";
 
-/// Values in Base64, by their names of [`NAMES`].
+/// Base64 checksum values, keyed by their names in [`NAMES`].
 pub type Checksums = BTreeMap<String, String>;
 
-/// The checksum that a header or trailer of this name holds.
+/// Returns the entry of [`NAMES`] that matches a header or trailer name, ignoring case.
 pub fn named(name: &str) -> Option<&'static str> {
     NAMES.into_iter().find(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// The header of an algorithm such as `CRC32`.
+/// Returns the checksum header name for an algorithm name such as `CRC32`.
 pub fn of_algorithm(algorithm: &str) -> Option<&'static str> {
     NAMES.into_iter().find(|name| name[CHECKSUM.len()..].eq_ignore_ascii_case(algorithm))
 }
 
-/// The inverse of [`of_algorithm`].
+/// Returns the algorithm name, such as `CRC32`, for a checksum header name.
 pub fn algorithm(name: &str) -> String {
     name.trim_start_matches(CHECKSUM).to_ascii_uppercase()
 }
@@ -88,7 +88,7 @@ pub fn headers(checksums: &Checksums) -> HeaderMap {
     checksums.iter().filter_map(header).collect()
 }
 
-/// Whether a value of one of [`NAMES`] is the checksum of no data.
+/// Whether `value` is the checksum of an empty body under the algorithm `name`, one of [`NAMES`].
 pub fn is_of_empty_body(name: &str, value: &HeaderValue) -> bool {
     Sums::of(name).finish().is_ok_and(|empty| empty.checksums.values().any(|it| value == it))
 }
@@ -134,42 +134,45 @@ impl Hasher {
     }
 }
 
-/// Computes what is needed in one pass.
+/// Computes the MD5 and all required checksums of a body in one pass, and verifies those that the
+/// client sent.
 #[derive(Default)]
 pub struct Sums {
     md5: Md5State,
-    /// The checksums to return.
+    /// The names of the checksums to compute and return.
     wanted: Vec<&'static str>,
     more: ChecksumHasher,
     sha1: Option<Box<Sha1State>>,
     sha256: Option<Box<Sha256>>,
     others: Vec<Hasher>,
-    /// Names and values of the checksums in headers.
+    /// The checksums that the client sent, as names and values, against which the body is verified.
     expected: Vec<(&'static str, String)>,
     /// The checksums that `x-amz-trailer` announces.
     announced: Vec<&'static str>,
     trailers: Option<Trailers>,
-    /// The body verifies it by itself, unless its reader postpones that.
+    /// The verification of `x-amz-content-sha256`. The body stream performs it, unless the reader
+    /// postpones it.
     pub body_sum: Option<BodySum>,
 }
 
-/// The sums of all data.
+/// The ETag and checksums of a complete body.
 pub struct Summed {
-    /// MD5 in hexadecimal digits: the ETag.
+    /// The ETag: the MD5 of the data in hexadecimal.
     pub etag: String,
-    /// Those that the client named, or that were wanted.
+    /// The checksums that the client named or that the gateway chose to compute.
     pub checksums: Checksums,
 }
 
 impl Sums {
-    /// For the body of a request.
+    /// Prepares the verification of a request's body against its checksum headers, trailers and
+    /// payload hash.
     pub fn of_request<T>(request: &S3Request<T>) -> Self {
         let context = RequestContext::of(&request.extensions);
         let sums = Self::new(&request.headers, context.trailers.clone());
         Self { body_sum: context.body_sum.clone(), ..sums }
     }
 
-    /// For a body with these headers.
+    /// Prepares the verification of a body against the checksums in `headers` and `trailers`.
     pub fn new(headers: &HeaderMap, trailers: Option<Trailers>) -> Self {
         let mut sums = Self { trailers, ..Self::default() };
         for (name, value) in headers {
@@ -186,19 +189,20 @@ impl Sums {
         sums
     }
 
-    /// For a request whose `x-amz-checksum-*` headers describe an object, not its body.
+    /// Verifies only `Content-MD5` among the headers, for a request whose `x-amz-checksum-*`
+    /// headers describe the object and not the body.
     pub fn ignore_checksum_headers(&mut self) {
         self.expected.retain(|(name, _)| *name == CONTENT_MD5);
     }
 
-    /// One checksum of [`NAMES`].
+    /// Prepares the computation of the checksum `name`, one of [`NAMES`].
     pub fn of(name: &str) -> Self {
         let mut sums = Self::default();
         sums.want(name);
         sums
     }
 
-    /// Computes one more of [`NAMES`].
+    /// Adds the checksum `name`, one of [`NAMES`], to those that are computed.
     pub fn want(&mut self, name: &str) {
         let Some(name) = named(name).filter(|name| !self.wanted.contains(name)) else { return };
         self.wanted.push(name);
@@ -220,13 +224,14 @@ impl Sums {
         self
     }
 
-    /// Some more data.
+    /// Feeds the next bytes of the body to all hashers.
     pub fn update(&mut self, data: &[u8]) {
         self.md5.update(data);
         self.update_except_md5(data);
     }
 
-    /// For a caller that computes the MD5 itself, and ends with [`Self::finish_with`].
+    /// Feeds the next bytes to all hashers but MD5, for a caller that computes the MD5 itself and
+    /// ends with [`Self::finish_with`].
     pub fn update_except_md5(&mut self, data: &[u8]) {
         self.more.update(data);
         self.sha1.iter_mut().for_each(|hasher| hasher.update(data));
@@ -234,10 +239,10 @@ impl Sums {
         self.others.iter_mut().for_each(|hasher| hasher.update(data));
     }
 
-    /// All data were there.
+    /// Finalizes the checksums at the end of the body, and verifies them.
     ///
     /// # Errors
-    /// A checksum of the client is wrong, or the trailers are not those that it announced.
+    /// A checksum that the client sent does not match, or the trailers differ from those announced.
     pub fn finish(self) -> S3Result<Summed> {
         let md5 = self.md5.finalize();
         self.finish_with(md5)
@@ -280,7 +285,8 @@ impl Sums {
         Ok(Summed { etag: hex::encode(md5), checksums })
     }
 
-    /// Adds the trailers to what is expected.
+    /// Adds the checksums in the trailers to the expected ones. Rejects missing and unannounced
+    /// trailers.
     fn expect_trailers(&mut self) -> S3Result<()> {
         let malformed = |text| Err(bad_request("MalformedTrailerError", text));
         let received = self.trailers.as_ref().map(Trailers::all).unwrap_or_default();

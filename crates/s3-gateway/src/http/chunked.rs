@@ -1,9 +1,9 @@
-//! Bodies that SDKs send in chunks of their own (`aws-chunked`), with checksums behind the last one.
+//! Decodes `aws-chunked` request bodies, in which checksum trailers can follow the last chunk.
 //!
 //! ```text
 //!  10000;chunk-signature=…\r\n <data> \r\n … 0;chunk-signature=…\r\n x-amz-checksum-crc32:…\r\n \r\n
 //! ```
-//! Data are passed on as they come, however large a chunk is.
+//! Data is passed on as it arrives, so a chunk of any size is never buffered in full.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,16 +13,17 @@ use futures_util::{Stream, StreamExt, stream};
 
 use crate::http::signed_body::ChunkGuard;
 
-/// Longer lines are none.
+/// The maximum length of a chunk header or trailer line, in bytes.
 const LINE_BYTES_MAX: usize = 4096;
 const TRAILERS_MAX: usize = 32;
 
-/// Names in lower case and values that come after the data; complete once the body has ended.
+/// The trailers of an `aws-chunked` body, as lowercase names and values. They are available once
+/// the body has ended.
 #[derive(Clone, Default, Debug)]
 pub struct Trailers(Arc<Mutex<Vec<(String, String)>>>);
 
 impl Trailers {
-    /// All that came.
+    /// Returns all trailers that were received.
     pub fn all(&self) -> Vec<(String, String)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -30,19 +31,20 @@ impl Trailers {
 
 struct Decoder<S> {
     body: S,
-    /// What is left of the latest piece of the body.
+    /// The unconsumed bytes of the piece most recently read from the body.
     buffer: Bytes,
-    /// The beginning of a line that earlier pieces had.
+    /// The start of a line that spans several pieces of the body.
     line: Vec<u8>,
-    /// Of the chunk that is being read; `None` between chunks.
+    /// The bytes that remain in the current chunk; `None` between chunks.
     left: Option<u64>,
     is_first: bool,
     trailers: Trailers,
-    /// Where chunks are signed, and signatures count.
+    /// Verifies chunk signatures; `None` if the chunks are unsigned or signatures are not checked.
     guard: Option<ChunkGuard>,
 }
 
-/// The data of such a body.
+/// Returns the payload of an `aws-chunked` body as a stream, and stores the body's trailers in
+/// `trailers`.
 pub fn decode<S, E>(
     body: S,
     trailers: Trailers,
@@ -139,7 +141,8 @@ impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Decoder<S> {
         }
     }
 
-    /// Reads to the end of the body. Clients differ in where they put empty lines.
+    /// Reads and verifies the trailers up to the end of the body. Empty lines are skipped, because
+    /// clients differ in where they put them.
     async fn read_trailers(&mut self) -> io::Result<()> {
         let mut lines = Vec::new();
         self.read_lines(&mut lines).await?;

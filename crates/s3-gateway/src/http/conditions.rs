@@ -1,4 +1,5 @@
-//! `If-Match` and its kin.
+//! Conditional requests: `If-Match`, `If-None-Match`, `If-Modified-Since` and
+//! `If-Unmodified-Since`.
 
 use chrono::DateTime;
 use http::header::{ETAG, LAST_MODIFIED};
@@ -13,9 +14,10 @@ use crate::http::headers::http_date;
 use crate::http::operation::Operation;
 use crate::service::{Service, time};
 
-/// Separates the ETags of a list. `s3s` reads one ETag, so a list passes it as one with this between its members.
+/// The separator of an ETag list. `s3s` parses only one ETag, so a list is passed through it as a
+/// single ETag whose members are joined by this character.
 const SEPARATOR: char = ',';
-/// Stands for a member of a list that no object has as its ETag.
+/// The placeholder for a malformed member of an ETag list. It matches no object.
 const NO_MATCH: &str = "-";
 
 /// Rewrites the value of `If-Match` or `If-None-Match` for `s3s`; `None` if it is one ETag or `*` already.
@@ -40,7 +42,7 @@ pub(crate) fn normalize(value: &str) -> Option<String> {
     Some(format!("\"{}\"", etags.collect::<Vec<_>>().join(",")))
 }
 
-/// Whether a condition names this ETag.
+/// Whether an `If-Match` or `If-None-Match` value is `*` or lists `etag`.
 pub(crate) fn matches(condition: &ETagCondition, etag: &str) -> bool {
     match condition {
         ETagCondition::Any => true,
@@ -48,7 +50,8 @@ pub(crate) fn matches(condition: &ETagCondition, etag: &str) -> bool {
     }
 }
 
-/// The precondition that a 412 for this request would be about, if there is no doubt.
+/// Returns the name of the conditional header to report if this request fails with 412, or `None`
+/// if that is ambiguous.
 pub(crate) fn name(operation: Operation, headers: &HeaderMap) -> Option<&'static str> {
     const OF_COPY: [&str; 6] = [
         "If-Match",
@@ -64,11 +67,11 @@ pub(crate) fn name(operation: Operation, headers: &HeaderMap) -> Option<&'static
         _ => &["If-Match", "If-None-Match"],
     };
     let mut sent = candidates.iter().copied().filter(|name| headers.contains_key(*name));
-    // A read ignores the date if it has an ETag.
+    // A read is never ambiguous, because it ignores the date condition if it has an ETag condition.
     sent.next().filter(|_| operation.is_read() || sent.next().is_none())
 }
 
-/// Conditions of a read.
+/// The conditional headers of a read, or of the source of a copy.
 pub(crate) struct Conditions {
     pub if_match: Option<ETagCondition>,
     pub if_none_match: Option<ETagCondition>,
@@ -77,7 +80,8 @@ pub(crate) struct Conditions {
 }
 
 impl Conditions {
-    /// As HTTP has them: an ETag counts more than a date.
+    /// Evaluates the conditions against a key. As in HTTP, an ETag condition takes precedence over
+    /// a date condition.
     pub fn check(&self, key: &Key) -> S3Result<()> {
         let etag = key.summary.etag.as_deref().unwrap_or_default();
         let is = |condition: &ETagCondition| matches(condition, etag);
@@ -103,7 +107,7 @@ impl Conditions {
     }
 }
 
-/// The condition in a header of a call for which s3s does not read it.
+/// Parses an ETag condition from a header, for operations in which `s3s` does not parse it.
 pub(crate) fn in_header(headers: &HeaderMap, name: &HeaderName) -> S3Result<Option<ETagCondition>> {
     let found = headers.get(name).map(|value| ETagCondition::parse_http_header(value.as_bytes()));
     found.transpose().map_err(|_| {
@@ -111,7 +115,7 @@ pub(crate) fn in_header(headers: &HeaderMap, name: &HeaderName) -> S3Result<Opti
     })
 }
 
-/// Caches go on with what they have, and want to know what that is.
+/// Builds the 304 response, with the `ETag` and `Last-Modified` headers that HTTP caches need.
 fn not_modified(key: &Key) -> S3Error {
     let date = DateTime::from_timestamp_millis(key.summary.modification_time).unwrap_or_default();
     let etag = key.summary.etag.as_deref().unwrap_or_default();
@@ -126,7 +130,8 @@ fn not_modified(key: &Key) -> S3Error {
 }
 
 impl Service {
-    /// What must hold for a write. What the Ozone Manager cannot compare is compared here, and the object must then still be the same.
+    /// Converts the conditional headers of a write to the condition that the OM enforces. If the OM
+    /// cannot evaluate them, the gateway does, and the OM then requires the key to be unchanged.
     pub(crate) async fn write_condition(
         &self,
         client: &OzoneClient,
@@ -163,7 +168,8 @@ fn etag_of(key: &Key) -> String {
     summary::of_key(key).etag.unwrap_or_default()
 }
 
-/// The key must stay as it was compared.
+/// Returns the condition that `key` is unchanged at the write, or `PreconditionFailed` unless
+/// `holds`.
 fn generation_if(holds: bool, key: &Key) -> S3Result<Condition> {
     let condition = holds.then_some(Condition::Generation(key.generation));
     condition.ok_or_else(|| S3Error::new(S3ErrorCode::PreconditionFailed))

@@ -23,27 +23,27 @@ use crate::resource::Resource;
 /// What the gateway knows of a request beyond the input that `s3s` parses.
 #[derive(Clone, Default)]
 pub struct RequestContext {
-    /// Returned as `x-amz-request-id`.
+    /// The request ID, which is returned as `x-amz-request-id`.
     pub id: Arc<str>,
     /// The address of the client.
     pub remote: Option<Remote>,
     /// Whether the request came over TLS.
     pub is_secure: bool,
-    /// In whose name the request runs; `None` while it is anonymous.
+    /// The user as whom the request runs; `None` while it is anonymous.
     pub caller: Option<Caller>,
-    /// How the request was signed, where signatures are checked.
+    /// How the request was signed; set only if signatures are checked.
     pub signing: Option<Signing>,
-    /// The policies of the user who signed it.
+    /// The policies of the user who signed the request.
     pub policies: Option<OwnPolicies>,
-    /// Who sent the request, once `caller` has become the bucket owner.
+    /// The user who sent the request; set only if `caller` has been replaced by the bucket owner.
     pub requester: Option<Requester>,
     /// How each key of a `DeleteObjects` was authorized.
     pub batch_access: BatchAccess,
     /// The operation that the request was validated for.
     pub operation: Option<Operation>,
-    /// The limits of the body, if there is one.
+    /// The timeout and buffer limit of the request body; `None` without a body.
     pub body_limits: Option<BodyLimits>,
-    /// The SHA-256 that `x-amz-content-sha256` gives for the body.
+    /// The verification of the body against the SHA-256 in `x-amz-content-sha256`.
     pub body_sum: Option<BodySum>,
     /// The trailers of an `aws-chunked` body.
     pub trailers: Option<Trailers>,
@@ -51,12 +51,12 @@ pub struct RequestContext {
     pub document: Option<Bytes>,
     /// Valid headers that `s3s` would reject; the handler gets them back.
     pub withheld_headers: HeaderMap,
-    /// The whole URI, if `s3s` was given less of the query.
+    /// The original URI, if a query parameter was hidden from `s3s`. The handler gets it back.
     pub withheld_uri: Option<Uri>,
 }
 
 impl RequestContext {
-    /// The context of a request; that of an anonymous one if it has none.
+    /// Returns the context of a request, or an anonymous default context if it has none.
     pub fn of(extensions: &Extensions) -> &Self {
         static EMPTY: LazyLock<RequestContext> = LazyLock::new(RequestContext::default);
         extensions.get().unwrap_or_else(|| &*EMPTY)
@@ -67,7 +67,7 @@ impl RequestContext {
         extensions.get_or_insert_default()
     }
 
-    /// The request ID.
+    /// Returns the ID that the response reports as `x-amz-request-id`.
     pub fn id_of(extensions: &Extensions) -> Arc<str> {
         Arc::clone(&Self::of(extensions).id)
     }

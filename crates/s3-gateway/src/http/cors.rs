@@ -1,4 +1,5 @@
-//! Which pages of other sites may call (CORS): browsers ask before, and look at what an answer says.
+//! CORS: responds to preflight requests, and adds CORS headers to responses according to the
+//! bucket's rules.
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
@@ -15,11 +16,11 @@ use crate::api::configuration::{self, CORS};
 use crate::resource::Resource;
 use crate::settings::Settings;
 
-/// As at AWS.
+/// The maximum number of rules in a CORS configuration, as at AWS.
 const RULES_MAX: usize = 100;
 const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
 
-/// Rules make sense.
+/// Validates a CORS configuration before it is stored.
 pub fn check(configuration: &CORSConfiguration) -> S3Result<()> {
     let reject = |text: String| Err(S3Error::with_message(S3ErrorCode::InvalidRequest, text));
     let rules = &configuration.cors_rules;
@@ -44,7 +45,7 @@ pub fn check(configuration: &CORSConfiguration) -> S3Result<()> {
     Ok(())
 }
 
-/// A text with one `*` at most, which stands for anything.
+/// Whether `text` matches `pattern`, in which at most one `*` matches any string.
 fn fits(pattern: &str, text: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == text,
@@ -54,18 +55,19 @@ fn fits(pattern: &str, text: &str) -> bool {
     }
 }
 
-/// A call from a page of another site.
+/// A cross-origin request, or the preflight request for one.
 #[derive(Debug)]
 pub struct CorsRequest {
     bucket: String,
     origin: String,
     method: String,
-    /// Headers that it wants to send, in small letters.
+    /// The header names in `Access-Control-Request-Headers`, in lower case.
     headers: Vec<String>,
 }
 
 impl CorsRequest {
-    /// What a request says of the page that makes it; `None` if it is none.
+    /// Extracts the CORS data of a request. Returns `None` if it has no `Origin`, or is a preflight
+    /// request without a method.
     pub fn of(parts: &Parts, domains: &[String]) -> Option<Self> {
         let header = |name: HeaderName| parts.headers.get(name)?.to_str().ok();
         let asked = header(ACCESS_CONTROL_REQUEST_METHOD);
@@ -83,7 +85,7 @@ impl CorsRequest {
         })
     }
 
-    /// The first rule that allows it.
+    /// Returns the first CORS rule that allows this request's origin, method and headers.
     fn rule<'a>(&self, configuration: &'a CORSConfiguration) -> Option<&'a CORSRule> {
         let allows = |names: &Option<Vec<String>>, header: &String| {
             names.iter().flatten().any(|name| fits(&name.to_ascii_lowercase(), header))
@@ -95,7 +97,7 @@ impl CorsRequest {
         })
     }
 
-    /// What tells the browser that it may go on.
+    /// Adds the `Access-Control-*` response headers with which `rule` allows this request.
     fn add_headers(&self, rule: &CORSRule, headers: &mut HeaderMap) {
         let any_origin = rule.allowed_origins.iter().any(|allowed| allowed == "*");
         let exposed = rule.expose_headers.as_deref().unwrap_or_default().join(", ");
@@ -117,7 +119,7 @@ impl CorsRequest {
     }
 }
 
-/// Knows the rules of buckets.
+/// Looks up the CORS rules of buckets, and applies them to requests.
 pub struct CorsRules {
     client: OzoneClient,
     volume: String,
@@ -125,12 +127,12 @@ pub struct CorsRules {
 }
 
 impl CorsRules {
-    /// Of the buckets that a gateway serves.
+    /// Creates the CORS handler for the buckets in the gateway's volume.
     pub fn new(client: OzoneClient, settings: &Settings) -> Self {
         Self { client, volume: settings.volume.clone(), domains: settings.domains.clone() }
     }
 
-    /// See [`CorsRequest::of`].
+    /// Extracts the CORS data of a request with [`CorsRequest::of`], using the gateway's domains.
     pub fn visit(&self, parts: &Parts) -> Option<CorsRequest> {
         CorsRequest::of(parts, &self.domains)
     }
@@ -140,7 +142,7 @@ impl CorsRules {
         configuration::read(&bucket.metadata, CORS).ok()?
     }
 
-    /// Answers a browser that asks whether a page may call.
+    /// Responds to a CORS preflight request, with 403 if no rule of the bucket allows it.
     pub async fn answer(&self, visit: Option<CorsRequest>) -> S3Result<Response<Body>> {
         let Some(visit) = visit else {
             let text = "a CORS preflight request requires the headers Origin and Access-Control-Request-Method";
@@ -159,7 +161,8 @@ impl CorsRules {
         Ok(answer)
     }
 
-    /// Adds to an answer what the page needs to see it.
+    /// Adds CORS headers to the response to a cross-origin request, if a rule of the bucket allows
+    /// the request.
     pub async fn add_headers(&self, visit: Option<CorsRequest>, headers: &mut HeaderMap) {
         let Some(visit) = visit else { return };
         if let Some(rules) = self.rules(&visit).await

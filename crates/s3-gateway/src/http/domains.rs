@@ -3,17 +3,18 @@
 use s3s::S3Result;
 use s3s::host::{MultiDomain, S3Host, VirtualHost};
 
-/// The domains of `ozone.s3g.domain.name`, on any port. `s3s` alone takes `domain:9878` for the name of a bucket.
+/// Parses the `Host` header against the domains of `ozone.s3g.domain.name`, on any port. `s3s`
+/// alone would treat `domain:9878` as a bucket name.
 pub struct Domains {
     names: Vec<String>,
     parser: MultiDomain,
 }
 
 impl Domains {
-    /// `None` without names.
+    /// Creates a parser for the domains `names`, or returns `None` if there are none.
     ///
     /// # Errors
-    /// A name is not a domain, or lies below another one.
+    /// A name is not a valid domain, or is a subdomain of another one.
     pub fn new(names: &[String]) -> anyhow::Result<Option<Self>> {
         if names.is_empty() {
             return Ok(None);

@@ -11,15 +11,16 @@ use s3s::{Body, S3Error, S3ErrorCode};
 
 use crate::http::xml::{self, IllegalCharacters};
 
-/// What an error may be about. Clients read these elements.
+/// The resource and precondition that an error response may name. Clients read these XML elements.
 #[derive(Default)]
 pub struct Subject {
     pub path: Option<S3Path>,
-    /// The precondition that a 412 is about.
+    /// The conditional header that a 412 response names as failed.
     pub condition: Option<&'static str>,
 }
 
-/// The message of AWS for an error code. Codes such as `InvalidArgument` have another one for each cause.
+/// AWS's standard message for each error code. Codes whose message depends on the cause, such as
+/// `InvalidArgument`, are not listed.
 const MESSAGES: &[(&str, &str)] = &[
     ("AccessControlListNotSupported", "The bucket does not allow ACLs"),
     ("AccessDenied", "Access Denied"),
@@ -135,14 +136,15 @@ const MESSAGES: &[(&str, &str)] = &[
 /// AWS's own message for an expired URL, whose code is `AccessDenied`.
 pub const EXPIRED: &str = "Request has expired";
 
-/// The message, and the cause if that goes into an element of its own.
+/// Returns the text of the `Message` element, and that of the `Detail` element if the cause is
+/// reported separately.
 fn message<'a>(
     code: &str,
     status: StatusCode,
     cause: Option<&'a str>,
 ) -> (String, Option<&'a str>) {
     let standard = MESSAGES.iter().find(|(known, _)| *known == code).map(|(_, text)| *text);
-    // Clients compare the whole message of these, and the cause adds little.
+    // Clients compare the whole message of 404 and 412 errors, so the cause is not appended to it.
     let is_exact = matches!(status, StatusCode::NOT_FOUND | StatusCode::PRECONDITION_FAILED);
     match (standard, cause.filter(|cause| !cause.is_empty())) {
         (Some(standard), cause) if is_exact || cause.is_none() => (standard.to_owned(), cause),
@@ -154,7 +156,7 @@ fn message<'a>(
     }
 }
 
-/// `InvalidArgument` as "Invalid Argument".
+/// Splits an error code into words: `InvalidArgument` becomes "Invalid Argument".
 fn words(code: &str) -> String {
     let mut text = String::new();
     for letter in code.chars() {
@@ -166,7 +168,7 @@ fn words(code: &str) -> String {
     text
 }
 
-/// The response for an error.
+/// Builds the HTTP response for an S3 error, with an XML body in AWS's format.
 pub fn render(error: &S3Error, subject: &Subject, request_id: &str) -> Response<Body> {
     let status = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let code = error.code().as_str();
@@ -198,7 +200,7 @@ pub fn render(error: &S3Error, subject: &Subject, request_id: &str) -> Response<
     response
 }
 
-/// The error that `s3s` has made a response of.
+/// Recovers the error from an error response that `s3s` has built.
 pub fn parse(response: &Response<Body>) -> Option<S3Error> {
     let document = response.body().bytes()?;
     let mut error = S3Error::new(S3ErrorCode::InternalError);

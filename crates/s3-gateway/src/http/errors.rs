@@ -1,4 +1,4 @@
-//! What Ozone says, in the words of S3.
+//! Converts errors of the Ozone client to S3 errors, and builds common request errors.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use s3s::{S3Error, S3ErrorCode};
 /// SDKs (30 to 60 s), which retry a 503 themselves.
 pub const PIPELINE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How many characters of a client's text a message repeats.
+/// The maximum number of characters of client input that an error message quotes.
 const EXCERPT_CHARS_MAX: usize = 64;
 
-/// The beginning of a client's text in quotes, for a message.
+/// Quotes client input for an error message, truncating it if it is long.
 pub fn excerpt(text: &str) -> String {
     match text.char_indices().nth(EXCERPT_CHARS_MAX) {
         Some((end, _)) => format!("{:?}...", &text[..end]),
@@ -30,14 +30,14 @@ pub fn not_implemented(what: impl std::fmt::Display) -> S3Error {
     S3Error::with_message(S3ErrorCode::NotImplemented, format!("{what} is not supported"))
 }
 
-/// A 400 with a code that `s3s` does not know.
+/// Builds a 400 error with an error code that `s3s` does not define.
 pub fn bad_request(code: &'static str, text: impl Into<String>) -> S3Error {
     let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), text.into());
     error.set_status_code(http::StatusCode::BAD_REQUEST);
     error
 }
 
-/// The S3 error of a failure.
+/// Converts an error of the Ozone client to an S3 error, and logs server-side failures.
 pub fn of(error: ClientError) -> S3Error {
     let code = match &error {
         ClientError::Om(om) => code_of(om.status),
@@ -86,7 +86,7 @@ fn code_of(status: Status) -> S3ErrorCode {
         Status::InvalidKeyName | Status::InvalidPath | Status::InvalidRequest => {
             S3ErrorCode::InvalidRequest
         }
-        // A file stands where a folder would have to be, or the other way round.
+        // The path has a file where a directory is required, or the reverse.
         Status::NotAFile | Status::FileAlreadyExists | Status::DirectoryAlreadyExists => {
             S3ErrorCode::InvalidRequest
         }

@@ -1,4 +1,5 @@
-//! The headers of a request: rejects what would be dropped, and shields from the strict parsers of `s3s` what HTTP allows.
+//! Validates request headers. Rejects headers that would be silently ignored, and hides from the
+//! strict parsers of `s3s` the values that HTTP allows but they do not.
 
 use std::borrow::Cow;
 
@@ -12,8 +13,9 @@ use crate::http::operation::{Operation, Payload};
 use crate::http::xml_schema::{LEGAL_HOLD_STATES, LOCK_MODES, OBJECT_OWNERSHIPS};
 use crate::http::{checksums, conditions};
 
-/// Headers that protect data or make a request conditional begin like this. Even a read rejects an unknown one: it is a typing
-/// error or a feature that the gateway lacks, and the client relies on it. A write rejects every unknown `x-amz-*` header.
+/// The prefixes of headers that protect data or make a request conditional. Even a read rejects an
+/// unknown header with such a prefix: it is a typing error or a feature that the gateway lacks, and
+/// the client relies on it. A write rejects every unknown `x-amz-*` header.
 const FAMILIES: [&str; 9] = [
     "x-amz-bucket-",
     "x-amz-checksum-",
@@ -76,7 +78,8 @@ const OF_SIGNATURE: &[&str] = &[
     "x-amz-signedheaders",
 ];
 
-/// Headers that ask for nothing. `docs/s3-requests.md` names their senders.
+/// Headers that request no behavior and are safe to ignore. `docs/s3-requests.md` lists the clients
+/// that send them.
 const IGNORED: &[&str] = &[
     "x-amz-api-version",
     "x-amz-cf-id",
@@ -93,27 +96,27 @@ const IGNORED: &[&str] = &[
     "x-amz-user-agent",
     "x-amz-version-id",
 ];
-/// What SDKs report about themselves, such as the number of an attempt, begins like this.
+/// The prefix of the headers in which SDKs report their own state, such as the attempt number.
 const OF_SDK: &str = "x-amz-sdk-";
 
-/// What a header may hold.
+/// The validation rule for the value of a request header.
 #[derive(Clone, Copy)]
 enum Rule {
     Any,
     Unsupported,
     Integer,
     OneOf(&'static [&'static str]),
-    /// SDKs differ in the letter case.
+    /// One of these values in any letter case, because SDKs differ in the case they send.
     OneOfAnyCase(&'static [&'static str]),
     ListOf(&'static [&'static str]),
     ChecksumAlgorithm,
     Trailers,
     RedirectLocation,
-    /// Stored with the object and returned as it came.
+    /// Any value. The header is stored with the object and returned unchanged.
     Stored,
-    /// Ignored unless it is one byte range.
+    /// A single byte range. The header is ignored if it has any other value.
     Range,
-    /// Ignored unless it is a date.
+    /// An HTTP date. The header is ignored if it has any other value.
     Date,
     ETags,
 }
@@ -122,7 +125,8 @@ fn rule(operation: Operation, name: &str) -> Rule {
     use Operation as Op;
     let is_conditional_write =
         matches!(operation, Op::PutObject | Op::CopyObject | Op::CompleteMultipartUpload);
-    // Some clients repeat the condition of an upload in each of its requests; it holds at completion.
+    // Some clients repeat the condition of a multipart upload in each of its requests. It is
+    // enforced only at completion.
     let may_ignore_condition = operation.is_read()
         || matches!(operation, Op::CreateMultipartUpload | Op::UploadPart | Op::UploadPartCopy);
     match name {
@@ -193,11 +197,11 @@ fn rule_of_api(operation: Operation, name: &str) -> Rule {
     }
 }
 
-/// What becomes of a valid header.
+/// How a valid header is changed before `s3s` parses the request.
 enum Edit {
     Replace(String),
     Remove,
-    /// The handler gets it, and `s3s` does not.
+    /// The header is hidden from `s3s`, and restored for the handler.
     Withhold,
 }
 
@@ -215,7 +219,7 @@ pub fn prepare(operation: Operation, headers: &mut HeaderMap) -> S3Result<Header
         let (value, is_repeated) = joined(headers, name)?;
         let edit = match rule {
             Rule::Stored => is_withheld(name, &value, is_repeated).then_some(Edit::Withhold),
-            // s3s takes an empty header for none, and so must policies.
+            // `s3s` treats an empty header as absent, so policies must not see it either.
             _ if value.is_empty() => Some(Edit::Remove),
             Rule::ETags => conditions::normalize(&value).map(Edit::Replace),
             _ => apply(rule, operation, name.as_str(), &value)?,
@@ -249,7 +253,7 @@ fn header_value(text: &str) -> S3Result<HeaderValue> {
     HeaderValue::from_bytes(text.as_bytes()).map_err(S3Error::internal_error)
 }
 
-/// The values of a header as one list, and whether there were several.
+/// Joins all values of a header with commas. Also returns whether the header was repeated.
 fn joined<'a>(headers: &'a HeaderMap, name: &HeaderName) -> S3Result<(Cow<'a, str>, bool)> {
     let mut values = headers.get_all(name).into_iter().map(|value| {
         let text = std::str::from_utf8(value.as_bytes());
@@ -264,7 +268,8 @@ fn joined<'a>(headers: &'a HeaderMap, name: &HeaderName) -> S3Result<(Cow<'a, st
     Ok((list, is_repeated))
 }
 
-/// `s3s` wants one ASCII value and a date in `Expires`, decodes RFC 2047, and reads a multipart POST as a form.
+/// Whether a header must be hidden from `s3s`, which requires a single ASCII value, requires a date
+/// in `Expires`, decodes RFC 2047, and parses a multipart POST as a form.
 fn is_withheld(name: &HeaderName, value: &str, is_repeated: bool) -> bool {
     is_repeated
         || !value.is_ascii()
@@ -307,7 +312,8 @@ fn apply(rule: Rule, operation: Operation, name: &str, value: &str) -> S3Result<
     }
 }
 
-/// A checksum may follow an `aws-chunked` body. HTTP's own trailers are not read.
+/// Validates announced trailers. `x-amz-trailer` may name only checksums; `Trailer` may name none,
+/// because HTTP's own trailers are not read.
 fn validate_trailers<'a>(header: &str, mut names: impl Iterator<Item = &'a str>) -> S3Result<()> {
     let is_checksum = |name: &&str| checksums::named(name).is_some();
     let unsupported = match header {
@@ -320,7 +326,7 @@ fn validate_trailers<'a>(header: &str, mut names: impl Iterator<Item = &'a str>)
     })
 }
 
-/// A date in one of the three formats of RFC 9110, or with a numeric zone.
+/// Parses a date in one of the three formats of RFC 9110, or with a numeric time zone.
 fn parse_date(text: &str) -> Option<DateTime<Utc>> {
     let obsolete = ["%A, %d-%b-%y %H:%M:%S GMT", "%a %b %e %H:%M:%S %Y"];
     let obsolete =
@@ -329,7 +335,7 @@ fn parse_date(text: &str) -> Option<DateTime<Utc>> {
     usual.or_else(|| obsolete().map(|time| time.and_utc()))
 }
 
-/// A date as HTTP writes it.
+/// Formats a time as an HTTP date.
 pub fn http_date(time: DateTime<Utc>) -> String {
     time.format("%a, %d %b %Y %H:%M:%S GMT").to_string()
 }

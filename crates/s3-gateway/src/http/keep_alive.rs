@@ -16,28 +16,30 @@ use tokio::sync::mpsc;
 
 use crate::http::checksum_elements;
 
-/// The time between two spaces.
+/// The interval at which a space is sent to the client while a copy runs.
 pub const INTERVAL: Duration = Duration::from_millis(100);
 const DECLARATION: &[u8] = br#"<?xml version="1.0" encoding="UTF-8"?>"#;
 
 type ResponseFuture = BoxFuture<'static, Result<Response<Body>, HttpError>>;
 
-/// An extension of copy requests, with which the operation lets the response begin early.
+/// A request extension with which the handler of a copy lets the response begin before the copy is
+/// done.
 #[derive(Clone)]
 pub struct KeepAlive(mpsc::Sender<(Duration, HeaderMap)>);
 
 impl KeepAlive {
-    /// The request is valid. Unless it ends within `delay`, the response begins with these headers.
+    /// Signals that the request is valid. Unless the handler finishes within `delay`, a 200
+    /// response begins with `headers`.
     pub fn start(&self, delay: Duration, headers: HeaderMap) {
         // The receiver is gone only if the request was cancelled.
         let _ = self.0.try_send((delay, headers));
     }
 }
 
-/// Passes a request to s3s.
+/// Passes a request to `s3s`, and keeps the connection alive if it is a long copy.
 ///
 /// # Errors
-/// s3s failed to produce a response.
+/// `s3s` failed to produce a response.
 pub async fn call(
     service: &S3Service,
     mut request: Request<Body>,

@@ -5,7 +5,8 @@ use http::{Extensions, HeaderMap, Uri};
 
 use crate::http::context::RequestContext;
 
-/// The scheme and host by which the client has reached the gateway or its proxy; empty if it named no host.
+/// Returns the scheme and host by which the client reached the gateway or its proxy, or an empty
+/// string if the request names no host.
 pub fn origin(uri: &Uri, headers: &HeaderMap, extensions: &Extensions) -> String {
     let is_forwarded_tls = headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
     let is_secure = is_forwarded_tls || RequestContext::of(extensions).is_secure;

@@ -1,6 +1,8 @@
-//! Memory for the data of all requests together, however many clients there are and however slow.
+//! Bounds the memory that all requests together use for data, regardless of the number and speed of
+//! clients.
 //!
-//! A transfer takes its share before its first byte, so none waits while it holds one. Where half is taken, readers make do with little.
+//! A transfer reserves its share before its first byte, so it never waits for memory while it holds
+//! some. Once half of the budget is in use, downloads read ahead less.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -12,26 +14,28 @@ use ozone_client::key::{KeyReader, SMALL_BYTES_MAX};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The setting.
+/// The configuration key of the gateway's memory limit.
 pub const KEY: &str = "ozonide.s3.memory.max";
-/// Shares are counted in so many bytes.
+/// The number of bytes that one semaphore permit represents.
 const UNIT: u64 = 1 << 10;
-/// How long a transfer waits for its share.
+/// How long a transfer waits for memory before it is throttled with `SlowDown`.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// What a narrow reader fetches at a time; it holds four such pieces at most.
+/// The number of bytes that a download fetches at a time when memory is scarce. It holds at most
+/// four such pieces.
 const NARROW_BYTES: NonZeroU64 = NonZeroU64::new(256 << 10).unwrap();
 
-/// Given back when it is dropped. Small objects need none: the number of connections bounds them.
+/// A memory reservation, which is released when dropped. Small objects need none, because the
+/// connection limit bounds their memory.
 pub type Share = Option<OwnedSemaphorePermit>;
 
-/// Memory to share; clones share it.
+/// A pool of memory from which requests reserve shares. Clones use the same pool.
 #[derive(Clone)]
 pub struct MemoryBudget {
     free: Arc<Semaphore>,
     units: u32,
 }
 
-/// The answer that has SDKs try again later.
+/// Builds the `SlowDown` error for an exhausted memory budget, which SDKs retry later.
 pub fn full() -> S3Error {
     let text =
         format!("request throttled: the gateway has reached its memory limit ({KEY}); retry later");
@@ -39,18 +43,19 @@ pub fn full() -> S3Error {
 }
 
 impl MemoryBudget {
-    /// Of so many bytes.
+    /// Creates a budget of `bytes` bytes.
     pub fn new(bytes: u64) -> Self {
         let units = u32::try_from(bytes / UNIT).unwrap_or(u32::MAX);
         Self { free: Arc::new(Semaphore::new(units as usize)), units }
     }
 
-    /// Who needs more than there is gets all of it.
+    /// Converts bytes to permits. The result is capped at the whole budget, so that a larger
+    /// transfer can still run.
     fn units(&self, bytes: u64) -> u32 {
         u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX).min(self.units)
     }
 
-    /// A share, if there is one now.
+    /// Reserves `bytes` bytes without waiting; `None` if that much memory is not free.
     pub fn try_take(&self, bytes: u64) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.free).try_acquire_many_owned(self.units(bytes)).ok()
     }
@@ -63,7 +68,7 @@ impl MemoryBudget {
         tokio::time::timeout(WAIT_TIMEOUT, share).await.map(Result::ok).map_err(|_| full())
     }
 
-    /// For an upload of this length.
+    /// Reserves the memory for an upload of `length` bytes, which may be unknown.
     pub async fn for_writing(
         &self,
         blocks: &BlockSettings,
@@ -72,7 +77,7 @@ impl MemoryBudget {
         self.take(held_by_writer(blocks, length.map_or(u64::MAX, i64::cast_unsigned))).await
     }
 
-    /// For a copy of this length.
+    /// Reserves the memory for the reader and the writer of a copy of `length` bytes.
     pub async fn for_copying(&self, blocks: &BlockSettings, length: u64) -> S3Result<Share> {
         self.take(held_by_writer(blocks, length) + held_by_reader(blocks).min(length)).await
     }
@@ -102,7 +107,8 @@ impl MemoryBudget {
         }
     }
 
-    /// For a download that has not begun.
+    /// Reserves the memory for a download that has not begun. Reduces the read-ahead of `reader` if
+    /// less than half of the budget would remain free.
     pub async fn for_reading(
         &self,
         blocks: &BlockSettings,
@@ -117,12 +123,13 @@ impl MemoryBudget {
     }
 }
 
-/// For a replicated key.
+/// The most bytes that the writer of a key of `length` bytes buffers under the default replication
+/// config.
 fn held_by_writer(blocks: &BlockSettings, length: u64) -> u64 {
     blocks.writer_bytes_max(ReplicationConfig::DEFAULT, length)
 }
 
-/// What is read ahead, and the chunk that is being sent.
+/// The most bytes that a reader buffers: the chunks read ahead, and the chunk that is being sent.
 fn held_by_reader(blocks: &BlockSettings) -> u64 {
     ((blocks.read_ahead_chunks + 1) * blocks.chunk_bytes) as u64
 }

@@ -1,4 +1,5 @@
-//! The HTTP side: limits, request bodies, and the way of a request to its operation.
+//! The HTTP layer: request limits, body decoding, validation, and the routing of requests to
+//! operations.
 
 pub(crate) mod adapter;
 pub(crate) mod body_limits;

@@ -1,11 +1,11 @@
-//! The operations that the gateway serves, and which one a request asks for.
+//! The S3 operations that the gateway serves, and the routing of a request to one of them.
 
 use http::Method;
 use s3s::path::S3Path;
 
 use crate::http::xml_schema::{self as schema, Shape};
 
-/// What the path of a request names.
+/// The kind of resource that the path of a request names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Target {
     Service,
@@ -23,7 +23,7 @@ impl From<&S3Path> for Target {
     }
 }
 
-/// What the body of a request holds.
+/// The kind of body that an operation's request has.
 #[derive(Clone, Copy)]
 pub enum Payload {
     None,
@@ -54,7 +54,7 @@ macro_rules! operations {
             pub const ALL: &[Self] = &[$(Self::$variant),*];
         }
 
-        /// Indexed by operation.
+        /// The route of each operation, indexed by the operation's discriminant.
         static ROUTES: &[Route] = &[$(Route {
             operation: Operation::$variant,
             name: stringify!($name),
@@ -165,13 +165,15 @@ pub fn is_subresource(name: &str) -> bool {
     served.chain(UNSERVED_SUBRESOURCES).any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// Whether every operation of the S3 API that this parameter selects is served. `UpdateObjectEncryption` is not.
+/// Whether the gateway serves every S3 operation that this query parameter selects. `encryption` is
+/// excluded because `UpdateObjectEncryption` is not served.
 pub fn is_served_subresource(name: &str) -> bool {
     !matches!(name, "" | "encryption") && ROUTES.iter().any(|route| route.selector == name)
 }
 
 impl Operation {
-    /// The operation that a request selects, if it is served. `has` looks a name up in the query.
+    /// Returns the operation that a request selects, if the gateway serves it. `has` checks whether
+    /// the query has a parameter.
     pub fn select(
         method: &Method,
         target: Target,
@@ -193,7 +195,7 @@ impl Operation {
         &ROUTES[self as usize]
     }
 
-    /// The name in snake case: `get_object`.
+    /// The operation's name in snake case, such as `get_object`.
     pub fn name(self) -> &'static str {
         self.route().name
     }
@@ -208,7 +210,7 @@ impl Operation {
         matches!(self, Self::CopyObject | Self::UploadPartCopy)
     }
 
-    /// Whether the document of its response may have checksums.
+    /// Whether the XML response of the operation can contain checksums.
     pub fn returns_checksums(self) -> bool {
         self.is_copy()
             || matches!(
@@ -276,7 +278,7 @@ impl Operation {
         others.iter().copied().chain(selector)
     }
 
-    /// What the body of a request holds.
+    /// The kind of request body that the operation takes, with its schema if it is XML.
     pub fn payload(self) -> Payload {
         Payload::Xml(match self {
             Self::PutObject | Self::UploadPart => return Payload::Data,

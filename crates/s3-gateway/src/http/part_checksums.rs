@@ -1,7 +1,8 @@
-//! Checksums of objects that are uploaded in parts.
+//! Checksums of objects from multipart uploads.
 //!
-//! An upload can name an algorithm. Its object then has the checksum of all its data, which is worked out from those of the parts
-//! (`FULL_OBJECT`, only for CRCs), or the checksum of the checksums of the parts, and how many these are (`COMPOSITE`).
+//! An upload can select a checksum algorithm and type. With `FULL_OBJECT`, which only CRCs support,
+//! the object gets the checksum of all its data, combined from those of the parts. With
+//! `COMPOSITE`, it gets the checksum of the parts' checksums, followed by the number of parts.
 
 use std::collections::BTreeMap;
 
@@ -16,19 +17,20 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::http::checksums::{self, NAMES, Sums};
 
-/// Of an upload: the property that names the algorithm.
+/// The header, and the property of a multipart upload, that names the checksum algorithm.
 const ALGORITHM: &str = "x-amz-checksum-algorithm";
-/// Of an upload and its object: the property, and the header, that says which of the two it is.
+/// The header, and the property of an upload and its object, that holds the checksum type:
+/// `FULL_OBJECT` or `COMPOSITE`.
 pub const TYPE: &str = "x-amz-checksum-type";
-/// Of an object: the property with the checksums of its parts.
+/// The object property that holds the checksums of its parts, separated by spaces.
 const OF_PARTS: &str = "x-amz-checksum-parts";
-/// What is no header of an object.
+/// The checksum properties that are not returned as headers of an object.
 pub const INTERNAL: [&str; 2] = [ALGORITHM, OF_PARTS];
 
-/// What an upload wants.
+/// The checksum algorithm and checksum type of a multipart upload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Wanted {
-    /// One of [`NAMES`].
+    /// The header name of the checksum, one of [`NAMES`].
     pub name: &'static str,
     pub is_composite: bool,
 }
@@ -37,7 +39,8 @@ fn invalid(text: String) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidRequest, text)
 }
 
-/// Those that can be worked out for all data from those of the parts.
+/// Returns the CRC algorithm of a checksum name. Only CRCs of parts can be combined into a
+/// full-object checksum.
 fn crc(name: &str) -> Option<CrcAlgorithm> {
     match name.strip_prefix(CHECKSUM)? {
         "crc32" => Some(CrcAlgorithm::Crc32IsoHdlc),
@@ -67,10 +70,10 @@ impl Wanted {
         Ok(Self { name, is_composite })
     }
 
-    /// What the headers of a new upload say.
+    /// Parses the checksum algorithm and type from the headers of a request.
     ///
     /// # Errors
-    /// There is no such algorithm, or not of that type.
+    /// The algorithm is unknown or missing, or does not support the checksum type.
     pub fn of_request(headers: &HeaderMap) -> S3Result<Option<Self>> {
         let header = |name: &str| headers.get(name)?.to_str().ok();
         match (header(ALGORITHM), header(TYPE)) {
@@ -82,31 +85,32 @@ impl Wanted {
         }
     }
 
-    /// What an upload has kept.
+    /// Reads the checksum algorithm and type from the stored properties of an upload.
     pub fn of_upload(properties: &BTreeMap<String, String>) -> Option<Self> {
         let kind = properties.get(TYPE).map(String::as_str);
         Self::new(properties.get(ALGORITHM)?, kind).ok()
     }
 
-    /// Notes it with a new upload.
+    /// Stores the checksum algorithm and type in the properties of a new upload.
     pub fn keep(self, properties: &mut BTreeMap<String, String>) {
         properties.insert(ALGORITHM.to_owned(), self.algorithm().as_str().to_owned());
         properties.insert(TYPE.to_owned(), self.kind().as_str().to_owned());
     }
 
-    /// As clients call it.
+    /// The algorithm as the S3 API names it, such as `CRC32`.
     pub fn algorithm(self) -> ChecksumAlgorithm {
         ChecksumAlgorithm::from(checksums::algorithm(self.name))
     }
 
-    /// As clients call it.
+    /// The checksum type as the S3 API names it: `COMPOSITE` or `FULL_OBJECT`.
     pub fn kind(self) -> ChecksumType {
         let kind =
             if self.is_composite { ChecksumType::COMPOSITE } else { ChecksumType::FULL_OBJECT };
         ChecksumType::from_static(kind)
     }
 
-    /// The sum of an object of these parts; `None` if one has none of this algorithm.
+    /// Computes the object's checksum from those of its parts. Returns `None` if a part has no
+    /// checksum of this algorithm.
     fn whole(self, parts: &[&UploadedPart]) -> Option<String> {
         let decoded = |part: &&UploadedPart| STANDARD.decode(part.checksums.get(self.name)?).ok();
         if self.is_composite {
@@ -129,10 +133,11 @@ impl Wanted {
         Some(STANDARD.encode(&whole?.to_be_bytes()[8 - width..]))
     }
 
-    /// What the object of these parts keeps. `claimed` is what the client says of the whole.
+    /// Returns the checksum properties to store with the object made of `parts`. `claimed` is the
+    /// object checksum that the client sent.
     ///
     /// # Errors
-    /// The client says something else.
+    /// `claimed` does not match the checksum computed from the parts.
     pub fn complete(
         self,
         parts: &[&UploadedPart],
@@ -160,26 +165,27 @@ impl Wanted {
     }
 }
 
-/// What the object of an upload without an algorithm keeps: the default checksum, if all its parts have it.
+/// Returns the checksum property for an upload that selected no algorithm: the default checksum, if
+/// all parts have it.
 pub fn by_default(parts: &[&UploadedPart]) -> BTreeMap<String, String> {
     let whole = Wanted { name: checksums::DEFAULT, is_composite: false }.whole(parts);
     whole.map(|whole| (checksums::DEFAULT.to_owned(), whole)).into_iter().collect()
 }
 
-/// The type of the checksums of an object.
+/// Returns an object's checksum type, which defaults to `FULL_OBJECT`.
 pub fn kind(properties: &BTreeMap<String, String>) -> ChecksumType {
     let kind = properties.get(TYPE).map_or(ChecksumType::FULL_OBJECT, String::as_str);
     ChecksumType::from(kind.to_owned())
 }
 
-/// The checksums of the parts of an object, and their name.
+/// Returns the header name of an object's checksum, and the checksums of its parts in order.
 pub fn of_parts(
     properties: &BTreeMap<String, String>,
 ) -> Option<(&'static str, impl Iterator<Item = &str>)> {
     Some((algorithm_of(properties)?, properties.get(OF_PARTS)?.split(' ')))
 }
 
-/// The header of the checksum that an object has.
+/// Returns the header name of the checksum that is stored in an object's properties.
 pub fn algorithm_of(properties: &BTreeMap<String, String>) -> Option<&'static str> {
     NAMES.into_iter().find(|name| properties.contains_key(*name))
 }

@@ -1,6 +1,8 @@
-//! Uploads of browsers: a form with the file as its last field, and a policy that says what the form may hold.
+//! POST Object: browser uploads through an HTML form, whose last field is the file and whose policy
+//! restricts the other fields.
 //!
-//! A form becomes a `PutObject` request, with fields as headers and the file as its body, which is passed on as it comes.
+//! The form is converted to a `PutObject` request, with the fields as headers and the file as a
+//! streamed body.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -35,17 +37,18 @@ use crate::http::errors::not_implemented;
 use crate::http::operation::is_subresource;
 use crate::http::{location, query, xml, xml_schema};
 
-/// All fields before the file, in bytes, as at AWS.
+/// The maximum total size in bytes of the form fields before the file, as at AWS.
 const FIELDS_BYTES_MAX: usize = 20 << 10;
 const FILE: &str = "file";
 
-/// Fields by their names in small letters.
+/// The values of the form fields, by lowercase field name.
 type Fields = BTreeMap<String, String>;
 
-/// What separates the fields, if this is a form for a bucket.
+/// Returns the multipart boundary if the request is a POST Object form.
 pub fn boundary(parts: &Parts) -> Option<String> {
     let kind = parts.headers.get(CONTENT_TYPE)?.to_str().ok()?;
-    // The header of CreateMultipartUpload describes the object, not the request.
+    // A POST that names an operation is not a form: in `CreateMultipartUpload`, `Content-Type`
+    // describes the object and not the request.
     let names_operation = || query::parse(&parts.uri).iter().any(|(name, _)| is_subresource(name));
     let is_form = parts.method == Method::POST && !names_operation();
     is_form.then(|| multer::parse_boundary(kind).ok()).flatten()
@@ -69,10 +72,11 @@ fn malformed(error: impl std::fmt::Display) -> S3Error {
     s3_error(S3ErrorCode::MalformedPOSTRequest, format!("failed to parse the POST form: {error}"))
 }
 
-/// Stores the file of a form.
+/// Serves a POST Object request: verifies the form, and stores its file by passing a `PutObject`
+/// request to `put`.
 ///
 /// # Errors
-/// The form or its policy makes no sense, or the policy does not allow the form.
+/// The form, its signature or its policy is invalid, or the policy does not allow the form.
 pub async fn answer<F>(
     mut parts: Parts,
     body: axum::body::Body,
@@ -144,7 +148,8 @@ where
     }
 }
 
-/// The fields, and the file, behind which nothing counts.
+/// Reads the form fields up to the file, and returns them with the unread file. Fields after the
+/// file are ignored.
 async fn read_fields(form: &mut Multipart<'static>) -> S3Result<(Fields, Field<'static>)> {
     let (mut fields, mut bytes) = (Fields::new(), 0);
     while let Some(field) = form.next_field().await.map_err(malformed)? {
@@ -169,7 +174,8 @@ async fn read_fields(form: &mut Multipart<'static>) -> S3Result<(Fields, Field<'
     Err(s3_error(S3ErrorCode::InvalidArgument, "the form has no file"))
 }
 
-/// `/bucket`, or the first label of the host.
+/// Returns the bucket of a form: the request path, or the first label of the host if the path is
+/// empty.
 fn bucket_of(parts: &Parts) -> String {
     let path = parts.uri.path().trim_matches('/');
     let path = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
@@ -200,7 +206,8 @@ fn check_signature_fields(fields: &Fields) -> S3Result<()> {
     Err(s3_error(S3ErrorCode::InvalidArgument, text))
 }
 
-/// Who allows a form, and what; nobody has to where the bucket is open to all.
+/// Returns the caller who signed the form, and its POST policy. Both are `None` for an anonymous
+/// form, which a publicly writable bucket accepts.
 fn signed_by(fields: &Fields) -> S3Result<(Option<Caller>, Option<PostPolicy>)> {
     check_signature_fields(fields)?;
     let Some(policy) = fields.get("policy") else {
@@ -233,7 +240,8 @@ fn signed_by(fields: &Fields) -> S3Result<(Option<Caller>, Option<PostPolicy>)> 
     Ok((Some(Caller::new(id)), Some(policy)))
 }
 
-/// Every condition holds, and every field has one.
+/// Checks a form against its POST policy: the policy has not expired, every condition holds, and
+/// every field is covered by a condition.
 fn check(policy: &PostPolicy, fields: &Fields, bucket: &str, now: SystemTime) -> S3Result<()> {
     let denied = |text: String| Err(s3_error(S3ErrorCode::AccessDenied, text));
     if policy.expiration < Timestamp::from(now) {
@@ -269,7 +277,8 @@ fn check(policy: &PostPolicy, fields: &Fields, bucket: &str, now: SystemTime) ->
     }
 }
 
-/// The data of a file, which ends with an error if it is larger or smaller than it may be.
+/// Wraps the file's data in a stream that fails if the size is outside the policy's
+/// `content-length-range`.
 fn measured(
     file: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     (least, most): (u64, u64),
@@ -328,7 +337,7 @@ fn headers(fields: &Fields, host: Option<&HeaderValue>) -> S3Result<HeaderMap> {
     Ok(headers)
 }
 
-/// Forms have tags as XML, headers as a query.
+/// Converts the XML of the form field `tagging` to the URL-encoded value of `x-amz-tagging`.
 fn tags(document: &str) -> S3Result<String> {
     let document = xml::canonical(document.as_bytes(), xml_schema::TAGGING)?;
     let mut reader = Deserializer::new(&document);
@@ -341,7 +350,8 @@ fn tags(document: &str) -> S3Result<String> {
     Ok(query.finish())
 }
 
-/// What the form wants to see. `stored` are the headers of the response to its `PutObject`.
+/// Builds the response that the form requests with `success_action_redirect` or
+/// `success_action_status`. `stored` holds the response headers of the `PutObject`.
 fn success(
     fields: &Fields,
     (bucket, key): (&str, &str),

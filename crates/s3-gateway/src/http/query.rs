@@ -11,7 +11,7 @@ use crate::http::checksums;
 use crate::http::errors::{excerpt, invalid_argument, not_implemented};
 use crate::http::operation::{Operation, is_served_subresource, is_subresource};
 
-/// Decoded names and values.
+/// The percent-decoded names and values of a request's query parameters.
 pub type Parameters<'a> = Vec<(Cow<'a, str>, Cow<'a, str>)>;
 
 pub fn parse(uri: &Uri) -> Parameters<'_> {
@@ -47,7 +47,8 @@ pub fn move_headers(parts: &mut Parts) -> S3Result<()> {
         let header = HeaderName::try_from(&**name).map_err(|_| invalid())?;
         let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?;
         let sent = parts.headers.get(&header);
-        // The header is what Signature Version 2 covers, and HTTP clients add one unasked.
+        // A `Content-Type` header overrides the query: Signature Version 2 covers the header, and
+        // HTTP clients add one by default.
         let sent_wins = header == http::header::CONTENT_TYPE && sent.is_some();
         if moved.contains_key(&header) || sent.is_some_and(|sent| *sent != value && !sent_wins) {
             return Err(invalid_argument(format!("{header} is given more than once")));
@@ -87,10 +88,11 @@ pub fn drop_empty_version_of_lock(uri: &mut Uri) -> S3Result<()> {
     Ok(())
 }
 
-/// Checks the parameters against those of the operation.
+/// Validates the query parameters against those that the operation defines.
 ///
-/// A write names only what it understands: `DELETE /bucket?some-configuration` deletes no bucket. A read may carry parameters that
-/// mean nothing in S3, as links do to defeat caches. Names that begin with `x-` are for access logs.
+/// A write rejects unknown parameters, so that `DELETE /bucket?some-configuration` does not delete
+/// the bucket. A read may carry parameters that mean nothing in S3, as links do to bypass caches.
+/// Names that begin with `x-` are meant for access logs, and are ignored.
 ///
 /// # Errors
 /// A parameter is not supported or has an invalid value.
@@ -138,10 +140,10 @@ fn validate_value(name: &str, value: &str) -> S3Result<()> {
     Err(invalid_argument(format!("{rule}: {name} is {}", excerpt(value))))
 }
 
-/// The headers that `response-*` parameters set in the response to GET and HEAD.
+/// Returns the headers that `response-*` parameters override in the response to GET and HEAD.
 ///
 /// # Errors
-/// A value cannot stand in a header.
+/// A parameter's value is not a valid header value.
 pub fn response_overrides(
     operation: Operation,
     parameters: &Parameters<'_>,

@@ -1,4 +1,4 @@
-//! How many requests may come from one address in a second.
+//! Limits the number of requests per second from each client IP address.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,23 +8,24 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::authz::cache::Recent;
 
-/// The setting.
+/// The configuration key of the request rate limit.
 pub const KEY: &str = "ozonide.s3.requests.per.second";
 
-/// Counts requests.
+/// A rate limiter that counts the requests of each IP address in one-second windows.
 pub struct Rate {
-    /// 0: any number.
+    /// The allowed requests per second and address; 0 disables the limit.
     limit: u64,
     counts: Recent<AtomicU64>,
 }
 
 impl Rate {
-    /// Of so many in a second.
+    /// Creates a limiter that allows `limit` requests per second from each address.
     pub fn new(limit: u64) -> Self {
         Self { limit, counts: Recent::new(Duration::from_secs(1)) }
     }
 
-    /// One more has come.
+    /// Counts a request from the address `from`, and rejects it with `SlowDown` if it exceeds the
+    /// limit.
     pub fn admit(&self, from: IpAddr) -> S3Result<()> {
         if self.limit == 0 {
             return Ok(());

@@ -1,4 +1,5 @@
-//! The HTTP port: who calls, and bodies in chunks of their own.
+//! The entry point of S3 requests: enforces limits, authenticates the caller, decodes the body, and
+//! dispatches the request.
 
 use std::sync::Arc;
 
@@ -39,26 +40,27 @@ use crate::http::{post_object, query};
 use crate::resource::Resource;
 use crate::service::Service;
 
-/// Twice what AWS takes: the token of a session carries its policy.
+/// The maximum total size of the request headers in bytes. It is twice AWS's limit, because a
+/// session token contains its session policy.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
-/// Everything that a request needs.
+/// The HTTP front end of the gateway, with the state that all requests share.
 pub struct Server {
     adapter: Adapter,
-    /// What is behind it.
+    /// The service for the default S3 volume, which callers without a tenant use.
     usual: Service,
     tenants: Tenants,
     cors: CorsRules,
     pub(crate) client: OzoneClient,
     pub(crate) domains: Vec<String>,
-    /// Below them buckets are web sites.
+    /// The domains whose subdomains serve buckets as static websites.
     sites: Vec<String>,
     pub(crate) volume: String,
-    /// Where signatures count.
+    /// The signature verifier; `None` if signatures are not checked.
     keys: Option<Keys>,
-    /// Whether users have policies.
+    /// Whether access control is enabled, which IAM and STS requests require.
     has_policies: bool,
-    /// For documents.
+    /// The memory budget for buffered XML and JSON bodies and form fields.
     budget: MemoryBudget,
     rate: Rate,
     sha256_lanes: Lanes<Sha256State>,
@@ -66,10 +68,10 @@ pub struct Server {
 }
 
 impl Server {
-    /// In front of a cluster.
+    /// Creates the HTTP front end for `service`.
     ///
     /// # Errors
-    /// A name of `ozone.s3g.domain.name` is none.
+    /// `ozone.s3g.domain.name` has an invalid domain.
     pub fn new(service: Service, audit: Option<Arc<AuditLog>>) -> anyhow::Result<Self> {
         let (client, settings) = (service.own_client().clone(), &service.settings);
         let (domains, sites) = (settings.domains.clone(), settings.sites.clone());
@@ -95,7 +97,7 @@ impl Server {
         })
     }
 
-    /// Answers whatever comes.
+    /// Returns a router that passes every request to this server.
     pub fn router(self: Arc<Self>) -> Router {
         Router::new().fallback(move |request: Request<axum::body::Body>| {
             let server = Arc::clone(&self);
@@ -118,7 +120,7 @@ impl Server {
         Ok(response)
     }
 
-    /// What is refused whoever sends it.
+    /// Enforces the header size limit and the request rate limit, before authentication.
     fn check_limits(&self, parts: &http::request::Parts) -> S3Result<()> {
         let headers = parts.headers.iter().map(|(name, value)| name.as_str().len() + value.len());
         if headers.sum::<usize>() > HEADER_BYTES_MAX {
@@ -180,11 +182,13 @@ impl Server {
     }
 }
 
-/// What a request was signed for, and with which key its chunks are.
+/// A request's verified signature, and the signing key for its body chunks. `None` if the request
+/// is anonymous or signatures are not checked.
 type Proof = Option<(Signed, Option<SigningKey>)>;
 
 impl Server {
-    /// Takes the signature off a request, after it was looked at where signatures count.
+    /// Authenticates a request: verifies its signature if signatures are checked, removes it, and
+    /// records the caller in the request's context.
     async fn prove(&self, parts: &mut http::request::Parts) -> S3Result<Proof> {
         let now = Utc::now();
         let signed = match &self.keys {
@@ -212,7 +216,8 @@ impl Server {
         }
     }
 
-    /// Notes what no call of S3 is, or never becomes one.
+    /// Writes the audit entry for a request that reaches no S3 handler: an IAM or STS request, or a
+    /// failed authentication.
     fn note(&self, call: &str, parts: &http::request::Parts, failure: Option<&S3Error>) {
         if let Some(audit) = &self.audit {
             let context = RequestContext::of(&parts.extensions);
@@ -222,7 +227,7 @@ impl Server {
         }
     }
 
-    /// Calls about users, which come as forms to the path of no bucket.
+    /// Serves an IAM or STS request, which is a form posted to `/`.
     async fn answer_iam(
         &self,
         mut parts: http::request::Parts,
@@ -279,7 +284,7 @@ impl Server {
     }
 }
 
-/// An error is an answer, too, and each has its request's id.
+/// Renders an error as a response, and adds `x-amz-request-id` to every response.
 fn complete(answered: S3Result<Response<Body>>, id: &str) -> Response<Body> {
     let mut answer =
         answered.unwrap_or_else(|error| error_response::render(&error, &Subject::default(), id));
@@ -289,7 +294,8 @@ fn complete(answered: S3Result<Response<Body>>, id: &str) -> Response<Body> {
     answer
 }
 
-/// What `x-amz-content-sha256` says of the body. It holds whether or not signatures are checked.
+/// The parsed value of `x-amz-content-sha256`. The body is verified against it even if signatures
+/// are not checked.
 #[derive(Clone, Copy)]
 enum PayloadHash {
     Unsigned,
@@ -317,7 +323,8 @@ impl PayloadHash {
     }
 }
 
-/// The data of a body, however the client sends them, as long as they are what was signed.
+/// Returns the payload of a request body, decoding `aws-chunked` if necessary. The stream fails if
+/// the data does not match the payload hash or a chunk signature.
 fn plain(
     parts: &mut http::request::Parts,
     mut body: axum::body::Body,
@@ -325,12 +332,14 @@ fn plain(
     lanes: &Lanes<Sha256State>,
     body_rejection: &BodyRejection,
 ) -> S3Result<Body> {
-    // `content-encoding` says it too, but objects that were never sent in chunks can have that header.
+    // Detect `aws-chunked` by this header. `Content-Encoding` is unreliable, because objects that
+    // were never sent in chunks can have that value too.
     let decoded_length = parts.headers.remove("x-amz-decoded-content-length");
     if let PayloadHash::Sha256(sum) = payload_hash {
         let sum = BodySum::new(sum, body_rejection.clone());
         body = axum::body::Body::from_stream(sum.watch(body.into_data_stream(), lanes));
-        // The reader of decoded chunks does not see the end of the body.
+        // The hash check of a chunked body cannot be postponed, because the reader of the decoded
+        // chunks does not see the end of the body.
         RequestContext::of_mut(&mut parts.extensions).body_sum =
             decoded_length.is_none().then_some(sum);
     }

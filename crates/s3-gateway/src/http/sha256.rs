@@ -2,7 +2,7 @@
 
 use ring::digest::{Context, Digest, SHA256};
 
-/// Hashes one body or chunk.
+/// Computes the SHA-256 of one body or chunk incrementally.
 pub struct Sha256(Context);
 
 impl Default for Sha256 {

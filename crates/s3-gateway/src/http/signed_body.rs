@@ -1,4 +1,5 @@
-//! Bodies that are what their request was signed for: by a signature of each chunk, or by the sum of `body_sum`.
+//! Verifies the chunk signatures of request bodies, and records why a body failed this check or
+//! that of `body_sum`.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -10,25 +11,26 @@ use sha2::Digest;
 use crate::authn::signature::{Scope, text_of_chunk, text_of_trailers};
 use crate::http::sha256::Sha256;
 
-/// Why a body was refused while it was read: whoever reads it learns of an error, but not of which.
+/// Records the S3 error code with which a body was rejected while it was read. The reader of the
+/// body sees only an I/O error.
 #[derive(Clone, Default, Debug)]
 pub struct BodyRejection(Arc<OnceLock<S3ErrorCode>>);
 
 impl BodyRejection {
-    /// Notes it, and ends the body.
+    /// Records `code`, and returns the I/O error that ends the body.
     pub fn with(&self, code: S3ErrorCode) -> io::Error {
         let text = format!("signature verification of the request body failed: {}", code.as_str());
         let _ = self.0.set(code);
         io::Error::new(io::ErrorKind::InvalidData, text)
     }
 
-    /// Why, if it was.
+    /// The error code with which the body was rejected, if any.
     pub fn code(&self) -> Option<S3ErrorCode> {
         self.0.get().cloned()
     }
 }
 
-/// Follows the signatures of chunks, each of which covers the one before.
+/// Verifies the chain of SigV4 chunk signatures, in which each signature covers the previous one.
 pub struct ChunkGuard {
     key: SigningKey,
     time: String,
@@ -40,7 +42,7 @@ pub struct ChunkGuard {
 }
 
 impl ChunkGuard {
-    /// Begins with the signature of the request.
+    /// Starts the signature chain with `first`, the signature of the request.
     pub fn new(
         key: SigningKey,
         time: String,
@@ -59,14 +61,15 @@ impl ChunkGuard {
         }
     }
 
-    /// A chunk begins, whose line has this behind its size.
+    /// Starts a chunk. `extension` is the part of its header after the size, which holds the
+    /// chunk's signature.
     pub fn begin(&mut self, extension: &str) {
         let signature = extension.trim().strip_prefix("chunk-signature=");
         self.expected = signature.unwrap_or_default().to_owned();
         self.chunk = Sha256::default();
     }
 
-    /// Some of its data.
+    /// Hashes the next bytes of the current chunk.
     pub fn update(&mut self, data: &[u8]) {
         self.chunk.update(data);
     }
@@ -79,10 +82,10 @@ impl ChunkGuard {
         Ok(())
     }
 
-    /// It has ended.
+    /// Verifies the signature of the chunk that has just ended.
     ///
     /// # Errors
-    /// It was signed otherwise.
+    /// The signature does not match.
     pub fn end(&mut self) -> io::Result<()> {
         let sum = std::mem::take(&mut self.chunk).finish();
         let text = text_of_chunk(&self.time, &self.scope, &self.before, sum.as_ref());
@@ -90,10 +93,10 @@ impl ChunkGuard {
         self.check(&text, expected)
     }
 
-    /// The lines behind the last chunk, with their own signature as the last of them.
+    /// Verifies the trailers after the last chunk against the `x-amz-trailer-signature` among them.
     ///
     /// # Errors
-    /// They were signed otherwise.
+    /// The signature is missing or does not match.
     pub fn trailers(&mut self, lines: &[(String, String)]) -> io::Result<()> {
         let (own, others): (Vec<_>, Vec<_>) =
             lines.iter().partition(|(name, _)| name == "x-amz-trailer-signature");

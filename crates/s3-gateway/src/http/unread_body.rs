@@ -1,11 +1,13 @@
-//! Request bodies that are not read to their end, because the request was rejected.
+//! Handles request bodies that are not read to their end because the request was rejected.
 //!
-//! The connection can serve another request only if the rest is read. A small rest is read; otherwise the response says
-//! `Connection: close`, so that the client does not send its next request into a closed connection. A client that waits for
-//! `100 Continue` sends no body, and botocore misreads what follows on such a connection, so that one is closed too.
+//! The connection can serve another request only if the remainder is read. A small remainder is
+//! read; otherwise the response has `Connection: close`, so that the client does not send its next
+//! request into a closed connection. A client that waits for `100 Continue` sends no body, and
+//! botocore misreads what follows on such a connection, so it is closed too.
 //!
-//! A socket that is closed with unread data is reset, and a client or proxy that is still sending then loses the response.
-//! So a large rest is discarded for a while after the response.
+//! A socket that is closed with unread data is reset, and a client or proxy that is still sending
+//! then loses the response. So a large remainder is read and discarded for a while after the
+//! response.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,19 +21,20 @@ use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::{BodyExt, Limited};
 use ozone_http::axum::{self, body::Body};
 
-/// How much of a body is read only to keep the connection.
+/// The most bytes of an unread body that are drained to keep the connection reusable.
 const DRAIN_BYTES_MAX: usize = 256 << 10;
-/// How long that may delay the response.
+/// How long draining an unread body may delay the response.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How much of a body is discarded after the response, and for how long.
+/// The most bytes of an unread body that are discarded after the response. `LINGER_TIMEOUT` limits
+/// the time for that.
 const LINGER_BYTES_MAX: usize = 1 << 30;
 const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Follows how far the body of a request is read.
+/// Tracks how far the body of a request has been read.
 pub struct UnreadBody {
     expects_continue: bool,
-    /// `None` for a request without a body.
+    /// The body and its read progress; `None` for a request without a body.
     shared: Option<Shared>,
 }
 
@@ -85,7 +88,7 @@ impl UnreadBody {
     }
 }
 
-/// Whether the body ended within the limits.
+/// Reads and discards a body. Returns whether it ended within `bytes_max` and `timeout`.
 async fn drain(body: Shared, bytes_max: usize, timeout: Duration) -> bool {
     let mut body = Limited::new(body, bytes_max);
     let read = async {

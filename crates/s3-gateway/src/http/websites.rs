@@ -1,5 +1,5 @@
-//! Buckets that are shown as web sites, to everybody whom their policy or ACLs let read: `bucket.domain`, for the domains of
-//! `ozonide.s3.website.domains`.
+//! Static website hosting. A bucket is served at `bucket.domain` for each domain of
+//! `ozonide.s3.website.domains`, as far as its policy or ACLs allow anonymous reads.
 
 use std::ops::RangeInclusive;
 
@@ -20,7 +20,8 @@ use crate::resource::Resource;
 use crate::service::Service;
 
 const PROPERTY: &str = "s3.website";
-/// What a browser may say of the copy that it has, and wants.
+/// The range, conditional and encoding headers that are forwarded from a website request to the
+/// read of the object.
 const PASSED_ON: [http::HeaderName; 7] = [
     RANGE,
     IF_RANGE,
@@ -30,7 +31,7 @@ const PASSED_ON: [http::HeaderName; 7] = [
     IF_UNMODIFIED_SINCE,
     ACCEPT_ENCODING,
 ];
-/// As at AWS.
+/// The maximum number of routing rules in a website configuration, as at AWS.
 const ROUTING_RULES_MAX: usize = 50;
 const REDIRECT: &str = "x-amz-website-redirect-location";
 
@@ -102,7 +103,7 @@ fn path_of(text: &str) -> String {
     text.split('/').map(encoded).collect::<Vec<_>>().join("/")
 }
 
-/// The answer that leads elsewhere.
+/// Builds a redirect response to the location `to`.
 fn moved(status: StatusCode, to: &str) -> S3Result<Response<Body>> {
     let mut answer = Response::new(Body::empty());
     *answer.status_mut() = status;
@@ -120,7 +121,8 @@ fn page(status: StatusCode) -> Response<Body> {
     answer
 }
 
-/// Where a rule leads from `key`, if it holds for this name and outcome.
+/// Returns the status and location of the first routing rule that matches `key` and `outcome`.
+/// `outcome` is the error status of the read, or `None` before the read.
 fn redirected(
     site: &WebsiteConfiguration,
     host: &str,
@@ -150,7 +152,8 @@ fn redirected(
 }
 
 impl Server {
-    /// A page of a bucket's site.
+    /// Serves a request to a bucket's static website, applying its redirects, index document and
+    /// error document.
     pub(crate) async fn show(&self, resource: Resource, parts: &Parts) -> S3Result<Response<Body>> {
         let Resource { bucket, key } = resource;
         if ![Method::GET, Method::HEAD].contains(&parts.method) {
@@ -201,7 +204,7 @@ impl Server {
         Ok(answer)
     }
 
-    /// An object, as somebody without a name gets it.
+    /// Reads an object with an anonymous S3 request.
     async fn read_openly(
         &self,
         parts: &Parts,
@@ -211,7 +214,7 @@ impl Server {
     ) -> S3Result<Response<Body>> {
         let uri = format!("/{}/{}", path_of(bucket), path_of(key));
         let request = Request::builder().method(method).uri(uri);
-        // Below which a bucket would be a host.
+        // Use the bare S3 domain as host, so that the request is parsed as path style.
         let host = self.domains.first().map_or("localhost", String::as_str);
         let mut request = request.header(HOST, host).body(Body::empty());
         if let Ok(request) = &mut request {

@@ -32,7 +32,7 @@ pub fn canonical(document: &[u8], root: Shape) -> S3Result<Bytes> {
     };
     let start = rewriter.next_child("the document")?;
     let start = start.ok_or_else(|| malformed("the document has no root element"))?;
-    // Its name is copied to the output, where `s3s` compares it.
+    // The root element's name is copied to the output, where `s3s` checks it.
     if name_of(&start).is_empty() || !name_of(&start).bytes().all(|byte| byte.is_ascii_alphabetic())
     {
         return Err(malformed(format!("unknown root element {}", excerpt(name_of(&start)))));
@@ -41,7 +41,8 @@ pub fn canonical(document: &[u8], root: Shape) -> S3Result<Bytes> {
     if rewriter.next_child("the document")?.is_some() {
         return Err(malformed("the document has more than one root element"));
     }
-    // Any key can be deleted. Other documents are stored, and could not be returned.
+    // `DeleteObjects` must accept any key. Other documents are stored, and could not be returned
+    // with a character that XML forbids.
     if name_of(&start) != "Delete"
         && let Some(letter) = rewriter.output.chars().find(|letter| is_illegal(*letter))
     {
@@ -57,7 +58,7 @@ fn malformed(reason: impl Display) -> S3Error {
 enum Token<'a> {
     Start(BytesStart<'a>),
     Text(Cow<'a, str>),
-    /// Of the open element, or of the document if none is open.
+    /// The end of the open element, or of the document if no element is open.
     End,
 }
 
@@ -66,7 +67,8 @@ struct Rewriter<'a> {
     output: String,
     /// How many elements are open.
     depth: usize,
-    /// Then the document means the same in every encoding that it can declare.
+    /// Whether the document is pure ASCII, and so means the same in every encoding that it can
+    /// declare.
     is_ascii: bool,
 }
 
@@ -114,7 +116,8 @@ impl<'a> Rewriter<'a> {
         }
     }
 
-    /// The next element inside `parent`, which may hold no text.
+    /// Returns the next child element of `parent`, or `None` at its end. Text other than white
+    /// space is an error.
     fn next_child(&mut self, parent: &str) -> S3Result<Option<BytesStart<'a>>> {
         loop {
             match self.next()? {
@@ -131,7 +134,7 @@ impl<'a> Rewriter<'a> {
         }
     }
 
-    /// The text of the element `name`, which may hold no elements.
+    /// Reads the text of the element `name`. A child element is an error.
     fn text(&mut self, name: &str) -> S3Result<String> {
         let mut whole = String::new();
         loop {
@@ -145,7 +148,8 @@ impl<'a> Rewriter<'a> {
         }
     }
 
-    /// Recurses no deeper than the shape is nested.
+    /// Validates an element against `shape`, and writes it to the output. The recursion depth is
+    /// bounded by the nesting of the shape.
     fn element(&mut self, start: &BytesStart<'_>, shape: Shape) -> S3Result<()> {
         let name = name_of(start);
         self.start_tag(start)?;
@@ -172,7 +176,8 @@ impl<'a> Rewriter<'a> {
         Ok(())
     }
 
-    /// The type of a grantee is the only attribute of the API.
+    /// Writes a start tag, and rejects unknown attributes. The type of a grantee is the only
+    /// attribute in the S3 API.
     fn start_tag(&mut self, start: &BytesStart<'_>) -> S3Result<()> {
         let name = name_of(start);
         let _ = write!(self.output, "<{name}");
@@ -202,7 +207,7 @@ impl<'a> Rewriter<'a> {
     }
 }
 
-/// The escaped content of an element without children.
+/// Validates the text of a leaf element against `shape`, and returns it normalized and escaped.
 fn value<'a>(name: &str, text: &'a str, shape: Shape) -> S3Result<Cow<'a, str>> {
     let invalid = |rule: &str| malformed(format!("{name} must be {rule}, got {}", excerpt(text)));
     let trimmed = text.trim_matches(is_space);
@@ -226,18 +231,19 @@ fn is_illegal(letter: char) -> bool {
     letter < ' ' && !is_space(letter) || matches!(letter, '\u{fffe}' | '\u{ffff}')
 }
 
-/// How a response writes the characters that XML 1.0 lacks.
+/// How a response encodes characters that XML 1.0 does not allow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IllegalCharacters {
-    /// As U+FFFD, so that every client can parse the response.
+    /// Replaces them with U+FFFD, so that every client can parse the response.
     Replace,
-    /// As character references, which strict parsers reject. A listing must not name another key.
+    /// Writes them as character references, which strict parsers reject. Listings use this, because
+    /// a replacement would name a different key.
     Reference,
 }
 
 /// Escapes the illegal characters of a response, and carriage returns, which a parser would turn into line feeds.
 pub fn escape(document: Bytes, illegal: IllegalCharacters) -> Bytes {
-    // U+FFFE and U+FFFF begin with 0xEF.
+    // In UTF-8, U+FFFE and U+FFFF begin with the byte 0xEF.
     let is_suspect = |byte: u8| byte < b' ' && byte != b'\t' && byte != b'\n' || byte == 0xEF;
     // No early exit, so that the loop is vectorized: listings are long, and nearly all are clean.
     if !document.iter().fold(false, |found, byte| found | is_suspect(*byte)) {

@@ -4,7 +4,7 @@
 
 use Shape::{Boolean, Elements, Integer, OneOf, Text, Unsupported};
 
-/// The content of an element.
+/// The content that the schema allows in an XML element.
 #[derive(Clone, Copy, Debug)]
 pub enum Shape {
     Text,
@@ -125,7 +125,7 @@ const LIFECYCLE_RULE: Shape = Elements(&[
 pub const LIFECYCLE: Shape = Elements(&[("Rule", LIFECYCLE_RULE)]);
 
 const FILTER_RULE: Shape = Elements(&[
-    // AWS returns the names with a capital, and clients send back what they received.
+    // AWS returns these names capitalized, and clients send back what they received.
     ("Name", OneOf(&["prefix", "suffix", "Prefix", "Suffix"])),
     ("Value", Text),
 ]);

@@ -1,4 +1,5 @@
-//! Which changes of a bucket are told to whom. Only webhooks count that an administrator has listed.
+//! The event notification configuration of a bucket: which events are sent to which webhook. Only
+//! webhooks that an administrator has configured can be destinations.
 
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
@@ -7,9 +8,9 @@ use crate::api::configuration::to_text;
 use crate::notify::webhooks::Webhooks;
 use crate::service::Service;
 
-/// The property of a bucket that says it.
+/// The bucket property that holds the notification configuration.
 pub const PROPERTY: &str = "s3.notifications";
-/// What can be told; a star stands for the rest of a name.
+/// The supported event types. A configuration can select several with a trailing `*`.
 const EVENTS: [&str; 9] = [
     "s3:ObjectCreated:Put",
     "s3:ObjectCreated:Post",
@@ -43,7 +44,8 @@ pub fn target_of(arn: &str) -> &str {
     }
 }
 
-/// Names and their values, which say where the name of an object begins or ends.
+/// Returns the filter rules on the object key, as pairs of lowercase name (`prefix` or `suffix`)
+/// and value.
 fn rules(filter: Option<&NotificationConfigurationFilter>) -> Vec<(String, &str)> {
     let key = filter.and_then(|filter| filter.key.as_ref());
     let rules = key.and_then(|key| key.filter_rules.as_ref()).into_iter().flatten();
@@ -55,7 +57,8 @@ fn rules(filter: Option<&NotificationConfigurationFilter>) -> Vec<(String, &str)
         .collect()
 }
 
-/// Refuses what would never be told.
+/// Rejects a configuration whose notifications could never be delivered: an unknown destination,
+/// event type or filter rule.
 fn check(configuration: &NotificationConfiguration, known: &Webhooks) -> S3Result<()> {
     let has_others = configuration.topic_configurations.as_ref().is_some_and(|all| !all.is_empty())
         || configuration.lambda_function_configurations.as_ref().is_some_and(|all| !all.is_empty())
@@ -90,7 +93,7 @@ fn check(configuration: &NotificationConfiguration, known: &Webhooks) -> S3Resul
     Ok(())
 }
 
-/// The rules that ask for an event of this object, each with the webhook it is told to.
+/// Returns the webhook name and rule id of each rule that matches `event` on the object `key`.
 pub fn asked<'a>(
     configuration: &'a NotificationConfiguration,
     event: &'a str,

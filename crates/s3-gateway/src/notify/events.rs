@@ -1,4 +1,5 @@
-//! What calls have done to objects, as it is told to webhooks: the records of AWS, in the envelope of MinIO.
+//! Builds the event notifications for changes to objects. A message holds AWS's event records in
+//! MinIO's envelope.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::notify::configuration::{PROPERTY, asked};
 use crate::resource::Resource;
 use crate::service::Service;
 
-/// Something that has happened to an object.
+/// A change to an object that can trigger an event notification.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Event {
     name: &'static str,
@@ -23,13 +24,13 @@ pub struct Event {
     version: Option<String>,
 }
 
-/// Who has made a call, and how.
+/// The request that caused an event: its caller, client address and request ID.
 #[derive(Clone, Default)]
 pub struct Origin {
     pub caller: Option<Caller>,
     pub remote: Option<Remote>,
     pub id: Arc<str>,
-    /// Bytes of its body.
+    /// The length of the request body in bytes.
     pub length: Option<u64>,
 }
 
@@ -45,7 +46,8 @@ fn removed(key: String, is_marker: Option<bool>, version: Option<String>) -> Eve
     Event { name, key, version, ..Event::default() }
 }
 
-/// Nothing for calls that leave objects as they are.
+/// Derives the events from the output of a successful operation. Operations that change no object
+/// have none.
 pub fn of(resources: &[Resource], output: &dyn Any) -> Vec<Event> {
     let key = resources.first().map(|resource| resource.key.clone()).unwrap_or_default();
     let one = |name, etag, version: &Option<String>| {
@@ -79,7 +81,7 @@ pub fn of(resources: &[Resource], output: &dyn Any) -> Vec<Event> {
         let errors = deleted.errors.as_deref().unwrap_or_default();
         let has_failed = |key: &str| errors.iter().any(|error| error.key.as_deref() == Some(key));
         if reported.is_empty() {
-            // Who asked wanted to hear of errors only.
+            // In quiet mode the response lists only errors, so every other key was deleted.
             let gone = resources.iter().filter(|resource| !has_failed(&resource.key));
             return gone.map(|resource| removed(resource.key.clone(), None, None)).collect();
         }
@@ -137,7 +139,8 @@ fn message(event: &Event, rule: &str, bucket: &str, owner: &str, origin: &Origin
 }
 
 impl Service {
-    /// Tells webhooks what a call has done, if its bucket wants that.
+    /// Queues a notification for each event and each matching rule of the bucket's notification
+    /// configuration.
     pub(crate) async fn publish_events(
         &self,
         resources: &[Resource],

@@ -1,4 +1,5 @@
-//! Sends messages to webhooks, each in its own time: one that hangs holds up nobody else.
+//! Delivers event notifications to webhooks. Each webhook has its own queue and task, so one that
+//! hangs does not delay the others.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,15 +15,15 @@ use ozone_http::PageClient;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-/// Names and URLs: `audit=https://host/path, …`.
+/// The configuration key that lists the webhooks by name and URL: `audit=https://host/path, …`.
 const KEY: &str = "ozonide.s3.webhooks";
-/// Messages that wait for a webhook, at most; further ones are lost.
+/// The maximum number of notifications queued for one webhook. Further ones are dropped.
 const WAITING_MAX: usize = 10_000;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Those that an administrator has listed.
+/// The webhooks that an administrator has configured, each with its delivery queue.
 #[derive(Default)]
 pub struct Webhooks {
     targets: HashMap<String, mpsc::Sender<String>>,
@@ -30,10 +31,10 @@ pub struct Webhooks {
 }
 
 impl Webhooks {
-    /// Reads them, and begins to serve them.
+    /// Reads the webhooks from the configuration, and starts a delivery task for each.
     ///
     /// # Errors
-    /// One has no name, or no URL that can be reached.
+    /// An entry has no name, or no valid HTTP or HTTPS URL.
     pub fn start(conf: &Configuration) -> anyhow::Result<Self> {
         let mut targets = HashMap::new();
         for text in conf.list(KEY)? {
@@ -59,17 +60,17 @@ impl Webhooks {
         Ok(Self { targets, lost: AtomicU64::new(0) })
     }
 
-    /// Whether there are none.
+    /// Whether no webhook is configured.
     pub fn is_empty(&self) -> bool {
         self.targets.is_empty()
     }
 
-    /// Whether one has this name.
+    /// Whether a webhook with this name is configured.
     pub fn has(&self, name: &str) -> bool {
         self.targets.contains_key(name)
     }
 
-    /// Has a message sent.
+    /// Queues a notification for the webhook `name`, or drops it if the queue is full.
     pub fn send(&self, name: &str, message: String) {
         let Some(target) = self.targets.get(name) else { return };
         if target.try_send(message).is_err() {
@@ -98,16 +99,17 @@ struct Target {
     client: PageClient,
 }
 
-/// Why a message did not arrive.
+/// Why the delivery of a notification failed.
 enum Failure {
-    /// It never will.
+    /// The webhook rejected the notification with a client error, so it is not retried.
     Rejected(StatusCode),
-    /// It may later.
+    /// The failure may be temporary, so the delivery is retried.
     Away(anyhow::Error),
 }
 
 impl Target {
-    /// Ends with the gateway.
+    /// Delivers queued notifications in order, retrying with exponential backoff, until the gateway
+    /// stops.
     async fn serve(self, mut messages: mpsc::Receiver<String>) {
         while let Some(message) = messages.recv().await {
             let message = Arc::<str>::from(message);

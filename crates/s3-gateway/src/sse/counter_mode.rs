@@ -1,7 +1,9 @@
-//! The format of earlier versions: AES-256 in counter mode, without authentication. Such objects are read, and uploads
-//! that were begun in it are completed in it; nothing else is written so.
+//! The encryption format of earlier releases: AES-256 in counter mode, without authentication. Such
+//! objects can still be read, and multipart uploads that were begun in this format are completed in
+//! it; nothing else is written in it.
 //!
-//! Each part has its own key stream, whose first counter block is the IV combined with the part number.
+//! Each part has its own key stream, whose first counter block is the IV combined with the part
+//! number.
 
 use aes::Aes256;
 use aes::cipher::{KeyIvInit, StreamCipher, StreamCipherSeek};
@@ -14,23 +16,24 @@ use crate::sse::segments::Corrupt;
 
 type Stream = Ctr128BE<Aes256>;
 
-/// What the data of an object are encrypted with.
+/// The key and IV of an object that is encrypted in counter mode.
 #[derive(Clone)]
 pub struct Key {
-    /// The key.
+    /// The AES-256 key.
     pub key: [u8; 32],
-    /// Where its stream begins.
+    /// The IV, from which the first counter block of each part is derived.
     pub beginning: [u8; 16],
 }
 
-/// Encrypts, or decrypts, which is the same.
+/// Applies an object's key stream to its data. In counter mode, this both encrypts and decrypts.
 pub struct Cipher {
     secret: Key,
-    /// Boxed: it is large, and most objects need none.
+    /// The key stream of the current part. It is boxed because it is large, and most objects need
+    /// none.
     stream: Box<Stream>,
-    /// Bytes of the part that is under way.
+    /// The bytes that remain in the current part.
     left: u64,
-    /// Those behind it, the next one last.
+    /// The parts after the current one, in reverse order.
     parts: Vec<KeyPart>,
 }
 
@@ -43,7 +46,7 @@ impl Key {
         Box::new(Stream::new(&self.key.into(), &beginning.into()))
     }
 
-    /// From a place in an object on, which was uploaded in these parts.
+    /// Returns a cipher positioned at byte `offset` of an object that consists of `parts`.
     pub fn cipher(&self, parts: &[KeyPart], offset: u64) -> Cipher {
         let (mut behind, mut offset) = (parts.iter().rev().copied().collect::<Vec<_>>(), offset);
         let mut part = behind.pop();
@@ -57,7 +60,7 @@ impl Key {
         Cipher { secret: self.clone(), stream, left, parts: behind }
     }
 
-    /// A part that is being uploaded.
+    /// Returns a cipher for uploading the part with this number.
     pub fn cipher_of_part(&self, number: u32) -> Cipher {
         let (secret, stream) = (self.clone(), self.stream(number));
         Cipher { secret, stream, left: u64::MAX, parts: Vec::new() }
@@ -65,7 +68,7 @@ impl Key {
 }
 
 impl Cipher {
-    /// The next bytes of the data; in place, if nobody else has them.
+    /// Encrypts or decrypts the next bytes, in place unless the buffer is shared.
     pub fn apply(&mut self, data: Bytes) -> Bytes {
         let mut data = data.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
         let mut rest = &mut data[..];
@@ -90,14 +93,14 @@ pub struct EtagCheck {
     expected: Vec<u8>,
     /// The number of parts that the ETag names; `None` for an object that was written in one piece.
     count: Option<usize>,
-    /// Bytes that remain of each part, the current one last.
+    /// The bytes that remain of each part, in reverse order: the current part is last.
     remaining: Vec<u64>,
     current: Md5,
     digests: Vec<u8>,
 }
 
 impl EtagCheck {
-    /// `None` if the ETag is no digest.
+    /// Prepares the check of an object against `etag`. Returns `None` if the ETag is not a digest.
     pub fn new(etag: &str, parts: &[KeyPart], size: u64) -> Option<Self> {
         let (digest, count, remaining) = match etag.split_once('-') {
             None => (etag, None, vec![size]),
@@ -110,10 +113,11 @@ impl EtagCheck {
         Some(Self { expected, count, remaining, current: Md5::new(), digests: Vec::new() })
     }
 
-    /// Takes the next plaintext.
+    /// Hashes the next plaintext bytes, and compares the digest with the ETag at the end of the
+    /// object.
     ///
     /// # Errors
-    /// It ends the object, which does not have its ETag.
+    /// The object has ended and does not match its ETag.
     pub fn update(&mut self, mut data: &[u8]) -> Result<(), Corrupt> {
         while let Some(left) = self.remaining.last_mut() {
             let (now, later) =
@@ -132,11 +136,11 @@ impl EtagCheck {
     fn matches(&self) -> bool {
         let Some(count) = self.count else { return self.digests == self.expected };
         let mut digests = self.digests.clone();
-        // An empty last part has no block.
+        // An empty last part has no block and is missing from the part list, so add its digest.
         if digests.len() / Md5::output_size() < count {
             digests.extend(Md5::digest([]));
         }
-        // Java's Ozone Manager digests the hexadecimal text.
+        // A Java OM computes the multipart ETag over the hexadecimal text of the parts' digests.
         let candidates = [Md5::digest(&digests), Md5::digest(hex::encode(&digests))];
         candidates.iter().any(|digest| digest[..] == self.expected[..])
     }

@@ -1,7 +1,7 @@
-//! Objects that are encrypted with a key which only their client has (SSE-C).
+//! SSE-C: objects that are encrypted with a key that only the client has.
 //!
-//! The gateway forgets the key after each request. The object keeps a salted check value, by which a wrong key is
-//! recognized; objects of earlier versions keep the MD5 of the key.
+//! The gateway discards the key after each request. The object stores a salted check value with
+//! which a wrong key is detected; objects from earlier releases store the MD5 of the key instead.
 
 use std::collections::BTreeMap;
 
@@ -16,23 +16,26 @@ use crate::sse::encryption::{hex_property, segmented_salt};
 use crate::sse::object_key::{ObjectKey, new_salt};
 use crate::sse::secret::Secret;
 
-/// Properties of such an object. Those of users are in small letters.
+/// The key properties of an SSE-C object. They cannot collide with user metadata, which is
+/// lowercase.
 pub const PROPERTIES: [&str; 2] = [KEY_MD5, BEGINNING];
 const KEY_MD5: &str = "Customer-Key-MD5";
 const BEGINNING: &str = "Customer-Key-IV";
-/// In place of the MD5. Gateways of earlier versions find no matching key, and so do not serve the ciphertext.
+/// The value that is stored in place of the key's MD5. Gateways of earlier releases then find no
+/// matching key, and so do not serve the ciphertext.
 const WITHHELD: &str = "withheld";
-/// What begins the names of the headers with the key of an object, and with that of the source of a copy.
+/// The prefix of the SSE-C headers for the request's own object. `OF_SOURCE` is the prefix for the
+/// source of a copy.
 pub const OWN: &str = "x-amz-server-side-encryption-customer-";
 pub const OF_SOURCE: &str = "x-amz-copy-source-server-side-encryption-customer-";
-/// The only algorithm, as clients name it.
+/// The only SSE-C algorithm, as it is named in headers.
 pub const ALGORITHM: &str = "AES256";
 
-/// The key of a client.
+/// The SSE-C encryption key that a client sent with a request.
 #[derive(PartialEq, Eq)]
 pub struct CustomerKey {
     key: [u8; 32],
-    /// As clients tell it.
+    /// The Base64 MD5 of the key, as the client sent it.
     pub md5: String,
 }
 
@@ -41,10 +44,11 @@ fn s3_error(code: S3ErrorCode, text: &str) -> S3Error {
 }
 
 impl CustomerKey {
-    /// The key that headers with this beginning have.
+    /// Parses the SSE-C headers with the prefix `beginning`. Returns `None` if the request has
+    /// none.
     ///
     /// # Errors
-    /// They are incomplete, or do not go together.
+    /// The headers are incomplete or invalid, or the key does not match its MD5.
     pub fn of(headers: &HeaderMap, beginning: &str) -> S3Result<Option<Self>> {
         let header = |name: &str| headers.get(format!("{beginning}{name}"))?.to_str().ok();
         let given = ["algorithm", "key", "key-md5"].map(header);
@@ -77,7 +81,7 @@ impl CustomerKey {
         Ok(Some(Self { key, md5: md5.to_owned() }))
     }
 
-    /// The headers that confirm it in a response.
+    /// Returns the response headers that confirm the SSE-C algorithm and the key's MD5.
     pub fn headers(&self) -> HeaderMap {
         let values = [("algorithm", ALGORITHM), ("key-md5", &self.md5)];
         let header = |(name, value): (&str, &str)| {
@@ -87,7 +91,7 @@ impl CustomerKey {
         values.into_iter().filter_map(header).collect()
     }
 
-    /// The key of a new object. Adds to its properties what is needed to read it.
+    /// Derives the key of a new SSE-C object, and adds the properties that are needed to read it.
     ///
     /// # Errors
     /// The random source failed.
@@ -98,10 +102,10 @@ impl CustomerKey {
     }
 }
 
-/// What an object is encrypted with; `None` for one that is in clear.
+/// Returns the secret that decrypts an SSE-C object, or `None` if the object does not use SSE-C.
 ///
 /// # Errors
-/// The object has another key, or needs one, or has none.
+/// The customer key is wrong or missing, or is given for an object that does not use SSE-C.
 pub fn open(
     properties: &BTreeMap<String, String>,
     key: Option<&CustomerKey>,

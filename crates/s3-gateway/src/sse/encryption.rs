@@ -1,7 +1,7 @@
-//! Which objects are encrypted, and with what: a key that only the client has (SSE-C), or one that is made from a master key
-//! (SSE-S3, SSE-KMS), since the request or the bucket wants it.
+//! Chooses the encryption of an object from its request or its bucket's default: a customer key
+//! (SSE-C), or a key derived from a master key (SSE-S3, SSE-KMS).
 //!
-//! The gateway encrypts and decrypts. Other APIs read the ciphertext.
+//! The gateway encrypts and decrypts the data. Other APIs read the ciphertext.
 
 use std::collections::BTreeMap;
 
@@ -18,16 +18,18 @@ use crate::sse::master_keys;
 use crate::sse::object_key::{KEY_CHECK, ObjectKey, SALT, Salt, new_salt};
 use crate::sse::secret::Secret;
 
-/// Properties of an object that the server encrypts. Those of users are in small letters.
+/// The key properties of an object with server-side encryption. They cannot collide with user
+/// metadata, which is lowercase.
 pub const PROPERTIES: [&str; 8] =
     [ALGORITHM, MASTER, BEGINNING, SEALED, BUCKET_KEY, ENCRYPTION_FORMAT, SALT, KEY_CHECK];
 const ALGORITHM: &str = "Server-Side-Encryption";
 const MASTER: &str = "Encryption-Key-Id";
 const BEGINNING: &str = "Encryption-IV";
 const SEALED: &str = "Encryption-Data-Key";
-/// Only returned to clients, which compare it with what they sent.
+/// The property that records the S3 Bucket Key option. It is only returned to clients, which
+/// compare it with what they sent.
 const BUCKET_KEY: &str = "Encryption-Bucket-Key";
-/// The property that says how a bucket wants its objects encrypted.
+/// The bucket property that holds the default encryption configuration.
 const ENCRYPTION: &str = "s3.encryption";
 
 const HEADER: &str = "x-amz-server-side-encryption";
@@ -36,7 +38,7 @@ const BUCKET_KEY_HEADER: &str = "x-amz-server-side-encryption-bucket-key-enabled
 const S3: &str = "AES256";
 const KMS: &str = "aws:kms";
 
-/// What a request or a bucket wants.
+/// The SSE algorithm and master key that a request or a bucket's default selects.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Wanted {
     algorithm: &'static str,
@@ -76,7 +78,8 @@ impl Wanted {
     }
 }
 
-/// How an object is encrypted is said when it is written, and not when it is read.
+/// Rejects SSE-S3 and SSE-KMS headers on a read, because encryption is chosen only when an object
+/// is written.
 pub fn check_read(headers: &HeaderMap) -> S3Result<()> {
     if headers.contains_key(HEADER) || headers.contains_key(KEY_HEADER) {
         return Err(invalid("SSE-S3 and SSE-KMS headers are not allowed when reading an object"));
@@ -84,7 +87,7 @@ pub fn check_read(headers: &HeaderMap) -> S3Result<()> {
     Ok(())
 }
 
-/// What an answer about an object says of its encryption.
+/// Returns the SSE algorithm of an object and, for SSE-KMS, its key ID, as a response reports them.
 pub fn response_headers(
     properties: &BTreeMap<String, String>,
 ) -> (Option<ServerSideEncryption>, Option<String>) {
@@ -98,7 +101,7 @@ pub fn bucket_key_enabled(properties: &BTreeMap<String, String>) -> Option<bool>
     properties.contains_key(BUCKET_KEY).then_some(true)
 }
 
-/// Both as headers.
+/// Returns the SSE-S3 or SSE-KMS response headers for an object with these properties.
 pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
     let (algorithm, master) = response_headers(properties);
     let mut headers = HeaderMap::new();
@@ -115,10 +118,10 @@ pub fn headers(properties: &BTreeMap<String, String>) -> HeaderMap {
     headers
 }
 
-/// A salt or an IV.
+/// Decodes a 16-byte salt or IV from the hexadecimal property `name`.
 ///
 /// # Errors
-/// The object lacks it.
+/// The property is missing or invalid.
 pub fn hex_property(properties: &BTreeMap<String, String>, name: &str) -> S3Result<[u8; 16]> {
     let bytes = properties.get(name).and_then(|text| hex::decode(text).ok()?.try_into().ok());
     bytes.ok_or_else(|| {
@@ -128,10 +131,10 @@ pub fn hex_property(properties: &BTreeMap<String, String>, name: &str) -> S3Resu
     })
 }
 
-/// The salt of an encrypted object; `None` for one in counter mode.
+/// Returns the salt of an object in the segmented format, or `None` for an object in counter mode.
 ///
 /// # Errors
-/// A later version wrote it in another format, or its salt is missing.
+/// A later release wrote the object in an unknown format, or its salt is missing.
 pub fn segmented_salt(properties: &BTreeMap<String, String>) -> S3Result<Option<Salt>> {
     match properties.get(ENCRYPTION_FORMAT).map(String::as_str) {
         None => Ok(None),
@@ -155,7 +158,8 @@ pub fn has_same_master_key(a: &BTreeMap<String, String>, b: &BTreeMap<String, St
 }
 
 impl Service {
-    /// Whether a new SSE-KMS object has the option of a bucket key: by its request, or else by its bucket.
+    /// Whether a new SSE-KMS object has the S3 Bucket Key option, according to its request or else
+    /// its bucket's default.
     async fn wants_bucket_key<T>(&self, request: &S3Request<T>, bucket: &str) -> bool {
         if let Some(value) = request.headers.get(BUCKET_KEY_HEADER) {
             return value.as_bytes().eq_ignore_ascii_case(b"true");
@@ -166,10 +170,11 @@ impl Service {
         found.is_some_and(|it| it.rules.iter().any(|rule| rule.bucket_key_enabled == Some(true)))
     }
 
-    /// How a bucket wants the objects that say nothing themselves.
+    /// Returns the bucket's default encryption, which applies to writes without SSE headers.
     async fn wanted_by<T>(&self, request: &S3Request<T>, bucket: &str) -> S3Result<Option<Wanted>> {
         let bucket = match self.bucket_of_request(request, bucket).await {
-            // Who may only write is not kept from it where nothing can be encrypted.
+            // Without master keys nothing can be encrypted, so a user who may write but not read
+            // the bucket is not denied.
             Err(error)
                 if *error.code() == S3ErrorCode::AccessDenied && self.key_provider.is_none() =>
             {
@@ -185,7 +190,8 @@ impl Service {
             .transpose()
     }
 
-    /// What a new object is encrypted with; notes with it what is needed to read it.
+    /// Returns the secret with which to encrypt a new object, if any, and adds the properties that
+    /// are needed to decrypt it.
     pub(crate) async fn encrypt<T>(
         &self,
         request: &S3Request<T>,
@@ -221,7 +227,8 @@ impl Service {
         Ok(Some(Secret::Segmented { key, hides_digests: wanted.algorithm != S3 }))
     }
 
-    /// What an object with these properties is encrypted with; `None` for one that is in clear.
+    /// Returns the secret that decrypts an object with these properties, or `None` if the object is
+    /// not encrypted.
     pub(crate) async fn secret(
         &self,
         properties: &BTreeMap<String, String>,
@@ -264,7 +271,8 @@ impl Service {
             S3Error::with_message(S3ErrorCode::MalformedXML, text)
         })?;
         let wanted = Wanted::new(rule.sse_algorithm.as_str(), rule.kms_master_key_id.as_deref())?;
-        // A key that is not there would keep all objects out.
+        // Check that the master key exists, because a missing key would make every write to the
+        // bucket fail.
         self.key_provider.make(wanted.master.as_deref(), &[0; 16]).await?;
         let text = to_text(server_side_encryption_configuration)?;
         self.configure(&request, bucket, ENCRYPTION, text).await?;

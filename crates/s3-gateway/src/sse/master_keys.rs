@@ -1,4 +1,5 @@
-//! Keys from which those of objects are made: of a file that all gateways have, or of a key management server.
+//! The master keys from which the keys of SSE-S3 and SSE-KMS objects are derived. They are in a
+//! file that all gateways have, or in a KMS.
 
 use std::collections::BTreeMap;
 
@@ -11,23 +12,24 @@ use sha2::Sha256;
 
 const FILE: &str = "ozonide.s3.encryption.keys.file";
 
-/// Where master keys are.
+/// The source of the master keys for SSE-S3 and SSE-KMS.
 pub enum KeyProvider {
-    /// Nowhere: nothing can be encrypted by the server.
+    /// No master keys are configured, so SSE-S3 and SSE-KMS are unavailable.
     None,
-    /// Here, by their names; one is for who names none.
+    /// Master keys from a local file, by name. `usual` names the default key.
     File { keys: BTreeMap<String, [u8; 32]>, usual: String },
-    /// On a server of Hadoop's.
+    /// Master keys in a Hadoop KMS.
     Kms(KmsClient),
 }
 
-/// The key of a new object, and what has to be kept to find it again.
+/// The data key of a new object, and the values to store so that it can be recovered.
 pub struct NewObjectKey {
-    /// The key.
+    /// The 256-bit data key.
     pub key: [u8; 32],
-    /// The name of its master key.
+    /// The name of the master key that protects the data key.
     pub master: String,
-    /// What the server has encrypted, if there is one.
+    /// The encrypted key from the KMS, with its key version and IV; `None` for a master key from a
+    /// file.
     pub sealed: Option<String>,
 }
 
@@ -37,7 +39,8 @@ fn s3_error(code: &'static str, text: impl Into<String>) -> S3Error {
     error
 }
 
-/// The master key of this name is not the one that encrypted an object.
+/// Logs and builds the error for an object that was encrypted under a different master key of the
+/// same name.
 pub fn incorrect(master: &str) -> S3Error {
     tracing::error!(
         master,
@@ -61,10 +64,11 @@ impl From<MasterKeys> for KeyProvider {
 }
 
 impl KeyProvider {
-    /// As the configuration says.
+    /// Loads the master keys from the configured file, or else sets up a client for the configured
+    /// KMS.
     ///
     /// # Errors
-    /// The file cannot be read, is open to others, or holds no keys.
+    /// The file cannot be read, is accessible to other users, or holds no keys.
     pub fn load(conf: &Configuration) -> anyhow::Result<Self> {
         if let Some(keys) = MasterKeys::load(conf, FILE)? {
             return Ok(keys.into());
@@ -75,7 +79,7 @@ impl KeyProvider {
         Ok(Self::Kms(KmsClient::new(conf, address, &user, settings)?))
     }
 
-    /// Nothing can be encrypted.
+    /// Whether no master keys are configured, so that SSE-S3 and SSE-KMS are unavailable.
     pub fn is_none(&self) -> bool {
         matches!(self, Self::None)
     }
@@ -87,10 +91,11 @@ impl KeyProvider {
         S3Error::with_message(S3ErrorCode::NotImplemented, text)
     }
 
-    /// Makes the key of an object whose stream begins there.
+    /// Creates the data key of a new object from the master key `master` and the object's salt
+    /// `beginning`.
     ///
     /// # Errors
-    /// There is no such master key.
+    /// The master key does not exist, or the KMS request failed.
     pub async fn make(&self, master: Option<&str>, beginning: &[u8; 16]) -> S3Result<NewObjectKey> {
         match self {
             Self::None => Err(Self::missing()),
@@ -118,10 +123,10 @@ impl KeyProvider {
         }
     }
 
-    /// Finds the key of an object again.
+    /// Recovers the data key of a stored object. `beginning` is its salt or IV.
     ///
     /// # Errors
-    /// Its master key is gone, or not for this gateway.
+    /// The master key no longer exists, or is not available to this gateway.
     pub async fn find(
         &self,
         master: &str,

@@ -14,13 +14,13 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 pub const SALT: &str = "Encryption-Salt";
 /// The property with a value that only the right key derives.
 pub const KEY_CHECK: &str = "Encryption-Key-Check";
-/// Bytes of a salt.
+/// The length of a salt in bytes.
 pub const SALT_BYTES: usize = 16;
 
 /// A random value that makes a derived key unique.
 pub type Salt = [u8; SALT_BYTES];
 
-/// A new salt.
+/// Generates a random salt.
 ///
 /// # Errors
 /// The operating system's random source failed.
@@ -30,17 +30,20 @@ pub fn new_salt() -> S3Result<Salt> {
         .map_err(|_| S3Error::with_message(S3ErrorCode::InternalError, "failed to generate a salt"))
 }
 
-/// The key of an object.
+/// The root key of one encrypted object, from which the keys for its parts, ETags and properties
+/// are derived.
 #[derive(Clone)]
 pub struct ObjectKey(hkdf::Prk);
 
 impl ObjectKey {
-    /// From the customer's key or the object's data key.
+    /// Derives the object key from a salt and `material`, which is the SSE-C key or the object's
+    /// data key.
     pub fn new(material: &[u8; 32], salt: &Salt) -> Self {
         Self(hkdf::Salt::new(HKDF_SHA256, salt).extract(material))
     }
 
-    /// The key of a new object. Adds to its properties what is needed to derive and recognize it.
+    /// Derives the key of a new object, and adds the format, salt and key check value to the
+    /// object's properties.
     pub fn create(
         material: &[u8; 32],
         salt: &Salt,
@@ -53,7 +56,7 @@ impl ObjectKey {
         key
     }
 
-    /// Whether it is the key of the object with these properties.
+    /// Whether this key matches the key check value in an object's properties.
     pub fn belongs_to(&self, properties: &BTreeMap<String, String>) -> bool {
         properties.get(KEY_CHECK) == Some(&self.check_value())
     }
@@ -62,7 +65,7 @@ impl ObjectKey {
         self.derive_hex(&[b"key check"])
     }
 
-    /// 128 bits in hexadecimal.
+    /// Derives 128 bits for the HKDF context `info`, and returns them in hexadecimal.
     fn derive_hex(&self, info: &[&[u8]]) -> String {
         let mut bytes = [0; 32];
         let derived = self.0.expand(info, HKDF_SHA256).and_then(|okm| okm.fill(&mut bytes));

@@ -1,4 +1,5 @@
-//! The key of an encrypted object, in either format, and what it hides in the object's properties.
+//! The secret of an encrypted object in either format, and the encryption of its ETag and
+//! checksums.
 
 use std::collections::BTreeMap;
 
@@ -11,33 +12,35 @@ use crate::http::part_checksums;
 use crate::sse::object_key::{ObjectKey, new_salt};
 use crate::sse::{counter_mode, segments};
 
-/// Begins the value of an encrypted checksum. Base64 has no colon.
+/// The prefix of an encrypted checksum value. It cannot begin a plain value, because Base64 has no
+/// colon.
 const ENCRYPTED: &str = "encrypted:";
 
-/// What the data of an object are encrypted with.
+/// The key material with which an object's data is encrypted.
 #[derive(Clone)]
 pub enum Secret {
     /// Authenticated encryption, which all new objects and uploads use.
     Segmented {
-        /// The object's key.
+        /// The root key from which the keys of the object's parts are derived.
         key: Box<ObjectKey>,
-        /// Whether ETag and checksums are hidden. SSE-S3 shows them: clients compare its ETag with the MD5 of the data.
+        /// Whether the ETag and checksums are concealed. SSE-S3 leaves them plain, because clients
+        /// compare its ETag with the MD5 of the data.
         hides_digests: bool,
     },
-    /// Of an object or upload that an earlier version created.
+    /// Unauthenticated AES-CTR, for an object or upload that an earlier release created.
     CounterMode(counter_mode::Key),
 }
 
 /// Encrypts an object or a part.
 pub enum Encryptor {
-    /// See [`Secret::Segmented`].
+    /// Encrypts in the authenticated format of [`Secret::Segmented`].
     Segmented(Box<segments::Encryptor>),
-    /// See [`Secret::CounterMode`].
+    /// Encrypts in the legacy format of [`Secret::CounterMode`].
     CounterMode(counter_mode::Cipher),
 }
 
 impl Encryptor {
-    /// The stored bytes for some more plaintext.
+    /// Encrypts the next plaintext bytes, and returns the ciphertext that is ready to be stored.
     pub fn update(&mut self, data: Bytes) -> Bytes {
         match self {
             Self::Segmented(encryptor) => encryptor.update(&data),
@@ -45,7 +48,7 @@ impl Encryptor {
         }
     }
 
-    /// The last stored bytes.
+    /// Returns the remaining ciphertext at the end of the object or part.
     pub fn finish(self) -> Bytes {
         match self {
             Self::Segmented(encryptor) => encryptor.finish(),
@@ -61,7 +64,8 @@ fn is_checksum(name: &str) -> bool {
 }
 
 impl Secret {
-    /// For one upload of a part; an object that is written in one piece is part 0.
+    /// Creates the encryptor for one upload of a part. An object that is not a multipart upload is
+    /// part 0.
     ///
     /// # Errors
     /// The random source failed.
@@ -74,7 +78,7 @@ impl Secret {
         })
     }
 
-    /// The bytes that are stored for so many of plaintext.
+    /// Returns the stored size in bytes of `size` bytes of plaintext.
     pub fn stored_size(&self, size: u64) -> u64 {
         match self {
             Self::Segmented { .. } => object::stored_size(size),
@@ -89,7 +93,8 @@ impl Secret {
         }
     }
 
-    /// The ETag of a part with this MD5.
+    /// Returns the ETag of a part whose plaintext has this MD5: the MD5 itself, or a keyed value if
+    /// digests are concealed.
     pub fn etag(&self, part: u32, md5: String) -> String {
         self.key_of_digests().map(|key| key.etag(part, &md5)).unwrap_or(md5)
     }

@@ -35,17 +35,19 @@ pub struct Encryptor {
     key: LessSafeKey,
     salt: Salt,
     index: u64,
-    /// At most one segment, of which it is not yet known whether it is the last.
+    /// Buffered plaintext of at most one segment, held until it is known whether that segment is
+    /// the last.
     pending: Vec<u8>,
 }
 
 impl Encryptor {
-    /// The salt must never have been used with this key.
+    /// Creates an encryptor for part number `part`. The salt must never have been used with this
+    /// key.
     pub fn new(key: &ObjectKey, part: u32, salt: Salt) -> Self {
         Self { key: key.part_key(part, &salt), salt, index: 0, pending: Vec::new() }
     }
 
-    /// The segments that this plaintext completes.
+    /// Adds plaintext, and returns the encrypted segments that it completes.
     pub fn update(&mut self, mut data: &[u8]) -> Bytes {
         let count = (self.pending.len() + data.len()).saturating_sub(1) / SEGMENT;
         let mut stored = Vec::with_capacity(count * (SEGMENT + OVERHEAD));
@@ -58,7 +60,7 @@ impl Encryptor {
         stored.into()
     }
 
-    /// The last segment. An empty part has none.
+    /// Returns the encrypted last segment, or no bytes for an empty part.
     pub fn finish(mut self) -> Bytes {
         let mut stored = Vec::with_capacity(self.pending.len() + OVERHEAD);
         if !self.pending.is_empty() {
@@ -67,7 +69,7 @@ impl Encryptor {
         stored.into()
     }
 
-    /// Appends the segment of what is pending and `rest`.
+    /// Encrypts the pending plaintext and `rest` as one segment, and appends it to `stored`.
     fn seal(&mut self, rest: &[u8], is_last: bool, stored: &mut Vec<u8>) {
         stored.extend_from_slice(&self.salt);
         let start = stored.len();
@@ -85,7 +87,7 @@ impl Encryptor {
 #[derive(PartialEq, Eq, Debug)]
 pub struct Corrupt;
 
-/// What remains to be read of one part.
+/// The range of one part that the decryptor has yet to return.
 struct Span {
     part: KeyPart,
     /// Offsets in the part's plaintext; never empty.
@@ -96,14 +98,15 @@ struct Span {
 pub struct Decryptor {
     key: ObjectKey,
     spans: VecDeque<Span>,
-    /// The key of the current part. It comes from the first salt, so segments of another upload of the part fail.
+    /// The salt and key of the current part. Both come from the first segment read, so segments
+    /// from another upload of the part fail authentication.
     part_key: Option<(Salt, LessSafeKey)>,
     stored: BytesMut,
 }
 
 impl Decryptor {
-    /// For a plaintext range of an object whose parts have these plaintext sizes. Also returns the stored range
-    /// that [`Self::push`] must be given.
+    /// Creates a decryptor for a plaintext range of an object; `parts` has plaintext sizes. Also
+    /// returns the stored range whose bytes must be passed to [`Self::push`].
     pub fn new(key: ObjectKey, parts: &[KeyPart], range: &Range<u64>) -> (Self, Range<u64>) {
         let (mut spans, mut stored) = (VecDeque::new(), 0..0);
         let (mut start, mut stored_start) = (0, 0);
@@ -125,7 +128,7 @@ impl Decryptor {
         (Self { key, spans, part_key: None, stored: BytesMut::new() }, stored)
     }
 
-    /// Adds stored bytes.
+    /// Buffers the next stored bytes for decryption by [`Self::pull`].
     pub fn push(&mut self, stored: &[u8]) {
         self.stored.extend_from_slice(stored);
     }

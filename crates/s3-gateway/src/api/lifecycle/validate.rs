@@ -10,7 +10,8 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::service;
 
-/// AWS's limits.
+/// The maximum number of rules in a lifecycle configuration. This limit and the four below are
+/// AWS's.
 const RULES_MAX: usize = 1000;
 const ID_CHARS_MAX: usize = 255;
 const PREFIX_BYTES_MAX: usize = 1024;
@@ -57,11 +58,11 @@ fn tags(tags: Vec<Tag>) -> S3Result<BTreeMap<String, String>> {
     if tags.iter().map(|tag| &tag.key).collect::<BTreeSet<_>>().len() < tags.len() {
         return Err(invalid_request("Duplicate Tag Keys are not allowed."));
     }
-    // No object can have tags beyond these limits.
+    // Apply the limits of object tags, because a tag beyond them could match no object.
     crate::api::tags::checked(tags, TAGS_MAX)
 }
 
-/// A rule with the conditions of the given one, and no action yet.
+/// Converts the filter of a lifecycle rule into a [`Rule`] that has no actions yet.
 fn filter(given: &LifecycleRule) -> S3Result<Rule> {
     if given.prefix.is_some() && given.filter.is_some() {
         return Err(malformed("a Rule must not have both Prefix and Filter"));
@@ -145,7 +146,8 @@ fn newer_versions(given: Option<i32>, action: &str) -> S3Result<Option<usize>> {
     })
 }
 
-/// The one transition of a list, which must be to `STANDARD_IA`.
+/// Returns the transition in `given`, if any. Rejects more than one, and any storage class other
+/// than `STANDARD_IA`.
 fn only_transition<'a, T>(
     given: Option<&'a [T]>,
     class: impl Fn(&T) -> Option<&TransitionStorageClass>,
@@ -168,7 +170,8 @@ fn only_transition<'a, T>(
     Ok(given.first())
 }
 
-/// AWS demands 30 days for `STANDARD_IA`, which is a matter of its prices.
+/// Accepts any non-negative number of days for a transition. AWS requires 30 days for
+/// `STANDARD_IA`, but only for pricing reasons.
 fn transition_days(days: i32, name: &str, action: &str) -> S3Result<u64> {
     u64::try_from(days).map_err(|_| {
         invalid_argument(format!("'{name}' in {action} action must be nonnegative, got {days}"))
@@ -206,7 +209,7 @@ fn add_noncurrent_transition(
     Ok(())
 }
 
-/// An object must transition before it expires.
+/// Rejects a rule that mixes dates and days, or whose transition does not precede its expiration.
 fn check_order(rule: &Rule) -> S3Result<()> {
     let has_days = rule.transitions_after_days.or(rule.expires_after_days).is_some();
     if has_days && rule.transitions_from.or(rule.expires_from).is_some() {
