@@ -30,14 +30,14 @@ const ON_BUCKETS: &str = "\
     s3:PutBucketWebsite s3:PutEncryptionConfiguration s3:PutIntelligentTieringConfiguration \
     s3:PutInventoryConfiguration s3:PutLifecycleConfiguration s3:PutMetricsConfiguration \
     s3:PutReplicationConfiguration s3:TagResource s3:UntagResource";
-/// Actions without a resource of their own.
+/// Actions that apply to the service as a whole, not to a bucket or object.
 const ON_SERVICE: &str = "\
     s3:GetAccountPublicAccessBlock s3:ListAllMyBuckets s3:PutAccountPublicAccessBlock";
 /// Actions whose resource is a user.
 const ON_USERS: &str = "\
     iam:DeleteUserPolicy iam:GetUserPolicy iam:ListUserPolicies iam:PutUserPolicy";
 
-/// What an action is performed on.
+/// The type of resource that an action applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ResourceType {
     Object,

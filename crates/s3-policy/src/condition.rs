@@ -11,11 +11,12 @@ use crate::pattern::Pattern;
 use crate::statement::strings;
 use crate::{AccessRequest, condition_key, keys};
 
-/// The shortest prefixes of address ranges that AWS does not count as public.
+/// The shortest IPv4 prefix length that AWS does not count as public. The next constant is its IPv6
+/// counterpart.
 const PRIVATE_IPV4_PREFIX_MIN: u32 = 8;
 const PRIVATE_IPV6_PREFIX_MIN: u32 = 32;
 
-/// What an operator compares.
+/// The type of comparison that a condition operator performs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
     Text { ignore_case: bool },
@@ -30,20 +31,20 @@ pub(crate) enum Kind {
 /// Which of a request's values for a key must satisfy the operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Quantifier {
-    /// Every value; so it holds if there is none.
+    /// Every value must match, so the condition holds if the request has no value.
     All,
-    /// At least one value.
+    /// At least one value must match.
     Any,
 }
 
-/// One key under one operator.
+/// One condition of a statement: an operator, a condition key and the values to compare with.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Condition {
-    /// As the policy spells it.
+    /// The operator's name as written in the policy.
     pub operator: String,
     pub key: String,
     pub kind: Kind,
-    /// How a request's value must compare with one of `values`.
+    /// The results of comparing a request's value with one of `values` that satisfy the operator.
     wanted: &'static [Ordering],
     negated: bool,
     pub if_exists: bool,
@@ -57,7 +58,8 @@ const GREATER: &[Ordering] = &[Ordering::Greater];
 const AT_MOST: &[Ordering] = &[Ordering::Less, Ordering::Equal];
 const AT_LEAST: &[Ordering] = &[Ordering::Greater, Ordering::Equal];
 
-/// How an operator compares, and whether it is negated.
+/// Looks up a condition operator by name. Returns its comparison type, the orderings that satisfy
+/// it, and whether it is negated.
 fn operator(name: &str) -> Option<(Kind, &'static [Ordering], bool)> {
     let text = |ignore_case| Kind::Text { ignore_case };
     Some(match name {
@@ -87,7 +89,7 @@ fn operator(name: &str) -> Option<(Kind, &'static [Ordering], bool)> {
     })
 }
 
-/// ISO 8601 with a zone, a day, or seconds since 1970.
+/// Parses a date value: an ISO 8601 time with a zone, an ISO 8601 day, or seconds since 1970.
 fn date(text: &str) -> Option<DateTime<Utc>> {
     let zoned = |format| DateTime::parse_from_str(text, format).ok();
     let time = DateTime::parse_from_rfc3339(text)
@@ -102,9 +104,9 @@ fn date(text: &str) -> Option<DateTime<Utc>> {
 
 /// An IP address, or a range of them in CIDR notation.
 pub(crate) struct AddressRange {
-    /// Aligned to the left.
+    /// The address, left-aligned so that IPv4 and IPv6 use the same prefix mask.
     bits: u128,
-    /// Of an address, in bits.
+    /// The length of the address in bits: 32 for IPv4 and 128 for IPv6.
     pub width: u32,
     pub prefix_length: u32,
 }
@@ -133,7 +135,8 @@ impl AddressRange {
 }
 
 impl Kind {
-    /// What a value has to look like, if this one does not.
+    /// Returns a description of the expected format if `value` is not valid for this type of
+    /// comparison.
     fn expected_instead_of(self, value: &str) -> Option<&'static str> {
         match self {
             Self::Number if value.parse::<f64>().is_err() => Some("a number"),
@@ -233,7 +236,8 @@ impl Condition {
         }
     }
 
-    /// Whether it holds only for fixed users or networks, which makes a statement for everybody non-public.
+    /// Whether the condition holds only for fixed users or networks, which makes a statement with
+    /// the principal `*` non-public.
     pub fn restricts_callers(&self) -> bool {
         if self.negated || self.if_exists || self.quantifier == Quantifier::All {
             return false;

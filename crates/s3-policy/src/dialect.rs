@@ -4,19 +4,20 @@
 //! of such a policy can allow what was denied so far. It is therefore evaluated both ways, and the stricter result holds,
 //! until it is set again. Then it is stored with [`CURRENT_MARK`].
 
-/// Ends a stored policy that is evaluated in the current dialect only. It is white space, so earlier releases read it too.
+/// The suffix that marks a stored policy as evaluated in the current dialect only. It is white
+/// space, so earlier releases can still parse the policy.
 pub(crate) const CURRENT_MARK: &str = "\n\t \t\t \t \n";
 
 /// How the text of a policy is interpreted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Dialect {
-    /// As at AWS.
+    /// Policies are interpreted as at AWS.
     Current,
-    /// As in earlier releases.
+    /// Policies are interpreted as in earlier releases, which misread variables and some operators.
     Legacy,
 }
 
-/// A stored policy as its author sent it.
+/// Returns a stored policy as its author sent it, without the dialect mark.
 pub fn document(stored: &str) -> &str {
     stored.strip_suffix(CURRENT_MARK).unwrap_or(stored)
 }

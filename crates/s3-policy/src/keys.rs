@@ -1,10 +1,11 @@
-//! Condition keys: what conditions and policy variables can ask about a request.
+//! Condition keys: the attributes of a request that conditions and policy variables can refer to.
 
 use std::collections::BTreeMap;
 
 use chrono::DateTime;
 
-/// In lower case. Besides, `s3:x-amz-…` is the header of that name.
+/// The supported condition keys with fixed names, in lower case. In addition, `s3:x-amz-…` refers
+/// to the header of that name.
 const KEYS: [&str; 19] = [
     "aws:currenttime",
     "aws:epochtime",
@@ -26,11 +27,12 @@ const KEYS: [&str; 19] = [
     "s3:versionid",
     "aws:principaltype",
 ];
-/// Precedes the key of a tag that the object has.
+/// The prefix of the condition keys for the tags that the object already has. The tag key follows
+/// it.
 pub(crate) const EXISTING_TAG: &str = "s3:existingobjecttag/";
-/// Precedes the key of a tag that the request sets.
+/// The prefix of the condition keys for the tags that the request sets. The tag key follows it.
 pub(crate) const REQUEST_TAG: &str = "s3:requestobjecttag/";
-/// Precedes the rest of a header's name.
+/// The prefix of the condition keys that refer to `x-amz-*` request headers.
 pub(crate) const HEADER: &str = "s3:x-amz-";
 /// The keys that can be policy variables. Each has at most one value.
 pub(crate) const VARIABLES: [&str; 12] = [
@@ -48,7 +50,7 @@ pub(crate) const VARIABLES: [&str; 12] = [
     "s3:x-amz-acl",
 ];
 
-/// Whether requests can have this key, given as [`condition_key`] returns it.
+/// Whether a condition key is supported. `key` must be normalized by [`condition_key`].
 pub(crate) fn is_supported(key: &str) -> bool {
     KEYS.contains(&key) || [HEADER, EXISTING_TAG, REQUEST_TAG].iter().any(|it| key.starts_with(it))
 }
@@ -58,16 +60,18 @@ pub(crate) fn is_user_name(key: &str) -> bool {
     matches!(key, "aws:username" | "aws:userid")
 }
 
-/// What conditions can ask about a request, by their names in small letters.
+/// The values of a request's condition keys, by lowercase key name.
 pub type Context = BTreeMap<String, Vec<String>>;
 
-/// A key of conditions as a [`Context`] has it. Tag keys are case-sensitive.
+/// Normalizes the name of a condition key for a [`Context`]. The name is lowercased, except for a
+/// tag key after the slash, which is case-sensitive.
 pub fn condition_key(name: &str) -> String {
     let (kind, tag) = name.split_at(name.find('/').unwrap_or(name.len()));
     kind.to_ascii_lowercase() + tag
 }
 
-/// What is known of every request: who asks, and when, in milliseconds since 1970.
+/// Returns the condition keys that every request has: the caller's identity, and the time `now_ms`
+/// in milliseconds since 1970.
 pub fn context(caller: Option<&str>, now_ms: i64) -> Context {
     let now = DateTime::from_timestamp_millis(now_ms).unwrap_or_default();
     let facts = [

@@ -1,8 +1,11 @@
-//! The policy language of IAM: which principal may perform which action on which resource, under which conditions.
+//! The policy language of IAM: which principal may perform which action on which resource, under
+//! which conditions.
 //!
-//! Setting a policy and loading one are separate steps. [`validate_bucket_policy`] and [`validate_user_policy`] reject a policy
-//! that cannot mean what it says. [`Policy::read`] loads what is stored, also by earlier releases, which validated less.
-//! An explicit Deny overrides every Allow. `docs/s3-policies.md` is the reference of the language.
+//! Setting a policy and loading one are separate steps. [`validate_bucket_policy`] and
+//! [`validate_user_policy`] reject a policy that would not have its apparent effect.
+//! [`Policy::read`] loads stored policies, including those from earlier releases, which validated
+//! less. An explicit Deny overrides every Allow. `docs/s3-policies.md` is the reference of the
+//! language.
 
 mod actions;
 mod condition;
@@ -24,24 +27,24 @@ pub use pattern::fits;
 pub use policy::Policy;
 pub use validate::{named_users, validate_bucket_policy, validate_user_policy};
 
-/// The size limit of a policy, as at AWS.
+/// The maximum size of a policy document in bytes, as at AWS.
 pub const POLICY_BYTES_MAX: usize = 20 << 10;
 /// The prefix of the ARNs of all buckets and objects.
 pub const ARN: &str = "arn:aws:s3:::";
 
-/// What a policy says of a request.
+/// The result of evaluating a policy for a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// It must not be done, whoever else allows it.
+    /// A statement explicitly denies the request, which overrides every Allow.
     Deny,
-    /// It may be done.
+    /// A statement allows the request, and none denies it.
     Allow,
-    /// Nothing.
+    /// No statement applies to the request.
     Silent,
 }
 
 impl Verdict {
-    /// What this and that of another policy say together.
+    /// Combines two verdicts: `Deny` overrides `Allow`, which overrides `Silent`.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         match (self, other) {
@@ -51,14 +54,14 @@ impl Verdict {
     }
 }
 
-/// What somebody wants to do.
+/// The request against which a policy is evaluated.
 pub struct AccessRequest<'a> {
-    /// `s3:GetObject`.
+    /// The action, such as `s3:GetObject`.
     pub action: &'a str,
-    /// `arn:aws:s3:::bucket/key`.
+    /// The ARN of the resource, such as `arn:aws:s3:::bucket/key`.
     pub resource: &'a str,
-    /// Who; nobody without a key.
+    /// The name of the calling user; `None` for an anonymous request.
     pub caller: Option<&'a str>,
-    /// What the request is like, by the names of conditions in small letters.
+    /// The values of the request's condition keys, by lowercase key name.
     pub context: &'a BTreeMap<String, Vec<String>>,
 }

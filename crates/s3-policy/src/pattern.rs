@@ -1,4 +1,4 @@
-//! Strings with wildcards and policy variables.
+//! Matches policy strings that contain wildcards and policy variables.
 
 use crate::dialect::Dialect;
 use crate::{AccessRequest, keys};
@@ -7,9 +7,9 @@ use crate::{AccessRequest, keys};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Token {
     Literal(char),
-    /// `?`
+    /// The wildcard `?`, which matches any one character.
     AnyChar,
-    /// `*`
+    /// The wildcard `*`, which matches any string.
     AnyString,
 }
 
@@ -28,7 +28,7 @@ pub fn fits(pattern: &str, text: &str) -> bool {
 
 fn matches(pattern: &[Token], text: &str) -> bool {
     let text: Vec<char> = text.chars().collect();
-    // After a mismatch the last `*` takes one more character.
+    // After a mismatch, backtrack so that the last `*` consumes one more character.
     let (mut at, mut seen, mut backtrack) = (0, 0, None);
     while seen < text.len() {
         match pattern.get(at) {
@@ -52,16 +52,17 @@ fn matches(pattern: &[Token], text: &str) -> bool {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Segment {
-    /// May contain wildcards.
+    /// Text without variables, which may contain wildcards.
     Text(String),
-    /// `${*}`, `${?}` or `${$}`.
+    /// A literal special character, written as `${*}`, `${?}` or `${$}`.
     Escaped(char),
-    /// `${key}` or `${key, 'default'}`.
+    /// A policy variable, written as `${key}` or `${key, 'default'}`.
     Variable { key: String, default: Option<String> },
 }
 
 impl Segment {
-    /// Parses what stands between `${` and `}`.
+    /// Parses the text between `${` and `}`. Returns `None` for a malformed or unsupported
+    /// variable.
     fn variable(inner: &str, dialect: Dialect) -> Option<Self> {
         if dialect == Dialect::Legacy {
             return keys::is_user_name(inner)
@@ -83,13 +84,15 @@ impl Segment {
 
 fn value_of<'a>(key: &str, question: &AccessRequest<'a>) -> Option<&'a str> {
     if keys::is_user_name(key) {
-        // A name that looks like a wildcard never had a value, and stored policies rely on that.
+        // A user name with wildcard characters has never been substituted, and stored policies rely
+        // on that.
         return question.caller.filter(|name| !name.contains(['*', '?']));
     }
     question.context.get(key)?.first().map(String::as_str)
 }
 
-/// An action, a resource or the value of a condition. It matches nothing while one of its variables has no value.
+/// An action, resource or condition value of a policy. The pattern matches nothing if one of its
+/// variables has no value in the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Pattern {
     source: String,
@@ -97,7 +100,8 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    /// An unknown variable stays text: see [`Self::has_unknown_variable`].
+    /// Splits a string into text and policy variables. An unknown variable remains text: see
+    /// [`Self::has_unknown_variable`].
     pub fn parse(source: String, dialect: Dialect) -> Self {
         let (mut segments, mut text_start) = (Vec::new(), 0);
         for (start, _) in source.match_indices("${") {
@@ -113,7 +117,7 @@ impl Pattern {
         Self { source, segments }
     }
 
-    /// As the policy spells it.
+    /// The pattern as written in the policy.
     pub fn source(&self) -> &str {
         &self.source
     }
@@ -122,7 +126,7 @@ impl Pattern {
         self.segments.iter().any(|it| matches!(it, Segment::Text(text) if text.contains("${")))
     }
 
-    /// Its text and wildcards, with a placeholder for each variable.
+    /// Returns the pattern's text and wildcards, with a placeholder for each variable.
     pub fn shape(&self) -> String {
         let parts = self.segments.iter().map(|segment| match segment {
             Segment::Text(text) => text.as_str(),
@@ -131,7 +135,8 @@ impl Pattern {
         parts.collect()
     }
 
-    /// The value of a variable is literal, whatever characters it has.
+    /// Substitutes the request's values for the variables; `None` if one has no value. Wildcard
+    /// characters in a value are literal.
     fn substitute(&self, question: &AccessRequest<'_>) -> Option<Vec<Token>> {
         let mut all = Vec::with_capacity(self.source.len());
         for segment in &self.segments {
@@ -147,7 +152,8 @@ impl Pattern {
         Some(all)
     }
 
-    /// For operators without wildcards.
+    /// Returns the pattern as plain text with its variables substituted, for operators that do not
+    /// support wildcards.
     pub fn text(&self, question: &AccessRequest<'_>) -> Option<String> {
         let characters = self.substitute(question)?.into_iter().map(|token| match token {
             Token::Literal(character) => character,
@@ -161,13 +167,14 @@ impl Pattern {
         self.substitute(question).is_some_and(|pattern| matches(&pattern, text))
     }
 
-    /// Whether it matches every text with this prefix.
+    /// Whether the pattern matches every string that begins with `prefix`.
     pub fn matches_all_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
         self.substitute(question)
             .is_some_and(|it| it.last() == Some(&Token::AnyString) && matches(&it, prefix))
     }
 
-    /// Whether it may match a text with this prefix. From the first wildcard on, it is assumed to.
+    /// Whether the pattern may match a string that begins with `prefix`. A match is assumed from
+    /// the first wildcard on.
     pub fn may_match_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
         let Some(pattern) = self.substitute(question) else { return false };
         let mut pattern = pattern.into_iter();

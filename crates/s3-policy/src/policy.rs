@@ -11,15 +11,16 @@ use crate::{ARN, AccessRequest, Context, POLICY_BYTES_MAX, Verdict, fits, keys};
 /// The versions of the policy language, the current one first.
 pub(crate) const VERSIONS: [&str; 2] = ["2012-10-17", "2008-10-17"];
 
-/// A policy that was loaded.
+/// A parsed bucket policy, user policy or session policy.
 #[derive(Clone, Debug)]
 pub struct Policy {
     pub(crate) statements: Vec<Statement>,
-    /// The same as earlier releases read it, if that differs and still counts: see [`dialect`].
+    /// The statements as earlier releases interpreted them, if that differs and must still be
+    /// evaluated: see [`dialect`].
     pub(crate) legacy: Option<Vec<Statement>>,
 }
 
-/// The statements of a document whose outer grammar is correct.
+/// Checks the top-level grammar of a policy document, and returns its statements.
 pub(crate) fn statements_of(document: &Value) -> Result<&[Value], String> {
     let document = document.as_object().ok_or("a policy must be a JSON object")?;
     if let Some(name) =
@@ -40,7 +41,7 @@ pub(crate) fn statements_of(document: &Value) -> Result<&[Value], String> {
     {
         return Err(format!("Version must be {}, got {version}", VERSIONS[0]));
     }
-    // MinIO's tools write empty ones.
+    // Empty statement ids need not be unique, because MinIO's tools write them.
     let ids = statements.iter().filter_map(|statement| statement.get("Sid"));
     let ids: Vec<_> = ids.filter(|id| *id != "").collect();
     if let Some(at) = (1..ids.len()).find(|at| ids[..*at].contains(&ids[*at])) {
@@ -94,7 +95,7 @@ impl Policy {
         self
     }
 
-    /// Whether all its resources are in this bucket.
+    /// Whether every resource in the policy can refer to `bucket` or its objects.
     pub fn is_within(&self, bucket: &str) -> bool {
         let mut resources = self.statements.iter().flat_map(|it| &it.resources.patterns);
         resources.all(|resource| {
@@ -104,7 +105,8 @@ impl Policy {
         })
     }
 
-    /// The combined effect of the statements that apply.
+    /// Combines the effects of the statements that `applies` selects. If the policy has a legacy
+    /// reading, the stricter verdict wins.
     fn evaluate_with(&self, applies: impl Fn(&Statement) -> bool) -> Verdict {
         let of = |statements: &[Statement]| {
             let applying = statements.iter().filter(|statement| applies(statement));
@@ -117,7 +119,7 @@ impl Policy {
         }
     }
 
-    /// Evaluates a request.
+    /// Returns whether the policy allows, denies or does not apply to a request.
     pub fn evaluate(&self, question: &AccessRequest<'_>) -> Verdict {
         self.evaluate_with(|statement| {
             statement.resources.include(question.resource, question)
@@ -125,7 +127,8 @@ impl Policy {
         })
     }
 
-    /// Evaluates a request for all resources that start with the one named: denied if any may be, allowed if all are.
+    /// Evaluates a request for all resources that begin with its resource ARN. The verdict is
+    /// `Deny` if any of them may be denied, and `Allow` if all are allowed.
     pub fn evaluate_all_below(&self, question: &AccessRequest<'_>) -> Verdict {
         self.evaluate_with(|statement| {
             let is_meant = match statement.allows {
@@ -136,7 +139,8 @@ impl Policy {
         })
     }
 
-    /// Whether it may allow any action on a bucket or in it; without a name, on any bucket.
+    /// Whether the policy may allow any action on `bucket` or its objects, or on any bucket if
+    /// `bucket` is `None`.
     pub fn opens(&self, bucket: Option<&str>, caller: Option<&str>) -> bool {
         let question =
             &AccessRequest { action: "", resource: "", caller, context: &Context::new() };
@@ -151,7 +155,8 @@ impl Policy {
         verdict == Verdict::Allow
     }
 
-    /// Whether Block Public Access counts it as public: it allows something to others than fixed users or networks.
+    /// Whether Block Public Access counts the policy as public: it allows access that is not
+    /// limited to fixed users or networks.
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(|statement| {
             statement.allows_any_principal()
@@ -159,13 +164,14 @@ impl Policy {
         })
     }
 
-    /// Whether its evaluation needs the tags of the object.
+    /// Whether evaluating the policy requires the tags of the existing object.
     pub fn asks_for_tags(&self) -> bool {
         let mut conditions = self.statements.iter().flat_map(|statement| &statement.conditions);
         conditions.any(|condition| condition.key.starts_with(keys::EXISTING_TAG))
     }
 
-    /// Whether it only allows things to everybody, which needs no authentication.
+    /// Whether every statement is an Allow for the principal `*`. Such a policy can be enforced
+    /// without authentication.
     pub fn only_opens(&self) -> bool {
         self.statements.iter().all(Statement::allows_any_principal)
     }

@@ -13,7 +13,7 @@ const AWS_ACCOUNT_DIGITS: usize = 12;
 pub(crate) enum Principals {
     /// The user that the policy is attached to.
     Holder,
-    /// Anonymous callers too.
+    /// The principal `*`: all users, including anonymous ones.
     Wildcard,
     These(Vec<String>),
     AllBut(Vec<String>),
@@ -38,7 +38,8 @@ pub(crate) fn entries(element: &Value) -> Result<Vec<(&str, String)>, String> {
     Ok(all)
 }
 
-/// `arn:aws:iam::…:user/alice`, `arn:aws:iam::alice:root` and `alice` are alice. A role or a group is no user.
+/// Returns the user that a principal names: `arn:aws:iam::…:user/alice`, `arn:aws:iam::alice:root`
+/// and `alice` all name alice. Returns `None` for a role or a group.
 pub(crate) fn user_name(principal: &str, dialect: Dialect) -> Option<&str> {
     let Some(rest) = principal.strip_prefix(IAM_ARN) else { return Some(principal) };
     match rest.split_once(':') {

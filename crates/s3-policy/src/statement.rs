@@ -20,7 +20,7 @@ const ELEMENTS: [&str; 9] = [
     "Condition",
 ];
 
-/// One string, or a list of them.
+/// Parses a policy element that is one string or a list of strings.
 pub(crate) fn strings(value: &Value, element: &str) -> Result<Vec<String>, String> {
     let string = |value: &Value| match value {
         Value::String(text) => Ok(text.clone()),
@@ -33,7 +33,8 @@ pub(crate) fn strings(value: &Value, element: &str) -> Result<Vec<String>, Strin
     }
 }
 
-/// `Action` or `Resource`; with `all_but`, `NotAction` or `NotResource`.
+/// The patterns of an `Action` or `Resource` element, or of `NotAction` or `NotResource` if
+/// `all_but` is set.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Patterns {
     pub patterns: Vec<Pattern>,
@@ -59,7 +60,7 @@ impl Patterns {
         self.patterns.iter().any(|pattern| pattern.matches(text, question)) != self.all_but
     }
 
-    /// Whether it may include a text with this prefix.
+    /// Whether the element may cover some string that begins with `prefix`.
     pub fn may_include_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
         if self.all_but {
             return !self.patterns.iter().any(|it| it.matches_all_below(prefix, question));
@@ -67,7 +68,7 @@ impl Patterns {
         self.patterns.iter().any(|pattern| pattern.may_match_below(prefix, question))
     }
 
-    /// Whether it certainly includes every text with this prefix.
+    /// Whether the element certainly covers every string that begins with `prefix`.
     pub fn include_all_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
         !self.all_but && self.patterns.iter().any(|it| it.matches_all_below(prefix, question))
     }
@@ -77,7 +78,7 @@ impl Patterns {
 pub(crate) struct Statement {
     pub allows: bool,
     pub principals: Principals,
-    /// In lower case.
+    /// The patterns of `Action` or `NotAction`, in lower case.
     pub actions: Patterns,
     pub resources: Patterns,
     pub conditions: Vec<Condition>,

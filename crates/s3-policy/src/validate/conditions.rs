@@ -38,7 +38,8 @@ const HEADERS: [&str; 30] = [
     "website-redirect-location",
 ];
 
-/// What the values of a key are, unless they are free text.
+/// Returns the operator types, besides string operators, that can compare the values of a condition
+/// key. Returns `None` if the values are free text.
 fn kinds_of(key: &str) -> Option<&'static [Kind]> {
     Some(match key {
         "aws:sourceip" => &[Kind::Address],

@@ -1,11 +1,12 @@
-//! Finds JSON objects that have a name twice. A parser keeps the last one, which drops statements or conditions.
+//! Detects duplicate keys in JSON objects. A parser keeps only the last one, which would silently
+//! drop statements or conditions.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Rejects valid JSON in which an object has a name twice.
+/// Rejects JSON in which an object has a duplicate key.
 pub(super) fn reject(text: &str) -> Result<(), String> {
     serde_json::from_str::<Unique>(text).map(drop).map_err(|error| error.to_string())
 }

@@ -1,6 +1,8 @@
-//! What a policy must satisfy when it is set: every statement can apply, and applies to what it names.
+//! Validates a policy when it is set: every statement must be able to apply, and to the actions and
+//! resources that it names.
 //!
-//! Stored policies are never validated again, so these rules can become stricter from release to release.
+//! Stored policies are never validated again, so these rules can become stricter from release to
+//! release.
 
 mod conditions;
 mod duplicates;
@@ -19,11 +21,13 @@ use crate::statement::Statement;
 use crate::{ARN, POLICY_BYTES_MAX, Policy, fits, principal};
 
 const USER_ARN: &str = "arn:aws:iam:::user/";
-/// Services whose actions are not subject to policies: allowing them is true, denying them would not be.
+/// The services whose actions policies do not restrict. An Allow for them is accepted; a Deny is
+/// rejected, because it would not be enforced.
 const UNRESTRICTED_SERVICES: [&str; 2] = ["kms:", "sts:"];
 /// Condition keys that only listings have.
 const LISTING_KEYS: [&str; 3] = ["s3:prefix", "s3:delimiter", "s3:max-keys"];
-/// Further keys that only some requests have: a pattern of the key, and patterns of those actions.
+/// Other condition keys that only some requests have, as pairs of a key pattern and the patterns of
+/// the actions that supply the key.
 const KEYS_OF_ACTIONS: [(&str, &[&str]); 11] = [
     ("s3:locationconstraint", &["s3:createbucket"]),
     ("s3:versionid", &["s3:*object*", "s3:bypassgovernanceretention"]),
@@ -38,10 +42,12 @@ const KEYS_OF_ACTIONS: [(&str, &[&str]); 11] = [
     ("s3:x-amz-website-redirect-location", &["s3:putobject*"]),
 ];
 
-/// Validates the policy of a bucket, and returns the text to store. [`crate::document`] returns the original again.
+/// Validates a bucket policy, and returns the text to store. [`crate::document`] recovers the
+/// original text from it.
 ///
 /// # Errors
-/// The policy is malformed or cannot mean what it says; the message names the statement and the mistake.
+/// The policy is malformed or would not have its apparent effect; the message names the statement
+/// and the mistake.
 pub fn validate_bucket_policy(text: &str, bucket: &str) -> Result<String, String> {
     validate(text, Some(bucket))
 }
@@ -93,7 +99,7 @@ fn validate(text: &str, bucket: Option<&str>) -> Result<String, String> {
     if policy.legacy.is_none() {
         return Ok(text.to_owned());
     }
-    // Earlier releases count the mark towards the limit.
+    // Earlier releases count the dialect mark towards the size limit.
     let limit = POLICY_BYTES_MAX - CURRENT_MARK.len();
     if text.len() > limit {
         return Err(format!("this policy can have at most {limit} bytes, got {}", text.len()));
@@ -102,9 +108,9 @@ fn validate(text: &str, bucket: Option<&str>) -> Result<String, String> {
 }
 
 struct Validator<'a> {
-    /// `None` for the policy of a user.
+    /// The bucket that the policy is set on; `None` for a user policy.
     bucket: Option<&'a str>,
-    /// Those that this kind of policy can name.
+    /// The actions that this kind of policy can name, with their resource types.
     actions: Vec<(String, ResourceType)>,
     /// Whether the policy's `Version` has policy variables.
     has_variables: bool,
@@ -126,7 +132,8 @@ impl Validator<'_> {
                 "Conditions do not apply to combination of actions and resources in statement: only listings have {key}"
             ));
         }
-        // IAM accepts such a condition in the policy of a user.
+        // Check only bucket policies: IAM accepts a condition key that no action supplies in a user
+        // policy.
         for condition in statement.conditions.iter().filter(|_| self.bucket.is_some()) {
             let key = &condition.key;
             if let Some((_, of_key)) = KEYS_OF_ACTIONS.iter().find(|(name, _)| fits(name, key))
@@ -223,10 +230,12 @@ impl Validator<'_> {
                 return Err(format!("Policy has invalid action: {pattern}"));
             }
             let applies = named.iter().any(|(_, kind)| types.contains(kind));
-            // ceph/s3-tests sets this statement, to see that it grants no multipart upload.
+            // Tolerate `s3:PutObject` on a bucket ARN: ceph/s3-tests sets such a statement to check
+            // that it grants no multipart upload.
             let is_tolerated = *allows && pattern == "s3:putobject" && self.bucket.is_some();
             is_effective |= is_tolerated;
-            // IAM accepts a spare action in a user's Allow, and many published policies have one.
+            // IAM accepts an action that matches no resource in a user policy's Allow, and many
+            // published policies have one.
             if !(applies || actions.all_but || is_user_grant || is_tolerated) {
                 return Err(does_not_apply(pattern));
             }
@@ -251,7 +260,7 @@ fn does_not_apply(action: &str) -> String {
     )
 }
 
-/// Whether a pattern can match a text that is longer than this prefix.
+/// Whether `pattern` can match a string that begins with `prefix` and is longer than it.
 fn can_extend(pattern: &str, prefix: &str) -> bool {
     let mut pattern = pattern.chars();
     for character in prefix.chars() {
