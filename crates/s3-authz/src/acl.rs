@@ -1,42 +1,43 @@
 //! The grants of S3 ACLs.
 
-/// What a grant permits.
+/// A permission that an S3 ACL can grant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Permission {
-    /// `READ`.
+    /// `READ`: list the bucket, or read the object.
     Read,
-    /// `WRITE`.
+    /// `WRITE`: create and delete objects in the bucket.
     Write,
-    /// `READ_ACP`.
+    /// `READ_ACP`: read the ACL.
     ReadAcp,
-    /// `WRITE_ACP`.
+    /// `WRITE_ACP`: replace the ACL.
     WriteAcp,
-    /// `FULL_CONTROL`: all of the others.
+    /// `FULL_CONTROL`: all other permissions.
     FullControl,
 }
 
-/// Whom a grant is for.
+/// The user or group that an S3 ACL grant applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Grantee {
     /// One user, by short name.
     User(String),
-    /// Every signed request.
+    /// The group of all users who sign their requests.
     AuthenticatedUsers,
-    /// Every request.
+    /// The group of all users, including anonymous ones.
     AllUsers,
 }
 
 /// One entry of an ACL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Grant {
-    /// Whom it is for.
+    /// The user or group that receives the permission.
     pub grantee: Grantee,
-    /// What it permits.
+    /// The permission that the grantee receives.
     pub permission: Permission,
 }
 
 impl Grant {
-    /// Whether it gives `wanted` to `user`. Grants to groups count only `with_groups`.
+    /// Whether this grant gives the permission `wanted` to `user`. Grants to groups count only if
+    /// `with_groups` is set.
     pub fn permits(&self, user: Option<&str>, wanted: Permission, with_groups: bool) -> bool {
         let applies = match &self.grantee {
             Grantee::User(name) => user == Some(name),

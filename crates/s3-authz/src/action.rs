@@ -1,10 +1,10 @@
-//! The `s3:` actions of policies, and what else grants each of them.
+//! The `s3:` actions of policies, and the ACL permissions that also grant them.
 
 use crate::Permission;
 
 macro_rules! actions {
     ($($action:ident,)*) => {
-        /// An action, under its name in policies.
+        /// An S3 action that policies can allow or deny.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Action {
             $(#[doc = concat!("`s3:", stringify!($action), "`.")] $action,)*
@@ -13,7 +13,7 @@ macro_rules! actions {
         impl Action {
             const ALL: &[Self] = &[$(Self::$action),*];
 
-            /// Its name in policies: `s3:GetObject`.
+            /// The action's name in policies, such as `s3:GetObject`.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$action => concat!("s3:", stringify!($action)),)*
@@ -85,7 +85,7 @@ actions! {
 }
 
 impl Action {
-    /// The action of this name, with or without `s3:`, in any case.
+    /// Parses an action name, with or without the prefix `s3:`, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|action| {
             let full = action.name();
@@ -93,7 +93,8 @@ impl Action {
         })
     }
 
-    /// The action that a request needs instead if it names a version.
+    /// Returns the variant of this action that applies if the request names a version, such as
+    /// `GetObjectVersion` for `GetObject`.
     #[must_use]
     pub fn for_version(self, version: Option<&str>) -> Self {
         if version.is_none_or(str::is_empty) {
@@ -112,22 +113,24 @@ impl Action {
         }
     }
 
-    /// Whether it returns the data of an object.
+    /// Whether the action returns the data of an object.
     pub fn reads_data(self) -> bool {
         matches!(self, Self::GetObject | Self::GetObjectVersion)
     }
 
-    /// Whether it is permitted to the initiator of a multipart upload.
+    /// Whether the initiator of a multipart upload may perform the action without another grant.
     pub fn is_for_initiator(self) -> bool {
         matches!(self, Self::AbortMultipartUpload | Self::ListMultipartUploadParts)
     }
 
-    /// Whether the bucket policy cannot deny it to the bucket owner, who could otherwise never repair that policy.
+    /// Whether the action reads or changes the bucket policy. That policy cannot deny such actions
+    /// to the bucket owner, who could otherwise never repair it.
     pub fn manages_policy(self) -> bool {
         matches!(self, Self::GetBucketPolicy | Self::PutBucketPolicy | Self::DeleteBucketPolicy)
     }
 
-    /// Whether anonymous requests are denied it whatever the policy allows: it shows or changes who has access, or lifts a lock.
+    /// Whether the action is denied to anonymous requests regardless of policies, because it shows
+    /// or changes who has access, or bypasses a retention.
     pub(crate) fn needs_signature(self) -> bool {
         self.manages_policy()
             || matches!(
@@ -141,8 +144,8 @@ impl Action {
             )
     }
 
-    /// The permission in a bucket's ACL that grants it. `WRITE` does not grant `DeleteObjectVersion`: versions guard against
-    /// those who may write.
+    /// The permission in a bucket ACL that grants the action. `WRITE` does not grant
+    /// `DeleteObjectVersion`, because versioning protects data from users who may write.
     pub(crate) fn bucket_permission(self) -> Option<Permission> {
         match self {
             Self::ListBucket
@@ -156,7 +159,7 @@ impl Action {
         }
     }
 
-    /// The permission in an object's ACL that grants it.
+    /// The permission in an object ACL that grants the action.
     pub fn object_permission(self) -> Option<Permission> {
         match self {
             Self::GetObject

@@ -1,4 +1,4 @@
-//! The decision.
+//! The authorization decision: checks for explicit denials first, and then for a grant.
 
 use s3_policy::{AccessRequest, Policy, Verdict};
 
@@ -11,41 +11,44 @@ pub enum Decision {
     Allow(Ground),
     /// The request is denied, whatever Ozone's ACLs grant.
     Deny(Denial),
-    /// Nothing denies or grants the request. Ozone's ACLs decide where they are enforced; elsewhere it is denied.
+    /// Nothing denies or grants the request. Ozone's ACLs decide if they are enforced; otherwise
+    /// the request is denied.
     NoGrant,
 }
 
-/// What allows a request.
+/// The reason why a request is allowed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ground {
     /// The user owns the bucket.
     Owner,
     /// The user administers the tenant.
     TenantAdmin,
-    /// The bucket policy.
+    /// The bucket policy allows the request.
     BucketPolicy,
-    /// A policy of the user or of one of their groups.
+    /// A policy of the user or of one of their groups allows the request.
     UserPolicy,
-    /// An S3 ACL, or the user owns the object or initiated the upload.
+    /// An S3 ACL grants the request, or the user owns the object or initiated the multipart upload.
     Acl,
 }
 
-/// What denies a request.
+/// The reason why a request is denied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Denial {
     /// A Deny in a policy of the user, of one of their groups, or of the session.
     UserPolicy,
-    /// The session policy does not allow it.
+    /// The session policy does not allow the request.
     SessionPolicy,
     /// A Deny in the bucket policy.
     BucketPolicy,
-    /// The key or prefix has an empty, `.` or `..` component, so policies would not match the key that it leads to.
+    /// The key or prefix has an empty, `.` or `..` component, so policies would not match the key
+    /// that it resolves to.
     AmbiguousPath,
-    /// It is never allowed to anonymous requests.
+    /// The request is anonymous, and its action always requires authentication.
     SignatureRequired,
 }
 
-/// Decides a request. One for `.snapshot/<name>/<key>` counts as a request for the key, and a policy may deny it under either name.
+/// Authorizes a request. A request for `.snapshot/<name>/<key>` counts as a request for `<key>`,
+/// and a policy can deny it under either name.
 pub fn authorize(request: &Request<'_>) -> Decision {
     let decide = |request: &Request<'_>| match denial(request) {
         Some(denial) => Decision::Deny(denial),
@@ -140,7 +143,7 @@ fn allows(policy: &Policy, bucket: Option<&str>, request: &Request<'_>) -> bool 
 }
 
 fn denies(policy: &Policy, bucket: &str, request: &Request<'_>) -> bool {
-    // Where keys are paths, `secret/` leads to `secret`.
+    // In a bucket with directories, `secret/` resolves to `secret`, so check both names.
     let normalized = match request.scope {
         Scope::Key(key) if request.bucket.normalizes_keys => key.strip_suffix('/').map(Scope::Key),
         _ => None,
@@ -156,7 +159,7 @@ pub fn is_unnormalized(path: &str) -> bool {
 }
 
 fn has_ambiguous_path(request: &Request<'_>) -> bool {
-    // The last component of a listing's prefix is only the beginning of names.
+    // Ignore the last component of a listing's prefix, because it is only a partial name.
     let prefixes = request.context.get("s3:prefix").into_iter().flatten();
     let mut directories = prefixes.map(|prefix| prefix.trim_end_matches(|letter| letter != '/'));
     matches!(request.scope, Scope::Key(key) if is_unnormalized(key))

@@ -1,19 +1,19 @@
-//! The facts that a decision is made from.
+//! The input of an authorization decision: principal, bucket, object and action.
 
 use s3_policy::{ARN, AccessRequest, Context, Policy, Verdict};
 
 use crate::{Action, Grant};
 
-/// What can grant a request. An explicit Deny holds in both models.
+/// Selects which mechanisms can grant a request. An explicit Deny applies in both models.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AccessModel {
-    /// Ownership, bucket policies, user policies and S3 ACLs.
+    /// Ownership, bucket policies, user policies and S3 ACLs can grant a request.
     S3,
-    /// User policies. Everything else is left to Ozone's ACLs.
+    /// Only user policies can grant a request. Everything else is left to Ozone's ACLs.
     Ozone,
 }
 
-/// Who makes a request.
+/// The user who makes a request, with their policies.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Principal<'a> {
     /// The short name of the user; `None` for an anonymous request.
@@ -27,7 +27,8 @@ pub struct Principal<'a> {
 }
 
 impl Principal<'_> {
-    /// What the user's policies and the session policy say of an action outside S3, such as `iam:PutUserPolicy`.
+    /// Evaluates the user's policies and the session policy for an action outside S3, such as
+    /// `iam:PutUserPolicy`.
     pub fn verdict(&self, question: &AccessRequest<'_>) -> Verdict {
         if self.session_policy.is_some_and(|policy| policy.evaluate(question) != Verdict::Allow) {
             return Verdict::Deny;
@@ -37,26 +38,29 @@ impl Principal<'_> {
     }
 }
 
-/// The bucket that a request touches. Behind a link, that is the source.
+/// The bucket that a request accesses. For a bucket link, this describes the source bucket.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Bucket<'a> {
-    /// Its own name, by which its bucket policy knows it.
+    /// The bucket's own name, against which its bucket policy is evaluated.
     pub name: &'a str,
     /// The name under which the user's policies can allow the request; `None` outside the user's S3 volume.
     pub user_name: Option<&'a str>,
-    /// Its further names in the user's S3 volume. The user's policies can only deny under them.
+    /// The bucket's other names in the user's S3 volume. Under these names, the user's policies can
+    /// deny a request but not allow it.
     pub aliases: &'a [String],
-    /// The short name of its owner.
+    /// The short name of the bucket owner.
     pub owner: Option<&'a str>,
-    /// Its bucket policy.
+    /// The bucket policy, if one is set.
     pub policy: Option<&'a Policy>,
-    /// Its S3 ACL.
+    /// The grants of the bucket's S3 ACL.
     pub acl: &'a [Grant],
-    /// Block Public Access: `RestrictPublicBuckets`.
+    /// Whether the Block Public Access setting `RestrictPublicBuckets` is on, so that a public
+    /// bucket policy grants nothing.
     pub restricts_public_policy: bool,
-    /// Block Public Access: `IgnorePublicAcls`.
+    /// Whether the Block Public Access setting `IgnorePublicAcls` is on, so that ACL grants to
+    /// groups are ignored.
     pub ignores_public_acls: bool,
-    /// Object Ownership is `BucketOwnerEnforced`.
+    /// Whether ACLs are disabled because Object Ownership is `BucketOwnerEnforced`.
     pub acls_disabled: bool,
     /// Whether the key of the request is yet to be normalized as a path.
     pub normalizes_keys: bool,
@@ -69,19 +73,20 @@ impl<'a> Bucket<'a> {
     }
 }
 
-/// What a request touches in its bucket.
+/// The part of a bucket that a request accesses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope<'a> {
     /// The bucket itself.
     Bucket,
     /// One key.
     Key(&'a str),
-    /// Every key with this prefix: denied if any may be denied, allowed if all are allowed.
+    /// All keys with this prefix. The request is denied if any of them may be denied, and allowed
+    /// if all are allowed.
     Prefix(&'a str),
 }
 
 impl Scope<'_> {
-    /// Its ARN in a bucket of this name.
+    /// Returns the ARN of this scope within `bucket`.
     pub fn arn(self, bucket: &str) -> String {
         match self {
             Self::Bucket => format!("{ARN}{bucket}"),
@@ -90,44 +95,45 @@ impl Scope<'_> {
     }
 }
 
-/// What is known of the object.
+/// What the authorizer knows about the object that a request accesses.
 #[derive(Clone, Copy, Debug)]
 pub enum Object<'a> {
-    /// It was not looked up, or does not exist: it grants nothing.
+    /// The object was not looked up or does not exist, so neither its owner nor its ACL grants
+    /// access.
     Unknown,
-    /// The request creates it.
+    /// The request creates the object.
     New,
-    /// The version that the request touches.
+    /// The existing object version that the request accesses.
     Version {
-        /// The short name of its owner.
+        /// The short name of the version's owner.
         owner: &'a str,
-        /// Its S3 ACL.
+        /// The grants of the version's S3 ACL.
         acl: &'a [Grant],
-        /// Whether it is encrypted with SSE-KMS.
+        /// Whether the version is encrypted with SSE-KMS.
         uses_kms: bool,
     },
     /// A multipart upload in progress.
     Upload {
-        /// The short name of its initiator.
+        /// The short name of the user who initiated the upload.
         initiator: &'a str,
     },
 }
 
-/// One action on one resource.
+/// A request to authorize: one action on one resource.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// What can grant it.
+    /// The access model, which selects the mechanisms that can grant the request.
     pub model: AccessModel,
-    /// Who makes it.
+    /// The user who makes the request.
     pub principal: Principal<'a>,
-    /// What it does.
+    /// The action to authorize.
     pub action: Action,
-    /// In which bucket.
+    /// The bucket that the request accesses.
     pub bucket: Bucket<'a>,
-    /// To which keys.
+    /// Whether the action applies to the bucket, one key or a prefix.
     pub scope: Scope<'a>,
-    /// To which object.
+    /// What is known about the object or upload that the request accesses.
     pub object: Object<'a>,
-    /// The condition keys.
+    /// The values of the request's condition keys.
     pub context: &'a Context,
 }
