@@ -1,92 +1,92 @@
-//! Rules by which objects of a bucket expire, or transition to `STANDARD_IA`, as S3 has them.
+//! S3 lifecycle rules: computes when objects expire or transition to `STANDARD_IA`.
 //!
-//! All times are milliseconds since 1970. A time that a rule counts in days ends with a day, as at AWS: what is done once after
-//! midnight is done for the whole day.
+//! All times are milliseconds since 1970. As at AWS, a period that a rule counts in days is rounded
+//! up to the next midnight, so one pass after midnight covers the whole day.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The property of a bucket that holds its rules.
+/// The bucket property that holds the enabled lifecycle rules as JSON.
 pub const PROPERTY: &str = "s3.lifecycle.rules";
-/// A day.
+/// The length of a day in milliseconds.
 pub const DAY: u64 = 24 * 60 * 60 * 1000;
-/// Smaller objects transition only by a rule that names a size.
+/// The minimum object size in bytes for a transition, unless the rule has its own size filter.
 const TRANSITION_BYTES_MIN: u64 = 128 << 10;
 
-/// What becomes of which objects. A field that this release does not know makes all rules unreadable: it could be a
-/// condition.
+/// One lifecycle rule: a filter on objects, and the actions to apply to them. An unknown field
+/// makes all rules unreadable, because it could be a filter that must not be ignored.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Rule {
-    /// As its author calls it.
+    /// The rule's ID from the lifecycle configuration.
     pub id: String,
-    /// What the names of its objects begin with.
+    /// The key prefix that an object must have to match.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub prefix: String,
-    /// Tags that they all have.
+    /// The tags that an object must all have to match.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, String>,
-    /// They have more bytes.
+    /// Only objects larger than this number of bytes match.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub larger_than: Option<u64>,
-    /// They have fewer bytes.
+    /// Only objects smaller than this number of bytes match.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub smaller_than: Option<u64>,
-    /// Days from the last write to the end.
+    /// The number of days after its last write at which a current version expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_after_days: Option<u64>,
-    /// From then on everything goes.
+    /// The time from which all matching current versions expire, in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_from: Option<u64>,
-    /// Marks of deletion go that hide nothing any more.
+    /// Whether expired delete markers, which have no noncurrent versions left, are removed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub removes_markers: bool,
-    /// Days from when another version came to the end.
+    /// The number of days after it became noncurrent at which a version expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub versions_expire_after_days: Option<u64>,
-    /// So many older versions stay in any case.
+    /// The number of newest noncurrent versions that are kept regardless of their age.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub versions_kept: Option<usize>,
-    /// Days until an upload is given up that nobody completes.
+    /// The number of days after its initiation at which an incomplete multipart upload is aborted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploads_end_after_days: Option<u64>,
-    /// Days from the last write to the transition.
+    /// The number of days after its last write at which a current version transitions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transitions_after_days: Option<u64>,
-    /// From then on all current versions transition.
+    /// The time from which all matching current versions transition, in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transitions_from: Option<u64>,
-    /// Days from when a version became noncurrent to its transition.
+    /// The number of days after it became noncurrent at which a version transitions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub versions_transition_after_days: Option<u64>,
-    /// So many of the newest noncurrent versions do not transition.
+    /// The number of newest noncurrent versions that do not transition.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub versions_not_transitioned: Option<usize>,
 }
 
-/// What rules look at.
+/// The attributes of an object that the filters of lifecycle rules match against.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Object<'a> {
-    /// Its name.
+    /// The object key.
     pub name: &'a str,
-    /// Bytes.
+    /// The object's size in bytes.
     pub size: u64,
-    /// Names and values.
+    /// The object's tags, as pairs of key and value.
     pub tags: &'a [(&'a str, &'a str)],
 }
 
-/// The rules of a bucket.
+/// The lifecycle rules of a bucket.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Rules {
-    /// Those that are obeyed.
+    /// The enabled rules. Disabled rules are not included.
     pub rules: Vec<Rule>,
-    /// How long a day lasts.
+    /// The length in milliseconds of the day in which the rules count, normally [`DAY`].
     pub day: u64,
 }
 
 impl Rule {
-    /// Whether it moves objects to `STANDARD_IA`.
+    /// Whether the rule transitions current or noncurrent versions to `STANDARD_IA`.
     #[must_use]
     pub fn has_transition(&self) -> bool {
         let of_current = self.transitions_after_days.or(self.transitions_from);
@@ -105,21 +105,22 @@ impl Rule {
 }
 
 impl Rules {
-    /// As a bucket keeps them.
+    /// Parses the rules from the JSON in a bucket property. `day` is the length of a day in
+    /// milliseconds.
     ///
     /// # Errors
-    /// They are no such text.
+    /// The text is not a valid JSON list of rules, or has an unknown field.
     pub fn read(text: &str, day: u64) -> Result<Self, serde_json::Error> {
         Ok(Self { rules: serde_json::from_str(text)?, day: day.max(1) })
     }
 
-    /// For a bucket to keep.
+    /// Serializes the rules as JSON, to be stored in the bucket property.
     #[must_use]
     pub fn to_text(&self) -> String {
         serde_json::to_string(&self.rules).unwrap_or_default()
     }
 
-    /// The end of the day on which these days are over.
+    /// Returns the time `days` days after `since`, rounded up to the next midnight.
     fn end(&self, since: u64, days: u64) -> u64 {
         let end = since.saturating_add(days.saturating_mul(self.day));
         end.checked_next_multiple_of(self.day).unwrap_or(u64::MAX)
@@ -129,7 +130,8 @@ impl Rules {
         self.rules.iter().filter(move |rule| rule.concerns(object))
     }
 
-    /// When an object goes that was written then, and by which rule.
+    /// Returns when a current version that was written at `written` expires, and the id of the rule
+    /// that expires it first.
     #[must_use]
     pub fn expiry(&self, object: Object<'_>, written: u64) -> Option<(u64, &str)> {
         let ends = self.of(object).filter_map(|rule| {
@@ -139,7 +141,8 @@ impl Rules {
         ends.min_by_key(|(end, _)| *end)
     }
 
-    /// When a version goes that another one replaced then. `newer` is how many came between the two.
+    /// Returns when a version that became noncurrent at `replaced` expires. `newer` is the number
+    /// of newer noncurrent versions of its key.
     #[must_use]
     pub fn version_expiry(&self, object: Object<'_>, replaced: u64, newer: usize) -> Option<u64> {
         let rules = self.of(object).filter(|rule| newer >= rule.versions_kept.unwrap_or(0));
@@ -158,7 +161,7 @@ impl Rules {
         })
     }
 
-    /// When an object transitions that was written then.
+    /// Returns when a current version that was written at `written` transitions to `STANDARD_IA`.
     #[must_use]
     pub fn transition(&self, object: Object<'_>, written: u64) -> Option<u64> {
         let times = self.transitions_of(object).flat_map(|rule| {
@@ -182,7 +185,8 @@ impl Rules {
             .min()
     }
 
-    /// When a mark of deletion goes that hides nothing any more.
+    /// Returns when a delete marker that was created at `written` and has no noncurrent versions
+    /// left is removed.
     #[must_use]
     pub fn marker_expiry(&self, name: &str, written: u64) -> Option<u64> {
         let rules = self.of(Object { name, ..Object::default() });
@@ -193,13 +197,14 @@ impl Rules {
         ends.min()
     }
 
-    /// When an upload is given up that was begun then.
+    /// Returns when an incomplete multipart upload that was initiated at `begun` is aborted.
     #[must_use]
     pub fn upload_end(&self, name: &str, begun: u64) -> Option<u64> {
         self.upload_abort(name, begun).map(|(end, _)| end)
     }
 
-    /// The same with the id of the rule that aborts it.
+    /// Returns when a multipart upload that was initiated at `begun` is aborted, and the id of the
+    /// rule that aborts it.
     #[must_use]
     pub fn upload_abort(&self, name: &str, begun: u64) -> Option<(u64, &str)> {
         let rules = self.rules.iter().filter(|rule| name.starts_with(&rule.prefix));
