@@ -16,10 +16,11 @@ pub struct StreamingCall<T, R> {
 }
 
 impl<T: Message + 'static, R: Message + Default> StreamingCall<T, R> {
-    /// Opens a call with its first request: Java's servers say nothing before they have one.
+    /// Opens a call and sends its first request, because Java servers send no response before they
+    /// receive one.
     ///
     /// # Errors
-    /// The server cannot be reached or refuses the call.
+    /// The server is unreachable or rejects the call.
     pub async fn open(
         channel: Channel,
         path: &'static str,
@@ -28,7 +29,7 @@ impl<T: Message + 'static, R: Message + Default> StreamingCall<T, R> {
         reply_bulk_path: BulkPath,
     ) -> Result<Self, Status> {
         let (requests, queue) = mpsc::unbounded_channel();
-        // The queue is in our hands.
+        // Sending cannot fail: the receiver is still held here.
         let _ = requests.send(first);
         let response = gather::open(channel, path, queue).await?;
         if !response.status().is_success() {

@@ -12,16 +12,18 @@ use crate::exception::Exception;
 
 /// Bytes that may be in flight on a stream before the receiver has read them.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 16 << 20;
-/// The same for all streams of a connection: a stream that stands still must not stop the others.
+/// The HTTP/2 window of a connection, in bytes. It is large so that one stalled stream cannot block
+/// the others.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 512 << 20;
 /// How long a connection attempt may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A silent connection is asked for an answer after this long. gRPC-Java permits one such ping in 5 minutes and
-/// ends the connection of a client that sends more.
+/// The interval of HTTP/2 keepalive pings. gRPC-Java permits one ping in 5 minutes and disconnects
+/// a client that sends more.
 pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(330);
 /// A probe without an answer for this long ends the connection.
 pub(crate) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Meanwhile the kernel probes: silence, time between probes, probes without an answer. gRPC sees none of it.
+/// TCP keepalive, which gRPC's ping limit does not affect: idle time, probe interval and probe
+/// count.
 const PROBE_AFTER: Duration = Duration::from_secs(60);
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 const PROBES_MAX: u32 = 3;
@@ -43,15 +45,15 @@ pub struct Channels {
 }
 
 impl Channels {
-    /// Connections that are made so; the default is without TLS.
+    /// Creates a pool that connects through `dialer`. The default pool uses no TLS.
     pub fn new(dialer: Dialer) -> Self {
         Self { open: Arc::default(), dialer }
     }
 
-    /// The connection to `address` ("host:port"). Connects when it is used.
+    /// Returns the lazily connected channel to `address` ("host:port").
     ///
     /// # Errors
-    /// The address is not one.
+    /// The address is invalid.
     pub fn get(&self, address: &str, lane: Lane) -> Result<Channel, Exception> {
         let mut open = self.open.lock();
         if let Some(channel) = open.get(&(address.to_owned(), lane)) {

@@ -23,24 +23,24 @@ const EXCEPTION_TYPE: &str = "exception-type";
 /// Trailer with the call that failed.
 const CALL_ID: &str = "call-id";
 
-/// Package of the classes.
+/// The Java package of the Ratis exception classes.
 const PACKAGE: &str = "org.apache.ratis.protocol.exceptions.";
 
 /// What a Ratis server answers instead of a result.
 #[derive(Clone, Debug, PartialEq, Error)]
 pub enum Exception {
-    /// Go to the leader.
+    /// The server is not the leader; the client should retry at the leader.
     #[error("not the leader; {}", leader.as_ref().map_or("no leader is known", |l| l.address.as_str()))]
     NotLeader {
-        /// Who leads, if known.
+        /// The current leader, if known.
         leader: Option<Box<RaftPeerProto>>,
-        /// Everyone in the configuration.
+        /// All peers in the Raft configuration.
         peers: Vec<RaftPeerProto>,
     },
     /// Leader, but not ready to serve yet.
     #[error("the leader is not ready yet")]
     LeaderNotReady {
-        /// Which member.
+        /// The leader's peer and group id.
         server: RaftGroupMemberIdProto,
     },
     /// Leadership is being handed over.
@@ -55,42 +55,42 @@ pub enum Exception {
     /// The leader's commit index could not be learnt.
     #[error("{0}")]
     ReadIndex(String),
-    /// The state machine refused.
+    /// The state machine rejected the request.
     #[error("{class}: {message}")]
     StateMachine {
         /// Java class of the cause.
         class: String,
-        /// Why.
+        /// The message of the cause.
         message: String,
     },
     /// A watch timed out.
     #[error("timed out waiting for index {index} to reach {level:?}")]
     NotReplicated {
-        /// The request.
+        /// The call id of the watch request.
         call: u64,
-        /// The level asked.
+        /// The requested replication level.
         level: ReplicationLevel,
-        /// The index asked.
+        /// The watched log index.
         index: u64,
-        /// How far everyone got.
+        /// The commit index of each peer.
         commits: Vec<CommitInfoProto>,
     },
     /// The server or group is going away.
     #[error("{0}")]
     AlreadyClosed(String),
-    /// The group is not here.
+    /// The Raft group does not exist on this server, or does not match the request.
     #[error("{0}")]
     GroupMismatch(String),
-    /// The group is here already.
+    /// The Raft group already exists on this server.
     #[error("{0}")]
     AlreadyExists(String),
     /// The group is being opened.
     #[error("{0}")]
     ServerNotReady(String),
-    /// Too much is pending.
+    /// The server has too many pending requests.
     #[error("{0}")]
     ResourceUnavailable(String),
-    /// Anything else.
+    /// Any other Java exception, identified by its class name.
     #[error("{class}: {message}")]
     Other {
         /// Java class.
@@ -127,7 +127,7 @@ impl Exception {
         Self::Other { class: "java.io.IOException".to_owned(), message: message.into() }
     }
 
-    /// A request that makes no sense.
+    /// Creates an `IllegalArgumentException` for an invalid request.
     pub fn illegal_argument(message: impl Into<String>) -> Self {
         let class = "java.lang.IllegalArgumentException".to_owned();
         Self::Other { class, message: message.into() }
@@ -192,7 +192,7 @@ impl Exception {
         Ok(())
     }
 
-    /// As a gRPC error (`GrpcUtil.wrapException`).
+    /// Encodes the exception as a gRPC error, like `GrpcUtil.wrapException`.
     pub fn to_status(&self, call: Option<u64>) -> Status {
         let mut status = Status::internal(self.to_string());
         let trailers = status.metadata_mut();
@@ -205,7 +205,7 @@ impl Exception {
         status
     }
 
-    /// What an unsuccessful reply says.
+    /// Decodes the exception in a reply, if there is one.
     pub fn from_reply(reply: &RaftClientReplyProto) -> Option<Self> {
         let text = |t: &ThrowableProto| t.error_message.clone();
         Some(match reply.exception_details.as_ref()? {
@@ -237,7 +237,7 @@ impl Exception {
         })
     }
 
-    /// What a gRPC error says; `None` if it comes from the transport, not from a Ratis server.
+    /// Decodes the exception in a gRPC error. Returns `None` for a transport error.
     pub fn from_status(status: &Status) -> Option<Self> {
         let class = status.metadata().get(EXCEPTION_TYPE)?.to_str().ok()?;
         let message = status.message().to_owned();
@@ -254,7 +254,7 @@ impl Exception {
     }
 }
 
-/// The call that a gRPC error is about, if it says so.
+/// Returns the call id in the trailers of a gRPC error, if present.
 pub fn call_of(status: &Status) -> Option<u64> {
     status.metadata().get(CALL_ID)?.to_str().ok()?.parse().ok()
 }

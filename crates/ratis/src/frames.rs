@@ -25,11 +25,11 @@ use tonic::{Code, Status};
 
 use assembly::Assembly;
 
-/// What precedes every gRPC message: no compression, length.
+/// The length of the gRPC message prefix: a compression flag and the message length.
 const PREFIX_BYTES: usize = 5;
 /// Messages below this are put together in one piece, of which fields are slices, in bytes.
 const WHOLE_BYTES_MAX: usize = 64 << 10;
-/// Fields from this size on go into memory of the stock, in bytes.
+/// Fields of at least this many bytes are copied into pooled buffers.
 const BULK_BYTES_MIN: usize = 256 << 10;
 
 /// The field numbers that lead from a message to its bulk field. A wrong path costs time, and changes no result.
@@ -41,7 +41,7 @@ pub struct Messages<T> {
     frames: Frames,
     /// Length of the message that is coming.
     length: Option<usize>,
-    /// What has arrived of it, if it is large.
+    /// The partially received message, if it is large.
     assembly: Option<Box<Assembly>>,
     bulk_path: BulkPath,
     message_bytes_max: usize,
@@ -73,7 +73,7 @@ impl<T> Messages<T> {
 }
 
 impl<T: Message + Default> Messages<T> {
-    /// The next message, if all of it is there.
+    /// Decodes the next message if it has arrived completely.
     fn cut(&mut self) -> Result<Option<T>, Status> {
         let length = match self.length {
             Some(length) => length,
@@ -178,7 +178,7 @@ impl Frames {
         }
     }
 
-    /// The next bytes that lie together, but at most so many.
+    /// Removes and returns up to `bytes_max` contiguous bytes from the front.
     fn pop(&mut self, bytes_max: usize) -> Option<Bytes> {
         let front = self.parts.front_mut()?;
         let part = match front.len() > bytes_max {
@@ -267,7 +267,7 @@ impl Buf for Section<'_> {
                 self.copy_to_slice(&mut buffer);
                 buffer.freeze()
             }
-            // No memory of that kind; an ordinary allocation may still succeed.
+            // No pooled buffer is available; an ordinary allocation may still succeed.
             Err(_) => self.copied(count),
         }
     }

@@ -25,13 +25,13 @@ use tonic::codegen::{Service, http};
 use tonic::{Status, Streaming};
 use tonic_prost::ProstCodec;
 
-/// What precedes every gRPC message: no compression, length.
+/// The length of the gRPC message prefix: a compression flag and the message length.
 const PREFIX_BYTES: usize = 5;
 /// Bulk below this is copied: one part is cheaper than two.
 const BULK_BYTES_MIN: usize = 16 << 10;
-/// Requests that wait travel together until they take this much, in bytes.
+/// Queued requests are batched into one body frame until it reaches this many bytes.
 const TOGETHER_BYTES: usize = 128 << 10;
-/// Room for a message up to this length is made at once, in bytes.
+/// Buffer space is reserved up front for messages shorter than this many bytes.
 const COPIED_BYTES_MAX: usize = 512 << 10;
 
 /// A buffer that keeps large `Bytes` as they are.
@@ -52,7 +52,7 @@ impl Gather {
         message.encode(self).ok()
     }
 
-    /// What came since the last part becomes one.
+    /// Moves the buffered small bytes into a new part.
     fn close_part(&mut self) {
         if !self.small.is_empty() {
             self.parts.push_back(self.small.split().freeze());
@@ -92,7 +92,7 @@ unsafe impl BufMut for Gather {
     }
 }
 
-/// Requests out of a queue, as a body.
+/// An HTTP body that encodes the requests from a queue.
 struct Requests<T> {
     queue: mpsc::UnboundedReceiver<T>,
     gathered: Gather,
@@ -117,7 +117,8 @@ where
             match this.queue.poll_recv(context) {
                 Poll::Ready(Some(message)) => {
                     if this.gathered.message(&message).is_none() {
-                        // Nothing sensible can follow; the end of the stream fails what is in flight.
+                        // The message cannot be encoded. Ending the stream fails the requests in
+                        // flight.
                         return Poll::Ready(None);
                     }
                     let full = this.gathered.small.len() >= TOGETHER_BYTES;
@@ -133,10 +134,10 @@ where
     }
 }
 
-/// Opens a stream of requests and replies. What comes out of `queue` is sent until it ends.
+/// Opens a bidirectional gRPC stream that sends the requests from `queue` until it closes.
 ///
 /// # Errors
-/// The server cannot be reached or refuses the call.
+/// The server is unreachable or rejects the call.
 pub(crate) async fn call<T, R>(
     channel: Channel,
     path: &'static str,
@@ -152,7 +153,7 @@ where
     Ok(Streaming::new_response(decoder, body, head.status, None, Some(reply_bytes_max)))
 }
 
-/// As [`call`], with the replies as they come.
+/// Opens a stream like [`call`], but returns the undecoded HTTP response.
 pub(crate) async fn open<T: Message + 'static>(
     mut channel: Channel,
     path: &'static str,

@@ -26,20 +26,20 @@ use crate::ids;
 /// The method that append streams call.
 const APPEND_ENTRIES_PATH: &str = "/ratis.grpc.RaftServerProtocolService/appendEntries";
 
-/// A peer's server port.
+/// A client for the server-to-server RPCs of one Raft peer.
 #[derive(Clone)]
 pub struct PeerClient {
     data: RaftServerProtocolServiceClient<Channel>,
     quick: RaftServerProtocolServiceClient<Channel>,
-    /// The same connections, for append streams.
+    /// The data and heartbeat channels, used to open append streams.
     channels: [Channel; 2],
 }
 
 impl PeerClient {
-    /// The peer at `address`; connects when used.
+    /// Creates a lazily connected client for the peer at `address`.
     ///
     /// # Errors
-    /// The address is not one.
+    /// The address is invalid.
     pub fn new(channels: &Channels, address: &str) -> Result<Self, Exception> {
         let channels =
             [channels.get(address, Lane::Data)?, channels.get(address, Lane::Heartbeat)?];
@@ -124,9 +124,9 @@ pub enum LaneEvent {
     Reply(AppendEntriesReplyProto),
     /// The stream broke; it is the last event.
     Failed {
-        /// The request that failed, if the peer said so.
+        /// The call id of the failed request, if the peer reported it.
         call: Option<u64>,
-        /// Why.
+        /// The gRPC status that ended the stream.
         status: Status,
     },
 }
@@ -142,7 +142,7 @@ pub struct AppendLane {
 impl AppendLane {
     /// Sends a request. On a broken stream it is lost, and a failure event is on its way.
     pub fn send(&self, request: AppendEntriesRequestProto) {
-        // The event says what happened.
+        // A closed stream is reported through `LaneEvent::Failed`.
         let _ = self.queue.send(request);
     }
 }
@@ -180,10 +180,10 @@ pub struct AdminClient {
 }
 
 impl AdminClient {
-    /// The admin service of a peer, at its admin address.
+    /// Creates a client for the admin service of `peer`.
     ///
     /// # Errors
-    /// The address is not one.
+    /// The address is invalid.
     pub fn new(channels: &Channels, peer: &RaftPeerProto) -> Result<Self, Exception> {
         let address =
             if peer.admin_address.is_empty() { &peer.address } else { &peer.admin_address };
@@ -191,10 +191,10 @@ impl AdminClient {
         Ok(Self { client, peer: peer.id.clone() })
     }
 
-    /// Creates a group there.
+    /// Creates a Raft group on the peer.
     ///
     /// # Errors
-    /// The peer does not answer or refuses, e.g. with [`Exception::AlreadyExists`].
+    /// The peer is unreachable or rejects the request, e.g. with [`Exception::AlreadyExists`].
     pub async fn add_group(&self, group: Uuid, peers: Vec<RaftPeerProto>) -> Result<(), Exception> {
         let add = GroupAddRequestProto {
             group: Some(RaftGroupProto { group_id: Some(ids::group_to(group)), peers }),
@@ -203,10 +203,10 @@ impl AdminClient {
         self.manage(group, group_management_request_proto::Op::GroupAdd(add)).await
     }
 
-    /// Removes a group there, with its directory.
+    /// Removes a Raft group and its directory from the peer.
     ///
     /// # Errors
-    /// The peer does not answer or refuses.
+    /// The peer is unreachable or rejects the request.
     pub async fn remove_group(&self, group: Uuid) -> Result<(), Exception> {
         let remove = GroupRemoveRequestProto {
             group_id: Some(ids::group_to(group)),

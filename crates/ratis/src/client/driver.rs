@@ -36,18 +36,19 @@ use crate::client::{Answer, ClientError, ClientReply, ClientSettings, Command, K
 use crate::exception::{self, Exception};
 use crate::ids;
 
-/// Answered calls told to the server in one request, at most.
+/// The most completed call ids reported to the server in one request.
 const REPLIED_CALLS_MAX: usize = 256;
 
-/// When requests have waited for so long without any success, it is looked which members are there; and again after the interval.
+/// How long requests may wait without a result before the members are probed for liveness. The
+/// probe repeats at `LIVENESS_PROBE_INTERVAL`.
 const LIVENESS_PROBE_AFTER: Duration = Duration::from_millis(300);
 const LIVENESS_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How often deadlines are looked at.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The place of one request in the window has so many parts.
+/// The weight of a full-size request in the sliding window.
 const PARTS_PER_PLACE: usize = 16;
-/// Writes of up to so many bytes take only so many parts.
+/// The reduced window weights of small writes, as (largest size in bytes, weight).
 const SMALL_WRITES: [(usize, usize); 2] = [(16 << 10, 1), (128 << 10, 4)];
 
 /// What an ordered request asks.
@@ -70,7 +71,7 @@ struct Pending {
 }
 
 impl Pending {
-    /// How much of the window it takes.
+    /// Returns the request's weight in the sliding window.
     fn weight(&self) -> usize {
         let Kind::Write(message) = &self.kind else { return PARTS_PER_PLACE };
         let small = SMALL_WRITES.iter().find(|(bytes, _)| message.len() <= *bytes);
@@ -102,14 +103,14 @@ pub(crate) struct Driver {
     opened: u64,
 
     waiting: VecDeque<Pending>,
-    /// By sequence number.
+    /// The requests in the sliding window, by sequence number.
     pending: BTreeMap<u64, Pending>,
     watches: HashMap<u64, Watch>,
     next_seq: u64,
     next_call: u64,
     replied: Vec<u64>,
 
-    /// Nothing is sent before.
+    /// The end of the retry backoff, before which nothing is sent.
     pause_until: Option<Instant>,
     search: Option<Search>,
     last_failure: String,
@@ -118,11 +119,11 @@ pub(crate) struct Driver {
     unreachable_since: Option<Instant>,
     /// Since when no request succeeded although some were tried.
     leaderless_since: Option<Instant>,
-    /// When the server said something last.
+    /// When the last reply arrived.
     heard: Instant,
-    /// Servers left in a row because they said nothing.
+    /// The number of consecutive reply timeouts. Each one doubles the next timeout.
     silences: u32,
-    /// When the next roll call is due, unless a request succeeds first.
+    /// When the next liveness probe is due, unless a request completes first.
     liveness_probe_due: Option<Instant>,
     liveness_probe: Option<BoxFuture<'static, Option<Vec<Bytes>>>>,
 }
@@ -192,7 +193,7 @@ impl Driver {
                 Some(absent) = OptionFuture::from(self.liveness_probe.as_mut()) => self.called(absent),
                 _ = check.tick(), if busy => self.check(Instant::now()),
             }
-            // What has come meanwhile shares one look at the window.
+            // Drain queued commands and events, so that one pass over the window covers them all.
             for _ in 0..commands.len() {
                 commands.try_recv().into_iter().for_each(|command| self.take(command));
             }
@@ -304,7 +305,8 @@ impl Driver {
         self.ordered = Some(stream);
     }
 
-    /// A server waits for a missing number, so there must be none on a new stream.
+    /// Renumbers pending requests consecutively for a new stream, because the server would wait
+    /// forever at a gap.
     fn renumber(&mut self) {
         let Some(first) = self.pending.keys().next().copied() else { return };
         let pending = std::mem::take(&mut self.pending).into_values();
@@ -368,7 +370,7 @@ impl Driver {
                 }
                 self.ended(&status);
             }
-            // Of a stream that was given up.
+            // Ignore events from an abandoned stream.
             _ => {}
         }
     }
@@ -461,11 +463,11 @@ impl Driver {
         self.answer(call, Ok(answer));
     }
 
-    /// Ends a request.
+    /// Completes the request with id `call` and delivers its result.
     fn answer(&mut self, call: u64, result: Result<ClientReply, ClientError>) {
         (self.liveness_probe_due, self.liveness_probe) = (None, None);
         if let Some(watch) = self.watches.remove(&call) {
-            // Whoever asked may have gone.
+            // The caller may have dropped its receiver.
             let _ = watch.reply.send(result);
             return;
         }
@@ -480,7 +482,7 @@ impl Driver {
         }
     }
 
-    /// The members according to a server; the target stays the same peer.
+    /// Adopts the peer list that a server reported, keeping the current target if it is listed.
     fn learn(&mut self, peers: Vec<RaftPeerProto>) {
         let target = self.peers.get(self.target).map(|p| p.id.clone());
         self.peers = peers;
@@ -490,7 +492,8 @@ impl Driver {
 
     // ---- retries ----------------------------------------------------------------------------------
 
-    /// Everything again, where and when the search says.
+    /// Schedules all outstanding requests for resending, with the target and backoff that the
+    /// leader search selects.
     fn retry(&mut self, retry_reason: RetryReason, reason: String) {
         let now = Instant::now();
         let search = self.search.get_or_insert_with(|| Search::new(now));
@@ -528,7 +531,7 @@ impl Driver {
         (self.liveness_probe_due, self.liveness_probe) = (None, None);
     }
 
-    /// A roll call has ended.
+    /// Handles the result of a liveness probe: all requests fail if no quorum is reachable.
     fn called(&mut self, absent: Option<Vec<Bytes>>) {
         self.liveness_probe = None;
         let Some(absent) = absent else { return };
@@ -546,7 +549,7 @@ impl Driver {
         }
     }
 
-    /// Deadlines.
+    /// Enforces all timeouts and starts a liveness probe when one is due.
     fn check(&mut self, now: Instant) {
         let settings = self.settings;
         let late = |since: Instant, limit: Duration| now.duration_since(since) > limit;
@@ -590,7 +593,7 @@ impl Driver {
                     let _ = reply.send(Err(error));
                 }
             }
-            // The numbers behind it are not consecutive any more.
+            // Removing requests left gaps in the sequence numbers, so a new stream is needed.
             self.give_up_streams(last);
         }
         let expired: Vec<u64> = self

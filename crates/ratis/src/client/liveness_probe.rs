@@ -1,7 +1,7 @@
-//! Finds out which members of a group are there at all.
+//! Detects a lost quorum by opening a TCP connection to each group member.
 //!
-//! A leader that has lost its followers says nothing until its election timeout, and a follower only that it does not lead.
-//! Their ports tell sooner, of whichever make the servers are.
+//! A leader without followers is silent until its election timeout, and a follower only replies
+//! NotLeader. Probing the ports is faster and also works with Java servers.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use ratis_proto::common::RaftPeerProto;
 use tokio::net::TcpStream;
 
-/// Longer than TCP takes to repeat a first packet that was lost.
+/// The probe's connect timeout, long enough for TCP to retransmit a lost SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Where a member serves clients.
@@ -18,7 +18,8 @@ pub(super) fn address(peer: &RaftPeerProto) -> &str {
     if peer.client_address.is_empty() { &peer.address } else { &peer.client_address }
 }
 
-/// Ids of the members that take no connection, if the others are no majority. If none takes one, the trouble may be this client's.
+/// Returns the ids of the unreachable members if the rest are no quorum. Returns `None` if all are
+/// unreachable, since the fault may then be the client's.
 pub(super) async fn missed_for_a_majority(peers: Vec<RaftPeerProto>) -> Option<Vec<Bytes>> {
     let members = peers.len();
     let asked = peers.into_iter().map(|peer| async move {

@@ -29,7 +29,7 @@ use uuid::Uuid;
 use crate::channel::Channels;
 use crate::ids;
 
-/// How patient a client is.
+/// The timeouts and limits of a Raft client.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientSettings {
     /// A write or read without an answer for this long is sent again
@@ -40,10 +40,10 @@ pub struct ClientSettings {
     pub watch_timeout: Duration,
     /// A write or read fails after this long in all (`hdds.ratis.client.request.write.timeout`).
     pub write_deadline: Duration,
-    /// When every member has refused the connection and none has answered for this long, requests fail.
+    /// Requests fail when all members have been unreachable for this long.
     pub unreachable_timeout: Duration,
-    /// Requests fail when nobody led the group for this long: an election takes less (5.2 s after a
-    /// leader fell silent, at once after it died), so a majority is gone.
+    /// Requests fail when the group has had no leader for this long. An election is faster (5.2 s
+    /// after a leader hangs, immediate after it dies), so the quorum is presumed lost.
     pub leaderless_timeout: Duration,
     /// A server that answers nothing for this long while requests wait is left for another member; twice
     /// as long the next time, and so on. Longer than an election takes, since a hanging leader is
@@ -90,36 +90,36 @@ pub struct ClientReply {
 /// Why a request failed for good.
 #[derive(Clone, Debug, Error)]
 pub enum ClientError {
-    /// The state machine refused; asking again gives the same.
+    /// The state machine rejected the request. A retry would fail in the same way.
     #[error("{class}: {message}")]
     StateMachine {
         /// Java class of the cause, e.g. `…ContainerNotOpenException`.
         class: String,
-        /// Why.
+        /// The message of the cause.
         message: String,
     },
     /// A watch was not reached in the server's time.
     #[error("timed out waiting for index {index} to reach {level:?}")]
     NotReplicated {
-        /// The index asked.
+        /// The watched log index.
         index: u64,
-        /// The level asked.
+        /// The requested replication level.
         level: ReplicationLevel,
-        /// How far everyone got.
+        /// The commit index of each peer.
         commits: Vec<CommitInfoProto>,
     },
     /// The group is gone: use another pipeline.
     #[error("the Raft group no longer exists: {0}")]
     GroupMismatch(String),
-    /// These members take no connection, and the others are too few: use another pipeline.
+    /// The listed members are unreachable and the rest are no quorum. Use another pipeline.
     #[error("no majority: {} cannot be reached", .0.join(" and "))]
     NoMajority(Vec<String>),
     /// No member answered in time; the text is the last failure.
     #[error("failed after retrying for {after:?}: {last}")]
     TimedOut {
-        /// How long it was tried.
+        /// The timeout that expired.
         after: Duration,
-        /// What happened last.
+        /// The message of the last failure.
         last: String,
     },
     /// A server answered with an error that no retry cures.
@@ -179,7 +179,7 @@ impl RaftClient {
         Self { commands, known, group }
     }
 
-    /// The group.
+    /// Returns the id of the client's Raft group.
     pub fn group(&self) -> Uuid {
         self.group
     }
@@ -228,7 +228,8 @@ impl RaftClient {
         self.known.lock().leader.as_ref().map(|id| ids::peer_text(id))
     }
 
-    /// Ids of the members for whose lack requests have failed since one succeeded last.
+    /// Returns the ids of the unreachable members that caused a loss of quorum. A successful
+    /// request clears the list.
     pub fn absent(&self) -> Vec<String> {
         self.known.lock().absent.clone()
     }

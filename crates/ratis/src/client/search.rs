@@ -1,34 +1,36 @@
-//! Whom a client asks next while it looks for the leader, and how soon.
+//! Leader discovery: selects the member that a client retries next, and the backoff.
 //!
-//! A pause is a share of the time that the search has taken: a leader that is elected within a moment is found within a moment,
-//! and a group that stays without one is asked ever less often.
+//! The backoff is a fraction of the time spent searching. A quick election is therefore noticed
+//! quickly, while a leaderless group is polled less and less often.
 
 use std::time::{Duration, Instant};
 
 use crate::client::ClientSettings;
 
-/// A pause is this part of the search so far.
+/// The backoff is the elapsed search time divided by this value.
 const PAUSE_DIVISOR: u32 = 4;
-/// Members name their leader for a while after it has died. For so long one that was not reached is not believed to lead.
+/// How long leader hints that name an unreachable member are ignored. Followers keep naming a dead
+/// leader for a while.
 const DOUBT: Duration = Duration::from_millis(500);
 
-/// Why a member is left, or asked again.
+/// The reason why a request to a member must be retried.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RetryReason {
-    /// There is no connection to it.
+    /// The member is unreachable.
     Unreachable,
-    /// It does not lead, and names the member at this position, or none.
+    /// The member is not the leader. Holds the position of the leader it suggests, if any.
     NotLeader(Option<usize>),
-    /// It leads, or is about to, and takes nothing now.
+    /// The member is or is becoming the leader, but accepts no requests yet.
     NotReady,
 }
 
-/// From the first setback until a request succeeds.
+/// The state of a leader search, from the first failure until a request succeeds.
 pub(super) struct Search {
     began: Instant,
     /// The member that was not reached last, and when.
     unreachable: Option<(usize, Instant)>,
-    /// Members may name each other for a while: only the first name is followed without a pause.
+    /// Whether a leader hint was already followed. Only the first skips the backoff, because
+    /// members may redirect to each other.
     was_redirected: bool,
 }
 
@@ -37,7 +39,7 @@ impl Search {
         Self { began: now, unreachable: None, was_redirected: false }
     }
 
-    /// Which of `members` to ask after a setback at the one at `asked`, and after which pause.
+    /// Returns the position of the next member to try and the backoff, after a failure at `asked`.
     pub fn next(
         &mut self,
         (asked, members): (usize, usize),

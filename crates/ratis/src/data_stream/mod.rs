@@ -1,11 +1,12 @@
-//! Ratis streaming: bulk bytes go from member to member beside the Raft log, over plain TCP or TLS.
+//! Ratis streaming: bulk data passes from member to member outside the Raft log, over TCP or TLS.
 //!
 //! ```text
 //!  client ─ header, data … data(close) ─► member ─► its successors ─► theirs
-//!         ◄─ one answer for each packet, once all of them have written it
+//!         ◄─ one reply for each packet, once all of them have written it
 //!  client ─ the header once more, as a `forward` request ─► leader ─► an entry of the log
 //! ```
-//! Many streams share a connection. Packets of one stream are written and answered in order; after a refusal the stream is gone.
+//! Many streams share a connection. Packets of one stream are written and acknowledged in order. A
+//! rejected packet ends its stream.
 
 pub mod packet;
 mod relay;
@@ -21,7 +22,7 @@ pub use server::serve;
 
 use crate::Exception;
 
-/// Knows groups, and what streams are for.
+/// Provides group membership and a destination for incoming data streams.
 #[async_trait]
 pub trait StreamHandler: Send + Sync + 'static {
     /// This server's id.
@@ -30,7 +31,7 @@ pub trait StreamHandler: Send + Sync + 'static {
     /// The members of a group; `None` if this server is none of them.
     fn members(&self, group: Uuid) -> Option<Vec<RaftPeerProto>>;
 
-    /// Begins what the message of a stream's header asks for.
+    /// Opens the sink for a new stream, given the message in the stream's header.
     async fn open(&self, group: Uuid, message: Bytes) -> Result<Box<dyn StreamSink>, Exception>;
 }
 
@@ -40,6 +41,6 @@ pub trait StreamSink: Send {
     /// Writes the next bytes; with `sync`, all so far become durable.
     async fn write(&mut self, data: Bytes, sync: bool) -> Result<(), Exception>;
 
-    /// Nothing follows.
+    /// Completes the stream after its last packet.
     async fn close(&mut self) -> Result<(), Exception>;
 }

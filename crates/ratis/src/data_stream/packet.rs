@@ -1,8 +1,8 @@
-//! Packets of streams and their answers as bytes (`NettyDataStreamUtils`).
+//! The wire format of Ratis data stream packets and replies (`NettyDataStreamUtils`).
 //!
 //! ```text
 //!  packet   length of header and data, 8 bytes │ length of the header, 4 bytes │ header │ data        (big-endian)
-//!  answer                                        length of the header, 4 bytes │ header │ a refusal, if any
+//!  reply                                         length of the header, 4 bytes │ header │ an error, if any
 //! ```
 
 use std::io;
@@ -20,23 +20,23 @@ use uuid::Uuid;
 
 use crate::{Exception, ids};
 
-/// Data of a packet, in bytes: as much as a chunk.
+/// The largest packet payload, in bytes. It equals the largest chunk.
 pub const DATA_BYTES_MAX: u32 = 32 << 20;
-/// A header, or a refusal with the stack of a Java server, in bytes.
+/// The size limit of a header or an error reply with a Java stack trace, in bytes.
 const MESSAGE_BYTES_MAX: u64 = 256 << 10;
 const STREAM_EXCEPTION: &str = "org.apache.ratis.protocol.exceptions.DataStreamException";
 
 /// A part of a stream.
 #[derive(Clone, Debug)]
 pub struct Packet {
-    /// Which stream, and where in it.
+    /// Identifies the stream and the packet's offset in it.
     pub header: Header,
     /// As many bytes as the header says.
     pub data: Bytes,
 }
 
 impl Packet {
-    /// Whether it asks for this.
+    /// Returns whether the packet has the given write option.
     pub fn has(&self, option: WriteOption) -> bool {
         self.header.options.contains(&option.into())
     }
@@ -120,10 +120,10 @@ pub(super) fn answer(packet: &Header, server: &Bytes, outcome: Result<u64, Excep
     answer
 }
 
-/// The next answer: to which packet, and how many bytes were written.
+/// Reads the next reply and returns the acknowledged packet's header and the bytes written.
 ///
 /// # Errors
-/// The connection ended, the answer is malformed, or it is a refusal.
+/// The connection ended, or the reply is malformed or reports an error.
 pub async fn read_answer(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(Header, u64)> {
     let bytes = from.read_u32().await?.into();
     let answer: DataStreamReplyHeaderProto = read_message(from, bytes).await?;

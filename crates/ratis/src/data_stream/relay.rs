@@ -1,4 +1,5 @@
-//! A stream on its way to the next member. Each has a connection of its own, so that a slow disk holds up no other stream.
+//! Forwards a data stream to the next group member. Each stream has its own connection, so that a
+//! slow disk delays no other stream.
 
 use std::io;
 use std::time::Duration;
@@ -35,20 +36,20 @@ async fn in_time<T>(
 }
 
 impl Relay {
-    /// Connects to `host:port`.
+    /// Connects to the data stream port at `host:port`.
     ///
     /// # Errors
-    /// Nobody accepts in time.
+    /// The connection fails or times out.
     pub async fn connect(dialer: &Dialer, address: &str) -> Result<Self, Exception> {
         let (from, to) = tokio::io::split(in_time(address, dialer.stream(address)).await?);
         let answers = Answers(address.to_owned(), BufReader::new(from));
         Ok(Self { packets: Packets(address.to_owned(), to), answers })
     }
 
-    /// Sends a packet and waits until it is written.
+    /// Sends a packet and waits until the member has written it.
     ///
     /// # Errors
-    /// It is refused, or not answered in time.
+    /// The packet is rejected, or the reply times out.
     pub async fn exchange(&mut self, packet: &Packet) -> Result<(), Exception> {
         self.packets.send(packet).await?;
         self.answers.expect(&packet.header).await
@@ -62,7 +63,7 @@ impl Packets {
 }
 
 impl Answers {
-    /// Waits for the word that all of a packet is written.
+    /// Waits for the acknowledgement that the whole packet `sent` was written.
     pub async fn expect(&mut self, sent: &Header) -> Result<(), Exception> {
         in_time(&self.0, async {
             let (packet, written) = packet::read_answer(&mut self.1).await?;
@@ -77,8 +78,9 @@ impl Answers {
     }
 }
 
-/// Who gets a stream from `own`: those that the client's table names, or without one all others, from the first member.
-/// Only members of the group can be named, at the addresses that the group has for them.
+/// Returns the members to which `own` forwards a stream: its successors in the client's routing
+/// table. Without a table, the first recipient forwards to all others. Only group members are
+/// accepted, at their configured addresses.
 pub(super) fn successors<'a>(
     request: &RaftRpcRequestProto,
     own: &[u8],

@@ -29,16 +29,17 @@ use crate::{Exception, ids};
 
 /// Connections at once; further ones wait.
 const CONNECTIONS_MAX: usize = 4096;
-/// Streams at once; further ones are refused.
+/// The limit on concurrent streams; further ones are rejected.
 const STREAMS_MAX: usize = 4096;
 /// Answers that wait for successors, or for a client that does not take them.
 const ANSWERS_MAX: usize = 256;
-/// Smaller packets count as this many bytes, and need no memory that disks can write from.
+/// Packets below this many bytes are charged this size against the memory limit, and use no
+/// page-aligned buffer.
 const SMALL_BYTES: u32 = 64 << 10;
 /// How long the data of a packet may take behind its header.
 const DATA_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A client, and its number for a stream.
+/// Identifies a data stream by client id and stream id.
 type StreamId = (Bytes, u64);
 /// A packet with its share of the connection's memory.
 type Queued = (Packet, OwnedSemaphorePermit);
@@ -47,11 +48,11 @@ struct Server {
     handler: Arc<dyn StreamHandler>,
     dialer: Dialer,
     buffers: Buffers,
-    /// Streams of all connections: one whose route is a circle meets itself here.
+    /// The open streams of all connections. A routing cycle is detected as a duplicate id.
     open: Mutex<HashSet<StreamId>>,
 }
 
-/// A stream's place among the open ones.
+/// Registers a stream as open until dropped.
 struct Claim(Arc<Server>, StreamId);
 
 impl Drop for Claim {
@@ -186,7 +187,7 @@ impl Connection {
         if let Err(error) = &outcome {
             tracing::debug!(stream = packet.stream_id, %error, "rejected a data stream packet");
         }
-        // A client that has gone needs none.
+        // A disconnected client needs no reply.
         let _ = self
             .answers
             .send(packet::answer(packet, &self.server.handler.server_id(), outcome))

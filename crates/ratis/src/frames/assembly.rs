@@ -8,14 +8,16 @@ use bytes::Bytes;
 
 use super::{BULK_BYTES_MIN, BulkPath, Frames};
 
-/// A field gets its buffer once so much of it has arrived, so that a length alone takes no memory, in bytes.
+/// Bytes of a bulk field that must arrive before its buffer is allocated, so that a declared length
+/// alone cannot consume memory.
 const PROOF_BYTES: usize = 128 << 10;
 
 pub(super) struct Assembly {
-    /// What has arrived, except of a bulk field that is incomplete.
+    /// The received bytes, excluding an incomplete bulk field.
     frames: Frames,
     path: BulkPath,
-    /// Bytes that have arrived, and where the message and the open fields of the path end.
+    /// The number of bytes received. `length` and `ends` are the end offsets of the message and of
+    /// the enclosing fields on the bulk path.
     position: usize,
     length: usize,
     ends: Vec<usize>,
@@ -28,7 +30,7 @@ enum State {
         value: u64,
         shift: u32,
     },
-    /// So many bytes are of no interest.
+    /// The number of bytes to skip before the next field key.
     Skip(usize),
     Bulk(Bulk),
 }
@@ -43,13 +45,13 @@ enum Meaning {
 struct Bulk {
     length: usize,
     filled: usize,
-    /// What has arrived before there is a buffer.
+    /// The pieces received before the buffer was allocated.
     early: Vec<Bytes>,
     buffer: Option<Buffer>,
 }
 
 impl State {
-    /// Nothing more is understood.
+    /// The state after unparsable input: the rest of the message is skipped.
     const LOST: Self = Self::Skip(usize::MAX);
 
     fn varint(meaning: Meaning) -> Self {
@@ -118,7 +120,7 @@ impl Assembly {
         self.position - start
     }
 
-    /// What follows a varint.
+    /// Returns the parser state that follows a complete varint.
     fn after(&mut self, meaning: Meaning, value: u64) -> State {
         match (meaning, value & 7) {
             (Meaning::Key, 0) => State::varint(Meaning::Number),

@@ -30,7 +30,7 @@ pub trait AdminHandler: Send + Sync + 'static {
     fn add_group(&self, group: Uuid, peers: Vec<RaftPeerProto>) -> AdminReply<()>;
     /// Removes a group; `delete` its directory or else move it away.
     fn remove_group(&self, group: Uuid, delete: bool) -> AdminReply<()>;
-    /// Every group here.
+    /// Returns the ids of all Raft groups on this server.
     fn groups(&self) -> Vec<Uuid>;
     /// A group's state; the header is filled in by the service.
     fn group_info(&self, group: Uuid) -> AdminReply<GroupInfoReplyProto>;
@@ -40,7 +40,7 @@ pub trait AdminHandler: Send + Sync + 'static {
         group: Uuid,
         request: SetConfigurationRequestProto,
     ) -> AdminReply<Answer>;
-    /// Hands leadership over; `None` only steps down.
+    /// Transfers leadership to the peer `to`. With `None`, the leader only steps down.
     fn transfer_leadership(
         &self,
         group: Uuid,
@@ -53,7 +53,7 @@ pub trait AdminHandler: Send + Sync + 'static {
     fn pause_elections(&self, group: Uuid, paused: bool) -> AdminReply<Answer>;
 }
 
-/// The service.
+/// Adapts an [`AdminHandler`] to the generated gRPC service.
 pub(crate) struct AdminService<H> {
     pub handler: Arc<H>,
 }
@@ -123,7 +123,7 @@ impl<H: AdminHandler> AdminProtocolService for AdminService<H> {
         &self,
         request: Request<GroupInfoRequestProto>,
     ) -> Result<Response<GroupInfoReplyProto>, Status> {
-        // Java fills the header's group and ignores the other field, and so do we.
+        // Like Java Ratis, use the header's group id and ignore the request's own field.
         let (header, group) = header_of(request.into_inner().rpc_request)?;
         let info = self.handler.group_info(group).await;
         let mut info = info.map_err(|e| e.to_status(Some(header.call_id)))?;

@@ -24,25 +24,25 @@ use crate::ids;
 use crate::server::stream::{Answered, respond};
 use crate::server::window::SlidingWindow;
 
-/// The methods.
+/// The gRPC paths of the ordered and unordered client streams.
 const ORDERED_PATH: &str = "/ratis.grpc.RaftClientProtocolService/ordered";
 const UNORDERED_PATH: &str = "/ratis.grpc.RaftClientProtocolService/unordered";
 
 /// Requests of one stream in flight; further ones wait in the connection.
 const STREAM_IN_FLIGHT_MAX: usize = 512;
 
-/// A successful answer.
+/// The result of a successful client request.
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
     /// Log index: of the applied entry, or the index a watch reached.
     pub index: u64,
-    /// The message; `None` where the request has none to give.
+    /// The reply message, if the request produces one.
     pub message: Option<Bytes>,
     /// Commit index of every peer as far as known, this server first.
     pub commits: Arc<Vec<CommitInfoProto>>,
 }
 
-/// The answer to a request that was queued.
+/// The future result of a queued client request.
 pub type Submitted = BoxFuture<'static, Result<Answer, Exception>>;
 
 /// Serves the requests of clients.
@@ -50,15 +50,15 @@ pub trait ClientHandler: Send + Sync + 'static {
     /// This server's id as replies carry it.
     fn server_id(&self) -> Bytes;
 
-    /// Takes a request. Must queue it before it returns: the order of calls is the order of requests.
+    /// Queues a request before returning, so that requests are processed in call order.
     ///
     /// # Errors
-    /// The request was not queued. On an ordered stream those behind it are refused as well, since a
-    /// later one must not overtake it.
+    /// The request was not queued. On an ordered stream, later requests are rejected too, so that
+    /// none overtakes this one.
     fn submit(&self, request: RaftClientRequestProto) -> Result<Submitted, Exception>;
 }
 
-/// The service. Written out instead of generated, for the way it reads: see [`crate::frames`].
+/// The gRPC service for clients. It is hand-written in order to decode with [`crate::frames`].
 pub(crate) struct ClientService<H> {
     pub handler: Arc<H>,
     pub stop: CancellationToken,
@@ -116,7 +116,7 @@ fn ordered<H: ClientHandler>(
         .buffered(STREAM_IN_FLIGHT_MAX)
 }
 
-/// Serves requests side by side.
+/// Serves requests concurrently and replies in completion order.
 fn unordered<H: ClientHandler>(
     handler: Arc<H>,
     requests: impl Stream<Item = Incoming> + Send,
@@ -124,7 +124,7 @@ fn unordered<H: ClientHandler>(
     requests.map(move |item| serve(&*handler, item, None)).buffer_unordered(STREAM_IN_FLIGHT_MAX)
 }
 
-/// An ordered stream belongs to one group.
+/// The state of an ordered stream: its single Raft group and its sliding window.
 #[derive(Default)]
 struct Ordered {
     group: Option<Bytes>,
@@ -157,8 +157,9 @@ impl Ordered {
     }
 }
 
-/// Submits at once; the future only waits for the answer. `rejected` is why an earlier request of an
-/// ordered stream was not queued, until the client starts anew.
+/// Submits a request immediately and returns the future of its reply. `rejected` holds the error of
+/// an earlier request on an ordered stream, which fails later ones until the client restarts its
+/// window.
 fn serve<H: ClientHandler>(
     handler: &H,
     item: Incoming,

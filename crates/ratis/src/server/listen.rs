@@ -31,24 +31,24 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Where the services listen.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Addresses {
-    /// Peers.
+    /// The address for Raft peers.
     pub server: SocketAddr,
-    /// Clients; the server's listener if `None`.
+    /// The address for clients. If `None`, they share the `server` listener.
     pub client: Option<SocketAddr>,
-    /// Administration; the server's listener if `None`.
+    /// The address for admin requests. If `None`, they share the `server` listener.
     pub admin: Option<SocketAddr>,
 }
 
 /// Sizes of messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Largest message we take, in bytes.
+    /// The largest accepted gRPC message, in bytes.
     pub message_bytes_max: usize,
 }
 
 /// Running services.
 pub struct Services {
-    /// Where they listen: server, client, admin.
+    /// The bound addresses of the server, client and admin services.
     pub addresses: (SocketAddr, SocketAddr, SocketAddr),
     stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,

@@ -1,4 +1,4 @@
-//! The three services and their listeners.
+//! The Ratis gRPC services for clients, peers and administrators, and their listeners.
 
 pub mod admin_service;
 pub mod client_service;

@@ -1,4 +1,4 @@
-//! `RaftServerProtocolService`: what peers ask of each other.
+//! `RaftServerProtocolService`: the votes, appends and other RPCs between Raft peers.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -41,34 +41,35 @@ pub type PeerReply<T> = BoxFuture<'static, Result<T, Exception>>;
 
 /// Serves the requests of peers. Each call must queue its request before it returns.
 pub trait PeerHandler: Send + Sync + 'static {
-    /// `requestVote`.
+    /// Handles `requestVote`, a candidate's request for a vote.
     fn vote(&self, request: RequestVoteRequestProto) -> PeerReply<RequestVoteReplyProto>;
     /// `appendEntries`; replies leave in request order.
     fn append(&self, request: AppendEntriesRequestProto) -> PeerReply<AppendEntriesReplyProto>;
-    /// A stream of append requests ended, by the peer's will or because it is gone: the last request
-    /// that came on it was of this group and this peer (ids as on the wire).
+    /// Reports that an append stream was closed or its peer disconnected. `group` and `peer` are
+    /// the wire ids of the stream's last request.
     fn append_stream_ended(&self, group: Uuid, peer: &Bytes);
-    /// `installSnapshot`.
+    /// Handles the leader's `installSnapshot` request.
     fn snapshot(
         &self,
         request: InstallSnapshotRequestProto,
     ) -> PeerReply<InstallSnapshotReplyProto>;
-    /// `startLeaderElection`.
+    /// Handles `startLeaderElection`, which asks this server to become a candidate.
     fn start_election(
         &self,
         request: StartLeaderElectionRequestProto,
     ) -> PeerReply<StartLeaderElectionReplyProto>;
-    /// `readIndex`.
+    /// Handles `readIndex`, which asks the leader for an index at which reads are linearizable.
     fn read_index(&self, request: ReadIndexRequestProto) -> PeerReply<ReadIndexReplyProto>;
 }
 
-/// The service.
+/// Adapts a [`PeerHandler`] to the generated gRPC service.
 pub(crate) struct PeerService<H> {
     pub handler: Arc<H>,
     pub stop: CancellationToken,
 }
 
-/// Who sends on an append stream; says so when the stream ends, however it does.
+/// Tracks the sending peer of an append stream. Dropping it notifies the handler that the stream
+/// ended.
 struct Sender<H: PeerHandler> {
     handler: Arc<H>,
     last: Option<(Uuid, Bytes)>,
@@ -115,7 +116,7 @@ impl<H: PeerHandler> RaftServerProtocolService for PeerService<H> {
         reply.map(Response::new).map_err(|e| e.to_status(None))
     }
 
-    /// [`PeerRouter`] takes these.
+    /// Unused: [`PeerRouter`] intercepts append streams.
     async fn append_entries(
         &self,
         _: Request<Streaming<AppendEntriesRequestProto>>,
@@ -149,8 +150,8 @@ impl<H: PeerHandler> RaftServerProtocolService for PeerService<H> {
     }
 }
 
-/// The service as it is entered: append streams are read in our own way (see [`crate::frames`]), all
-/// else goes to the generated one.
+/// The entry point of the peer service. It decodes append streams with [`crate::frames`] and passes
+/// other calls to the generated service.
 pub(crate) struct PeerRouter<H: PeerHandler> {
     pub rest: RaftServerProtocolServiceServer<PeerService<H>>,
     pub handler: Arc<H>,

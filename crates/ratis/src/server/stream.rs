@@ -25,5 +25,5 @@ where
     response
 }
 
-/// What a call is answered with; streams begin at once.
+/// The HTTP response to a gRPC call. It is infallible because errors travel as a gRPC status.
 pub(super) type Answered = Result<http::Response<Body>, Infallible>;

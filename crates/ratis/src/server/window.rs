@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-/// Requests that may wait for one that is missing.
+/// The most out-of-order requests buffered while an earlier one is missing.
 const WAITING_MAX: usize = 4_096;
 
 /// The server's side of a sliding window.
 #[derive(Debug)]
 pub(crate) struct SlidingWindow<T> {
-    /// The next to be processed; `None` until the first request came.
+    /// The next sequence number to process; `None` until the first request arrives.
     next: Option<u64>,
     waiting: BTreeMap<u64, T>,
 }
@@ -20,7 +20,7 @@ impl<T> Default for SlidingWindow<T> {
     }
 }
 
-/// A request that cannot be placed.
+/// The error for a request that arrives while the out-of-order buffer is full.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct WindowFull;
 
@@ -28,7 +28,7 @@ impl<T> SlidingWindow<T> {
     /// Takes a request and returns those that are now in order.
     pub fn receive(&mut self, seq: u64, is_first: bool, request: T) -> Result<Vec<T>, WindowFull> {
         if is_first || (self.next.is_none() && seq == 0) {
-            // The first of a stream; or the client starts anew on it after a change of leader.
+            // The stream starts here, or the client restarts its window after a leader change.
             self.next = Some(seq);
             self.waiting = self.waiting.split_off(&seq);
         }
