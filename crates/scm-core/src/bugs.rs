@@ -1,28 +1,29 @@
-//! Mistakes that tests plant to see whether the simulation finds them.
+//! Bugs that tests inject to check that the simulation detects them.
 
-/// One mistake.
+/// A bug that a test can inject into SCM's logic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Bug {
-    /// Copies on dead datanodes count.
+    /// Replicas on dead datanodes still count towards the replication factor.
     DeadCopiesCount,
-    /// Copies whose deletion is ordered count, and each time another one is chosen to go.
+    /// Replicas with a pending delete command still count, and each check picks a different replica
+    /// to delete.
     DoomedCopiesCount,
-    /// Copies on silent datanodes are a reason to delete others.
+    /// Replicas on stale datanodes count as a reason to delete other replicas.
     SilentCopiesCount,
-    /// A damaged copy is as good as any.
+    /// A corrupt replica counts as healthy.
     CorruptReplicasCount,
-    /// One copy too many is deleted.
+    /// One replica too many is deleted from an over-replicated container.
     OneTooManyGoes,
-    /// Surplus goes wherever it is, racks or not.
+    /// Surplus replicas are deleted without regard to rack placement.
     SurplusGoesFromAnyRack,
-    /// Copies are made anywhere, racks or not.
+    /// Replication targets are chosen without regard to rack placement.
     CopiesGoToAnyRack,
-    /// An order that was not carried out is never given up.
+    /// A pending command never times out.
     PendingOpsNeverExpire,
-    /// Copies on their way do not count.
+    /// Replications in progress do not count towards the missing replicas.
     ComingCopiesDoNotCount,
-    /// A datanode counts as gone while containers still need its copies.
+    /// Decommissioning finishes while containers still need the datanode's replicas.
     GoesWithItsCopies,
     /// A container without known replicas is closed as empty, a CLOSED replica counts whatever its sequence id, and deletions are
     /// not checked.
@@ -31,7 +32,8 @@ pub enum Bug {
     WaitsForEveryOrigin,
     /// A CLOSED erasure-coded replica counts whatever blocks it has.
     IncompleteReplicasCount,
-    /// A corrupt erasure-coded replica is deleted to make room as soon as the others seem enough to decode.
+    /// A corrupt erasure-coded replica is deleted to free its datanode as soon as the others seem
+    /// enough to decode.
     CorruptReplicaMakesRoom,
     /// A corrupt erasure-coded replica is neither a source nor repaired in place.
     CorruptReplicasAreNoSources,
@@ -46,7 +48,7 @@ impl crate::Core {
 
 #[cfg(test)]
 impl Bug {
-    /// Those that the simulation of this crate finds; the others need datanodes with blocks.
+    /// The bugs that this crate's simulation detects; the others need datanodes that store blocks.
     pub(crate) const ALL: [Self; 10] = [
         Self::DeadCopiesCount,
         Self::DoomedCopiesCount,

@@ -1,4 +1,5 @@
-//! Everything one SCM knows, and the calls it has under way.
+//! [`Core`], the whole in-memory state of one SCM, and the changes that it has proposed to the Raft
+//! log.
 
 use std::collections::BTreeMap;
 
@@ -21,61 +22,66 @@ use crate::rules::Rules;
 use crate::safe_mode::SafeMode;
 use crate::{Millis, ReplicatedCall, convert};
 
-/// Lines for the log in one step; there is no point in more.
+/// The maximum log messages buffered in one step. Further ones are dropped.
 const NOTES_MAX: usize = 100;
 
-/// Who this SCM is.
+/// The ids that identify this SCM and its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// `CID-<uuid>`.
+    /// The cluster id, in the form `CID-<uuid>`.
     pub cluster_id: String,
     /// UUID of this SCM.
     pub scm_id: String,
 }
 
-/// State and rules of one SCM. Its methods are in the modules that their nouns name.
+/// The state and logic of one SCM. Its methods are spread over the modules by subject, such as
+/// `node` and `pipeline`.
 pub struct Core {
-    /// Who this is.
+    /// The ids of this SCM and its cluster.
     pub identity: Identity,
-    /// Limits and times.
+    /// The configured limits and timeouts.
     pub rules: Rules,
-    /// What SCMs agree on.
+    /// The state that all SCMs replicate through Raft.
     pub ledger: Ledger,
-    /// Datanodes as seen here.
+    /// The datanodes as this SCM knows them from registrations and heartbeats.
     pub nodes: Nodes,
-    /// Until enough has been reported.
+    /// The state of safe mode, which lasts until enough datanodes, pipelines and containers are
+    /// reported.
     pub safe_mode: SafeMode,
-    /// Looks after the copies of containers.
+    /// The replication manager, which keeps containers at their required number of replicas.
     pub replication: Manager,
     /// The term in which this SCM leads; `None` on followers.
     pub leader_term: Option<u64>,
-    /// Rises with everything that somebody may wait for.
+    /// A counter that increases with every change that a waiting request may depend on.
     pub activity: u64,
     pub(crate) ids: IdStock,
     pub(crate) deletion: Deletion,
     pub(crate) rng: Rng,
-    /// CLOSING containers, and when their datanodes are told.
+    /// The CLOSING containers, each with the time at which its next close commands are due.
     pub(crate) closing: BTreeMap<ContainerId, Millis>,
-    /// Containers that are about to be CLOSING, and whose datanodes are told at once.
+    /// The containers that are about to be CLOSING, and whose close commands are sent without a
+    /// grace period.
     pub(crate) surplus: FxHashSet<ContainerId>,
     /// Members of pipelines whose removal is under way.
     pub(crate) removing: FxHashMap<PipelineId, Vec<DatanodeId>>,
     pub(crate) pipelines_wanted: bool,
-    /// No census of all datanodes at the end of a step before this: it takes time where there are thousands.
+    /// The earliest time at which the end of a step may measure the pipeline load of all datanodes
+    /// again. That scan is slow with thousands of datanodes.
     pub(crate) next_load_scan: Millis,
     pub(crate) balancer: Balancer,
     pub(crate) tuning: Tuning,
-    /// Datanodes that leave, and how far they are.
+    /// The progress of the datanodes that are being decommissioned or entering maintenance.
     pub(crate) decommissions: BTreeMap<DatanodeId, DecommissionProgress>,
-    /// Bytes of containers that datanodes have sent to each other, as far as they tell.
+    /// The total bytes that datanodes report having sent for container replication.
     pub(crate) bytes_sent: u64,
-    /// Copies of dead datanodes that are still to be written off.
+    /// The replicas of dead datanodes that have yet to be removed from SCM's records.
     pub(crate) burials: Vec<(NodeIndex, Vec<ContainerId>)>,
-    /// Since when this SCM leads, or was started.
+    /// When this SCM became the leader, or else when it started.
     pub(crate) leads_since: Millis,
     pub(crate) adoption: Adoption,
     pub(crate) announcements: Announcements,
-    /// Datanodes that reported containers which the log had not brought yet.
+    /// The datanodes that reported containers before this SCM had them in its tables. They must
+    /// register again.
     pub(crate) early: FxHashSet<DatanodeId>,
     notes: Vec<String>,
     errors: Vec<String>,
@@ -88,7 +94,7 @@ pub struct Core {
     pub(crate) next_command: i64,
 }
 
-/// What makes two calls the same wish.
+/// The key by which duplicate proposals are detected: only one call per key is in progress.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum CallKey {
     Container(ContainerId, ContainerEvent),
@@ -117,7 +123,8 @@ fn key_of(call: &ReplicatedCall) -> Option<CallKey> {
 }
 
 impl Core {
-    /// An SCM that has just read its tables. `seed` decides all its random choices.
+    /// Creates the state of an SCM that has just loaded its tables. `seed` determines all its
+    /// random choices.
     pub fn new(
         identity: Identity,
         rules: Rules,
@@ -162,21 +169,24 @@ impl Core {
             outbox: Vec::new(),
             under_way: FxHashSet::default(),
             coming: BTreeMap::new(),
-            // Unique over restarts, as Java's clock based ids.
+            // Command ids derive from the clock, as in Java Ozone, so they are unique across
+            // restarts.
             next_command: now.cast_signed() << 16,
         }
     }
 
-    /// Goes on from the ledger of another SCM. What this one has observed stays; datanodes that told of containers
-    /// which only the new ledger has introduce themselves again at their next heartbeat, and bring everything.
+    /// Replaces the replicated state with that of another SCM, and keeps this SCM's observations.
+    /// Datanodes that reported containers which only the new ledger has register again at their
+    /// next heartbeat, with a full report.
     pub fn take_over(&mut self, mut ledger: Ledger, seed: u64, now: Millis) {
         let activity = self.activity + 1;
         ledger.version = self.ledger.version + 1;
         if self.safe_mode.is_active() {
-            // It has not seen enough to judge by: as after a start.
+            // In safe mode the observations are incomplete, so SCM starts over as after a restart.
             *self = Self::new(self.identity.clone(), self.rules.clone(), ledger, seed, now);
             self.activity = activity;
-            // The tables are the leader's, and no change of leadership follows.
+            // The tables come from the leader, and no leader change will follow to mark the state
+            // machine ready.
             self.machine_is_ready(now);
             return;
         }
@@ -194,7 +204,8 @@ impl Core {
         self.ids.pass_container(self.ledger.last_container().unwrap_or_default());
     }
 
-    /// This SCM leads from now on: what an earlier leader had in stock or under way is void.
+    /// Makes this SCM the leader in `term`. Id batches and pending operations of an earlier
+    /// leadership are discarded.
     pub fn become_leader(&mut self, term: u64, now: Millis) {
         self.leader_term = Some(term);
         self.leads_since = now;
@@ -207,7 +218,8 @@ impl Core {
             .map(|container| (container.id, now + self.rules.close_wait_ms));
         self.closing = closing.collect();
         for node in std::mem::take(&mut self.early) {
-            // What it said then was lost; a registration brings everything again.
+            // The datanode's earlier reports were dropped, and registering again brings a full
+            // report.
             self.send(node, Command::Reregister);
         }
         self.activity += 1;
@@ -215,7 +227,7 @@ impl Core {
         self.want_pipelines();
     }
 
-    /// Another SCM leads.
+    /// Makes this SCM a follower and discards the state that only a leader keeps.
     pub fn become_follower(&mut self) {
         self.leader_term = None;
         self.drop_leader_state();
@@ -237,7 +249,8 @@ impl Core {
         self.adoption.proposed.clear();
     }
 
-    /// Proposes a change, unless the same is under way. Only the leader's wishes count.
+    /// Queues a change for the Raft log, unless an equivalent one is in progress. Does nothing on a
+    /// follower.
     pub(crate) fn propose(&mut self, call: ReplicatedCall) {
         if self.leader_term.is_none() {
             return;
@@ -255,13 +268,13 @@ impl Core {
         self.outbox.push(call);
     }
 
-    /// Proposes one more of the kind that was just proposed.
+    /// Queues another call of the kind that was just proposed, without the check for duplicates.
     pub(crate) fn propose_along(&mut self, call: ReplicatedCall) {
         self.outbox.push(call);
     }
 
-    /// The calls to replicate, in order; each must come back through [`Self::settled`]. Ends a step:
-    /// missing pipelines are added.
+    /// Ends a step: checks changed containers, proposes missing pipelines, and returns the calls to
+    /// replicate, in order. Each call must later be passed to [`Self::settled`].
     pub fn take_calls(&mut self, now: Millis) -> Vec<ReplicatedCall> {
         self.look_at_suspects(now);
         if self.pipelines_wanted && now >= self.next_load_scan {
@@ -270,7 +283,8 @@ impl Core {
         std::mem::take(&mut self.outbox)
     }
 
-    /// A call of this leader has been applied (or could not be): what follows from it.
+    /// Runs the follow-up actions for a call of this leader, once it has been applied or has
+    /// failed.
     pub fn settled(&mut self, call: &ReplicatedCall, applied: bool, now: Millis) {
         self.activity += 1;
         if let Some(key) = key_of(call) {
@@ -334,7 +348,7 @@ impl Core {
         }
     }
 
-    /// The pipeline was closed while the container was being made on it.
+    /// Closes a new container if its pipeline was closed while the container was being created.
     fn check_new_container(&mut self, info: &hdds::ContainerInfoProto, now: Millis) {
         let pipeline = info.pipeline_id.as_ref().and_then(convert::pipeline_id);
         let open = pipeline
@@ -345,13 +359,14 @@ impl Core {
         }
     }
 
-    /// Queues a command for a datanode. False when it is unknown or its queue is full.
+    /// Queues a command for a datanode. Returns false if the datanode is unknown or its queue is
+    /// full.
     pub(crate) fn send(&mut self, node: DatanodeId, command: Command) -> bool {
         self.send_until(node, command, 0)
     }
 
-    /// The same for a command about one copy of a container: a datanode that was held up must not carry
-    /// it out when others are counted on already (`ReplicationManager.sendDatanodeCommand`).
+    /// Queues a command about a replica, with a deadline. A delayed datanode must not execute it
+    /// after SCM has begun to rely on other replicas (`ReplicationManager.sendDatanodeCommand`).
     pub(crate) fn send_timely(&mut self, node: DatanodeId, command: Command, now: Millis) -> bool {
         let deadline = self.ledger.wall(now).saturating_add(self.rules.command_deadline_ms);
         self.send_until(node, command, deadline)
@@ -365,19 +380,19 @@ impl Core {
         node.queue.push(command, self.next_command, deadline, limit)
     }
 
-    /// Something that an operator should read in the log.
+    /// Buffers a message for SCM's log.
     pub(crate) fn note(&mut self, text: String) {
         if self.notes.len() < NOTES_MAX {
             self.notes.push(text);
         }
     }
 
-    /// What came up since the last call, for the log.
+    /// Returns the log messages buffered since the last call.
     pub fn take_notes(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notes)
     }
 
-    /// An invariant is broken.
+    /// Buffers an error message about a violated invariant.
     pub(crate) fn error(&mut self, text: String) {
         if self.errors.len() < NOTES_MAX {
             self.errors.push(text);
@@ -395,19 +410,20 @@ impl Core {
         self.coming.iter().filter(move |(id, _)| !applied(id)).map(|(_, wire)| &**wire)
     }
 
-    /// This pipeline is proposed but not applied.
+    /// Whether this pipeline is proposed but not applied yet.
     pub(crate) fn is_coming(&self, id: PipelineId) -> bool {
         self.coming.contains_key(&id)
     }
 
-    /// A pipeline with this member is proposed and not yet announced to it.
+    /// Whether a pipeline with this datanode is proposed, and the datanode has not been sent its
+    /// create command yet.
     pub(crate) fn is_pipeline_coming_to(&self, node: DatanodeId) -> bool {
         let member = |member| convert::datanode_id(member) == Some(node);
         self.coming.values().any(|wire| wire.members.iter().any(member))
     }
 
-    /// What is still missing before keys can be written, in words; `None` when they can: a leader, the
-    /// end of safe mode, and an open pipeline of every replication that the cluster can hold.
+    /// Returns why keys cannot be written yet; `None` if they can. Writes need a leader, the end of
+    /// safe mode, and an open RATIS pipeline of the highest factor that the cluster can hold.
     pub fn missing_for_writes(&self) -> Option<String> {
         if self.leader_term.is_none() {
             return Some("SCM is not the leader yet".to_owned());
@@ -429,7 +445,7 @@ impl Core {
         (!open).then(|| format!("no {wanted} pipeline is open yet"))
     }
 
-    /// Some pipeline of this replication is proposed but not applied.
+    /// Whether a pipeline with this replication config is proposed but not applied yet.
     pub(crate) fn is_pipeline_coming(&self, replication: ReplicationConfig) -> bool {
         let (kind, factor, ec) = convert::replication_proto(replication);
         self.coming_pipelines().any(|wire| {
@@ -438,12 +454,13 @@ impl Core {
         })
     }
 
-    /// A container for this owner is proposed but not applied.
+    /// Whether a container for this pipeline and owner is proposed but not applied yet.
     pub(crate) fn is_container_coming(&self, pipeline: PipelineId, owner: &str) -> bool {
         self.under_way.contains(&CallKey::NewContainer(pipeline, owner.to_owned()))
     }
 
-    /// An id beyond all that are known: its container may be proposed but not applied.
+    /// Whether the id is above the last allocated container id, so its container may be proposed
+    /// but not applied yet.
     pub(crate) fn is_new_container(&self, id: ContainerId) -> bool {
         self.ledger.last_id(crate::ledger::sequence::CONTAINER_ID) < id.0.cast_signed()
     }

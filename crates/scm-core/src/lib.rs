@@ -1,25 +1,27 @@
-//! The state of SCM and its rules: pure.
+//! The state and logic of the Storage Container Manager (SCM), deterministic and without I/O.
 //!
 //! ```text
-//!  heartbeat, report, admin request, clock tick ─► Core ─► answer
+//!  heartbeat, report, admin request, clock tick ─► Core ─► response
 //!                                                   │
-//!                     Call (log/) ◄─ outbox ────────┤   the shell replicates the calls through Raft
+//!           ReplicatedCall (log/) ◄─ outbox ────────┤   the `scm` crate replicates the calls through Raft
 //!                       │                           │
 //!                       └─► Ledger::apply ──────────┘   every SCM, in log order: state + table rows
 //!                           then Core::settled              the leader only: commands to datanodes
 //! ```
-//! * [`Ledger`] is what SCMs agree on (containers, pipelines, sequence ids, deleted blocks, settings
-//!   of services); it changes in [`Ledger::apply`] and nowhere else.
-//! * [`Core`] adds what each SCM sees for itself: nodes, replicas, who reported which pipeline, safe
-//!   mode, leases, and the calls that are under way.
+//! * [`Ledger`] is the replicated state (containers, pipelines, sequence ids, deleted blocks,
+//!   settings of services); it changes in [`Ledger::apply`] and nowhere else.
+//! * [`Core`] adds what each SCM observes for itself: datanodes, replicas, pipeline reports, safe
+//!   mode, close deadlines, and the proposed calls that are not applied yet.
 //!
 //! Invariants: no clock (time is an argument, [`Millis`]), no random source but the seeded
-//! [`rng::Rng`], no thread, no I/O. A heartbeat costs as much as it reports, never a scan of all
-//! containers. Start reading at [`Core`], then `node/`, `pipeline/`, `container/`, `block/`.
+//! [`rng::Rng`], no thread, no I/O. The cost of a heartbeat is proportional to its reports; it
+//! never scans all containers. Start reading at [`Core`], then `node/`, `pipeline/`, `container/`,
+//! `block/`.
 
 #[cfg(any(test, feature = "planted-bugs"))]
 pub mod bugs;
-/// A mistake planted on purpose, to see whether the simulation finds it; `false` outside of tests.
+/// Whether a test has injected one of these bugs to check that the simulation detects it; always
+/// `false` outside tests.
 macro_rules! planted {
         ($core:expr, $($bug:ident)|+) => {{
         #[cfg(any(test, feature = "planted-bugs"))]
@@ -56,21 +58,22 @@ pub use log::ReplicatedCall;
 pub use recovery::RecoveryPlan;
 pub use rules::{Rules, UnknownContainer};
 
-/// Milliseconds since the epoch (UTC), from the shell's clock, which never goes back.
+/// A duration in milliseconds, or a time in milliseconds since the epoch (UTC). The current time
+/// comes from the server's clock, which never goes back.
 pub type Millis = u64;
 
-/// A refusal that travels to callers as `SCMException` with its result code.
+/// An error that callers receive as an `SCMException` with a result code.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 #[error("{message}")]
 pub struct ScmError {
-    /// Result code; `Status` on port 9863.
+    /// The result code, sent as `Status` in the block protocol on port 9863.
     pub code: hdds_proto::block::Status,
-    /// What is wrong and what to do.
+    /// The error message: what failed, and what the caller can do about it.
     pub message: String,
 }
 
 impl ScmError {
-    /// An error with this code.
+    /// Creates an error with this result code and message.
     pub fn new(code: hdds_proto::block::Status, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }

@@ -1,50 +1,54 @@
-//! Which datanodes get data: one rule for pipelines, copies and balancing.
+//! Rack-aware placement, shared by pipeline creation, re-replication and the container balancer.
 //!
-//! Copies stand in at least two racks where there are two; of three, two share one, so that only one of them crosses
-//! the network between racks (`SCMContainerPlacementRackAware`). Erasure-coded replicas are scattered over all racks.
+//! Replicas are in at least two racks if the cluster has two. Of three replicas, two share a rack,
+//! so that the data crosses racks only once (`SCMContainerPlacementRackAware`). Erasure-coded
+//! replicas are scattered over all racks.
 
 use smallvec::SmallVec;
 
 use crate::node::{Node, NodeIndex, Rack};
 
-/// A datanode that may be chosen.
+/// A datanode that placement may choose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Candidate {
-    /// Which one.
+    /// The candidate datanode's index.
     pub node: NodeIndex,
-    /// Where it stands.
+    /// The rack that the datanode is in.
     pub rack: Rack,
-    /// How much it has to do or to hold already, in whatever unit the caller compares.
+    /// The datanode's load, such as its pipelines or disk utilization, in a unit that the caller
+    /// chooses. Lower is preferred.
     pub load: u64,
 }
 
 impl Candidate {
-    /// This datanode.
+    /// Creates a placement candidate for a datanode with the given load.
     pub fn new(node: &Node, load: u64) -> Self {
         Self { node: node.index, rack: node.rack, load }
     }
 }
 
-/// What is looked for.
+/// The requirements of a placement decision.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted<'a> {
-    /// How many datanodes.
+    /// The number of datanodes to choose.
     pub count: usize,
-    /// Racks of those that hold the same data and will keep it.
+    /// The racks of the existing replicas that will be kept.
     pub beside: &'a [Rack],
     /// Racks of the cluster that have usable datanodes.
     pub racks: usize,
-    /// Better none than all in one rack.
+    /// Whether to choose fewer datanodes rather than violate the rack policy.
     pub strict: bool,
-    /// Of so many that would do, the one with the least load is taken: 1 where they come in the order of their load.
+    /// How many eligible candidates are compared to pick the least loaded one; 1 if they are sorted
+    /// by load already.
     pub compared: usize,
 }
 
-/// Which rack the next copy belongs into.
+/// The rack constraint for the next replica.
 enum Wish {
     Any,
     Not(Rack),
-    /// One that has one copy only, so that it stays at two racks.
+    /// Prefer one of these racks, which hold a single replica each, so that the replicas stay in
+    /// two racks.
     With(SmallVec<[Rack; 4]>),
 }
 
@@ -75,7 +79,8 @@ impl Wish {
     }
 }
 
-/// Chooses from candidates that come in order of preference. Fewer than wanted when there are no more.
+/// Chooses datanodes for full replicas from candidates in order of preference. Returns fewer than
+/// wanted if the candidates run out.
 pub fn choose<'a>(
     order: impl Iterator<Item = &'a Candidate> + Clone,
     wanted: Wanted<'_>,
@@ -120,17 +125,18 @@ pub fn scatter<'a>(
     chosen
 }
 
-/// How many of the replicas in `racks` are in this one.
+/// Counts the replicas in `rack`, where `racks` lists the rack of each replica.
 pub fn replicas_in(racks: &[Rack], rack: Rack) -> usize {
     racks.iter().filter(|other| **other == rack).count()
 }
 
-/// The replicas that the loss of one rack can take.
+/// Returns the largest number of replicas in one rack, which is the most that a rack failure can
+/// lose.
 pub fn most_in_one_rack(racks: &[Rack]) -> usize {
     racks.iter().map(|rack| replicas_in(racks, *rack)).max().unwrap_or(0)
 }
 
-/// Whether copies in these racks are spread as they should be, in a cluster of so many racks.
+/// Whether replicas in the racks `copies` satisfy the rack policy in a cluster with `racks` racks.
 pub fn is_spread(copies: &[Rack], racks: usize) -> bool {
     let Some(first) = copies.first() else { return true };
     copies.len() < 2 || racks < 2 || copies.iter().any(|rack| rack != first)

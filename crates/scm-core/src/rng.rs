@@ -12,7 +12,7 @@ impl Rng {
         Self(seed)
     }
 
-    /// The next number.
+    /// Returns the next pseudo-random 64-bit number.
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -32,13 +32,13 @@ impl Rng {
         Builder::from_random_bytes(bytes.to_be_bytes()).into_uuid()
     }
 
-    /// Any of these.
+    /// Returns a random element of `from`; `None` if it is empty.
     pub fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         let at = self.below(from.len());
         from.get(at)
     }
 
-    /// Puts these in random order.
+    /// Shuffles `items` into a random order.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             let other = self.below(last + 1);

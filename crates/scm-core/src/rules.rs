@@ -1,4 +1,4 @@
-//! Numbers that the rules go by. Filled from the configuration by `scm/src/settings.rs`.
+//! SCM's limits and timeouts. `scm/src/settings.rs` fills them from the configuration.
 
 use crate::Millis;
 use crate::balancer::Balancing;
@@ -8,52 +8,57 @@ use crate::pipeline::PipelineLimit;
 /// (`hdds.scm.unknown-container.action`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UnknownContainer {
-    /// Leave it.
+    /// Keep the replica and log a warning.
     Warn,
-    /// Have the datanode delete it.
+    /// Send the datanode a command to delete the replica.
     Delete,
 }
 
-/// Limits and times. Defaults are those of Ozone 2.2.0.
+/// SCM's limits and timeouts. The defaults are those of Java Ozone 2.2.0.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// What the container balancer may do unless told otherwise.
+    /// The container balancer's default settings, which a start request can override.
     pub balancing: Balancing,
     /// The layers of the network (`ozone.scm.network.topology.schema.file`).
     pub network: hdds_types::network::Schema,
-    /// No heartbeat for this long: stale (`ozone.scm.stale.node.interval`).
+    /// The time without a heartbeat after which a datanode is stale
+    /// (`ozone.scm.stale.node.interval`).
     pub stale_after_ms: Millis,
-    /// No heartbeat for this long: dead (`ozone.scm.dead.node.interval`).
+    /// The time without a heartbeat after which a datanode is dead
+    /// (`ozone.scm.dead.node.interval`).
     pub dead_after_ms: Millis,
-    /// Commands kept for one datanode; further ones are dropped and come again by their service.
+    /// The maximum commands queued for one datanode. Further ones are dropped, and their service
+    /// sends them again later.
     pub command_queue_max: usize,
-    /// Commands in one heartbeat's answer.
+    /// The maximum commands in one heartbeat response.
     pub commands_per_heartbeat_max: usize,
     /// Bytes of a full container (`ozone.scm.container.size`).
     pub container_bytes: u64,
     /// Bytes for which an Ozone Manager requests a block (`ozone.scm.block.size`).
     pub block_bytes: u64,
-    /// A container that was made and not reported counts against a datanode's room for this long.
+    /// How long a new container that is not reported yet counts against a datanode's free space.
     pub pending_container_ms: Millis,
     /// Open containers per pipeline and owner and volume (`ozone.scm.pipeline.owner.container.count`).
     pub containers_per_owner: u64,
-    /// Open pipelines of each EC config, at least (`ozone.scm.ec.pipeline.minimum`).
+    /// The minimum number of open pipelines for each EC config (`ozone.scm.ec.pipeline.minimum`).
     pub ec_pipelines_min: usize,
     /// Open replicas of each EC config per data volume (`ozone.scm.ec.pipeline.per.volume.factor`).
     pub ec_pipelines_per_volume: f64,
-    /// RATIS/THREE pipelines per datanode.
+    /// The limit on RATIS/THREE pipelines per datanode.
     pub pipeline_limit: PipelineLimit,
-    /// A datanode where writes wait for so long for the Raft log gets no pipelines
-    /// (a part of `hdds.ratis.raft.client.rpc.request.timeout`).
+    /// The Raft log write delay at which a datanode gets no new pipelines (a fraction of
+    /// `hdds.ratis.raft.client.rpc.request.timeout`).
     pub log_delay_max_ms: Millis,
-    /// RATIS pipelines in the cluster (`ozone.scm.ratis.pipeline.limit`); 0 = no limit.
+    /// The maximum RATIS pipelines in the cluster (`ozone.scm.ratis.pipeline.limit`); 0 means no
+    /// limit.
     pub pipelines_max: u64,
     /// Whether RATIS/ONE pipelines are made ahead of use (`ozone.scm.pipeline.creation.auto.factor.one`).
     pub auto_factor_one: bool,
     /// Free bytes that a metadata volume needs for a pipeline
     /// (`ozone.scm.datanode.ratis.volume.free-space.min`).
     pub metadata_free_bytes_min: u64,
-    /// A pipeline not open after this long is given up (`ozone.scm.pipeline.allocated.timeout`).
+    /// The timeout after which a pipeline that has not opened is closed
+    /// (`ozone.scm.pipeline.allocated.timeout`).
     pub pipeline_allocated_timeout_ms: Millis,
     /// A closed pipeline is removed after this long (`ozone.scm.pipeline.destroy.timeout`).
     pub pipeline_destroy_timeout_ms: Millis,
@@ -61,50 +66,60 @@ pub struct Rules {
     pub pipelines_in_safe_mode: bool,
     /// Time for writers to finish before a container closes (`ozone.scm.close.container.wait.duration`).
     pub close_wait_ms: Millis,
-    /// A close that had no effect is sent again after this long (`hdds.scm.replication.thread.interval`).
+    /// The interval at which a close command is resent until the container is closed
+    /// (`hdds.scm.replication.thread.interval`).
     pub close_resend_ms: Millis,
-    /// A command about a copy of a container is void after this long (`hdds.scm.replication.event.timeout`
-    /// less its `datanode.offset`).
+    /// The time after which a datanode must no longer execute a command about a replica
+    /// (`hdds.scm.replication.event.timeout` minus its `datanode.offset`).
     pub command_deadline_ms: Millis,
-    /// All containers are looked at this often (`hdds.scm.replication.thread.interval`).
+    /// The interval between the replication manager's passes over all containers
+    /// (`hdds.scm.replication.thread.interval`).
     pub examine_every_ms: Millis,
-    /// An order about a copy that had no effect is given up after this long (`hdds.scm.replication.event.timeout`).
+    /// The timeout of a pending command about a replica (`hdds.scm.replication.event.timeout`).
     pub command_timeout_ms: Millis,
-    /// Copies are sent by who has one, not fetched by who gets one (`hdds.scm.replication.push`).
+    /// Whether the source pushes a replica, instead of the target pulling it
+    /// (`hdds.scm.replication.push`).
     pub push_copies: bool,
-    /// Copies that one datanode has to send at a time; twice as many if it leaves
+    /// The maximum pending replications per source datanode, doubled while it is draining
     /// (`hdds.scm.replication.datanode.replication.limit`).
     pub copies_per_node_max: usize,
-    /// Share of them that the whole cluster may have under way (`hdds.scm.replication.inflight.limit.factor`).
+    /// The cluster's limit on pending replications, as a fraction of the sum of the datanodes'
+    /// limits (`hdds.scm.replication.inflight.limit.factor`).
     pub copies_under_way_share: f64,
-    /// Copies that one datanode has to delete at a time (`hdds.scm.replication.datanode.delete.container.limit`).
+    /// The maximum pending replica deletions per datanode
+    /// (`hdds.scm.replication.datanode.delete.container.limit`).
     pub deletions_per_node_max: usize,
-    /// Copies that stay in reach while a datanode is in maintenance
+    /// The minimum replicas that stay in service while a datanode is in maintenance
     /// (`hdds.scm.replication.maintenance.replica.minimum`).
     pub maintenance_copies_min: usize,
-    /// Parts of an erasure coded group beyond the data that stay in reach meanwhile
+    /// The EC replicas, beyond the number of data blocks, that stay in service during maintenance
     /// (`hdds.scm.replication.maintenance.remaining.redundancy`).
     pub maintenance_parts_spare: u32,
-    /// Copies of the freshest state of a container that is stuck in QUASI_CLOSED
-    /// (`hdds.scm.replication.quasi.closed.stuck.best.origin.copies`).
+    /// The number of replicas kept of the most complete content of a container that is stuck in
+    /// QUASI_CLOSED (`hdds.scm.replication.quasi.closed.stuck.best.origin.copies`).
     pub stuck_best_copies: usize,
-    /// Of its other states (`hdds.scm.replication.quasi.closed.stuck.other.origin.copies`).
+    /// The number of replicas kept of each less complete content of a container that is stuck in
+    /// QUASI_CLOSED (`hdds.scm.replication.quasi.closed.stuck.other.origin.copies`).
     pub stuck_other_copies: usize,
-    /// Replicas of unknown containers.
+    /// Whether replicas of containers that SCM does not know are kept or deleted.
     pub unknown_container: UnknownContainer,
     /// The config of erasure-coded containers that are newer than restored tables (`ozonide.scm.adopt.ec.replication`).
     pub adopted_ec: Option<hdds_types::Ec>,
-    /// Ids taken from the log at a time (`ozone.scm.sequence.id.batch.size`).
+    /// The number of ids reserved by one Raft log entry (`ozone.scm.sequence.id.batch.size`).
     pub id_batch: i64,
-    /// Safe mode at start (`hdds.scm.safemode.enabled`).
+    /// Whether SCM starts in safe mode (`hdds.scm.safemode.enabled`).
     pub safe_mode: bool,
-    /// Datanodes to leave safe mode (`hdds.scm.safemode.min.datanode`).
+    /// The number of datanodes that must register before SCM leaves safe mode
+    /// (`hdds.scm.safemode.min.datanode`).
     pub safe_mode_datanodes_min: usize,
-    /// Fraction of containers with a replica (`hdds.scm.safemode.threshold.pct`).
+    /// The fraction of closed containers that must be reported before SCM leaves safe mode
+    /// (`hdds.scm.safemode.threshold.pct`).
     pub safe_mode_containers: f64,
-    /// Fraction of pipelines that must be healthy (`hdds.scm.safemode.healthy.pipeline.pct`).
+    /// The fraction of pipelines that must be healthy before SCM leaves safe mode
+    /// (`hdds.scm.safemode.healthy.pipeline.pct`).
     pub safe_mode_healthy_pipelines: f64,
-    /// Fraction of pipelines with a report (`hdds.scm.safemode.atleast.one.node.reported.pipeline.pct`).
+    /// The fraction of pipelines that a member must report before SCM leaves safe mode
+    /// (`hdds.scm.safemode.atleast.one.node.reported.pipeline.pct`).
     pub safe_mode_reported_pipelines: f64,
     /// Services wait this long after safe mode (`hdds.scm.wait.time.after.safemode.exit`).
     pub wait_after_safe_mode_ms: Millis,
@@ -112,12 +127,14 @@ pub struct Rules {
     pub deletion_blocks_max: usize,
     /// deleteBlocks commands that a datanode may have waiting (`hdds.datanode.block.delete.queue.limit`).
     pub deletion_queue_max: usize,
-    /// Spread of a round over datanodes (`ozone.scm.block.deletion.per.dn.distribution.factor`).
+    /// The blocks of a deletion round are divided so that about one in this many datanodes can take
+    /// them all (`ozone.scm.block.deletion.per.dn.distribution.factor`).
     pub deletion_spread: usize,
-    /// Transactions whose acknowledgements are kept (`hdds.scm.block.deletion.txn.dn.commit.map.limit`).
+    /// The maximum deletion transactions whose acknowledgements are tracked
+    /// (`hdds.scm.block.deletion.txn.dn.commit.map.limit`).
     pub deletion_acks_max: usize,
-    /// An open container closes when this share of its blocks or bytes waits to be deleted, so that space comes back;
-    /// 0: never (`ozonide.scm.container.close.deleted.share`).
+    /// An open container is closed to reclaim space when this fraction of its blocks or bytes waits
+    /// for deletion; 0 disables it (`ozonide.scm.container.close.deleted.share`).
     pub close_deleted_share: f64,
     /// A deletion that was not acknowledged is sent again after this long.
     pub deletion_timeout_ms: Millis,

@@ -1,5 +1,5 @@
-//! Safe mode: after a start nothing is handed out until enough has been reported
-//! (`SCMSafeModeManager`, `SafeModeRuleFactory`).
+//! Safe mode: after startup, SCM allocates nothing until enough datanodes, pipelines and containers
+//! are reported (`SCMSafeModeManager`, `SafeModeRuleFactory`).
 
 use hdds_types::{
     ContainerId, ContainerState, PipelineId, PipelineState, ReplicationConfig, ReplicationFactor,
@@ -9,28 +9,29 @@ use rustc_hash::FxHashSet;
 use crate::ledger::{Ledger, Pipeline};
 use crate::{Core, Millis, Rules};
 
-/// Containers and pipelines named in a status text.
+/// The maximum containers or pipelines listed as samples in a rule's status text.
 const SAMPLES_MAX: usize = 5;
 const THREE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::Three);
 
-/// Where SCM stands.
+/// The state of safe mode, and the progress towards leaving it.
 #[derive(Debug, Default)]
 pub struct SafeMode {
     active: bool,
     pre_checked: bool,
     entered_ms: Millis,
     exited_ms: Option<Millis>,
-    /// The log is applied and a leader known.
+    /// Whether the Raft log is applied and a leader is known.
     machine_ready: bool,
     ratis: Containers,
     ec: Containers,
     /// RATIS/THREE pipelines that were open at start.
     old_pipelines: FxHashSet<PipelineId>,
-    /// Of those, reported by a member.
+    /// The pipelines in `old_pipelines` that at least one member has reported.
     reported: FxHashSet<PipelineId>,
 }
 
-/// Closed containers with data, and which of them lack copies.
+/// The number of closed, non-empty containers that safe mode waits for, and those without enough
+/// reported replicas.
 #[derive(Debug, Default)]
 struct Containers {
     total: usize,
@@ -49,15 +50,15 @@ impl Containers {
 /// A rule as `ozone admin safemode status --verbose` shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuleStatus {
-    /// Name of the Java class.
+    /// The name of the rule's class in Java Ozone.
     pub name: &'static str,
-    /// Whether it holds.
+    /// Whether the safe mode rule is satisfied.
     pub holds: bool,
-    /// In words.
+    /// The rule's status text for operators.
     pub text: String,
-    /// How many containers, datanodes or pipelines meet it.
+    /// The number of containers, datanodes or pipelines that meet the rule.
     pub count: usize,
-    /// How many must.
+    /// The count that the rule requires.
     pub required: usize,
 }
 
@@ -85,27 +86,27 @@ impl SafeMode {
         safe_mode
     }
 
-    /// Nothing is handed out.
+    /// Whether SCM is in safe mode, in which it allocates no blocks or containers.
     pub fn is_active(&self) -> bool {
         self.active
     }
 
-    /// Enough datanodes have registered.
+    /// Whether enough datanodes have registered to pass the safe mode pre-check.
     pub fn is_pre_checked(&self) -> bool {
         self.pre_checked
     }
 
-    /// When it was left.
+    /// Returns when SCM left safe mode; `None` while it is active.
     pub fn exited_ms(&self) -> Option<Millis> {
         self.exited_ms
     }
 
-    /// How long it lasted; 0 while it does.
+    /// Returns how long safe mode lasted; 0 while it is active.
     pub fn duration_ms(&self) -> Millis {
         self.exited_ms.map_or(0, |exited| exited.saturating_sub(self.entered_ms))
     }
 
-    /// The message for a caller while active.
+    /// Returns the error message that rejects `operation` in safe mode; `None` outside safe mode.
     pub fn rejection_for(&self, operation: &str) -> Option<String> {
         self.active.then(|| format!("SafeModePrecheck failed for {operation}"))
     }
@@ -115,27 +116,29 @@ impl SafeMode {
         !self.active || (in_safe_mode && self.pre_checked)
     }
 
-    /// Services that move data hold still for a while after safe mode.
+    /// Whether safe mode is active or ended less than `wait_ms` ago. Services that move or delete
+    /// data pause during that time.
     pub(crate) fn waits_after_exit(&self, now: Millis, wait_ms: Millis) -> bool {
         self.active || self.exited_ms.is_none_or(|exited| now.saturating_sub(exited) < wait_ms)
     }
 }
 
 impl Core {
-    /// The log is applied up to the leader's; services may trust the state.
+    /// Records that the Raft log is applied up to the leader's, so services may trust the state,
+    /// and re-evaluates safe mode.
     pub fn machine_is_ready(&mut self, now: Millis) {
         self.safe_mode.machine_ready = true;
         self.evaluate_safe_mode(now);
     }
 
-    /// An operator ends safe mode. Always true, as the genuine answer.
+    /// Leaves safe mode on an operator's request. Always returns true, as Java Ozone does.
     pub fn force_exit_safe_mode(&mut self, now: Millis) -> bool {
         self.exit_safe_mode(now);
         true
     }
 
-    /// Nobody will report what was deleted since: the log goes on while SCM waits, and after a start it is ahead of the
-    /// tables.
+    /// Stops waiting for containers that were deleted since startup, which no datanode will report.
+    /// The Raft log advances during safe mode, and after a start it is ahead of the tables.
     fn forget_deleted(&mut self) {
         let Some(deleted) = &mut self.ledger.deleted_now else { return };
         for id in std::mem::take(deleted) {
@@ -145,7 +148,7 @@ impl Core {
         }
     }
 
-    /// A copy of a container was reported.
+    /// Counts a reported replica towards the container rules of safe mode.
     pub(crate) fn safe_mode_container_reported(&mut self, id: ContainerId) {
         if !self.safe_mode.active || self.safe_mode.ratis.missing.remove(&id) {
             return;
@@ -159,7 +162,8 @@ impl Core {
         }
     }
 
-    /// A member reported a pipeline, or it has just opened.
+    /// Counts a pipeline that a member has reported, or that has just opened, towards the pipeline
+    /// rule of safe mode.
     pub(crate) fn safe_mode_pipeline_reported(&mut self, id: PipelineId) {
         if self.safe_mode.active && self.safe_mode.old_pipelines.contains(&id) {
             self.safe_mode.reported.insert(id);
@@ -181,7 +185,8 @@ impl Core {
         }
     }
 
-    /// The rule that takes longest to hold, without its words: every report asks.
+    /// Whether the container rules hold. They take longest to hold and run on every report, so this
+    /// check builds no status text.
     fn containers_are_here(&self) -> bool {
         let cutoff = self.rules.safe_mode_containers;
         [&self.safe_mode.ratis, &self.safe_mode.ec].iter().all(|kind| kind.fraction() >= cutoff)
@@ -201,7 +206,7 @@ impl Core {
         self.want_pipelines();
     }
 
-    /// Every rule, in the genuine order.
+    /// Returns the status of every safe mode rule, in Java Ozone's order.
     pub fn safe_mode_rules(&self) -> Vec<RuleStatus> {
         let cutoff = self.rules.safe_mode_containers;
         let ready = self.safe_mode.machine_ready;
@@ -260,7 +265,7 @@ impl Core {
     }
 
     fn reported_pipeline_rule(&self) -> RuleStatus {
-        // Those that were closed meanwhile will never be reported.
+        // Pipelines that were closed since startup will never be reported.
         let open: Vec<PipelineId> = open_three(&self.ledger)
             .map(|pipeline| pipeline.id)
             .filter(|id| self.safe_mode.old_pipelines.contains(id))

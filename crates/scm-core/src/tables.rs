@@ -15,28 +15,28 @@ const PIPELINE_ID: Codec<PipelineId> = Codec {
     decode: |bytes| Uuid::from_slice(bytes).map(PipelineId).map_err(|e| CodecError(e.to_string())),
 };
 
-/// Container id to container.
+/// The table of container records, by container id.
 pub const CONTAINERS: TableDef<i64, ContainerInfoProto> = TableDef::new("containers", I64, proto());
-/// Pipeline id to pipeline.
+/// The table of pipeline records, by pipeline id.
 pub const PIPELINES: TableDef<PipelineId, Pipeline> =
     TableDef::new("pipelines", PIPELINE_ID, proto());
-/// Transaction id to blocks that datanodes must delete.
+/// The table of block deletion transactions, by transaction id.
 pub const DELETED_BLOCKS: TableDef<i64, DeletedBlocksTransaction> =
     TableDef::new("deletedBlocks", I64, proto());
-/// Name of a sequence to the last id that was given away.
+/// The table of the last reserved id of each sequence, by sequence name.
 pub const SEQUENCE_IDS: TableDef<String, i64> = TableDef::new("sequenceId", STRING, I64);
-/// How far the log is contained in the other tables.
+/// The table with the term and index of the last Raft log entry that the other tables contain.
 pub const TRANSACTION_INFO: TableDef<String, String> =
     TableDef::new("scmTransactionInfos", STRING, STRING);
-/// Layout version and finalization mark.
+/// The table with the layout version and the finalization mark.
 pub const META: TableDef<String, String> = TableDef::new("meta", STRING, STRING);
-/// Settings of services, by service.
+/// The table of stored service configurations, by service name.
 pub const SERVICE_SETTINGS: TableDef<String, Vec<u8>> =
     TableDef::new("statefulServiceConfig", STRING, BYTES);
-/// Serial number to certificate, both as Java writes them.
+/// The table of issued certificates by serial number, both encoded as in Java Ozone.
 pub const VALID_CERTIFICATES: TableDef<Vec<u8>, Vec<u8>> =
     TableDef::new("validCerts", BYTES, BYTES);
-/// The same of SCMs alone.
+/// The table of the certificates issued to SCMs, by serial number.
 pub const SCM_CERTIFICATES: TableDef<Vec<u8>, Vec<u8>> =
     TableDef::new("validSCMCerts", BYTES, BYTES);
 
@@ -56,16 +56,17 @@ pub const ALL: [&str; 10] = [
 
 /// The only key of [`TRANSACTION_INFO`].
 pub const TRANSACTION_INFO_KEY: &str = "#TRANSACTIONINFO";
-/// Key in [`META`].
+/// The key of the metadata layout version in [`META`].
 pub const LAYOUT_VERSION_KEY: &str = "#LAYOUTVERSION";
-/// Key in [`META`].
+/// The key in [`META`] that exists while an upgrade is being finalized.
 pub const FINALIZING_KEY: &str = "#FINALIZING";
-/// Key in [`META`] of the sums over all changes.
+/// The key in [`META`] of the digests over all applied changes.
 pub const DIGESTS_KEY: &str = "#DIGESTS";
 /// Key in [`SERVICE_SETTINGS`] of the totals over [`DELETED_BLOCKS`].
 pub const DELETED_BLOCKS_SUMMARY_KEY: &str = "DeletedBlockLogStateManager";
 
-/// An edit without what each SCM knows from its own clock and from reports of datanodes: it writes that too.
+/// Returns a table edit without the fields that each SCM fills from its own clock and from datanode
+/// reports, so that it is the same on all SCMs.
 pub fn agreed(edit: &Edit) -> Cow<'_, Edit> {
     let Edit::Put { table, key, value } = edit else { return Cow::Borrowed(edit) };
     let value = if *table == CONTAINERS.name {
@@ -95,7 +96,8 @@ pub fn agreed(edit: &Edit) -> Cow<'_, Edit> {
     }
 }
 
-/// Notes in `batch` that everything up to (`term`, `index`) is contained.
+/// Adds the transaction info to `batch`: the tables contain all Raft log entries up to (`term`,
+/// `index`).
 pub fn put_transaction_info(batch: &mut Batch, term: u64, index: u64) {
     TRANSACTION_INFO.put(batch, &TRANSACTION_INFO_KEY.to_owned(), &format!("{term}#{index}"));
 }

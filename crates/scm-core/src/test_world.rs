@@ -1,4 +1,5 @@
-//! An SCM in virtual time for tests: calls are applied as soon as they are made, datanodes are reports.
+//! A test SCM in virtual time. Proposed calls are applied at once, and datanodes exist only as the
+//! reports that tests send.
 
 use hdds_proto::hdds::container_blocks_deletion_ack_proto::DeleteBlockTransactionResult;
 use hdds_proto::hdds::{
@@ -66,10 +67,10 @@ impl World {
         Self::over(store, rules, START, 7)
     }
 
-    /// What a restart finds in the tables.
+    /// Restarts the SCM from what its tables contain.
     pub fn restart(self) -> Self {
         let rules = self.core.rules.clone();
-        // Another program has other random numbers.
+        // A restarted process has a different random seed.
         Self::over(self.store, rules, self.now, 7 + self.applied.len() as u64)
     }
 
@@ -141,7 +142,7 @@ impl World {
         self.settle();
     }
 
-    /// A registration whose calls are still to be applied.
+    /// Registers a datanode without applying the calls that this proposes.
     pub fn introduce(
         &mut self,
         number: u8,
@@ -177,7 +178,7 @@ impl World {
         self.full_report(number, &request.container_report);
     }
 
-    /// A datanode whose Raft logs are gone.
+    /// Registers a datanode that has lost its Raft logs, and so reports no pipelines.
     pub fn register_without_pipelines(&mut self, number: u8) {
         let none = PipelineReportsProto::default();
         self.introduce_with(number, details(number), Vec::new(), none);
@@ -247,7 +248,8 @@ impl World {
         self.core.ledger.pipelines().filter(wanted).map(|p| p.id).collect()
     }
 
-    /// Allocates, settling whatever is missing.
+    /// Allocates `count` blocks, and applies the calls for any ids, containers or pipelines that
+    /// they need.
     pub fn allocate(&mut self, count: usize) -> Vec<AllocatedBlock> {
         let request = block_request(count);
         let mut blocks = Vec::new();
@@ -264,7 +266,7 @@ impl World {
         panic!("still waiting");
     }
 
-    /// An open container of a RATIS/THREE pipeline with copies on datanodes 1 to 3.
+    /// Creates an open RATIS/THREE container with replicas on datanodes 1 to 3.
     pub fn container(&mut self) -> ContainerId {
         let id = self.allocate(1)[0].container;
         for number in 1..=3 {
@@ -278,7 +280,7 @@ impl World {
     }
 }
 
-/// A datanode has deleted the blocks that it was told to.
+/// Reports that a datanode has executed the deleteBlocks commands that it was sent.
 pub fn confirm_deletions(world: &mut World, number: u8, sent: &[(u8, ScmCommandProto)]) {
     let own = sent.iter().filter(|(to, _)| *to == number);
     let deletes = own.filter_map(|(_, command)| command.delete_blocks_command_proto.as_ref());

@@ -1,4 +1,5 @@
-//! Where datanodes stand: racks under one root, distances between them (`NetworkTopologyImpl`).
+//! The network topology of the datanodes: racks under one root, and sorting by distance
+//! (`NetworkTopologyImpl`).
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use crate::{Core, convert};
 
 const ROOT_LEVEL: u32 = 1;
 
-/// A place in the tree: places below it, and datanodes that stand right here.
+/// An inner node of the topology tree, with its child nodes and the datanodes directly below it.
 #[derive(Default)]
 struct Subtree<'a> {
     below: BTreeMap<&'a str, Subtree<'a>>,
@@ -24,7 +25,7 @@ impl<'a> Subtree<'a> {
         subtree.nodes.push(node);
     }
 
-    /// `location` is the path of the place above.
+    /// Encodes this subtree. `location` is the path of its parent.
     fn to_proto(&self, name: &str, location: &str, level: u32, schema: &Schema) -> InnerNode {
         let path = match (name, location) {
             ("", _) => "/".to_owned(),
@@ -73,8 +74,8 @@ impl Core {
         root.to_proto("", "", ROOT_LEVEL, &self.rules.network)
     }
 
-    /// Positions of `members` from near to far as seen from a client; equal distances in random order. `rack` is where a
-    /// client stands that is no datanode.
+    /// Returns the positions of `members`, nearest to the client first, with equal distances in
+    /// random order. `rack` is the client's location if it does not run on a datanode.
     pub fn member_order(
         &mut self,
         client: &str,

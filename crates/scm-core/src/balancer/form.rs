@@ -1,4 +1,5 @@
-//! The form in which Java stores what a balancer is to do, and whether it is to run.
+//! Converts the container balancer's settings to and from the protobuf in which Java Ozone stores
+//! them, with the flag that says whether it runs.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,8 @@ use hdds_types::ContainerId;
 use super::Balancing;
 
 impl Balancing {
-    /// For the row, and for whoever asks how it runs.
+    /// Encodes the balancer settings for `scm.db` and for status responses. `next` is the index of
+    /// the next iteration.
     pub fn to_proto(&self, runs: bool, next: u32) -> ContainerBalancerConfigurationProto {
         let signed = |number: u64| Some(number.cast_signed());
         let ids = |ids: &BTreeSet<ContainerId>| {
@@ -39,7 +41,8 @@ impl Balancing {
         }
     }
 
-    /// From the row; what it does not say is as here.
+    /// Returns these settings overridden by those in `proto`. Absent limits keep their value;
+    /// absent lists become empty.
     pub fn with(&self, proto: &ContainerBalancerConfigurationProto) -> Self {
         let unsigned = |number: Option<i64>, usual: u64| {
             number.and_then(|number| u64::try_from(number).ok()).unwrap_or(usual)
@@ -71,12 +74,12 @@ impl Balancing {
     }
 }
 
-/// The items of a list as people type it.
+/// Splits a comma-separated list into its trimmed, non-empty items.
 pub fn words(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
-/// Ids in a list; others are passed over.
+/// Parses container ids, each with an optional leading `#`, and skips invalid items.
 pub fn containers(words: &[String]) -> BTreeSet<ContainerId> {
     let id = |word: &String| word.trim_start_matches('#').parse().ok().map(ContainerId);
     words.iter().filter_map(id).collect()

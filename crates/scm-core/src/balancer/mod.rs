@@ -1,11 +1,12 @@
-//! Moves containers from full datanodes to empty ones (`ContainerBalancer`).
+//! The container balancer, which moves containers from fuller to emptier datanodes
+//! (`ContainerBalancer`).
 //!
 //! ```text
-//!  start ─► iteration: the fullest datanode gives a container to an emptier one ─► … ─► limits are reached
-//!        ─► every move is done or late ─► pause ─► the next iteration
-//!  a move: a copy that has time ─► it is there ─► the replication manager deletes the one that is too much
+//!  start ─► iteration: move a container from the fullest datanode to an emptier one ─► … ─► limits are reached
+//!        ─► every move has finished or timed out ─► pause ─► the next iteration
+//!  a move: low-priority replication ─► new replica reported ─► the replication manager deletes the source replica
 //! ```
-//! What is to run is replicated, in Java's form: a new leader goes on with it.
+//! The settings of a run are replicated in Java Ozone's format, so a new leader resumes it.
 
 mod form;
 mod run;
@@ -23,41 +24,42 @@ pub use form::{containers, words};
 pub(crate) use run::Balancer;
 pub use run::Run;
 
-/// What a run may do.
+/// The settings and limits of a container balancer run.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Balancing {
-    /// Datanodes that are as full as all together, give or take so many percent, are left alone.
+    /// A datanode counts as balanced if its utilization is within this many percentage points of
+    /// the cluster's.
     pub threshold: f64,
-    /// `None`: until there is nothing to do.
+    /// The maximum number of iterations; `None` runs until nothing is left to move.
     pub iterations: Option<u32>,
-    /// Datanodes that take part in one iteration, in percent.
+    /// The maximum percentage of datanodes that take part in one iteration.
     pub nodes_percent_max: u32,
-    /// Bytes in one iteration.
+    /// The maximum bytes moved in one iteration.
     pub bytes_max: u64,
-    /// Bytes into one datanode in one iteration.
+    /// The maximum bytes moved to one datanode in one iteration.
     pub entering_bytes_max: u64,
-    /// Bytes out of one datanode in one iteration.
+    /// The maximum bytes moved away from one datanode in one iteration.
     pub leaving_bytes_max: u64,
-    /// Between two iterations.
+    /// The pause between two iterations.
     pub pause_ms: Millis,
-    /// For one container.
+    /// The timeout for moving one container, including the deletion of the source replica.
     pub move_timeout_ms: Millis,
-    /// Of them, for its copy.
+    /// The timeout for the replication step of a move. It must be less than `move_timeout_ms`.
     pub copy_timeout_ms: Millis,
-    /// Prefer targets in the rack of the source.
+    /// Whether the balancer prefers targets in the source datanode's rack.
     pub near: bool,
-    /// Only these containers; all if there are none.
+    /// If not empty, the only containers that the balancer may move.
     pub only_containers: BTreeSet<ContainerId>,
-    /// Not these.
+    /// The containers that the balancer must not move.
     pub other_containers: BTreeSet<ContainerId>,
-    /// Only these hosts or addresses; all if there are none.
+    /// If not empty, the host names or IP addresses of the only datanodes to balance.
     pub only_nodes: Vec<String>,
-    /// Not these.
+    /// The host names or IP addresses of the datanodes excluded from balancing.
     pub other_nodes: Vec<String>,
 }
 
 impl Default for Balancing {
-    /// As Ozone has it.
+    /// Returns Java Ozone's default balancer settings.
     fn default() -> Self {
         const MINUTE: Millis = 60_000;
         Self {
@@ -80,7 +82,7 @@ impl Default for Balancing {
 }
 
 impl Balancing {
-    /// Why such a run would make no sense.
+    /// Validates the settings and returns the error message; `None` if they are valid.
     pub fn error(&self, container_bytes: u64) -> Option<String> {
         let too_small = |bytes: u64, name: &str| {
             (bytes <= container_bytes).then(|| {
@@ -113,19 +115,19 @@ impl Balancing {
     }
 }
 
-/// How an iteration ended.
+/// How a balancer iteration ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ending {
-    /// Everything that was scheduled is done, or given up.
+    /// Every scheduled move has finished, failed or timed out.
     Completed,
-    /// It was stopped.
+    /// The balancer was stopped during the iteration.
     Interrupted,
-    /// There was nothing to do.
+    /// The iteration found no container to move.
     Balanced,
 }
 
 impl Ending {
-    /// Its name in Java.
+    /// Returns Java Ozone's name for this iteration result.
     pub fn name(self) -> &'static str {
         match self {
             Self::Completed => "ITERATION_COMPLETED",
@@ -135,29 +137,29 @@ impl Ending {
     }
 }
 
-/// What became of an iteration.
+/// The statistics of one balancer iteration.
 #[derive(Clone, Default, Debug)]
 pub struct Iteration {
-    /// From 1.
+    /// The iteration's number within its run, starting at 1.
     pub number: u32,
-    /// When it began, by the steady clock.
+    /// When the iteration began, by the monotonic clock.
     pub began: Millis,
-    /// And ended.
+    /// When and how the iteration ended; `None` while it runs.
     pub ended: Option<(Millis, Ending)>,
-    /// Bytes that are to move.
+    /// The bytes of all moves scheduled in this iteration.
     pub bytes_scheduled: u64,
-    /// Of them, moved.
+    /// The bytes of the moves that have completed.
     pub bytes_moved: u64,
-    /// Containers that are to move.
+    /// The number of container moves scheduled.
     pub scheduled: u64,
-    /// Of them, moved.
+    /// The number of container moves that have completed.
     pub moved: u64,
-    /// Not moved: the copy was not made, or the old one had to stay.
+    /// The number of moves that ended without a replica on the target.
     pub failed: u64,
-    /// Given up for want of time.
+    /// The number of moves that timed out.
     pub late: u64,
-    /// Bytes into datanodes.
+    /// The bytes scheduled to move to each target datanode.
     pub entering: BTreeMap<NodeIndex, u64>,
-    /// Bytes out of datanodes.
+    /// The bytes scheduled to move away from each source datanode.
     pub leaving: BTreeMap<NodeIndex, u64>,
 }

@@ -1,4 +1,5 @@
-//! The iterations.
+//! Runs the container balancer's iterations: chooses containers, sources and targets, and tracks
+//! the moves.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,21 +16,23 @@ use crate::node::{Node, NodeIndex, Rack};
 use crate::replication::Health;
 use crate::{Core, Millis, ReplicatedCall, placement};
 
-/// The row that says what is to run.
+/// The key of the service configuration row that stores the balancer's settings and whether it
+/// runs.
 const SERVICE: &str = "ContainerBalancer";
-/// Moves that are ordered under one lock.
+/// The maximum moves scheduled in one step, which bounds how long SCM's lock is held.
 const MOVES_PER_STEP_MAX: usize = 20;
-/// Containers that are looked at under one lock, and datanodes for each of them.
+/// The maximum containers considered for a move while SCM's lock is held. `TARGETS_MAX` limits the
+/// target datanodes considered for each.
 const OFFERS_PER_STEP_MAX: usize = 100;
 const TARGETS_MAX: usize = 100;
-/// Containers of a datanode that are compared by size at a time.
+/// The maximum containers of one datanode that are sorted by size as candidates for a move.
 const COMPARED_MAX: usize = 1_000;
-/// How long the order of datanodes by fullness holds.
+/// How long the list of datanodes sorted by utilization is cached.
 const FIELD_AGE_MAX: Millis = 1_000;
-/// Iterations that are remembered.
+/// The maximum number of iterations whose statistics are kept.
 const REMEMBERED_MAX: usize = 100;
 
-/// A container on its way.
+/// A container move in progress, with its deadline.
 #[derive(Clone, Copy, Debug)]
 struct Move {
     from: NodeIndex,
@@ -38,39 +41,39 @@ struct Move {
     until: Millis,
 }
 
-/// What runs.
+/// The state of the container balancer on this SCM.
 #[derive(Default)]
 pub struct Balancer {
     run: Option<Run>,
-    /// Whether it is known if another leader had begun a run.
+    /// Whether this SCM has checked for a stored run of a previous leader to resume.
     has_looked: bool,
 }
 
-/// A run.
+/// A balancer run, from its start until it is stopped or its last iteration ends.
 pub struct Run {
-    /// What it may do.
+    /// The settings and limits of this run.
     pub rules: Balancing,
-    /// Since when, by the wall clock.
+    /// When the run started, by the wall clock.
     pub started_ms: Millis,
-    /// This iteration, then those before it, the newest first.
+    /// The statistics of the current and earlier iterations, newest first.
     pub iterations: VecDeque<Iteration>,
     moves: BTreeMap<ContainerId, Move>,
-    /// Of datanodes that give, the largest last.
+    /// The candidate containers of each source datanode, largest last.
     offers: BTreeMap<NodeIndex, Vec<ContainerId>>,
-    /// The datanodes that take part, the fullest first, as they were at that time.
+    /// The cached list of participating datanodes, fullest first, and when it was computed.
     field: (Millis, Vec<Fullness>),
-    /// Nothing more is scheduled in this iteration.
+    /// Whether the current iteration has stopped scheduling moves.
     is_full: bool,
 }
 
 impl Balancer {
-    /// What runs; `None` if nothing does.
+    /// Returns the current run; `None` if the balancer is stopped.
     pub fn run(&self) -> Option<&Run> {
         self.run.as_ref()
     }
 }
 
-/// How full a datanode is.
+/// The disk utilization of a datanode, in bytes.
 struct Fullness {
     node: NodeIndex,
     rack: Rack,
@@ -79,7 +82,7 @@ struct Fullness {
 }
 
 impl Fullness {
-    /// In percent, with so many bytes more or less.
+    /// Returns the utilization in percent after adding `bytes`, which may be negative.
     #[allow(clippy::cast_precision_loss, reason = "compared with a threshold in percent")]
     fn with(&self, bytes: i64) -> f64 {
         let used = self.used.saturating_add_signed(bytes);
@@ -88,15 +91,16 @@ impl Fullness {
 }
 
 impl Core {
-    /// What the balancer does.
+    /// Returns the container balancer's current run; `None` if it is stopped.
     pub fn balancer(&self) -> Option<&Run> {
         self.balancer.run()
     }
 
-    /// Starts it.
+    /// Starts the container balancer and replicates its settings.
     ///
     /// # Errors
-    /// Why not, in words.
+    /// This SCM is not the leader or is in safe mode, the balancer is running already, or the
+    /// settings are invalid.
     pub fn start_balancer(&mut self, rules: Balancing, now: Millis) -> Result<(), String> {
         if self.leader_term.is_none() {
             return Err("SCM is not the leader".to_owned());
@@ -119,7 +123,7 @@ impl Core {
         Ok(())
     }
 
-    /// Ends it.
+    /// Stops the container balancer and replicates that it is stopped.
     pub fn stop_balancer(&mut self) {
         if let Some(run) = self.balancer.run.take() {
             self.save_balancing(&run.rules, false, 0);
@@ -148,7 +152,8 @@ impl Core {
         });
     }
 
-    /// Goes on with a run that another leader, or this one before a restart, had begun.
+    /// Resumes a balancer run that was started by a previous leader, or by this SCM before a
+    /// restart.
     fn resume_balancer(&mut self, now: Millis) {
         if self.balancer.has_looked {
             return;
@@ -162,7 +167,7 @@ impl Core {
         }
     }
 
-    /// A part of an iteration; true when there is more to do right now.
+    /// Runs one step of the balancer. Returns true if more work is ready now.
     pub fn balance(&mut self, now: Millis) -> bool {
         if !self.replicates(now) {
             return false;
@@ -194,7 +199,7 @@ impl Core {
         is_busy
     }
 
-    /// Sees what became of containers on their way.
+    /// Counts and removes the moves that have completed, failed or timed out.
     fn follow_moves(&mut self, run: &mut Run, now: Millis) {
         let Some(iteration) = run.iterations.front_mut() else { return };
         let replication = &mut self.replication;
@@ -211,9 +216,9 @@ impl Core {
                 }
                 (false, false) => iteration.failed += 1,
                 _ if now >= way.until => iteration.late += 1,
-                // The manager deletes what is too much.
+                // Both replicas exist, and the replication manager will delete the surplus one.
                 (true, true) => return true,
-                // The order was given up.
+                // The replicate command failed or timed out.
                 (true, false) if replication.under_way(*id) == 0 => iteration.failed += 1,
                 (true, false) => return true,
             }
@@ -222,7 +227,7 @@ impl Core {
         });
     }
 
-    /// The datanodes that take part, what is on its way counted as if it had arrived.
+    /// Returns the participating datanodes, fullest first. Moves in progress count as completed.
     fn fullest(&self, run: &mut Run, now: Millis) -> Vec<Fullness> {
         if !run.field.1.is_empty() && now.saturating_sub(run.field.0) < FIELD_AGE_MAX {
             return std::mem::take(&mut run.field.1);
@@ -243,7 +248,8 @@ impl Core {
         nodes
     }
 
-    /// Lets the fullest datanodes give, until a limit is reached.
+    /// Schedules moves from the fullest datanodes until a limit is reached. Returns true if more
+    /// can be scheduled.
     fn schedule(&mut self, run: &mut Run, now: Millis) -> bool {
         let mut nodes = self.fullest(run, now);
         let goes_on = self.schedule_some(run, &mut nodes, now);
@@ -280,7 +286,7 @@ impl Core {
         true
     }
 
-    /// The next container to move; its copy is ordered.
+    /// Chooses the next container to move and sends the replicate command for it.
     fn choose_move(
         &mut self,
         run: &mut Run,
@@ -301,7 +307,7 @@ impl Core {
                     return None;
                 }
                 let Some(offered) = run.offers.get_mut(&source.node) else {
-                    // That is enough for one lock.
+                    // Listing a datanode's containers is enough work for one step under the lock.
                     run.offers.insert(source.node, self.offers_of(source.node));
                     *offers = 0;
                     return None;
@@ -321,14 +327,15 @@ impl Core {
                     self.replication.moved_away(id, way.from);
                     return Some((id, way));
                 }
-                // The datanode has enough to send.
+                // The source datanode is at its replication limit.
                 break;
             }
         }
         None
     }
 
-    /// Containers that a datanode could give, the largest last; each is offered once in an iteration.
+    /// Returns a datanode's candidate containers for a move, largest last. Each is considered once
+    /// per iteration.
     fn offers_of(&self, node: NodeIndex) -> Vec<ContainerId> {
         let containers = self.nodes.at(node).into_iter().flat_map(|node| &node.containers);
         let mut offers: Vec<(u64, ContainerId)> = containers
@@ -339,7 +346,7 @@ impl Core {
         offers.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// The bytes of a container that may move; `None` if it may not.
+    /// Returns the container's size in bytes if it may move away from `source`; otherwise `None`.
     fn may_move(&self, run: &Run, id: ContainerId, source: &Fullness) -> Option<u64> {
         let container = self.ledger.container(id)?;
         let rules = &run.rules;
@@ -364,7 +371,8 @@ impl Core {
         .then_some(bytes)
     }
 
-    /// Who takes it: the emptiest that has room, and with which the copies stand in as many racks as they should.
+    /// Chooses the target of a move: the emptiest datanode that has enough free space and keeps the
+    /// replicas spread over the required racks.
     fn target(
         &self,
         run: &Run,
@@ -404,7 +412,7 @@ impl Core {
             .chain([to])
             .collect();
         if let ReplicationConfig::Ec(_) = container.replication {
-            // The rack that it moves to ends up with no more replicas than the one that it leaves had.
+            // The target rack must end up with no more replicas than the source rack had.
             let stays = |from: &Node| placement::replicas_in(&racks, from.rack);
             let before = self.nodes.at(from).map_or(0, |it| stays(it) + usize::from(it.rack != to));
             return placement::replicas_in(&racks, to) <= before;
@@ -434,7 +442,8 @@ impl Run {
             && !is_named(&rules.other_nodes)
     }
 
-    /// Whether one more datanode may take part, or this one does already.
+    /// Whether the datanode already takes part in this iteration, or the limit on involved
+    /// datanodes allows one more.
     fn may_involve(&self, node: NodeIndex, nodes: usize) -> bool {
         let Some(iteration) = self.iterations.front() else { return false };
         let takes_part = |node: &NodeIndex| {
@@ -443,12 +452,13 @@ impl Run {
         let sources =
             iteration.leaving.keys().filter(|node| !iteration.entering.contains_key(node));
         let involved = iteration.entering.len() + sources.count();
-        // A source and a target at least, in the smallest cluster.
+        // Even the smallest cluster needs one source and one target.
         let most = (nodes * self.rules.nodes_percent_max as usize / 100).max(2);
         takes_part(&node) || involved < most
     }
 
-    /// Bytes that may still move in this iteration, or away from one datanode: less than a full container needs is nothing.
+    /// Returns the bytes that may still move in this iteration, in total or away from the datanode
+    /// `from`. Callers stop when less than a full container is left.
     fn bytes_left(&self, from: Option<NodeIndex>) -> u64 {
         let Some(iteration) = self.iterations.front() else { return 0 };
         match from {
@@ -484,7 +494,8 @@ impl Run {
         self.is_full = false;
     }
 
-    /// Nothing is left to do, or it has done as many iterations as it was to.
+    /// Whether the run has finished: nothing is left to move, or the configured number of
+    /// iterations has ended.
     fn is_over(&self) -> bool {
         let Some(iteration) = self.iterations.front() else { return true };
         iteration.ended.is_some_and(|(_, ending)| ending == Ending::Balanced)

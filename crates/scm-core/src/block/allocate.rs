@@ -1,5 +1,6 @@
-//! A place for new data: an open pipeline, a container with room, a fresh local id
-//! (`BlockManagerImpl`, `WritableRatisContainerProvider`). On the OM's hot path: no log entry per block.
+//! Block allocation: chooses an open pipeline, a container with free space and a new local id
+//! (`BlockManagerImpl`, `WritableRatisContainerProvider`). This is on the OM's hot path, so it
+//! writes no Raft log entry per block.
 
 use std::sync::Arc;
 
@@ -13,20 +14,21 @@ use crate::node::Node;
 use crate::pipeline::PlacementError;
 use crate::{Core, Millis, ScmError};
 
-/// Of two pipelines one is passed over if writes wait there so many times as long as in the other, and so many milliseconds more.
+/// Of two candidate pipelines, one is skipped if its write delay exceeds `SLOWER` times the other's
+/// plus `SLOWER_MS` milliseconds.
 const SLOWER: u64 = 3;
 const SLOWER_MS: u64 = 10;
 
-/// What is asked for.
+/// A request to allocate blocks.
 #[derive(Clone, Debug)]
 pub struct BlockRequest {
-    /// Bytes to keep room for, per block.
+    /// The free space that each block needs, in bytes.
     pub size: u64,
-    /// Blocks.
+    /// The number of blocks to allocate.
     pub count: usize,
-    /// How they are made redundant.
+    /// The replication config of the blocks.
     pub replication: ReplicationConfig,
-    /// Who will write, usually an OM service id.
+    /// The owner of the containers to use, usually an OM service id.
     pub owner: String,
     /// Datanodes to avoid.
     pub excluded_nodes: Vec<DatanodeId>,
@@ -34,39 +36,40 @@ pub struct BlockRequest {
     pub excluded_containers: Vec<i64>,
     /// Pipelines to avoid.
     pub excluded_pipelines: Vec<PipelineId>,
-    /// Address of the writer, to order the datanodes by distance.
+    /// The writer's address, used to sort the pipeline's datanodes by network distance.
     pub client: Option<String>,
-    /// The rack that it stands in, if it is no datanode.
+    /// The writer's rack, used if the writer does not run on a datanode.
     pub client_rack: Arc<str>,
 }
 
-/// A block.
+/// A newly allocated block and the pipeline to write it to.
 #[derive(Clone, Debug)]
 pub struct AllocatedBlock {
-    /// Container.
+    /// The container that will hold the block.
     pub container: ContainerId,
-    /// Local id.
+    /// The block's local id.
     pub local: i64,
-    /// Where to write.
+    /// The pipeline whose datanodes the client writes the block to.
     pub pipeline: hdds::Pipeline,
 }
 
-/// The outcome of one try.
+/// The outcome of one attempt to allocate blocks.
 #[derive(Clone, Debug)]
 pub enum Allocation {
-    /// All blocks.
+    /// All requested blocks were allocated.
     Done,
-    /// Something was ordered (ids, a container, a pipeline): try again when the state has changed.
-    /// The text says what is missing.
+    /// SCM is allocating ids or creating a container or pipeline, as the text says. Retry when the
+    /// state has changed.
     Wait(String),
     /// No pipeline takes blocks, and none can be created until the cause in the error is removed.
     NoPipeline(ScmError),
-    /// Trying again does not help.
+    /// The request was rejected, and a retry does not help.
     Rejected(ScmError),
 }
 
 impl Core {
-    /// Adds blocks to `blocks` until there are as many as asked for, or something is missing.
+    /// Appends newly allocated blocks to `blocks` until the requested count is reached, or
+    /// allocation must wait or fails.
     pub fn allocate_blocks(
         &mut self,
         request: &BlockRequest,
@@ -118,7 +121,7 @@ impl Core {
         Allocation::Done
     }
 
-    /// An open container of a random open pipeline.
+    /// Chooses an open container with free space on a random open pipeline.
     fn writable_container(
         &mut self,
         request: &BlockRequest,
@@ -149,7 +152,8 @@ impl Core {
         Err(self.request_pipeline(request, now))
     }
 
-    /// The first pipeline that comes to hand nearly always has room: no list is made for it.
+    /// The fast path of container selection: tries the less loaded of two random pipelines. It
+    /// nearly always has free space, so no candidate list is built.
     fn likely_container(
         &mut self,
         request: &BlockRequest,
@@ -162,7 +166,8 @@ impl Core {
         let mut pipeline = *self.rng.pick(open)?;
         let other = *self.rng.pick(open)?;
         let delay = |id| self.ledger.pipeline(id).map_or(0, Pipeline::delay);
-        // Small differences come and go: they would only make everybody run to the same one.
+        // Small differences in delay are transient; reacting to them would send all writers to the
+        // same pipeline.
         let is_slower = |one, than| delay(one) > SLOWER * delay(than) + SLOWER_MS;
         if is_slower(pipeline, other)
             || !is_slower(other, pipeline)
@@ -180,7 +185,7 @@ impl Core {
         }
     }
 
-    /// Blocks that a disk of each member was given lately, added up.
+    /// Returns the recently allocated blocks per data volume, summed over the pipeline's members.
     fn recent_blocks(&self, pipeline: PipelineId, now: Millis) -> u64 {
         let members = self.ledger.pipeline(pipeline).into_iter().flat_map(|record| &record.members);
         let nodes = members.filter_map(|id| self.nodes.get(*id));
@@ -193,7 +198,8 @@ impl Core {
         members.filter_map(|id| self.nodes.get(*id)).any(Node::is_full)
     }
 
-    /// OPEN pipelines without a full member and without what is excluded; if that leaves none, the excluded ones too.
+    /// Returns the OPEN pipelines that have no full member and are not excluded. If that leaves
+    /// none, the exclusions are ignored.
     fn candidate_pipelines(&self, request: &BlockRequest) -> Vec<PipelineId> {
         let mut open = self.ledger.open_pipelines(request.replication).to_vec();
         open.retain(|id| !self.has_full_member(*id));
@@ -206,7 +212,8 @@ impl Core {
         if candidates.is_empty() { open } else { candidates }
     }
 
-    /// No pipeline is open: one that is being made will do, else make one.
+    /// Handles a request that no open pipeline can serve: waits for a pipeline that is being
+    /// created, or creates one.
     fn request_pipeline(&mut self, request: &BlockRequest, now: Millis) -> Allocation {
         let replication = request.replication;
         if let Some(shortage) = self.datanode_shortage(replication, now) {
@@ -227,7 +234,8 @@ impl Core {
     }
 }
 
-/// The message begins as that of Java Ozone's provider: Ozone Managers recognize both by it.
+/// Builds the error for a failed block allocation. The message begins like Java Ozone's, because
+/// Ozone Managers recognize the error by that prefix.
 pub(super) fn no_container(request: &BlockRequest, cause: ScmError) -> ScmError {
     ScmError::new(
         cause.code,
@@ -239,7 +247,8 @@ pub(super) fn no_container(request: &BlockRequest, cause: ScmError) -> ScmError 
 }
 
 impl BlockRequest {
-    /// The error when what was waited for did not come in time.
+    /// Builds the error for an allocation that timed out. `missing` names the operation that it
+    /// waited for.
     pub fn timed_out(&self, missing: &str) -> ScmError {
         let cause = format!("Timed out while {missing}");
         no_container(self, ScmError::new(Status::FailedToFindActivePipeline, cause))

@@ -1,9 +1,10 @@
-//! Blocks that are taken back (`DeletedBlockLogImpl`, `SCMBlockDeletingService`).
+//! Block deletion (`DeletedBlockLogImpl`, `SCMBlockDeletingService`).
 //!
-//! A transaction names blocks of one container. Its datanodes are told, and when every one that holds
-//! a copy has confirmed, the transaction is forgotten. The container must be fully replicated by then: a replica that is
-//! behind or corrupt is replaced later, perhaps by one that was away and still has the blocks. No datanode waits for another: one that is in maintenance gets the
-//! transaction when it is back.
+//! A deletion transaction lists blocks of one container. SCM sends it to the container's datanodes
+//! and removes it once every replica has acknowledged it. The container must be fully replicated by
+//! then: a replica that is behind or corrupt is replaced later, perhaps by one that was offline and
+//! still has the blocks. Datanodes delete independently: one that is in maintenance gets the
+//! transaction when it returns.
 
 use std::collections::BTreeMap;
 
@@ -25,40 +26,43 @@ use crate::node::{Command, Node};
 use crate::recovery::is_protected;
 use crate::{Core, Millis, ReplicatedCall};
 
-/// From this layout on transactions carry the sizes of their blocks (`STORAGE_SPACE_DISTRIBUTION`).
+/// The first layout version in which deletion transactions carry the sizes of their blocks
+/// (`STORAGE_SPACE_DISTRIBUTION`).
 const SIZES_LAYOUT: u32 = 10;
-/// deleteBlocks commands that may wait at SCM for one datanode.
+/// The maximum deleteBlocks commands queued at SCM for one datanode.
 const COMMANDS_WAITING_MAX: usize = 2;
-/// Transactions looked at in one round; the next goes on from there.
+/// The maximum deletion transactions examined in one round. The next round continues after them.
 const TRANSACTIONS_PER_ROUND_MAX: usize = 100_000;
 
 /// A block of a key that was deleted, with its sizes where the OM knows them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeletedKeyBlock {
-    /// Container.
+    /// The container that holds the block.
     pub container: ContainerId,
-    /// Local id.
+    /// The block's local id.
     pub local: i64,
-    /// Bytes, bytes over all copies, bytes per copy.
+    /// The block's size, its size over all replicas, and its size per replica, in bytes.
     pub sizes: Option<(u64, u64, u64)>,
 }
 
-/// What this leader knows of deletions under way.
+/// The leader's in-memory state of the block deletions in progress.
 #[derive(Default)]
 pub struct Deletion {
-    /// Datanodes that confirmed, by transaction.
+    /// The datanodes that have acknowledged each deletion transaction.
     acknowledged: FxHashMap<i64, SmallVec<[DatanodeId; 3]>>,
     /// The transactions in `acknowledged`, by container.
     by_container: FxHashMap<ContainerId, SmallVec<[i64; 2]>>,
-    /// When a transaction went to a datanode.
+    /// When each transaction was last sent to each datanode.
     sent: FxHashMap<(i64, DatanodeId), Millis>,
-    /// Transactions confirmed by all, on their way out.
+    /// The finished transactions whose removal is proposed but not applied yet.
     finished: FxHashSet<i64>,
-    /// Last transaction that was looked at.
+    /// The id of the transaction after which the next deletion round continues; 0 starts from the
+    /// beginning.
     cursor: i64,
-    /// Totals once everything proposed is applied; `None` until the first proposal of this leader.
+    /// The totals of the deleted block log once all proposals are applied; `None` until this
+    /// leader's first proposal.
     totals: Option<DeletedBlocksTransactionSummary>,
-    /// What waits for containers that are open.
+    /// The deletions that wait for open containers to close.
     pub(super) reclaim: Reclaim,
     stats: DeletionStats,
 }
@@ -68,7 +72,8 @@ impl Deletion {
         self.sent.retain(|(_, sent_to), _| *sent_to != node);
     }
 
-    /// A datanode's confirmations were for the replica that it had: one that it gets later may have the blocks.
+    /// Discards a datanode's acknowledgements for a container. They applied to the replica that it
+    /// had; a later replica may still have the blocks.
     pub(crate) fn forget_replica(&mut self, container: ContainerId, node: DatanodeId) {
         for id in self.by_container.get(&container).into_iter().flatten() {
             self.acknowledged.entry(*id).and_modify(|nodes| nodes.retain(|it| *it != node));
@@ -99,14 +104,15 @@ impl Deletion {
 }
 
 impl Core {
-    /// Groups blocks into one transaction per container and set of backups that protect them. `None` when ids must come first: try again
-    /// when the state has changed. The call is to be replicated by the caller, who answers then.
+    /// Groups deleted blocks into one transaction per container and set of backups that protect
+    /// them. The caller replicates the returned call before it responds. `None` if transaction ids
+    /// must be allocated first: retry when the state has changed.
     pub fn plan_deletion(
         &mut self,
         blocks: &[DeletedKeyBlock],
         now: Millis,
     ) -> Option<ReplicatedCall> {
-        // Software of an older layout cannot take over what has sizes.
+        // Software with an older layout version cannot read transactions that carry sizes.
         let sized = self.ledger.layout_version() >= SIZES_LAYOUT;
         let protections = self.ledger.recovery(now).protections;
         let mut bounds: Vec<i64> = protections.iter().map(|it| it.last_local_id).collect();
@@ -131,7 +137,8 @@ impl Core {
             match self.next_id(sequence::DELETED_TRANSACTION_ID) {
                 Some(id) => ids.push(id),
                 None => {
-                    // Ids must not be lost while waiting for more.
+                    // Put back the ids taken so far, so that they are not lost while waiting for
+                    // the next batch.
                     for id in ids {
                         self.ids.add(sequence::DELETED_TRANSACTION_ID, id..=id);
                     }
@@ -157,7 +164,8 @@ impl Core {
         Some(ReplicatedCall::AddTransactions { transactions, summary: sized.then_some(summary) })
     }
 
-    /// Removes blocks from their transactions. The rest of a transaction keeps its id, by which protections cover it.
+    /// Cancels the deletion of the `kept` blocks by removing them from their transactions. The rest
+    /// of a transaction keeps its id, by which backup protections cover it.
     pub(crate) fn plan_cancellation(&mut self, kept: &[KeptBlocks]) -> Vec<ReplicatedCall> {
         let (mut totals, mut rests, mut ids) = (self.deletion_totals(), Vec::new(), Vec::new());
         for KeptBlocks { transaction: id, local_ids } in kept {
@@ -198,14 +206,16 @@ impl Core {
         self.deletion.totals.unwrap_or(*self.ledger.deleted.summary())
     }
 
-    /// One round: sends what datanodes can take, forgets what needs no deletion any more.
+    /// Runs one round of block deletion: sends transactions to the datanodes that can accept them,
+    /// and removes those that are finished or obsolete.
     pub fn delete_blocks(&mut self, now: Millis) {
         let waiting = self.safe_mode.waits_after_exit(now, self.rules.wait_after_safe_mode_ms);
         let recovery = self.ledger.recovery(now);
         if self.leader_term.is_none() || waiting || !recovery.holds.is_empty() {
             return;
         }
-        // At the limit, only transactions that have begun go on; they make room.
+        // At the limit on tracked acknowledgements, only partly acknowledged transactions proceed;
+        // finishing them frees entries.
         let is_at_limit = self.deletion.acknowledged.len() >= self.rules.deletion_acks_max;
         let nodes: FxHashMap<DatanodeId, usize> = self.deleting_nodes();
         let per_node = self.blocks_per_node(nodes.len());
@@ -263,7 +273,8 @@ impl Core {
                 list.push(transaction.clone());
             }
         }
-        // Cut short: the next round goes on here; else it begins anew.
+        // If a limit ended this round, the next one continues here; otherwise it starts from the
+        // beginning.
         let cut_short = budget == 0 || seen == TRANSACTIONS_PER_ROUND_MAX;
         self.deletion.cursor = if cut_short { last } else { 0 };
         for (node, (_, transactions)) in plan {
@@ -273,7 +284,7 @@ impl Core {
         self.close_mostly_deleted(now);
     }
 
-    /// Datanodes that may get deletions, with what waits for them already.
+    /// Returns the healthy datanodes whose queues can take another deleteBlocks command.
     fn deleting_nodes(&self) -> FxHashMap<DatanodeId, usize> {
         let free = |node: &&Node| {
             node.health == NodeHealth::Healthy
@@ -292,8 +303,8 @@ impl Core {
         }
     }
 
-    /// The datanodes with replicas; `None` when the container is short of replicas, or one is being made (it may come from before
-    /// the deletion).
+    /// Returns the datanodes that must delete the container's blocks. `None` if the container is
+    /// under-replicated or being replicated, since the new replica may predate the deletion.
     fn deletion_targets(&self, container: &Container) -> Option<SmallVec<[DatanodeId; 3]>> {
         let is_short = container.replicas.len() < container.replication.required_nodes();
         if is_short && !is_beyond_reconstruction(container) || self.is_being_copied(container.id) {
@@ -338,7 +349,8 @@ impl Core {
         }
     }
 
-    /// What became of commands: deletions of blocks, and replications that failed.
+    /// Processes a datanode's command status report: acknowledged block deletions, failed
+    /// replications and finished repairs.
     pub(crate) fn take_command_status(
         &mut self,
         node: DatanodeId,
@@ -383,7 +395,8 @@ impl Core {
         self.finish_transactions(done);
     }
 
-    /// Notes a confirmation; true when it was the last one missing.
+    /// Records a datanode's acknowledgement of a deletion transaction. Returns true if the
+    /// transaction can now be removed.
     fn acknowledge(&mut self, id: i64, node: DatanodeId) -> bool {
         let Some(transaction) = self.ledger.deleted.get(id) else { return false };
         let container = ContainerId(transaction.container_id.max(0).cast_unsigned());
@@ -399,7 +412,8 @@ impl Core {
         if !acknowledged.contains(&node) {
             acknowledged.push(node);
         }
-        // While a replica is being made, the next rounds ask its datanode, or find that nobody is left to ask.
+        // During a replication there are no targets. Later rounds send the transaction to the new
+        // replica, or find that all have acknowledged it.
         let targets = self.deletion_targets(container);
         targets.is_some_and(|targets| self.deletion.is_acknowledged_by(id, &targets))
             && is_fully_replicated(container)
@@ -431,7 +445,8 @@ fn is_beyond_reconstruction(container: &Container) -> bool {
         && indexes.len() < ec.data as usize
 }
 
-/// Whether the container is closed, and enough of its replicas have all that it was closed with.
+/// Whether the container is closed and has the required number of CLOSED replicas that have reached
+/// its sequence id.
 fn is_fully_replicated(container: &Container) -> bool {
     let is_complete = |replica: &&Replica| {
         replica.state == ReplicaState::Closed
@@ -442,7 +457,8 @@ fn is_fully_replicated(container: &Container) -> bool {
             >= container.replication.required_nodes()
 }
 
-/// Not confirmed, and not under way for less than the timeout.
+/// Whether a transaction must be sent to a datanode: it is not acknowledged, and was never sent or
+/// has timed out.
 fn needs_sending(
     deletion: &Deletion,
     id: i64,

@@ -1,4 +1,5 @@
-//! Ids, taken from the log in batches and handed out from memory (`SequenceIdGenerator`).
+//! Id allocation. The leader reserves ids in batches through the Raft log and assigns them from
+//! memory (`SequenceIdGenerator`).
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -17,30 +18,31 @@ pub struct IdStock {
     passed: BTreeMap<String, i64>,
 }
 
-/// Beyond any container that a cluster will ever have: a datanode that reports such an id is mistaken.
+/// An upper bound that no real container id reaches. A higher id in a datanode's report is treated
+/// as invalid.
 const CONTAINER_ID_MAX: u64 = 1 << 48;
 
 impl IdStock {
-    /// A container with this id exists.
+    /// Records that a container with this id exists, so that no id up to it is assigned again.
     pub(crate) fn pass_container(&mut self, id: ContainerId) {
         if id.0 <= CONTAINER_ID_MAX {
             self.pass(sequence::CONTAINER_ID, id.0.cast_signed());
         }
     }
 
-    /// No id up to `last` is handed out any more.
+    /// Marks all ids of the sequence `name` up to `last` as used.
     pub(crate) fn pass(&mut self, name: &str, last: i64) {
         if last > self.passed(name) {
             self.passed.insert(name.to_owned(), last);
         }
     }
 
-    /// Gives up the rest of the batches of a sequence.
+    /// Discards the unused ids in the reserved batches of a sequence.
     pub(crate) fn discard(&mut self, name: &str) {
         self.batches.remove(name);
     }
 
-    /// Ids up to this one are in use.
+    /// Returns the highest id of the sequence that is marked as used.
     fn passed(&self, name: &str) -> i64 {
         self.passed.get(name).copied().unwrap_or(0)
     }
@@ -82,8 +84,8 @@ impl IdStock {
 }
 
 impl Core {
-    /// The next id of a sequence; `None` until a batch has come. The next batch is ordered when a
-    /// quarter is left, so that nobody waits for the log while ids are used steadily.
+    /// Returns the next id of a sequence; `None` until a batch is reserved. The next batch is
+    /// proposed when a quarter is left, so that steady allocation never waits for the Raft log.
     pub fn next_id(&mut self, name: &str) -> Option<i64> {
         let id = self.ids.take(name);
         if self.ids.left(name) < self.rules.id_batch / 4 {

@@ -1,4 +1,4 @@
-//! Blocks: handed out to writers, and taken back.
+//! Block allocation for writers, id sequences, and block deletion.
 
 mod allocate;
 mod deletion;

@@ -1,6 +1,6 @@
-//! Space in open containers comes back, too. Datanodes free blocks of closed containers only, and nobody
-//! closes a container that does not fill up: so one that mostly holds deleted blocks is closed here, and its
-//! writers get another.
+//! Reclaims the space of deleted blocks in open containers. Datanodes delete blocks only in closed
+//! containers, and a container that never fills up would stay open. So SCM closes one that mostly
+//! holds deleted blocks, and its writers get another.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,22 +10,25 @@ use hdds_types::{ContainerId, ReplicationConfig};
 use crate::ledger::Container;
 use crate::{Core, Millis};
 
-/// Containers closed for this reason in one round of block deletion: writers must not run out of them.
+/// The maximum containers closed to reclaim space in one round of block deletion, so that writers
+/// do not run out of open containers.
 const CLOSED_PER_ROUND_MAX: usize = 4;
-/// A container that gives back less than this share of its full size counts as small…
+/// Closing a container counts as a small gain if it frees less than 1/`SMALL_SHARE` of the
+/// container size.
 const SMALL_SHARE: u64 = 20;
-/// …and so many small ones are closed in an hour: each stays behind as an empty container.
+/// The maximum containers closed per hour for a small gain, since each remains as an empty
+/// container.
 const SMALL_PER_HOUR_MAX: usize = 12;
-/// Fewer deleted bytes than this close no container in which most blocks are in use.
+/// The minimum deleted bytes for closing a container in which most blocks are still in use.
 const DELETED_BYTES_MIN: u64 = 1 << 20;
 const HOUR_MS: Millis = 3_600_000;
 
 /// Deletions that wait for open containers to close.
 #[derive(Default)]
 pub(super) struct Reclaim {
-    /// By container, as far as the transactions were looked at.
+    /// The pending deletions of each open container, from the transactions scanned so far.
     waiting: BTreeMap<ContainerId, Waiting>,
-    /// When small containers were closed during the last hour.
+    /// The times within the last hour at which containers were closed for a small gain.
     small: VecDeque<Millis>,
 }
 
@@ -36,19 +39,21 @@ struct Waiting {
 }
 
 impl Reclaim {
-    /// The transactions are gone through from the start again.
+    /// Clears the counts, because the scan of deletion transactions starts from the beginning
+    /// again.
     pub(super) fn restart(&mut self) {
         self.waiting.clear();
     }
 
-    /// A transaction whose container is open.
+    /// Counts the blocks and bytes of a deletion transaction whose container is open.
     pub(super) fn add(&mut self, id: ContainerId, transaction: &DeletedBlocksTransaction) {
         let waiting = self.waiting.entry(id).or_default();
         waiting.blocks += transaction.local_id.len() as u64;
         waiting.bytes += transaction.total_size_per_replica.unwrap_or(0);
     }
 
-    /// Whether a container that gives back `bytes` may be closed now.
+    /// Whether a container may be closed now to free `bytes`. A small gain counts against the
+    /// hourly limit.
     fn allows(&mut self, bytes: u64, container_bytes: u64, now: Millis) -> bool {
         if bytes >= container_bytes / SMALL_SHARE {
             return true;
@@ -64,13 +69,14 @@ impl Reclaim {
     }
 }
 
-/// Enough of what an open container holds is deleted, by blocks or by bytes.
+/// Whether at least `share` of an open container's blocks or bytes are waiting for deletion.
 fn is_mostly_deleted(container: &Container, waiting: Waiting, share: f64) -> bool {
     let by_blocks = waiting.blocks as f64 >= share * container.blocks_max().max(1) as f64;
-    // Only reports know the bytes. One that counts less than what is deleted is too old to judge by.
+    // The used bytes come only from replica reports. A report with fewer bytes than are deleted is
+    // out of date.
     let used = container.replicas.iter().map(|replica| replica.used_bytes);
     let reported = match container.replication {
-        // Its replicas differ in size, and a transaction has the mean.
+        // EC replicas differ in size, and a transaction carries the mean size per replica.
         ReplicationConfig::Ec(ec) => {
             used.fold(0, u64::saturating_add) / u64::from(ec.data + ec.parity)
         }
@@ -87,7 +93,8 @@ fn is_mostly_deleted(container: &Container, waiting: Waiting, share: f64) -> boo
 }
 
 impl Core {
-    /// Closes open containers that mostly hold deleted blocks, those that give back most first.
+    /// Closes open containers that mostly hold deleted blocks, starting with those that free the
+    /// most space.
     pub(super) fn close_mostly_deleted(&mut self, now: Millis) {
         let share = self.rules.close_deleted_share;
         let ripe = self.deletion.reclaim.waiting.iter().filter_map(|(id, waiting)| {

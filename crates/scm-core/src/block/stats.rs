@@ -4,35 +4,35 @@ use std::collections::BTreeMap;
 
 use hdds_types::DatanodeId;
 
-/// What became of deletion transactions.
+/// Counters of block deletion transactions.
 #[derive(Clone, Default, Debug)]
 pub struct DeletionStats {
     /// Transactions proposed for the deleted block log.
     pub created: u64,
-    /// Transactions proposed for removal from it.
+    /// Transactions proposed for removal from the deleted block log.
     pub completed: u64,
     /// Times that a round skipped a transaction, because its container was open or lacked replicas.
     pub skipped: u64,
-    /// The commands of each datanode.
+    /// The deletion counters of each datanode.
     pub datanodes: BTreeMap<DatanodeId, DatanodeDeletionStats>,
 }
 
-/// The deletion commands of one datanode.
+/// Counters of the deleteBlocks commands of one datanode.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct DatanodeDeletionStats {
-    /// Commands queued for it.
+    /// The number of deleteBlocks commands queued for the datanode.
     pub commands_sent: u64,
-    /// Commands that it has executed.
+    /// The number of deleteBlocks commands that the datanode has executed.
     pub commands_succeeded: u64,
-    /// Commands that it has reported as failed.
+    /// The number of deleteBlocks commands that the datanode has reported as failed.
     pub commands_failed: u64,
     /// Commands that repeat a transaction whose acknowledgement timed out.
     pub commands_timed_out: u64,
     /// Transactions in the commands sent.
     pub transactions_sent: u64,
-    /// Transactions that it has recorded.
+    /// The number of deletion transactions that the datanode has recorded.
     pub transactions_succeeded: u64,
-    /// Transactions that it has failed to record.
+    /// The number of deletion transactions that the datanode has failed to record.
     pub transactions_failed: u64,
     /// Blocks in the commands sent.
     pub blocks_sent: u64,

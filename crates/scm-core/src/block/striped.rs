@@ -14,7 +14,8 @@ use crate::node::Node;
 use crate::placement::{Candidate, Wanted, scatter};
 use crate::{Core, Millis, ScmError};
 
-/// Of so many datanodes in equally suitable racks, the one with the fewest pipelines per volume is taken.
+/// How many datanodes in equally suitable racks are compared for each member of an EC pipeline. The
+/// one with the fewest pipelines per volume is chosen.
 const MEMBERS_COMPARED: usize = 4;
 
 impl Core {
@@ -50,7 +51,8 @@ impl Core {
         Ok(())
     }
 
-    /// The container of a random open pipeline. Excluded datanodes and pipelines are used only if there can be no others.
+    /// Chooses the container of a random open EC pipeline. Excluded datanodes and pipelines are
+    /// used only if there is no alternative.
     pub(super) fn writable_ec_container(
         &mut self,
         request: &BlockRequest,
@@ -78,7 +80,8 @@ impl Core {
             }
             kept += 1;
         }
-        // As in Java Ozone there may be as many as datanodes, so that any one of those can be avoided.
+        // As in Java Ozone, there may be as many EC pipelines as datanodes, so that a client can
+        // exclude any one datanode.
         let may_add = kept < self.nodes.len().max(2 * self.ec_pipeline_limit(replication));
         if is_coming || may_add && self.add_ec_pipeline(request, now) {
             return Err(Allocation::Wait(format!("creating a {replication} pipeline")));
@@ -96,7 +99,8 @@ impl Core {
         Err(Allocation::NoPipeline(no_container(request, cause)))
     }
 
-    /// `Choice::None` if the pipeline has served its purpose, or cannot.
+    /// Returns the single container of an EC pipeline, or proposes it for a new pipeline.
+    /// `Choice::None` if the container is full or closed, or a member is unusable.
     fn ec_container(&mut self, id: PipelineId, request: &BlockRequest, now: Millis) -> Choice {
         let Some(pipeline) = self.ledger.pipeline(id) else { return Choice::None };
         let is_usable = |member: &_| self.nodes.get(*member).is_some_and(Node::is_usable);
@@ -126,7 +130,8 @@ impl Core {
         (replicas / replication.required_nodes()).max(self.rules.ec_pipelines_min).max(1)
     }
 
-    /// Proposes a pipeline without the excluded datanodes. True if one is on its way.
+    /// Proposes an EC pipeline without the excluded datanodes. Returns true if a pipeline is being
+    /// created.
     fn add_ec_pipeline(&mut self, request: &BlockRequest, now: Millis) -> bool {
         if self.is_pipeline_coming(request.replication) {
             return true;
@@ -150,13 +155,14 @@ impl Core {
         if members.len() < count {
             return false;
         }
-        // Healthy reads go to the data replicas only, and small blocks to the first.
+        // Shuffle to spread load: healthy reads go only to the data replicas, and small blocks to
+        // the first.
         self.rng.shuffle(&mut members);
         self.propose_pipeline(request.replication, &members, None, now);
         true
     }
 
-    /// A container takes no more blocks.
+    /// Closes the EC pipeline of a container that accepts no more blocks.
     pub(crate) fn close_ec_pipeline_of(&mut self, id: ContainerId, now: Millis) {
         let pipeline = self.ledger.container(id).and_then(|it| self.ledger.pipeline(it.pipeline?));
         if let Some(pipeline) = pipeline.filter(|it| is_open_ec(it)) {
@@ -164,7 +170,8 @@ impl Core {
         }
     }
 
-    /// A member that has not registered with this SCM never becomes stale, and no Raft group notices that it is gone.
+    /// Whether an open EC pipeline has a member that has not registered with this leader within the
+    /// stale interval. Such a datanode never becomes stale, and no Raft group notices its absence.
     pub(crate) fn lacks_ec_member(&self, pipeline: &Pipeline, now: Millis) -> bool {
         is_open_ec(pipeline)
             && now.saturating_sub(self.leads_since) >= self.rules.stale_after_ms

@@ -1,4 +1,5 @@
-//! Which container takes the next block (`ContainerManagerImpl.getMatchingContainer`).
+//! Chooses the container for the next block, and creates containers on pipelines
+//! (`ContainerManagerImpl.getMatchingContainer`).
 
 use hdds_proto::block::Status;
 use hdds_proto::hdds::ContainerInfoProto;
@@ -11,17 +12,18 @@ use crate::{Core, Millis, ReplicatedCall, ScmError, convert};
 /// The outcome of looking for a container.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Choice {
-    /// This one has room.
+    /// This container has free space for the block.
     Container(ContainerId),
-    /// One is being made: try again when the state has changed.
+    /// A container is being created. Retry when the state has changed.
     Coming,
-    /// The pipeline cannot take one.
+    /// The pipeline has no usable container and cannot get a new one.
     None,
 }
 
 impl Core {
-    /// A container of the pipeline with room for `size` bytes, the next after the one used last. Another
-    /// is ordered in the background while there are fewer than allowed, so that blocks spread.
+    /// Chooses, round-robin, a container of the pipeline with free space for `size` bytes. While
+    /// the pipeline is below its limit of open containers, another is created in the background to
+    /// spread the blocks.
     pub fn choose_container(
         &mut self,
         pipeline: PipelineId,
@@ -55,7 +57,8 @@ impl Core {
         let chosen = next.or(first);
 
         let limit = self.open_container_limit(pipeline);
-        // One for each of its disks at once: else all writers that begin together would share the first, and one disk.
+        // Create one container per disk at once. Otherwise all writers that start together would
+        // share the first container, and one disk.
         let disks = limit.div_ceil(self.rules.containers_per_owner.max(1));
         let (below_limit, wanted) = (count < limit, disks.saturating_sub(count).max(1));
         let proposed = (below_limit || chosen.is_none())
@@ -89,7 +92,8 @@ impl Core {
                 }))
     }
 
-    /// Proposes up to so many new containers on a pipeline. True when one is on its way.
+    /// Proposes up to `count` new containers on a pipeline. Returns true if a container is being
+    /// created.
     pub(crate) fn propose_containers(
         &mut self,
         pipeline: PipelineId,
@@ -103,7 +107,8 @@ impl Core {
         if !self.has_space_for_container(pipeline, now) {
             return false;
         }
-        // Without an id in stock the batch that was just ordered brings the caller back.
+        // If no id is left, the caller retries once the batch that `next_id` has proposed is
+        // applied.
         let mut proposed = 0;
         while proposed < count
             && self.has_space_for_container(pipeline, now)
@@ -121,7 +126,7 @@ impl Core {
         true
     }
 
-    /// Every member has room for one more container.
+    /// Whether every member of the pipeline has free space for one more container.
     fn has_space_for_container(&self, pipeline: PipelineId, now: Millis) -> bool {
         let Some(record) = self.ledger.pipeline(pipeline) else { return false };
         let forget_before = now.saturating_sub(self.rules.pending_container_ms);
@@ -132,7 +137,7 @@ impl Core {
         })
     }
 
-    /// Notes that the members will need room for this container.
+    /// Reserves space for a new container on each member of the pipeline.
     fn reserve(&mut self, pipeline: PipelineId, id: i64, now: Millis) {
         let Some(record) = self.ledger.pipeline(pipeline) else { return };
         let forget_before = now.saturating_sub(self.rules.pending_container_ms);
@@ -144,7 +149,8 @@ impl Core {
         }
     }
 
-    /// The container gets no more blocks: if it was never written, it needs no space.
+    /// Releases the space reserved for a container that gets no more blocks: if it was never
+    /// written, it needs none.
     pub(crate) fn release_reservation(&mut self, id: ContainerId) {
         let pipeline = self.ledger.container(id).and_then(|container| container.pipeline);
         let Some(record) = pipeline.and_then(|id| self.ledger.pipeline(id)) else { return };
@@ -155,11 +161,11 @@ impl Core {
         }
     }
 
-    /// A container on any open pipeline of a replication, for a caller who replicates the call itself.
-    /// `None`: an id or a pipeline was ordered, try again when the state has changed.
+    /// Plans a new container on a random open pipeline; the caller replicates the returned call.
+    /// `None` if an id batch or a pipeline must be created first: retry when the state has changed.
     ///
     /// # Errors
-    /// There is no pipeline and none can be made.
+    /// SCM is in safe mode, the config is EC, or no pipeline exists and none can be created.
     pub fn plan_container(
         &mut self,
         replication: ReplicationConfig,
@@ -170,7 +176,7 @@ impl Core {
             return Err(ScmError::new(Status::SafeModeException, text));
         }
         if let ReplicationConfig::Ec(_) = replication {
-            // Each comes with its own pipeline, when blocks are allocated.
+            // EC containers are created only during block allocation, each with its own pipeline.
             return Err((&PlacementError::Unsupported(replication)).into());
         }
         let open: Vec<PipelineId> = self
@@ -224,8 +230,8 @@ impl Core {
         })))
     }
 
-    /// Open containers per owner: by the member with the fewest volumes
-    /// (`PipelineManagerImpl.openContainerLimit`).
+    /// Returns the pipeline's limit of open containers per owner, set by the member with the fewest
+    /// volumes (`PipelineManagerImpl.openContainerLimit`).
     pub(super) fn open_container_limit(&self, pipeline: PipelineId) -> u64 {
         let Some(record) = self.ledger.pipeline(pipeline) else { return 1 };
         let limits = self.limits();

@@ -1,5 +1,5 @@
-//! Closing a container (`CloseContainerEventHandler`): first no new blocks, then time for writers to
-//! finish, then the word to its datanodes.
+//! Closes containers (`CloseContainerEventHandler`). SCM stops allocating blocks, waits for writers
+//! to finish, and then sends close commands to the datanodes.
 
 use std::cmp::Reverse;
 
@@ -9,12 +9,15 @@ use crate::ledger::{Container, ReplicaState};
 use crate::node::{Command, NodeIndex};
 use crate::{Core, Millis, ReplicatedCall};
 
-/// Containers told to close in one turn of the service; the rest in the next.
+/// The maximum containers that get close commands in one run of the service. The rest follow in the
+/// next run.
 const CLOSES_PER_TURN_MAX: usize = 10_000;
 
-/// Turns of resending after which a container without any copy counts as never made.
+/// The number of resend intervals after which a CLOSING container without any reported replica
+/// counts as never created.
 const PHANTOM_TURNS: u64 = 5;
-/// By then every member of an erasure-coded pipeline has reported the replica that the first write creates.
+/// The time within which every member of an erasure-coded pipeline should have reported the replica
+/// that the first write creates.
 const FIRST_WRITE_TIMEOUT_MS: Millis = 5 * 60_000;
 
 impl Core {
@@ -30,7 +33,8 @@ impl Core {
         closing.filter(is_degraded).count()
     }
 
-    /// Somebody wants this container closed: a full copy, a failing pipeline, an operator.
+    /// Starts closing a container, for example because a replica is full, its pipeline failed, or
+    /// an operator requested it.
     pub fn close_container(&mut self, id: ContainerId, now: Millis) {
         if self.leader_term.is_none() {
             return;
@@ -46,8 +50,8 @@ impl Core {
         }
     }
 
-    /// Gives writers of a CLOSING container time to finish. A second wish during that time is nothing
-    /// new.
+    /// Schedules the close commands of a CLOSING container after a grace period for its writers, or
+    /// at once for a surplus container. A repeated request does not extend the period.
     pub(crate) fn lease(&mut self, id: ContainerId, now: Millis) {
         if self.surplus.remove(&id) {
             self.closing.insert(id, now + self.rules.close_resend_ms);
@@ -56,10 +60,12 @@ impl Core {
         self.closing.entry(id).or_insert(now + self.rules.close_wait_ms);
     }
 
-    /// These datanodes get one more pipeline than they were meant to: the others close the fullest of their containers, down to the
-    /// share that each has now. Then every container takes as much as any other, and disks with equally many are equally busy.
+    /// Closes surplus containers when `members` get an additional pipeline. Their existing
+    /// pipelines close their fullest containers, down to the new limit. Then all containers get
+    /// equal traffic, and disks with equally many containers are equally busy.
     ///
-    /// Writers get no time to finish, as when a container is full: a datanode must know before it chooses disks for the new ones.
+    /// Writers get no grace period, as when a container is full: a datanode must see the close
+    /// before it chooses disks for the new containers.
     pub(crate) fn close_surplus_containers(&mut self, members: &[NodeIndex], now: Millis) {
         let members = members.iter().filter_map(|member| self.nodes.id(*member));
         let pipelines = members.flat_map(|member| self.ledger.pipelines_of(member));
@@ -80,7 +86,8 @@ impl Core {
         }
     }
 
-    /// Tells datanodes to close containers whose time is up; again after a while, until they did.
+    /// Sends close commands for the CLOSING containers whose grace period has ended, and resends
+    /// them until the containers are closed.
     pub fn close_expired_containers(&mut self, now: Millis) {
         if self.leader_term.is_none() || self.safe_mode.is_active() {
             return;
@@ -128,8 +135,8 @@ impl Core {
         incomplete.map(|container| container.id).collect()
     }
 
-    /// A container that no datanode ever reported: no replica will close
-    /// (`ClosingContainerHandler`).
+    /// Marks a CLOSING container as CLOSED if no datanode has ever reported it, since no replica
+    /// will close (`ClosingContainerHandler`). Returns true if it does so.
     fn close_phantom(&mut self, id: ContainerId, now: Millis) -> bool {
         let Some(container) = self.ledger.container(id) else { return false };
         let age = self.time_in_state(container, now);
@@ -146,7 +153,8 @@ impl Core {
         true
     }
 
-    /// To the members of the pipeline, or to whoever holds a copy when it is gone.
+    /// Sends a close command to the members of the container's pipeline or, if the pipeline is
+    /// removed, to the datanodes with open replicas.
     fn send_close(&mut self, id: ContainerId, now: Millis) {
         let Some(container) = self.ledger.container(id) else { return };
         let force = !matches!(container.replication, ReplicationConfig::Ratis(_));

@@ -1,4 +1,4 @@
-//! Containers: made on open pipelines, filled, closed, read.
+//! Container management: creation on open pipelines, replica reports, closing and reconciliation.
 
 mod allocate;
 mod close;

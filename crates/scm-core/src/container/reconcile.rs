@@ -1,4 +1,5 @@
-//! Lets the datanodes that hold a container compare their copies (`ReconcileContainerEventHandler`).
+//! Reconciliation on an operator's request: datanodes compare and repair their replicas of a
+//! container (`ReconcileContainerEventHandler`).
 
 use hdds_types::{ContainerId, ContainerState, ReplicationConfig};
 
@@ -11,15 +12,17 @@ use crate::node::Command;
 pub enum NotComparable {
     /// There is no such container.
     Unknown,
-    /// In words.
+    /// The container's state does not allow the request, for the reason in the message.
     Because(String),
 }
 
 impl Core {
-    /// Tells each datanode that holds a copy about the others.
+    /// Sends each datanode with a replica of the container a reconcile command that lists its
+    /// peers.
     ///
     /// # Errors
-    /// Why not.
+    /// The container is unknown, not closed, erasure-coded or RATIS/ONE, or has no replicas or an
+    /// open one.
     pub fn reconcile_container(&mut self, id: ContainerId) -> Result<(), NotComparable> {
         let container = self.ledger.container(id).ok_or(NotComparable::Unknown)?;
         let (state, replication) = (container.state, container.replication);

@@ -1,4 +1,5 @@
-//! Datanodes report their copies of containers (`AbstractContainerReportHandler` and its heirs).
+//! Processes the container replica reports of datanodes (`AbstractContainerReportHandler` and its
+//! subclasses).
 
 use hdds_proto::hdds::{ContainerReplicaProto, ContainerReportsProto};
 use hdds_types::{
@@ -11,12 +12,13 @@ use crate::node::NodeIndex;
 use crate::replication::DeleteReason;
 use crate::{Core, Millis, ReplicatedCall};
 
-/// Replicas of a full report taken in under one lock, so that allocations get their turn in between.
+/// The number of replicas of a full report that are processed while SCM's lock is held, so that
+/// block allocations can run in between.
 pub const REPLICAS_PER_STEP: usize = 64;
 
 impl Core {
-    /// All copies of a datanode are about to be reported: those that are not `named` are gone. Follow
-    /// with [`Self::take_replicas`], in pieces if there are many.
+    /// Begins processing a datanode's full container report by removing its replicas that are not
+    /// in `named`. Follow with [`Self::take_replicas`], in batches if there are many.
     pub fn drop_unnamed_replicas(&mut self, id: DatanodeId, named: &FxHashSet<ContainerId>) {
         let Some(node) = self.nodes.get(id) else { return };
         let index = node.index;
@@ -54,8 +56,9 @@ impl Core {
         lost
     }
 
-    /// Only a closed container is re-replicated, and an idle pipeline does not notice that a member has lost a replica. The
-    /// pipeline closes too: if that member leads it, the close would never be submitted.
+    /// Closes an open container that has lost a replica. Only a closed container is re-replicated,
+    /// and an idle pipeline does not notice the loss. The pipeline closes too: if the affected
+    /// member leads it, the close would never be submitted.
     fn close_after_replica_loss(&mut self, id: ContainerId) {
         let Some(container) = self.ledger.container(id) else { return };
         if container.state == ContainerState::Open && self.leader_term.is_some() {
@@ -71,7 +74,7 @@ impl Core {
         }
     }
 
-    /// Copies of a datanode, some or all.
+    /// Processes replicas from a datanode's incremental or full container report.
     pub fn take_replicas(&mut self, id: DatanodeId, report: &[ContainerReplicaProto], now: Millis) {
         let Some(index) = self.nodes.get(id).map(|node| node.index) else { return };
         for replica in report {
@@ -80,7 +83,7 @@ impl Core {
         self.evaluate_safe_mode(now);
     }
 
-    /// Forgets a copy.
+    /// Removes the record of a container's replica on a datanode.
     pub(crate) fn drop_replica(&mut self, container: ContainerId, node: NodeIndex) {
         if let Some(container) = self.ledger.container_mut(container) {
             container.replicas.retain(|replica| replica.node != node);
@@ -104,7 +107,8 @@ impl Core {
             self.take_unknown_container((node, index), container, report, now);
             return;
         }
-        // A state that only newer datanodes know: the copy is there, and nothing follows from it.
+        // A state that only newer datanodes know is recorded as INVALID: the replica exists, but
+        // triggers no container event.
         let known_state = ReplicaState::from_wire(report.state);
         let state = known_state.unwrap_or(ReplicaState::Invalid);
         if state == ReplicaState::Deleted {
@@ -118,7 +122,8 @@ impl Core {
             || known.state == ContainerState::Closed && replica.state == ReplicaState::Closed;
         let is_corruption = state == ReplicaState::Unhealthy
             && known.replica(index).is_some_and(|before| before.state != state);
-        // It was reconciled, or its datanode serves a second replica in its place.
+        // The replica may have deleted blocks again if it was reconciled, or if its datanode now
+        // serves another replica in its place.
         let may_have_deleted_blocks = known.replica(index).is_some_and(|before| {
             replica.keys > before.keys || replica.delete_transaction < before.delete_transaction
         });
@@ -135,7 +140,8 @@ impl Core {
         }
         let (event, sequence) =
             (known_state.and_then(|_| event_for(known, &replica)), known.sequence);
-        // The next leader must know both, even if these datanodes never report to it.
+        // The next leader must know that a replica was reported, and the sequence id, even if these
+        // datanodes never report to it.
         let must_persist = match known.state {
             ContainerState::Open | ContainerState::Closing => !was_reported,
             _ => sequence > sequence_before,
@@ -163,16 +169,17 @@ impl Core {
             self.cannot_send(container, index);
             self.forget_repair(container, index);
         }
-        // Until everybody has reported, a sound copy says nothing about the container: all are looked at then.
+        // In safe mode not all datanodes have reported, so a healthy replica triggers no check. All
+        // containers are checked afterwards.
         let is_news = has_changed && !self.safe_mode.is_active();
         if is_news || !is_at_rest {
             self.suspect(container, Some(index));
         }
     }
 
-    /// A copy of a container that the tables do not know. Its id is in use, whatever the tables say: they may
-    /// be lost, or older than the datanodes. So it is not given out again, and the copy stays unless the
-    /// operator wants such copies deleted and this cluster has older containers on record.
+    /// Handles a replica of a container that is not in `scm.db`. The database may be lost or older
+    /// than the datanodes, so the id is never assigned again. The replica is kept, unless the
+    /// operator wants such replicas deleted and the database has older containers.
     fn take_unknown_container(
         &mut self,
         (node, index): (DatanodeId, NodeIndex),
@@ -240,7 +247,8 @@ impl Core {
     }
 }
 
-/// What a replica's state means for the container (`updateContainerState`). One that is behind moves nothing on.
+/// Returns the life cycle event that a replica's state implies for its container
+/// (`updateContainerState`). A replica that is behind does not make the container CLOSED.
 fn event_for(container: &Container, replica: &Replica) -> Option<ContainerEvent> {
     use ContainerState as S;
     let is_partial = match container.replication {
@@ -258,7 +266,7 @@ fn event_for(container: &Container, replica: &Replica) -> Option<ContainerEvent>
     }
 }
 
-/// The containers that a full report names.
+/// Returns the ids of the containers in a full container report.
 pub fn named_containers(report: &ContainerReportsProto) -> FxHashSet<ContainerId> {
     report.reports.iter().filter_map(container_id).collect()
 }

@@ -1,7 +1,8 @@
-//! One call, applied: the state changes, and the rows that say so join the batch.
+//! Applies committed Raft log entries: updates the in-memory state and adds the changed rows to a
+//! write batch.
 //!
-//! Deterministic but for `now`, which Java takes from each SCM's own clock as well: it only stamps
-//! when a container came to its state.
+//! Apply is deterministic except for `now`, which only records when a container or pipeline entered
+//! its state. Java Ozone also takes that time from each SCM's own clock.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,7 @@ impl Ledger {
     /// Applies a committed call.
     ///
     /// # Errors
-    /// The state does not allow it; nothing has changed then.
+    /// The current state does not allow the call. Nothing is changed in that case.
     pub fn apply(
         &mut self,
         call: &ReplicatedCall,
@@ -106,7 +107,7 @@ impl Ledger {
                 }
                 Ok(Answer::Void)
             }
-            // Keys are in no table.
+            // Secret keys are not stored in any table.
             ReplicatedCall::UpdateKeys(_) | ReplicatedCall::WithoutEffect(_) => Ok(Answer::Void),
         }
     }
@@ -143,8 +144,8 @@ impl Ledger {
         Ok(Answer::Void)
     }
 
-    /// The record as sent, but what this SCM has observed stays. Owner and replication config change only in an adopted container,
-    /// which has no pipeline.
+    /// Updates a container's record from `info`, and keeps what this SCM has observed. Owner and
+    /// replication config change only in an adopted container, which has no pipeline.
     fn replace_container(
         &mut self,
         info: &ContainerInfoProto,
@@ -169,13 +170,13 @@ impl Ledger {
         let after = container.replication;
         self.count(state, before, false);
         self.count(state, after, true);
-        // Safe mode does not wait for it any more.
+        // Safe mode no longer waits for a suppressed container.
         self.deleted_now.iter_mut().filter(|_| sent.suppressed).for_each(|ids| ids.push(sent.id));
         Ok(Answer::Void)
     }
 
-    /// An event for a container that is not there has no effect, as on the Java side; nor has one
-    /// whose aim is reached.
+    /// Applies a life cycle event to a container. As in Java Ozone, the event has no effect if the
+    /// container is unknown or has already reached the target state.
     fn update_container(
         &mut self,
         id: ContainerId,
@@ -217,7 +218,8 @@ impl Ledger {
         Ok(Answer::Void)
     }
 
-    /// To `to`, wherever it was; keeps counts and indexes right.
+    /// Sets a container's state without validating the transition, and updates the counts and
+    /// indexes.
     fn move_container(
         &mut self,
         id: ContainerId,
@@ -247,7 +249,8 @@ impl Ledger {
         }
     }
 
-    /// Transactions, and with each container the highest that concerns it.
+    /// Stores deletion transactions, and records in each container the highest transaction id that
+    /// concerns it.
     fn add_transactions(&mut self, transactions: &[DeletedBlocksTransaction], batch: &mut Batch) {
         let mut touched = BTreeSet::new();
         for transaction in transactions {
@@ -318,7 +321,7 @@ impl Ledger {
     ) -> Result<Answer, Rejection> {
         let pipeline =
             self.pipelines.get_mut(&id).ok_or_else(|| Rejection::pipeline_not_found(id))?;
-        // A pipeline that is closed stays closed, even if an "open" was under way.
+        // A closed pipeline stays closed, even if an entry that opens it was still in flight.
         if pipeline.state != PipelineState::Closed && pipeline.state != state {
             if state == PipelineState::Closed {
                 self.carried.remove(pipeline);

@@ -1,23 +1,24 @@
-//! How many pipelines each datanode carries: kept with every change, since every datanode that registers asks.
+//! Counts the pipelines of each datanode. The counts are updated with every change, because each
+//! datanode registration needs them.
 
 use hdds_types::{DatanodeId, ReplicationConfig, ReplicationFactor};
 use rustc_hash::FxHashMap;
 
 use super::Pipeline;
 
-/// Pipelines that are not closed.
+/// The numbers of pipelines that are not closed, for one datanode or the whole cluster.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct PipelineCounts {
-    /// Of RATIS/THREE.
+    /// The number of RATIS/THREE pipelines.
     pub threes: u64,
-    /// Of RATIS/ONE.
+    /// The number of RATIS/ONE pipelines.
     pub ones: u64,
-    /// Of those of several members, it should lead so many.
+    /// The number of multi-member pipelines for which the datanode is the suggested leader.
     pub led: u64,
 }
 
 impl PipelineCounts {
-    /// Counts one pipeline more.
+    /// Counts one more pipeline. `leads` is true if the datanode is its suggested leader.
     pub fn add(&mut self, replication: ReplicationConfig, leads: bool) {
         match replication {
             ReplicationConfig::Ratis(ReplicationFactor::Three) => self.threes += 1,
@@ -27,7 +28,7 @@ impl PipelineCounts {
         self.led += u64::from(leads);
     }
 
-    /// Adds what others have counted.
+    /// Adds the counts of `other` to these.
     pub fn join(&mut self, other: Self) {
         self.threes += other.threes;
         self.ones += other.ones;
@@ -43,7 +44,7 @@ impl PipelineCounts {
     }
 }
 
-/// Of every datanode.
+/// The pipeline counts of every datanode and of the whole cluster.
 #[derive(Default)]
 pub(super) struct Loads {
     pub(super) in_all: PipelineCounts,

@@ -1,4 +1,4 @@
-//! A container and its replicas.
+//! SCM's record of a container and its replicas.
 
 use std::sync::Arc;
 
@@ -9,62 +9,65 @@ use smallvec::SmallVec;
 use crate::node::NodeIndex;
 use crate::{Ledger, Millis, convert};
 
-/// A container as SCM knows it.
+/// SCM's record of a container. Fields marked "Observed" are kept by each SCM itself, mostly from
+/// datanode reports.
 #[derive(Clone, Debug)]
 pub struct Container {
-    /// Id.
+    /// The container's cluster-wide id.
     pub id: ContainerId,
-    /// Where it stands in its life.
+    /// The container's life cycle state.
     pub state: ContainerState,
-    /// How it is made redundant.
+    /// The container's replication config, such as RATIS/THREE.
     pub replication: ReplicationConfig,
-    /// Where it was written; the pipeline may be gone.
+    /// The pipeline on which the container was written, which may have been removed since.
     pub pipeline: Option<PipelineId>,
-    /// Who writes to it, usually an OM service id.
+    /// The service that writes to the container, usually an OM service id.
     pub owner: Arc<str>,
-    /// When it came to its state.
+    /// When the container entered its current state, by the wall clock.
     pub state_entered_ms: Millis,
-    /// Highest deletion sent to datanodes.
+    /// The highest id of a block deletion transaction for this container.
     pub delete_transaction: i64,
     /// Highest block commit sequence id that is known to be committed.
     pub sequence: i64,
-    /// Observed: the highest sequence id of a CLOSED replica. The container is complete with `sequence` only if that is the same.
+    /// Observed: the highest sequence id of a CLOSED replica. `sequence` is known to be final only
+    /// if it equals this value.
     pub closed_sequence: Option<i64>,
     /// A datanode has reported a replica: see [`Self::was_reported`].
     pub(crate) reported: bool,
-    /// Left out of admin reports.
+    /// Whether the container is left out of admin reports.
     pub suppressed: bool,
-    /// Observed: bytes in use.
+    /// Observed: the bytes that the container's blocks use.
     pub used_bytes: u64,
-    /// Observed: blocks.
+    /// Observed: the number of blocks in the container.
     pub keys: u64,
-    /// Observed: who holds a copy.
+    /// Observed: the replicas that datanodes have reported.
     pub replicas: SmallVec<[Replica; 3]>,
-    /// Observed: blocks that it has at most, as far as this leader gave them out itself. Reports come late.
+    /// Observed: an upper bound on the container's blocks that includes this leader's allocations,
+    /// since reports lag behind.
     pub expected_blocks: u64,
 }
 
-/// State of a copy on a datanode (`ContainerReplicaProto.State`).
+/// The state of a container replica on a datanode (`ContainerReplicaProto.State`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplicaState {
-    /// Takes writes.
+    /// The replica accepts writes.
     Open,
-    /// Takes no new writes.
+    /// The replica accepts no new writes and is about to close.
     Closing,
-    /// Closed without a quorum.
+    /// The replica was closed without a Raft quorum.
     QuasiClosed,
-    /// Immutable.
+    /// The replica is closed and immutable.
     Closed,
-    /// Damaged.
+    /// The replica is corrupt.
     Unhealthy,
-    /// To be ignored.
+    /// The replica's state is invalid or unknown to this version, and SCM ignores it.
     Invalid,
-    /// Removed.
+    /// The datanode has deleted the replica.
     Deleted,
 }
 
 impl ReplicaState {
-    /// From the wire.
+    /// Converts a protobuf enum number to a replica state; `None` if the number is unknown.
     pub fn from_wire(number: i32) -> Option<Self> {
         Some(match WireState::try_from(number).ok()? {
             WireState::Open => Self::Open,
@@ -77,7 +80,7 @@ impl ReplicaState {
         })
     }
 
-    /// The name in admin output.
+    /// Returns the state's name in admin output.
     pub fn name(self) -> &'static str {
         match self {
             Self::Open => "OPEN",
@@ -91,45 +94,50 @@ impl ReplicaState {
     }
 }
 
-/// A copy of a container on a datanode.
+/// One datanode's replica of a container, as last reported.
 #[derive(Clone, Debug)]
 pub struct Replica {
-    /// The datanode.
+    /// The datanode that holds the replica.
     pub node: NodeIndex,
-    /// Its state there.
+    /// The replica's state on its datanode.
     pub state: ReplicaState,
-    /// Position in an EC group, from 1; 0 for full copies.
+    /// The EC replica index, from 1; 0 if the container is not erasure-coded.
     pub index: u8,
-    /// Closed and without blocks.
+    /// Whether the replica is closed and has no blocks.
     pub empty: bool,
     /// Highest block commit sequence id that is known to be committed.
     pub sequence: i64,
-    /// Highest block commit sequence id of entries that are not known to be committed; 0 if it is not in doubt.
+    /// The highest block commit sequence id among entries that are not known to be committed; 0 if
+    /// the replica has none. A replica with such a tail is "in doubt".
     pub tail: i64,
-    /// Term of the last entry of its origin's Raft log, if all of that log was applied; otherwise 0.
+    /// The term of the last entry in the Raft log of the replica's origin, if that whole log was
+    /// applied; otherwise 0.
     pub log_term: u64,
-    /// Highest delete transaction that it has received.
+    /// The highest block deletion transaction id that the replica has received.
     pub delete_transaction: i64,
-    /// It reported more blocks than another replica with its sequence id had reported before. Late reports do not explain that.
+    /// Whether the replica reported more blocks than another replica with its sequence id had
+    /// reported before. Late reports do not explain that.
     pub has_extra_blocks: bool,
-    /// It has accepted deletions that it has not executed yet, which explains extra blocks.
+    /// Whether the replica has accepted block deletions that it has not executed yet, which
+    /// explains extra blocks.
     pub has_pending_deletions: bool,
-    /// Checksum over the ids of its deleted blocks; 0 if it is not reported.
+    /// The checksum over the ids of the replica's deleted blocks; 0 if it is not reported.
     pub deleted_checksum: u32,
-    /// Blocks that its last reconstruction or repair could not decode.
+    /// The number of blocks that the replica's last reconstruction or repair could not decode.
     pub undecodable: u32,
-    /// Bytes in use.
+    /// The bytes that the replica's blocks use.
     pub used_bytes: u64,
-    /// Blocks.
+    /// The number of blocks in the replica.
     pub keys: u64,
-    /// The datanode that first created it, if reported.
+    /// The datanode on which the replica was first written, if reported.
     pub origin: Option<NodeIndex>,
-    /// Checksum over its blocks.
+    /// The data checksum over the replica's blocks; 0 if it is not reported.
     pub checksum: i64,
 }
 
 impl Replica {
-    /// Something has changed that may call for action.
+    /// Whether two reports of a replica differ in a way that the replication manager may need to
+    /// act on.
     pub(crate) fn differs_from(&self, other: &Self) -> bool {
         let facts = |it: &Self| {
             let content = (it.sequence, it.tail, it.log_term, it.checksum, it.has_extra_blocks);
@@ -143,12 +151,12 @@ impl Replica {
 }
 
 impl Container {
-    /// The id in a record; `None` where it cannot be one.
+    /// Returns the container id in a record; `None` if it is not positive.
     pub(crate) fn id_of(proto: &ContainerInfoProto) -> Option<ContainerId> {
         u64::try_from(proto.container_id).ok().filter(|id| *id > 0).map(ContainerId)
     }
 
-    /// Whether [`Self::from_proto`] makes something of a record.
+    /// Whether this version supports the record, so that [`Self::from_proto`] succeeds.
     pub(crate) fn is_understood(proto: &ContainerInfoProto) -> bool {
         let ec = proto.ec_replication_config.as_ref();
         Self::id_of(proto).is_some()
@@ -156,13 +164,15 @@ impl Container {
             && convert::replication(proto.replication_type, proto.replication_factor, ec).is_some()
     }
 
-    /// Blocks that it holds, or will once all that were given out are written.
+    /// Returns the number of blocks that the container holds, or will hold once all allocated
+    /// blocks are written.
     pub(crate) fn blocks_max(&self) -> u64 {
         let reported = self.replicas.iter().map(|replica| replica.keys).max();
         self.expected_blocks.max(self.keys).max(reported.unwrap_or(0))
     }
 
-    /// From the wire or table.
+    /// Decodes a container from its wire or table form; `None` if its id, state or replication
+    /// config is not supported.
     pub fn from_proto(proto: &ContainerInfoProto, ledger: &mut Ledger) -> Option<Self> {
         let replication = convert::replication(
             proto.replication_type,
@@ -188,7 +198,7 @@ impl Container {
         })
     }
 
-    /// For the wire and table (`ContainerInfo.getProtobuf`).
+    /// Encodes the container for the wire and for its table (`ContainerInfo.getProtobuf`).
     pub fn to_proto(&self) -> ContainerInfoProto {
         let (kind, factor, ec) = convert::replication_proto(self.replication);
         ContainerInfoProto {
@@ -209,13 +219,15 @@ impl Container {
         }
     }
 
-    /// A datanode has had a replica, so the container is missing, not empty, while none is known. The counts of an open container
-    /// prove nothing: they are as old as the last full report.
+    /// Whether a datanode has ever had a replica. If so, a container without known replicas is
+    /// missing, not empty. Zero counts of an open container prove nothing: they are as old as the
+    /// last full report.
     pub fn was_reported(&self) -> bool {
         self.reported || self.sequence > 0 || self.keys > 0
     }
 
-    /// Raises the sequence ids to those of the replicas. A tail does not count, nor does a corrupt replica.
+    /// Raises the container's sequence ids to those of its replicas. Uncommitted tails and corrupt
+    /// replicas do not count.
     pub(crate) fn update_sequence(&mut self) {
         for replica in &self.replicas {
             if !matches!(replica.state, ReplicaState::Unhealthy | ReplicaState::Invalid) {
@@ -227,7 +239,8 @@ impl Container {
         }
     }
 
-    /// Takes a report in. True if it may call for action.
+    /// Records a reported replica. Returns true if the change may require action by the replication
+    /// manager.
     pub(crate) fn put_replica(&mut self, mut replica: Replica) -> bool {
         let at = self.replicas.iter().position(|other| other.node == replica.node);
         let before = at.map(|at| self.replicas.remove(at));
@@ -253,19 +266,21 @@ impl Container {
         has_changed
     }
 
-    /// The copy on a datanode.
+    /// Returns the container's replica on the given datanode, if any.
     pub fn replica(&self, node: NodeIndex) -> Option<&Replica> {
         self.replicas.iter().find(|replica| replica.node == node)
     }
 
-    /// Recomputes use from the copies: while OPEN what every copy has, later what any copy has
+    /// Recomputes the used bytes and block count from the replicas: their minimum while the
+    /// container is OPEN, and their maximum afterwards
     /// (`AbstractContainerReportHandler.updateContainerStats`).
     pub(crate) fn update_use(&mut self) {
         let data = match self.replication {
             ReplicationConfig::Ec(ec) => ec.data,
             _ => 0,
         };
-        // Of an EC group only the first and the parity copies hold something of every block.
+        // In an EC container, only the first replica and the parity replicas hold a part of every
+        // block.
         let counts = |r: &&Replica| r.index <= 1 || u32::from(r.index) > data;
         let copies = || self.replicas.iter().filter(counts);
         let (used, keys) = if self.state == ContainerState::Open {

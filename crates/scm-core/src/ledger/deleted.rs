@@ -1,10 +1,10 @@
-//! Blocks that datanodes must delete.
+//! The deleted block log: transactions that list the blocks which datanodes must delete.
 
 use std::collections::BTreeMap;
 
 use hdds_proto::hdds::{DeletedBlocksTransaction, DeletedBlocksTransactionSummary};
 
-/// Transactions by id, and their totals.
+/// The pending block deletion transactions by id, and their totals.
 #[derive(Default)]
 pub struct DeletedBlocks {
     pub(super) transactions: BTreeMap<i64, DeletedBlocksTransaction>,
@@ -12,28 +12,28 @@ pub struct DeletedBlocks {
 }
 
 impl DeletedBlocks {
-    /// A transaction.
+    /// Returns the pending deletion transaction with this id.
     pub fn get(&self, id: i64) -> Option<&DeletedBlocksTransaction> {
         self.transactions.get(&id)
     }
 
-    /// Transactions after `id`, in order.
+    /// Returns the deletion transactions with ids above `id`, in ascending order.
     pub fn after(&self, id: i64) -> impl Iterator<Item = &DeletedBlocksTransaction> {
         use std::ops::Bound::{Excluded, Unbounded};
         self.transactions.range((Excluded(id), Unbounded)).map(|(_, transaction)| transaction)
     }
 
-    /// The highest id.
+    /// Returns the highest id of a pending deletion transaction.
     pub fn last_id(&self) -> Option<i64> {
         self.transactions.last_key_value().map(|(id, _)| *id)
     }
 
-    /// How many there are.
+    /// Returns the number of pending deletion transactions.
     pub fn len(&self) -> usize {
         self.transactions.len()
     }
 
-    /// Whether there are none.
+    /// Whether no deletion transaction is pending.
     pub fn is_empty(&self) -> bool {
         self.transactions.is_empty()
     }
@@ -43,7 +43,7 @@ impl DeletedBlocks {
         &self.summary
     }
 
-    /// Totals once these are added.
+    /// Returns `totals` plus the counts and sizes of the `added` transactions.
     pub fn with<'a>(
         totals: &DeletedBlocksTransactionSummary,
         added: impl IntoIterator<Item = &'a DeletedBlocksTransaction>,
@@ -51,7 +51,7 @@ impl DeletedBlocks {
         changed(totals, added, u64::saturating_add)
     }
 
-    /// Totals once these are removed.
+    /// Returns `totals` minus the counts and sizes of the `removed` transactions.
     pub fn without<'a>(
         totals: &DeletedBlocksTransactionSummary,
         removed: impl IntoIterator<Item = &'a DeletedBlocksTransaction>,
@@ -60,7 +60,8 @@ impl DeletedBlocks {
     }
 }
 
-/// Only transactions that carry sizes count.
+/// Adds transactions to `totals` or subtracts them, depending on `step`. Transactions without block
+/// sizes are not counted.
 fn changed<'a>(
     totals: &DeletedBlocksTransactionSummary,
     transactions: impl IntoIterator<Item = &'a DeletedBlocksTransaction>,

@@ -1,5 +1,5 @@
-//! Rows that this version does not understand. They stay in the tables byte for byte, and nothing that they
-//! are about is given out, closed or deleted.
+//! Rows of `scm.db` that this version cannot interpret. They are preserved byte for byte, and their
+//! containers and pipelines are never allocated, closed or deleted.
 
 use std::collections::BTreeSet;
 
@@ -9,17 +9,17 @@ use super::{Container, Ledger, Pipeline};
 use crate::ReplicatedCall;
 use crate::node::LAYOUT_VERSION;
 
-/// What the rows that were not understood are about.
+/// The containers and pipelines whose rows this version cannot interpret.
 #[derive(Default)]
 pub struct Kept {
-    /// Containers, e.g. in a state that newer software knows.
+    /// The containers with unsupported rows, e.g. in a state that only newer software knows.
     pub containers: BTreeSet<ContainerId>,
-    /// Pipelines.
+    /// The pipelines with unsupported rows.
     pub pipelines: BTreeSet<PipelineId>,
 }
 
 impl Ledger {
-    /// Why a committed call cannot be carried out by this version; an SCM that meets one must stop there.
+    /// Returns why this version cannot apply a committed call, if so. SCM must stop at such a call.
     pub fn obstacle(&self, call: &ReplicatedCall) -> Option<String> {
         let kept = |id: &ContainerId| {
             let text = || format!("container {id} has a record that this version does not support");

@@ -1,4 +1,4 @@
-//! From the tables, at start.
+//! Loads the replicated state from `scm.db` at startup, and initializes the id sequences.
 
 use std::ops::ControlFlow;
 
@@ -11,7 +11,8 @@ use prost::Message;
 use super::{Container, Ledger, Pipeline, sequence};
 use crate::{Millis, tables};
 
-/// The root's certificate and that of the first SCM.
+/// The certificate serial numbers that a new cluster has used already: the root CA's and the first
+/// SCM's.
 const CERTIFICATES_AT_FIRST: i64 = 2;
 
 impl Ledger {
@@ -60,12 +61,13 @@ impl Ledger {
         })
     }
 
-    /// Gives the sequences of a new database their start (`SequenceIdGenerator.upgradeToSequenceId`).
-    /// `local_id_start` lies beyond all ids that older software made from the clock, see
-    /// [`local_id_start`]. Not replicated: every SCM of a new ring starts alike.
+    /// Initializes the id sequences that the database lacks
+    /// (`SequenceIdGenerator.upgradeToSequenceId`). `local_id_start` is above all ids that older
+    /// software derived from the clock, see [`local_id_start`]. This is not replicated: every SCM
+    /// of a new Raft group computes the same values.
     ///
     /// # Errors
-    /// The engine failed.
+    /// The database failed to read or write.
     pub fn start_sequences(
         &mut self,
         store: &dyn Store,
@@ -89,8 +91,9 @@ impl Ledger {
 }
 
 impl Ledger {
-    /// The highest transaction of deleted blocks that there was: datanodes pass over those that are not
-    /// above what a container has seen. Software before the sequences kept the last one in row 0.
+    /// Returns the highest deletion transaction id ever used. New ids must be higher, since
+    /// datanodes skip transactions at or below a container's last one. Software that predates the
+    /// sequences kept the last id in row 0.
     fn last_deletion(&self) -> i64 {
         let noted = self.deleted.get(0).map(|transaction| transaction.tx_id);
         let waiting = self.deleted.last_id();
@@ -104,7 +107,8 @@ fn last_certificate(store: &dyn Store) -> Result<i64, DbError> {
     let mut last = 0;
     for table in [&tables::VALID_CERTIFICATES, &tables::SCM_CERTIFICATES] {
         for (serial, _) in table.rows(store, Range::ALL)? {
-            // Random numbers of certificates made elsewhere are longer than a sequence ever gets.
+            // Skip the random serial numbers of externally issued certificates, which are longer
+            // than any sequence id.
             if serial.len() <= size_of::<i64>() {
                 let number = serial.iter().fold(0_i64, |sum, byte| (sum << 8) | i64::from(*byte));
                 last = last.max(number);
@@ -114,8 +118,9 @@ fn last_certificate(store: &dyn Store) -> Result<i64, DbError> {
     Ok(last)
 }
 
-/// First local id less one of a cluster that is made at `now`: the milliseconds of January 1 of the
-/// next year (UTC), shifted as the ids of older software were.
+/// Returns the initial value of the local id sequence for a cluster created at `now`: January 1 of
+/// the next year (UTC) in milliseconds, shifted like the clock-based ids of older software. The
+/// first local id is one higher.
 pub fn local_id_start(now: Millis) -> i64 {
     const DAY_MS: u64 = 86_400_000;
     let mut day = 0;

@@ -1,8 +1,8 @@
-//! What SCMs agree on, and the one way it changes: [`Ledger::apply`].
+//! The ledger: the state that SCMs replicate through Raft. It changes only in [`Ledger::apply`].
 //!
-//! Everything here is in memory; the tables are read once, at start. Beside each record live the few
-//! fields that every SCM observes for itself (replicas of a container, reports of a pipeline): they
-//! are never part of a decision of `apply`.
+//! The whole ledger is in memory, and the tables are read once, at startup. Each record also has a
+//! few fields that every SCM observes for itself, such as a container's replicas and a pipeline's
+//! reports. `apply` never bases a decision on them.
 
 mod apply;
 mod carried;
@@ -36,23 +36,24 @@ pub use pipeline::Pipeline;
 
 /// Names of the id sequences (`SequenceIdType`).
 pub mod sequence {
-    /// Blocks.
+    /// The sequence of the local ids of blocks.
     pub const LOCAL_ID: &str = "localId";
-    /// Containers.
+    /// The sequence of container ids.
     pub const CONTAINER_ID: &str = "containerId";
-    /// Transactions of deleted blocks.
+    /// The sequence of block deletion transaction ids.
     pub const DELETED_TRANSACTION_ID: &str = "delTxnId";
-    /// Certificates; 1 is the root's, 2 the first SCM's.
+    /// The sequence of certificate serial numbers; 1 is the root CA's, 2 the first SCM's.
     pub const CERTIFICATE_ID: &str = "CertificateId";
 }
 
-/// A call that the state does not allow. Every SCM refuses it alike.
+/// The error for a replicated call that the current state does not allow. Every SCM rejects the
+/// call identically.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{message}")]
 pub struct Rejection {
-    /// Java class of the exception.
+    /// The Java exception class that represents this error.
     pub class: &'static str,
-    /// What is wrong.
+    /// The reason why the call was rejected.
     pub message: String,
 }
 
@@ -79,13 +80,14 @@ impl Rejection {
 /// The replicated state.
 #[derive(Default)]
 pub struct Ledger {
-    /// Each in a piece of memory of its own: the tree's nodes stay half empty where ids only rise.
+    /// All containers by id. They are boxed because B-tree nodes stay half empty when keys only
+    /// ascend.
     containers: BTreeMap<ContainerId, Box<Container>>,
     /// OPEN containers by pipeline.
     open: FxHashMap<PipelineId, BTreeSet<ContainerId>>,
     /// Containers by state, in the order of [`ContainerState`].
     counts: [u64; 6],
-    /// Containers by replication, deleted ones left out.
+    /// The number of containers per replication config, excluding deleted ones.
     replications: FxHashMap<ReplicationConfig, u64>,
     pipelines: BTreeMap<PipelineId, Pipeline>,
     by_node: FxHashMap<DatanodeId, BTreeSet<PipelineId>>,
@@ -97,37 +99,40 @@ pub struct Ledger {
     pub deleted: DeletedBlocks,
     settings: BTreeMap<String, Bytes>,
     owners: BTreeSet<Arc<str>>,
-    /// Rows that are left as they are.
+    /// The containers and pipelines whose rows this version cannot interpret and leaves unchanged.
     pub kept: Kept,
     /// Layout version of the data; `None` for the newest. See [`Ledger::layout_version`].
     layout: Option<u32>,
-    /// An upgrade is being made final.
+    /// Whether the finalization of an upgrade is in progress.
     pub finalizing: bool,
-    /// How far the wall clock is ahead of the steady clock that `now` comes from. Records get wall time.
+    /// How far the wall clock is ahead of the monotonic clock that `now` comes from. Stored records
+    /// use wall time.
     pub wall_ahead_ms: i64,
-    /// Containers that were deleted since somebody last took them; `None` where nobody does.
+    /// The containers deleted or suppressed since safe mode last drained this list; `None` outside
+    /// safe mode.
     pub(crate) deleted_now: Option<Vec<ContainerId>>,
-    /// Rises with every applied change; lets waiters notice.
+    /// A counter that increases with every applied call, so that waiting requests notice changes.
     pub version: u64,
 }
 
 impl Ledger {
-    /// A container.
+    /// Returns the container with this id.
     pub fn container(&self, id: ContainerId) -> Option<&Container> {
         self.containers.get(&id).map(Box::as_ref)
     }
 
-    /// A container, for what is observed about it.
+    /// Returns a container for updating its observed, non-replicated fields.
     pub(crate) fn container_mut(&mut self, id: ContainerId) -> Option<&mut Container> {
         self.containers.get_mut(&id).map(Box::as_mut)
     }
 
-    /// What a service of SCM has stored.
+    /// Returns the configuration that an SCM service has stored under its name.
     pub fn setting(&self, service: &str) -> Option<&Bytes> {
         self.settings.get(service)
     }
 
-    /// Takes what was observed of containers and pipelines over from another ledger.
+    /// Moves the observed, non-replicated fields of containers and pipelines from the previous
+    /// ledger into this one.
     pub(crate) fn take_observations(&mut self, mut before: Self) {
         for (id, container) in &mut self.containers {
             let Some(known) = before.containers.remove(id) else { continue };
@@ -148,30 +153,32 @@ impl Ledger {
         }
     }
 
-    /// The first container of this cluster that is still on record, those that are not understood included.
+    /// Returns the lowest container id on record, including rows that this version cannot
+    /// interpret.
     pub fn first_container(&self) -> Option<ContainerId> {
         let first = self.containers.first_key_value().map(|(id, _)| *id);
         first.into_iter().chain(self.kept.containers.first().copied()).min()
     }
 
-    /// The last one.
+    /// Returns the highest container id on record, including rows that this version cannot
+    /// interpret.
     pub fn last_container(&self) -> Option<ContainerId> {
         let last = self.containers.last_key_value().map(|(id, _)| *id);
         last.max(self.kept.containers.last().copied())
     }
 
-    /// The layout that the data of this SCM has: features above it are not in use until an operator makes
-    /// the upgrade final.
+    /// Returns this SCM's metadata layout version. Features of later versions stay disabled until
+    /// an operator finalizes the upgrade.
     pub fn layout_version(&self) -> u32 {
         self.layout.unwrap_or(crate::node::LAYOUT_VERSION)
     }
 
-    /// As the `VERSION` file has it, which is where it stands.
+    /// Sets the metadata layout version from the `VERSION` file, where it is stored.
     pub fn set_layout_version(&mut self, version: u32) {
         self.layout = Some(version);
     }
 
-    /// Wall time at `now`.
+    /// Converts the monotonic time `now` to wall-clock time.
     pub fn wall(&self, now: Millis) -> Millis {
         now.saturating_add_signed(self.wall_ahead_ms)
     }
@@ -186,7 +193,7 @@ impl Ledger {
         self.counts.get(state as usize).copied().unwrap_or(0)
     }
 
-    /// Replications of containers that are not deleted.
+    /// Returns the replication configs in use by containers that are not deleted.
     pub fn replications(&self) -> impl Iterator<Item = ReplicationConfig> {
         self.replications.iter().filter(|(_, count)| **count > 0).map(|(kind, _)| *kind)
     }
@@ -201,12 +208,12 @@ impl Ledger {
         self.open.get(&pipeline).into_iter().flatten().copied()
     }
 
-    /// A pipeline.
+    /// Returns the pipeline with this id.
     pub fn pipeline(&self, id: PipelineId) -> Option<&Pipeline> {
         self.pipelines.get(&id)
     }
 
-    /// A pipeline, for what is observed about it.
+    /// Returns a pipeline for updating its observed, non-replicated fields.
     pub(crate) fn pipeline_mut(&mut self, id: PipelineId) -> Option<&mut Pipeline> {
         self.pipelines.get_mut(&id)
     }
@@ -221,22 +228,22 @@ impl Ledger {
         self.by_node.get(&node).into_iter().flatten().filter_map(|id| self.pipelines.get(id))
     }
 
-    /// What a datanode carries of pipelines that are not closed.
+    /// Returns the numbers of a datanode's pipelines that are not closed.
     pub fn carried_by(&self, node: DatanodeId) -> PipelineCounts {
         self.carried.of(node)
     }
 
-    /// The same for the whole cluster, each pipeline counted once.
+    /// Returns the numbers of pipelines in the whole cluster that are not closed.
     pub fn carried(&self) -> PipelineCounts {
         self.carried.in_all
     }
 
-    /// OPEN pipelines of a replication.
+    /// Returns the OPEN pipelines with this replication config.
     pub fn open_pipelines(&self, replication: ReplicationConfig) -> &[PipelineId] {
         self.writable.get(&replication).map_or(&[], Vec::as_slice)
     }
 
-    /// Pipelines that are gone or closed but still have OPEN containers.
+    /// Returns the OPEN containers whose pipeline is closed or removed.
     pub fn open_containers_without_pipeline(&self) -> Vec<ContainerId> {
         let lost = |id: &PipelineId| {
             self.pipelines.get(id).is_none_or(|pipeline| pipeline.state == PipelineState::Closed)
@@ -245,12 +252,12 @@ impl Ledger {
         lost.flat_map(|(_, containers)| containers.iter().copied()).collect()
     }
 
-    /// The last id that was given away of a sequence; 0 for a new one.
+    /// Returns the last reserved id of a sequence; 0 for a new sequence.
     pub fn last_id(&self, name: &str) -> i64 {
         self.sequences.get(name).copied().unwrap_or(0)
     }
 
-    /// One copy of each owner's name.
+    /// Interns an owner name, so that all containers of the owner share one string.
     pub(crate) fn owner(&mut self, name: &str) -> Arc<str> {
         if let Some(known) = self.owners.get(name) {
             return Arc::clone(known);
@@ -290,7 +297,7 @@ impl Ledger {
         self.index_pipeline(id, replication, state);
     }
 
-    /// Keeps the index of OPEN pipelines right.
+    /// Updates the index of OPEN pipelines for a pipeline's new state.
     fn index_pipeline(
         &mut self,
         id: PipelineId,

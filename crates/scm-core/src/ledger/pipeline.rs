@@ -1,4 +1,4 @@
-//! A pipeline.
+//! SCM's record of a pipeline.
 
 use hdds_proto::hdds;
 use hdds_types::{ContainerId, DatanodeId, PipelineId, PipelineState, ReplicationConfig};
@@ -6,28 +6,29 @@ use smallvec::SmallVec;
 
 use crate::{Millis, convert};
 
-/// A pipeline as SCM knows it.
+/// SCM's record of a pipeline. Fields marked "Observed" are kept by each SCM itself and are not
+/// replicated.
 #[derive(Clone, Debug)]
 pub struct Pipeline {
-    /// Id, also of its Raft group.
+    /// The id of the pipeline and of its Raft group.
     pub id: PipelineId,
-    /// How it replicates.
+    /// The pipeline's replication config, such as RATIS/THREE.
     pub replication: ReplicationConfig,
-    /// Where it stands in its life.
+    /// The pipeline's life cycle state.
     pub state: PipelineState,
-    /// Its datanodes, in the order of creation.
+    /// The pipeline's datanodes, in the order in which they were listed at creation.
     pub members: SmallVec<[DatanodeId; 3]>,
-    /// When it was made.
+    /// When the pipeline was created, by the wall clock.
     pub created_ms: Millis,
-    /// As it was replicated; holds the members' addresses of that time.
+    /// The pipeline's protobuf as it was replicated, with the members' addresses of that time.
     pub wire: Box<hdds::Pipeline>,
-    /// Observed: members that have reported it.
+    /// Observed: the members that have reported the pipeline.
     pub reported: SmallVec<[DatanodeId; 3]>,
-    /// Observed: who leads.
+    /// Observed: the datanode that leads the pipeline's Raft group.
     pub leader: Option<DatanodeId>,
-    /// Observed: since when it is in its state.
+    /// Observed: when the pipeline entered its current state.
     pub state_entered_ms: Millis,
-    /// Observed: when its members were last told to make it.
+    /// Observed: when the create command was last sent to the pipeline's members.
     pub announced_ms: Millis,
     /// Observed: the container that got the last block.
     pub last_used: ContainerId,
@@ -36,7 +37,8 @@ pub struct Pipeline {
 }
 
 impl Pipeline {
-    /// From the wire or table; `None` when a needed field is missing or wrong.
+    /// Decodes a pipeline from its wire or table form; `None` if a required field is missing or
+    /// invalid.
     pub fn from_proto(wire: &hdds::Pipeline, now: Millis) -> Option<Self> {
         let replication = convert::replication(
             wire.r#type.unwrap_or(hdds::ReplicationType::StandAlone.into()),
@@ -60,13 +62,14 @@ impl Pipeline {
         })
     }
 
-    /// For the table, and for the wire before members' addresses are brought up to date
+    /// Encodes the pipeline with the members' addresses as of its creation, as its table stores it
     /// (`Pipeline.getProtobufMessage`).
     pub fn to_proto(&self) -> hdds::Pipeline {
         hdds::Pipeline { members: self.wire.members.clone(), ..self.without_members() }
     }
 
-    /// The same without the members, which views bring up to date.
+    /// Encodes the pipeline without its members, so that callers can add them with their current
+    /// addresses.
     pub(crate) fn without_members(&self) -> hdds::Pipeline {
         let wire = &self.wire;
         hdds::Pipeline {
@@ -87,14 +90,15 @@ impl Pipeline {
         }
     }
 
-    /// Who should lead; SCM chose it when it made the pipeline.
+    /// Returns the datanode that SCM chose as the preferred Raft leader when it created the
+    /// pipeline.
     pub(crate) fn suggested_leader(&self) -> Option<DatanodeId> {
         let wire = &self.wire;
         let id = wire.suggested_leader_datanode_id.as_ref().map(|id| &id.uuid);
         id.or(wire.suggested_leader_id.as_ref()).map(|id| DatanodeId(convert::uuid(id)))
     }
 
-    /// It has several members, and this one should lead them.
+    /// Whether the pipeline has several members and `member` is its suggested leader.
     pub(crate) fn is_led_by(&self, member: DatanodeId) -> bool {
         self.members.len() > 1 && self.suggested_leader() == Some(member)
     }
@@ -104,7 +108,7 @@ impl Pipeline {
         self.delays.iter().copied().max().unwrap_or(0)
     }
 
-    /// Every member has reported it and the leader is known.
+    /// Whether every member has reported the pipeline and its leader is known.
     pub fn is_healthy(&self) -> bool {
         self.leader.is_some() && self.members.iter().all(|member| self.reported.contains(member))
     }

@@ -1,4 +1,5 @@
-//! Arguments of calls: class name and bytes (`ScmCodecFactory`).
+//! Encodes and decodes the arguments of replicated calls, each as a Java class name and bytes
+//! (`ScmCodecFactory`).
 
 use bytes::Bytes;
 use hdds_proto::scm_log::{ListArgument, MethodArgument};
@@ -6,7 +7,7 @@ use prost::Message;
 
 use super::LogError;
 
-/// Java class names as they stand on the wire.
+/// The Java class names that identify argument types in log entries.
 pub mod class {
     macro_rules! hdds {
         ($name:literal) => {
@@ -48,7 +49,7 @@ pub fn message(class: &str, message: &impl Message) -> MethodArgument {
     argument(class, message.encode_to_vec())
 }
 
-/// Enums travel as their number in four bytes.
+/// Encodes an enum argument as its number, in four big-endian bytes.
 pub fn enumeration(class: &str, number: i32) -> MethodArgument {
     argument(class, number.to_be_bytes().to_vec())
 }

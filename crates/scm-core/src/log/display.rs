@@ -1,4 +1,4 @@
-//! Calls in words, for logs.
+//! Formats replicated calls for log messages.
 
 use std::fmt;
 
@@ -6,7 +6,8 @@ use super::ReplicatedCall;
 use crate::convert;
 
 impl ReplicatedCall {
-    /// Something an operator wants to see once: a pipeline or container comes, moves on, or goes.
+    /// Whether the call is worth logging for an operator, such as the creation, state change or
+    /// removal of a pipeline or container.
     pub fn is_notable(&self) -> bool {
         !matches!(
             self,

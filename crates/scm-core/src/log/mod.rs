@@ -1,7 +1,8 @@
-//! Entries of SCM's Raft log: calls of Java methods, by name (`SCMRatisRequestProto`).
+//! The entries of SCM's Raft log. Each is a call of a Java method, by name
+//! (`SCMRatisRequestProto`).
 //!
-//! Method names, argument classes and their bytes are those of the genuine handlers, so that a ring
-//! can be shared with Java SCMs and a Java log be replayed.
+//! Method names, argument classes and encodings are those of Java Ozone, so that Ozonide can share
+//! a Raft group with Java SCMs and replay their log.
 
 mod codec;
 mod display;
@@ -29,144 +30,146 @@ use codec::{Arguments, class};
 /// One change of the replicated state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReplicatedCall {
-    /// A new container.
+    /// Adds a new container.
     AddContainer(Box<ContainerInfoProto>),
-    /// Forget a container.
+    /// Removes a container's record.
     RemoveContainer(ContainerId),
     /// Replace a container's record.
     UpdateContainerInfo(Box<ContainerInfoProto>),
-    /// Move a container on in its life.
+    /// Applies a life cycle event to a container.
     UpdateContainerState {
-        /// The container.
+        /// The container whose state changes.
         id: ContainerId,
-        /// What happened.
+        /// The life cycle event to apply.
         event: ContainerEvent,
         /// Highest block commit sequence id known to the leader.
         sequence: i64,
     },
-    /// Bring a container back that was being deleted.
+    /// Restores a DELETING or DELETED container.
     RestoreContainer {
-        /// The container.
+        /// The container to restore.
         id: ContainerId,
-        /// CLOSED or QUASI_CLOSED.
+        /// The state to restore the container to: CLOSED or QUASI_CLOSED.
         to: ContainerState,
     },
-    /// A new pipeline.
+    /// Adds a new pipeline.
     AddPipeline(Box<Pipeline>),
-    /// Forget a closed pipeline.
+    /// Removes a closed pipeline's record.
     RemovePipeline(PipelineId),
-    /// Move a pipeline on in its life.
+    /// Changes a pipeline's state.
     UpdatePipelineState {
-        /// The pipeline.
+        /// The pipeline whose state changes.
         id: PipelineId,
-        /// Its new state.
+        /// The pipeline's new state.
         state: PipelineState,
     },
-    /// Blocks to delete.
+    /// Adds block deletion transactions to the deleted block log.
     AddTransactions {
-        /// One per container.
+        /// The deletion transactions to add, each for one container.
         transactions: Vec<DeletedBlocksTransaction>,
-        /// Totals afterwards.
+        /// The totals of the deleted block log after this change; `None` in older layout versions.
         summary: Option<DeletedBlocksTransactionSummary>,
     },
-    /// Blocks that are deleted.
+    /// Removes finished or cancelled transactions from the deleted block log.
     RemoveTransactions {
-        /// Transaction ids.
+        /// The ids of the deletion transactions to remove.
         ids: Vec<i64>,
-        /// Totals afterwards.
+        /// The totals of the deleted block log after this change; `None` in older layout versions.
         summary: Option<DeletedBlocksTransactionSummary>,
     },
-    /// Takes the ids `expected + 1 ..= last`, if `expected` is still the last one taken.
+    /// Reserves the ids `expected + 1 ..= last` of a sequence, if `expected` is still its last
+    /// reserved id.
     AllocateBatch {
-        /// `localId`, `containerId`, `delTxnId`, `CertificateId`.
+        /// The name of the id sequence: `localId`, `containerId`, `delTxnId` or `CertificateId`.
         name: String,
-        /// Last id taken before.
+        /// The last id that was reserved before this batch.
         expected: i64,
         /// Last id of the batch.
         last: i64,
     },
-    /// Settings of a service.
+    /// Stores the configuration of an SCM service, such as the container balancer.
     SaveConfiguration {
-        /// Service.
+        /// The name of the service, which is the row's key.
         service: String,
-        /// Its own format.
+        /// The configuration, encoded in the service's own format.
         value: Bytes,
     },
     /// Removes settings of a service.
     DeleteConfiguration {
-        /// Service.
+        /// The name of the service whose configuration is removed.
         service: String,
     },
-    /// Finalization begins.
+    /// Marks that the finalization of an upgrade has begun.
     AddFinalizingMark,
-    /// Finalization is over.
+    /// Marks that the finalization of an upgrade has finished.
     RemoveFinalizingMark,
-    /// A layout feature is final.
+    /// Finalizes the layout feature with this version.
     FinalizeLayoutFeature(i32),
-    /// A certificate that the authority of a secure cluster gave out.
+    /// Stores a certificate that the CA of a secure cluster has issued.
     StoreCertificate {
         /// Serial number, as Java writes a `BigInteger`.
         serial: Bytes,
-        /// PEM.
+        /// The certificate, in PEM.
         certificate: Bytes,
-        /// `NodeType` of its owner.
+        /// The `NodeType` of the daemon that the certificate was issued to.
         role: i32,
     },
     /// Removes the certificates with these serial numbers, which have expired.
     RemoveCertificates(Vec<Bytes>),
-    /// The secret keys of the cluster, all there are. They are kept beside the tables.
+    /// Replaces all secret keys of the cluster. They are stored outside the tables.
     UpdateKeys(Vec<ManagedSecretKey>),
-    /// A call of a Java SCM from which nothing follows here, as it was written.
+    /// A call of a Java SCM that has no effect in Ozonide, kept as it was written.
     WithoutEffect(Box<ScmRatisRequestProto>),
 }
 
-/// An entry that is not understood. SCM must stop: going on would make it differ from the others.
+/// The error for a log entry that cannot be interpreted. SCM must stop, since skipping the entry
+/// would make it diverge from the other SCMs.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum LogError {
-    /// Not a message.
+    /// The entry is not a valid protobuf message.
     #[error("failed to decode the entry: {0}")]
     Malformed(String),
     /// A call that this software does not know.
     #[error("unknown call {kind}.{method} with {arguments} arguments; newer software wrote it")]
     Unknown {
-        /// Request type.
+        /// The entry's `RequestType` number.
         kind: i32,
-        /// Method.
+        /// The name of the unknown Java method.
         method: String,
-        /// How many arguments.
+        /// The number of arguments in the entry.
         arguments: usize,
     },
-    /// A call of a feature that is not here yet, and that others rely on.
+    /// A call of a feature that is not implemented yet, and that cannot be skipped safely.
     #[error("{method} requires {feature}, which this version does not support yet")]
     NotYet {
-        /// Method.
+        /// The name of the unsupported Java method.
         method: String,
-        /// What it is about.
+        /// The unsupported feature that the method belongs to.
         feature: &'static str,
     },
     /// An argument is not what the method takes.
     #[error("argument {at} of {method}: {message}")]
     Argument {
-        /// Method.
+        /// The name of the Java method with the invalid argument.
         method: String,
-        /// Position, from 0.
+        /// The position of the invalid argument, from 0.
         at: usize,
-        /// What is wrong.
+        /// Why the argument is invalid.
         message: String,
     },
 }
 
-/// What an applied call answers.
+/// The return value of an applied call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// A method without a result.
     Void,
-    /// A yes or no.
+    /// The result of a method that returns a boolean.
     Boolean(bool),
 }
 
 impl Answer {
-    /// The message of the Raft reply.
+    /// Encodes the result as the message of a Raft reply.
     pub fn encode(&self) -> Bytes {
         match self {
             Self::Void => Bytes::new(),
@@ -179,7 +182,7 @@ impl Answer {
         }
     }
 
-    /// From the message of a Raft reply; anything but a boolean counts as no result.
+    /// Decodes the message of a Raft reply. Anything but a boolean counts as no result.
     pub fn decode(bytes: &[u8]) -> Self {
         match ScmRatisResponseProto::decode(bytes).ok().and_then(|reply| reply.value) {
             Some(value) if value.as_ref() == b"true" => Self::Boolean(true),
@@ -190,7 +193,7 @@ impl Answer {
 }
 
 impl ReplicatedCall {
-    /// The log entry.
+    /// Encodes the call as a Raft log entry.
     pub fn encode(&self) -> Bytes {
         if let Self::WithoutEffect(request) = self {
             return request.encode_to_vec().into();
@@ -207,7 +210,7 @@ impl ReplicatedCall {
         entry.into()
     }
 
-    /// The Java method, for logs.
+    /// Returns the name of the call's Java method.
     pub fn name(&self) -> &'static str {
         match self {
             Self::AddContainer(_) => "addContainer",
@@ -307,13 +310,14 @@ impl ReplicatedCall {
                     vec![MethodArgument { r#type: Some(class::ANY_LIST.to_owned()), ..keys }],
                 )
             }
-            // It has its request already.
+            // These calls have no arguments here: `encode` appends the serial numbers, or uses the
+            // original request.
             Self::RemoveCertificates(_) => (R::CertStore, Vec::new()),
             Self::WithoutEffect(_) => (R::Unspecified, Vec::new()),
         }
     }
 
-    /// From a log entry.
+    /// Decodes a Raft log entry.
     ///
     /// # Errors
     /// [`LogError`]; the entry cannot be applied.

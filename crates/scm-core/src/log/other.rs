@@ -1,5 +1,5 @@
-//! Calls that this SCM never makes itself but may find in the log that a Java SCM left: of older versions,
-//! and of features that are not here yet.
+//! Decodes the less common calls that a Java SCM's log may contain: those of older versions, of
+//! secure clusters, and of features that are not implemented yet.
 
 use hdds_proto::scm_log::{RequestType, ScmRatisRequestProto};
 use prost::Message;
@@ -9,9 +9,9 @@ use super::{LogError, ReplicatedCall, container, expired};
 use crate::convert;
 use hdds_types::ContainerState;
 
-/// Calls from which nothing follows: type, method, number of arguments.
-/// * Retries of deletions are not counted any more; Java Ozone 2.2 passes over these, too.
-/// * A move that was cut short leaves a copy more than needed, never one less.
+/// The calls that have no effect in Ozonide, as request type, method and number of arguments.
+/// * Deletion retries are no longer counted; Java Ozone 2.2 ignores these calls too.
+/// * An interrupted container move leaves one replica too many, never one too few.
 /// * Expired certificates that a Java leader removes stay until `ozone admin cert clean`.
 const WITHOUT_EFFECT: [(RequestType, &str, usize); 5] = [
     (RequestType::Block, "increaseRetryCountOfTransactionInDB", 1),
@@ -21,7 +21,8 @@ const WITHOUT_EFFECT: [(RequestType, &str, usize); 5] = [
     (RequestType::CertStore, expired::METHOD, 0),
 ];
 
-/// Calls that must not be passed over, though they cannot be carried out, and what they belong to.
+/// The calls that Ozonide can neither apply nor safely skip, each with the feature that it belongs
+/// to.
 const NOT_YET: [(RequestType, &str, &str); 5] = [
     (RequestType::CertStore, "revokeCertificates", "revoked certificates"),
     (RequestType::CertRotate, "rotationPrepare", "root CA rotation"),
@@ -30,14 +31,14 @@ const NOT_YET: [(RequestType, &str, &str); 5] = [
     (RequestType::CertRotate, "rotationCommitted", "root CA rotation"),
 ];
 
-/// The method of a call without effect, for logs.
+/// Returns the method name of a call without effect, for log messages.
 pub(super) fn name(request: &ScmRatisRequestProto) -> &'static str {
     let method = request.method.as_ref().and_then(|method| method.name.as_deref());
     let known = WITHOUT_EFFECT.iter().find(|(_, name, _)| Some(*name) == method);
     known.map_or("withoutEffect", |(_, name, _)| name)
 }
 
-/// `None` for a call that nobody knows.
+/// Decodes a call that the main decoder does not handle; `None` if the call is unknown.
 pub(super) fn decode(
     kind: RequestType,
     args: &Arguments<'_>,
@@ -60,7 +61,8 @@ pub(super) fn decode(
         return Ok(Some(ReplicatedCall::WithoutEffect(Box::new(request))));
     }
     Ok(Some(match (kind, name, count) {
-        // Until 2.1 each SCM went by the sequence id that it had seen itself.
+        // Until Ozone 2.1 the entry had no sequence id, and each SCM used the one that it had
+        // observed.
         (RequestType::Container, "updateContainerState", 2) => {
             ReplicatedCall::UpdateContainerState {
                 id: container(args, 0)?,

@@ -1,10 +1,12 @@
-//! Datanodes that leave for good, or are away for a while (`NodeDecommissionManager`, `DatanodeAdminMonitorImpl`).
+//! Decommissioning and maintenance of datanodes (`NodeDecommissionManager`,
+//! `DatanodeAdminMonitorImpl`).
 //!
 //! ```text
-//!  decommission ─► DECOMMISSIONING ─► pipelines gone, every container has its copies elsewhere ─► DECOMMISSIONED
-//!  maintenance  ─► ENTERING_MAINTENANCE ─► the same, with fewer copies ─► IN_MAINTENANCE ─► its end ─► IN_SERVICE
+//!  decommission ─► DECOMMISSIONING ─► pipelines removed, containers replicated elsewhere ─► DECOMMISSIONED
+//!  maintenance  ─► ENTERING_MAINTENANCE ─► likewise, with fewer replicas ─► IN_MAINTENANCE ─► expiry ─► IN_SERVICE
 //! ```
-//! The state lives on the datanode itself, which reports it: a new leader, or an SCM that was started anew, goes on.
+//! Each datanode stores and reports its own operational state, so a new leader or a restarted SCM
+//! continues the process.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,81 +18,82 @@ use super::{Command, Node, NodeIndex};
 use crate::ledger::Container;
 use crate::{Core, Millis};
 
-/// Containers looked at under one lock.
+/// The maximum containers of a draining datanode that are checked while SCM's lock is held.
 const EXAMINED_PER_STEP_MAX: usize = 500;
 
-/// A host as an operator named it.
+/// A host that an operator named in a decommission, maintenance or recommission request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostName {
-    /// The whole text.
+    /// The host as the operator typed it, including any port.
     pub text: String,
-    /// Without the port.
+    /// The host name or IP address without the port.
     pub host: String,
-    /// Any port of the datanode; tells several on one host apart.
+    /// Any port of the datanode, which distinguishes several datanodes on one host.
     pub port: Option<u32>,
-    /// What the name resolves to.
+    /// The IP addresses that the host name resolves to.
     pub addresses: Vec<String>,
 }
 
-/// Why a host was not taken up.
+/// The reason why an admin request was rejected for a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostFailure {
     /// The host as it was named, or `AllHosts`.
     pub host: String,
-    /// Why.
+    /// The error message for the operator.
     pub error: String,
 }
 
-/// What datanodes are meant to do.
+/// The way in which an operator takes datanodes out of service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Task {
-    /// Leave for good.
+    /// Remove the datanode permanently.
     Decommission,
-    /// Be away until then, in seconds since the epoch; 0: until told otherwise.
+    /// Take the datanode out of service temporarily.
     Maintenance {
-        /// When it ends.
+        /// The end of the maintenance, in seconds since the epoch; 0 means until it is
+        /// recommissioned.
         until: i64,
     },
 }
 
-/// How far a datanode is that leaves.
+/// The progress of a datanode that is being decommissioned or entering maintenance.
 #[derive(Clone, Default, Debug)]
 pub struct DecommissionProgress {
-    /// When it began, by the wall clock.
+    /// When SCM began to drain the datanode, by the wall clock.
     pub since_ms: Millis,
     pub(super) began: Millis,
-    /// Pipelines that it still belongs to.
+    /// The number of pipelines that the datanode still belongs to.
     pub pipelines: usize,
-    /// When the last of them will be removed.
+    /// When the datanode's last pipeline will be removed.
     pub(super) pipelines_go_ms: Millis,
-    /// Containers that lack copies elsewhere.
+    /// The datanode's containers that do not have enough replicas elsewhere yet.
     pub lacking: BTreeSet<ContainerId>,
-    /// Containers that are not closed.
+    /// The datanode's containers that are not closed yet.
     pub unclosed: BTreeSet<ContainerId>,
-    /// Containers that can do without it.
+    /// The number of containers that no longer need this datanode's replica.
     pub ready: usize,
-    /// Bytes of all its containers when it began, and of those that can do without it by now.
+    /// The bytes of all containers on the datanode, as of the last complete check.
     pub bytes: u64,
-    /// Of them, no longer needed here.
+    /// The bytes of the containers that no longer need this datanode's replica.
     pub bytes_ready: u64,
-    /// Of containers of which a copy is on its way.
+    /// The bytes of the datanode's containers that are being replicated.
     pub(super) bytes_coming: u64,
-    /// What datanodes had sent when it began.
+    /// The cluster's total of replicated bytes when the draining began.
     pub(super) sent_before: u64,
-    /// To be looked at in this round.
+    /// The check of the datanode's containers that is in progress, if any.
     round: Option<Round>,
-    /// It is all done but for the datanode's own word.
+    /// Whether the last check found every container closed and sufficiently replicated elsewhere.
     is_clear: bool,
 }
 
-/// One look at all containers of a datanode.
+/// One pass over all containers of a draining datanode.
 #[derive(Clone, Default, Debug)]
 struct Round {
     rest: Vec<ContainerId>,
     seen: ContainerTally,
 }
 
-/// What a round has found so far.
+/// The counts that a pass over a draining datanode's containers has gathered so far.
 #[derive(Clone, Default, Debug)]
 struct ContainerTally {
     lacking: BTreeSet<ContainerId>,
@@ -102,21 +105,23 @@ struct ContainerTally {
 }
 
 impl DecommissionProgress {
-    /// No container needs it any more.
+    /// Whether the datanode holds data and all of it is sufficiently replicated elsewhere.
     pub(super) fn is_ready(&self) -> bool {
         self.bytes > 0 && self.bytes_ready >= self.bytes
     }
 }
 
 impl Core {
-    /// Datanodes that are on their way out, in maintenance, or back.
+    /// Returns the datanodes whose decommissioning or maintenance is tracked, each with its
+    /// progress.
     pub fn decommissions(&self) -> impl Iterator<Item = (&Node, &DecommissionProgress)> {
         self.decommissions
             .iter()
             .filter_map(|(id, progress)| Some((self.nodes.get(*id)?, progress)))
     }
 
-    /// Gives datanodes another task. What could not be taken up comes back with its reason; the others are on their way.
+    /// Starts decommissioning or maintenance on the hosts, and returns the failures. An unknown
+    /// host, or too few remaining datanodes without `force`, rejects the whole request.
     pub fn dismiss(
         &mut self,
         hosts: &[HostName],
@@ -152,7 +157,7 @@ impl Core {
             (Task::Maintenance { until }, S::InService) => {
                 self.assign(id, S::EnteringMaintenance, until, now);
             }
-            // Another end.
+            // The datanode is in maintenance already, so only the end time changes.
             (Task::Maintenance { until }, S::EnteringMaintenance | S::InMaintenance) => {
                 self.assign(id, state, until, now);
             }
@@ -174,7 +179,8 @@ impl Core {
         failures
     }
 
-    /// Datanodes by the names that operators use for them.
+    /// Resolves the hosts that an operator named to datanode ids, and returns the failures
+    /// separately.
     fn named(&self, hosts: &[HostName]) -> (Vec<(String, DatanodeId)>, Vec<HostFailure>) {
         let (mut nodes, mut failures) = (Vec::new(), Vec::new());
         for host in hosts {
@@ -210,7 +216,8 @@ impl Core {
                 "Host {name} is running a datanode registered with SCM, but the port number doesn't match. {text} \
                  port number."
             )),
-            // Formatted anew, it has another id and the same ports: the one that was heard last is there.
+            // A reformatted datanode has a new id and the same ports. The one with the latest
+            // heartbeat is the current one.
             (_, [first, others @ ..]) if others.iter().all(|other| same_ports(first, other)) => {
                 let last = matching.iter().map(|node| node.last_heartbeat).max();
                 let mut newest = matching.iter().filter(|node| Some(node.last_heartbeat) == last);
@@ -229,7 +236,8 @@ impl Core {
         }
     }
 
-    /// Why those that stay could not hold all copies.
+    /// Returns an error message if the datanodes that remain in service would be too few to hold
+    /// the required replicas.
     fn too_few_without(&self, nodes: &[(String, DatanodeId)], task: Task) -> Option<String> {
         let least = |replication: ReplicationConfig| match (task, replication) {
             (Task::Decommission, _) => replication.required_nodes(),
@@ -260,7 +268,7 @@ impl Core {
         ))
     }
 
-    /// Sets what a datanode is meant to do, and tells it.
+    /// Sets a datanode's operational state and sends it the command to persist that state.
     fn assign(&mut self, id: DatanodeId, state: OperationalState, expiry: i64, now: Millis) {
         let Some(node) = self.nodes.get_mut(id) else { return };
         if (node.operational, node.operational_expiry) == (state, expiry) {
@@ -275,19 +283,21 @@ impl Core {
             self.decommissions.remove(&id);
             self.want_pipelines();
             if health == NodeHealth::Dead {
-                // Its copies counted while it was away on purpose.
+                // The dead datanode's replicas counted only while it was in maintenance.
                 self.bury(id, now);
             }
         }
     }
 
-    /// A datanode has another task: its copies count otherwise.
+    /// Updates the usable counts and rechecks a datanode's containers after its operational state
+    /// has changed, since its replicas now count differently.
     pub(crate) fn task_has_changed(&mut self, node: NodeIndex) {
         self.nodes.count(node);
         self.review_node(node);
     }
 
-    /// Follows datanodes that leave or are away. True when there is more to do right now.
+    /// Advances the datanodes that are being decommissioned or are in maintenance. Returns true if
+    /// more work is ready now.
     pub fn monitor_decommission(&mut self, now: Millis) -> bool {
         if self.leader_term.is_none() {
             return false;
@@ -299,14 +309,16 @@ impl Core {
             .map(|node| (node.id, node.operational))
             .collect();
         if self.safe_mode.is_active() {
-            // Their pipelines do not count towards the end of safe mode, and may use up the pipeline limit.
+            // Pipelines of out-of-service datanodes do not count towards leaving safe mode, and may
+            // use up the pipeline limit.
             for (id, _) in absent {
                 self.close_pipelines_of(id, now);
                 self.remove_closed_pipelines_of(id, now);
             }
             return false;
         }
-        // These first: a datanode that leaves must not count on copies that are given up in the same turn.
+        // Handle datanodes that return to service first: a draining datanode must not rely on
+        // replicas that are declared lost in the same run.
         let (back, absent): (Vec<_>, Vec<_>) =
             absent.into_iter().partition(|(id, _)| self.is_back(*id, now));
         for (id, _) in back {
@@ -327,7 +339,8 @@ impl Core {
         is_busy
     }
 
-    /// Its maintenance is over, or it died before it could leave: then it is like any other dead one.
+    /// Whether a datanode returns to IN_SERVICE: its maintenance has expired, or it died while
+    /// draining and is treated like any dead datanode.
     fn is_back(&self, id: DatanodeId, now: Millis) -> bool {
         let Some(node) = self.nodes.get(id) else { return false };
         let until = node.operational_expiry.max(0).cast_unsigned().saturating_mul(1000);
@@ -359,7 +372,7 @@ impl Core {
         });
         progress.pipelines = pipelines;
         let closed = self.ledger.pipelines_of(id).map(|pipeline| pipeline.state_entered_ms).max();
-        // They stay while containers close through them.
+        // Closed pipelines are kept while containers still close through them.
         let close_wait = if progress.unclosed.is_empty() { 0 } else { self.rules.close_wait_ms };
         progress.pipelines_go_ms = closed
             .unwrap_or(now)
@@ -381,7 +394,8 @@ impl Core {
         is_busy
     }
 
-    /// Goes on with the round over the containers of a datanode, or begins one.
+    /// Continues or starts the pass over a draining datanode's containers. Returns true if the pass
+    /// is not finished.
     fn check_containers_of(
         &self,
         id: DatanodeId,
@@ -440,19 +454,20 @@ impl Core {
         }
     }
 
-    /// Whether a container has what it needs elsewhere.
+    /// Whether the container is sufficiently replicated without the replica on `node`.
     fn can_do_without(&self, node: &Node, container: &Container, now: Millis) -> bool {
         if !matches!(container.replication, ReplicationConfig::Ec(_)) {
             return !self.examine(container, &[], now).health.lacks_copies()
                 && !self.awaits_close(container, node.index, now);
         }
-        // Parts that others lost do not keep it here.
+        // Replica indexes that other datanodes have lost do not block this datanode.
         self.is_index_elsewhere(container, node.index, now)
             || node.operational == OperationalState::EnteringMaintenance
                 && !self.examine(container, &[], now).health.lacks_copies()
     }
 
-    /// Its closed pipelines go as soon as their members had their time, not with the next round over all.
+    /// Removes a draining datanode's closed pipelines as soon as their timeout has passed, without
+    /// waiting for the pipeline scrubber.
     fn remove_closed_pipelines_of(&mut self, id: DatanodeId, now: Millis) {
         for pipeline in self.spent_pipelines(self.ledger.pipelines_of(id), now) {
             self.remove_pipeline(pipeline);
@@ -460,7 +475,7 @@ impl Core {
     }
 }
 
-/// As Java prints a datanode.
+/// Formats a datanode as Java Ozone does: `id(host/ip)`.
 fn full_name(node: &Node) -> String {
     format!("{}({}/{})", node.id, node.details.host_name, node.details.ip_address)
 }

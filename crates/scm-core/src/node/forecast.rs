@@ -1,17 +1,20 @@
-//! How far a datanode is that leaves, when it will be done, and what holds it up: in words.
+//! Explains the progress of decommissioning or maintenance to operators: what is done, the
+//! estimated time remaining, and what blocks it.
 
 use hdds_types::{ContainerId, DatanodeId};
 
 use super::DecommissionProgress;
 use crate::{Core, Millis};
 
-/// Containers that are named, each with its reason.
+/// The maximum blocking containers that an explanation lists, each with its reason.
 const NAMED_MAX: usize = 20;
 
 impl Core {
-    /// How long a datanode needs yet to leave, if it goes on as until now; `None` while nobody can tell.
+    /// Estimates the time until a datanode is drained, from the replication rate so far; `None`
+    /// until some data is replicated.
     fn rest_ms(&self, progress: &DecommissionProgress, now: Millis) -> Option<Millis> {
-        // Datanodes that leave together share the copying, and end together. What is under way is not there yet, but sent in part.
+        // Datanodes that drain together share the replication work and finish together.
+        // Replications in progress count with the bytes sent so far.
         let all = || self.decommissions.values();
         let bytes: u64 = all().map(|progress| progress.bytes).sum();
         let ready = all().map(|progress| progress.bytes_ready).sum();
@@ -26,7 +29,8 @@ impl Core {
         Some(rest.max(if progress.pipelines > 0 { of_pipelines } else { 0 }))
     }
 
-    /// A line for each fact; `None` where SCM knows no such datanode.
+    /// Describes a datanode's state and draining progress, one fact per line; `None` if the
+    /// datanode is unknown.
     pub fn explain_datanode(&self, id: DatanodeId, now: Millis) -> Option<Vec<String>> {
         let node = self.nodes.get(id)?;
         let mut lines = vec![format!(

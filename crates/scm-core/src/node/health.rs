@@ -1,4 +1,4 @@
-//! HEALTHY → STALE → DEAD and back (`NodeStateManager`).
+//! Tracks datanode health from heartbeats: HEALTHY → STALE → DEAD and back (`NodeStateManager`).
 
 use hdds_types::{ContainerId, ContainerState, DatanodeId, NodeHealth, OperationalState};
 use smallvec::SmallVec;
@@ -6,13 +6,14 @@ use smallvec::SmallVec;
 use super::{Command, Node};
 use crate::{Core, Millis};
 
-/// Copies forgotten under one lock.
+/// The maximum replicas of a dead datanode that are removed while SCM's lock is held.
 const BURIED_PER_STEP_MAX: usize = 50;
-/// Datanodes that may fall silent under one lock.
+/// The maximum datanodes whose health state changes while SCM's lock is held.
 const TURNS_PER_STEP_MAX: usize = 4;
 
 impl NodeTimes {
-    /// The state after a check: by how long ago it was heard, and whether its layout fits.
+    /// Returns a datanode's next health state, from the time since its last heartbeat and its
+    /// layout version.
     fn next(&self, health: NodeHealth) -> NodeHealth {
         let fresh = self.silent_ms < self.stale_after_ms;
         match health {
@@ -35,8 +36,8 @@ struct NodeTimes {
 }
 
 impl Core {
-    /// Checks every datanode; called at every turn of the health checker
-    /// (`ozone.scm.heartbeat.thread.interval`). True when there are more that changed.
+    /// Updates the health states of the datanodes; called periodically
+    /// (`ozone.scm.heartbeat.thread.interval`). Returns true if more datanodes may need an update.
     pub fn check_nodes(&mut self, now: Millis) -> bool {
         let layout = self.ledger.layout_version();
         let has_changed =
@@ -63,7 +64,8 @@ impl Core {
         }
     }
 
-    /// Goes on writing off the copies of dead datanodes. True when there is more to do right now.
+    /// Removes the next batch of replicas of dead datanodes from SCM's records. Returns true if
+    /// more remain.
     pub fn bury_some(&mut self, now: Millis) -> bool {
         let Some((node, mut containers)) = self.burials.pop() else { return false };
         let rest = containers.len().saturating_sub(BURIED_PER_STEP_MAX);
@@ -80,8 +82,8 @@ impl Core {
         !self.burials.is_empty()
     }
 
-    /// This SCM did not run for a while (its machine was suspended, or short of everything): nobody could be
-    /// heard during that time, so it does not count as silence.
+    /// Credits every datanode with the time `missed`, during which this SCM was suspended or
+    /// starved of resources and could not receive heartbeats.
     pub fn forgive_silence(&mut self, missed: Millis, now: Millis) {
         let ids: Vec<DatanodeId> = self.nodes.iter().map(|node| node.id).collect();
         for id in ids {
@@ -91,7 +93,7 @@ impl Core {
         }
     }
 
-    /// Moves one datanode on, step by step, until its state fits.
+    /// Applies health transitions to one datanode until its state is stable.
     pub(super) fn check_node(&mut self, id: DatanodeId, now: Millis) {
         let layout = self.ledger.layout_version();
         loop {
@@ -106,7 +108,8 @@ impl Core {
             let index = node.index;
             self.nodes.count(index);
             if resurrected {
-                // Its copies were written off: a registration brings the full report.
+                // The datanode's replicas were removed when it was declared dead. Registering again
+                // brings a full report.
                 self.send(id, Command::Reregister);
             }
             match next {
@@ -118,8 +121,9 @@ impl Core {
         }
     }
 
-    /// A datanode is dead: what it held is written off (`DeadNodeHandler`), unless it is away on purpose. Nothing counts
-    /// on its copies from now on, though forgetting them may take a while.
+    /// Handles a dead datanode (`DeadNodeHandler`): closes its pipelines and, unless it is in
+    /// maintenance, removes its replicas. They stop counting at once, although the removal may take
+    /// several steps.
     pub(super) fn bury(&mut self, id: DatanodeId, now: Millis) {
         self.close_pipelines_of(id, now);
         let Some(node) = self.nodes.get_mut(id) else { return };

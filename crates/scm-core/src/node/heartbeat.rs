@@ -1,4 +1,5 @@
-//! A datanode's pulse: reports in, commands out (`SCMDatanodeHeartbeatDispatcher`).
+//! Datanode heartbeats: processes their reports and returns the queued commands
+//! (`SCMDatanodeHeartbeatDispatcher`).
 
 use hdds_proto::hdds::container_action::Action as ContainerActionKind;
 use hdds_proto::hdds::scm_command_proto::Type;
@@ -12,21 +13,22 @@ use super::register::reported_operational_state;
 use super::{Command, LAYOUT_VERSION};
 use crate::{Core, Millis, convert};
 
-/// What to answer to a heartbeat.
+/// SCM's response to a datanode heartbeat.
 #[derive(Clone, Debug, Default)]
 pub struct HeartbeatAnswer {
-    /// Commands, in order.
+    /// The commands for the datanode, in the order in which they were queued.
     pub commands: Vec<ScmCommandProto>,
     /// The leader's term; absent from followers.
     pub term: Option<i64>,
-    /// The datanode is not registered; nothing of its reports was taken in.
+    /// Whether the datanode is not registered, so that its reports were ignored.
     pub unknown: bool,
 }
 
 impl Core {
-    /// Takes a heartbeat in, but for its full container report, which comes before through
-    /// [`Core::drop_unnamed_replicas`] and [`Core::take_replicas`]. The commands are fetched with [`Core::take_commands`], which may be done
-    /// later for a datanode that waits for a pipeline. `false` when it is not registered.
+    /// Processes a heartbeat except for its full container report, which the caller passes first to
+    /// [`Core::drop_unnamed_replicas`] and [`Core::take_replicas`]. The commands are fetched with
+    /// [`Core::take_commands`], which may be delayed for a datanode that waits for a pipeline.
+    /// Returns `false` if the datanode is not registered.
     pub fn heartbeat(&mut self, request: &ScmHeartbeatRequestProto, now: Millis) -> bool {
         let Some(id) = convert::datanode_id(&request.datanode_details) else { return false };
         if !self.touch(id, request, now) {
@@ -54,7 +56,8 @@ impl Core {
         true
     }
 
-    /// Takes the commands that wait for a datanode. One that is not registered is told to register.
+    /// Dequeues the commands for a datanode's heartbeat response. An unregistered datanode gets a
+    /// reregister command.
     pub fn take_commands(&mut self, id: DatanodeId) -> HeartbeatAnswer {
         let term = self.leader_term.map(u64::cast_signed);
         let limit = self.rules.commands_per_heartbeat_max;
@@ -66,8 +69,8 @@ impl Core {
         HeartbeatAnswer { commands: node.queue.take(limit, term), term, unknown: false }
     }
 
-    /// A pipeline is about to be created for the datanode: its heartbeat may be answered a little later,
-    /// so that the command need not wait for the next one.
+    /// Whether a pipeline is about to be created for the datanode. Its heartbeat response may then
+    /// be delayed briefly, so that the command need not wait for the next heartbeat.
     pub fn awaits_pipeline(&self, id: DatanodeId) -> bool {
         let Some(node) = self.nodes.get(id) else { return false };
         let idle = node.queue.is_empty() && self.ledger.pipelines_of(id).next().is_none();
@@ -75,7 +78,8 @@ impl Core {
         self.leader_term.is_some() && node.is_usable() && pending
     }
 
-    /// Life sign, layout and operational state.
+    /// Records a heartbeat's time, layout version and operational state. Returns false if the
+    /// datanode is not registered.
     fn touch(&mut self, id: DatanodeId, request: &ScmHeartbeatRequestProto, now: Millis) -> bool {
         let (is_leader, layout) = (self.leader_term.is_some(), self.ledger.layout_version());
         let Some(node) = self.nodes.get_mut(id) else { return false };
@@ -99,7 +103,8 @@ impl Core {
         }
         let returning = matches!(node.health, NodeHealth::Stale | NodeHealth::Dead);
         let ripe = node.health == NodeHealth::HealthyReadonly && node.metadata_layout >= layout;
-        // Only once the operator has made the upgrade final here; the answer may be long in coming.
+        // A datanode is finalized only after the operator has finalized SCM. That may take long, so
+        // the command is not repeated while one is queued.
         let behind = layout == LAYOUT_VERSION
             && node.metadata_layout < layout
             && node.queue.total(Type::FinalizeNewLayoutVersionCommand) == 0;
@@ -127,7 +132,7 @@ impl Core {
             node.logs.take(worked, now);
         }
         if let Some(sent) = report.sent {
-            // One that was started again counts from zero.
+            // A restarted datanode counts its sent bytes from zero.
             let before = node.sent.replace(sent).unwrap_or(sent);
             self.bytes_sent += sent.saturating_sub(before);
         }

@@ -1,6 +1,6 @@
-//! Datanodes: who they are, how they are, what they are told.
+//! Datanode management: registration, health, operational state and command queues.
 //!
-//! Nothing here is replicated: every SCM learns it from registrations and heartbeats.
+//! This state is not replicated: every SCM learns it from registrations and heartbeats.
 
 mod decommission;
 mod forecast;
@@ -31,70 +31,74 @@ pub use register::Registration;
 /// Layout version of this software (`HDDSLayoutFeature`, newest): datanodes must have the same.
 pub const LAYOUT_VERSION: u32 = 10;
 
-/// A datanode's place in [`Nodes`]; small, so that replicas stay small.
+/// A datanode's index in [`Nodes`]. It is smaller than a UUID, which keeps replica records small.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct NodeIndex(pub u32);
 
-/// A rack's place in [`Nodes`].
+/// A rack's index in [`Nodes`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Rack(pub u32);
 
 /// A registered datanode.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Its place.
+    /// The datanode's index in [`Nodes`].
     pub index: NodeIndex,
-    /// Id.
+    /// The datanode's UUID.
     pub id: DatanodeId,
     /// Addresses and ports as registered; network name and location filled in.
     pub details: Arc<DatanodeDetailsProto>,
-    /// How it is.
+    /// The datanode's health, derived from its heartbeats.
     pub health: NodeHealth,
-    /// What it is meant to do.
+    /// The operational state that SCM has set for the datanode, such as IN_SERVICE.
     pub operational: OperationalState,
-    /// When that ends, in seconds since the epoch; 0 = never.
+    /// When the operational state expires, in seconds since the epoch; 0 means never.
     pub operational_expiry: i64,
-    /// What it says itself that it is meant to do: it is told until both agree.
+    /// The operational state that the datanode reports as persisted. SCM resends its command until
+    /// this equals `operational`.
     pub persisted: OperationalState,
-    /// Where it stands.
+    /// The rack that the datanode is in.
     pub rack: Rack,
-    /// Layout of its data.
+    /// The datanode's metadata layout version.
     pub metadata_layout: u32,
-    /// When it was last heard.
+    /// When the datanode's last heartbeat arrived.
     pub last_heartbeat: Millis,
-    /// Data volumes.
+    /// The latest reports of the datanode's data volumes.
     pub storage: Vec<StorageReportProto>,
-    /// Metadata volumes.
+    /// The latest reports of the datanode's metadata volumes, which hold its Raft logs.
     pub metadata_storage: Vec<MetadataStorageReportProto>,
-    /// Bytes of containers that it has sent to others, as it told last.
+    /// The bytes that the datanode has sent for container replication, as last reported.
     pub sent: Option<u64>,
-    /// It repairs erasure-coded replicas in place, and reconstructs from corrupt ones. Java datanodes and earlier releases do not.
+    /// Whether the datanode repairs erasure-coded replicas in place, and reconstructs from corrupt
+    /// ones. Java datanodes and earlier releases do not.
     pub repairs_cells: bool,
-    /// How busy its Raft logs are.
+    /// The utilization of the datanode's Raft log writers.
     pub logs: LogWork,
-    /// Blocks that it was given lately.
+    /// The decaying count of blocks recently allocated on the datanode.
     pub recent_blocks: RecentBlocks,
-    /// What to tell it.
+    /// The commands that wait for the datanode's next heartbeat.
     pub queue: CommandQueue,
-    /// Containers it holds copies of.
+    /// The containers of which the datanode has a replica.
     pub containers: FxHashSet<ContainerId>,
-    /// Containers made for it that it has not reported, and since when.
+    /// The containers created on the datanode's pipelines that it has not reported yet, with their
+    /// creation times.
     pub pending: BTreeMap<ContainerId, Millis>,
-    /// The rack in which it is counted as usable.
+    /// The rack in which the datanode is counted as usable; `None` if it is not counted.
     pub(crate) counted: Option<Rack>,
 }
 
-/// How long the writers of a datanode's Raft logs have worked, all together, as far as it tells.
+/// The total busy time of a datanode's Raft log writers, from its node reports.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct LogWork {
-    /// When it was last reported, and how much it was then, in milliseconds.
+    /// The time of the last report and the total busy time in it, in milliseconds.
     last: Option<(Millis, u64)>,
-    /// Since when, and how many writers worked at a time between the last two reports, on average.
+    /// The start of the interval between the last two reports, and the average number of busy
+    /// writers in it.
     lately: Option<(Millis, f64)>,
 }
 
 impl LogWork {
-    /// Two reports that follow at once tell nothing.
+    /// The minimum interval between two reports for a meaningful utilization sample.
     const APART_MIN: Millis = 1_000;
 
     fn take(&mut self, worked: u64, now: Millis) {
@@ -103,7 +107,7 @@ impl LogWork {
             if time < Self::APART_MIN {
                 return;
             }
-            // A datanode that was started again counts from zero.
+            // A restarted datanode counts its busy time from zero.
             let work = worked.checked_sub(before).map(|work| work as f64 / time as f64);
             self.lately = work.map(|work| (then, work));
         }
@@ -112,38 +116,40 @@ impl LogWork {
 }
 
 impl Node {
-    /// How many writers of Raft logs work at a time, if that was observed since then.
+    /// Returns the average number of busy Raft log writers; `None` unless the latest sample began
+    /// at or after `since`.
     pub fn working_logs(&self, since: Millis) -> Option<f64> {
         self.logs.lately.filter(|(from, _)| *from >= since).map(|(_, working)| working)
     }
 
-    /// How long a write waits for the fastest of its Raft logs, in milliseconds.
+    /// Returns the write delay of the datanode's fastest Raft log volume, in milliseconds.
     pub fn log_delay(&self) -> u64 {
         let working = self.metadata_storage.iter().filter(|volume| volume.failed != Some(true));
         working.map(|volume| volume.delay.unwrap_or(0)).min().unwrap_or(0)
     }
 
-    /// Takes new pipelines and containers.
+    /// Whether the datanode is healthy and in service, so that it can get new pipelines and
+    /// containers.
     pub fn is_usable(&self) -> bool {
         self.health == NodeHealth::Healthy && self.operational == OperationalState::InService
     }
 
-    /// Heartbeats arrive.
+    /// Whether the datanode sends heartbeats, i.e. is neither stale nor dead.
     pub fn is_alive(&self) -> bool {
         matches!(self.health, NodeHealth::Healthy | NodeHealth::HealthyReadonly)
     }
 
-    /// Data volumes that work.
+    /// Returns the number of data volumes that have not failed.
     pub fn healthy_volumes(&self) -> usize {
         self.storage.iter().filter(|volume| volume.failed != Some(true)).count()
     }
 
-    /// Volumes for Raft logs that work.
+    /// Returns the number of Raft log volumes that have not failed.
     pub fn healthy_log_volumes(&self) -> usize {
         self.metadata_storage.iter().filter(|volume| volume.failed != Some(true)).count()
     }
 
-    /// Some data volume has more than `bytes` to give, and some metadata volume more than
+    /// Whether a data volume has more than `bytes` of usable space, and a metadata volume more than
     /// `metadata_bytes` (`SCMCommonPlacementPolicy.hasEnoughSpace`).
     pub fn has_space(&self, bytes: u64, metadata_bytes: u64) -> bool {
         let data = self.storage.iter().any(|volume| usable_bytes(volume) > bytes);
@@ -153,13 +159,14 @@ impl Node {
         data && metadata
     }
 
-    /// Its disks allow another pipeline: they have free space, and are not too slow.
+    /// Whether the datanode's disks allow another pipeline: they have free space, and its Raft logs
+    /// are not too slow.
     pub fn has_disks_for_pipeline(&self, rules: &Rules) -> bool {
         self.has_space(rules.container_bytes, rules.metadata_free_bytes_min)
             && self.log_delay() < rules.log_delay_max_ms
     }
 
-    /// Every data volume has failed or is down to the space that it must keep free.
+    /// Whether every data volume has failed or is down to its reserved free space.
     pub fn is_full(&self) -> bool {
         let is_full = |volume: &StorageReportProto| {
             volume.failed() || volume.remaining() <= volume.free_space_to_spare()
@@ -167,31 +174,31 @@ impl Node {
         !self.storage.is_empty() && self.storage.iter().all(is_full)
     }
 
-    /// Bytes that its data volumes can still take.
+    /// Returns the usable free space of all the datanode's data volumes, in bytes.
     pub fn usable_bytes(&self) -> u64 {
         self.storage.iter().map(usable_bytes).sum()
     }
 
-    /// The most that one of its data volumes can still take.
+    /// Returns the largest usable free space on any one of the datanode's data volumes, in bytes.
     pub fn largest_free_bytes(&self) -> u64 {
         self.storage.iter().map(usable_bytes).max().unwrap_or(0)
     }
 
-    /// Bytes of its data volumes that are used, and all that they have.
+    /// Returns the used bytes and the total capacity of the datanode's data volumes.
     pub fn used_and_capacity(&self) -> (u64, u64) {
         let capacity: u64 = self.storage.iter().filter_map(|volume| volume.capacity).sum();
         let remaining: u64 = self.storage.iter().filter_map(|volume| volume.remaining).sum();
         (capacity.saturating_sub(remaining), capacity)
     }
 
-    /// How full its data volumes are, in thousandths.
+    /// Returns the utilization of the datanode's data volumes, in thousandths.
     pub fn fullness(&self) -> u64 {
         let (used, capacity) = self.used_and_capacity();
         used.saturating_mul(1000).checked_div(capacity).unwrap_or(1000)
     }
 
-    /// Its volumes hold another container of `bytes` besides those that it was given and has not
-    /// reported since `forget_before` (`PendingContainerTracker`).
+    /// Whether the datanode has free space for another container of `bytes`, besides its unreported
+    /// containers that were created since `forget_before` (`PendingContainerTracker`).
     pub fn has_space_for_container(&self, bytes: u64, forget_before: Millis) -> bool {
         let pending = self.pending.values().filter(|since| **since >= forget_before).count();
         let volumes = self.storage.iter();
@@ -199,27 +206,27 @@ impl Node {
         slots > pending as u64
     }
 
-    /// Rack.
+    /// Returns the datanode's network location, which is the path of its rack.
     pub fn location(&self) -> &str {
         self.details.network_location.as_deref().unwrap_or(DEFAULT_RACK)
     }
 }
 
-/// All datanodes that ever registered, and origins that replicas name.
+/// All datanodes that have registered, and the ids of the origin datanodes that replicas name.
 #[derive(Default)]
 pub struct Nodes {
     ids: Vec<DatanodeId>,
     indexes: FxHashMap<DatanodeId, NodeIndex>,
-    /// By place; those that never registered have none.
+    /// The datanodes by index; `None` for an id that has not registered.
     nodes: Vec<Option<Box<Node>>>,
     registered: usize,
     racks: Vec<Arc<str>>,
-    /// Datanodes that take data, by rack; see [`Self::count`].
+    /// The number of healthy, in-service datanodes in each rack; see [`Self::count`].
     usable: Vec<usize>,
 }
 
 impl Nodes {
-    /// The place of an id, made if new.
+    /// Returns the index of a datanode id, and assigns one if the id is new.
     pub(crate) fn intern(&mut self, id: DatanodeId) -> NodeIndex {
         if let Some(index) = self.indexes.get(&id) {
             return *index;
@@ -231,7 +238,7 @@ impl Nodes {
         index
     }
 
-    /// The place of a rack, made if new.
+    /// Returns the index of a rack, and assigns one if the rack is new.
     pub(crate) fn rack(&mut self, location: &str) -> Rack {
         let known = self.racks.iter().position(|rack| **rack == *location);
         let place = known.unwrap_or_else(|| {
@@ -241,17 +248,18 @@ impl Nodes {
         Rack(place as u32)
     }
 
-    /// Racks with datanodes that take data.
+    /// Returns the number of racks that have a healthy, in-service datanode.
     pub fn usable_racks(&self) -> usize {
         self.usable.iter().filter(|count| **count > 0).count()
     }
 
-    /// Each rack with the number of its datanodes that take data.
+    /// Returns each rack with its number of healthy, in-service datanodes.
     pub(crate) fn usable_by_rack(&self) -> impl Iterator<Item = (Rack, usize)> {
         (0..).map(Rack).zip(self.usable.iter().copied())
     }
 
-    /// To be called when a datanode has come, is in another state or has another task.
+    /// Updates the per-rack counts of usable datanodes. Call it when a datanode registers, or its
+    /// health or operational state changes.
     pub(crate) fn count(&mut self, index: NodeIndex) {
         let Some(node) = self.at_mut(index) else { return };
         let rack = node.is_usable().then_some(node.rack);
@@ -259,7 +267,8 @@ impl Nodes {
         self.recount(before, rack);
     }
 
-    /// To be called when datanodes were given other tasks while another SCM led.
+    /// Recounts all usable datanodes, since their operational states may have changed while another
+    /// SCM was the leader.
     pub(crate) fn count_all(&mut self) {
         for at in 0..self.nodes.len() {
             self.count(NodeIndex(at as u32));
@@ -276,12 +285,12 @@ impl Nodes {
         }
     }
 
-    /// The id of a place.
+    /// Returns the datanode id at an index.
     pub fn id(&self, index: NodeIndex) -> Option<DatanodeId> {
         self.ids.get(index.0 as usize).copied()
     }
 
-    /// A registered datanode.
+    /// Returns the registered datanode with this id.
     pub fn get(&self, id: DatanodeId) -> Option<&Node> {
         self.at(*self.indexes.get(&id)?)
     }
@@ -290,7 +299,7 @@ impl Nodes {
         self.at_mut(*self.indexes.get(&id)?)
     }
 
-    /// A registered datanode by place.
+    /// Returns the registered datanode at this index.
     pub fn at(&self, index: NodeIndex) -> Option<&Node> {
         self.nodes.get(index.0 as usize)?.as_deref()
     }
@@ -304,17 +313,17 @@ impl Nodes {
         self.nodes.iter().flatten().map(|node| &**node)
     }
 
-    /// How many are registered.
+    /// Returns the number of registered datanodes.
     pub fn len(&self) -> usize {
         self.registered
     }
 
-    /// Whether none is registered.
+    /// Whether no datanode is registered.
     pub fn is_empty(&self) -> bool {
         self.registered == 0
     }
 
-    /// How many take new pipelines.
+    /// Returns the number of healthy, in-service datanodes, which can get new pipelines.
     pub fn usable(&self) -> usize {
         self.usable.iter().sum()
     }
@@ -329,14 +338,14 @@ impl Nodes {
         self.iter().find(|node| has_address(node, address))
     }
 
-    /// It counts as never registered.
+    /// Removes a datanode's registration, so that it must register again.
     pub(crate) fn forget(&mut self, index: NodeIndex) {
         let gone = self.nodes.get_mut(index.0 as usize).and_then(Option::take);
         self.registered -= usize::from(gone.is_some());
         self.recount(gone.and_then(|node| node.counted), None);
     }
 
-    /// Takes containers that are gone from every datanode.
+    /// Removes the containers for which `is_there` is false from every datanode's container set.
     pub(crate) fn retain_containers(&mut self, is_there: impl Fn(ContainerId) -> bool) {
         for node in self.nodes.iter_mut().flatten() {
             node.containers.retain(|container| is_there(*container));
@@ -351,7 +360,8 @@ impl Nodes {
     }
 }
 
-/// Bytes that a data volume can still take; none when it failed.
+/// Returns a data volume's free bytes minus its committed and reserved space; 0 if the volume has
+/// failed.
 fn usable_bytes(volume: &StorageReportProto) -> u64 {
     if volume.failed == Some(true) {
         return 0;
@@ -365,7 +375,7 @@ fn has_address(node: &Node, address: &str) -> bool {
     node.details.ip_address == address || node.details.host_name == address
 }
 
-/// Details with every form of the id, as a Java SCM sends them.
+/// Fills in all three protobuf forms of the datanode's id, as a Java SCM sends them.
 pub(crate) fn complete(mut details: DatanodeDetailsProto, id: DatanodeId) -> DatanodeDetailsProto {
     details.uuid = Some(id.to_string());
     details.uuid128 = Some(convert::uuid_proto(id.0));

@@ -16,73 +16,74 @@ use rustc_hash::FxHashMap;
 
 use crate::{Millis, convert};
 
-/// What SCM tells a datanode. Ids are filled in when it is queued.
+/// A command from SCM to a datanode. Its command id is assigned when it is queued.
 #[derive(Clone, Debug)]
 pub enum Command {
-    /// SCM does not know you.
+    /// Register again and send full reports.
     Reregister,
-    /// Delete blocks.
+    /// Delete the blocks in these deletion transactions.
     DeleteBlocks(Box<DeleteBlocksCommandProto>),
-    /// Close your copy.
+    /// Close the datanode's replica of a container.
     CloseContainer {
-        /// Container.
+        /// The container whose replica is closed.
         container: ContainerId,
-        /// Its pipeline.
+        /// The pipeline on which the container was written.
         pipeline: PipelineId,
-        /// Without the pipeline's agreement.
+        /// Whether to close the replica without a Raft quorum of its pipeline.
         force: bool,
-        /// The origin of the replica that is meant, if known.
+        /// The origin of the replica that SCM decided to close, if known.
         origin: Option<DatanodeId>,
-        /// The highest sequence id of the replica that is meant.
+        /// The highest sequence id of the replica that SCM decided to close.
         sequence: Option<i64>,
     },
-    /// Delete your copy.
+    /// Delete the datanode's replica of a container.
     DeleteContainer {
-        /// Container.
+        /// The container whose replica is deleted.
         container: ContainerId,
-        /// Even if not empty.
+        /// Whether to delete the replica even if it has blocks.
         force: bool,
-        /// Position in an EC group; 0 for full copies.
+        /// The EC replica index; 0 if the container is not erasure-coded.
         index: u8,
-        /// The datanode rejects the command if its committed sequence id is higher.
+        /// The highest sequence id among the replicas that are kept. The datanode rejects the
+        /// command if its own committed sequence id is higher.
         kept: Option<i64>,
     },
-    /// Send a copy of a container to another datanode, or fetch one.
+    /// Push a replica of a container to another datanode, or pull one from a source.
     ReplicateContainer {
-        /// Container.
+        /// The container to replicate.
         container: ContainerId,
-        /// Where to fetch it; empty for who sends it.
+        /// The datanodes to pull the replica from; empty for a push.
         sources: Vec<DatanodeDetailsProto>,
-        /// Where to send it.
+        /// The datanode to push the replica to; `None` for a pull.
         target: Option<Box<DatanodeDetailsProto>>,
-        /// Position in an EC group; 0 for full copies.
+        /// The EC replica index; 0 if the container is not erasure-coded.
         index: u8,
-        /// Before copies that only balance.
+        /// Whether the replication has priority over the container balancer's moves.
         is_urgent: bool,
     },
     /// Decode lost replicas of an erasure-coded container onto the targets.
     ReconstructContainer(Box<ReconstructEcContainersCommandProto>),
-    /// Compare your copy with those of these datanodes.
+    /// Reconcile the datanode's replica of a container with the replicas of its peers.
     ReconcileContainer {
-        /// Container.
+        /// The container to reconcile.
         container: ContainerId,
-        /// Who else has one.
+        /// The other datanodes that have a replica of the container.
         peers: Vec<DatanodeDetailsProto>,
     },
     /// Join a Raft group.
     CreatePipeline(Box<CreatePipelineCommandProto>),
     /// Leave a Raft group.
     ClosePipeline(PipelineId),
-    /// Remember what you are meant to do.
+    /// Persist the datanode's operational state.
     SetOperationalState {
-        /// State.
+        /// The operational state to persist.
         state: OperationalState,
-        /// Until, in seconds since the epoch; 0 = for good.
+        /// When the state expires, in seconds since the epoch; 0 means never.
         expiry: i64,
     },
-    /// Bring your data to the newest layout of your software.
+    /// Finalize the upgrade: move the datanode's data to the newest layout version of its software.
     Finalize {
-        /// That layout.
+        /// The layout version to finalize to.
         layout: u32,
     },
 }
@@ -108,7 +109,7 @@ impl Command {
                 proto.close_container_command_proto = Some(Box::new(CloseContainerCommandProto {
                     container_id: container.0.cast_signed(),
                     pipeline_id: convert::pipeline_id_proto(pipeline),
-                    // Java's datanodes take this for the container.
+                    // Java datanodes read the container id from the command id.
                     cmd_id: container.0.cast_signed(),
                     force: Some(force),
                     origin_node_id: origin.map(|id| id.to_string()),
@@ -194,17 +195,19 @@ impl Command {
     }
 }
 
-/// Bounded; what does not fit is dropped and comes again from the service that wanted it.
+/// The bounded queue of commands for one datanode. A command that does not fit is dropped, and the
+/// service that issued it sends it again later.
 #[derive(Clone, Debug, Default)]
 pub struct CommandQueue {
     waiting: VecDeque<ScmCommandProto>,
-    /// Commands that the datanode itself has not worked off, by type, as last reported.
+    /// The number of commands of each type that are queued on the datanode itself, as last
+    /// reported.
     reported: FxHashMap<i32, u32>,
 }
 
 impl CommandQueue {
-    /// Adds a command with this id, to be carried out before `deadline` (wall time; 0: any time). False when
-    /// the queue is full.
+    /// Queues a command that must be executed before `deadline` (wall time; 0 for no deadline).
+    /// Returns false if the queue is full.
     pub(crate) fn push(
         &mut self,
         command: Command,
@@ -229,7 +232,8 @@ impl CommandQueue {
         commands
     }
 
-    /// Drops the commands that close a replica by force: Java's datanodes do not check which replica is meant.
+    /// Drops the queued force-close commands, because Java datanodes do not check which replica
+    /// such a command was meant for.
     pub(crate) fn drop_forced_closes(&mut self) {
         self.waiting.retain(|command| {
             !command.close_container_command_proto.as_ref().is_some_and(|close| close.force())
@@ -246,22 +250,22 @@ impl CommandQueue {
         self.reported = counts.collect();
     }
 
-    /// Commands waiting here.
+    /// Returns the number of commands queued at SCM for the datanode.
     pub fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Whether none waits here.
+    /// Whether no command is queued at SCM for the datanode.
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    /// Commands of a type waiting here.
+    /// Returns the number of commands of this type that are queued at SCM.
     pub fn waiting(&self, kind: Type) -> usize {
         self.waiting.iter().filter(|command| command.command_type == i32::from(kind)).count()
     }
 
-    /// Commands of a type waiting here and at the datanode.
+    /// Returns the number of commands of this type that are queued at SCM or on the datanode.
     pub fn total(&self, kind: Type) -> usize {
         let reported = self.reported.get(&i32::from(kind)).copied().unwrap_or(0);
         self.waiting(kind) + reported as usize

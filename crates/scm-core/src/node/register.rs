@@ -1,4 +1,4 @@
-//! A datanode introduces itself (`SCMNodeManager.register`).
+//! Datanode registration (`SCMNodeManager.register`).
 
 use std::sync::Arc;
 
@@ -9,19 +9,20 @@ use hdds_types::{DatanodeId, NodeHealth, OperationalState};
 use super::{Command, CommandQueue, DEFAULT_RACK, LAYOUT_VERSION, LogWork, Node, complete};
 use crate::{Core, Millis, convert};
 
-/// What a registration came to.
+/// The result of a datanode's registration.
 #[derive(Clone, Debug)]
 pub struct Registration {
-    /// For the datanode.
+    /// The response to send to the datanode.
     pub response: ScmRegisteredResponseProto,
-    /// Why it was refused, for the log.
+    /// Why the registration was rejected, for SCM's log; `None` if it succeeded.
     pub rejection: Option<String>,
 }
 
 impl Core {
-    /// Registers a datanode that calls from the address `peer`, and takes its reports in, but for the
-    /// containers, which follow through [`Core::drop_unnamed_replicas`] and [`Core::take_replicas`].
-    /// `rack` is where the operator says it stands; without it, its own word counts. `None` when the request names no datanode.
+    /// Registers a datanode that calls from the address `peer`, and processes its node and pipeline
+    /// reports. Its container report follows through [`Core::drop_unnamed_replicas`] and
+    /// [`Core::take_replicas`]. `rack` is the configured location, which overrides the one that the
+    /// datanode reports. `None` if the request has no datanode id.
     pub fn register(
         &mut self,
         request: &ScmRegisterRequestProto,
@@ -55,7 +56,7 @@ impl Core {
         details.network_name = Some(id.to_string());
         details.network_location = rack.or(details.network_location);
         let rack = details.network_location.get_or_insert_with(|| DEFAULT_RACK.to_owned());
-        // The root has level 1.
+        // The topology root has level 1, and a datanode is one level below its rack.
         details.level = u32::try_from(hdds_types::network::depth(rack) + 2).ok();
         response.hostname = Some(details.host_name.clone());
         response.ip_address = Some(details.ip_address.clone());
@@ -88,7 +89,8 @@ impl Core {
         };
         self.close_pipelines_with_old_address(id, &details, now);
         let known = self.nodes.get(id).map(|node| node.index);
-        // It brings a full report, which says what it has.
+        // Stop removing the replicas of a datanode that was dead: its full report lists what it
+        // has.
         self.burials.retain(|(node, _)| Some(*node) != known);
         // After a restart it may have found other replicas on its disks than those that confirmed deletions.
         for container in self.nodes.get(id).into_iter().flat_map(|node| &node.containers) {
@@ -97,7 +99,8 @@ impl Core {
         let (reported, expiry) = reported_operational_state(&details);
         let rack = self.nodes.rack(details.network_location.as_deref().unwrap_or(DEFAULT_RACK));
         if let Some(node) = self.nodes.get_mut(id) {
-            // They were decided for the replicas that it had.
+            // The queued force-close commands were decided for the replicas that the datanode had
+            // before.
             node.queue.drop_forced_closes();
             node.details = details;
             node.rack = rack;
@@ -141,7 +144,8 @@ impl Core {
     }
 }
 
-/// What the datanode remembers of its operational state; SCM adopts it after its own restart.
+/// Returns the operational state and its expiry that the datanode has persisted. SCM adopts them
+/// after its own restart.
 pub(super) fn reported_operational_state(
     details: &hdds_proto::hdds::DatanodeDetailsProto,
 ) -> (OperationalState, i64) {

@@ -11,8 +11,8 @@ use crate::node::Command;
 use crate::{Core, Millis, ReplicatedCall, Rules, convert};
 
 impl Core {
-    /// Closes a pipeline: its containers take no more blocks, and it gets no more containers. It is
-    /// removed later, so that members can still close containers through it. False when unknown.
+    /// Closes a pipeline and its open containers. The pipeline is removed later, so that its
+    /// members can still close containers through it. Returns false if the pipeline is unknown.
     pub fn close_pipeline(&mut self, id: PipelineId, now: Millis) -> bool {
         let Some(pipeline) = self.ledger.pipeline(id) else { return false };
         if self.leader_term.is_none() {
@@ -29,7 +29,8 @@ impl Core {
         true
     }
 
-    /// Sets a pipeline aside, or opens it without waiting for its members (admin). False when unknown or closed.
+    /// Deactivates a pipeline, or opens it without waiting for its members, on an operator's
+    /// request. Returns false if the pipeline is unknown or closed.
     pub fn set_pipeline_dormant(&mut self, id: PipelineId, dormant: bool) -> bool {
         let Some(pipeline) = self.ledger.pipeline(id) else { return false };
         if pipeline.state == PipelineState::Closed {
@@ -42,7 +43,7 @@ impl Core {
         true
     }
 
-    /// Closes every pipeline: their datanodes are about to change the layout of their data.
+    /// Closes every pipeline, because the datanodes are about to finalize a new layout version.
     pub fn close_all_pipelines(&mut self, now: Millis) {
         let open = self.ledger.pipelines().filter(|p| p.state != PipelineState::Closed);
         let ids: Vec<PipelineId> = open.map(|pipeline| pipeline.id).collect();
@@ -64,7 +65,8 @@ impl Core {
         }
     }
 
-    /// A datanode came back under another address: its peers in old pipelines cannot find it.
+    /// Closes the pipelines that list a datanode under an outdated address, since its Raft peers
+    /// can no longer reach it.
     pub(crate) fn close_pipelines_with_old_address(
         &mut self,
         node: DatanodeId,
@@ -88,8 +90,8 @@ impl Core {
         }
     }
 
-    /// Gives up pipelines that never opened and removes those closed long enough
-    /// (`ozone.scm.pipeline.scrub.interval`).
+    /// Closes pipelines that did not open in time or lack an EC member, and removes those that have
+    /// been closed long enough (`ozone.scm.pipeline.scrub.interval`).
     pub fn scrub_pipelines(&mut self, now: Millis) {
         if self.leader_term.is_none() {
             return;
@@ -112,8 +114,9 @@ impl Core {
         }
     }
 
-    /// Closed ones that may go. One through which containers are still to close stays until they had time to: without it
-    /// every member would close its copy by itself, and nobody could tell which copy is right.
+    /// Returns the closed pipelines that may be removed. A pipeline with CLOSING containers is kept
+    /// until they have had time to close through it. Without it, each member would quasi-close its
+    /// replica, and SCM would not know which one is complete.
     pub(crate) fn spent_pipelines<'a>(
         &'a self,
         among: impl Iterator<Item = &'a Pipeline>,
@@ -136,7 +139,7 @@ impl Core {
         spent.map(|pipeline| pipeline.id).collect()
     }
 
-    /// Those of CLOSING containers in which enough members are alive to agree on an end.
+    /// Returns the pipelines that have CLOSING containers and a live Raft quorum to close them.
     fn pipelines_to_close_through(&self) -> FxHashSet<PipelineId> {
         let closing = self.closing.keys().filter_map(|id| self.ledger.container(*id));
         let closing = closing.filter(|container| container.state == ContainerState::Closing);
@@ -149,13 +152,14 @@ impl Core {
         pipelines.into_iter().filter(can_agree).collect()
     }
 
-    /// Removes a closed pipeline; its members are told once that is agreed.
+    /// Proposes the removal of a closed pipeline. Its members get close commands once the removal
+    /// is applied.
     pub(crate) fn remove_pipeline(&mut self, id: PipelineId) {
         self.remember_members(id);
         self.propose(ReplicatedCall::RemovePipeline(id));
     }
 
-    /// Tells former members to leave the Raft group, once the pipeline is removed.
+    /// Sends the former members of a removed pipeline the command to leave its Raft group.
     pub(crate) fn dismiss_members(&mut self, id: PipelineId) {
         for member in self.removing.remove(&id).unwrap_or_default() {
             self.send(member, Command::ClosePipeline(id));

@@ -1,4 +1,5 @@
-//! Which datanodes form the next pipeline (`RatisPipelineProvider`, `PipelinePlacementPolicy`).
+//! Creates pipelines and sends the create commands to their members (`RatisPipelineProvider`,
+//! `PipelinePlacementPolicy`).
 
 use hdds_proto::block::Status;
 use hdds_proto::hdds::scm_command_proto::Type;
@@ -12,31 +13,33 @@ use crate::ledger::Pipeline;
 use crate::node::{Command, Node, NodeIndex};
 use crate::{Core, Millis, ReplicatedCall, ScmError, convert};
 
-/// Pipelines asked for in one step; more come with the next, so that nobody waits long.
+/// The maximum pipelines proposed in one step. The rest follow in the next step, so that other
+/// requests do not wait long.
 const PIPELINES_PER_STEP_MAX: usize = 40;
-/// Pipelines for newcomers in one turn.
+/// The maximum pipelines created for newly added datanodes in one run.
 const NEW_NODE_PIPELINES_PER_TURN_MAX: usize = 10;
-/// For each so many datanodes that register, the next census at the end of a step waits so much longer.
+/// For every `LOAD_SCAN_NODES` registered datanodes, the minimum interval between end-of-step scans
+/// of the pipeline load grows by `LOAD_SCAN_DELAY_MS`.
 const LOAD_SCAN_NODES: usize = 100;
 const LOAD_SCAN_DELAY_MS: Millis = 20;
 /// Raft priority of the datanode that should lead.
 const LEADER_PRIORITY: i32 = 1;
-/// A member that has not reported a new pipeline is told again after this long: the heartbeat's answer that
-/// told it may have been lost.
+/// The timeout after which the create command is resent to a member that has not reported a new
+/// pipeline. The heartbeat response that carried it may have been lost.
 const ANNOUNCE_AGAIN_MS: Millis = 10_000;
 
-/// Why no pipeline can be made now.
+/// The reason why no pipeline can be created now.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum PlacementError {
-    /// As many as allowed exist.
+    /// The pipeline limit is reached.
     #[error(
         "Cannot create pipeline as it would exceed the limit per datanode: {limit} \
          replicationConfig: {replication}"
     )]
     Limit {
-        /// Pipelines per datanode or in the cluster.
+        /// The limit that was reached, per datanode or for the cluster.
         limit: u64,
-        /// Replication.
+        /// The replication config of the requested pipeline.
         replication: ReplicationConfig,
     },
     /// Too few datanodes are healthy, in service, with space, and below their limit.
@@ -45,17 +48,19 @@ pub enum PlacementError {
         opening(.required)
     )]
     Nodes {
-        /// Needed.
+        /// The number of datanodes that the pipeline needs.
         required: usize,
-        /// Suitable.
+        /// The number of suitable datanodes.
         found: usize,
     },
-    /// Made on demand elsewhere, or not at all.
+    /// Pipelines with this replication config are created only during block allocation, or not at
+    /// all.
     #[error("pipelines of {0} are not supported")]
     Unsupported(ReplicationConfig),
 }
 
-/// Scripts look for the words with which Java Ozone begins, and those depend on the replication factor.
+/// Returns the start of Java Ozone's error message, which depends on the replication factor.
+/// Scripts match on it.
 fn opening(required: &usize) -> &'static str {
     if *required == 1 { "Cannot create pipeline" } else { "Pipeline creation failed" }
 }
@@ -78,20 +83,22 @@ impl Core {
         self.pipelines_wanted = true;
     }
 
-    /// Whether a datanode carries fewer than it may. One that restarts mostly has all, and is no reason for a census.
+    /// Whether a datanode is below its pipeline limit. A restarted datanode usually has all its
+    /// pipelines, so its registration needs no scan of the cluster's load.
     pub(crate) fn lacks_pipelines(&self, id: DatanodeId) -> bool {
         let carried = self.ledger.carried_by(id);
         let limit = self.nodes.get(id).map_or(0, |node| self.limits().of(node));
         carried.threes < limit || self.rules.auto_factor_one && carried.ones == 0
     }
 
-    /// Makes as many pipelines as limits allow (`BackgroundPipelineCreator`). Only the leader does, and
-    /// in safe mode only once enough datanodes registered.
+    /// Creates as many pipelines as the limits allow (`BackgroundPipelineCreator`). Only the leader
+    /// does so, and in safe mode only once enough datanodes have registered.
     pub fn create_pipelines(&mut self, now: Millis) {
         self.fill_limits(now);
     }
 
-    /// Gives the census that it took, if no further pipeline fits the limits.
+    /// Proposes pipelines up to the limits. Returns the measured cluster load if no further
+    /// pipeline fits; `None` if it stopped early or may not create any.
     pub(super) fn fill_limits(&mut self, now: Millis) -> Option<ClusterLoad> {
         self.pipelines_wanted = false;
         self.next_load_scan =
@@ -117,7 +124,8 @@ impl Core {
         Some(cluster_load)
     }
 
-    /// Makes pipelines for datanodes that came when the others had theirs: one or two cannot form any by themselves.
+    /// Creates pipelines for datanodes that joined when the others were at their limits, since one
+    /// or two new datanodes cannot form a pipeline alone.
     pub(super) fn create_for_new_nodes(&mut self, mut cluster_load: ClusterLoad, now: Millis) {
         for _ in 0..NEW_NODE_PIPELINES_PER_TURN_MAX {
             let Some((members, leader)) = self.place_on_new_node(&mut cluster_load) else { return };
@@ -130,14 +138,15 @@ impl Core {
         }
     }
 
-    /// What pipelines are made of before anybody asks.
+    /// Returns the replication configs whose pipelines are created in advance of any request.
     fn kinds_made_ahead(&self) -> impl Iterator<Item = ReplicationConfig> + use<> {
         let one = self.rules.auto_factor_one.then_some(ReplicationFactor::One);
         [ReplicationFactor::Three].into_iter().chain(one).map(ReplicationConfig::Ratis)
     }
 
-    /// Sees to it, at short intervals, that a cluster gets its first pipelines although a command, a report or
-    /// a log entry was lost: [`Core::create_pipelines`] and [`Core::scrub_pipelines`] come after minutes only.
+    /// Retries pipeline creation at short intervals, so that a cluster gets its first pipelines
+    /// even if a command, report or log entry was lost. [`Core::create_pipelines`] and
+    /// [`Core::scrub_pipelines`] run only every few minutes.
     pub fn push_pipelines(&mut self, now: Millis) {
         if self.leader_term.is_none() {
             return;
@@ -163,7 +172,7 @@ impl Core {
         let Some(pipeline) = self.ledger.pipeline_mut(id) else { return };
         pipeline.announced_ms = now;
         if pipeline.is_healthy() {
-            // The entry that opens it was not applied.
+            // All members have reported, so the log entry that opens the pipeline was lost.
             return self
                 .propose(ReplicatedCall::UpdatePipelineState { id, state: PipelineState::Open });
         }
@@ -180,7 +189,8 @@ impl Core {
     /// Chooses datanodes for one pipeline and proposes it.
     ///
     /// # Errors
-    /// Why there can be none now.
+    /// The pipeline limit is reached, too few datanodes are suitable, or the config is not
+    /// supported.
     pub fn create_pipeline(
         &mut self,
         replication: ReplicationConfig,
@@ -237,7 +247,7 @@ impl Core {
         id
     }
 
-    /// After the pipeline is agreed on: tells its members (`CreatePipelineCommand`).
+    /// Sends `CreatePipelineCommand` to the members of a pipeline whose creation is applied.
     pub(crate) fn announce_pipeline(&mut self, id: PipelineId) {
         let Some(pipeline) = self.ledger.pipeline(id) else { return };
         let Some(command) = create_command(pipeline) else { return };
@@ -246,7 +256,8 @@ impl Core {
         }
     }
 
-    /// A datanode that (re-)registers may have missed the word about pipelines still being made.
+    /// Resends the create commands of a registering datanode's ALLOCATED pipelines, which it may
+    /// have missed.
     pub(crate) fn announce_pending_pipelines(&mut self, node: DatanodeId) {
         let missed =
             |p: &&Pipeline| p.state == PipelineState::Allocated && !p.reported.contains(&node);
@@ -257,7 +268,7 @@ impl Core {
         }
     }
 
-    /// STAND_ALONE: any datanodes (`SimplePipelineProvider`).
+    /// Chooses random usable datanodes for a STAND_ALONE pipeline (`SimplePipelineProvider`).
     fn place_any(&mut self, required: usize) -> Result<SmallVec<[NodeIndex; 3]>, PlacementError> {
         let mut usable: SmallVec<[NodeIndex; 3]> =
             self.nodes.iter().filter(|node| node.is_usable()).map(|node| node.index).collect();
@@ -269,7 +280,7 @@ impl Core {
         Ok(usable)
     }
 
-    /// Whether there are any of a replication that are not closed, or will be soon.
+    /// Whether a pipeline with this replication config is proposed, or exists and is not closed.
     fn has_pipelines(&self, replication: ReplicationConfig) -> bool {
         let mut existing = self.ledger.pipelines();
         existing.any(|p| p.replication == replication && p.state != PipelineState::Closed)

@@ -1,4 +1,4 @@
-//! How many pipelines there are, and why: in words.
+//! Explains to operators how many pipelines exist and why there are not more.
 
 use hdds_types::{PipelineState, ReplicationConfig, ReplicationFactor};
 
@@ -6,7 +6,8 @@ use super::create::PlacementError;
 use crate::Core;
 
 impl Core {
-    /// A line for each fact.
+    /// Describes the pipeline counts and limits of the cluster and of each datanode, one fact per
+    /// line.
     pub fn explain_pipelines(&mut self) -> Vec<String> {
         let three = ReplicationConfig::Ratis(ReplicationFactor::Three);
         let one = ReplicationConfig::Ratis(ReplicationFactor::One);
@@ -46,7 +47,8 @@ impl Core {
         }
         if let Err(error) = self.place(&mut cluster_load, three) {
             let why = match error {
-                // Its text is Java Ozone's, and blames the health of datanodes that only carry enough.
+                // The error's own text is Java Ozone's, which blames the health of datanodes that
+                // are only at their limit.
                 PlacementError::Nodes { required, found } if found < required => format!(
                     "a pipeline needs {required} datanodes below their pipeline limit, and there are {found}"
                 ),

@@ -1,4 +1,5 @@
-//! Who may carry another pipeline, the least loaded first: counted once, however many are made.
+//! Chooses the least loaded datanodes for new RATIS pipelines. The load is measured once for any
+//! number of pipelines.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,16 +15,17 @@ use crate::placement::{Candidate, Wanted, choose};
 
 const ONE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::One);
 const THREE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::Three);
-/// A load of as much as a datanode may carry.
+/// The fixed-point load of a datanode that is at its pipeline limit.
 const FULL: u64 = 1_000_000;
-/// For the sake of newcomers a datanode takes one more for each so many pipelines that it may carry.
+/// To form pipelines with new datanodes, a datanode may exceed its limit by one for every
+/// `SPARE_ONE_IN` pipelines of that limit.
 const SPARE_ONE_IN: u64 = 3;
 
-/// How much a datanode has to do, in relation to what it may, and a random number: equal ones come in any order, so
-/// that the same three do not always meet.
+/// The sort key of a datanode: its pipeline count relative to its limit, and a random tie-breaker,
+/// so that the same three datanodes are not always grouped.
 type Rank = (u64, u64);
 
-/// A datanode's part in it.
+/// One datanode's pipeline counts, its limit, and its rank among the candidates.
 #[derive(Clone, Copy, Default)]
 struct NodeLoad {
     carried: PipelineCounts,
@@ -31,25 +33,27 @@ struct NodeLoad {
     rank: Option<Rank>,
 }
 
-/// All datanodes, and what they carry.
+/// A snapshot of the pipeline load of all datanodes.
 pub(super) struct ClusterLoad {
     nodes: Vec<NodeLoad>,
     in_all: PipelineCounts,
-    /// With room for a container.
+    /// The number of usable datanodes whose disks allow another pipeline.
     suitable: usize,
-    /// Of them, those that may carry one more of three members.
+    /// The suitable datanodes that are below their RATIS/THREE limit, least loaded first.
     ranked: BTreeMap<Rank, Candidate>,
-    /// The same before anybody asked for an order.
+    /// The entries of `ranked` before they are sorted, which happens on first use.
     unranked: Vec<(Rank, Candidate)>,
-    /// Of them, those that carry what they may, and can take one more beside a newcomer.
+    /// The suitable datanodes that are at their limit, but may join one more pipeline with a new
+    /// datanode.
     spare: Vec<(Rank, Candidate)>,
-    /// Of them, those with none of their own.
+    /// The suitable datanodes that have no RATIS/ONE pipeline.
     alone: Vec<NodeIndex>,
     racks: usize,
 }
 
 impl Core {
-    /// Looks up what every datanode carries; pipelines that are being made included.
+    /// Measures the pipeline load of every datanode, including pipelines that are proposed but not
+    /// applied.
     pub(super) fn measure_load(&mut self) -> ClusterLoad {
         let mut cluster_load = ClusterLoad {
             nodes: Vec::with_capacity(self.nodes.len()),
@@ -102,7 +106,8 @@ impl Core {
         cluster_load
     }
 
-    /// Members for one more pipeline, which are then counted as carrying it; the one that should lead comes with them.
+    /// Chooses the members and the suggested leader of one more pipeline, and adds it to
+    /// `cluster_load`.
     pub(super) fn place(
         &mut self,
         cluster_load: &mut ClusterLoad,
@@ -130,7 +135,8 @@ impl Core {
         }
     }
 
-    /// As [`Self::place`], for a datanode that lacks several pipelines because all others have theirs: two of them take one more.
+    /// Like [`Self::place`], but for a datanode that lacks several pipelines because all others are
+    /// at their limits. Two of them may exceed their limit.
     pub(super) fn place_on_new_node(
         &mut self,
         cluster_load: &mut ClusterLoad,
@@ -142,7 +148,7 @@ impl Core {
         Some((members, leader))
     }
 
-    /// Counts a new pipeline of three members, and says who should lead it.
+    /// Adds a new RATIS/THREE pipeline to `cluster_load`, and returns its suggested leader.
     fn count_in(
         &mut self,
         cluster_load: &mut ClusterLoad,
@@ -166,8 +172,9 @@ impl Core {
         leader
     }
 
-    /// Who leads least, in relation to what it may carry, and fastest. Of two racks it is in the one with two members, so that data go
-    /// to the other rack once.
+    /// Chooses the member that leads the fewest pipelines relative to its limit, then the one with
+    /// the fastest Raft log. In a pipeline over two racks, the leader is in the rack with two
+    /// members, so that data crosses racks only once.
     fn choose_leader(
         &self,
         cluster_load: &mut ClusterLoad,
@@ -185,7 +192,7 @@ impl Core {
         best.copied()
     }
 
-    /// Limits over the whole cluster.
+    /// Checks that one more RATIS/THREE pipeline stays within the cluster-wide limit.
     fn check_limit(&self, cluster_load: &ClusterLoad) -> Result<(), PlacementError> {
         let in_all = self.rules.pipelines_max;
         let (most, limit) = if let Some(per_node) = self.limits().common() {
@@ -204,12 +211,13 @@ impl Core {
 }
 
 impl ClusterLoad {
-    /// Pipelines of three members, and of one.
+    /// Returns the cluster's numbers of RATIS/THREE and RATIS/ONE pipelines.
     pub(super) fn totals(&self) -> (u64, u64) {
         (self.in_all.threes, self.in_all.ones)
     }
 
-    /// Pipelines of three members that a datanode carries, those it may, and those it leads.
+    /// Returns a datanode's number of RATIS/THREE pipelines, its limit, and the number that it
+    /// leads.
     pub(super) fn of_node(&mut self, node: NodeIndex) -> (u64, u64, u64) {
         let node_load = self.of(node);
         (node_load.carried.threes, node_load.limit, node_load.carried.led)
@@ -223,7 +231,8 @@ impl ClusterLoad {
         &mut self.nodes[at]
     }
 
-    /// Where a datanode belongs by its load, if it may carry more.
+    /// Returns a datanode's rank if it is below its pipeline limit. One that is at the limit may be
+    /// recorded in `spare` instead.
     fn rank_node(&mut self, candidate: Candidate, chance: u64) -> Option<(Rank, Candidate)> {
         let node_load = self.of(candidate.node);
         let NodeLoad { carried, limit, .. } = *node_load;
@@ -244,7 +253,8 @@ impl ClusterLoad {
         }
     }
 
-    /// The least loaded one that lacks several pipelines, with the least loaded two that can stand beside it.
+    /// Chooses the least loaded datanode that is at least two pipelines below its limit, and the
+    /// two least loaded partners that satisfy rack placement.
     fn around_new_node(&mut self) -> Option<SmallVec<[NodeIndex; 3]>> {
         self.sort();
         let new_node = self.ranked.values().find(|candidate| {
@@ -266,7 +276,7 @@ impl ClusterLoad {
         (members.len() == THREE.required_nodes()).then_some(members)
     }
 
-    /// The least loaded; over two racks where there are several.
+    /// Chooses the three least loaded datanodes, spread over two racks if the cluster has several.
     fn three(&mut self) -> Result<SmallVec<[NodeIndex; 3]>, PlacementError> {
         self.sort();
         let required = THREE.required_nodes();

@@ -1,10 +1,11 @@
-//! Pipelines: made ahead of use, opened when every member has reported, closed when one fails.
+//! Pipelines are created in advance, opened when every member has reported them, and closed when a
+//! member fails.
 //!
 //! ```text
 //!  create ─► AddPipeline ─► createPipeline to members ─► reports ─► OPEN
 //!  close  ─► containers CLOSING, state CLOSED ─(destroy timeout)─► removed, closePipeline to members
 //! ```
-//! How many there are is in `tuning.rs`, whom they connect in `load.rs`.
+//! `tuning.rs` decides the number of pipelines, and `load.rs` chooses their members.
 
 mod close;
 mod create;

@@ -1,4 +1,4 @@
-//! Members report their pipelines (`PipelineReportHandler`).
+//! Processes the pipeline reports of datanodes (`PipelineReportHandler`).
 
 use hdds_proto::hdds::PipelineReportsProto;
 use hdds_types::{DatanodeId, PipelineId, PipelineState, ReplicationConfig, ReplicationFactor};
@@ -45,8 +45,9 @@ impl Core {
         }
     }
 
-    /// A datanode that registers names every pipeline that it has. One that was open and is not among them went
-    /// with the disk of its Raft log: the others would wait for this member for minutes, and so would safe mode.
+    /// Closes the open RATIS pipelines that a registering member no longer reports: it has lost
+    /// them with its Raft log disk. Otherwise the other members, and safe mode, would wait minutes
+    /// for it.
     pub(crate) fn close_lost_pipelines(
         &mut self,
         node: DatanodeId,

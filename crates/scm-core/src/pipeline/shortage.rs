@@ -1,4 +1,4 @@
-//! Why too few datanodes are available for a pipeline, for the clients that wait for one.
+//! Builds the error that explains to clients why too few datanodes are available for a pipeline.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use hdds_types::{NodeHealth, OperationalState, ReplicationConfig};
 use crate::node::Node;
 use crate::{Core, Millis, ScmError};
 
-/// Hosts that an error names for each cause.
+/// The maximum hosts that the error message lists for each cause.
 const HOSTS_NAMED_MAX: usize = 3;
 
 /// Why a datanode takes no new data.

@@ -1,8 +1,9 @@
-//! How many pipelines datanodes carry where SCM decides, and who leads them.
+//! Tunes the number of pipelines per datanode, and balances their Raft leaders.
 //!
-//! More pipelines use more disks for Raft logs; fewer put more writes into each sync and cost less. So there are as many as it takes
-//! until the logs are not what writers wait for, or until more would be in the way of the data: a datanode with twice the disks
-//! carries twice as many.
+//! More pipelines use more disks for Raft logs; fewer batch more writes into each sync and cost
+//! less. So the automatic limit grows until the Raft logs are no longer the bottleneck, or until
+//! more would take disk time from the data. A datanode with twice the disks gets twice the
+//! pipelines.
 
 use hdds_proto::hdds::CreatePipelineCommandProto;
 use hdds_types::{DatanodeId, PipelineId, PipelineState, ReplicationConfig, ReplicationFactor};
@@ -14,44 +15,50 @@ use crate::ledger::{Pipeline, sequence};
 use crate::node::{Command, Node};
 use crate::{Core, Millis, ReplicatedCall};
 
-/// The row that a cluster has which began with Ozonide.
+/// The key of the service configuration row that marks a cluster as created by Ozonide.
 const BEGAN_HERE: &str = "BeganWithOzonide";
-/// The row that a cluster has whose number of pipelines was never set.
+/// The key of the service configuration row that marks a cluster as created without a pipeline
+/// limit, so that the limit is automatic.
 const SERVICE: &str = "AutomaticPipelines";
-/// What every datanode carries at least, whatever its disks: as in Ozone unless told otherwise.
+/// Java Ozone's default number of RATIS/THREE pipelines per datanode, and the minimum of the
+/// automatic limit.
 const USUAL: u64 = 2;
-/// Pipelines for each disk with Raft logs, at first and at most. With fewer, a large datanode that is left with one less gets half the data.
-/// With more, no disk has time for the data: a busy log syncs all the time, however little it has to write.
+/// The initial and the maximum number of pipelines per Raft log disk. With fewer, a large datanode
+/// that is one pipeline short gets half the data. With more, no disk has time for the data: a busy
+/// log syncs constantly, however little it writes.
 const SHARE: (f64, f64) = (0.3, 0.6);
-/// Part of their time that writers of logs should work: beyond, writes wait for each other.
+/// The target utilization of Raft log writers. Above it, writes queue behind each other.
 const BUSY: f64 = 0.4;
-/// Leaders that are moved in one turn.
+/// The maximum leadership transfers in one run of the leader balancing.
 const LEADERS_PER_TURN_MAX: usize = 10;
 
-/// Pipelines of RATIS/THREE that a datanode may carry.
+/// The rule for how many RATIS/THREE pipelines a datanode may belong to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PipelineLimit {
-    /// `ozone.scm.datanode.pipeline.limit`.
+    /// A fixed limit per datanode (`ozone.scm.datanode.pipeline.limit`).
     Fixed(u64),
-    /// Where that is 0, `ozone.scm.pipeline.per.metadata.disk`.
+    /// A limit per Raft log volume (`ozone.scm.pipeline.per.metadata.disk`), used if the limit per
+    /// datanode is 0.
     PerLogDisk(u64),
-    /// Where neither says anything: as many as it takes.
+    /// SCM derives the limit from the datanode's disks and the load, since neither setting gives
+    /// one.
     Automatic,
-    /// Nothing is set: automatic in a cluster that began so, else what Java Ozone does.
+    /// No limit is configured: automatic in a cluster that was created that way, otherwise Java
+    /// Ozone's default.
     Usual,
 }
 
-/// What SCM made of its observations.
+/// The leader's state for tuning the pipeline limit and balancing pipeline leaders.
 #[derive(Clone, Debug)]
 pub struct Tuning {
     is_automatic: bool,
-    /// Pipelines for each disk with Raft logs.
+    /// The current automatic limit, in pipelines per Raft log disk.
     share: f64,
-    /// When that grew last.
+    /// When the automatic limit was last raised.
     grown: Millis,
-    /// How busy the writers of logs were then.
+    /// The average utilization of the Raft log writers at the last measurement.
     busy: f64,
-    /// Pipelines that were given another leader than they were made with.
+    /// The new leader of each pipeline whose leadership SCM has transferred.
     leaders: FxHashMap<PipelineId, DatanodeId>,
 }
 
@@ -67,7 +74,7 @@ impl Default for Tuning {
     }
 }
 
-/// What datanodes may carry by now.
+/// The pipeline limits currently in effect.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     rule: PipelineLimit,
@@ -75,7 +82,7 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// A datanode's.
+    /// Returns the number of RATIS/THREE pipelines that a datanode may belong to.
     pub fn of(self, node: &Node) -> u64 {
         let logs = node.healthy_log_volumes();
         match self.rule {
@@ -84,25 +91,26 @@ impl Limits {
             PipelineLimit::Usual => USUAL,
             PipelineLimit::Automatic => match (self.share * logs as f64).ceil() as u64 {
                 ..=USUAL => USUAL,
-                // In threes they come out even on any number of datanodes.
+                // With a multiple of three, pipelines divide evenly among any number of datanodes.
                 more => more.next_multiple_of(3).min(logs as u64),
             },
         }
     }
 
-    /// Among how many pipelines a datanode's open containers are shared. An SCM that begins to lead has seen no load yet, but finds
-    /// the pipelines that were made for it.
+    /// Returns the number of pipelines that share a datanode's open containers. With the automatic
+    /// limit it is at least `carried`: a new leader has seen no load yet, but inherits the
+    /// pipelines created for that load.
     pub fn sharing(self, node: &Node, carried: u64) -> u64 {
         let found = if self.rule == PipelineLimit::Automatic { carried } else { 0 };
         self.of(node).max(found).max(1)
     }
 
-    /// Whether load has raised them.
+    /// Whether load has raised the automatic limit above its initial value.
     pub fn have_grown(self) -> bool {
         self.share > SHARE.0
     }
 
-    /// The one that holds for every datanode, if there is one.
+    /// Returns the pipeline limit if it is the same for every datanode.
     pub fn common(self) -> Option<u64> {
         match self.rule {
             PipelineLimit::Fixed(limit) => Some(limit),
@@ -113,7 +121,7 @@ impl Limits {
 }
 
 impl Core {
-    /// Pipelines of RATIS/THREE that datanodes may carry.
+    /// Returns the current limits on RATIS/THREE pipelines per datanode.
     pub(crate) fn limits(&self) -> Limits {
         let rule = match self.rules.pipeline_limit {
             PipelineLimit::Usual if self.tuning.is_automatic => PipelineLimit::Automatic,
@@ -131,7 +139,8 @@ impl Core {
         self.ledger.pipelines().next().is_none() && self.ledger.last_id(sequence::CONTAINER_ID) == 0
     }
 
-    /// A cluster that has nothing yet keeps that in mind, and that nobody set the number of its pipelines.
+    /// Resets the tuning for a new leader. In an empty cluster, records that Ozonide created it
+    /// and, if no pipeline limit is configured, that the limit is automatic.
     pub(crate) fn begin_tuning(&mut self) {
         self.tuning =
             Tuning { is_automatic: self.ledger.setting(SERVICE).is_some(), ..Tuning::default() };
@@ -151,7 +160,8 @@ impl Core {
         }
     }
 
-    /// Looks from time to time whether pipelines and leaders are as they should be.
+    /// Periodically raises the pipeline limit if needed, balances the leaders, and creates missing
+    /// pipelines.
     pub fn tend_pipelines(&mut self, now: Millis) {
         let decides = self.leader_term.is_some() && !self.safe_mode.is_active();
         if decides {
@@ -166,7 +176,8 @@ impl Core {
         }
     }
 
-    /// Allows more pipelines where writes wait for logs.
+    /// Raises the automatic pipeline limit if the Raft log writers are above their target
+    /// utilization.
     fn allow_more(&mut self, now: Millis) {
         if self.limits().rule != PipelineLimit::Automatic {
             return;
@@ -196,7 +207,7 @@ impl Core {
         }
     }
 
-    /// How the number of pipelines comes about, in words.
+    /// Describes the pipeline limit in effect, and the setting behind it, for operators.
     pub(super) fn explain_limit(&self) -> String {
         match self.limits().rule {
             PipelineLimit::Fixed(limit) => format!(
@@ -218,7 +229,8 @@ impl Core {
         }
     }
 
-    /// Moves leaders from datanodes that have many of them to members that have few, in relation to what each may carry.
+    /// Transfers pipeline leadership from datanodes that lead many pipelines to members that lead
+    /// few, relative to their limits.
     fn spread_leaders(&mut self) {
         let mut leads: FxHashMap<DatanodeId, u64> = FxHashMap::default();
         let led = |pipeline: &&Pipeline| {
@@ -243,7 +255,7 @@ impl Core {
             let others =
                 pipeline.members.iter().copied().filter(|id| *id != from && limit(*id) > 0);
             let count = |id: DatanodeId| leads.get(&id).copied().unwrap_or(0);
-            // (its leaders and this one) / its limit, without fractions.
+            // The load after the transfer: (pipelines led + 1) / limit, in fixed point.
             let Some(to) = others.min_by_key(|id| (count(*id) + 1) * 1_000_000 / limit(*id)) else {
                 continue;
             };
@@ -263,7 +275,8 @@ impl Core {
         self.tuning.leaders.retain(|id, _| self.ledger.pipeline(*id).is_some());
     }
 
-    /// Pipelines that have another leader than they were made with: who that was, and who leads now.
+    /// Returns the original suggested leader and the new leader of each pipeline whose leadership
+    /// was transferred.
     pub(super) fn moved_leaders(&self) -> impl Iterator<Item = (DatanodeId, DatanodeId)> {
         self.tuning.leaders.iter().filter_map(|(id, now)| {
             let pipeline =
@@ -272,7 +285,8 @@ impl Core {
         })
     }
 
-    /// The order to make a pipeline, repeated with another leader: datanodes of ours hand over, Java's let it pass.
+    /// Transfers a pipeline's leadership by resending its create command with new priorities.
+    /// Ozonide datanodes then transfer it; Java datanodes ignore the command.
     fn move_leader(&mut self, id: PipelineId, from: DatanodeId, to: DatanodeId) {
         let Some(pipeline) = self.ledger.pipeline(id) else { return };
         let Some(command) = create_command(pipeline) else { return };
@@ -300,7 +314,7 @@ mod tests {
         world.core.ledger.carried_by(node_id(number)).threes
     }
 
-    /// A datanode with so many logs, whose writers have worked so long altogether.
+    /// A datanode with the given number of Raft logs and total busy time of their writers.
     fn report(world: &mut World, number: u8, logs: usize, worked: u64) {
         let mut report = node_report(100 << 30);
         report.storage_report = vec![report.storage_report[0].clone(); logs];

@@ -1,4 +1,4 @@
-//! Pipelines as clients see them.
+//! Builds the pipeline messages that SCM returns to clients.
 
 use hdds_proto::hdds::{self, DatanodeDetailsProto};
 use hdds_types::{PipelineId, ReplicationConfig};
@@ -6,16 +6,18 @@ use hdds_types::{PipelineId, ReplicationConfig};
 use crate::ledger::{Container, Pipeline};
 use crate::{Core, Millis, convert};
 
-/// Ports that readers and writers need; the others would only make answers longer.
+/// The datanode ports that readers and writers need. The others are omitted to keep responses
+/// small.
 const IO_PORTS: [&str; 3] = ["STANDALONE", "RATIS", "RATIS_DATASTREAM"];
 
 impl Core {
-    /// A pipeline for the wire, with its members' addresses of today.
+    /// Encodes a pipeline for clients, with its members' current addresses.
     pub fn pipeline_view(&self, pipeline: &Pipeline) -> hdds::Pipeline {
         self.view_with(pipeline, DatanodeDetailsProto::clone)
     }
 
-    /// The same with the ports for data only.
+    /// Encodes a pipeline for readers and writers, with its members' current addresses and only
+    /// their data ports.
     pub fn pipeline_view_for_io(&self, pipeline: &Pipeline) -> hdds::Pipeline {
         self.view_with(pipeline, |details| {
             let is_io = |port: &&hdds::Port| IO_PORTS.contains(&port.name.as_str());
@@ -46,7 +48,7 @@ impl Core {
         view
     }
 
-    /// A made-up pipeline over the copies of a container, to read it
+    /// Builds a temporary pipeline over a container's replicas, for reading the container
     /// (`RatisPipelineProvider.createForRead`).
     pub fn read_pipeline(&mut self, container: &Container, now: Millis) -> hdds::Pipeline {
         let id = PipelineId(self.rng.uuid());
@@ -58,7 +60,8 @@ impl Core {
         if matches!(container.replication, ReplicationConfig::Ec(_)) {
             copies.retain(|(_, node)| node.health != hdds_types::NodeHealth::Dead);
         }
-        // All stay listed: a replica that is behind or in doubt may be the only one left of some block.
+        // Replicas that are behind or in doubt stay listed, since one may hold the last instance of
+        // a block.
         copies.sort_by_key(|(replica, node)| {
             let is_behind = replica.is_settled() && replica.last_sequence() < container.sequence;
             (node.health, is_behind, node.operational, replica.index)

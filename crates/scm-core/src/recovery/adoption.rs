@@ -1,8 +1,10 @@
-//! An SCM whose tables are older than the cluster: restored from a backup, the lone survivor of its service, or empty.
+//! Adopts containers that `scm.db` lacks, because it was restored from a backup, comes from the
+//! only surviving SCM, or is empty.
 //!
-//! Datanodes report which containers exist, and the OM's keys say how each is replicated and who owns it. A replicated container
-//! is adopted at its first report, with three replicas and no owner, so that reads need not wait for the OM's scan. An
-//! erasure-coded one cannot be read or repaired without its config, and waits.
+//! Datanodes report which containers exist, and the OM's keys give the replication config and owner
+//! of each. A replicated container is adopted at its first report, as RATIS/THREE without an owner,
+//! so that reads need not wait for the OM's scan. An erasure-coded one cannot be read or repaired
+//! without its config, and waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,16 +26,19 @@ use crate::ledger::{Container, sequence};
 use crate::node::Command;
 use crate::{Core, Ledger, Millis, Rejection, ReplicatedCall, convert};
 
-/// Key among the settings of services; the value is `FIRST LAST OWNER`. Earlier releases adopt only up to `LAST`, and presume
-/// `OWNER`; this one writes [`ANY_LAST`].
+/// The service configuration key for the range of container ids to adopt; the value is
+/// `FIRST LAST OWNER`. Earlier releases adopt only up to `LAST`, and assume `OWNER`; this one
+/// writes [`ANY_LAST`].
 const LOST_CONTAINERS: &str = "OzonideLostContainers";
 const ANY_LAST: u64 = u64::MAX;
-/// Unknown containers that are remembered. Further ones are reported again after these are adopted.
+/// The maximum unknown containers that are tracked. Further ones are reported again after these are
+/// adopted.
 const UNKNOWN_MAX: usize = 100_000;
-/// Data and parity blocks of the configs that Ozone allows by default.
+/// The numbers of data and parity blocks of the EC configs that Ozone allows by default.
 const USUAL_CODES: [(u32, u32); 3] = [(3, 2), (6, 3), (10, 4)];
 
-/// Rates that no cluster keeps up.
+/// For each id sequence, an allocation rate that no cluster sustains. It determines how many ids
+/// are skipped after a restore.
 const IDS_PER_SECOND_MAX: [(&str, u64); 4] = [
     (sequence::LOCAL_ID, 10_000_000),
     (sequence::DELETED_TRANSACTION_ID, 100_000),
@@ -44,16 +49,17 @@ const IDS_PER_SECOND_MAX: [(&str, u64); 4] = [
 /// What the leader has observed of containers that its tables lack.
 #[derive(Default)]
 pub struct Adoption {
-    /// Their datanodes, each with its replica index.
+    /// The unknown containers, each with the datanodes that reported it and their replica indexes.
     unknown: BTreeMap<ContainerId, SmallVec<[(DatanodeId, u8); 3]>>,
     /// The OM services that have no key in an unknown or ownerless container.
     unreferenced: FxHashMap<ContainerId, SmallVec<[String; 1]>>,
-    /// On their way through the log.
+    /// The containers whose adoption is proposed but not applied yet.
     pub(crate) proposed: FxHashSet<ContainerId>,
 }
 
 impl Adoption {
-    /// A datanode has no replicas of unknown containers but those that are `kept`.
+    /// Removes a datanode's replicas of unknown containers, except for the containers that `kept`
+    /// accepts.
     pub(crate) fn retain_replicas(&mut self, node: DatanodeId, kept: impl Fn(ContainerId) -> bool) {
         self.unknown.retain(|id, replicas| {
             replicas.retain(|(holder, _)| *holder != node || kept(*id));
@@ -94,7 +100,8 @@ impl Ledger {
         calls.iter().try_for_each(|call| self.apply(call, now, batch).map(drop))
     }
 
-    /// Puts deletions on hold, has containers from `first` on adopted, and moves every sequence beyond the ids that may be in use.
+    /// Returns the calls that put block deletions on hold, enable the adoption of containers from
+    /// id `first` on, and advance every sequence beyond the ids that may be in use.
     fn lost_history_calls(&self, first: u64, now: Millis) -> Vec<ReplicatedCall> {
         let since_ms = self.wall(now);
         let first = self.lost_containers().map_or(first, |(known, _)| known.min(first));
@@ -117,7 +124,8 @@ impl Ledger {
         calls
     }
 
-    /// `FIRST` and `LAST` of [`LOST_CONTAINERS`].
+    /// Returns the first and last id of the containers to adopt, as stored under
+    /// [`LOST_CONTAINERS`].
     fn lost_containers(&self) -> Option<(u64, u64)> {
         let mut words = std::str::from_utf8(self.setting(LOST_CONTAINERS)?).ok()?.split(' ');
         Some((words.next()?.parse().ok()?, words.next()?.parse().ok()?))
@@ -147,7 +155,8 @@ impl Ledger {
 }
 
 impl Core {
-    /// Takes in a replica of a container that the tables lack. True if the container belongs to a lost history.
+    /// Handles a reported replica of a container that the tables lack. Returns true if the
+    /// container belongs to a lost history.
     pub(crate) fn adopt(
         &mut self,
         node: DatanodeId,
@@ -161,7 +170,8 @@ impl Core {
         let index = report.replica_index().cast_unsigned();
         let replication = match self.rules.adopted_ec {
             _ if index == 0 => Some(ReplicationConfig::Ratis(ReplicationFactor::Three)),
-            // Only a parity index tells a container from those of a narrower config.
+            // Only a parity index distinguishes a container of this EC config from those of a
+            // narrower one.
             Some(ec) if index > ec.data && index <= ec.data + ec.parity => {
                 Some(ReplicationConfig::Ec(ec))
             }
@@ -176,7 +186,8 @@ impl Core {
         true
     }
 
-    /// True if the container was not reported before.
+    /// Records a replica of an unknown container. Returns true if the container was not reported
+    /// before.
     pub(crate) fn note_unknown(&mut self, node: DatanodeId, id: ContainerId, index: u8) -> bool {
         let unknown = &mut self.adoption.unknown;
         let is_new = !unknown.contains_key(&id);
@@ -190,7 +201,8 @@ impl Core {
         is_new
     }
 
-    /// Records a container as CLOSING. `None` if that is under way.
+    /// Returns the call that adopts a container in state CLOSING; `None` if its adoption is already
+    /// proposed.
     fn adoption_call(
         &mut self,
         id: ContainerId,
@@ -242,9 +254,11 @@ impl Core {
         (self.unknown_ids().count() - unreferenced, unreferenced)
     }
 
-    /// Those that `service` has not described yet; without one, all that a description may change.
+    /// Returns the unknown or adopted containers whose replication config the OM `service` has not
+    /// described yet. Without a service, returns all containers that a description may change.
     pub(super) fn undescribed_containers(&self, service: Option<&str>) -> Vec<u64> {
-        // An SCM of an earlier release would not apply a correction, so those of its restores wait for an administrator.
+        // An SCM of an earlier release would not apply a correction, so containers from its
+        // restores wait for an administrator.
         let is_own_restore =
             self.ledger.lost_containers().is_some_and(|(_, last)| last == ANY_LAST);
         let adopted = self
@@ -275,7 +289,8 @@ impl Core {
             let id = ContainerId(description.container);
             let stated = description.replication.split_once('/');
             let stated = stated.and_then(|(kind, it)| ReplicationConfig::parse(kind, it).ok());
-            // It is only hidden from reports and from safe mode, since a datanode that is down may have it.
+            // A container without replicas or keys is only hidden from reports and safe mode, since
+            // a datanode that is down may still have it.
             if let Some(gone) = self.ledger.container(id)
                 && *adopts_unreferenced
                 && stated.is_none()
@@ -331,7 +346,8 @@ impl Core {
         [lost, calls].concat()
     }
 
-    /// Of an unknown or adopted container; `None` for any other.
+    /// Returns the reported replica indexes of an unknown or adopted container; `None` for any
+    /// other container.
     fn replica_indexes(&self, id: ContainerId) -> Option<Vec<u8>> {
         match self.ledger.container(id) {
             Some(known) => (known.pipeline.is_none() && self.ledger.is_lost(id))
@@ -340,7 +356,8 @@ impl Core {
         }
     }
 
-    /// For a container without keys, whose config matters only until it is reclaimed or a restored key corrects it.
+    /// Guesses the replication config of a container that no key refers to. The guess matters only
+    /// until the container is reclaimed or a restored key corrects it.
     fn likely_replication(&self, id: ContainerId, indexes: &[u8]) -> ReplicationConfig {
         let highest = u32::from(indexes.iter().copied().max().unwrap_or(0));
         let writers = match self.ledger.container(id) {

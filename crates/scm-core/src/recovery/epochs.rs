@@ -1,10 +1,11 @@
-//! One history of an OM service at a time.
+//! Epochs ensure that only one history of an OM service may delete blocks. A restore or recovery
+//! begins a new epoch.
 //!
 //! ```text
 //!  announce a new epoch ─► on hold ─► activate: other epochs are fenced ─► cancel the deletions of its blocks ─► release
 //! ```
-//! A restored OM may be a trial beside the running service, so it replaces the current epoch only when an administrator releases
-//! the hold. A recovered one replaces it at once.
+//! A restored OM may be a trial beside the running service, so it replaces the current epoch only
+//! when an administrator releases the hold on block deletions. A recovered OM replaces it at once.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +14,11 @@ use hdds_proto::recovery::{Cause, Epoch, Hold, Standing, State};
 use super::{RECORDS_MAX, rejected, service_mut};
 use crate::{Core, Millis, ScmError};
 
-/// An epoch counts as running for so long after its last announcement, which its leader repeats every few seconds.
+/// How long an epoch counts as running after its last announcement, which its OM leader repeats
+/// every few seconds.
 const RUNNING_MS: Millis = 20_000;
 
-/// When this SCM first and last heard of each epoch.
+/// The times at which this SCM received the first and the last announcement of each OM epoch.
 #[derive(Default)]
 pub struct Announcements(BTreeMap<(String, u64), (Millis, Millis)>);
 
@@ -24,7 +26,8 @@ fn current(state: &State, service: &str) -> u64 {
     state.service(service).map_or(0, |service| service.current_epoch)
 }
 
-/// SCM's own hold concerns every service.
+/// Whether a hold on block deletions applies to an OM service. SCM's own hold applies to every
+/// service.
 fn concerns(hold: &Hold, service: &str) -> bool {
     hold.epoch.as_ref().is_none_or(|epoch| epoch.service == service)
 }
@@ -40,7 +43,8 @@ pub(super) fn standing(state: &State, epoch: &Epoch) -> Standing {
     }
 }
 
-/// Makes an epoch the current one. The hold stays, as that of this epoch alone.
+/// Makes an epoch the current one of its service. Its hold stays, and the holds of the service's
+/// other epochs are removed.
 fn make_current(state: &mut State, epoch: &Epoch) -> Result<(), ScmError> {
     service_mut(state, &epoch.service)?.current_epoch = epoch.number;
     let is_rival = |other: &Epoch| other.service == epoch.service && other != epoch;
@@ -119,10 +123,10 @@ impl Core {
         make_current(state, epoch)
     }
 
-    /// Only the current epoch of a service may have blocks deleted.
+    /// Checks that a block deletion request comes from the current epoch of its OM service.
     ///
     /// # Errors
-    /// It is another one.
+    /// The epoch is not the current one.
     pub fn check_sender(&self, epoch: &Epoch, now: Millis) -> Result<(), ScmError> {
         let is_current = current(&self.ledger.recovery(now), &epoch.service) == epoch.number;
         if is_current { Ok(()) } else { Err(superseded(epoch)) }

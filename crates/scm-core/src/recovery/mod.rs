@@ -1,4 +1,4 @@
-//! What keeps restores and recoveries from losing data.
+//! Safeguards against data loss after an OM or SCM is restored or recovered.
 //!
 //! | file | job |
 //! |---|---|
@@ -6,7 +6,8 @@
 //! | `protection` | the blocks that backups need |
 //! | `adoption` | containers that SCM's own tables lack |
 //!
-//! The state is stored among the settings of services, which Java Ozone and earlier releases replicate without reading them.
+//! The state is stored among the settings of services, which Java Ozone and earlier releases
+//! replicate without reading them.
 
 mod adoption;
 mod epochs;
@@ -24,20 +25,21 @@ pub(crate) use protection::is_protected;
 
 use crate::{Core, Ledger, Millis, ReplicatedCall, ScmError};
 
-/// Key of the [`State`].
+/// The service configuration key under which the recovery [`State`] is stored.
 const STATE: &str = "OzonideRecovery";
-/// Key of SCM's own [`Hold`]. It is apart from the state because commands, which are serialized, are not its only writers.
+/// The service configuration key of SCM's own [`Hold`] on block deletions. It is stored apart from
+/// the state, because the serialized recovery commands are not its only writers.
 const OWN_HOLD: &str = "OzonideLostHistory";
-/// Services, and protections, that the state has at most.
+/// The maximum number of OM services, and of backup protections, in the recovery state.
 const RECORDS_MAX: usize = 1_000;
 
-/// What a command changes.
+/// The changes that a recovery command makes.
 #[derive(Default, Debug)]
 #[non_exhaustive]
 pub struct RecoveryPlan {
-    /// To be replicated in this order, before the next command is planned.
+    /// The calls to replicate, in this order, before the next recovery command is planned.
     pub calls: Vec<ReplicatedCall>,
-    /// The protection that they add.
+    /// The id of the backup protection that the calls add, if any.
     pub protection: Option<u64>,
 }
 
@@ -58,7 +60,8 @@ fn service_mut<'a>(state: &'a mut State, id: &str) -> Result<&'a mut Service, Sc
 }
 
 impl Ledger {
-    /// The stored state without expired protections. One that does not decode counts as a hold.
+    /// Returns the stored recovery state without expired protections. A state that fails to decode
+    /// counts as a hold on block deletions.
     pub fn recovery(&self, now: Millis) -> State {
         let stored = self.setting(STATE).map_or(&[][..], |bytes| bytes);
         let on_hold = |_| State { holds: vec![Hold::default()], ..State::default() };
@@ -71,8 +74,10 @@ impl Ledger {
 }
 
 impl Core {
+    /// Plans the replicated calls that execute a recovery command.
+    ///
     /// # Errors
-    /// The state does not allow the command.
+    /// The recovery state does not allow the command.
     pub fn plan_recovery(
         &mut self,
         command: &Command,

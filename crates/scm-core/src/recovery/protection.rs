@@ -45,7 +45,8 @@ impl Core {
                 "{RECORDS_MAX} backups are protected already; see `ozone admin recovery status`"
             )));
         }
-        // During a hold, the queue may have blocks that the namespace refers to again.
+        // During a hold, the deletion queue may have blocks that the namespace refers to again, so
+        // the protection covers the whole queue.
         let queued = self.ledger.deleted.last_id().filter(|_| state.holds.is_empty());
         let since_ms = self.ledger.wall(now);
         state.last_protection += 1;
@@ -82,7 +83,8 @@ impl Core {
         Ok(())
     }
 
-    /// Deleted blocks that protections keep, and their size on all replicas.
+    /// Returns the number of deleted blocks that backup protections retain, and their bytes on all
+    /// replicas.
     pub fn protected_space(&self, state: &State) -> (u64, u64) {
         let Some(first) = state.protections.iter().map(|it| it.after_transaction).min() else {
             return (0, 0);

@@ -9,7 +9,8 @@ use crate::node::{NodeIndex, Rack};
 use crate::{Core, placement};
 
 impl Core {
-    /// A closed container whose copies are interchangeable.
+    /// Plans the replications and deletions for a closed container whose replicas are
+    /// interchangeable.
     pub(super) fn examine_full_copies(
         &self,
         container: &Container,
@@ -25,7 +26,7 @@ impl Core {
             plan.obstacle = is_missing.then_some("no datanode has a replica");
             return;
         }
-        // Where nothing better is left, corrupt and stale replicas are kept in number.
+        // If no good replica is left, the corrupt or stale ones are kept at the required number.
         let only_corrupt = !copies.iter().any(|copy| copy.good);
         let counts = |copy: &&Held<'_>| copy.counts && !copy.doomed;
         let wanted = container.replication.required_nodes();
@@ -75,12 +76,13 @@ impl Core {
         }
     }
 
-    /// A replica on a datanode that leaves for good, and that no staying replica can stand in for.
+    /// Finds a replica on a datanode that is being decommissioned and that no remaining replica
+    /// supersedes.
     fn irreplaceable(&self, container: &Container, copies: &Copies<'_>) -> Option<NodeIndex> {
         let stays = |copy: &&Held<'_>| (copy.serves() || copy.rests()) && !copy.doomed;
         let is_replaced = |own: &Replica| {
             copies.iter().filter(stays).map(|copy| copy.replica).any(|other| {
-                // A corrupt replica may get another checksum on its way.
+                // A corrupt replica's checksum may change when it is replicated.
                 let is_its_replica =
                     !own.is_sound() && other.has_origin_of(own) && other.covers(own);
                 is_its_replica || other.supersedes(own, container)
@@ -118,7 +120,8 @@ impl Core {
         plan.add(Step::Copy(Copying { sources, index: 0, count, beside, spare }), because);
     }
 
-    /// A corrupt or stale replica whose place a good one could take; the one that is furthest behind.
+    /// Finds the corrupt or stale replica that is furthest behind and may be deleted, so that its
+    /// datanode can take a good one.
     fn spare(&self, container: &Container, copies: &Copies<'_>) -> Option<NodeIndex> {
         if copies.iter().any(|copy| copy.doomed) {
             return None;
@@ -133,7 +136,9 @@ impl Core {
         worst.map(|copy| copy.replica.node)
     }
 
-    /// Those that differ from the container go first, then those that missed deletions; others only if the rest is still spread over racks.
+    /// Plans the deletion of surplus replicas: first those that differ from the container, then
+    /// those that missed block deletions. A matching replica is deleted only if the rest stay
+    /// spread over racks.
     fn remove_surplus(
         &self,
         container: &Container,
@@ -163,7 +168,7 @@ impl Core {
         let mut surplus = candidates.len().saturating_sub(wanted);
         candidates.sort_by_key(|copy| {
             let sequence = if only_corrupt { copy.replica.sequence } else { 0 };
-            // The one that a balancer has moved away.
+            // Prefer the source replica of a balancer move.
             let is_moved = self.replication.is_moved(container.id, copy.replica.node);
             let rank = victim_rank(container, copy.node);
             let rank = rank
@@ -181,7 +186,7 @@ impl Core {
                 plan.obstacle =
                     Some("a replica may have blocks that the others lack, so it is kept");
                 if is_right(&copy) {
-                    // It is not known yet which of the others it will replace.
+                    // It is not known yet which of the other replicas this one will replace.
                     break;
                 }
                 surplus -= 1;
@@ -205,11 +210,12 @@ impl Core {
     }
 }
 
-/// The datanodes that can send a replica: the most complete of those that count.
+/// Returns the best sources for a replication: the reachable datanodes with the most complete
+/// replicas.
 fn sources(copies: &Copies<'_>) -> SmallVec<[NodeIndex; 3]> {
     let counting = || copies.iter().filter(|copy| copy.counts && copy.replica.is_settled());
     let able = || counting().filter(|copy| copy.can_send()).map(|copy| copy.replica);
-    // With equal checksums, more blocks are deleted blocks.
+    // If the checksums are equal, a replica's extra blocks are ones whose deletion it missed.
     let agree = able().all(|one| able().all(|other| one.has_checksum_of(other)));
     let rank = |replica: &Replica| {
         let blocks = if agree { u64::from(!replica.has_extra_blocks) } else { replica.keys };

@@ -1,32 +1,33 @@
-//! What one replica's report proves about another replica of the same container.
+//! Compares two replicas of a container by their reports.
 //!
-//! A BCSID that is known to be committed names a prefix of the one Raft log, so such replicas are ordered by it. A tail does not:
-//! a deposed leader's can reach higher and still lack acknowledged blocks. Tails are ordered as Raft orders logs in an election.
+//! A BCSID that is known to be committed names a prefix of the one Raft log, so such replicas are
+//! ordered by it. A tail (entries not known to be committed) does not: a deposed leader's can reach
+//! higher and still lack acknowledged blocks. Tails are ordered as Raft orders logs in an election.
 
 use crate::ledger::{Container, Replica, ReplicaState};
 
 impl Replica {
-    /// It is OPEN or CLOSING.
+    /// Whether the replica is OPEN or CLOSING.
     pub(crate) fn is_open(&self) -> bool {
         matches!(self.state, ReplicaState::Open | ReplicaState::Closing)
     }
 
-    /// It takes no more writes, so its report is final.
+    /// Whether the replica accepts no more writes, so that its report is final.
     pub(crate) fn is_settled(&self) -> bool {
         self.is_sound() || self.state == ReplicaState::Unhealthy
     }
 
-    /// It is closed or quasi-closed, and not known to be corrupt.
+    /// Whether the replica is closed or quasi-closed, and not known to be corrupt.
     pub(crate) fn is_sound(&self) -> bool {
         matches!(self.state, ReplicaState::Closed | ReplicaState::QuasiClosed)
     }
 
-    /// It holds blocks of entries that are not known to be committed.
+    /// Whether the replica holds blocks of Raft entries that are not known to be committed.
     pub(crate) fn is_in_doubt(&self) -> bool {
         self.tail > 0
     }
 
-    /// The highest BCSID that it holds, committed or not.
+    /// Returns the highest BCSID in the replica, committed or not.
     pub(crate) fn last_sequence(&self) -> i64 {
         self.sequence.max(self.tail)
     }
@@ -39,12 +40,14 @@ impl Replica {
         self.checksum != 0 && self.checksum == other.checksum
     }
 
-    /// Both have a data checksum, and they differ. Deleting a block does not change the checksum.
+    /// Whether both replicas have a data checksum and the checksums differ. Deleting a block does
+    /// not change the checksum.
     pub(super) fn conflicts_with(&self, other: &Self) -> bool {
         self.checksum != 0 && other.checksum != 0 && self.checksum != other.checksum
     }
 
-    /// Both were written alike and have executed all deletions that reached them, but not the same ones.
+    /// Whether both replicas have the same data checksum and no pending deletions, but have deleted
+    /// different blocks.
     pub(super) fn has_other_deletions_than(&self, other: &Self) -> bool {
         let is_final = |it: &Self| it.deleted_checksum != 0 && !it.has_pending_deletions;
         self.has_checksum_of(other)
@@ -53,13 +56,14 @@ impl Replica {
             && self.deleted_checksum != other.deleted_checksum
     }
 
-    /// Its content is not known to be that of `other`, which has a checksum. Reconciliation adds committed blocks to a replica and
-    /// leaves its origin, term and tail, so these alone do not show that two replicas are alike.
+    /// Whether `other` has a data checksum that this replica does not share. Reconciliation adds
+    /// committed blocks to a replica without changing its origin, term and tail, so these alone do
+    /// not show that two replicas are alike.
     fn may_differ_from(&self, other: &Self) -> bool {
         other.checksum != 0 && self.checksum != other.checksum
     }
 
-    /// It has applied every committed entry that `other` has applied.
+    /// Whether this replica has applied every committed Raft entry that `other` has applied.
     pub(super) fn covers(&self, other: &Self) -> bool {
         let (own, theirs) = (self.last_sequence(), other.last_sequence());
         let is_more_up_to_date =
@@ -79,7 +83,8 @@ impl Replica {
                 && (is_more_up_to_date || is_same_log && own >= theirs)
     }
 
-    /// It holds every acknowledged block that `other` holds, as far as reports can show that.
+    /// Whether this replica holds every acknowledged block that `other` holds, as far as reports
+    /// can show.
     pub(super) fn supersedes(&self, other: &Self, container: &Container) -> bool {
         if !self.is_settled() || !other.is_settled() {
             return false;
@@ -104,7 +109,7 @@ impl Replica {
     }
 }
 
-/// A quasi-closed replica has exactly what the container was closed with.
+/// Whether a quasi-closed replica has exactly the content that the container was closed with.
 pub(super) fn matches_closed(container: &Container, replica: &Replica) -> bool {
     let is_same_log = |closed: &Replica| {
         closed.state == ReplicaState::Closed

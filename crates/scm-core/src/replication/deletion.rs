@@ -11,20 +11,24 @@ use crate::node::{Command, NodeIndex};
 use crate::rules::UnknownContainer;
 use crate::{Core, Millis, ReplicatedCall};
 
-/// Replicas in service that stay when one is deleted to make room.
+/// The minimum in-service replicas that remain when one is deleted to free its datanode for a
+/// better replica.
 const KEPT_WHILE_MAKING_ROOM: usize = 2;
 
 /// What is deleted, and why its data are safe elsewhere or unwanted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DeleteReason {
-    /// The replica on this datanode: enough others are in service, and one of them has all its blocks.
+    /// The replica on this datanode is surplus: enough others are in service, and one of them has
+    /// all its blocks.
     Surplus(NodeIndex),
-    /// The replica on this datanode: another in service has all its blocks, and a better one is to be replicated in its place.
+    /// The replica on this datanode is to be replaced by a better one, and another replica in
+    /// service has all its blocks.
     MakesRoom(NodeIndex),
-    /// The replica on this datanode: its container is deleted, and it is empty or holds only blocks whose deletion it missed.
+    /// The replica on this datanode belongs to a deleted container, and is empty or holds only
+    /// blocks whose deletion it missed.
     ContainerDeleted(NodeIndex),
-    /// The replica on this datanode, with this replica index: SCM does not know its container, and the operator wants such replicas
-    /// deleted.
+    /// The replica on this datanode, with this replica index, belongs to an unknown container, and
+    /// the operator wants such replicas deleted.
     ContainerUnknown(NodeIndex, u8),
     /// The container becomes DELETING: its replicas are complete and empty.
     Empty,
@@ -32,19 +36,21 @@ pub enum DeleteReason {
     NoReplicaLeft,
 }
 
-/// What a check allows.
+/// The deletion that a successful safety check permits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Permit {
-    /// Deleting a replica. Its datanode checks the rest: without `force` that it is empty, and that it is not ahead of `kept`.
+    /// A replica may be deleted. Its datanode checks that it is not ahead of the sequence id `kept`
+    /// and, without `force`, that it is empty.
     Replica { node: NodeIndex, index: u8, force: bool, kept: Option<i64> },
-    /// A change of the container's state.
+    /// The container may become DELETING or DELETED through this event.
     Event(ContainerEvent),
 }
 
 type Checked = Result<Permit, &'static str>;
 
 impl Core {
-    /// Checks the reason, then deletes.
+    /// Verifies `reason`, then sends the delete command or proposes the container's state change.
+    /// If the check fails, the data is kept and an error is logged.
     pub(crate) fn delete(&mut self, id: ContainerId, reason: DeleteReason, now: Millis) -> Outcome {
         let checked = match (self.ledger.container(id), reason) {
             (Some(container), _) => {
@@ -85,7 +91,8 @@ impl Core {
         now: Millis,
     ) -> Outcome {
         if self.ledger.container(id).is_none() {
-            // No report would end a pending command.
+            // The command is not tracked as pending, since no report of an unknown container would
+            // complete it.
             let is_sent = self.nodes.id(node).is_some_and(|to| self.send_timely(to, command, now));
             return if is_sent { Outcome::Done } else { Outcome::Later };
         }
@@ -103,8 +110,9 @@ impl Core {
         outcome
     }
 
-    /// The operator wants replicas of unknown containers deleted, and this one is neither older than the tables nor on its way
-    /// through the log.
+    /// Whether replicas of this unknown container may be deleted: the operator wants that, and the
+    /// container is neither older than the tables, nor still in the Raft log, nor in an unsupported
+    /// row.
     pub(crate) fn deletes_unknown(&self, id: ContainerId) -> bool {
         self.rules.unknown_container == UnknownContainer::Delete
             && self.ledger.first_container().is_some_and(|first| first < id)
@@ -112,7 +120,7 @@ impl Core {
             && !self.ledger.kept.containers.contains(&id)
     }
 
-    /// Whether the reason holds; the error names the condition that does not.
+    /// Checks that the reason for a deletion holds. The error names the condition that is violated.
     pub(super) fn check_deletion(
         &self,
         container: &Container,
@@ -154,7 +162,9 @@ impl Core {
         }
     }
 
-    /// Only replicas on healthy datanodes in service count as staying: the others may be switched off at any moment.
+    /// Checks that at least `least` replicas remain without `victim`, and that one has all its
+    /// blocks. Only healthy, in-service datanodes count, since the others may be shut down at any
+    /// moment.
     fn check_redundant(
         &self,
         container: &Container,
@@ -177,7 +187,8 @@ impl Core {
             let others = copies.iter().filter(|copy| copy.replica.node != node);
             others.filter(|copy| copy.can_go() && copy.replica.is_settled())
         };
-        // The good replica may be on a datanode that is leaving, which cannot finish until a stale one has made room.
+        // The good replica may be on a draining datanode, which cannot finish until a stale replica
+        // is deleted to free a target.
         if needs_good
             && !copies.iter().any(|copy| copy.good && copy.can_send() && copy.replica.node != node)
         {
@@ -197,8 +208,10 @@ impl Core {
         Ok(Permit::Replica { node, index, force: true, kept })
     }
 
-    /// The container was deleted because a replica with its sequence id was empty. That speaks for another replica only if that one
-    /// is not ahead, and missed a deletion; earlier versions and Java Ozone also delete containers whose replicas were just away.
+    /// Checks that a replica of a deleted container may be deleted. The container was deleted
+    /// because a replica with its sequence id was empty. That covers a non-empty replica only if it
+    /// is not ahead and missed a deletion: earlier versions and Java Ozone also delete containers
+    /// whose replicas were merely offline.
     fn check_unwanted(&self, container: &Container, replica: &Replica) -> Checked {
         let Replica { node, index, .. } = *replica;
         if !matches!(container.state, ContainerState::Deleting | ContainerState::Deleted) {
@@ -216,14 +229,16 @@ impl Core {
 
     fn check_empty(&self, container: &Container, copies: &Copies<'_>) -> Checked {
         let is_coded = matches!(container.replication, ReplicationConfig::Ec(_));
-        // It was empty when it was deleted, and a replica that has emptied since made SCM restore it.
+        // The container was empty when it was deleted, and SCM restored it for a replica that has
+        // become empty since.
         let was_restored = container.state == ContainerState::QuasiClosed
             && container.closed_sequence == Some(container.sequence);
         let is_empty = |copy: &Held<'_>| {
             let is_stale = container.state == ContainerState::Closed
                 && copy.replica.is_settled()
                 && copy.replica.sequence <= container.sequence;
-            // A tail may still raise the sequence id by which replicas that are away will be judged.
+            // An uncommitted tail may still raise the sequence id by which offline replicas will be
+            // judged.
             let is_final = was_restored || !copy.replica.is_in_doubt();
             copy.replica.empty
                 && (is_stale || is_final && matches_state(container.state, copy.replica.state))
@@ -252,7 +267,8 @@ impl Core {
     }
 }
 
-/// A replica of a deleted container was away while the last blocks were deleted.
+/// Whether a replica of a deleted container has blocks only because it missed the last deletion
+/// transactions.
 pub(super) fn holds_only_deleted_blocks(container: &Container, replica: &Replica) -> bool {
     !matches!(container.replication, ReplicationConfig::StandAlone(_))
         && replica.sequence <= container.sequence

@@ -1,4 +1,5 @@
-//! Replicas that each may hold blocks which the others lack. None of them can be deleted or replaced, so they are reconciled.
+//! Reconciles replicas that have diverged. Each may hold blocks that the others lack, so none can
+//! be deleted or replaced.
 
 use hdds_types::{ContainerId, ReplicationConfig};
 use smallvec::SmallVec;
@@ -10,21 +11,23 @@ use crate::ledger::Container;
 use crate::node::{Command, NodeIndex};
 use crate::{Core, Millis};
 
-/// Reconciliations that a datanode runs at a time: each reads its whole replica.
+/// The maximum concurrent reconciliations per datanode, since each reads a whole replica.
 const RECONCILIATIONS_PER_NODE_MAX: usize = 4;
-/// The wait between reconciliations that do not help doubles so many times.
+/// The maximum number of times that the backoff between unsuccessful reconciliations doubles.
 const DOUBLINGS_MAX: u32 = 7;
 
-/// Replicas that fetch what they lack from others.
+/// A planned reconciliation, in which replicas fetch their missing blocks from their peers.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Reconciliation {
-    /// The datanodes that fetch.
+    /// The datanodes whose replicas fetch missing blocks.
     pub targets: SmallVec<[NodeIndex; 3]>,
-    /// The datanodes that they fetch from. A replica in doubt is never one: its blocks would pass for committed.
+    /// The datanodes that the blocks are fetched from. A replica in doubt is never a peer, since
+    /// its uncommitted blocks would be treated as committed.
     pub peers: SmallVec<[NodeIndex; 3]>,
 }
 
-/// The reconciliations of a container that still diverges.
+/// The number of reconciliations of a container that still diverges, and the earliest time for the
+/// next one.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Attempts {
     count: u32,
@@ -104,7 +107,8 @@ impl Core {
         plan.add(Step::Reconcile(Reconciliation { targets, peers }), because);
     }
 
-    /// Datanodes do not report the end of a reconciliation: it is pending until the replicas agree or it times out.
+    /// Sends the reconcile commands, with exponential backoff. Datanodes do not report the end of a
+    /// reconciliation, so it is pending until the replicas agree or it times out.
     pub(super) fn schedule_reconciliation(
         &mut self,
         id: ContainerId,
@@ -136,7 +140,8 @@ impl Core {
         Outcome::Done
     }
 
-    /// The replicas of a container need no reconciliation, or no more.
+    /// Clears the backoff and the pending reconciliations of a container whose replicas no longer
+    /// diverge.
     pub(super) fn end_reconciliation(&mut self, id: ContainerId) {
         if self.replication.reconciled.remove(&id).is_some() {
             self.replication.pending.end(id, |op| op.kind == Kind::Reconcile);

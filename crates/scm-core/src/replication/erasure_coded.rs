@@ -28,7 +28,8 @@ use crate::{Core, Millis};
 const NO_FREE_DATANODE: &str = "every datanode in service has a replica already";
 const UNDECODABLE: &str =
     "some blocks have too few intact cells to be decoded; the logs of the datanodes name them";
-/// No replica makes room then, since each may hold a cell that such a block needs.
+/// The message for undecodable blocks when no datanode is free. No replica is deleted to free one,
+/// since each may hold a cell that such a block needs.
 const UNDECODABLE_AND_NO_FREE_DATANODE: &str = "some blocks have too few intact cells to be decoded, so all replicas \
     are kept; add a datanode to rebuild the other blocks, or delete the keys that `ozone admin fsck` names";
 
@@ -43,9 +44,9 @@ struct IndexStates {
     in_maintenance: Indexes,
     decommissioning: Indexes,
     lost: Indexes,
-    /// Of those that have a corrupt replica left.
+    /// The number of lost replica indexes of which a corrupt replica remains.
     corrupt: usize,
-    /// One for each index that stays where it is.
+    /// The rack of each replica index whose datanode is in service or in maintenance.
     racks: SmallVec<[Rack; 4]>,
 }
 
@@ -103,7 +104,8 @@ impl Core {
         }
         let states = IndexStates::of(ec, copies);
         let (data, readable) = (ec.data as usize, indexes(ec).count() - states.lost.len());
-        // Enough stay in service to read the container while the others are in maintenance, and some to spare.
+        // During maintenance, enough replica indexes must stay in service to read the container,
+        // plus the configured redundancy.
         let least = data + self.rules.maintenance_parts_spare.min(ec.parity) as usize;
         let needed = states.in_maintenance.iter().take(least.saturating_sub(states.in_service));
         let out_of_service: Indexes =
@@ -120,7 +122,8 @@ impl Core {
         if readable + states.corrupt >= data {
             self.plan_reconstruction(container, ec, copies, &states, &mut to_verify, plan);
         }
-        // A deletion changes what the replicas are compared with.
+        // Plan no repair beside a deletion, which changes the set of replicas that a repair
+        // compares.
         if !plan.steps.iter().any(|it| matches!(it.step, Step::Delete(_))) {
             self.plan_repairs(container, (ec, copies), &to_verify, now, plan);
         }
@@ -261,7 +264,8 @@ impl Core {
         plan.add(Step::Copy(Copying { sources, index, count: 1, beside, spare: None }), because);
     }
 
-    /// An index in the most crowded rack, if a rack with a free datanode has at least two replicas less.
+    /// Finds a replica index to move out of the most crowded rack, if a rack with a free datanode
+    /// has at least two replicas fewer.
     fn crowded_index(&self, copies: &Copies<'_>, states: &IndexStates) -> Option<u8> {
         let most = most_in_one_rack(&states.racks);
         let has_place = |(rack, usable): (Rack, usize)| {
@@ -276,7 +280,8 @@ impl Core {
         movable.filter(is_crowded).map(|copy| copy.replica.index).min()
     }
 
-    /// Plans the deletion of one duplicate at a time. True if there are any.
+    /// Plans the deletion of one duplicate of a replica index at a time. Returns true if the
+    /// container has duplicates.
     fn remove_duplicates(
         &self,
         container: &Container,
@@ -298,7 +303,8 @@ impl Core {
         let racks: Vec<Rack> = serving.map(|copy| copy.node.rack).collect();
         duplicates.sort_by_key(|copy| {
             let is_moved = self.replication.is_moved(container.id, copy.replica.node);
-            // With more blocks than its twin, it has missed deletions.
+            // A duplicate with more blocks than the other replica of its index has missed
+            // deletions.
             let excess = (replicas_in(&racks, copy.node.rack), copy.replica.keys);
             let is_whole = copy.good && is_closed(copy.replica);
             (is_whole, !is_moved, Reverse(excess), victim_rank(container, copy.node))
@@ -320,7 +326,8 @@ impl Core {
         true
     }
 
-    /// Whether a replica may go: for another of its index, or if it is corrupt and `makes_room`, for a reconstruction.
+    /// Checks that an EC replica may be deleted: another replica has its index or, with
+    /// `makes_room`, it is corrupt and its datanode is needed for a reconstruction.
     pub(super) fn check_index_redundant(
         &self,
         container: &Container,
@@ -335,7 +342,8 @@ impl Core {
         is_safe.then_some(permit).ok_or("the replicas that replace it are not verified")
     }
 
-    /// The replicas that must be verified before `victim` may go; an error if it must stay whatever they show.
+    /// Returns the replicas that must be verified before `victim` may be deleted; an error if it
+    /// must be kept in any case.
     fn unverified_for(
         &self,
         container: &Container,
@@ -373,7 +381,8 @@ impl Core {
                 .then(|| unverified.map(|it| it.replica.node).collect())
                 .ok_or("the other replicas would have no redundancy left");
         }
-        // A replica with more blocks than all others, which are complete in number, has missed deletions.
+        // If all replica indexes exist without this replica, and it has more blocks than any of
+        // them, it has missed deletions.
         let others =
             || copies.iter().filter(|it| it.replica.node != node && it.replica.is_settled());
         let is_whole = sources.len() == indexes(ec).count();

@@ -1,4 +1,5 @@
-//! What a container has, what it lacks, and what would mend it. Nothing here changes anything.
+//! Checks a container's replicas and plans the steps that restore its replication. This module
+//! changes no state.
 
 use hdds_types::{
     ContainerEvent, ContainerState, NodeHealth, OperationalState, PipelineId, PipelineState,
@@ -13,21 +14,21 @@ use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::{Node, NodeIndex, Rack};
 use crate::{Core, Millis};
 
-/// Urgency of what can wait for all copies to be made.
+/// The lowest urgency, for deletions that can wait until all replications are scheduled.
 pub(super) const SURPLUS: u8 = u8::MAX;
 
-/// One thing to do.
+/// One action that the replication manager plans for a container.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// The container goes on in its life, up to CLOSED.
+    /// Apply a life cycle event that moves the container towards CLOSED.
     Advance(ContainerEvent),
     /// A deleted container returns to this state.
     Restore(ContainerState),
-    /// A copy closes.
+    /// Close one replica of the container.
     Close {
-        /// Where.
+        /// The datanode whose replica is closed.
         node: NodeIndex,
-        /// For good, without its pipeline.
+        /// Whether to close the replica finally, without its pipeline.
         force: bool,
     },
     /// The container's pipeline closes, so that its datanodes close their replicas without it.
@@ -36,7 +37,7 @@ pub enum Step {
     Delete(DeleteReason),
     /// Replicas are reconciled.
     Reconcile(Reconciliation),
-    /// Copies are made.
+    /// Replicate the container to more datanodes.
     Copy(Copying),
     /// Lost replicas of an erasure-coded container are decoded from the others.
     Reconstruct(Reconstruction),
@@ -44,42 +45,45 @@ pub enum Step {
     Repair(Repair),
 }
 
-/// Copies to make.
+/// A planned replication of a container to further datanodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Copying {
-    /// Who can send one.
+    /// The datanodes that can send a replica.
     pub sources: SmallVec<[NodeIndex; 3]>,
-    /// Position in an erasure coded group.
+    /// The EC replica index to replicate; 0 if the container is not erasure-coded.
     pub index: u8,
-    /// How many.
+    /// The number of new replicas to create.
     pub count: usize,
-    /// Racks of the copies that stay.
+    /// The racks of the existing replicas that will be kept.
     pub beside: SmallVec<[Rack; 4]>,
-    /// A damaged copy that may go first if no datanode is left to take another.
+    /// A corrupt or stale replica that may be deleted first if no other datanode can take the new
+    /// one.
     pub spare: Option<NodeIndex>,
 }
 
 /// A step, and why it is taken.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Planned {
-    /// What to do.
+    /// The action to take on the container.
     pub step: Step,
-    /// Why, in words.
+    /// The reason for the step, as shown to operators.
     pub because: &'static str,
-    /// It is done at once; others wait until everybody has reported.
+    /// Whether the step runs immediately. Other steps wait until all datanodes have had time to
+    /// report.
     pub at_once: bool,
 }
 
-/// What is to become of a container.
+/// The result of checking a container: its health and the steps to take.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Plan {
-    /// How it is doing.
+    /// The container's replication health.
     pub health: Health,
-    /// What to do, in this order.
+    /// The steps to take, in order.
     pub steps: SmallVec<[Planned; 2]>,
-    /// Copies that can still be lost before data are; the least goes first.
+    /// How many more replicas can be lost without losing data. Containers with the lowest value are
+    /// handled first.
     pub urgency: u8,
-    /// What stops it from being mended.
+    /// The reason why the container cannot be repaired now, if any.
     pub obstacle: Option<&'static str>,
 }
 
@@ -93,28 +97,29 @@ impl Plan {
     }
 }
 
-/// A copy as the rules see it.
+/// A replica with its datanode, and the replication manager's assessment of it.
 #[derive(Clone, Copy)]
 pub(super) struct Held<'a> {
     pub replica: &'a Replica,
     pub node: &'a Node,
-    /// Its deletion was ordered.
+    /// Whether a delete command for the replica is pending.
     pub doomed: bool,
-    /// It has what the container has.
+    /// Whether the replica is neither corrupt nor behind the container.
     pub good: bool,
-    /// It is good, or among the best that are left where none is good.
+    /// Whether the replica counts towards the replication factor: it is good or, if none is, among
+    /// the best that remain.
     pub counts: bool,
 }
 
 pub(super) type Copies<'a> = SmallVec<[Held<'a>; 4]>;
 
 impl Held<'_> {
-    /// Its datanode stays.
+    /// Whether the replica's datanode is in service.
     pub fn serves(&self) -> bool {
         self.node.operational == OperationalState::InService
     }
 
-    /// Its datanode is away for a while, or will be.
+    /// Whether the replica's datanode is in maintenance or entering it.
     pub fn rests(&self) -> bool {
         matches!(
             self.node.operational,
@@ -122,13 +127,13 @@ impl Held<'_> {
         )
     }
 
-    /// Its datanode can send it.
+    /// Whether the replica can be a source: its datanode is alive, and no deletion is pending.
     pub fn can_send(&self) -> bool {
         self.node.is_alive() && !self.doomed
     }
 
-    /// May be deleted, as far as its datanode is concerned: one that is silent may be gone with its copy, and then
-    /// the others are needed.
+    /// Whether the replica's datanode allows its deletion: it must be healthy and in service. A
+    /// stale datanode may be lost with its replica, and then the other replicas are needed.
     pub fn can_go(&self) -> bool {
         self.serves()
             && self.node.health == NodeHealth::Healthy
@@ -137,7 +142,7 @@ impl Held<'_> {
     }
 }
 
-/// A copy in this state has what a container in that state has.
+/// Whether a replica's state corresponds to its container's state, such as CLOSED to CLOSED.
 pub(super) fn matches_state(container: ContainerState, replica: ReplicaState) -> bool {
     matches!(
         (container, replica),
@@ -148,8 +153,8 @@ pub(super) fn matches_state(container: ContainerState, replica: ReplicaState) ->
     )
 }
 
-/// Order in which surplus copies go: the same for every SCM, so that a new leader does not choose another one than the
-/// last (HDDS-4589).
+/// Returns the sort key that decides which surplus replica is deleted first. It is the same on
+/// every SCM, so that a new leader does not pick a different replica than the last one (HDDS-4589).
 pub(super) fn victim_rank(container: &Container, node: &Node) -> u64 {
     let (high, low) = node.id.0.as_u64_pair();
     let mixed = (high ^ low.rotate_left(32) ^ container.id.0).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -157,8 +162,8 @@ pub(super) fn victim_rank(container: &Container, node: &Node) -> u64 {
 }
 
 impl Core {
-    /// Looks at a container. `fresh` are datanodes that have just reported their copies: what others said may be older
-    /// than the container's state.
+    /// Checks a container's replicas and returns its plan. `fresh` lists the datanodes that have
+    /// just reported; the reports of others may predate the container's state.
     pub fn examine(&self, container: &Container, fresh: &[NodeIndex], now: Millis) -> Plan {
         let mut plan = Plan::default();
         let copies = self.copies_of(container, now);
@@ -202,18 +207,20 @@ impl Core {
             .then_some(pipeline.id)
     }
 
-    /// For how long this leader has known the container in its state. A wrong clock may have dated that in the future.
+    /// Returns how long this leader has known the container in its current state. A wrong clock may
+    /// have dated the state change in the future.
     pub(crate) fn time_in_state(&self, container: &Container, now: Millis) -> Millis {
         let age = self.ledger.wall(now).abs_diff(container.state_entered_ms);
         age.min(now.saturating_sub(self.leads_since))
     }
 
-    /// Every datanode had time to report since the container came to its state.
+    /// Whether every datanode has had time to report since the container entered its current state.
     fn had_time_to_report(&self, container: &Container, now: Millis) -> bool {
         self.time_in_state(container, now) >= self.rules.close_resend_ms
     }
 
-    /// A replica below the container's sequence id is never good. The last report of an open one may just be old.
+    /// Whether a replica is neither corrupt nor behind the container's sequence id. An open replica
+    /// gets time to report, since its last report may just be old.
     fn is_good(&self, container: &Container, replica: &Replica, now: Millis) -> bool {
         let is_closed = container.state == ContainerState::Closed;
         match replica.state {
@@ -269,7 +276,7 @@ impl Core {
         copies
     }
 
-    /// Closing it is the business of `container/close.rs`.
+    /// Determines the health of an OPEN container. Closing it is left to `container/close.rs`.
     fn examine_open(&self, container: &Container, copies: &Copies<'_>, plan: &mut Plan) {
         let pipeline = container.pipeline.and_then(|id| self.ledger.pipeline(id));
         if copies.is_empty() && container.was_reported() {
@@ -282,8 +289,9 @@ impl Core {
         }
     }
 
-    /// Copies that are open although the container is not any more: their datanodes could not close them then, or were
-    /// not there. Or quasi-closed ones that have all that the closed ones have (`MismatchedReplicasHandler`).
+    /// Plans to close replicas that are still open in a closed container, because their datanodes
+    /// failed to close them or were offline. Also force-closes quasi-closed replicas that match the
+    /// closed ones (`MismatchedReplicasHandler`).
     fn close_left_copies(
         &self,
         container: &Container,
@@ -357,7 +365,8 @@ impl Core {
                     || self.plan_force_close(container, &copies, &mut Plan::default()))
     }
 
-    /// Datanodes in service that have no replica of the container, and get none.
+    /// Counts the usable datanodes that neither have a replica of the container nor are receiving
+    /// one.
     pub(super) fn free_datanodes(&self, container: &Container) -> usize {
         let pending = self.replication.pending.of(container.id).iter();
         let coming = pending.filter(|op| op.kind == Kind::Copy).map(|op| op.node);
@@ -366,7 +375,8 @@ impl Core {
         self.nodes.usable().saturating_sub(taken.count())
     }
 
-    /// Copies to make, with so many on datanodes that stay and so many on others that come back.
+    /// Returns the number of missing replicas, given `serving` replicas on in-service datanodes and
+    /// `resting` ones on datanodes in maintenance.
     pub(super) fn lacking(&self, wanted: usize, serving: usize, resting: usize) -> usize {
         if serving >= wanted {
             return 0;
@@ -375,14 +385,14 @@ impl Core {
         wanted.saturating_sub(serving + resting).max(least.saturating_sub(serving))
     }
 
-    /// Racks that copies are on their way to.
+    /// Returns the racks of the targets of the container's pending replications.
     pub(super) fn coming_racks(&self, container: &Container) -> SmallVec<[Rack; 4]> {
         let ops = self.replication.pending.of(container.id).iter();
         let copies = ops.filter(|op| op.kind == Kind::Copy);
         copies.filter_map(|op| Some(self.nodes.at(op.node)?.rack)).collect()
     }
 
-    /// Racks with datanodes that take data.
+    /// Returns the number of racks that have a healthy, in-service datanode.
     pub(crate) fn usable_racks(&self) -> usize {
         self.nodes.usable_racks()
     }

@@ -1,4 +1,4 @@
-//! Why a container is where it is, what will happen to it next, and what stops that: in words.
+//! Explains a container to operators: its state, its replicas, the next steps and what blocks them.
 
 use hdds_types::{ContainerId, ContainerState};
 
@@ -8,7 +8,8 @@ use crate::node::{Node, NodeIndex};
 use crate::{Core, Millis};
 
 impl Core {
-    /// A line for each fact; `None` where there is no such container.
+    /// Describes a container's replicas, health and next steps, one fact per line; `None` if the
+    /// container is unknown.
     pub fn explain_container(&self, id: ContainerId, now: Millis) -> Option<Vec<String>> {
         let container = self.ledger.container(id)?;
         let mut lines = vec![format!(
@@ -161,7 +162,8 @@ impl Core {
         }
     }
 
-    /// What the manager waits for.
+    /// Returns why the replication manager schedules no replications now; `None` if nothing blocks
+    /// it.
     pub(crate) fn why_not_now(&self, now: Millis) -> Option<String> {
         let wait = self.rules.wait_after_safe_mode_ms;
         let rest = wait.saturating_sub(now.saturating_sub(self.leads_since)) / 1000;
@@ -180,7 +182,7 @@ impl Core {
     }
 
     fn name(&self, node: NodeIndex) -> String {
-        // Several may run on one host.
+        // The id is included because several datanodes may run on one host.
         let name = |node: &Node| format!("{} ({})", node.details.host_name, node.id);
         self.nodes.at(node).map_or_else(|| "an unknown datanode".to_owned(), name)
     }

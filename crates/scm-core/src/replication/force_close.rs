@@ -1,8 +1,11 @@
-//! Chooses the quasi-closed replicas that hold every acknowledged block, and closes them by force (`QuasiClosedContainerHandler`).
+//! Chooses the quasi-closed replicas that hold every acknowledged block, and closes them by force
+//! (`QuasiClosedContainerHandler`).
 //!
-//! Each of these is proof:
-//! * A majority of the origins applied their whole Raft logs, and the replica is the most up to date of them, as in Raft's election.
-//! * All origins are there, or the operator has declared the others lost, and the replica covers every other one.
+//! Either condition proves that a replica is complete:
+//! * A majority of the origins applied their whole Raft logs, and the replica is the most up to
+//!   date of them, as in Raft's election.
+//! * All origins are present, or the operator has declared the others lost, and the replica covers
+//!   every other one.
 
 use hdds_types::{ContainerId, ContainerState, ReplicationConfig};
 use smallvec::SmallVec;
@@ -16,7 +19,8 @@ use crate::node::NodeIndex;
 use crate::{Core, Millis};
 
 impl Core {
-    /// It is not known yet which replicas are complete. That includes a container that was closed while its replicas were away.
+    /// Whether it is still unknown which of the container's replicas are complete. That includes a
+    /// container that was closed while its replicas were offline.
     pub(super) fn is_undecided(&self, container: &Container, copies: &Copies<'_>) -> bool {
         let replicas = || copies.iter().map(|copy| copy.replica);
         let is_final = |replica: &Replica| {
@@ -133,12 +137,13 @@ impl Core {
     }
 }
 
-/// It is quasi-closed, and not behind what is known to be committed.
+/// Whether a replica is a candidate for a forced close: it is quasi-closed, and not behind the
+/// container's committed sequence id.
 fn is_candidate(container: &Container, replica: &Replica) -> bool {
     replica.state == ReplicaState::QuasiClosed && replica.last_sequence() >= container.sequence
 }
 
-/// The number of different origins.
+/// Counts the distinct origin datanodes of the replicas.
 pub(super) fn origins<'a>(replicas: impl Iterator<Item = &'a Replica>) -> usize {
     let mut origins: SmallVec<[NodeIndex; 4]> = replicas.filter_map(|it| it.origin).collect();
     origins.sort_unstable_by_key(|origin| origin.0);

@@ -1,50 +1,52 @@
-//! How containers are doing, by name and number.
+//! The replication health states of containers, and an index of the unhealthy containers.
 
 use std::collections::BTreeSet;
 
 use hdds_types::ContainerId;
 use rustc_hash::FxHashMap;
 
-/// How a container is doing (`ContainerHealthState`).
+/// The replication health of a container (`ContainerHealthState`).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Health {
-    /// As it should be, or not for this to judge: it is open, closing or deleted.
+    /// The container is correctly replicated, or its replication is not checked because it is open,
+    /// closing or deleted.
     #[default]
     Healthy,
-    /// Too few copies.
+    /// The container has too few replicas.
     UnderReplicated,
-    /// Enough copies, too many of them in one rack.
+    /// The container has enough replicas, but too many of them are in one rack.
     MisReplicated,
-    /// Too many copies.
+    /// The container has more replicas than its config requires.
     OverReplicated,
-    /// No copy at all, or too few parts to read it.
+    /// The container has no replica, or too few EC replica indexes to be read.
     Missing,
-    /// Only damaged copies.
+    /// The container's replicas are corrupt, behind or diverged.
     Unhealthy,
-    /// Without blocks; to be deleted.
+    /// The container has no blocks and can be deleted.
     Empty,
-    /// Open, but a copy is not.
+    /// The container is open, but one of its replicas is not.
     OpenUnhealthy,
-    /// Quasi-closed, and nobody can tell yet which copy is right.
+    /// The container is quasi-closed, and SCM cannot determine yet which replica is complete.
     QuasiClosedStuck,
-    /// Open without a pipeline to write through.
+    /// The container is open, but its pipeline is closed or removed.
     OpenWithoutPipeline,
-    /// Only damaged copies, and too few.
+    /// The container has only corrupt or stale replicas, and too few of them.
     UnhealthyUnderReplicated,
-    /// Only damaged copies, and too many.
+    /// The container has only corrupt or stale replicas, and too many of them.
     UnhealthyOverReplicated,
-    /// Too few parts to read it, and of those some are leaving.
+    /// The container has too few EC replica indexes to be read, and some of them are on draining
+    /// datanodes.
     MissingUnderReplicated,
-    /// Stuck, with too few copies of what one datanode wrote.
+    /// The container is stuck in QUASI_CLOSED, with too few replicas of one origin.
     QuasiClosedStuckUnderReplicated,
-    /// Stuck, with too many copies of what one datanode wrote.
+    /// The container is stuck in QUASI_CLOSED, with too many replicas of one origin.
     QuasiClosedStuckOverReplicated,
-    /// Stuck, and no copy is left.
+    /// The container is stuck in QUASI_CLOSED, and no replica is left.
     QuasiClosedStuckMissing,
 }
 
 impl Health {
-    /// All, in the order of Java's report.
+    /// All health states, in the order of Java Ozone's container report.
     pub const ALL: [Self; 16] = [
         Self::Healthy,
         Self::UnderReplicated,
@@ -64,7 +66,7 @@ impl Health {
         Self::QuasiClosedStuckMissing,
     ];
 
-    /// The name in reports.
+    /// Returns the health state's name in container reports.
     pub fn name(self) -> &'static str {
         match self {
             Self::Healthy => "HEALTHY",
@@ -86,7 +88,8 @@ impl Health {
         }
     }
 
-    /// Whether a datanode with a copy must stay until this is mended. Copies in one rack do not hold it up.
+    /// Whether the container is under-replicated, which blocks the decommissioning or maintenance
+    /// of its datanodes. Mis-replication does not.
     pub fn lacks_copies(self) -> bool {
         matches!(
             self,
@@ -127,7 +130,7 @@ impl HealthIndex {
         self.by_container.get(&id).copied().unwrap_or_default()
     }
 
-    /// Containers of this health, in order.
+    /// Returns the containers with this health state, in ascending id order.
     pub(crate) fn with(
         &self,
         health: Health,

@@ -9,7 +9,8 @@ use crate::Core;
 use crate::ledger::{Container, Replica, ReplicaState};
 
 impl Core {
-    /// Reports normally move a CLOSING container on; this catches those that an earlier leader took in.
+    /// Plans the state change of a CLOSING container. Reports normally trigger it; this covers
+    /// reports that an earlier leader received.
     pub(super) fn examine_closing(
         &self,
         container: &Container,
@@ -32,7 +33,8 @@ impl Core {
         }
     }
 
-    /// A container without blocks that takes no more writes (`EmptyContainerHandler`).
+    /// Plans the deletion of a closed container that has no blocks (`EmptyContainerHandler`).
+    /// Returns true if it is empty.
     pub(super) fn examine_empty(
         &self,
         container: &Container,
@@ -58,7 +60,7 @@ impl Core {
         let reason = |replica: &Replica| DeleteReason::ContainerDeleted(replica.node);
         let is_unwanted = |it: &Replica| self.check_deletion(container, copies, reason(it)).is_ok();
         let is_wanted = |replica: &&Replica| match replica.is_open() {
-            // Its report is not final: it is judged again once it is closed.
+            // An open replica's report is not final, so it is checked again once it is closed.
             true => replica.keys > 0 && !holds_only_deleted_blocks(container, replica),
             false => replica.is_settled() && !is_unwanted(replica),
         };
@@ -91,7 +93,7 @@ impl Core {
     }
 }
 
-/// A replica is CLOSED with the container's sequence id.
+/// Whether a replica is CLOSED with the container's sequence id.
 pub(super) fn has_closed_replica(container: &Container, copies: &Copies<'_>) -> bool {
     copies.iter().any(|copy| {
         copy.replica.state == ReplicaState::Closed && copy.replica.sequence == container.sequence

@@ -1,4 +1,5 @@
-//! Takes the steps that plans name, as far as limits allow, and looks at everything again from time to time.
+//! The replication manager: executes container plans within the throttling limits, and periodically
+//! rechecks all containers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -18,31 +19,34 @@ use crate::node::{Command, Node, NodeIndex};
 use crate::placement::{Candidate, Wanted, choose, scatter};
 use crate::{Core, Millis, ReplicatedCall};
 
-/// Containers looked at under one lock: well below a millisecond.
+/// The maximum containers checked while SCM's lock is held, which takes well below a millisecond.
 const EXAMINED_PER_STEP_MAX: usize = 200;
-/// The same for those of one datanode, which lie far apart in memory.
+/// The maximum containers of one datanode checked while SCM's lock is held. They are scattered in
+/// memory.
 const REVIEWED_PER_STEP_MAX: usize = 64;
-/// A datanode that leaves is near its end with so many full queues of copies left.
+/// A draining datanode is nearly done when its remaining containers fill at most this many
+/// replication queues.
 const LAST_ROUNDS: usize = 8;
-/// Containers for which orders are given under one lock.
+/// The maximum containers for which commands are scheduled while SCM's lock is held.
 const PROCESSED_PER_STEP_MAX: usize = 20;
-/// Containers that are asked in vain for an order in one turn, when datanodes have enough to do.
+/// A run over the queue stops after this many consecutive containers had to be deferred.
 const VAIN_MAX: usize = 2_000;
-/// How long a list of datanodes with room is good.
+/// How long the list of replication targets is cached, plus 1 ms per datanode.
 const FIELD_AGE_MAX: Millis = 1_000;
-/// Copies that a datanode gets to send before it is known how long it takes for one.
+/// The limit on a datanode's pending replications until its replication speed is known.
 const COPIES_AT_FIRST: usize = 10;
-/// Part of the time of an order within which a datanode should be done with all that it has to send.
+/// The fraction of the command timeout within which a datanode should finish all its pending
+/// replications.
 const TIMELY: f64 = 0.7;
-/// Of so many datanodes with room the emptiest takes a copy: full ones are spared, and the emptiest of all is not
-/// flooded.
+/// How many eligible datanodes are compared to pick the emptiest as a replication target. This
+/// spares full datanodes without flooding the emptiest of all.
 const TARGETS_COMPARED: usize = 2;
 
-/// What is known and under way.
+/// The replication manager's state: container health, queues and pending commands.
 pub struct Manager {
-    /// The operator's switch.
+    /// Whether the replication manager is enabled; operators can stop and start it.
     pub running: bool,
-    /// What became of orders.
+    /// The counters of replicate and delete commands.
     pub totals: Totals,
     pub(super) pending: Pending,
     /// Quasi-closed containers whose missing origins an operator has declared lost.
@@ -51,30 +55,31 @@ pub struct Manager {
     pub(super) failures: FxHashMap<ContainerId, Failures>,
     pub(super) repairs: FxHashMap<ContainerId, Vec<RepairAttempts>>,
     book: HealthIndex,
-    /// To be looked at soon, with the datanodes that have just reported.
+    /// The changed containers to check next, each with the datanodes that have just reported it.
     suspects: BTreeMap<ContainerId, SmallVec<[NodeIndex; 2]>>,
-    /// Containers of datanodes that are meant to do something else now.
+    /// The containers to recheck because the operational state of their datanode has changed.
     reviews: VecDeque<Vec<ContainerId>>,
-    /// In need of orders that could not be given yet.
+    /// The queue of containers that need commands which could not be sent yet.
     waiting: Waiting,
-    /// How far this turn over them has come.
+    /// The position of the current run over the `waiting` queue.
     turn: Option<(u8, ContainerId)>,
-    /// Containers of this turn for which nothing could be ordered, since the last one for which it could.
+    /// The number of consecutive queued containers that had to be deferred.
     vain: usize,
-    /// How far the pass over all containers has come.
+    /// The id at which the periodic pass over all containers continues.
     pass: Option<ContainerId>,
     pass_began: Option<Millis>,
     /// When the last pass ended, by the wall clock.
     passed_ms: Option<Millis>,
-    /// Copies that a balancer replaced by others.
+    /// The source datanode of each container that the balancer is moving.
     moved: FxHashMap<ContainerId, NodeIndex>,
-    /// How fast datanodes send.
+    /// The observed replication speed of each source datanode.
     paces: FxHashMap<NodeIndex, Pace>,
-    /// Datanodes that may take copies, how many copies there may be at a time, and since when that is known.
+    /// A cache of its creation time, the candidate targets, and the cluster's limit on pending
+    /// replications.
     field: (Millis, Vec<Candidate>, usize),
 }
 
-/// How long a datanode takes for a copy, as observed.
+/// The moving average of the time that a datanode takes to send one replica.
 #[derive(Clone, Copy, Default)]
 struct Pace {
     last_done: Millis,
@@ -82,7 +87,7 @@ struct Pace {
 }
 
 impl Pace {
-    /// One more is done that was ordered then.
+    /// Records a completed replication whose command was sent at `since`.
     fn done(&mut self, since: Millis, now: Millis) {
         const WEIGHT: f64 = 0.2;
         #[allow(clippy::cast_precision_loss, reason = "an average")]
@@ -93,7 +98,7 @@ impl Pace {
     }
 }
 
-/// Containers by urgency, the most urgent first; each once.
+/// A queue of containers without duplicates, the most urgent first.
 #[derive(Default)]
 struct Waiting {
     by_urgency: BTreeSet<(u8, ContainerId)>,
@@ -114,22 +119,22 @@ impl Waiting {
     }
 }
 
-/// Orders since this SCM leads.
+/// Counters of the replication manager's commands since this SCM became the leader.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Totals {
-    /// Copies that were ordered.
+    /// The number of replications and reconstructions scheduled.
     pub replications_sent: u64,
-    /// Of them, reported.
+    /// The number of replications whose new replica was reported.
     pub copies_made: u64,
-    /// Of them, given up.
+    /// The number of replications that timed out.
     pub copies_late: u64,
-    /// Bytes of those that were made.
+    /// The bytes of the completed replications.
     pub bytes_copied: u64,
-    /// Deletions of copies that were ordered.
+    /// The number of replica deletions scheduled.
     pub deletions_sent: u64,
-    /// Of them, reported.
+    /// The number of replica deletions that were reported as done.
     pub deletions_done: u64,
-    /// Of them, given up.
+    /// The number of replica deletions that timed out.
     pub deletions_late: u64,
     /// Times that a replication was deferred, because every source was at its limit.
     pub replications_deferred: u64,
@@ -139,14 +144,15 @@ pub struct Totals {
     pub partial_replications: u64,
 }
 
-/// Whether the orders of a plan could be given.
+/// Whether the commands of a plan could be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Outcome {
-    /// All of them.
+    /// All commands were sent, or none is needed now.
     Done,
-    /// Datanodes have too much to do, or there is none that could take a copy: later.
+    /// The step must be retried later, because datanodes are at their limits or no target is
+    /// available.
     Later,
-    /// As much as the cluster may copy at a time is under way.
+    /// The cluster-wide limit on pending replications is reached.
     Full,
 }
 
@@ -177,7 +183,7 @@ impl Default for Manager {
 }
 
 impl Manager {
-    /// What another leader knew and ordered is void.
+    /// Discards all state except the operator's on/off switch, after a leader change.
     pub(crate) fn reset(&mut self) {
         *self = Self { running: self.running, ..Self::default() };
     }
@@ -187,17 +193,17 @@ impl Manager {
         self.pending.of(id)
     }
 
-    /// Orders for a container that are under way.
+    /// Returns the number of pending commands for a container.
     pub(crate) fn under_way(&self, id: ContainerId) -> usize {
         self.pending.of(id).len()
     }
 
-    /// How a container was doing when it was last looked at.
+    /// Returns a container's health as of its last check.
     pub fn health(&self, id: ContainerId) -> Health {
         self.book.of(id)
     }
 
-    /// Containers that were doing so, in order.
+    /// Returns the containers that had this health at their last check, in ascending id order.
     pub fn with_health(
         &self,
         health: Health,
@@ -205,52 +211,54 @@ impl Manager {
         self.book.with(health)
     }
 
-    /// When all containers were last looked at, by the wall clock.
+    /// Returns when the last pass over all containers ended, by the wall clock.
     pub fn passed_ms(&self) -> Option<Millis> {
         self.passed_ms
     }
 
-    /// Copies on their way.
+    /// Returns the number of pending replications in the cluster.
     pub fn copies_under_way(&self) -> usize {
         self.pending.copies()
     }
 
-    /// Copies that are being deleted.
+    /// Returns the number of pending replica deletions in the cluster.
     pub fn deletions_under_way(&self) -> usize {
         self.pending.deletions()
     }
 
-    /// Containers that wait for orders: for copies, and for the removal of surplus.
+    /// Returns the numbers of queued containers that wait for replication and for deletion.
     pub fn waiting(&self) -> (usize, usize) {
         let surplus = self.waiting.by_urgency.range((u8::MAX, ContainerId(0))..).count();
         (self.waiting.by_urgency.len() - surplus, surplus)
     }
 
-    /// A balancer moves this copy away: once there is another, it is the one that is too much.
+    /// Marks the source of a balancer move, so that its replica is deleted once the container is
+    /// over-replicated.
     pub(crate) fn moved_away(&mut self, id: ContainerId, node: NodeIndex) {
         self.moved.insert(id, node);
     }
 
-    /// A balancer cares no longer which copy goes.
+    /// Clears the mark on the source replica of a balancer move that has ended.
     pub(crate) fn forget_move(&mut self, id: ContainerId) {
         self.moved.remove(&id);
     }
 
-    /// Whether a balancer put another copy in the place of this one.
+    /// Whether the replica on `node` is the source of a balancer move.
     pub(super) fn is_moved(&self, id: ContainerId, node: NodeIndex) -> bool {
         self.moved.get(&id) == Some(&node)
     }
 }
 
 impl Core {
-    /// A container, or what is known of it, has changed; `node` is who reported it.
+    /// Queues a changed container for a check. `node` is the datanode that reported the change, if
+    /// any.
     pub(crate) fn suspect(&mut self, id: ContainerId, node: Option<NodeIndex>) {
         if self.leader_term.is_some() {
             self.replication.suspects.entry(id).or_default().extend(node);
         }
     }
 
-    /// All containers of a datanode are looked at again: it is meant to do something else.
+    /// Queues all containers of a datanode for a check, because its operational state has changed.
     pub(crate) fn review_node(&mut self, node: NodeIndex) {
         if self.leader_term.is_some()
             && let Some(node) = self.nodes.at(node)
@@ -259,7 +267,7 @@ impl Core {
         }
     }
 
-    /// A datanode has this copy now.
+    /// Completes the pending replicate or close commands that a datanode's replica report confirms.
     pub(crate) fn copy_is_there(
         &mut self,
         id: ContainerId,
@@ -282,12 +290,14 @@ impl Core {
         }
     }
 
-    /// What a datanode was to send of a container will not come, since its copy turned out damaged: the other datanode refuses it.
+    /// Cancels the pending replications from a replica that is corrupt or gone; a target rejects a
+    /// corrupt one.
     pub(crate) fn cannot_send(&mut self, id: ContainerId, node: NodeIndex) {
         self.replication.pending.end(id, |op| op.source == Some(node));
     }
 
-    /// A datanode has no copy any more.
+    /// Updates the pending commands after a datanode's replica is removed, and queues the container
+    /// for a check.
     pub(crate) fn copy_is_gone(&mut self, id: ContainerId, node: NodeIndex) {
         let is_done = |op: &PendingOp| op.node == node && op.kind != Kind::Copy;
         let done = self.replication.pending.end(id, is_done);
@@ -301,15 +311,15 @@ impl Core {
         self.suspect(id, None);
     }
 
-    /// A datanode is dead: what it was to send, take or delete is ordered anew.
+    /// Cancels the pending commands that involve a dead datanode, so that they are planned again.
     pub(crate) fn replication_loses(&mut self, node: NodeIndex) {
         for id in self.replication.pending.drop_node(node) {
             self.suspect(id, None);
         }
     }
 
-    /// Copies are made and surplus is deleted: this SCM leads, the operator has not switched it off, and everybody had
-    /// time to report.
+    /// Whether replications and surplus deletions may be scheduled: this SCM leads, the manager is
+    /// running, and all datanodes have had time to report.
     pub fn replicates(&self, now: Millis) -> bool {
         let wait = self.rules.wait_after_safe_mode_ms;
         self.leader_term.is_some()
@@ -318,7 +328,7 @@ impl Core {
             && now.saturating_sub(self.leads_since) >= wait
     }
 
-    /// Looks at containers that changed; ends each step of the core.
+    /// Checks the containers that have changed. It runs at the end of each step of the core.
     pub(crate) fn look_at_suspects(&mut self, now: Millis) {
         for _ in 0..EXAMINED_PER_STEP_MAX {
             let Some((id, fresh)) = self.replication.suspects.pop_first() else { return };
@@ -356,7 +366,7 @@ impl Core {
         }
     }
 
-    /// One turn of the manager, or a part of it: true when there is more to do right now.
+    /// Runs one step of the replication manager. Returns true if more work is ready now.
     pub fn replicate(&mut self, now: Millis) -> bool {
         self.expire_pending_ops(now);
         if !self.replicates(now) {
@@ -397,7 +407,8 @@ impl Core {
         !self.replication.reviews.is_empty()
     }
 
-    /// Goes on with the pass over all containers, or begins one when it is time.
+    /// Continues the periodic pass over all containers, or starts one if it is due. Returns true if
+    /// it is unfinished.
     fn pass_on(&mut self, now: Millis) -> bool {
         let began = self.replication.pass_began;
         let is_due =
@@ -461,7 +472,7 @@ impl Core {
             self.replication.vain =
                 if outcome == Outcome::Done { 0 } else { self.replication.vain + 1 };
             if self.replication.vain >= VAIN_MAX {
-                // The next turn goes on here.
+                // The next run continues from this position in the queue.
                 self.replication.vain = 0;
                 return false;
             }
@@ -469,7 +480,7 @@ impl Core {
         true
     }
 
-    /// Gives the orders that a container needs.
+    /// Sends the commands that a container needs, and returns its urgency and the outcome.
     fn process_container(
         &mut self,
         id: ContainerId,
@@ -495,7 +506,7 @@ impl Core {
         (urgency, outcome)
     }
 
-    /// Everything but copying.
+    /// Executes any planned step except a replication or reconstruction, which needs targets.
     fn take_step(&mut self, id: ContainerId, planned: &Planned, now: Millis) -> Outcome {
         match planned.step {
             Step::Restore(to) => {
@@ -546,7 +557,7 @@ impl Core {
         self.propose(ReplicatedCall::RestoreContainer { id, to });
     }
 
-    /// A copy is on its way to another datanode.
+    /// Whether a replication or reconstruction of the container is pending.
     pub(crate) fn is_being_copied(&self, id: ContainerId) -> bool {
         self.replication.pending.of(id).iter().any(|op| op.kind == Kind::Copy)
     }
@@ -556,7 +567,7 @@ impl Core {
         ops.iter().any(|op| op.node == node && op.kind == kind)
     }
 
-    /// Sends an order, and remembers it until its effect is reported.
+    /// Sends a command, and tracks it as pending until its effect is reported.
     pub(super) fn send_command(
         &mut self,
         id: ContainerId,
@@ -573,7 +584,7 @@ impl Core {
         Outcome::Done
     }
 
-    /// Datanodes that may take copies, in random order.
+    /// Returns the datanodes that may receive replicas, in random order.
     fn targets(&mut self, now: Millis) -> Vec<Candidate> {
         let (since, field, _) = &mut self.replication.field;
         if !field.is_empty()
@@ -615,7 +626,8 @@ impl Core {
             };
             let Some(target) = self.preferred_target(id, copying, field) else {
                 self.replication.totals.partial_replications += u64::from(sent > 0);
-                // What is on its way arrives first: until then the corrupt replica may be the second one of some block.
+                // Wait for pending replications first: until then, the corrupt replica may be the
+                // second instance of some block.
                 if let Some(node) = copying.spare.filter(|_| !self.is_being_copied(id)) {
                     self.delete(id, DeleteReason::MakesRoom(node), now);
                 }
@@ -631,7 +643,8 @@ impl Core {
         Outcome::Done
     }
 
-    /// A copy that a balancer wants, which can wait for those that are needed. False when the datanode has enough to send.
+    /// Schedules the low-priority replication of a balancer move. Returns false if the source is at
+    /// its limit.
     pub(crate) fn schedule_move(
         &mut self,
         id: ContainerId,
@@ -677,15 +690,16 @@ impl Core {
         outcome
     }
 
-    /// Copies that may be on their way at a time in the whole cluster.
+    /// Returns the cluster-wide limit on pending replications.
     pub(super) fn copies_max(&self) -> usize {
         let alive = self.nodes.iter().filter(|node| node.is_alive()).count();
         let all = alive * self.rules.copies_per_node_max;
         ((all as f64 * self.rules.copies_under_way_share) as usize).max(1)
     }
 
-    /// Who has least to send. One that leaves has nothing else to do and takes twice as many, but not near its end: the others
-    /// would be idle while it works off its longer queue.
+    /// Chooses the source with the fewest pending replications. A draining datanode has no other
+    /// work and gets twice the limit, except near its end, when the others would idle while it
+    /// works off its longer queue.
     pub(super) fn choose_source(&self, sources: &[NodeIndex]) -> Option<NodeIndex> {
         let limit = |index: NodeIndex| {
             let progress = self.nodes.at(index).and_then(|node| self.decommissions.get(&node.id));
@@ -700,7 +714,7 @@ impl Core {
         free.min_by_key(|index| sending(index)).copied()
     }
 
-    /// Copies that a datanode can send before its orders are given up.
+    /// Returns how many replicas a datanode can send before its commands time out.
     #[allow(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
@@ -713,7 +727,8 @@ impl Core {
         ((time / pace.copy_ms.max(1.0)) as usize).max(1)
     }
 
-    /// Room that a datanode needs for a copy: for the archive, and for what is in it.
+    /// Returns the free bytes that a target needs for a replica: for the archive and for its
+    /// unpacked content.
     pub(super) fn space_needed_for(&self, id: ContainerId) -> u64 {
         let used = self.ledger.container(id).map_or(0, |container| container.used_bytes);
         match self.rules.push_copies {
@@ -742,12 +757,12 @@ impl Core {
                     node.largest_free_bytes() > space_needed.saturating_add(coming)
                 })
         };
-        // Those for which copies were ordered under this lock are in their racks already.
+        // The targets of pending replications, even those just scheduled, count for their racks.
         let coming = self.coming_racks(container);
         let known = copying.beside.iter().chain(&coming).copied();
         let known = known.filter(|_| !planted!(self, CopiesGoToAnyRack));
         let beside: SmallVec<[_; 4]> = known.collect();
-        // Each container begins elsewhere in the list.
+        // Each container starts at a different position in the list, to spread the targets.
         let start = (id.0 as usize).wrapping_mul(31) % field.len().max(1);
         let candidates = field.iter().cycle().skip(start).take(field.len()).filter(fits);
         let wanted = Wanted {
@@ -760,7 +775,7 @@ impl Core {
         if copying.index == 0 {
             return choose(candidates, wanted).first().copied();
         }
-        // A replica that could stay where it is moves only to a better rack.
+        // An EC replica whose datanode stays in service moves only to a less crowded rack.
         let mut sources = copying.sources.iter().filter_map(|source| self.nodes.at(*source));
         let strict = sources.any(Node::is_usable);
         scatter(candidates, Wanted { strict, ..wanted }).first().copied()

@@ -1,15 +1,18 @@
-//! Every container has as many good copies as it should, in the right racks (`ReplicationManager`).
+//! Keeps every container at its required number of healthy replicas, in the right racks
+//! (`ReplicationManager`).
 //!
 //! ```text
-//!  reports, lost nodes ─► examine ─► Plan: health, steps with reasons ─► carry out ─► orders to datanodes
-//!  a pass over all ───────▲  ▲                                            │           calls for the log
-//!                            └──────── under way, until reported ◄────────┘
+//!  reports, lost nodes ─► examine ─► Plan: health, steps with reasons ─► execute ───► commands to datanodes
+//!  periodic full pass ────▲  ▲                                            │           calls for the log
+//!                            └────────── pending, until reported ◄────────┘
 //! ```
-//! * [`examine`](crate::Core::examine) looks at one container and changes nothing: the same plan is carried out, counted and
-//!   shown to operators.
-//! * Nothing else orders copies of containers to be made, closed or deleted. Every deletion passes the check in `deletion.rs`.
-//! * Closing what was left open and removing copies of deleted containers happens at once; copying and deleting surplus wait
-//!   until SCM has left safe mode for a while and everybody has reported.
+//! * [`examine`](crate::Core::examine) checks one container and changes nothing: the same plan is
+//!   executed, counted and shown to operators.
+//! * No other module commands replicas to be created, closed or deleted. Every deletion passes the
+//!   check in `deletion.rs`.
+//! * Replicas that were left open are closed, and replicas of deleted containers removed, at once.
+//!   Replication and the deletion of surplus replicas wait for a while after safe mode, until all
+//!   datanodes have reported.
 //!
 //! Start reading at `examine.rs`, then `manager.rs`.
 

@@ -1,4 +1,4 @@
-//! Orders to datanodes whose effect is not reported yet.
+//! Tracks the commands to datanodes whose effect has not been reported yet.
 
 use std::collections::BTreeSet;
 
@@ -9,40 +9,40 @@ use smallvec::SmallVec;
 use crate::Millis;
 use crate::node::NodeIndex;
 
-/// What was ordered.
+/// The kind of a pending command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
-    /// A copy is to appear on the datanode.
+    /// The datanode is to receive a replica, by replication or reconstruction.
     Copy,
-    /// The copy there is to go.
+    /// The datanode is to delete its replica.
     Delete,
-    /// The replica there is to fetch what it lacks.
+    /// The datanode is to fetch its replica's missing blocks from its peers.
     Reconcile,
-    /// The erasure-coded replica there is to rebuild the cells that it lacks.
+    /// The datanode is to rebuild the missing cells of its erasure-coded replica.
     Repair,
-    /// The copy there is to close.
+    /// The datanode is to close its replica.
     Close {
-        /// For good.
+        /// Whether the replica is closed finally, without its pipeline.
         force: bool,
     },
 }
 
-/// An order under way.
+/// A command that was sent to a datanode and whose effect has not been reported yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct PendingOp {
     pub kind: Kind,
-    /// Where the effect will be seen.
+    /// The datanode whose report will show the command's effect.
     pub node: NodeIndex,
-    /// Who sends a copy.
+    /// The datanode that sends the replica, or that coordinates its reconstruction.
     pub source: Option<NodeIndex>,
-    /// Position in an erasure coded group.
+    /// The EC replica index; 0 if the container is not erasure-coded.
     pub index: u8,
-    /// Room that the datanode needs for it.
+    /// The free space that the target needs for the new replica, in bytes.
     pub bytes: u64,
     /// The id of the command.
     pub command: i64,
     pub since: Millis,
-    /// Given up then.
+    /// When the command times out.
     pub until: Millis,
 }
 
@@ -52,7 +52,7 @@ impl PendingOp {
     }
 }
 
-/// How much one datanode has to do.
+/// The pending commands of one datanode by kind, and the space that its incoming replicas need.
 #[derive(Clone, Copy, Default, Debug)]
 struct Load {
     sending: usize,
@@ -61,7 +61,7 @@ struct Load {
     incoming_bytes: u64,
 }
 
-/// All orders.
+/// All pending commands, indexed by container and by timeout, with the load of each datanode.
 #[derive(Default, Debug)]
 pub(crate) struct Pending {
     ops: FxHashMap<ContainerId, SmallVec<[PendingOp; 2]>>,
@@ -84,12 +84,12 @@ impl Pending {
         self.deletions
     }
 
-    /// Copies that a datanode has to send.
+    /// Returns the number of pending replications whose source is this datanode.
     pub(crate) fn sending(&self, node: NodeIndex) -> usize {
         self.loads.get(&node).map_or(0, |load| load.sending)
     }
 
-    /// Copies that a datanode has to delete.
+    /// Returns the number of pending replica deletions on this datanode.
     pub(crate) fn deleting(&self, node: NodeIndex) -> usize {
         self.loads.get(&node).map_or(0, |load| load.deleting)
     }
@@ -105,7 +105,7 @@ impl Pending {
         self.ops.iter().find(|(_, ops)| has_it(ops)).map(|(id, _)| *id)
     }
 
-    /// Room that a datanode needs for copies on their way.
+    /// Returns the bytes of free space that a datanode needs for its incoming replicas.
     pub(crate) fn incoming_bytes(&self, node: NodeIndex) -> u64 {
         self.loads.get(&node).map_or(0, |load| load.incoming_bytes)
     }
@@ -144,7 +144,7 @@ impl Pending {
         }
     }
 
-    /// Ends the orders of a container that `is_done` picks, and returns them.
+    /// Removes and returns the container's pending commands for which `is_done` is true.
     pub(crate) fn end(
         &mut self,
         id: ContainerId,
@@ -172,7 +172,7 @@ impl Pending {
         done
     }
 
-    /// Ends all orders that a datanode takes part in. Returns the containers that they were about.
+    /// Removes all pending commands that involve a datanode, and returns their containers.
     pub(crate) fn drop_node(&mut self, node: NodeIndex) -> Vec<ContainerId> {
         let has_part = |op: &PendingOp| op.node == node || op.source == Some(node);
         let of_it = self.ops.iter().filter(|(_, ops)| ops.iter().any(has_part));
@@ -183,7 +183,8 @@ impl Pending {
         ids
     }
 
-    /// A container whose orders have run out of time by `now`, and those orders.
+    /// Removes and returns the timed-out commands of the container with the earliest timeout, if
+    /// any.
     pub(crate) fn next_late(
         &mut self,
         now: Millis,

@@ -19,23 +19,25 @@ pub struct Sources {
     pub others: Vec<(u8, NodeIndex)>,
 }
 
-/// Replicas to decode from the others.
+/// A planned reconstruction of lost EC replicas from the remaining ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reconstruction {
-    /// What they are decoded from.
+    /// The replicas that the missing ones are decoded from.
     pub sources: Sources,
-    /// The healthy sources are too few, so the targets must be datanodes that read the others.
+    /// Whether the healthy sources are too few, so that the targets must be datanodes that can also
+    /// read corrupt replicas.
     pub needs_other_sources: bool,
-    /// The replica indexes to make.
+    /// The replica indexes to reconstruct.
     pub missing: SmallVec<[u8; 4]>,
     /// Racks of the replicas that stay.
     pub beside: SmallVec<[Rack; 4]>,
-    /// A corrupt replica that may go first if no datanode is left to take another.
+    /// A corrupt replica that may be deleted first if no other datanode can take a new one.
     pub spare: Option<NodeIndex>,
 }
 
 impl Core {
-    /// One command makes all replicas for which there are targets, so that the sources are read once. The least busy target runs it.
+    /// Sends one command that reconstructs all replicas for which there are targets, so that the
+    /// sources are read once. The least busy target runs it.
     pub(super) fn schedule_reconstruction(
         &mut self,
         id: ContainerId,
@@ -86,7 +88,7 @@ impl Core {
         Outcome::Later
     }
 
-    /// A datanode for each of the first missing indexes.
+    /// Chooses a target datanode for each missing replica index, in order, until no target is left.
     fn choose_targets(
         &self,
         id: ContainerId,

@@ -1,7 +1,7 @@
 //! Erasure-coded replicas that are corrupt or may lack blocks. Their datanodes repair them in place.
 //!
 //! Every replica index has a row for every block, also where it has no cell. A difference in the numbers of blocks means that a
-//! replica is incomplete, has missed a deletion, or has an orphan of a failed write. Reports cannot tell which, so each datanode
+//! replica is incomplete, has missed a deletion, or has an orphan of a failed write. Reports do not show which, so each datanode
 //! compares its list of blocks with the others and rebuilds what it lacks. The result holds until the reports change.
 
 use std::hash::{Hash, Hasher};
@@ -17,46 +17,51 @@ use crate::ledger::{Container, Replica, ReplicaState};
 use crate::node::{Command, NodeIndex};
 use crate::{Core, Millis};
 
-/// Repairs and reconciliations that a datanode runs at a time: each may read its whole replica.
+/// The maximum concurrent repairs and reconciliations per datanode, since each may read a whole
+/// replica.
 const REPAIRS_PER_NODE_MAX: usize = 10;
-/// The wait after a failure; it doubles with each further one, up to the timeout of a command.
+/// The backoff after a failed repair. It doubles with each further failure, up to the command
+/// timeout.
 const BACKOFF_MS: Millis = 5_000;
-/// After so many failures in a row, the replica index is also reconstructed on another datanode.
+/// The number of consecutive failed repairs after which the replica index is also reconstructed on
+/// another datanode.
 const FAILURES_MAX: u32 = 2;
-/// The wait between repairs that leave blocks undecodable doubles so many times.
+/// The maximum number of times that the backoff doubles between repairs that leave blocks
+/// undecodable.
 const DOUBLINGS_MAX: u32 = 7;
 
-/// A replica that rebuilds what it lacks.
+/// A planned in-place repair, in which an EC replica rebuilds its missing or corrupt cells.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Repair {
-    /// Its datanode.
+    /// The datanode whose replica is repaired.
     pub node: NodeIndex,
     index: u8,
     sources: Sources,
-    /// It reads all its cells.
+    /// Whether the repair also reads and verifies all of the replica's cells.
     verifies_data: bool,
     fingerprint: u64,
 }
 
-/// The repairs of one replica.
+/// The history of in-place repairs of one EC replica.
 #[derive(Clone, Copy)]
 pub(super) struct RepairAttempts {
     node: NodeIndex,
-    /// Of the reports that the last one was ordered for.
+    /// The fingerprint of the replica reports for which the last repair was scheduled.
     fingerprint: u64,
     verifies_data: bool,
-    /// The last one has ended, with all rebuilt that could be.
+    /// Whether the last repair has finished and rebuilt everything that could be decoded.
     is_done: bool,
-    /// Ordered since the last one that was done.
+    /// The number of repairs scheduled since the last successful one.
     unfinished: u32,
-    /// Done for this fingerprint.
+    /// The number of successful repairs with the current fingerprint.
     rounds: u32,
     not_before: Millis,
-    /// This leader had the replica reconstructed.
+    /// Whether this leader has scheduled a reconstruction to create the replica.
     is_reconstructed: bool,
 }
 
-/// Changes when another repair might have another result.
+/// Hashes the reports of the readable replicas. The hash changes when another repair might have a
+/// different result.
 fn fingerprint(copies: &Copies<'_>) -> u64 {
     let of = |Held { replica, .. }: &Held<'_>| {
         let mut hasher = FxHasher::default();
@@ -69,7 +74,7 @@ fn fingerprint(copies: &Copies<'_>) -> u64 {
 }
 
 impl Held<'_> {
-    /// It takes no more writes, and its datanode can serve it.
+    /// Whether the replica accepts no more writes and its datanode can serve it.
     pub(super) fn is_readable(&self) -> bool {
         self.can_send() && self.replica.is_settled()
     }
@@ -98,7 +103,7 @@ impl Core {
         &mut all[at]
     }
 
-    /// Whether its datanode repairs it in place.
+    /// Whether the replica's datanode supports in-place repair.
     pub(super) fn is_repairable(&self, copy: &Held<'_>) -> bool {
         copy.node.repairs_cells
             && !planted!(self, CorruptReplicaMakesRoom | CorruptReplicasAreNoSources)
@@ -115,7 +120,8 @@ impl Core {
             && unfinished < FAILURES_MAX + u32::from(is_running)
     }
 
-    /// Whether it was compared with the replicas as they are now, and with `data` also read whole.
+    /// Whether a repair has compared the replica with the others as they are now and, if `data` is
+    /// set, also read all its cells.
     pub(super) fn is_verified(
         &self,
         container: &Container,
@@ -162,7 +168,8 @@ impl Core {
         if indexes.len() < ec.data as usize || container.state != ContainerState::Closed {
             return false;
         }
-        // The others may each have an orphan of their own.
+        // The other replicas may each have a different orphan block, so a finished repair or
+        // reconstruction counts as proof of completeness.
         match self.is_repairable(copy) {
             true => !self.is_verified(container, copies, copy, false),
             false => !self.attempts(container.id, own.node).is_some_and(|it| it.is_reconstructed),
@@ -254,7 +261,8 @@ impl Core {
         outcome
     }
 
-    /// A datanode reports the end of the reconstruct command with this id, which may be a repair.
+    /// Handles a datanode's report that the reconstruct command with this id has ended. If it was a
+    /// repair, records the result and sets the backoff.
     pub(crate) fn repair_ended(&mut self, command: i64, has_succeeded: bool, now: Millis) {
         let Some(id) = self.replication.pending.container_of(command) else { return };
         let timeout = self.rules.command_timeout_ms;
@@ -273,18 +281,20 @@ impl Core {
         self.suspect(id, None);
     }
 
-    /// A reconstruction gives a replica all that the others can decode, even if they have more blocks.
+    /// Records that `target` is being reconstructed. It then has every block that can be decoded,
+    /// even if other replicas have more.
     pub(super) fn note_reconstruction(&mut self, id: ContainerId, target: NodeIndex) {
         self.forget_repair(id, target);
         self.attempts_mut(id, target).is_reconstructed = true;
     }
 
-    /// A replica has become corrupt, or is gone.
+    /// Clears the repair history of a replica that has become corrupt or is gone.
     pub(crate) fn forget_repair(&mut self, id: ContainerId, node: NodeIndex) {
         self.replication.repairs.entry(id).and_modify(|all| all.retain(|it| it.node != node));
     }
 
-    /// Nothing is remembered of a container that has each replica index once, closed and with the same number of blocks.
+    /// Clears the repair history of a container that has each replica index once, closed and with
+    /// the same number of blocks.
     pub(super) fn forget_needless_repairs(&mut self, id: ContainerId) {
         if !self.replication.repairs.contains_key(&id) || self.replication.under_way(id) > 0 {
             return;

@@ -1,4 +1,5 @@
-//! Replicate commands that failed or timed out: the next one uses other datanodes, where there are any.
+//! Retries of replicate commands that failed or timed out. A retry uses other datanodes where
+//! possible.
 
 use hdds_types::ContainerId;
 use smallvec::SmallVec;
@@ -8,22 +9,24 @@ use crate::node::NodeIndex;
 use crate::placement::Candidate;
 use crate::{Core, Millis};
 
-/// The wait after the second failure in a row; it doubles with each further one, up to the timeout of a command.
+/// The backoff after the second consecutive failed replication. It doubles with each further
+/// failure, up to the command timeout.
 const BACKOFF_MS: Millis = 5_000;
-/// Datanodes remembered for one container.
+/// The maximum datanodes remembered for one container as involved in failed replications.
 const NODES_MAX: usize = 16;
 
 /// The failed replications of a container that still needs one.
 #[derive(Default)]
 pub(super) struct Failures {
     count: u32,
-    /// Sources and targets, the latest last.
+    /// The sources and targets of the failed replications, the most recent last.
     nodes: SmallVec<[NodeIndex; 4]>,
     not_before: Millis,
 }
 
 impl Core {
-    /// A datanode reports that the replicate command with this id failed.
+    /// Handles a datanode's report that the replicate command with this id failed: sets the backoff
+    /// and plans the container again.
     pub(crate) fn replication_failed(&mut self, command: i64, now: Millis) {
         let Some(id) = self.replication.pending.container_of(command) else { return };
         let is_failed = |op: &PendingOp| op.kind == Kind::Copy && op.command == command;
@@ -53,12 +56,14 @@ impl Core {
         self.replication.failures.get(&id).is_some_and(|failures| now < failures.not_before)
     }
 
-    /// `None` if the datanode had no part in a failure; otherwise the higher, the more recent.
+    /// Returns how recently a datanode took part in a failed replication of the container (higher
+    /// is more recent); `None` if it never did.
     pub(super) fn last_failure(&self, id: ContainerId, node: NodeIndex) -> Option<usize> {
         self.replication.failures.get(&id)?.nodes.iter().position(|other| *other == node)
     }
 
-    /// A target that has not failed, unless only one that has is in a further rack.
+    /// Chooses a replication target that has not failed for this container, unless only a failed
+    /// one adds another rack.
     pub(super) fn preferred_target(
         &self,
         id: ContainerId,

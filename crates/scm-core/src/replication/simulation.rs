@@ -1,5 +1,6 @@
-//! Clusters that lose datanodes, copies and messages, in virtual time: whatever happens, no data are lost that the rest of the
-//! cluster still has, and in the end every container has its copies again.
+//! Simulates clusters that lose datanodes, replicas and messages, in virtual time. It checks that
+//! SCM never deletes the last good replica, and that every container is fully replicated in the
+//! end.
 //!
 //! * `SEED=n` replays one run.
 //! * `RUNS=n` sets the number of runs (default [`RUNS`]).
@@ -24,16 +25,16 @@ const STEP_MS: Millis = 5_000;
 const STEPS: usize = 400;
 const CONTAINERS: u64 = 12;
 const SEQUENCE: u64 = 9;
-/// Until all is mended when nothing more happens.
+/// The time that SCM gets after the last fault to repair all containers.
 const QUIET_MS: Millis = 4 * 3_600_000;
 
-/// A datanode as it is, not as SCM sees it.
+/// The true state of a simulated datanode, which SCM's view may lag behind.
 struct Datanode {
     copies: BTreeMap<u64, State>,
-    /// Orders with the time at which they are carried out.
+    /// The received commands, each with the time at which it is executed.
     commands: VecDeque<(Millis, ScmCommandProto)>,
     changes: Vec<ContainerReplicaProto>,
-    /// Neither speaks nor works until then.
+    /// The time until which the datanode sends no heartbeats and executes no commands.
     away_until: Millis,
     gone: bool,
     state: Option<i32>,
@@ -127,13 +128,14 @@ impl Cluster {
             .push(format!("{:>7} s  {text}", (self.world.now - crate::test_world::START) / 1000));
     }
 
-    /// Good copies on datanodes that are there, or will be again.
+    /// Returns the datanodes that have a good replica of the container and are not lost
+    /// permanently.
     fn good(&self, id: u64) -> Vec<u8> {
         let has = |node: &&Datanode| !node.gone && node.copies.get(&id) == Some(&State::Closed);
         self.nodes.iter().filter(|(_, node)| has(node)).map(|(number, _)| *number).collect()
     }
 
-    /// Something happens, as long as the rest could still mend it.
+    /// Injects a random fault or admin action from which the cluster can still recover.
     fn disturb(&mut self) {
         let numbers: Vec<u8> = self.nodes.keys().copied().collect();
         let Some(number) = self.rng.pick(&numbers).copied() else { return };
@@ -219,7 +221,7 @@ impl Cluster {
             }];
         for command in self.world.beat(&request) {
             let delay = 1000 * self.rng.below(90) as Millis;
-            // One in twenty answers gets lost.
+            // One in twenty commands is lost.
             let lost = self.rng.below(20) == 0;
             let Some(node) = self.nodes.get_mut(&number) else { return };
             if command.reregister_command_proto.is_some() {
@@ -329,7 +331,7 @@ impl Cluster {
         self.nodes.keys().copied().filter(is_in).collect()
     }
 
-    /// Where SCM knows good copies.
+    /// Returns the datanodes on which SCM knows a good replica of the container.
     fn good_known(&self, id: ContainerId) -> impl Iterator<Item = &Node> {
         let container = self.world.core.ledger.container(id);
         let replicas = container.into_iter().flat_map(|container| &container.replicas);
@@ -337,12 +339,14 @@ impl Cluster {
         good.filter_map(|replica| self.world.core.nodes.at(replica.node))
     }
 
-    /// Of them, those that will stay, as far as anybody can tell.
+    /// Returns the healthy, in-service datanodes on which SCM knows a good replica of the
+    /// container.
     fn staying(&self, id: ContainerId) -> Vec<&Node> {
         self.good_known(id).filter(|node| node.is_usable()).collect()
     }
 
-    /// A datanode may go once its containers have all their copies elsewhere.
+    /// Asserts that all containers of a decommissioned datanode are sufficiently replicated
+    /// elsewhere.
     fn check_departure(&self, number: u8) {
         let Some(node) = self.world.core.nodes.get(node_id(number)) else { return };
         for id in &node.containers {
@@ -364,7 +368,8 @@ impl Cluster {
         }
     }
 
-    /// What SCM has just ordered for a container.
+    /// Asserts that the commands which SCM has just sent for a container keep enough replicas and
+    /// racks.
     fn check_pending_ops(&self, id: ContainerId) {
         let core = &self.world.core;
         let ops = core.replication.pending_ops(id);
@@ -383,7 +388,7 @@ impl Cluster {
             left.len()
         );
         self.check_racks_after_deletion(id);
-        // Where only damaged copies are left, they count.
+        // If only corrupt replicas are left, they count, so these checks do not apply.
         if is_new(Kind::Copy) && self.good_known(id).next().is_some() {
             let coming: Vec<NodeIndex> = on(Kind::Copy).collect();
             assert!(coming.len() <= 3, "{} copies of {id} are on their way", coming.len());
@@ -416,7 +421,8 @@ impl Cluster {
         }
     }
 
-    /// A deletion that was just ordered does not leave all good replicas in one rack.
+    /// Asserts that a deletion which was just scheduled does not leave all good replicas in one
+    /// rack.
     fn check_racks_after_deletion(&self, id: ContainerId) {
         let ops = self.world.core.replication.pending_ops(id);
         let deletion =
@@ -434,7 +440,8 @@ impl Cluster {
         );
     }
 
-    /// What is still wrong.
+    /// Lists the containers that are not correctly replicated and the datanodes that are still
+    /// draining.
     fn complaints(&self) -> Vec<String> {
         let usable = |number: &u8| {
             let node = self.world.core.nodes.get(node_id(*number));
@@ -481,7 +488,7 @@ fn run(seed: u64, bug: Option<Bug>) -> Result<(), String> {
     let there =
         cluster.nodes.iter().filter(|(_, node)| !node.gone).map(|(number, _)| host(*number));
     let there: Vec<HostName> = there.collect();
-    // Too many may have been asked to leave for all copies to have a place.
+    // Too many datanodes may be out of service to hold all replicas.
     if cluster.world.core.nodes.usable() < 5 {
         cluster.world.core.recommission(&there, cluster.world.now);
     }
@@ -519,7 +526,8 @@ fn decommissioning_does_not_count_replicas_that_are_deleted_in_the_same_turn() {
     run(9650, None).unwrap();
 }
 
-/// Looks for a planted mistake: after how many runs it was found, and how it showed.
+/// Runs the simulation with an injected bug. Returns the number of runs until it was detected, and
+/// the failure report.
 fn hunt(bug: Bug, runs: u64) -> Option<(u64, String)> {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
@@ -534,7 +542,7 @@ fn hunt(bug: Bug, runs: u64) -> Option<(u64, String)> {
     found
 }
 
-/// So that the checks themselves are checked.
+/// Tests the simulation's own checks: each injected bug must be detected.
 #[test]
 fn planted_bugs_are_found() {
     for bug in Bug::ALL {

@@ -9,10 +9,11 @@ use crate::Core;
 use crate::ledger::{Container, Replica};
 use crate::node::NodeIndex;
 
-/// Replicas with the same content, from one origin or several.
+/// A group of replicas of a stuck quasi-closed container that have the same content, from one
+/// origin or several.
 struct Line<'a> {
     copies: Copies<'a>,
-    /// No other line is known to have all that this one has.
+    /// Whether no other group of replicas is known to have all blocks of this one.
     is_best: bool,
     wanted: usize,
 }
@@ -22,7 +23,8 @@ impl<'a> Line<'a> {
         self.copies[0].replica
     }
 
-    /// Its replicas whose origin is not represented on a datanode that stays. The container cannot be closed without its origins.
+    /// Returns the group's replicas whose origin has no replica on a datanode that stays. The
+    /// container cannot be closed without its origins.
     fn out_of_service_origins(&self) -> Copies<'a> {
         let stays = |copy: &Held<'_>| {
             self.copies.iter().any(|other| {
@@ -74,7 +76,7 @@ impl Core {
         }
     }
 
-    /// The best lines come first.
+    /// Groups the replicas by content, with the most complete groups first.
     fn lines<'a>(&self, copies: &Copies<'a>) -> SmallVec<[Line<'a>; 3]> {
         let is_same = |one: &Replica, other: &Replica| {
             let by_origin = !one.is_sound() || planted!(self, WaitsForEveryOrigin);
@@ -122,8 +124,9 @@ impl Core {
         }
     }
 
-    /// Plans what a line lacks on the `free` datanodes. True if the container is under-replicated for its sake: replicas that no
-    /// datanode can take do not make it so, as long as enough are in service and one of those has the line's blocks.
+    /// Plans the missing replicas of one group on the `free` datanodes. Returns true if the group
+    /// makes the container under-replicated. Replicas that no datanode can take do not, as long as
+    /// enough are in service and one of those has the group's blocks.
     fn replicate_line(
         &self,
         container: &Container,
@@ -175,7 +178,8 @@ impl Core {
         !serving().any(holds) || self.lacking(required, serving().count(), resting) > 0
     }
 
-    /// A replica of a lesser line that is not the last of its origin.
+    /// Finds a replica of a less complete group that may be deleted to free its datanode. The last
+    /// replica of an origin is never chosen.
     fn displaceable(
         &self,
         container: &Container,
@@ -193,7 +197,7 @@ impl Core {
         worst.map(|copy| copy.replica.node)
     }
 
-    /// Plans the deletion of a line's surplus, and marks it in `left`.
+    /// Plans the deletion of a group's surplus replicas, and removes them from `left`.
     fn trim_line(
         &self,
         container: &Container,
