@@ -1,10 +1,11 @@
-//! Where a piece of a key lives.
+//! The id of a block, which locates a part of a key in a container.
 
 use std::fmt;
 
 use crate::{ContainerId, LocalId};
 
-/// A block: container, local id, and how fresh a replica must be to serve it.
+/// Identifies a block by container and local id, with the BCSID that a replica must have reached to
+/// serve it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct BlockId {
     /// The container that holds the block.

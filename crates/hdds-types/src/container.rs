@@ -10,53 +10,53 @@ pub const UNKNOWN_OWNER: &str = "unknown";
 /// States of a container in SCM (`HddsProtos.LifeCycleState`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ContainerState {
-    /// Takes new blocks.
+    /// The container accepts new blocks.
     Open,
-    /// Takes no new blocks; blocks under way may still be finished.
+    /// The container accepts no new blocks, but writes in progress may finish.
     Closing,
-    /// Closed by replicas that had no quorum; not yet known which is freshest.
+    /// The replicas were closed without a Raft quorum, and the most current one is not known yet.
     QuasiClosed,
-    /// Immutable.
+    /// The container is closed and immutable.
     Closed,
-    /// Empty, replicas are being removed.
+    /// The container is empty, and its replicas are being deleted.
     Deleting,
-    /// Gone; the row remains.
+    /// All replicas are deleted. The container's row remains in SCM's database.
     Deleted,
 }
 
-/// What moves a container on (`HddsProtos.LifeCycleEvent`).
+/// An event that changes a container's state (`HddsProtos.LifeCycleEvent`).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ContainerEvent {
-    /// No new blocks any more.
+    /// SCM stops allocating blocks in the container, which becomes CLOSING.
     Finalize,
     /// A replica closed without a quorum.
     QuasiClose,
     /// A replica closed through its pipeline.
     Close,
-    /// The freshest quasi-closed replica was chosen.
+    /// SCM chose the most current quasi-closed replica, and the container becomes CLOSED.
     ForceClose,
-    /// Empty: remove it.
+    /// The container is empty and becomes DELETING.
     Delete,
-    /// The last replica is gone.
+    /// The last replica was deleted, and the container becomes DELETED.
     Cleanup,
 }
 
-/// An event that the state does not allow.
+/// The error for an event that the container's state does not allow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error("invalid event {event:?} for a container in state {from}")]
 pub struct InvalidTransition {
-    /// The state it is in.
+    /// The container's current state.
     pub from: ContainerState,
-    /// What was asked.
+    /// The event that was rejected.
     pub event: ContainerEvent,
 }
 
 impl ContainerState {
-    /// The state after `event`. Repeating an event whose aim is reached changes nothing
-    /// (`ContainerStateManagerImpl.newStateMachine`).
+    /// Returns the state after `event`. An event whose target state is already reached or passed
+    /// changes nothing (`ContainerStateManagerImpl.newStateMachine`).
     ///
     /// # Errors
-    /// [`InvalidTransition`] where the life cycle has no such step.
+    /// [`InvalidTransition`] if the life cycle has no such transition.
     pub fn on(self, event: ContainerEvent) -> Result<Self, InvalidTransition> {
         use ContainerEvent as E;
         use ContainerState as S;
@@ -76,7 +76,7 @@ impl ContainerState {
         }
     }
 
-    /// The name on the wire and in JSON.
+    /// Returns the state's name on the wire and in JSON.
     pub fn name(self) -> &'static str {
         match self {
             Self::Open => "OPEN",

@@ -1,4 +1,5 @@
-//! Ids. Each is a type of its own, so that a block's local id is never taken for a container id.
+//! The ids of the block layer. Each has its own type, so that a block's local id cannot be passed
+//! as a container id.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,11 +21,12 @@ macro_rules! integer_id {
 }
 
 integer_id!(
-    /// A container, numbered from 1 by SCM. On disk and on the wire a positive `int64`.
+    /// The id of a container, assigned by SCM from 1 upwards. On disk and on the wire it is a
+    /// positive `int64`.
     ContainerId
 );
 integer_id!(
-    /// A block within its container, unique in the cluster (`localID`).
+    /// The id of a block within its container (`localID`). It is unique in the cluster.
     LocalId
 );
 
@@ -41,12 +43,13 @@ macro_rules! uuid_id {
                 Self(Uuid::new_v4())
             }
 
-            /// From Java's two halves (`UUID.getMostSignificantBits`, `getLeastSignificantBits`).
+            /// Builds the id from the two 64-bit halves of a Java UUID
+            /// (`UUID.getMostSignificantBits`, `getLeastSignificantBits`).
             pub fn from_halves(most: i64, least: i64) -> Self {
                 Self(Uuid::from_u64_pair(most.cast_unsigned(), least.cast_unsigned()))
             }
 
-            /// Java's two halves.
+            /// Returns the most and the least significant 64 bits, as a Java UUID stores them.
             pub fn halves(self) -> (i64, i64) {
                 let (most, least) = self.0.as_u64_pair();
                 (most.cast_signed(), least.cast_signed())
@@ -76,10 +79,10 @@ macro_rules! uuid_id {
 }
 
 uuid_id!(
-    /// A datanode, made up by itself at its first start and kept in `datanode.id`.
+    /// The id of a datanode, which generates it at its first start and stores it in `datanode.id`.
     DatanodeId
 );
 uuid_id!(
-    /// A pipeline; for RATIS also the id of its Raft group.
+    /// The id of a pipeline. For RATIS it is also the id of the pipeline's Raft group.
     PipelineId
 );

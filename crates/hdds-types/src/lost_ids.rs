@@ -1,8 +1,8 @@
 //! Where a sequence of ids continues after a restore or recovery, when the ids that the lost history used are unknown.
 
-/// 2026-01-01, in milliseconds since 1970.
+/// The time from which skipped ids are computed: 2026-01-01, in milliseconds since 1970.
 const ORIGIN_MS: u64 = 1_767_225_600_000;
-/// The time that is skipped if the clock is of no use.
+/// The seconds' worth of ids to skip when the clock does not yield an id above the last known one.
 const FALLBACK_SECONDS: u64 = 30 * 86_400;
 
 /// An id above all that any history has used, given the `last` one that is known and a rate that the sequence never reaches.

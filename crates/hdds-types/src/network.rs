@@ -1,12 +1,12 @@
-//! Where machines stand: racks, as paths below one root.
+//! The network topology: racks as paths below one root, and the distances between them.
 
-/// Where a machine is when nothing says otherwise.
+/// The rack of a machine that has no configured location.
 pub const DEFAULT_RACK: &str = "/default-rack";
 
-/// The layers of a network above its machines.
+/// The layers of the network topology above the machines, such as root and rack.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Schema {
-    /// What it costs to cross a place of each layer, from the root down to the racks.
+    /// The cost of crossing a topology node in each layer, from the root down to the racks.
     pub costs: Vec<u32>,
 }
 
@@ -20,24 +20,25 @@ fn places(rack: &str) -> impl Iterator<Item = &str> {
     rack.split('/').filter(|place| !place.is_empty())
 }
 
-/// Steps from the root down to a rack.
+/// Returns the number of components in a rack's path, which is its depth below the root.
 pub fn depth(rack: &str) -> usize {
     places(rack).count()
 }
 
 impl Schema {
-    /// Of a place so many steps below the root; 1 where there is no such layer.
+    /// Returns the cost of crossing a topology node at `depth` below the root; 1 if the schema has
+    /// no such layer.
     pub fn cost(&self, depth: usize) -> u32 {
         self.costs.get(depth).copied().unwrap_or(1)
     }
 
-    /// Whether a rack has a name for each layer.
+    /// Whether the rack's path has exactly one component for each layer below the root.
     pub fn fits(&self, rack: &str) -> bool {
         depth(rack) + 1 == self.costs.len()
     }
 
-    /// How far machines in these racks are apart: the costs from either of them up to the first place that both are in
-    /// (`NetworkTopologyImpl.getDistanceCost`).
+    /// Returns the distance between machines in two racks: the sum of the costs from each rack up
+    /// to their closest common ancestor (`NetworkTopologyImpl.getDistanceCost`).
     pub fn distance(&self, one: &str, other: &str) -> u32 {
         let shared = places(one).zip(places(other)).take_while(|(one, other)| one == other).count();
         let crossed = (shared..=depth(one)).chain(shared..=depth(other));

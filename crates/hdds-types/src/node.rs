@@ -1,45 +1,49 @@
-//! How a datanode is, and what it is meant to do.
+//! The health and the operational state of a datanode.
 
 use std::fmt;
 
-/// In SCM's answer to `GetVersion`, which Java datanodes pass over: whether datanodes may store small blocks as Java Ozone does
-/// not know them.
+/// The key in SCM's `GetVersion` response that says whether datanodes may store small blocks in
+/// packs, which Java Ozone cannot read. Java datanodes ignore it.
 pub const PACKS_SMALL_BLOCKS: &str = "packsSmallBlocks";
 
-/// Also in that response: the cluster's metadata layout version, for a datanode that has lost its own.
+/// The key in SCM's `GetVersion` response for the cluster's metadata layout version, used by a
+/// datanode that has lost its own.
 pub const CLUSTER_LAYOUT: &str = "metadataLayoutVersion";
 
 /// Health as SCM sees it from heartbeats (`HddsProtos.NodeState`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum NodeHealth {
-    /// Heartbeats arrive.
+    /// The datanode sends heartbeats on time.
     Healthy,
-    /// Heartbeats arrive, but the layout is older than SCM's: no new pipelines.
+    /// The datanode sends heartbeats, but its layout version is older than SCM's, so it gets no new
+    /// pipelines.
     HealthyReadonly,
-    /// No heartbeat for the stale interval: its pipelines are closed.
+    /// The datanode has sent no heartbeat for the stale interval. SCM closes its pipelines.
     Stale,
-    /// No heartbeat for the dead interval: its replicas are written off.
+    /// The datanode has sent no heartbeat for the dead interval. SCM considers its replicas lost.
     Dead,
 }
 
-/// What the operator wants of a datanode (`HddsProtos.NodeOperationalState`).
+/// The administrative state of a datanode, as set by the operator
+/// (`HddsProtos.NodeOperationalState`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub enum OperationalState {
-    /// Takes part.
+    /// The datanode is in normal service.
     #[default]
     InService,
-    /// Leaving: its replicas are being copied away.
+    /// The datanode is being removed permanently, and its containers are being replicated to other
+    /// datanodes.
     Decommissioning,
-    /// Has left.
+    /// Decommissioning has finished, and the datanode can be removed.
     Decommissioned,
-    /// About to be switched off for a while.
+    /// The datanode is being prepared for a temporary shutdown.
     EnteringMaintenance,
-    /// Switched off for a while; its replicas still count.
+    /// The datanode may be shut down temporarily, and its replicas still count.
     InMaintenance,
 }
 
 impl NodeHealth {
-    /// The name on the wire and in JSON.
+    /// Returns the health state's name on the wire and in JSON.
     pub fn name(self) -> &'static str {
         match self {
             Self::Healthy => "HEALTHY",
@@ -51,7 +55,7 @@ impl NodeHealth {
 }
 
 impl OperationalState {
-    /// The name on the wire, in JSON and in `datanode.id`.
+    /// Returns the operational state's name on the wire, in JSON and in `datanode.id`.
     pub fn name(self) -> &'static str {
         match self {
             Self::InService => "IN_SERVICE",

@@ -2,21 +2,21 @@
 
 use std::fmt;
 
-/// Where a pipeline stands (`HddsProtos.PipelineState`).
+/// The life cycle state of a pipeline (`HddsProtos.PipelineState`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum PipelineState {
-    /// Chosen by SCM; not every member has reported it.
+    /// SCM has chosen the pipeline's datanodes, but not all of them have reported it yet.
     Allocated,
-    /// Takes writes.
+    /// The pipeline accepts writes.
     Open,
-    /// Set aside by an operator.
+    /// An operator has deactivated the pipeline, so it gets no new blocks.
     Dormant,
-    /// On its way out.
+    /// The pipeline gets no new blocks and will be removed.
     Closed,
 }
 
 impl PipelineState {
-    /// The name in JSON and command output.
+    /// Returns the state's name in JSON and command output.
     pub fn name(self) -> &'static str {
         match self {
             Self::Allocated => "ALLOCATED",

@@ -1,20 +1,20 @@
-//! How data is made redundant.
+//! Replication configs: replication with Raft, standalone, and erasure coding (EC).
 
 use std::fmt;
 
 use thiserror::Error;
 
-/// Number of full copies for RATIS and STAND_ALONE.
+/// The number of full replicas, for the replication types RATIS and STAND_ALONE.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ReplicationFactor {
-    /// One copy.
+    /// A single replica, without redundancy.
     One,
-    /// Three copies.
+    /// Three replicas on different datanodes.
     Three,
 }
 
 impl ReplicationFactor {
-    /// Copies.
+    /// Returns the number of replicas.
     pub fn count(self) -> usize {
         match self {
             Self::One => 1,
@@ -22,7 +22,7 @@ impl ReplicationFactor {
         }
     }
 
-    /// The name on the wire and in JSON.
+    /// Returns the factor's name on the wire and in JSON.
     pub fn name(self) -> &'static str {
         match self {
             Self::One => "ONE",
@@ -31,62 +31,63 @@ impl ReplicationFactor {
     }
 }
 
-/// Codec of an erasure coded replication.
+/// The algorithm that computes the parity of erasure-coded data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum EcCodec {
     /// Reed-Solomon.
     Rs,
-    /// One parity by XOR.
+    /// A single parity block, computed as the XOR of the data blocks.
     Xor,
 }
 
-/// An erasure coded replication, e.g. `rs-6-3-1024k`.
+/// An erasure coding config, e.g. `rs-6-3-1024k`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Ec {
-    /// Codec.
+    /// The algorithm that computes the parity.
     pub codec: EcCodec,
-    /// Data blocks per group.
+    /// The number of data blocks in a block group.
     pub data: u32,
-    /// Parity blocks per group.
+    /// The number of parity blocks in a block group.
     pub parity: u32,
-    /// Bytes of a cell.
+    /// The size of one cell of a stripe, in bytes.
     pub chunk_bytes: u32,
 }
 
 /// Replication of a key, bucket, container or pipeline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ReplicationConfig {
-    /// Replicated by Raft while open.
+    /// Full replicas, which Raft replicates while the container is open.
     Ratis(ReplicationFactor),
-    /// Written to each node by the client; only used to read.
+    /// Full replicas without Raft, which the client accesses on each datanode directly. Used only
+    /// for reads.
     StandAlone(ReplicationFactor),
-    /// Erasure coded.
+    /// Erasure coding: data and parity blocks are striped over several datanodes.
     Ec(Ec),
 }
 
-/// A replication that does not exist.
+/// The error for a replication config that cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum ReplicationError {
-    /// Unknown type.
+    /// The replication type is unknown.
     #[error("unsupported replication type {0:?}: use RATIS, STAND_ALONE or EC")]
     Type(String),
-    /// The factor does not go with the type.
+    /// The replication factor is neither ONE nor THREE.
     #[error("unsupported replication factor {0:?}: use ONE (1) or THREE (3)")]
     Factor(String),
-    /// Not of the form codec-data-parity-chunk.
+    /// The EC config is not of the form codec-data-parity-chunk.
     #[error("unsupported EC replication {0:?}: use CODEC-DATA-PARITY-CHUNK, e.g. rs-6-3-1024k")]
     Ec(String),
 }
 
 impl ReplicationConfig {
-    /// The default of the genuine system.
+    /// Java Ozone's default replication config, RATIS/THREE.
     pub const DEFAULT: Self = Self::Ratis(ReplicationFactor::Three);
 
-    /// From the texts of a command line or configuration: type `RATIS`, replication `ONE`, `3`,
-    /// `rs-3-2-1024k`.
+    /// Parses a replication config from a command line or configuration: a type such as `RATIS`,
+    /// and a replication such as `ONE`, `3` or `rs-3-2-1024k`.
     ///
     /// # Errors
-    /// [`ReplicationError`] naming what is not understood.
+    /// [`ReplicationError`], which names the invalid part.
     pub fn parse(kind: &str, replication: &str) -> Result<Self, ReplicationError> {
         match kind {
             "RATIS" => factor(replication).map(Self::Ratis),
@@ -96,7 +97,7 @@ impl ReplicationConfig {
         }
     }
 
-    /// Nodes that a pipeline of this replication has.
+    /// Returns the number of datanodes in a pipeline with this replication config.
     pub fn required_nodes(self) -> usize {
         match self {
             Self::Ratis(factor) | Self::StandAlone(factor) => factor.count(),
@@ -104,7 +105,7 @@ impl ReplicationConfig {
         }
     }
 
-    /// `RATIS`, `STAND_ALONE` or `EC`.
+    /// Returns the replication type's name: `RATIS`, `STAND_ALONE` or `EC`.
     pub fn type_name(self) -> &'static str {
         match self {
             Self::Ratis(_) => "RATIS",
@@ -113,7 +114,8 @@ impl ReplicationConfig {
         }
     }
 
-    /// Bytes on all disks for `size` bytes of data (`QuotaUtil.getReplicatedSize`).
+    /// Returns the bytes that `size` bytes of data occupy on all replicas, including parity
+    /// (`QuotaUtil.getReplicatedSize`).
     pub fn replicated_size(self, size: u64) -> u64 {
         match self {
             Self::Ratis(factor) | Self::StandAlone(factor) => size * factor.count() as u64,
@@ -129,7 +131,7 @@ impl ReplicationConfig {
 }
 
 impl fmt::Display for ReplicationConfig {
-    /// `RATIS/THREE`, `EC/rs-6-3-1024k`.
+    /// Formats the config as, for example, `RATIS/THREE` or `EC/rs-6-3-1024k`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Ratis(factor) | Self::StandAlone(factor) => {
