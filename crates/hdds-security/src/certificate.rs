@@ -1,9 +1,10 @@
-//! Certificates of a cluster: who signs them, how a daemon asks for one, and where it keeps it.
+//! The cluster's X.509 certificates: certificate authorities, signing requests and storage on disk.
 //!
 //! ```text
 //!  root (first SCM) ─► SCM, one each ─► Ozone Manager, datanode, Recon
 //! ```
-//! Names, extensions and files are those of Java Ozone, so that either can take over what the other made.
+//! Names, extensions and files match Java Ozone's, so each implementation can use the other's
+//! certificates.
 
 mod authority;
 mod key_pair;
@@ -22,7 +23,7 @@ pub use key_pair::KeyPair;
 pub use request::{Subject, own_names, request};
 pub use store::{Files, Store};
 
-/// A certificate or key that cannot be made, read or stored.
+/// The error when a certificate or key cannot be created, read or stored.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{0}")]
 pub struct CertificateError(pub(crate) String);
@@ -45,27 +46,27 @@ impl From<ozone_transport::rustls::Error> for CertificateError {
     }
 }
 
-/// What is asked of a certificate.
+/// The fields of a parsed certificate that daemons use.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct About {
-    /// Its number, decimal.
+    /// The certificate's serial number, in decimal.
     pub serial: String,
-    /// Since when it counts, in seconds since 1970.
+    /// The start of the validity period, in seconds since 1970.
     pub begins: i64,
-    /// Until when.
+    /// The end of the validity period, in seconds since 1970.
     pub ends: i64,
-    /// Who it is, as text.
+    /// The distinguished name of the certificate's subject.
     pub subject: String,
-    /// Who signed it, as text.
+    /// The distinguished name of the CA that signed the certificate.
     pub issuer: String,
-    /// Name of the host or daemon.
+    /// The subject's common name, which identifies the host or daemon.
     pub common_name: String,
 }
 
-/// Reads a certificate.
+/// Parses a DER certificate and returns its serial number, validity period and names.
 ///
 /// # Errors
-/// It is none.
+/// The bytes are not an X.509 certificate.
 pub fn about(certificate: &CertificateDer<'_>) -> Result<About, CertificateError> {
     let parsed = X509Certificate::from_der(certificate);
     let (_, parsed) = parsed.map_err(|error| CertificateError::new(error.to_string()))?;
@@ -101,13 +102,15 @@ pub fn names_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
     })
 }
 
-/// When the first of these certificates ends, in milliseconds since 1970; 0 if there is none, or one cannot be read.
+/// Returns the earliest expiry of the certificates, in milliseconds since 1970; 0 if the list is
+/// empty or a certificate cannot be parsed.
 pub fn first_end(certificates: &[CertificateDer<'_>]) -> u64 {
     let seconds = certificates.iter().map(|one| about(one).map_or(0, |about| about.ends)).min();
     u64::try_from(seconds.unwrap_or(0)).unwrap_or(0).saturating_mul(1000)
 }
 
-/// Why peers reject this chain at a time in milliseconds since 1970, if one of its certificates is not valid then.
+/// Returns why peers would reject the chain at `now_ms` (milliseconds since 1970): a certificate
+/// has expired or is not valid yet. `None` if all are valid.
 pub fn why_invalid(chain: &[CertificateDer<'_>], now_ms: u64) -> Option<String> {
     let now = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
     chain.iter().find_map(|certificate| {
@@ -124,14 +127,16 @@ pub fn why_invalid(chain: &[CertificateDer<'_>], now_ms: u64) -> Option<String> 
     })
 }
 
-/// The cluster that the subject of a certificate names. That of an external root CA names none.
+/// Returns the cluster id in the certificate's subject; `None` if it has none, as with an external
+/// root CA.
 pub fn cluster_id(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let organization = parsed.subject().iter_organization().next()?.as_str().ok()?;
     organization.starts_with("CID-").then(|| organization.to_owned())
 }
 
-/// As text: one PEM block each, an empty line between them, as Java writes chains.
+/// Encodes a certificate chain as Java Ozone does: one PEM block per certificate, separated by
+/// empty lines.
 pub fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
     use base64::Engine as _;
     let blocks: Vec<String> = certificates
@@ -147,10 +152,10 @@ pub fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
     blocks.join("\n")
 }
 
-/// The certificates in a text.
+/// Parses all certificates in a PEM text.
 ///
 /// # Errors
-/// A block of it is none.
+/// A PEM block is malformed.
 pub fn from_pem(text: &str) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     Ok(ozone_transport::certificates(text)?)
 }

@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use uuid::Uuid;
 
-/// Bytes of a new key.
+/// The length of a generated secret key, in bytes.
 const KEY_BYTES: usize = 32;
 
-/// A key that cannot be used.
+/// The error for a secret key that cannot be used, such as one with an unsupported algorithm.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{0}")]
 pub struct SecretKeyError(String);
@@ -51,14 +51,15 @@ impl Algorithm {
     }
 }
 
-/// A key with the time in which it counts.
+/// An HMAC key that signs tokens, with its validity period.
 #[derive(Clone)]
 pub struct SecretKey {
-    /// Names it in tokens.
+    /// The id by which tokens refer to this key.
     pub id: Uuid,
-    /// Since when, in milliseconds since 1970.
+    /// The key's creation time, in milliseconds since 1970.
     pub created_ms: u64,
-    /// Until when tokens signed with it are taken.
+    /// The key's expiry time, in milliseconds since 1970. Tokens signed with it are rejected from
+    /// then on.
     pub expires_ms: u64,
     algorithm: Algorithm,
     bytes: Vec<u8>,
@@ -77,10 +78,10 @@ impl PartialEq for SecretKey {
 }
 
 impl SecretKey {
-    /// A new one for `algorithm`, e.g. `HmacSHA256`.
+    /// Generates a random key for `algorithm`, e.g. `HmacSHA256`, that is valid for `life_ms`.
     ///
     /// # Errors
-    /// The algorithm is not known.
+    /// The algorithm is not supported.
     pub fn generate(algorithm: &str, now_ms: u64, life_ms: u64) -> Result<Self, SecretKeyError> {
         Ok(Self {
             id: Uuid::new_v4(),
@@ -91,12 +92,12 @@ impl SecretKey {
         })
     }
 
-    /// Whether it is out of use.
+    /// Whether the key has expired at `now_ms`.
     pub fn is_expired(&self, now_ms: u64) -> bool {
         now_ms >= self.expires_ms
     }
 
-    /// Signs bytes.
+    /// Returns the HMAC of `data` under this key.
     pub fn sign(&self, data: &[u8]) -> Vec<u8> {
         fn with<M: Mac + KeyInit>(key: &[u8], data: &[u8]) -> Vec<u8> {
             let Ok(mut mac) = <M as KeyInit>::new_from_slice(key) else {
@@ -114,14 +115,15 @@ impl SecretKey {
         sign(&self.bytes, data)
     }
 
-    /// Whether `signature` was made with this key, in a time that does not tell how wrong it is.
+    /// Whether `signature` is this key's HMAC of `data`. The comparison takes constant time, to
+    /// prevent timing attacks.
     pub fn verify(&self, data: &[u8], signature: &[u8]) -> bool {
         let expected = self.sign(data);
         expected.len() == signature.len()
             && expected.iter().zip(signature).fold(0, |found, (a, b)| found | (a ^ b)) == 0
     }
 
-    /// As it travels between daemons.
+    /// Converts the key to the protobuf message that daemons exchange.
     pub fn to_proto(&self) -> ManagedSecretKey {
         let (most, least) = self.id.as_u64_pair();
         ManagedSecretKey {
@@ -136,10 +138,10 @@ impl SecretKey {
         }
     }
 
-    /// From another daemon.
+    /// Converts a protobuf message from another daemon to a key.
     ///
     /// # Errors
-    /// Its algorithm is not known.
+    /// The key's algorithm is not supported.
     pub fn from_proto(key: &ManagedSecretKey) -> Result<Self, SecretKeyError> {
         Ok(Self {
             id: id_of(&key.id),
@@ -151,12 +153,12 @@ impl SecretKey {
     }
 }
 
-/// The id in a message.
+/// Converts a protobuf UUID to a [`Uuid`].
 pub(crate) fn id_of(id: &UuidProto) -> Uuid {
     Uuid::from_u64_pair(id.most_sig_bits.cast_unsigned(), id.least_sig_bits.cast_unsigned())
 }
 
-/// A key as `secret_keys.json` has it.
+/// The JSON form of a secret key in `secret_keys.json`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Stored {
@@ -167,10 +169,10 @@ struct Stored {
     encoded: String,
 }
 
-/// Reads SCM's file of keys; none if there is no file.
+/// Reads SCM's secret key file. Returns an empty list if the file does not exist.
 ///
 /// # Errors
-/// The file cannot be read or is damaged.
+/// The file cannot be read or is corrupt.
 pub fn read_file(path: &Path) -> io::Result<Vec<SecretKey>> {
     let text = match fs::read(path) {
         Ok(text) => text,
@@ -196,7 +198,7 @@ pub fn read_file(path: &Path) -> io::Result<Vec<SecretKey>> {
     keys.collect()
 }
 
-/// Writes SCM's file of keys, readable by its owner only. A crash leaves the old one or the new one.
+/// Writes SCM's secret key file atomically, readable only by its owner.
 ///
 /// # Errors
 /// The file cannot be written.
@@ -218,7 +220,7 @@ pub fn write_file(path: &Path, keys: &[SecretKey]) -> io::Result<()> {
     write_private(path, &serde_json::to_vec(&stored)?)
 }
 
-/// Writes a file that only its owner may read, whole or not at all.
+/// Atomically and durably writes a file that only its owner may read.
 pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
     let new = path.with_extension("new");
@@ -234,7 +236,8 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
 pub(crate) mod tests {
     use super::*;
 
-    /// Of a secure Java cluster; `../shared/protocol/security.md` has tokens that it signed.
+    /// The secret key file of a secure Java Ozone cluster; `../shared/protocol/security.md` has
+    /// tokens signed with this key.
     pub(crate) const JAVA: &str = r#"[{"id":"f4c9bf94-7d87-4602-bc2b-02d142502907","creationTime":"2026-12-17T14:50:52.274Z","expiryTime":"2026-12-26T14:50:52.274Z","algorithm":"HmacSHA256","encoded":"5Tr8UQ2q3s1/BZ1Q/abrRx8m2OcTcrDLKwrGNn/A9gs="}]"#;
 
     #[test]

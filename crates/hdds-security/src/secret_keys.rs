@@ -1,4 +1,4 @@
-//! The secret keys that a daemon knows.
+//! A daemon's in-memory set of the secret keys that sign and verify tokens.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use uuid::Uuid;
 use crate::SecretKey;
 use crate::rotation::is_in_future;
 
-/// Keys by id, and the one to sign with. Clones share them.
+/// The known secret keys by id, and the current signing key. Clones share the same set.
 #[derive(Clone, Debug, Default)]
 pub struct SecretKeys(Arc<RwLock<Known>>);
 
@@ -20,17 +20,18 @@ struct Known {
 }
 
 impl SecretKeys {
-    /// What is signed with; `None` before the first key has come.
+    /// Returns the key that new tokens are signed with; `None` until the first key is added.
     pub fn current(&self) -> Option<Arc<SecretKey>> {
         self.0.read().current.clone()
     }
 
-    /// The key of this id, if it is known.
+    /// Returns the secret key with this id, if it is known.
     pub fn get(&self, id: Uuid) -> Option<Arc<SecretKey>> {
         self.0.read().all.get(&id).cloned()
     }
 
-    /// Learns a key. The newest that is not from the future is signed with; those that have expired are forgotten.
+    /// Adds a key and drops the expired ones. The newest key whose creation time is not in the
+    /// future becomes the signing key.
     pub fn add(&self, key: SecretKey, now_ms: u64) -> Arc<SecretKey> {
         let key = Arc::new(key);
         let mut known = self.0.write();
@@ -43,14 +44,14 @@ impl SecretKeys {
         key
     }
 
-    /// All that are known, the newest first.
+    /// Returns all known keys, newest first.
     pub fn all(&self) -> Vec<Arc<SecretKey>> {
         let mut all: Vec<_> = self.0.read().all.values().cloned().collect();
         all.sort_by_key(|key| std::cmp::Reverse(key.created_ms));
         all
     }
 
-    /// Takes these for all there are.
+    /// Replaces all known keys with `keys`. The newest becomes the signing key.
     pub fn replace(&self, keys: Vec<SecretKey>) {
         let all: HashMap<_, _> = keys.into_iter().map(|key| (key.id, Arc::new(key))).collect();
         let current = all.values().max_by_key(|key| key.created_ms).cloned();

@@ -1,7 +1,7 @@
-//! Tokens with which clients reach blocks and containers on datanodes.
+//! Block and container tokens, which authorize clients on datanodes.
 //!
-//! The Ozone Manager signs one for each block that it names, and the datanode believes what it says: whose it is, which block,
-//! what may be done with it, and until when.
+//! The Ozone Manager signs a token for each block that it returns. The datanode verifies the
+//! signature and then trusts the token's owner, block id, access modes and expiry time.
 
 use std::sync::Arc;
 
@@ -19,20 +19,20 @@ use uuid::Uuid;
 use crate::SecretKey;
 use crate::secret_key::id_of;
 
-/// Kinds of tokens.
+/// The values of a Hadoop token's `kind` field for block tokens and container tokens.
 const BLOCK: &str = "HDDS_BLOCK_TOKEN";
 const CONTAINER: &str = "HDDS_CONTAINER_TOKEN";
 
-/// Base64 with or without padding.
+/// A URL-safe Base64 decoder that accepts input with or without padding.
 const LENIENT: GeneralPurpose = GeneralPurpose::new(
     &base64::alphabet::URL_SAFE,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// What a token lets its holder do.
+/// An access mode that a block token grants, such as read or write.
 pub use hdds_proto::hdds::block_token_secret_proto::AccessModeProto as Access;
 
-/// How Java writes the block of a token.
+/// Formats a block id as Java Ozone does in block tokens.
 pub fn block_name(block: BlockId) -> String {
     format!("conID: {} locID: {}", block.container.0, block.local.0)
 }
@@ -51,7 +51,7 @@ fn id_proto(id: Uuid) -> UuidProto {
     UuidProto { most_sig_bits: most.cast_signed(), least_sig_bits: least.cast_signed() }
 }
 
-/// A token for a block.
+/// Creates and signs a block token that grants `access` to `block` until `expires_ms`.
 pub fn for_block(
     key: &SecretKey,
     owner: &str,
@@ -73,7 +73,7 @@ pub fn for_block(
     sign(key, identifier.encode_to_vec(), BLOCK, name)
 }
 
-/// A token for a container.
+/// Creates and signs a container token that is valid until `expires_ms`.
 pub fn for_container(
     key: &SecretKey,
     owner: &str,
@@ -90,7 +90,7 @@ pub fn for_container(
     sign(key, identifier.encode_to_vec(), CONTAINER, format!("#{}", container.0))
 }
 
-/// The text in which a token travels: `Token.encodeToUrlString` of Hadoop.
+/// Encodes a token as the string that requests carry (Hadoop's `Token.encodeToUrlString`).
 pub fn encode(token: &CommonToken) -> String {
     let mut bytes = Vec::new();
     for part in
@@ -101,7 +101,7 @@ pub fn encode(token: &CommonToken) -> String {
     URL_SAFE_NO_PAD.encode(&bytes)
 }
 
-/// Reads [`encode`]'s text.
+/// Decodes a token string written by [`encode`]; `None` if it is malformed.
 pub fn decode(text: &str) -> Option<CommonToken> {
     let bytes = LENIENT.decode(text.trim()).ok()?;
     let mut rest = &bytes[..];
@@ -111,22 +111,22 @@ pub fn decode(text: &str) -> Option<CommonToken> {
     Some(CommonToken { identifier: identifier.into(), password: password.into(), kind, service })
 }
 
-/// What a command must show a token for.
+/// The token that a datanode requires for a container command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Needed {
-    /// For this block, with this access.
+    /// A block token for this block that grants this access mode.
     Block(BlockId, Access),
-    /// For this container.
+    /// A container token for this container.
     Container(ContainerId),
-    /// Any token that can be read.
+    /// Any token that can be decoded; its signature is not verified.
     Any,
 }
 
-/// A token as a datanode reads it, before its key is known.
+/// A token that a datanode has decoded from a request but not verified yet.
 #[derive(Clone, Debug)]
 pub struct Presented {
     token: CommonToken,
-    /// Whose it is.
+    /// The user to whom the token was issued.
     owner: String,
     subject: String,
     expires_ms: u64,
@@ -135,10 +135,10 @@ pub struct Presented {
 }
 
 impl Presented {
-    /// Reads what a command carries.
+    /// Decodes the token string of a container command as the kind of token that is `needed`.
     ///
     /// # Errors
-    /// Why not, in Java's words.
+    /// The token is missing or malformed. The message matches Java Ozone's.
     pub fn read(text: Option<&str>, needed: &Needed) -> Result<Self, String> {
         let text = text.filter(|text| !text.is_empty());
         let text = text.ok_or_else(|| "Failed to find any token (empty or null.)".to_owned())?;
@@ -178,15 +178,15 @@ impl Presented {
         })
     }
 
-    /// The key it says it was signed with.
+    /// Returns the id of the secret key that the token claims to be signed with.
     pub fn key(&self) -> Option<Uuid> {
         self.key
     }
 
-    /// Whether it allows what is needed now.
+    /// Verifies the token's signature and expiry, and that it grants what is `needed`.
     ///
     /// # Errors
-    /// Why not, in Java's words.
+    /// The token is rejected. The message gives the reason in Java Ozone's wording.
     pub fn check(
         &self,
         key: Option<&Arc<SecretKey>>,
@@ -198,7 +198,7 @@ impl Presented {
             Needed::Container(container) => (container.0.to_string(), None),
             Needed::Block(block, access) => (block_name(*block), Some(*access)),
         };
-        // As Java prints it.
+        // Error messages show the user in Java Ozone's format.
         let user = format!("{} (auth:SIMPLE)", self.owner);
         let Some(key) = key else {
             let id = self.key.map_or_else(|| "null".to_owned(), |id| id.to_string());

@@ -1,4 +1,5 @@
-//! Signs certificates: the root for SCMs, each SCM for the others.
+//! Certificate authorities (CAs). The root CA signs the certificates of SCMs, and each SCM signs
+//! those of the other daemons.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -12,34 +13,35 @@ use rcgen::{
 use super::request::{DAEMON_USES, Subject, name};
 use super::{CertificateError, KeyPair};
 
-/// Object id of `serialNumber` in names.
+/// The object identifier (OID) of the `serialNumber` attribute in distinguished names.
 const SERIAL: &[u64] = &[2, 5, 4, 5];
-/// Clocks differ: a certificate counts from a little before it was made.
+/// How far the start of a new certificate's validity is backdated, to tolerate clock skew.
 const BEGINS_BEFORE: Duration = Duration::from_secs(60);
 
-/// 1 January 2025, since 1970. A clock that shows an earlier time was never set.
+/// 1 January 2025, as the time since 1970. A system clock that shows an earlier time was never set.
 const PLAUSIBLE_SINCE: Duration = Duration::from_secs(1_735_689_600);
 
-/// Whom a certificate is for.
+/// The kind of daemon that a certificate is issued to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// Signs others.
+    /// An SCM, which gets a CA certificate and signs other certificates.
     Scm,
-    /// Ozone Manager, datanode, Recon.
+    /// An Ozone Manager, datanode or Recon, which may not sign certificates.
     Daemon,
 }
 
-/// A key that signs, and the certificates that let it.
+/// A certificate authority: a signing key and its certificate chain.
 pub struct Authority {
     key: KeyPair,
-    /// The own one first, the root last.
+    /// The CA's certificate chain, with its own certificate first and the root last.
     chain: Vec<CertificateDer<'static>>,
     scm_id: String,
     cluster_id: String,
 }
 
 impl Authority {
-    /// Takes up the work of a key. `chain`: its certificate first, the root last.
+    /// Creates a CA from an existing key. `chain` has the key's certificate first and the root
+    /// last.
     pub fn new(
         key: KeyPair,
         chain: Vec<CertificateDer<'static>>,
@@ -49,10 +51,10 @@ impl Authority {
         Self { key, chain, scm_id: scm_id.to_owned(), cluster_id: cluster_id.to_owned() }
     }
 
-    /// A root of a cluster: signs itself.
+    /// Creates the cluster's root CA, with a self-signed certificate.
     ///
     /// # Errors
-    /// A host name that no certificate can have.
+    /// The host name is not valid in a certificate.
     pub fn root(
         (key, serial): (KeyPair, u64),
         host: &str,
@@ -73,20 +75,22 @@ impl Authority {
         Ok(Self::new(key, vec![root.der().clone()], scm_id, cluster_id))
     }
 
-    /// Its own certificates, the root last.
+    /// Returns the CA's certificate chain, with the root last.
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.chain
     }
 
-    /// Its key.
+    /// Returns the key pair with which the CA signs.
     pub fn key(&self) -> &KeyPair {
         &self.key
     }
 
-    /// Signs a request. The answer begins with the new certificate and ends with the root.
+    /// Signs a certificate signing request. Returns a chain that begins with the new certificate
+    /// and ends with the root.
     ///
     /// # Errors
-    /// The request is damaged, of another cluster, or wants what the role may not have.
+    /// The request is malformed, names another cluster, has too weak a key, or asks for a CA
+    /// certificate that the role does not allow.
     pub fn sign(
         &self,
         pem: &str,
@@ -106,7 +110,8 @@ impl Authority {
         let common_name = common_name.ok_or_else(|| {
             CertificateError::new("the certificate signing request has no subject name")
         })?;
-        // A datanode does not know them yet; an Ozone Manager may have the id of another SCM, which led before.
+        // A datanode does not know the SCM id and cluster id yet. An Ozone Manager may send the id
+        // of a former SCM leader.
         let known = |kind: DnType| text(kind).filter(|id| id != "null");
         let scm_id = known(DnType::OrganizationalUnitName);
         let cluster = known(DnType::OrganizationName);
@@ -160,8 +165,9 @@ fn params(
     Ok(params)
 }
 
-/// A daemon replaces a certificate that a wrong clock has dated, but replacing that of a CA needs working TLS. So the validity
-/// of a CA includes the present, whether the clock was ahead or never set.
+/// Makes the parameters those of a CA certificate, whose validity includes the present even if the
+/// clock was ahead or never set. A daemon can replace its own misdated certificate, but replacing
+/// that of a CA needs working TLS.
 fn make_authority(params: &mut CertificateParams, life: Duration) {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.not_before = UNIX_EPOCH.into();

@@ -1,4 +1,4 @@
-//! RSA keys: the only kind that Java's SCM signs requests of.
+//! RSA key pairs. Java Ozone's SCM signs certificate requests for no other key type.
 
 use ozone_transport::rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use rcgen::PKCS_RSA_SHA256;
@@ -7,7 +7,7 @@ use rsa::pkcs8::{DecodePrivateKey, EncodePrivateKey, EncodePublicKey, LineEnding
 
 use super::CertificateError;
 
-/// A private key and its public one.
+/// An RSA private key with its public key.
 pub struct KeyPair {
     pem: String,
     key: rcgen::KeyPair,
@@ -20,10 +20,11 @@ impl std::fmt::Debug for KeyPair {
 }
 
 impl KeyPair {
-    /// Makes one of so many bits (`hdds.key.len`). Takes a second of computing: not for an async thread.
+    /// Generates an RSA key pair of length `bits` (`hdds.key.len`). This takes about a second of
+    /// CPU time, so do not call it on an async thread.
     ///
     /// # Errors
-    /// Too few or too many bits.
+    /// The key length is out of range.
     pub fn generate(bits: usize) -> Result<Self, CertificateError> {
         let bad =
             |error: &dyn std::fmt::Display| CertificateError::new(format!("RSA key: {error}"));
@@ -32,10 +33,10 @@ impl KeyPair {
         Self::from_pem(&pem)
     }
 
-    /// Reads `private.pem`.
+    /// Parses the contents of `private.pem`.
     ///
     /// # Errors
-    /// It is no RSA key in PKCS#8.
+    /// The text is not an RSA key in PKCS#8.
     pub fn from_pem(pem: &str) -> Result<Self, CertificateError> {
         let key = rcgen::KeyPair::from_pkcs8_pem_and_sign_algo(pem, &PKCS_RSA_SHA256)?;
         Ok(Self { pem: pem.to_owned(), key })
@@ -45,20 +46,20 @@ impl KeyPair {
         &self.key
     }
 
-    /// As TLS takes it.
+    /// Returns the private key in the DER form that the TLS library takes.
     pub fn to_tls(&self) -> PrivateKeyDer<'static> {
         PrivatePkcs8KeyDer::from(self.key.serialize_der()).into()
     }
 
-    /// `private.pem`.
+    /// Returns the private key in PEM, as stored in `private.pem`.
     pub fn private_pem(&self) -> &str {
         &self.pem
     }
 
-    /// `public.pem`.
+    /// Returns the public key in PEM, as stored in `public.pem`.
     ///
     /// # Errors
-    /// The key is damaged.
+    /// The private key is corrupt.
     pub fn public_pem(&self) -> Result<String, CertificateError> {
         let bad =
             |error: &dyn std::fmt::Display| CertificateError::new(format!("RSA key: {error}"));

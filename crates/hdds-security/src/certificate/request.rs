@@ -1,4 +1,4 @@
-//! What a daemon asks SCM to sign.
+//! Certificate signing requests (CSRs), which daemons send to SCM.
 
 use std::net::IpAddr;
 
@@ -6,18 +6,18 @@ use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue, KeyUsagePurpo
 
 use super::{CertificateError, KeyPair};
 
-/// Who asks.
+/// The identity of the daemon that requests a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Subject {
-    /// `<user>@<host>`.
+    /// The subject's common name, in the form `<user>@<host>`.
     pub common_name: String,
-    /// Id of the SCM that signs; a datanode does not know it and says `null`.
+    /// The id of the signing SCM. A datanode does not know it; `None` is sent as `null`.
     pub scm_id: Option<String>,
-    /// The cluster; the same.
+    /// The cluster id. A datanode does not know it; `None` is sent as `null`.
     pub cluster_id: Option<String>,
 }
 
-/// Uses of every daemon's key.
+/// The X.509 key usages in the certificate of every daemon.
 pub(super) const DAEMON_USES: [KeyUsagePurpose; 4] = [
     KeyUsagePurpose::DigitalSignature,
     KeyUsagePurpose::KeyEncipherment,
@@ -34,10 +34,11 @@ pub(super) fn name(subject: &Subject) -> DistinguishedName {
     name
 }
 
-/// A request for a certificate that is valid for these addresses and names, in PEM. `signs`: it is for an SCM, which signs others.
+/// Builds a certificate signing request in PEM for the given addresses and host names. `signs`
+/// requests a CA certificate, for an SCM.
 ///
 /// # Errors
-/// A name that no certificate can have.
+/// A name is not valid in a certificate.
 pub fn request(
     key: &KeyPair,
     subject: &Subject,
@@ -55,7 +56,9 @@ pub fn request(
     Ok(params.serialize_request(key.signer())?.pem()?)
 }
 
-/// Every address of this machine and `host`. Java leaves 127.0.0.1 out; with it a cluster on one machine has TLS, too.
+/// Returns the subject alternative names of this machine: `host`, `localhost` and every interface
+/// address. Unlike in Java Ozone, 127.0.0.1 is included, so that TLS works in a single-machine
+/// cluster.
 pub fn own_names(host: &str) -> Vec<SanType> {
     let mut addresses: Vec<IpAddr> = Vec::new();
     for interface in nix::ifaddrs::getifaddrs().into_iter().flatten() {

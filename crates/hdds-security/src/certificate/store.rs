@@ -16,7 +16,8 @@ use ozone_transport::rustls::pki_types::CertificateDer;
 use super::{CertificateError, KeyPair, about, from_pem, to_pem};
 use crate::secret_key::write_private;
 
-/// Names of folders and files (`hdds.key.dir.name` and its like).
+/// The configured names of the key and certificate directories and files (`hdds.key.dir.name` and
+/// related settings).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Files {
     keys: String,
@@ -26,10 +27,10 @@ pub struct Files {
 }
 
 impl Files {
-    /// From the configuration.
+    /// Reads the directory and file names from the configuration.
     ///
     /// # Errors
-    /// A value that refers to itself.
+    /// A configuration value refers to itself.
     pub fn read(conf: &Configuration) -> Result<Self, ConfigError> {
         Ok(Self {
             keys: conf.string("hdds.key.dir.name", "keys")?,
@@ -40,7 +41,7 @@ impl Files {
     }
 }
 
-/// The folder of one daemon, e.g. `<metadata>/om`.
+/// The directory with one daemon's keys and certificates, e.g. `<metadata>/om`.
 #[derive(Clone, Debug)]
 pub struct Store {
     folder: PathBuf,
@@ -48,7 +49,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Nothing is read yet.
+    /// Creates a store for `folder` without accessing the disk.
     pub fn new(folder: &Path, files: Files) -> Self {
         Self { folder: folder.to_owned(), files }
     }
@@ -61,10 +62,10 @@ impl Store {
         self.folder.join(&self.files.certificates).join(format!("{name}.crt"))
     }
 
-    /// The key, if there is one.
+    /// Loads the daemon's key pair; `None` if the key file does not exist.
     ///
     /// # Errors
-    /// The file cannot be read or holds something else.
+    /// The file cannot be read or is not an RSA key.
     pub fn key(&self) -> Result<Option<KeyPair>, CertificateError> {
         let path = self.key_path();
         match fs::read_to_string(&path) {
@@ -74,10 +75,11 @@ impl Store {
         }
     }
 
-    /// The key; a new one of so many bits if there is none. Computes: not for an async thread.
+    /// Loads the daemon's key pair, or generates and stores one of length `bits`. Generation is
+    /// CPU-bound, so do not call this on an async thread.
     ///
     /// # Errors
-    /// The folder cannot be written.
+    /// The key cannot be read, generated or written.
     pub fn key_or_new(&self, bits: usize) -> Result<KeyPair, CertificateError> {
         if let Some(key) = self.key()? {
             return Ok(key);
@@ -104,10 +106,11 @@ impl Store {
         Ok(folder)
     }
 
-    /// The certificate of this number with those that signed it, the root last, if it is there.
+    /// Loads the chain of the certificate with this serial number, with the root last; `None` if it
+    /// is not stored.
     ///
     /// # Errors
-    /// The file cannot be read or is damaged.
+    /// The file cannot be read or is corrupt.
     pub fn chain(
         &self,
         serial: &str,
@@ -124,10 +127,11 @@ impl Store {
         }
     }
 
-    /// Keeps a chain: the own certificate first, the root last. Returns its number.
+    /// Stores a chain that has the daemon's certificate first and the root last. Returns the serial
+    /// number of the daemon's certificate.
     ///
     /// # Errors
-    /// The folder cannot be written.
+    /// The directory cannot be written.
     pub fn keep(&self, chain: &[CertificateDer<'static>]) -> Result<String, CertificateError> {
         let [own, signers @ ..] = chain else {
             return Err(CertificateError::new("the certificate chain is empty"));
@@ -144,10 +148,10 @@ impl Store {
         Ok(serial)
     }
 
-    /// Keeps one more root that is trusted.
+    /// Stores an additional trusted root certificate, unless it is stored already.
     ///
     /// # Errors
-    /// The folder cannot be written.
+    /// The directory cannot be written.
     pub fn keep_root(&self, root: &CertificateDer<'static>) -> Result<(), CertificateError> {
         let name = format!("ROOTCA-{}", about(root)?.serial);
         if self.chain(&name).ok().flatten().is_some_and(|kept| kept.contains(root)) {
@@ -156,20 +160,20 @@ impl Store {
         self.write(&name, std::slice::from_ref(root))
     }
 
-    /// Writes certificates under a name of its own.
+    /// Writes a certificate chain to `<name>.crt` in the certificate directory.
     ///
     /// # Errors
-    /// The folder cannot be written.
+    /// The directory cannot be written.
     pub fn write(&self, name: &str, chain: &[CertificateDer<'_>]) -> Result<(), CertificateError> {
         self.make(&self.files.certificates)?;
         let path = self.certificate_path(name);
         write_private(&path, to_pem(chain).as_bytes()).map_err(|error| at(&path, &error))
     }
 
-    /// All roots that are kept.
+    /// Loads all stored root certificates.
     ///
     /// # Errors
-    /// A file cannot be read or is damaged.
+    /// A file cannot be read or is corrupt.
     pub fn roots(&self) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
         let folder = self.folder.join(&self.files.certificates);
         let mut roots = Vec::new();
@@ -181,10 +185,11 @@ impl Store {
         Ok(roots)
     }
 
-    /// Puts key and certificate to use. `roots`: whom to trust besides the root of the chain.
+    /// Installs a key and its certificate chain in the TLS credentials. `roots` are trusted in
+    /// addition to the root of the chain.
     ///
     /// # Errors
-    /// They do not belong together.
+    /// The key does not match the certificate.
     pub fn show(
         credentials: &Credentials,
         key: &KeyPair,
