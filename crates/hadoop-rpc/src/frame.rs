@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
 
-/// What a read is offered when nothing is known about the next frame, in bytes.
+/// The smallest buffer space offered to a socket read, in bytes.
 const READ_BYTES_MIN: usize = 8 << 10;
 /// Most that a read is offered, in bytes.
 const READ_BYTES_MAX: usize = 64 << 10;
@@ -11,21 +11,21 @@ const READ_BYTES_MAX: usize = 64 << 10;
 /// A length that ends the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum BadLength {
-    /// Below the least.
+    /// The length is negative, or zero where empty frames are rejected.
     #[error("frame length {0} is not valid")]
     Invalid(i32),
-    /// Above the limit.
+    /// The length exceeds the frame size limit.
     #[error("frame of {length} bytes exceeds the limit of {max}")]
     TooLong {
-        /// The length.
+        /// The declared frame length, in bytes.
         length: usize,
-        /// The limit.
+        /// The frame size limit, in bytes.
         max: usize,
     },
 }
 
-/// Collects bytes and cuts frames off. The buffer grows by what has arrived: a read is offered at
-/// most as much room again as is filled, whatever length the frame claims.
+/// Buffers a byte stream and splits it into frames. The buffer grows with the bytes received, at
+/// most doubling per read, whatever length a frame declares.
 #[derive(Debug, Default)]
 pub struct FrameBuffer {
     bytes: BytesMut,
@@ -33,7 +33,7 @@ pub struct FrameBuffer {
     max: usize,
     /// A frame of length 0 is an error too (on the client).
     reject_empty: bool,
-    /// Room of the last read; doubled while reads fill it.
+    /// The buffer space offered to the last read, in bytes. It doubles while reads fill it.
     offered: usize,
 }
 
@@ -53,7 +53,8 @@ impl FrameBuffer {
         self.bytes.split_to(count.min(self.bytes.len())).freeze()
     }
 
-    /// A buffer with room for a read. Append to it, and say so with [`Self::arrived`].
+    /// Returns the buffer with spare capacity for a read. Report appended bytes with
+    /// [`Self::arrived`].
     pub fn read_buffer(&mut self) -> &mut BytesMut {
         let filled = self.bytes.len();
         // What is left of the frame in progress, if its length is known.
@@ -71,7 +72,7 @@ impl FrameBuffer {
         self.offered = next.clamp(READ_BYTES_MIN, READ_BYTES_MAX);
     }
 
-    /// Gives memory back while nothing is buffered, but for the room of a small read: a busy client
+    /// Frees an empty buffer that has grown. A small buffer is kept, because even a busy client
     /// pauses after each request.
     pub fn rest(&mut self) {
         if self.bytes.is_empty() && self.offered > READ_BYTES_MIN {
@@ -85,7 +86,7 @@ impl FrameBuffer {
         usize::try_from(i32::from_be_bytes(prefix)).ok()
     }
 
-    /// Whether [`Self::next`] has something to say: a whole frame or a bad length.
+    /// Returns whether [`Self::next`] would return a complete frame or a length error.
     pub fn is_ready(&self) -> bool {
         let Some(prefix) = self.bytes.get(..4) else { return false };
         let length = i32::from_be_bytes(prefix.try_into().unwrap_or_default());

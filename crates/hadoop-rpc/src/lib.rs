@@ -1,4 +1,4 @@
-//! Hadoop RPC v9: framing, client and server. Knows no service.
+//! Hadoop RPC version 9: framing, client and server, independent of any service.
 //!
 //! ```text
 //!            ┌ frame ┐                   server                        client
@@ -8,13 +8,13 @@
 //!  socket ◄── write queue ◄── Protocol::call, any number at once        connection task
 //! ```
 //! Invariants:
-//! - Memory follows the bytes that arrived, never a length that somebody claims.
-//! - Every queue has a limit; at the limit a connection is not read until there is room.
-//! - Answers leave in the order in which they are ready; a slow call delays nobody.
-//! - Nothing that a peer sends makes this crate panic.
+//! - Buffers grow with the bytes received, never with a length that the peer declares.
+//! - Every queue is bounded. At the limit, a connection is not read until capacity is free.
+//! - Responses are sent in completion order, so a slow call delays no other.
+//! - No input from a peer makes this crate panic.
 //!
-//! The rules and their sources: Hadoop's `RpcConstants`, `Server` and `Client` as Ozone 2.2.0 ships
-//! them in `org.apache.hadoop.ipc_`. Start reading at [`server::Protocol`] or [`client::RpcClient`].
+//! The behavior follows Hadoop's `RpcConstants`, `Server` and `Client` as Ozone 2.2.0 ships them in
+//! `org.apache.hadoop.ipc_`. Start reading at [`server::Protocol`] or [`client::RpcClient`].
 
 pub mod client;
 pub mod frame;
@@ -42,25 +42,25 @@ pub mod class {
     pub const NO_SUCH_PROTOCOL: &str = "org.apache.hadoop.ipc_.RpcNoSuchProtocolException";
     /// Another version of RPC, or of a protocol.
     pub const VERSION_MISMATCH: &str = "org.apache.hadoop.ipc_.RPC$VersionMismatch";
-    /// What a client refuses to read.
+    /// The client rejected a response, such as an oversized one.
     pub const RPC: &str = "org.apache.hadoop.ipc.RpcException";
     /// Anything wrong with headers.
     pub const RPC_SERVER: &str = "org.apache.hadoop.ipc_.RpcServerException";
     /// An unknown way to authenticate.
     pub const IPC: &str = "org.apache.hadoop.ipc_.IpcException";
-    /// Come back later.
+    /// A temporary failure; the client should retry later.
     pub const RETRIABLE: &str = "org.apache.hadoop.ipc_.RetriableException";
     /// A message that cannot be decoded or lacks a required field.
     pub const INVALID_PROTOBUF: &str = "com.google.protobuf.InvalidProtocolBufferException";
-    /// Not allowed.
+    /// Authentication failed or permission was denied.
     pub const ACCESS_CONTROL: &str = "org.apache.hadoop.security.AccessControlException";
-    /// Not allowed to connect, or to act for somebody.
+    /// The caller may not use the protocol or impersonate the user.
     pub const AUTHORIZATION: &str = "org.apache.hadoop.security.authorize.AuthorizationException";
     /// A delegation token that is not valid, or not any more.
     pub const INVALID_TOKEN: &str = "org.apache.hadoop.security.token.SecretManager$InvalidToken";
     /// A step of SASL out of order.
     pub const SASL: &str = "javax.security.sasl.SaslException";
-    /// What has no better class.
+    /// A generic failure without a more specific class.
     pub const IO: &str = "java.io.IOException";
     /// A defect of the server.
     pub const RUNTIME: &str = "java.lang.RuntimeException";

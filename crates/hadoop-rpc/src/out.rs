@@ -13,10 +13,10 @@ use tokio::io::AsyncWrite;
 const COPY_BYTES_MAX: usize = 4 << 10;
 /// A run of copied pieces is closed at this length, in bytes.
 const RUN_BYTES_MAX: usize = 64 << 10;
-/// Pieces of one `writev`.
+/// The most slices passed to one `writev` call.
 const SLICES_MAX: usize = 32;
 
-/// The queue of one connection.
+/// The output bytes that one connection has yet to write.
 #[derive(Debug, Default)]
 pub struct OutQueue {
     closed: VecDeque<Bytes>,
@@ -25,7 +25,7 @@ pub struct OutQueue {
 }
 
 impl OutQueue {
-    /// Bytes waiting.
+    /// Returns the number of queued bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -48,7 +48,7 @@ impl OutQueue {
         self.bytes += count;
     }
 
-    /// Appends bytes, without copying where they are many.
+    /// Appends `piece`, copying it only if it is small.
     pub fn push(&mut self, piece: Bytes) {
         let count = piece.len();
         if count <= COPY_BYTES_MAX {

@@ -1,7 +1,8 @@
-//! Who may act for whom: `hadoop.proxyuser.<real>.{users,groups,hosts}`.
+//! Impersonation rules: `hadoop.proxyuser.<real>.{users,groups,hosts}`.
 //!
-//! Rules of Hadoop's `DefaultImpersonationProvider`: the real user needs the effective user or one
-//! of that user's groups in its lists, and must come from a listed host. `*` lists everybody.
+//! As in Hadoop's `DefaultImpersonationProvider`, the real user's lists must contain the effective
+//! user or one of that user's groups, and the connection must come from a listed host. `*` matches
+//! all.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -12,11 +13,11 @@ use ozone_config::{ConfigError, Configuration};
 
 const PREFIX: &str = "hadoop.proxyuser.";
 
-/// The rules of one configuration.
+/// The proxy user rules, by real user.
 #[derive(Clone)]
 pub struct ProxyUsers {
     rules: HashMap<String, Rule>,
-    /// Only where a rule names a group.
+    /// The group mapping, present only if a rule names a group.
     mapping: Option<Groups>,
 }
 
@@ -83,7 +84,8 @@ impl ProxyUsers {
         self.check_named((&short(real), real), (&short(effective), effective), remote)
     }
 
-    /// As [`Self::check`], where rules of their own make short names. Each user is given by short and full name.
+    /// Like [`Self::check`], for callers that map principals to short names themselves. Each user
+    /// is a pair of short and full name.
     ///
     /// # Errors
     /// The message of the `AuthorizationException`, which names `real`.
@@ -115,7 +117,7 @@ impl ProxyUsers {
     }
 }
 
-/// Rules are written for short names.
+/// Strips host and realm from a principal, because rules use short names.
 pub(crate) fn short(name: &str) -> String {
     name.split(['@', '/']).next().unwrap_or_default().to_owned()
 }
@@ -145,7 +147,7 @@ impl List {
 }
 
 impl Hosts {
-    /// From a list with commas.
+    /// Parses a comma-separated list of addresses, CIDR ranges and host names.
     pub(crate) fn parse(text: &str) -> Self {
         let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
         Self::of(items.map(str::to_owned).collect())

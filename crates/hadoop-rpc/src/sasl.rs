@@ -24,25 +24,26 @@ pub(crate) use wrapped::{Direction, Wrapped};
 
 /// Method and mechanism of Kerberos.
 const KERBEROS: (&str, &str) = ("KERBEROS", "GSSAPI");
-/// The same of tokens.
+/// The authentication method and SASL mechanism of delegation tokens.
 const TOKEN: (&str, &str) = ("TOKEN", "DIGEST-MD5");
 
-/// How somebody proved who they are.
+/// The method by which a caller was authenticated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Proof {
-    /// Not at all: the cluster believes what it is told.
+    /// SIMPLE authentication: the server trusts the claimed user name.
     #[default]
     Claimed,
-    /// By a ticket.
+    /// A Kerberos ticket.
     Kerberos,
-    /// By a delegation token.
+    /// A delegation token.
     Token,
-    /// By the key of a name, in a cluster without Kerberos.
+    /// A user's shared key, in a cluster without Kerberos.
     Key,
 }
 
 impl Proof {
-    /// Whether it is of the caller himself, and not something that he was given for a while.
+    /// Returns whether the caller used its own credential (Kerberos or a shared key) rather than a
+    /// delegation token.
     pub fn is_own(self) -> bool {
         matches!(self, Self::Kerberos | Self::Key)
     }

@@ -1,12 +1,12 @@
-//! One id for all that a client's request causes, on every node and in every log line.
+//! Trace ids, which link the log lines that one client request causes on all nodes.
 //!
 //! ```text
 //!  client: new() ─► OMRequest.traceID ─► OM: traced(…) ─► current() ─► SCM's envelope
 //!              └──► ContainerCommandRequest.traceID ─► datanode ─► log entry ─► followers
 //! ```
-//! On the wire it is W3C trace context as Ozone's clients write it (`traceparent=00-<trace>-<span>-01;`);
-//! what is anything else is taken as it is. A request without an id costs one comparison: no span is
-//! made for it, unless somebody reads the log at DEBUG.
+//! The wire format is the W3C trace context that Ozone's clients write
+//! (`traceparent=00-<trace>-<span>-01;`). Any other text is used verbatim. A request without an id
+//! costs one comparison and gets no span, unless the log level is DEBUG.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tracing::span::EnteredSpan;
 
 /// Longest id that goes into log lines, in bytes.
 const ID_BYTES_MAX: usize = 64;
-/// Before the trace id in what clients send.
+/// The prefix of the trace id in a W3C trace context.
 const CONTEXT: &str = "traceparent=00-";
 /// Digits of a trace id.
 const DIGITS: usize = 32;
@@ -31,14 +31,15 @@ pub fn new() -> String {
     format!("{CONTEXT}{trace:032x}-{span:016x}-01;")
 }
 
-/// What log lines show of what a request carries; `None` when that is nothing.
+/// Extracts the id to log from a request's trace context. Returns `None` if it is empty.
 pub fn id_of(carried: &str) -> Option<&str> {
     let id = carried.strip_prefix(CONTEXT).and_then(|rest| rest.get(..DIGITS)).unwrap_or(carried);
     let end = (0..=id.len().min(ID_BYTES_MAX)).rev().find(|end| id.is_char_boundary(*end));
     id.get(..end?).filter(|id| !id.is_empty())
 }
 
-/// What requests made by this task should carry; empty when it works for none that carries an id.
+/// Returns the trace context for outgoing requests of this task, or an empty string if it is
+/// untraced.
 pub fn current() -> String {
     CURRENT.try_with(|id| id.to_string()).unwrap_or_default()
 }
@@ -56,7 +57,7 @@ pub async fn traced<F: Future>(
 /// Does the work of a command under this id.
 pub async fn scope<F: Future>(carried: &str, operation: &'static str, future: F) -> F::Output {
     let span = span(carried, operation);
-    // Boxed: those without an id, nearly all, do not pay for its size.
+    // Boxing keeps untraced requests, the vast majority, from paying for this future's size.
     Box::pin(CURRENT.scope(carried.into(), future.instrument(span))).await
 }
 
@@ -68,7 +69,7 @@ pub fn enter(carried: Option<&str>, operation: &'static str) -> Option<EnteredSp
 
 fn span(carried: &str, operation: &'static str) -> tracing::Span {
     let id = id_of(carried).unwrap_or_default();
-    // As serious as any line in it: a span below the level of the log would not be shown.
+    // Use the ERROR level so that the span is shown at every log level.
     tracing::error_span!(target: "trace", "request", trace = id, op = operation)
 }
 

@@ -1,4 +1,4 @@
-//! Bytes of headers: reading them without trust, writing them without waste.
+//! Validating decoders and low-allocation encoders for Hadoop RPC headers.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -31,7 +31,7 @@ pub const NO_RETRY: i32 = -1;
 /// A header that cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Malformed {
-    /// It ends in the middle of a value.
+    /// The message ends in the middle of a value.
     #[error("the message ended in the middle of a field")]
     Truncated,
     /// A field has no number or an unknown wire type.
@@ -118,15 +118,15 @@ fn unzigzag(value: i32) -> u32 {
 /// absent, and allocate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// `rpcKind`.
+    /// `rpcKind`, the serialization of the call; 2 means protobuf.
     pub kind: Option<i32>,
-    /// `rpcOp`.
+    /// `rpcOp`, the packet type; only 0 (final packet) is supported.
     pub op: Option<i32>,
-    /// `callId`.
+    /// `callId`. Negative values mark control messages such as pings.
     pub call_id: i32,
-    /// `clientId` as it came.
+    /// `clientId`, whose length is not validated.
     pub client_id: Bytes,
-    /// `retryCount`.
+    /// `retryCount`, or [`NO_RETRY`] if absent.
     pub retry: i32,
     /// `traceInfo.traceId`; 0 where there is none.
     pub trace: u64,
@@ -135,7 +135,7 @@ pub struct RequestHeader {
 }
 
 impl RequestHeader {
-    /// Decodes one.
+    /// Decodes an `RpcRequestHeaderProto` and checks its required fields.
     pub fn decode(message: &Bytes) -> Result<Self, Malformed> {
         let mut header = Self { retry: NO_RETRY, ..Self::default() };
         let (mut call, mut client) = (false, false);
@@ -191,7 +191,7 @@ pub struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    /// Decodes one.
+    /// Decodes a `RequestHeaderProto` and checks its required fields.
     pub fn decode(mut bytes: &'a [u8]) -> Result<Self, Malformed> {
         let (mut method, mut protocol, mut version) = (None, None, None);
         while !bytes.is_empty() {
@@ -210,7 +210,7 @@ impl<'a> Target<'a> {
     }
 }
 
-/// Bytes of a varint.
+/// Returns the encoded length of a varint, in bytes.
 fn varint_len(value: u64) -> usize {
     (70 - (value | 1).leading_zeros() as usize) / 7
 }

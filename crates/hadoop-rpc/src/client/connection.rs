@@ -29,7 +29,7 @@ use crate::wire;
 const PENDING_MAX: usize = 10_000;
 /// More than the header of a response without an error takes, in bytes.
 const RESPONSE_HEADER_BYTES_MAX: usize = 256;
-/// Longest error of an old server, in bytes.
+/// The largest accepted error response from a server older than RPC version 9, in bytes.
 const OLD_ERROR_BYTES_MAX: usize = 64 << 10;
 
 type Answer = Result<Bytes, CallError>;
@@ -63,15 +63,15 @@ struct Pending {
     _place: OwnedSemaphorePermit,
 }
 
-/// Whether a call is on its way.
+/// The outcome of queuing a call on a connection.
 pub enum Enqueue<F> {
-    /// Wait for this.
+    /// The call was queued; the future yields its response.
     Queued(F),
     /// The connection takes no calls any more.
     Closed,
 }
 
-/// Forgets a call whose caller went away.
+/// Removes a pending call when its caller drops the future.
 struct Forget<'a> {
     connection: &'a Connection,
     call: i32,
@@ -120,7 +120,7 @@ impl Connection {
         connection
     }
 
-    /// Takes no calls any more.
+    /// Returns whether the connection has stopped accepting calls.
     pub fn is_closed(&self) -> bool {
         self.state.lock().closed
     }
@@ -172,7 +172,7 @@ impl Connection {
         CallError::Connection { address: self.address, message: message.into() }
     }
 
-    /// Ends it; what is pending fails.
+    /// Closes the connection and fails its pending calls.
     pub fn close(&self) {
         self.fail(&self.broken("the client was closed"));
         self.waker.wake();
@@ -190,7 +190,7 @@ impl Connection {
         }
     }
 
-    /// Closes it unless calls are pending.
+    /// Closes the connection unless calls are pending. Returns whether it is closed.
     fn close_if_idle(&self) -> bool {
         let mut state = self.state.lock();
         if state.pending.is_empty() {
@@ -229,8 +229,8 @@ impl Drop for Guard {
     }
 }
 
-/// Opens the socket. A service calls from the address in its principal, by which the other side knows its host; from any where
-/// that is no address of this machine.
+/// Opens the socket. A service binds to the address of its principal's host, which the server
+/// checks. If that address is not local, any source address is used.
 async fn connect(address: SocketAddr, settings: &ClientSettings) -> std::io::Result<TcpStream> {
     let own = settings.security.as_ref().and_then(|security| security.own_address(address));
     if let Some(own) = own {
@@ -242,7 +242,7 @@ async fn connect(address: SocketAddr, settings: &ClientSettings) -> std::io::Res
     TcpStream::connect(address).await
 }
 
-/// Proves who we are, and queues what a connection begins with.
+/// Authenticates with SASL, if configured, and queues the connection context.
 async fn secure(
     connection: &Connection,
     stream: &mut TcpStream,
@@ -259,15 +259,16 @@ async fn secure(
     })??;
     let Users { user, real_user } = users;
     let speaks_for = match (name, real_user) {
-        // The server must allow that. Omitting it would silently give the user the rights of our own key or token.
+        // Request impersonation explicitly. Otherwise the user would silently get the rights of
+        // this client's key or token.
         (_, Some(_)) => Some(user),
-        // The token says whose it is.
+        // The token identifies its owner.
         _ if with_token => None,
         (Some(name), None) => Some(name),
         (None, None) => Some(user),
     };
     let context = super::context(client, speaks_for, None, protocol);
-    // Before the calls that wait already.
+    // The context must precede the calls that are already queued.
     let mut state = connection.state.lock();
     let mut queued = std::mem::take(&mut state.out);
     state.out.push(context);
@@ -321,11 +322,11 @@ struct Driver<'a> {
     /// What is being written.
     out: OutQueue,
     input: FrameBuffer,
-    /// What travels instead of `input` and `out` on a protected connection.
+    /// The SASL wrapping layer, if the connection negotiated integrity or privacy.
     wrapped: Option<Box<Wrapped>>,
-    /// Nothing was answered yet: an old server might be at the other end.
+    /// True until the first response, which may be in the format of an older RPC version.
     fresh: bool,
-    /// Last byte in or out.
+    /// When a byte was last read or written.
     moved: Instant,
     alarm: Pin<Box<Sleep>>,
     settings: ClientSettings,
@@ -429,8 +430,8 @@ impl Driver<'_> {
         }
     }
 
-    /// Fails the call whose answer is longer than this client takes, for good; the connection is of no use after
-    /// it, and other calls on it can be tried again. Waits until enough has come to know which call it is.
+    /// Permanently fails the call whose response exceeds the size limit, once enough has arrived to
+    /// identify it. The connection then closes, and its other calls can be retried.
     fn reject(&self, length: usize, max: usize) -> Result<(), CallError> {
         let input = self.wrapped.as_ref().map_or(&self.input, |wrapped| &wrapped.input);
         let frame = input.bytes().get(4..).unwrap_or_default();

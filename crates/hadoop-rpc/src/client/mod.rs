@@ -38,7 +38,7 @@ pub enum CallError {
     Remote {
         /// Java class of the exception.
         class: String,
-        /// Its message.
+        /// The message of the exception.
         message: String,
         /// The server closed the connection after it (FATAL).
         fatal: bool,
@@ -46,24 +46,24 @@ pub enum CallError {
     /// No connection, or it broke: the call may or may not have been served.
     #[error("{address}: {message}")]
     Connection {
-        /// The server.
+        /// The server's address.
         address: SocketAddr,
-        /// What happened.
+        /// The cause of the connection failure.
         message: String,
     },
     /// No answer in time.
     #[error("request to {address} timed out after {after:?}")]
     Timeout {
-        /// The server.
+        /// The server's address.
         address: SocketAddr,
-        /// The limit.
+        /// The call timeout that expired.
         after: Duration,
     },
 }
 
 impl CallError {
-    /// Whether the answer is longer than this client takes: to ask anew, or elsewhere, would only bring it
-    /// again (`HddsUtils.shouldNotFailoverOnRpcException`).
+    /// Returns whether the response exceeded the client's size limit. A retry or failover would get
+    /// the same response (`HddsUtils.shouldNotFailoverOnRpcException`).
     pub fn is_answer_too_long(&self) -> bool {
         let Self::Remote { class, message, .. } = self else { return false };
         class.ends_with("RpcException")
@@ -75,17 +75,17 @@ impl CallError {
 /// Settings of a client.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {
-    /// Limit of one call.
+    /// The timeout of one call.
     pub call_timeout: Duration,
-    /// Limit of a connection attempt.
+    /// The timeout of a connection attempt.
     pub connect_timeout: Duration,
     /// A connection without calls for this long is closed.
     pub idle_timeout: Duration,
-    /// `ipc.maximum.response.length`.
+    /// The largest accepted response, in bytes (`ipc.maximum.response.length`).
     pub response_bytes_max: usize,
-    /// `ipc.ping.interval`.
+    /// The silence after which a connection with pending calls sends a ping (`ipc.ping.interval`).
     pub ping_interval: Duration,
-    /// How to prove who we are; `None` in a cluster that believes it.
+    /// The client's credentials. `None` selects SIMPLE authentication.
     pub security: Option<ClientSecurity>,
 }
 
@@ -103,11 +103,11 @@ impl Default for ClientSettings {
 }
 
 impl ClientSettings {
-    /// From the `ipc.*` keys that the genuine client reads, and those of Kerberos. [`Self::call_timeout`] has no such key: each
-    /// protocol has its own.
+    /// Reads the Java client's `ipc.*` keys and the Kerberos settings. [`Self::call_timeout`] is
+    /// not read, because each protocol has its own key.
     ///
     /// # Errors
-    /// A value is not understood.
+    /// A value is invalid.
     pub fn read(conf: &Configuration) -> Result<Self, ConfigError> {
         let default = Self::default();
         let duration = |key, value| conf.duration(key, value, Unit::Milliseconds);
@@ -134,7 +134,7 @@ pub struct CallId {
 }
 
 impl CallId {
-    /// The same call, tried once more.
+    /// Returns the id for a retry: the same call number with an incremented retry count.
     #[must_use]
     pub fn again(self) -> Self {
         Self { call: self.call, retry: self.retry.saturating_add(1) }
@@ -151,7 +151,7 @@ pub struct ServerCheck {
     pub protocol: &'static str,
     /// The method that identifies the server.
     pub method: &'static str,
-    /// Its request.
+    /// The encoded request for `method`.
     pub request: Bytes,
     /// An error fails the call that waits, which is not sent. The next call repeats the check.
     pub verify: Verify,
@@ -228,7 +228,7 @@ impl RpcClient {
         Self::build(self.shared.settings.clone(), user.to_owned(), None)
     }
 
-    /// A new client with the same settings that proves who it is.
+    /// Returns a new client with the same settings that authenticates with `security`.
     #[must_use]
     pub fn secured(&self, security: ClientSecurity) -> Self {
         let settings = ClientSettings { security: Some(security), ..self.shared.settings.clone() };
@@ -247,7 +247,7 @@ impl RpcClient {
 
     /// A number for a new call; keep it for retries of the same call and count `retry` up.
     pub fn next_call(&self) -> CallId {
-        // Ids below zero mean other things: start over at 0.
+        // Negative ids are reserved for control messages, so wrap around to 0.
         let call = self.shared.next.fetch_add(1, Ordering::Relaxed) & i32::MAX;
         CallId { call, retry: 0 }
     }
@@ -295,7 +295,7 @@ impl RpcClient {
                 }
                 match connection.enqueue(id, method, &request).await {
                     Enqueue::Queued(answer) => return answer.await,
-                    // It was closed a moment ago, before it saw this call: take another.
+                    // The connection closed before the call was queued, so open another.
                     Enqueue::Closed => self.forget(address, protocol, &connection),
                 }
             }
@@ -325,7 +325,7 @@ impl RpcClient {
         if let Some(connection) = connections.get(&(address, protocol)) {
             return connection.clone();
         }
-        // Those that were closed meanwhile are of no use to anybody.
+        // Evict closed connections.
         connections.retain(|_, connection| !connection.is_closed());
         let users = Users { user: shared.user.clone(), real_user: shared.real_user.clone() };
         let connection =
@@ -343,19 +343,19 @@ impl RpcClient {
     }
 }
 
-/// For whom a client speaks.
+/// The effective user of a client and, with impersonation, its real user.
 struct Users {
     user: String,
     real_user: Option<String>,
 }
 
-/// Header of a connection to a server that wants no proof.
+/// Builds the connection header for SIMPLE authentication.
 fn header() -> Bytes {
     let [m0, m1, m2, m3] = wire::MAGIC;
     Bytes::copy_from_slice(&[m0, m1, m2, m3, wire::VERSION, 0, wire::AUTH_NONE])
 }
 
-/// Says for whom a connection speaks.
+/// Builds the connection context frame, which names the user and the protocol.
 fn context(
     id: &[u8; 16],
     user: Option<String>,

@@ -1,4 +1,4 @@
-//! What a response frame says. Pure.
+//! Decodes response frames, without I/O.
 
 use bytes::{Buf, Bytes};
 use prost::Message;
@@ -13,9 +13,9 @@ use crate::wire;
 /// A response frame, read.
 #[derive(Debug)]
 pub enum Response {
-    /// For one call.
+    /// The result of the call with this id.
     One(i32, Result<Bytes, CallError>),
-    /// For all calls: the server closes the connection.
+    /// A fatal error, which fails all calls because the server closes the connection.
     All(CallError),
 }
 
@@ -51,7 +51,7 @@ pub fn read(mut frame: Bytes, id: &[u8; 16]) -> Result<Response, MalformedFrame>
     Ok(if fatal { Response::All(error) } else { Response::One(call, Err(error)) })
 }
 
-/// The call that a frame answers, of which only the beginning is there.
+/// Returns the call id from the beginning of an incomplete response frame.
 pub fn call_of(frame: &[u8]) -> Option<i32> {
     let header = RpcResponseHeaderProto::decode_length_delimited(frame).ok()?;
     Some(header.call_id.cast_signed())

@@ -20,27 +20,30 @@ use crate::proto::rpc_sasl_proto::{SaslAuth, SaslState};
 use crate::proto::{RpcResponseHeaderProto, RpcSaslProto};
 use crate::wire;
 
-/// Longest message of a negotiation, in bytes: tickets of people in thousands of groups, and room.
+/// The largest SASL message, in bytes. It fits the Kerberos ticket of a user in thousands of
+/// groups.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
-/// How a client proves who it is, and whom it takes for its servers.
+/// A client's credentials and the principals that it expects of servers.
 #[derive(Clone, Debug)]
 pub struct ClientSecurity {
     login: Arc<Login>,
-    /// Those that this process was given, and one that counts everywhere.
+    /// The delegation tokens from the process's token files. `token`, if set, overrides them for
+    /// all servers.
     tokens: Arc<Vec<Token>>,
     token: Option<Token>,
     protections: Vec<Protection>,
     servers: Arc<Servers>,
-    /// `ipc.client.fallback-to-simple-auth-allowed`.
+    /// Whether a server may downgrade to SIMPLE authentication
+    /// (`ipc.client.fallback-to-simple-auth-allowed`).
     fallback: bool,
 }
 
-/// Principals of servers by what a protocol's name begins with.
+/// The expected server principals, by protocol name prefix.
 #[derive(Debug)]
 struct Servers(Vec<(&'static str, Option<ServicePrincipal>)>);
 
-/// Settings that name who serves the protocols of such names.
+/// Maps protocol name prefixes to the settings that hold their servers' principals.
 const SERVERS: &[(&str, &str)] = &[
     ("org.apache.hadoop.ozone.om.", "ozone.om.kerberos.principal"),
     ("org.apache.hadoop.hdds.protocol.DiskBalancer", "hdds.datanode.kerberos.principal"),
@@ -72,10 +75,10 @@ impl Servers {
 }
 
 impl ClientSecurity {
-    /// `None` in an open cluster.
+    /// Reads the client's security settings. Returns `None` if authentication is disabled.
     ///
     /// # Errors
-    /// A value is not understood.
+    /// A value is invalid.
     pub fn read(conf: &Configuration) -> Result<Option<Self>, ConfigError> {
         if !hadoop_auth::is_proven(conf)? {
             return Ok(None);
@@ -90,7 +93,7 @@ impl ClientSecurity {
         }))
     }
 
-    /// With another login than the configuration's.
+    /// Replaces the configured login with `login`.
     #[must_use]
     pub fn with_login(mut self, login: Login) -> Self {
         self.login = Arc::new(login);
@@ -105,7 +108,7 @@ impl ClientSecurity {
         found.find(|own| own.is_ipv4() == other.is_ipv4())
     }
 
-    /// Who is logged in.
+    /// Returns the login with which the client authenticates.
     pub fn login(&self) -> &Arc<Login> {
         &self.login
     }
@@ -127,7 +130,7 @@ impl ClientSecurity {
         None
     }
 
-    /// The same with a token, which is preferred where the server takes tokens.
+    /// Sets a delegation token, which is preferred if the server accepts tokens.
     #[must_use]
     pub fn with_token(mut self, token: Token) -> Self {
         self.token = Some(token);
@@ -135,10 +138,10 @@ impl ClientSecurity {
     }
 }
 
-/// What both sides agreed on.
+/// The result of a SASL negotiation.
 pub(crate) struct Agreed {
     pub(crate) seal: Option<Seal>,
-    /// Full name under which the server knows us; `None` if it believes what it is told.
+    /// The client's Kerberos principal; `None` with token or SIMPLE authentication.
     pub(crate) name: Option<String>,
     pub(crate) with_token: bool,
 }
@@ -168,7 +171,7 @@ impl<'a> Negotiation<'a> {
         }
     }
 
-    /// Speaks until both sides agree.
+    /// Runs the SASL exchange to completion.
     pub(crate) async fn run(mut self) -> Result<Agreed, CallError> {
         let mut opening = wire::MAGIC.to_vec();
         opening.extend_from_slice(&[wire::VERSION, 0, wire::AUTH_SASL]);
@@ -245,7 +248,8 @@ impl<'a> Negotiation<'a> {
         }
     }
 
-    /// Checks who the server says it is, and gets a ticket for it on a thread that may wait.
+    /// Validates the server's advertised principal and obtains a service ticket on a blocking
+    /// thread.
     async fn ticket(
         &self,
         auth: &SaslAuth,
@@ -327,7 +331,8 @@ impl<'a> Negotiation<'a> {
     }
 }
 
-/// What went wrong on this side, in the form in which servers refuse: to try elsewhere would not help.
+/// Converts a local authentication failure into a fatal remote error, because failover would not
+/// help.
 fn local(error: AuthError) -> CallError {
     sasl_error(&error.to_string())
 }

@@ -7,7 +7,7 @@ use crate::proto::RpcSaslProto;
 use crate::proto::rpc_sasl_proto::SaslState;
 use crate::wire;
 
-/// What a client sends.
+/// Encodes a SASL message as a client's request frame.
 pub(super) fn request(message: &RpcSaslProto) -> Bytes {
     let body = message.encode_length_delimited_to_vec();
     let mut out = BytesMut::new();
@@ -16,7 +16,7 @@ pub(super) fn request(message: &RpcSaslProto) -> Bytes {
     out.freeze()
 }
 
-/// What a server sends.
+/// Encodes a SASL message as a server's response frame.
 pub(crate) fn response(message: &RpcSaslProto) -> Bytes {
     let mut out = BytesMut::new();
     wire::put_success(&mut out, wire::SASL_CALL, &[], wire::NO_RETRY, message.encoded_len());

@@ -1,7 +1,8 @@
-//! Who may call which protocol: `hadoop.security.authorization` and the lists of `hadoop-policy.xml`.
+//! Service-level authorization: `hadoop.security.authorization` and the ACLs of
+//! `hadoop-policy.xml`.
 //!
-//! Every call is judged by the protocol that it names. Java judges a connection once, by the protocol that it began with, and so
-//! lets whoever may call one protocol of a port call them all.
+//! Every call is checked against the protocol that it names. Java checks a connection only once,
+//! against its initial protocol, so access to one protocol of a port grants access to all.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -16,22 +17,22 @@ use crate::proxy_user::Hosts;
 const AUTHORIZATION: &str = "hadoop.security.authorization";
 const DEFAULT: &str = "security.service.authorization.default";
 
-/// What is to be said of a protocol.
+/// Names the settings that control access to one protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct Rule {
-    /// Its name in RPC headers.
+    /// The protocol's name in RPC headers.
     pub protocol: &'static str,
-    /// Setting of its list.
+    /// The configuration key of the protocol's ACL.
     pub list: &'static str,
-    /// Setting that names the only service which may call it.
+    /// The configuration key of the only principal that may call the protocol, if it is restricted.
     pub caller: Option<&'static str>,
 }
 
-/// The lists of one server.
+/// The service-level ACLs of one server.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     protocols: HashMap<&'static str, ProtocolAcl>,
-    /// Only where a list names a group.
+    /// The group mapping, present only if an ACL names a group.
     mapping: Option<Groups>,
 }
 
@@ -82,7 +83,7 @@ impl People {
         matches!(self, Self::Named { users, groups } if !groups.is_empty() && !users.iter().any(|it| it == user))
     }
 
-    /// `None` if that depends on groups that could not be looked up.
+    /// Returns whether the list matches `user`, or `None` if a required group lookup failed.
     fn has(&self, user: &str, mapping: Option<&Groups>) -> Option<bool> {
         match self {
             Self::Empty => Some(false),
@@ -98,13 +99,14 @@ impl People {
 }
 
 impl Policy {
-    /// The lists for these protocols. Without `hadoop.security.authorization` only the callers that a rule names are held to it.
+    /// Reads the ACLs of these protocols. Without `hadoop.security.authorization`, only
+    /// [`Rule::caller`] is enforced.
     ///
     /// # Errors
     /// A file cannot be read.
     pub fn read(conf: &Configuration, rules: &[Rule]) -> Result<Self, ConfigError> {
         let has_lists = conf.boolean(AUTHORIZATION, false)?;
-        // `what` is `acl` or `hosts`, `.blocked` perhaps behind it.
+        // `what` is `acl` or `hosts`, optionally followed by `.blocked`.
         let find = |rule: &Rule, what: &str, usual: &str| {
             if !has_lists {
                 return Ok(usual.to_owned());
@@ -154,7 +156,7 @@ impl Policy {
         self.mapping.as_ref().filter(|_| is_needed)
     }
 
-    /// Whether somebody may call a protocol.
+    /// Checks that a user connecting from `remote` may call `protocol`.
     ///
     /// # Errors
     /// The message of the `AuthorizationException`.

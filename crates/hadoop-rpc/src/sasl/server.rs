@@ -14,14 +14,14 @@ use crate::class;
 use crate::proto::RpcSaslProto;
 use crate::proto::rpc_sasl_proto::{SaslAuth, SaslState};
 
-/// Whose a delegation token is.
+/// The owner and password of a delegation token.
 #[derive(Clone, Debug)]
 pub struct TokenOwner {
-    /// What the client must know.
+    /// The token's password, which the client must prove that it knows.
     pub password: Vec<u8>,
     /// Full name of the owner.
     pub user: String,
-    /// Who got the token for the owner, if somebody else.
+    /// The proxy user that obtained the token for the owner, if any.
     pub real_user: Option<String>,
 }
 
@@ -38,20 +38,20 @@ pub trait TokenPasswords: Send + Sync + 'static {
     fn find(&self, identifier: &[u8]) -> Result<TokenOwner, InvalidToken>;
 }
 
-/// What a server asks of who connects.
+/// The authentication and authorization settings of an RPC server.
 #[derive(Clone)]
 pub struct ServerSecurity {
-    /// Checks tickets, where there are any.
+    /// Verifies Kerberos tickets, if Kerberos is enabled.
     pub acceptor: Option<Arc<Acceptor>>,
-    /// Checks keys of names, in a cluster without Kerberos.
+    /// Verifies shared keys, in a cluster without Kerberos.
     pub keys: Option<Arc<Keys>>,
-    /// `hadoop.rpc.protection`.
+    /// The accepted SASL protection levels (`hadoop.rpc.protection`).
     pub protections: Vec<Protection>,
-    /// Makes short names.
+    /// The rules that map principals to short user names.
     pub names: Arc<NameRules>,
-    /// Where delegation tokens are taken, too.
+    /// Looks up delegation tokens, if the service accepts them.
     pub tokens: Option<Arc<dyn TokenPasswords>>,
-    /// Who may call what.
+    /// The service-level ACLs of the server's protocols.
     pub policy: Policy,
 }
 
@@ -63,7 +63,7 @@ impl fmt::Debug for ServerSecurity {
 }
 
 impl ServerSecurity {
-    /// What a client hears that did not ask for SASL.
+    /// Returns the error message for a client that did not request SASL.
     pub(crate) fn simple_rejection(&self) -> String {
         format!("SIMPLE authentication is not enabled.  Available:{}", self.available())
     }
@@ -81,7 +81,7 @@ impl ServerSecurity {
     }
 }
 
-/// Who has proven who they are.
+/// The identity of an authenticated client, and its SASL protection.
 #[derive(Debug)]
 pub(crate) struct Proven {
     pub(crate) name: String,
@@ -93,7 +93,7 @@ pub(crate) struct Proven {
 /// Why a negotiation ends: Java class and message.
 pub(crate) type SaslFailure = (&'static str, String);
 
-/// One negotiation.
+/// The server's state in one SASL exchange.
 pub(crate) struct Negotiation {
     security: Arc<ServerSecurity>,
     digest: Option<DigestServer>,
@@ -105,7 +105,8 @@ impl Negotiation {
         Self { security, digest: None, kerberos: None }
     }
 
-    /// What to answer, and who it is once that is proven.
+    /// Processes a client message. Returns the response and, once authentication succeeds, the
+    /// client's identity.
     pub(crate) fn take(
         &mut self,
         message: RpcSaslProto,
@@ -174,7 +175,7 @@ impl Negotiation {
     }
 
     fn ticket(&mut self, token: &[u8]) -> Result<(RpcSaslProto, Option<Proven>), SaslFailure> {
-        // Strangers need not know more; whoever runs the server does.
+        // The cause is logged for the operator but withheld from the unauthenticated client.
         let to_failure = |error: AuthError| {
             info!(%error, "Kerberos authentication of a client failed");
             (class::SASL, "GSS initiate failed".to_owned())

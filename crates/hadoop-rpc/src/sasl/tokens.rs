@@ -18,23 +18,23 @@ const MAGIC: &[u8] = b"HDTS";
 /// Versions of the format.
 const WRITABLE: u8 = 0;
 const PROTOBUF: u8 = 1;
-/// Names a file with tokens, for every program that a job starts.
+/// The environment variable that passes a token file to the processes of a job.
 const VARIABLE: &str = "HADOOP_TOKEN_FILE_LOCATION";
-/// The same as a setting, for several files.
+/// The setting that lists token files.
 const SETTING: &str = "hadoop.token.files";
-/// Larger files hold something else.
+/// The size limit of a token file, in bytes.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// A delegation token to log in with.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Token {
-    /// Names it.
+    /// The serialized token identifier.
     pub identifier: Vec<u8>,
-    /// Proves it.
+    /// The secret that authenticates the token's holder.
     pub password: Vec<u8>,
-    /// Of which service, e.g. `OzoneToken`.
+    /// The token type, e.g. `OzoneToken`.
     pub kind: String,
-    /// Where it is good: `address:port`, or several with commas between them.
+    /// The servers for which the token is valid, as comma-separated `address:port` entries.
     pub service: String,
 }
 
@@ -71,7 +71,7 @@ struct TokenProto {
 }
 
 impl Token {
-    /// Whether it is for a server at this address. Names are looked up.
+    /// Returns whether the token is for the server at `address`, resolving host names if needed.
     pub(super) async fn is_for(&self, address: SocketAddr) -> bool {
         for place in self.service.split(',') {
             let found = match place.parse::<SocketAddr>() {
@@ -110,7 +110,7 @@ impl Token {
         put_length(&mut bytes, 0);
         let mut file = std::fs::OpenOptions::new();
         let mut file = file.write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        // One that was there may be open to others.
+        // An existing file may have wider permissions.
         file.set_permissions(std::fs::Permissions::from_mode(0o600))?;
         file.write_all(&bytes)
     }
@@ -161,7 +161,7 @@ pub fn decode_tokens(bytes: Bytes) -> Option<Vec<Token>> {
     }
 }
 
-/// What a job was given: the files that the environment and the settings name.
+/// Loads the tokens from the files in `hadoop.token.files` and `HADOOP_TOKEN_FILE_LOCATION`.
 pub(super) fn given(conf: &Configuration) -> Vec<Token> {
     let mut paths = conf.list(SETTING).unwrap_or_default();
     paths.extend(std::env::var(VARIABLE).ok().filter(|path| !path.is_empty()));

@@ -1,4 +1,4 @@
-//! A connection whose bytes travel inside of protected tokens.
+//! SASL wrapping, which gives a connection integrity or privacy protection.
 
 use bytes::Bytes;
 use hadoop_auth::{AuthError, Seal};
@@ -11,25 +11,25 @@ use crate::proto::RpcSaslProto;
 use crate::proto::rpc_sasl_proto::SaslState;
 use crate::wire;
 
-/// Protected bytes that wait to be written; more stay where they are.
+/// The limit on wrapped bytes awaiting a write. Further output stays in the plaintext queue.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
 
-/// Which side we are: headers of requests and responses differ.
+/// The local side of the connection, which determines the header format of wrapped frames.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Direction {
-    /// We send requests.
+    /// The local side sends requests.
     Client,
-    /// We send responses.
+    /// The local side sends responses.
     Server,
 }
 
-/// Between the socket and the frames of one connection.
+/// The layer that wraps and unwraps frames between a socket and its RPC connection.
 pub(crate) struct Wrapped {
     seal: Seal,
     direction: Direction,
-    /// Frames that came inside of tokens.
+    /// The unwrapped input.
     pub(crate) input: FrameBuffer,
-    /// Tokens to write.
+    /// The wrapped output that awaits a write.
     pub(crate) out: OutQueue,
 }
 
@@ -38,7 +38,7 @@ impl Wrapped {
         Self { seal, direction, input, out: OutQueue::default() }
     }
 
-    /// Opens the tokens that have come, until a whole frame is there.
+    /// Unwraps received SASL tokens until a complete frame is available.
     pub(crate) fn open(&mut self, raw: &mut FrameBuffer) -> Result<(), AuthError> {
         while !self.input.is_ready() {
             let broken = |error: BadLength| AuthError::new(error.to_string());
@@ -72,7 +72,7 @@ impl Wrapped {
         message.token.ok_or_else(|| AuthError::new("a SASL-wrapped message has no token"))
     }
 
-    /// Protects what waits in `plain`, as much as may wait.
+    /// Wraps the bytes queued in `plain`, up to the limit on unsent bytes.
     pub(crate) fn close(&mut self, plain: &mut OutQueue) -> Result<(), AuthError> {
         while !plain.is_empty() && self.out.bytes() < UNSENT_BYTES_MAX {
             let token = self.seal.wrap(&plain.take(Seal::PLAIN_BYTES_MAX))?;

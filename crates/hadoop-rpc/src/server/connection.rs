@@ -31,19 +31,20 @@ use crate::sasl::{Direction, Wrapped};
 use crate::uuid::name_uuid_from_bytes;
 use crate::wire;
 
-/// Calls are polled in the connection's task for so long per turn; further ones get own tasks. Long
-/// enough for hundreds of short calls, even on a machine that lets this thread wait.
+/// How long per turn calls are polled inline in the connection's task; later calls are spawned. It
+/// is long enough for hundreds of short calls, even on a busy machine.
 const TURN_MAX: Duration = Duration::from_millis(2);
-/// Rounds of reading and writing per turn; then other tasks get theirs.
+/// The most read and write rounds per poll, after which the connection yields to other tasks.
 const ROUNDS_MAX: usize = 16;
 /// Requests up to this length are copied out of the read buffer, so that one that takes long does not
 /// keep the whole buffer, in bytes.
 const COPY_BYTES_MAX: usize = 1 << 10;
-/// How long a closed connection is read on, so that the last answer is not lost to a reset.
+/// How long input is drained after shutdown, so that a TCP reset does not discard the last
+/// response.
 const LINGER: Duration = Duration::from_millis(500);
-/// How many bytes are read on at most.
+/// The most bytes drained from a connection after shutdown.
 const LINGER_BYTES_MAX: usize = 1 << 20;
-/// Longest answer in bytes: the frame's length is an `int32`.
+/// The largest response, in bytes. The frame length must fit an `int32`.
 const ANSWER_BYTES_MAX: usize = i32::MAX as usize - 1024;
 
 type Answer = Result<Bytes, RpcError>;
@@ -74,7 +75,7 @@ pub async fn serve(stream: TcpStream, remote: SocketAddr, shared: &Arc<Shared>, 
     let end = poll_fn(|cx| connection.poll(cx)).await;
     let Connection { mut stream, in_service, .. } = connection;
     if !in_service.is_empty() {
-        // Whatever was begun is finished; the answers go nowhere.
+        // Calls in progress run to completion, and their responses are discarded.
         shared.tasks.spawn(in_service.for_each(|_| std::future::ready(())));
     }
     if end == End::Flushed {
@@ -96,16 +97,16 @@ async fn discard(stream: &mut TcpStream) {
 
 #[derive(PartialEq, Eq)]
 enum End {
-    /// All answers are written.
+    /// All responses were written.
     Flushed,
-    /// The connection broke, or must.
+    /// The connection failed or was killed.
     Broken,
 }
 
 enum Phase {
     Preamble,
     Open(Session),
-    /// A last answer was queued.
+    /// The final response is queued, and the connection closes once it is written.
     Closing,
 }
 
@@ -117,19 +118,19 @@ struct Connection<'a> {
     line: &'a Line,
     input: FrameBuffer,
     out: OutQueue,
-    /// What travels instead of `input` and `out` on a protected connection.
+    /// The SASL wrapping layer, if the connection negotiated integrity or privacy.
     wrapped: Option<Box<Wrapped>>,
     phase: Phase,
     in_service: FuturesUnordered<InService>,
     calls: PollSemaphore,
     request_kib: PollSemaphore,
-    /// Acquired for the frame at the front while it waits for its bytes' permits.
+    /// The call permit of the next frame, held while the frame waits for its memory permits.
     call_permit: Option<OwnedSemaphorePermit>,
-    /// The frames behind this one wait for it; other connections do not.
+    /// A pending group lookup. It blocks later frames of this connection, but no other connection.
     lookup: Option<GroupLookup>,
     /// A frame waits for permits or for a group lookup.
     waiting: bool,
-    /// The client sends no more.
+    /// Whether the client has closed its sending side.
     eof: bool,
 }
 
@@ -201,7 +202,7 @@ impl Connection<'_> {
         !self.out.is_empty() || self.wrapped.as_ref().is_some_and(|wrapped| !wrapped.out.is_empty())
     }
 
-    /// Where the frames are.
+    /// Returns the buffer of plaintext frames, which is the unwrapped one under SASL protection.
     fn frames(&mut self) -> &mut FrameBuffer {
         match &mut self.wrapped {
             Some(wrapped) => &mut wrapped.input,
@@ -209,7 +210,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Room for more calls and answers on this connection.
+    /// Returns whether the connection is open and below its limits on calls and unsent bytes.
     fn has_capacity(&self) -> bool {
         let settings = &self.shared.settings;
         self.in_service.len() < settings.calls_per_connection_max.max(1)
@@ -217,7 +218,8 @@ impl Connection<'_> {
             && !matches!(self.phase, Phase::Closing)
     }
 
-    /// Handles what has arrived and reads on while there is room. Says whether anything happened.
+    /// Handles buffered frames and reads more while the connection has capacity. Returns whether it
+    /// made progress.
     fn poll_input(&mut self, cx: &mut Context<'_>, turn: Instant) -> Result<bool, ()> {
         let mut progress = false;
         self.waiting = false;
@@ -235,8 +237,7 @@ impl Connection<'_> {
             if self.eof || !self.has_capacity() {
                 return Ok(progress);
             }
-            // A read that does not fill its room tells tokio that the socket is empty, which saves
-            // the next one.
+            // A short read marks the socket as empty in tokio, which saves the next system call.
             match pin!(self.stream.read_buf(self.input.read_buffer())).poll(cx) {
                 Poll::Ready(Ok(0)) => self.eof = true,
                 Poll::Ready(Ok(count)) => {
@@ -309,7 +310,7 @@ impl Connection<'_> {
             Inbound::Protect(bytes, seal) => {
                 let input = FrameBuffer::new(self.shared.settings.frame_bytes_max, false);
                 let mut wrapped = Wrapped::new(seal, Direction::Server, input);
-                // The last that travels as it is.
+                // The final SASL response is the last unwrapped message.
                 self.out.push(bytes);
                 wrapped.out = std::mem::take(&mut self.out);
                 self.wrapped = Some(Box::new(wrapped));
@@ -349,7 +350,7 @@ impl Connection<'_> {
         };
     }
 
-    /// A place among the calls of the server, and among their bytes.
+    /// Acquires the server-wide call permit and memory permits for the next frame.
     fn poll_permits(&mut self, cx: &mut Context<'_>) -> Poll<Permits> {
         if self.call_permit.is_none() {
             self.call_permit = ready!(self.calls.poll_acquire(cx));
@@ -432,13 +433,13 @@ impl Connection<'_> {
     }
 }
 
-/// Held while a call is in service.
+/// A call's share of the server's call and memory limits, held until the call completes.
 struct Permits {
     _call: Option<OwnedSemaphorePermit>,
     _request: Option<OwnedSemaphorePermit>,
 }
 
-/// What an answer echoes.
+/// The start time of a call and the header fields that its response echoes.
 struct Reply {
     begun: Instant,
     call_id: i32,
@@ -466,7 +467,7 @@ impl ClientId {
         }
     }
 
-    /// Services identify clients by 16 bytes.
+    /// Returns the client id as the 16 bytes that services expect, hashing an id of another length.
     fn for_service(&self) -> [u8; 16] {
         match self {
             Self::Usual(id) => *id,
@@ -505,7 +506,7 @@ impl Future for InService {
     }
 }
 
-/// Polls a call; a panic in it is its answer, not the end of the connection.
+/// Polls a call and converts a panic into an error response, so that the connection survives.
 fn poll_guarded(future: &mut CallFuture, cx: &mut Context<'_>) -> Poll<Answer> {
     catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());

@@ -1,4 +1,4 @@
-//! What others may see and order of a connection: idleness, and when to stop.
+//! Tracks the activity of server connections and signals them to drain or close.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,43 +11,43 @@ use std::time::Duration;
 
 use super::{SWEEP_PERIOD, ServerSettings};
 
-/// A word to a connection.
+/// An instruction from the server to a connection's task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
 pub enum Signal {
-    /// Go on.
+    /// Continue serving calls.
     Serve = 0,
-    /// Read no more, finish what was begun, close.
+    /// Stop reading, finish the calls in progress, then close.
     Drain = 1,
     /// Close now.
     Kill = 2,
 }
 
-/// In the middle of the header or a frame.
+/// State flag: the connection is in the middle of its handshake or of a frame.
 pub const UNFINISHED: u8 = 1;
-/// Answers wait to be read.
+/// State flag: responses are queued but not yet written.
 pub const UNSENT: u8 = 2;
-/// Calls are in service, or wait for a place.
+/// State flag: calls are in progress or waiting for permits.
 pub const BUSY: u8 = 4;
 
-/// One connection, seen from outside.
+/// The state that a connection's task shares with the server and its sweeper.
 #[derive(Debug, Default)]
 pub struct Line {
     waker: AtomicWaker,
     signal: AtomicU8,
     state: AtomicU8,
-    /// The sweeper's count at the last byte in or out.
+    /// The sweeper's tick count when the connection last read or wrote a byte.
     moved: AtomicU32,
     now: Arc<AtomicU32>,
 }
 
 impl Line {
-    /// Wakes this task when an order comes.
+    /// Registers the connection's task to be woken by a signal.
     pub fn register(&self, cx: &Context<'_>) {
         self.waker.register(cx.waker());
     }
 
-    /// What to do.
+    /// Returns the strongest signal sent to the connection so far.
     pub fn signal(&self) -> Signal {
         match self.signal.load(Relaxed) {
             0 => Signal::Serve,
@@ -56,12 +56,12 @@ impl Line {
         }
     }
 
-    /// A byte went in or out.
+    /// Records read or write activity, which resets the idle time.
     pub fn moved(&self) {
         self.moved.store(self.now.load(Relaxed), Relaxed);
     }
 
-    /// [`UNFINISHED`], [`UNSENT`], [`BUSY`].
+    /// Publishes the connection's [`UNFINISHED`], [`UNSENT`] and [`BUSY`] flags.
     pub fn set_state(&self, state: u8) {
         self.state.store(state, Relaxed);
     }
@@ -81,7 +81,7 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// A new connection.
+    /// Registers a new connection and returns its id and shared state.
     pub fn open(&self) -> (u64, Arc<Line>) {
         let id = self.next.fetch_add(1, Relaxed);
         let line = Arc::new(Line { now: self.now.clone(), ..Line::default() });
@@ -90,7 +90,7 @@ impl Lines {
         (id, line)
     }
 
-    /// It ended.
+    /// Unregisters a connection that has ended.
     pub fn close(&self, id: u64) {
         self.open.lock().remove(&id);
     }
@@ -100,14 +100,14 @@ impl Lines {
         self.open.lock().len()
     }
 
-    /// Orders all of them.
+    /// Sends `signal` to every open connection.
     pub fn signal_all(&self, signal: Signal) {
         for line in self.open.lock().values() {
             line.give(signal);
         }
     }
 
-    /// Ends connections that stall, and idle ones while there are many.
+    /// Closes stalled connections, and idle ones while the count exceeds `idle_threshold`.
     pub fn sweep(&self, settings: &ServerSettings) {
         let now = self.now.fetch_add(1, Relaxed) + 1;
         let open = self.open.lock();

@@ -20,17 +20,17 @@ pub struct RpcMetrics {
     pub(super) received_bytes: Counter,
     /// Bytes of answers.
     pub(super) sent_bytes: Counter,
-    /// Connections turned away.
+    /// Connections rejected because of the connection limit.
     pub(super) dropped_connections: Counter,
 }
 
 impl RpcMetrics {
-    /// A call begins that waited so long.
+    /// Records the queue time of a call that starts.
     pub(super) fn begun(&self, waited: Duration) {
         self.queue.took(waited);
     }
 
-    /// A call that began then is answered.
+    /// Records the processing time, response size and outcome of a completed call.
     pub(super) fn answered(&self, begun: Instant, bytes: usize, failed: bool) {
         let took = begun.elapsed();
         self.processing.took(took);

@@ -1,15 +1,16 @@
-//! The server side.
+//! The Hadoop RPC server.
 //!
 //! ```text
-//!  acceptor ─► one task per connection ─► Session (what a frame means)
+//!  acceptor ─► one task per connection ─► Session (interprets frames)
 //!                 │  polls calls in place ─► Protocol::call
-//!                 └─ writes all answers that are ready at once
-//!  sweeper: once a second closes connections that stall or idle
+//!                 └─ writes all ready responses together
+//!  sweeper: once a second closes stalled or idle connections
 //! ```
-//! Connections live on I/O threads of the server ([`ServerSettings::io_threads`]), each with a reactor
-//! of its own: a wake-up then never rouses a second thread to look for work. A call is polled once in the connection's task: what answers at once costs no task and no wake-up.
-//! What does not is polled on beside the others. When calls keep a connection busy for too long, or
-//! the protocol says so ([`Protocol::placement`]), they get tasks of their own and spread over cores.
+//! Connections run on the server's I/O threads ([`ServerSettings::io_threads`]). Each thread has
+//! its own reactor, so a wake-up never rouses a second thread. A call is first polled in the
+//! connection's task, so an immediate result costs no task and no wake-up; pending calls are polled
+//! there concurrently. Calls are spawned on other cores when they keep a connection busy for too
+//! long, or when [`Protocol::placement`] requests it.
 
 mod connection;
 mod line;
@@ -44,7 +45,7 @@ use reactor::Reactors;
 use registry::Registry;
 pub use settings::ServerSettings;
 
-/// Connections that the kernel completes ahead of us (`ipc.server.listen.queue.size`).
+/// The length of the kernel's accept queue (`ipc.server.listen.queue.size`).
 const LISTEN_BACKLOG: u32 = 256;
 /// Pause after a failed accept (out of file descriptors, mostly).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -53,24 +54,24 @@ const SWEEP_PERIOD: Duration = Duration::from_secs(1);
 /// How long a killed connection may take to end.
 const KILL_WAIT: Duration = Duration::from_secs(2);
 
-/// Who calls, and which call it is.
+/// The caller's identity and the ids of one RPC call.
 #[derive(Clone, Debug)]
 pub struct CallContext {
     /// The effective user: the short name.
     pub user: Arc<str>,
     /// The user's full name: the principal, where there is one.
     pub principal: Arc<str>,
-    /// How that was proven.
+    /// How the caller was authenticated.
     pub proof: Proof,
     /// The user who acts for `user`, if any.
     pub real_user: Option<Arc<str>>,
     /// The client's address.
     pub remote: SocketAddr,
-    /// The IP address in it, as text.
+    /// The client's IP address as text.
     pub remote_ip: Arc<str>,
-    /// The client object, 16 bytes, constant over retries and failover.
+    /// The 16-byte id of the client instance, constant across retries and failover.
     pub client_id: [u8; 16],
-    /// The call, constant over retries.
+    /// The id of the call within its client, constant across retries.
     pub call_id: i32,
     /// 0 for the first try.
     pub retry_count: i32,
@@ -81,7 +82,8 @@ pub struct CallContext {
 }
 
 impl CallContext {
-    /// What the call carries as its trace: what its request says, else what its header does.
+    /// Returns the call's trace id: the one in the request body if present, otherwise the one in
+    /// the RPC header.
     pub fn trace_of(&self, request: Option<&str>) -> Option<String> {
         let said = request.filter(|text| !text.is_empty()).map(str::to_owned);
         said.or_else(|| (self.trace != 0).then(|| format!("{:016x}", self.trace)))
@@ -100,7 +102,7 @@ pub struct RpcError {
 }
 
 impl RpcError {
-    /// An error of this Java class.
+    /// Creates an error with the given Java exception class.
     pub fn new(class: impl Into<String>, message: impl Into<String>) -> Self {
         Self { class: class.into(), message: message.into() }
     }
@@ -110,12 +112,13 @@ impl RpcError {
         Self::new(class::INVALID_PROTOBUF, format!("Message missing required fields: {fields}"))
     }
 
-    /// A request that is no such message. Clients take it for "server too old" and do not fail over.
+    /// Creates the error for an undecodable request. Clients interpret it as "server too old" and
+    /// do not fail over.
     pub fn malformed(error: impl std::fmt::Display) -> Self {
         Self::new(class::INVALID_PROTOBUF, error.to_string())
     }
 
-    /// An `IOException`: clients try elsewhere.
+    /// Creates an `IOException`, which makes clients fail over to another server.
     pub fn io(message: impl Into<String>) -> Self {
         Self::new(class::IO, message)
     }
@@ -141,7 +144,8 @@ pub trait Protocol: Send + Sync + 'static {
     /// Method names that exist; others are answered with RpcNoSuchMethodException.
     fn methods(&self) -> &'static [&'static str];
 
-    /// The Java class of that exception. Ozone's copy of Hadoop RPC is in another package than Hadoop's.
+    /// Returns the Java exception class for an unknown method. Ozone's fork of Hadoop RPC uses a
+    /// different package than Hadoop.
     fn no_such_method(&self) -> &'static str {
         class::NO_SUCH_METHOD
     }
@@ -162,7 +166,7 @@ pub trait Protocol: Send + Sync + 'static {
     ) -> Result<Bytes, RpcError>;
 }
 
-/// What a server is doing.
+/// The current connection and call counts of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ServerLoad {
     /// Open connections.
@@ -182,7 +186,7 @@ struct Shared {
     lines: Lines,
     metrics: Arc<RpcMetrics>,
     tasks: TaskTracker,
-    /// Where calls go that compute for long ([`Placement::Task`]).
+    /// The runtime for long-running calls ([`Placement::Task`]).
     workers: Handle,
 }
 
@@ -201,7 +205,7 @@ pub struct RpcServer {
     shared: Arc<Shared>,
     address: SocketAddr,
     background: Mutex<Vec<JoinHandle<()>>>,
-    /// Ends with the server.
+    /// Keeps the I/O threads alive until the server is dropped.
     _reactors: Arc<Reactors>,
 }
 
@@ -215,7 +219,8 @@ impl RpcServer {
         settings: ServerSettings,
         protocols: Vec<(&'static str, Arc<dyn Protocol>)>,
     ) -> io::Result<Self> {
-        // Not in here: a future is compiled again in every crate that awaits it.
+        // The body is a plain function because a future is recompiled in every crate that awaits
+        // it.
         Self::listen(address, settings, protocols)
     }
 
@@ -248,12 +253,12 @@ impl RpcServer {
         Ok(Self { shared, address, background: Mutex::new(background), _reactors: reactors })
     }
 
-    /// Where it listens.
+    /// Returns the bound listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// What it is doing.
+    /// Returns the current connection and call counts.
     pub fn load(&self) -> ServerLoad {
         self.shared.load()
     }
@@ -336,7 +341,7 @@ fn admit(shared: &Arc<Shared>, reactors: &Reactors, stream: TcpStream, remote: S
 }
 
 async fn sweep(shared: Arc<Shared>) {
-    // Servers of one process need not sweep in step.
+    // A random offset keeps the servers of one process from sweeping simultaneously.
     tokio::time::sleep(SWEEP_PERIOD.mul_f64(random())).await;
     let mut ticks = tokio::time::interval(SWEEP_PERIOD);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

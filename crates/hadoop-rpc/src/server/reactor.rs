@@ -25,7 +25,8 @@ impl Reactors {
         Ok(Self { reactors, turn: AtomicUsize::new(0) })
     }
 
-    /// Where the next connection lives, in turn.
+    /// Selects the runtime for a new connection, round-robin. Returns `None` if there are no I/O
+    /// threads.
     pub fn next(&self) -> Option<&Handle> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         self.reactors.get(turn % self.reactors.len().max(1)).map(|reactor| &reactor.handle)
@@ -38,7 +39,7 @@ impl Reactor {
         let handle = runtime.handle().clone();
         let (running, stopped) = oneshot::channel::<()>();
         std::thread::Builder::new().name("rpc-io".to_owned()).spawn(move || {
-            // Nothing is ever sent: the error is the end of the server.
+            // Nothing is ever sent; the wait ends when the server drops the sender.
             let _ = runtime.block_on(stopped);
         })?;
         Ok(Self { handle, _running: running })

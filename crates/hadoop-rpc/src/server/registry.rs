@@ -15,10 +15,10 @@ pub struct Registry {
     protocols: HashMap<&'static str, Arc<dyn Protocol>>,
 }
 
-/// A protocol and one of its methods.
+/// The protocol and method that a call's header resolves to.
 #[derive(Clone)]
 pub struct Resolved {
-    /// The protocol.
+    /// The implementation that serves the call.
     pub protocol: Arc<dyn Protocol>,
     /// The method's name, from [`Protocol::methods`].
     pub method: &'static str,
@@ -31,7 +31,7 @@ impl fmt::Debug for Resolved {
 }
 
 impl Registry {
-    /// These protocols; the last of a name wins.
+    /// Creates a registry of `protocols`. If a name repeats, the last entry is used.
     pub fn new(protocols: Vec<(&'static str, Arc<dyn Protocol>)>) -> Self {
         Self { protocols: protocols.into_iter().collect() }
     }

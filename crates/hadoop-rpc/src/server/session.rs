@@ -25,21 +25,21 @@ use crate::wire::{self, Malformed, RequestHeader};
 /// What the first 7 bytes of a connection ask for.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Preamble {
-    /// Speak RPC, with SASL first if the flag is set.
+    /// A valid RPC connection, which starts with SASL if `sasl` is set.
     Rpc {
-        /// Auth byte 0xDF.
+        /// Whether the client requested SASL (auth byte 0xDF).
         sasl: bool,
     },
-    /// Answer this (maybe nothing) and close.
+    /// An invalid header. The server sends these bytes, which may be empty, and closes.
     Reject(Bytes),
 }
 
-/// Answer to somebody who found the port with a browser.
+/// The response to an HTTP request, such as a browser's, on the RPC port.
 const HTTP_ANSWER: &str = "HTTP/1.1 404 Not Found\r\nContent-type: text/plain\r\n\r\n\
     This port speaks Hadoop RPC, not HTTP; the web interface of this server has a port of its own.\r\n";
 
 impl Preamble {
-    /// Judges the connection header.
+    /// Parses and validates the connection header.
     pub fn read(bytes: [u8; wire::PREAMBLE_BYTES]) -> Self {
         let [m0, m1, m2, m3, version, _service_class, auth] = bytes;
         let magic = [m0, m1, m2, m3];
@@ -61,13 +61,13 @@ impl Preamble {
     }
 }
 
-/// What a client hears that has to prove who it is, and did not offer to.
+/// Builds the fatal response for a client that did not request SASL from a secure server.
 pub fn unproven(message: String) -> Bytes {
     Rejection::fatal(Detail::FatalUnauthorized, class::ACCESS_CONTROL, message)
         .frame(wire::NO_CALL, wire::NO_RETRY)
 }
 
-/// In the layout that the client's version understands.
+/// Builds a version mismatch error in the wire format of the client's RPC version.
 fn bad_version(version: i8) -> Bytes {
     let message = format!("Server IPC version 9 cannot communicate with client version {version}");
     let text = |out: &mut BytesMut, text: &str| {
@@ -99,7 +99,7 @@ fn bad_version(version: i8) -> Bytes {
 /// An answer made by the RPC layer itself.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Rejection {
-    /// The connection ends after it.
+    /// Whether the connection is closed after this error.
     pub fatal: bool,
     detail: Detail,
     class: &'static str,
@@ -125,12 +125,12 @@ impl Rejection {
         Self { fatal: false, detail, class, message: message.into() }
     }
 
-    /// As a frame without a client id.
+    /// Encodes the rejection as a response frame without a client id.
     pub fn frame(&self, call_id: i32, retry: i32) -> Bytes {
         self.frame_for(call_id, &Bytes::new(), retry)
     }
 
-    /// As a frame.
+    /// Encodes the rejection as a response frame for the given client.
     pub fn frame_for(&self, call_id: i32, client_id: &Bytes, retry: i32) -> Bytes {
         let status = if self.fatal { RpcStatusProto::Fatal } else { RpcStatusProto::Error };
         let Self { detail, class, message, .. } = self;
@@ -138,16 +138,16 @@ impl Rejection {
     }
 }
 
-/// Who is connected.
+/// The identity of the user on a connection.
 #[derive(Clone, Debug)]
 pub struct Peer {
     /// Effective user: the short name.
     pub user: Arc<str>,
     /// The user's full name: the principal, where there is one.
     pub principal: Arc<str>,
-    /// Who acts for it.
+    /// The real user that impersonates `user`, if any.
     pub real_user: Option<Arc<str>>,
-    /// How that was proven.
+    /// How the user was authenticated.
     pub proof: Proof,
     /// Protocol that the context named; only used in messages.
     protocol: String,
@@ -156,28 +156,28 @@ pub struct Peer {
 /// A call to serve.
 #[derive(Debug)]
 pub struct IncomingCall {
-    /// Its header.
+    /// The RPC request header.
     pub header: RequestHeader,
-    /// Whom to ask.
+    /// The protocol and method to invoke.
     pub target: Resolved,
-    /// Who asks.
+    /// The caller's identity.
     pub peer: Arc<Peer>,
     /// The bare request message.
     pub request: Bytes,
 }
 
-/// What a frame means.
+/// The action that a connection must take for a received frame.
 #[derive(Debug)]
 pub enum Inbound {
-    /// Nothing to answer.
+    /// No response is needed.
     Nothing,
-    /// Answer this.
+    /// Send this response.
     Answer(Bytes),
-    /// Answer this; everything after it is protected.
+    /// Send this response, then wrap all later traffic with the SASL seal.
     Protect(Bytes, Seal),
-    /// Answer this and close.
+    /// Send this response and close the connection.
     Last(Bytes),
-    /// Serve this.
+    /// Dispatch this call to its protocol.
     Call(Box<IncomingCall>),
     /// Resolve the groups of a user, then pass this to [`Session::resume`] before any other frame.
     Suspend(Box<Suspended>),
@@ -186,9 +186,9 @@ pub enum Inbound {
 /// A frame whose meaning depends on the groups of a user.
 #[derive(Debug)]
 pub struct Suspended {
-    /// Resolves them.
+    /// The group mapping to query.
     pub mapping: Groups,
-    /// The short name.
+    /// The short name of the user whose groups are needed.
     pub user: String,
     header: RequestHeader,
     payload: Bytes,
@@ -202,24 +202,26 @@ pub struct Session {
     sasl: Sasl,
     security: Option<Arc<ServerSecurity>>,
     peer: Option<Arc<Peer>>,
-    /// The last `RequestHeaderProto` and what it led to: clients repeat themselves.
+    /// Caches the last `RequestHeaderProto` and its resolved method, since clients often repeat a
+    /// method.
     last_target: Option<(Bytes, Resolved)>,
 }
 
 /// Where a connection stands with SASL.
 enum Sasl {
-    /// It did not ask, or a server without security has said that none is needed.
+    /// SASL was not requested, was declined by an insecure server, or is complete.
     Over,
-    /// It asked a server that wants no proof.
+    /// The client requested SASL from a server without security.
     Asked,
-    /// A proof is under way.
+    /// Authentication is in progress.
     Negotiating(Box<Negotiation>),
-    /// Who it is, before it has said for whom it acts.
+    /// The client is authenticated, but has not yet sent its connection context.
     Proven(Proven),
 }
 
 impl Session {
-    /// After the preamble. `sasl`: the client asked for it.
+    /// Creates the session after the connection header. `sasl` is whether the client requested
+    /// SASL.
     pub fn new(
         registry: Arc<Registry>,
         proxy_users: Option<Arc<ProxyUsers>>,
@@ -363,7 +365,8 @@ impl Session {
         Ok(Inbound::Nothing)
     }
 
-    /// Of each user, the short name is the one in the rules, and the full name the one in messages.
+    /// Checks that `real` may impersonate `user`. Each is a pair of the short name, matched against
+    /// rules, and the full name, used in messages.
     fn check_proxy(&self, real: (&str, &str), user: (&str, &str)) -> Result<(), Rejection> {
         let denied = || Err(format!("User: {} is not allowed to impersonate {}", real.1, user.1));
         let verdict = self
@@ -375,7 +378,8 @@ impl Session {
         })
     }
 
-    /// Who has proven a name may act for others with a ticket or a key, if the rules allow it, and for nobody else with a token.
+    /// Determines the identity of an authenticated connection. Kerberos and shared-key users may
+    /// impersonate others if the proxy rules allow it; token users may not.
     fn proven(&self, proven: Proven, claimed: String, protocol: String) -> Result<Peer, Rejection> {
         let Proven { name, real_user, proof, .. } = proven;
         let default = NameRules::default();
@@ -410,7 +414,8 @@ impl Session {
         })
     }
 
-    /// A server without Kerberos answers every opening with SUCCESS: go on without SASL.
+    /// Handles a SASL message. A server without security replies SUCCESS at once, which makes the
+    /// client fall back to SIMPLE authentication.
     fn sasl(&mut self, mut payload: Bytes) -> Result<Inbound, Rejection> {
         if matches!(self.sasl, Sasl::Over | Sasl::Proven(_)) {
             return Err(Rejection::invalid_header("SASL protocol not requested by client"));

@@ -8,10 +8,10 @@ use ozone_config::{ConfigError, Configuration, Unit};
 use crate::proxy_user::ProxyUsers;
 use crate::sasl::ServerSecurity;
 
-/// Cores for each I/O thread.
+/// By default, one I/O thread is started per this many cores.
 const CORES_PER_IO_THREAD: usize = 4;
 
-/// Limits of a server.
+/// The limits, timeouts and security settings of an RPC server.
 #[derive(Clone, Debug)]
 pub struct ServerSettings {
     /// `ipc.maximum.data.length`: larger frames close the connection.
@@ -24,13 +24,14 @@ pub struct ServerSettings {
     pub calls_per_connection_max: usize,
     /// Bytes of requests in service over all connections; past it the server stops reading.
     pub request_bytes_max: usize,
-    /// Answers that wait for one slow reader, in bytes; past it its connection is not read.
+    /// The limit on unsent response bytes per connection. Above it, the connection is not read.
     pub unsent_bytes_max: usize,
     /// Open connections; further ones are closed at once.
     pub connections_max: usize,
     /// `ipc.client.idlethreshold`: connections beyond which idle ones are closed.
     pub idle_threshold: usize,
-    /// Twice `ipc.client.connection.maxidletime`: idle for so long may be closed.
+    /// The idle time after which a connection may be closed: twice
+    /// `ipc.client.connection.maxidletime`.
     pub idle_timeout: Duration,
     /// A connection that stops in the middle of header or frame is closed after this.
     pub stall_timeout: Duration,
@@ -38,9 +39,10 @@ pub struct ServerSettings {
     pub unread_timeout: Duration,
     /// How long a stop waits for calls in service.
     pub drain_timeout: Duration,
-    /// Who may act for whom; `None` refuses all proxy users.
+    /// The impersonation rules. `None` rejects all proxy users.
     pub proxy_users: Option<Arc<ProxyUsers>>,
-    /// What clients must prove; `None` believes whatever name they say.
+    /// The authentication settings. `None` selects SIMPLE authentication, which trusts the claimed
+    /// user name.
     pub security: Option<Arc<ServerSecurity>>,
 }
 
@@ -73,11 +75,11 @@ fn io_threads_default() -> usize {
 }
 
 impl ServerSettings {
-    /// From the `ipc.*` and `hadoop.proxyuser.*` keys that the genuine server reads; what it has no
-    /// key for keeps its default.
+    /// Reads the `ipc.*` and `hadoop.proxyuser.*` keys of the Java server. Settings without such a
+    /// key keep their defaults.
     ///
     /// # Errors
-    /// A value is not understood.
+    /// A value is invalid.
     pub fn read(conf: &Configuration) -> Result<Self, ConfigError> {
         let default = Self::default();
         let max_idle = conf.duration(
@@ -85,7 +87,8 @@ impl ServerSettings {
             default.idle_timeout / 2,
             Unit::Milliseconds,
         )?;
-        // 0, the genuine default, means no limit; ours stays, for descriptors are limited anyway.
+        // Java's default of 0 means unlimited. Keep a limit, since file descriptors are limited
+        // anyway.
         let connections_max = match conf.integer("ipc.server.max.connections", 0)? {
             0 => default.connections_max,
             max => max,
@@ -102,7 +105,7 @@ impl ServerSettings {
         })
     }
 
-    /// [`Self::request_bytes_max`] in KiB. A longer frame asks for all of them.
+    /// Returns [`Self::request_bytes_max`] in KiB. A larger frame acquires the whole budget.
     pub(super) fn request_kib_max(&self) -> u32 {
         u32::try_from(self.request_bytes_max >> 10).unwrap_or(u32::MAX).clamp(1, u32::MAX >> 4)
     }
