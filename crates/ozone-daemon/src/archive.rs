@@ -1,4 +1,4 @@
-//! A database handed from one daemon to another: a copy by hard links, sent as a tar archive while it is read.
+//! Transfers a database between daemons: a hard-linked checkpoint, streamed as a tar archive.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
@@ -12,19 +12,21 @@ use tokio::sync::mpsc;
 
 use crate::discard::{Reason, discard};
 
-/// The last entry of an archive that is whole (`OZONE_RATIS_SNAPSHOT_COMPLETE_FLAG_NAME`).
+/// The name of the final entry, which marks an archive as complete
+/// (`OZONE_RATIS_SNAPSHOT_COMPLETE_FLAG_NAME`).
 pub const COMPLETE: &str = "OZONE_RATIS_SNAPSHOT_COMPLETE";
-/// Bytes that are sent at once.
+/// The buffer size of [`sender`], in bytes.
 const PIECE_BYTES: usize = 1 << 20;
-/// Bytes of a database that are sent, or written to the disk, at once: a sync of a Raft log may have to wait behind them.
+/// The bytes of a database sent or written at a time. It is small because a Raft log sync may queue
+/// behind them.
 const BURST_BYTES: usize = 128 << 10;
-/// Pieces that wait for a slow reader.
+/// The most archive buffers queued for a slow receiver.
 pub const PIECES_MAX: usize = 4;
-/// Where copies are made; as in Java Ozone, with names of their own.
+/// The checkpoint directory, as in Java Ozone. `PREFIX` marks the checkpoints created here.
 const FOLDER: &str = "db.checkpoints";
 const PREFIX: &str = "served-";
 
-/// A copy of a database, removed when dropped.
+/// A database checkpoint that is removed when dropped.
 #[derive(Debug)]
 pub struct Copy {
     path: PathBuf,
@@ -32,10 +34,10 @@ pub struct Copy {
 }
 
 impl Copy {
-    /// Has `make` write it to a new path beside `database`.
+    /// Calls `make` to write a checkpoint to a new path beside `database`.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The checkpoint cannot be written.
     pub fn make(
         database: &Path,
         make: impl FnOnce(&Path) -> anyhow::Result<()>,
@@ -51,12 +53,12 @@ impl Copy {
         Ok(copy)
     }
 
-    /// Where it is.
+    /// Returns the checkpoint's directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Removes what a process left that ended while it sent.
+    /// Removes the checkpoints left by a process that exited during a transfer.
     pub fn clean(database: &Path) {
         let Ok(found) = fs::read_dir(database.with_file_name(FOLDER)) else { return };
         for entry in found.flatten() {
@@ -79,7 +81,7 @@ impl Drop for Copy {
 pub struct Outgoing(Builder<BufWriter<Sender>>);
 
 impl Outgoing {
-    /// Whoever reads the pieces sets the pace.
+    /// Creates an archive that streams to `pieces`. Writes block while the channel is full.
     pub fn new(pieces: mpsc::Sender<io::Result<Bytes>>) -> Self {
         Self(Builder::new(BufWriter::with_capacity(BURST_BYTES, Sender(pieces))))
     }
@@ -96,22 +98,22 @@ impl Outgoing {
         self.0.append_data(&mut header, name, content.take(bytes))
     }
 
-    /// Says that this is all.
+    /// Appends the [`COMPLETE`] marker and flushes the archive.
     ///
     /// # Errors
-    /// The reader has gone.
+    /// The receiver has disconnected.
     pub fn finish(mut self) -> io::Result<()> {
         self.add(COMPLETE, 0, io::empty())?;
         self.0.into_inner()?.flush()
     }
 }
 
-/// Where an archive is written to that is sent meanwhile: in pieces of a size.
+/// Returns a buffered writer that streams an archive to the channel `pieces`.
 pub fn sender(pieces: mpsc::Sender<io::Result<Bytes>>) -> BufWriter<Sender> {
     BufWriter::with_capacity(PIECE_BYTES, Sender(pieces))
 }
 
-/// Sends what is written; whoever reads sets the pace.
+/// A writer that sends its bytes to a channel, blocking while the channel is full.
 pub struct Sender(mpsc::Sender<io::Result<Bytes>>);
 
 impl Write for Sender {
@@ -127,14 +129,14 @@ impl Write for Sender {
     }
 }
 
-/// What came so far, for whoever unpacks it on a thread that may block.
+/// A blocking reader over the archive bytes that arrive on a channel.
 pub struct Pieces {
     rest: mpsc::Receiver<io::Result<Bytes>>,
     piece: Bytes,
 }
 
 impl Pieces {
-    /// Of these pieces.
+    /// Creates a reader over the channel `rest`.
     pub fn new(rest: mpsc::Receiver<io::Result<Bytes>>) -> Self {
         Self { rest, piece: Bytes::new() }
     }
@@ -184,10 +186,10 @@ impl<R: Read> Read for Throttled<R> {
     }
 }
 
-/// The name of a file in an archive, which cannot lead out of the folder that it is unpacked to.
+/// Returns the name of an archive entry, after checking that it cannot escape the target directory.
 ///
 /// # Errors
-/// It is no plain name.
+/// The name is not a plain file name.
 pub fn file_name(entry: &Entry<'_, impl Read>) -> anyhow::Result<String> {
     let name = String::from_utf8(entry.path_bytes().into_owned())
         .context("a file of the archive has no name")?;
@@ -195,7 +197,7 @@ pub fn file_name(entry: &Entry<'_, impl Read>) -> anyhow::Result<String> {
     Ok(name)
 }
 
-/// Whether this names a file in a folder, and nothing elsewhere.
+/// Returns whether `name` is a single normal path component.
 pub fn is_file_name(name: &str) -> bool {
     let mut parts = Path::new(name).components();
     matches!((parts.next(), parts.next()), (Some(Component::Normal(part)), None) if part == name)
@@ -215,10 +217,10 @@ fn start_writeback(file: &File) {
 #[cfg(not(target_os = "linux"))]
 fn start_writeback(_: &File) {}
 
-/// Writes a file of an archive, to stay after a power cut.
+/// Writes an archive entry to `path` and syncs it.
 ///
 /// # Errors
-/// It ends too early, or the disk refuses.
+/// The entry is truncated, or the write fails.
 pub fn save(entry: &mut Entry<'_, impl Read>, path: &Path) -> anyhow::Result<()> {
     let mut file =
         File::create(path).with_context(|| format!("failed to create {}", path.display()))?;

@@ -21,29 +21,29 @@ use ozone_metrics::{Counter, Records};
 
 use self::rolling::RollingFile;
 
-/// The directory of the audit logs; without it they are where those of the Java daemons are.
+/// The setting for the audit log directory. The default is the Java daemons' log directory.
 pub const DIRECTORY_KEY: &str = "ozonide.audit.dir";
 /// Lines that wait for the disk; further ones are dropped.
 const QUEUE_LINES_MAX: usize = 16_384;
 /// How long lines stay in the buffer when no further ones come.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// One operation.
+/// The audit record of one operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Who; empty where nobody is known.
+    /// The calling user; empty if unknown.
     pub user: Arc<str>,
-    /// From where.
+    /// The caller's IP address.
     pub ip: String,
-    /// `CREATE_KEY`.
+    /// The operation's name, such as `CREATE_KEY`.
     pub operation: String,
-    /// `volume=vol, bucket=b, key=k`.
+    /// The operation's parameters, such as `volume=vol, bucket=b, key=k`.
     pub parameters: String,
-    /// Why it failed.
+    /// The error message, if the operation failed.
     pub failure: Option<String>,
 }
 
-/// What waits in the queue.
+/// An audit record queued for the writer thread.
 enum Line {
     Operation(Entry),
     Event(tracing::Level, Vec<String>),
@@ -107,7 +107,7 @@ impl AuditLog {
         Ok(Arc::new(Self { logger, path: path.to_owned(), queue, dropped, written }))
     }
 
-    /// Notes an operation. Never waits.
+    /// Queues the audit record of an operation without blocking.
     pub fn note(&self, entry: Entry) {
         self.send(Line::Operation(entry));
     }
@@ -200,7 +200,7 @@ fn timestamp(time: SystemTime) -> impl std::fmt::Display {
     DateTime::<Local>::from(time).format("%Y-%m-%d %H:%M:%S,%3f")
 }
 
-/// What clients choose must not look like another line or another field.
+/// Escapes client-supplied text so that it cannot forge an audit line or field.
 fn one_line(text: &str) -> String {
     text.replace(['\n', '\r'], " ").replace('|', "\\|")
 }

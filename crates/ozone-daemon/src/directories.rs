@@ -51,14 +51,14 @@ pub fn security_directory(conf: &Configuration, metadata: &Path) -> anyhow::Resu
     if conf.is_set(key) { metadata_directory(conf, key) } else { Ok(metadata.to_owned()) }
 }
 
-/// A daemon that has a Raft log, for the folders where versions of Ozone keep it.
+/// The kind of daemon, which determines the directory names of its Raft log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Component {
-    /// `om.ratis`.
+    /// The OM, whose default Raft directory is `om.ratis`.
     OzoneManager,
-    /// `scm.ratis`.
+    /// SCM, whose default Raft directory is `scm.ratis`.
     Scm,
-    /// `datanode.ratis`.
+    /// A datanode, whose default Raft directory is `datanode.ratis`.
     Datanode,
 }
 
@@ -74,13 +74,13 @@ impl Component {
     }
 }
 
-/// Where the Raft log of `component` lies when no setting names a directory: clusters that are older
-/// than Ozone 2.1 go on in the folder that they have.
+/// Returns the Raft log directory of `component` when none is configured. Clusters older than Ozone
+/// 2.1 keep their existing directory.
 ///
-/// Where there are two, the one that was written last goes on: it belongs to what the tables hold.
+/// If several exist, the most recently written one is used, because it matches the database.
 ///
 /// # Errors
-/// A folder that exists cannot be read.
+/// An existing directory cannot be read.
 pub fn ratis_directory(metadata: &Path, component: Component) -> anyhow::Result<PathBuf> {
     let mut found: Option<(SystemTime, PathBuf)> = None;
     for folder in component.folders() {

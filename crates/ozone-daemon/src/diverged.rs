@@ -1,4 +1,5 @@
-//! A member whose rows differ from those of a majority stays down until an operator has reset it.
+//! A marker file that keeps an OM or SCM from starting after its database diverged from the
+//! majority, until an operator resets it.
 
 use std::fs;
 use std::io;
@@ -8,7 +9,8 @@ use anyhow::bail;
 
 use crate::durable;
 
-/// In the directory of the database. Earlier releases use it for both daemons, without a prefix.
+/// The name of the marker file in the database's directory. Earlier releases used it for both
+/// daemons, without a prefix.
 const FILE: &str = "differs-from-others";
 
 /// The files that keep the daemon `service` from starting.
@@ -16,7 +18,7 @@ pub fn markers(directory: &Path, service: &str) -> [PathBuf; 2] {
     [directory.join(format!("{service}-{FILE}")), directory.join(FILE)]
 }
 
-/// Keeps every later start of `service` from serving these rows.
+/// Writes the divergence marker, which blocks every later start of `service`.
 ///
 /// # Errors
 /// The directory cannot be written.
@@ -25,10 +27,10 @@ pub fn note(directory: &Path, service: &str, reason: &str) -> io::Result<()> {
     durable::replace(&path, format!("{reason}\n").as_bytes())
 }
 
-/// Whether this member may serve; `service` is its command.
+/// Checks that no divergence marker exists for the daemon `service`.
 ///
 /// # Errors
-/// It has diverged; the text says how, and what to do.
+/// The member has diverged. The message gives the reason and the remedy.
 pub fn check(directory: &Path, service: &str) -> anyhow::Result<()> {
     for path in markers(directory, service) {
         let reason = match fs::read_to_string(&path) {

@@ -22,7 +22,7 @@ pub fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
 /// The file exists, or its directory cannot be written.
 pub fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
     let parent = parent(path);
-    // For the operating system's own error: `tempfile` adds the name of its draft.
+    // Open the directory first to get the plain OS error; `tempfile` would add its temporary name.
     let directory = File::open(parent)?;
     let mut draft = tempfile::NamedTempFile::new_in(parent)?;
     draft.write_all(contents)?;

@@ -1,11 +1,11 @@
-//! Puts a directory in the place of another, such that a crash in the middle leaves one of them whole.
+//! Replaces a directory so that a crash at any point leaves the old or the new one intact.
 //!
 //! ```text
 //!  own ─► own.replaced,   new ─► own,   opened: own.replaced ─► own.obsolete
 //!                                       else:   own ─► own.obsolete,   own.replaced ─► own
 //! ```
-//! Every rename is durable before the next. Only `own.obsolete` is ever removed, so neither of the other two names
-//! holds a partly removed directory after a power cut.
+//! Every rename is durable before the next. Only `own.obsolete` is ever removed, so neither of the
+//! other two names holds a partly removed directory after a power cut.
 
 use std::fs::File;
 use std::io;
@@ -18,22 +18,22 @@ use anyhow::Context;
 use crate::discard::{Reason, discard};
 use crate::durable::rename;
 
-/// How long whoever reads a database may hold up its exchange.
+/// How long a database replacement waits for readers to finish.
 const READERS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What [`exchange`] came to.
+/// The outcome of [`exchange`], with the opened database.
 #[derive(Debug)]
 pub enum Exchanged<T> {
-    /// The new one is in place.
+    /// The new directory is in place.
     New(T),
-    /// It cannot be opened, for this reason; the old one is in place again.
+    /// The new directory failed with this error, and the old one was restored.
     Old(T, anyhow::Error),
 }
 
-/// Puts the directory `new` in the place of `own`, which nobody may have open, and opens it.
+/// Replaces the directory `own`, which must be closed, with `new` and opens it.
 ///
 /// # Errors
-/// Neither can be put in place or opened.
+/// Neither directory can be put in place or opened.
 pub fn exchange<T>(
     own: &Path,
     new: &Path,
@@ -63,10 +63,11 @@ pub fn exchange<T>(
     }
 }
 
-/// Waits until nobody else has `held` any more, which nobody gets hold of anew; `name` is that of its directory.
+/// Waits until `held` is the only reference left. The caller must prevent new references. `name` is
+/// used in the error.
 ///
 /// # Errors
-/// Somebody keeps it for too long.
+/// A reader still holds a reference after the timeout.
 pub fn await_readers<T: ?Sized>(held: &Arc<T>, name: &str) -> anyhow::Result<()> {
     let end = Instant::now() + READERS_TIMEOUT;
     while Arc::strong_count(held) > 1 {
@@ -108,10 +109,10 @@ fn discard_replaced(own: &Path) -> io::Result<()> {
     discard(&obsolete(own), Reason::Superseded, own)
 }
 
-/// Makes new names in a directory survive a power cut.
+/// Syncs a directory, so that its new entries survive a power cut.
 ///
 /// # Errors
-/// The disk refuses.
+/// The directory cannot be opened or synced.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

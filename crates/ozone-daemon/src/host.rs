@@ -33,7 +33,8 @@ fn resolved_names(host: &str) -> impl Iterator<Item = String> {
     found.into_iter().filter_map(|info| info.canonname).chain(reverse)
 }
 
-/// Only a name that extends the kernel's counts: `/etc/hosts` often lists that as an alias of `localhost`.
+/// Selects the first name that extends `host` with a domain. Others are ignored, because
+/// `/etc/hosts` often lists the host as an alias of `localhost`.
 fn qualified(host: &str, mut names: impl Iterator<Item = String>) -> String {
     let extends =
         |name: &String| name.split_once('.').is_some_and(|(it, _)| it.eq_ignore_ascii_case(host));

@@ -1,18 +1,19 @@
-//! What every server shares: logging, signals, directories and `VERSION` files.
+//! What every daemon shares: logging, signals, directories and `VERSION` files.
 //!
 //! - [`logging`]: structured logs on standard error; levels by `OZONE_LOG` and at run time.
-//! - [`audit`]: who did what, in the form of Ozone's audit logs.
+//! - [`audit`]: audit logs in Ozone's format.
 //! - [`stop`]: waits for the signal that ends a daemon.
-//! - [`directories`]: where a daemon keeps its metadata (`ozone.metadata.dirs` and its kin).
-//! - [`limits`]: open files; what only this process lacks.
-//! - [`location`]: entries of lists of disks: paths, URIs, the kind of disk.
+//! - [`directories`]: metadata directories (`ozone.metadata.dirs` and related settings).
+//! - [`limits`]: the open file limit, and errors from resource exhaustion.
+//! - [`location`]: entries of disk lists: paths, URIs and storage types.
 //! - [`durable`]: small files and new directories that survive a power cut.
 //! - [`discard`]: the one checked way to remove a database or a checkpoint.
-//! - [`archive`], [`exchange`]: a database handed from one member of a ring to another, and put in the place of its own.
-//! - [`diverged`]: keeps a member whose rows differ from those of the others from starting.
+//! - [`archive`], [`exchange`]: transfer a database between members of a Raft group, and install
+//!   it.
+//! - [`diverged`]: keeps a member whose database has diverged from starting.
 //! - [`recovery`]: the steps of `ozone repair restore`, `recover` and `reset`.
-//! - [`permissions`]: directories for their owner only.
-//! - [`properties`]: Java properties text, the form of `VERSION` and `raft-meta` files.
+//! - [`permissions`]: restricts directories to their owner.
+//! - [`properties`]: Java properties text, the format of `VERSION` and `raft-meta` files.
 
 pub mod archive;
 pub mod audit;

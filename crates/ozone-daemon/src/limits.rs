@@ -2,12 +2,11 @@
 
 use std::io;
 
-/// Raises the soft limit of open files to the hard one, as the JVM does at its start (`MaxFDLimit`): the
-/// usual soft limit of 1024 is soon reached by clients, open blocks and tables. Returns the limit in
-/// use.
+/// Raises the soft limit on open files to the hard limit, as the JVM does (`MaxFDLimit`), and
+/// returns it. Connections, open blocks and tables soon exhaust the usual 1024.
 ///
 /// # Errors
-/// The system does not tell or refuses; the old limit stays.
+/// The limit cannot be read or changed; the old limit stays.
 pub fn raise_open_files() -> io::Result<u64> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the pointer is to a live struct of the right type.
@@ -34,8 +33,8 @@ pub fn raise() {
     }
 }
 
-/// Whether a step failed because the process or the machine has no descriptors or memory left. That says
-/// nothing about the disk or the peer it was for, and passes.
+/// Returns whether an error means that file descriptors or memory ran out. Such errors are
+/// transient and do not indicate a failed disk or peer.
 pub fn is_shortage(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::OutOfMemory
         || matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM))

@@ -10,7 +10,7 @@ use std::path::{Component, Path, PathBuf};
 /// A directory and the kind of disk it is on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Location {
-    /// What stands in brackets before the path, in capitals; empty where nothing does.
+    /// The storage type in brackets before the path, in upper case; empty if absent.
     pub kind: String,
     /// The directory, absolute.
     pub path: PathBuf,
@@ -24,10 +24,10 @@ impl Location {
     }
 }
 
-/// The directory that the value of a setting names: a path, or a URI of a local file.
+/// Returns the directory that a setting names, as a path or a `file:` URI.
 ///
-/// Java Ozone takes `file:///data/1` by its letters for most settings, which is a folder `file:` below the
-/// working directory. Where there is one already, it stays in use.
+/// For most settings Java Ozone takes `file:///data/1` literally, as a directory `file:` below the
+/// working directory. If that directory already holds data, it stays in use.
 pub fn directory(value: &str) -> PathBuf {
     let literal = PathBuf::from(value);
     let (kind, path) = split_kind(value);
@@ -61,7 +61,7 @@ fn split_kind(entry: &str) -> (&str, &str) {
     }
 }
 
-/// Scheme and host are passed over, as in Java; dots and doubled slashes go.
+/// Converts a path or URI to a normalized absolute path. Scheme and host are ignored, as in Java.
 fn local_path(text: &str) -> Option<PathBuf> {
     let slash = text.find('/').unwrap_or(text.len());
     let (is_uri, rest) = match text.find(':') {

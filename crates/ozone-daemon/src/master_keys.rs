@@ -8,19 +8,19 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ozone_config::{Configuration, decode_text};
 
-/// The keys of such a file.
+/// The master encryption keys read from a key file.
 pub struct MasterKeys {
-    /// By their names.
+    /// The 256-bit keys, by name.
     pub keys: BTreeMap<String, [u8; 32]>,
-    /// The name of the first, with which new things are encrypted.
+    /// The name of the file's first key, which encrypts new data.
     pub usual: String,
 }
 
 impl MasterKeys {
-    /// Of the file that a setting names, if it names one.
+    /// Loads the key file that `setting` names. Returns `None` if the setting is empty.
     ///
     /// # Errors
-    /// The file cannot be read, is open to others, or holds no keys.
+    /// The file is unreadable, accessible to other users, or holds no keys.
     pub fn load(conf: &Configuration, setting: &str) -> anyhow::Result<Option<Self>> {
         let Some(path) = conf.get(setting)?.filter(|path| !path.trim().is_empty()) else {
             return Ok(None);
@@ -36,10 +36,10 @@ impl MasterKeys {
         load().map(Some).with_context(|| format!("{setting}: {path}"))
     }
 
-    /// Of the text of a file.
+    /// Parses the text of a key file.
     ///
     /// # Errors
-    /// A line is no key; the message has its number, and nothing of the key.
+    /// A line is invalid. The message has the line number but no key material.
     pub fn read(text: &str) -> anyhow::Result<Self> {
         let (mut keys, mut usual) = (BTreeMap::new(), None);
         let text = text.replace("\r\n", "\n").replace('\r', "\n");

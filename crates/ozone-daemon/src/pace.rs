@@ -6,30 +6,31 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Keeps all its users together below a rate.
+/// A bandwidth limiter shared by concurrent transfers.
 #[derive(Debug)]
 pub struct Pace {
     bytes_per_second: u64,
-    /// When the next piece may go.
+    /// The earliest time at which the next bytes may be sent.
     next: Mutex<Instant>,
     sent: AtomicU64,
 }
 
 impl Pace {
-    /// 0 means no limit.
+    /// Creates a limiter. A rate of 0 means unlimited.
     pub fn new(bytes_per_second: u64) -> Self {
         Self { bytes_per_second, next: Mutex::new(Instant::now()), sent: AtomicU64::new(0) }
     }
 
-    /// Bytes that went so far.
+    /// Returns the total bytes that have passed the limiter.
     pub fn sent(&self) -> u64 {
         self.sent.load(Ordering::Relaxed)
     }
 
-    /// Waits until so many bytes may go.
+    /// Waits until the rate limit allows sending `bytes`.
     pub async fn take(&self, bytes: usize) {
         self.wait(bytes).await;
-        // Only now: SCM forecasts by it, and every copy has a piece that waits.
+        // Count only after the wait: SCM bases forecasts on this total, and every transfer has
+        // bytes waiting.
         self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 

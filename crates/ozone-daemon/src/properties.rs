@@ -53,8 +53,8 @@ pub fn read(path: &Path) -> io::Result<Option<BTreeMap<String, String>>> {
     }
 }
 
-/// As [`read`], of a file that a power cut may have torn: none of what is no text, as some file systems
-/// leave it.
+/// Like [`read`], but treats a file that is not UTF-8 as empty. Some file systems leave such
+/// contents after a power cut.
 ///
 /// # Errors
 /// The file exists but cannot be read.
@@ -77,7 +77,7 @@ fn ends_in_open_escape(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
-/// At the first unescaped `=`, `:` or blank.
+/// Splits a line into key and value at the first unescaped `=`, `:` or blank.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     for (at, c) in line.char_indices() {
@@ -96,7 +96,8 @@ fn split(line: &str) -> (&str, &str) {
     (line, "")
 }
 
-/// `\uXXXX` names one unit of UTF-16: a character beyond U+FFFF is two of them, and half a one has no meaning.
+/// Resolves escapes. `\uXXXX` is one UTF-16 unit, so surrogate pairs are combined and lone
+/// surrogates replaced.
 fn unescape(text: &str) -> String {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();

@@ -1,7 +1,7 @@
-//! In which rack a machine stands: a table, or a script of the operator (`net.topology.*`).
+//! Resolves hosts to racks with the operator's topology table or script (`net.topology.*`).
 //!
-//! Both are asked anew whenever a datanode registers, so that a corrected line counts from then on. What they say of
-//! clients is remembered for some minutes.
+//! The mapping is consulted at every datanode registration, so a corrected entry applies from then
+//! on. The racks of clients are cached for ten minutes.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -16,22 +16,22 @@ use tokio::process::Command;
 const MAPPING: &str = "net.topology.node.switch.mapping.impl";
 const TABLE: &str = "net.topology.table.file.name";
 const SCRIPT: &str = "net.topology.script.file.name";
-/// A datanode waits for the answer to its registration.
+/// The timeout of the topology script. It is short because a registering datanode waits for it.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(3);
-/// More is no table of racks, in bytes.
+/// The size limit of the topology table, in bytes.
 const TABLE_BYTES_MAX: u64 = 64 << 20;
-/// Invalid lines of a table that one look-up reports one by one.
+/// The most invalid table lines that one lookup reports individually.
 const LINE_WARNINGS_MAX: usize = 20;
 
-/// How long the rack of a client counts.
+/// How long a client's rack is cached.
 const CLIENT_RACK_AGE_MAX: Duration = Duration::from_secs(600);
-/// Clients whose racks are remembered.
+/// The most clients whose racks are cached.
 const CLIENTS_MAX: usize = 100_000;
 
-/// Who knows.
+/// The source of the host-to-rack mapping.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Racks {
-    /// Nobody: all datanodes stand in one rack.
+    /// No mapping is configured: all datanodes are in one rack.
     One,
     /// A file with a host or address and its rack in each line.
     Table(PathBuf),
@@ -40,7 +40,7 @@ pub enum Racks {
 }
 
 impl Racks {
-    /// Reads which one it is.
+    /// Reads which rack mapping is configured.
     ///
     /// # Errors
     /// A value cannot be expanded.
@@ -73,7 +73,7 @@ impl Racks {
         rack
     }
 
-    /// The rack, and what an operator should know about the look-up.
+    /// Returns the host's rack, if found, and warnings for the operator.
     async fn resolve(&self, address: &str, host: &str) -> (Option<String>, Vec<String>) {
         let found = match self {
             Self::One => Ok((None, Vec::new())),
@@ -86,7 +86,7 @@ impl Racks {
     }
 }
 
-/// Racks of datanodes and, remembered, of clients.
+/// Resolves the racks of datanodes and clients, and caches those of clients.
 #[derive(Debug)]
 pub struct ClientRacks {
     racks: Racks,
@@ -95,7 +95,7 @@ pub struct ClientRacks {
 }
 
 impl ClientRacks {
-    /// None is known yet; who has none stands in `default`.
+    /// Creates a resolver with an empty cache. Unmapped hosts are placed in the rack `default`.
     pub fn new(racks: Racks, default: &str) -> Self {
         Self { racks, default: default.into(), known: Mutex::default() }
     }

@@ -19,18 +19,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The part of a backup that belongs to one kind of daemon.
 #[derive(Clone, Debug)]
 pub struct Backup {
-    /// `CID-<uuid>`.
+    /// The id of the backed-up cluster, as `CID-<uuid>`.
     pub cluster_id: String,
-    /// When it began, in milliseconds since 1970.
+    /// When the backup began, in milliseconds since the Unix epoch.
     pub taken_ms: u64,
     /// The id of the OM service; earlier releases did not record it.
     pub om_service: Option<String>,
-    /// Its files, by their path below the daemon's directory.
+    /// The backup's files, keyed by their path relative to the daemon's directory.
     pub files: BTreeMap<String, PathBuf>,
 }
 
 impl Backup {
-    /// Its date and age, for the operator.
+    /// Describes the backup's date and age for the operator.
     pub fn description(&self) -> String {
         let taken = chrono::DateTime::from_timestamp_millis(self.taken_ms.cast_signed());
         let taken = taken.unwrap_or_default();
@@ -94,12 +94,12 @@ impl<'a> Repair<'a> {
         Self { is_dry_run, suffix, report }
     }
 
-    /// Reports something that is no step.
+    /// Reports an informational line to the operator.
     pub fn note(&mut self, line: &str) {
         (self.report)(line);
     }
 
-    /// One step.
+    /// Reports the step `what` and runs `work`, unless this is a dry run.
     ///
     /// # Errors
     /// Those of `work`.

@@ -1,5 +1,5 @@
-//! A member that was removed from its service stays down until it is reset. Two of them could otherwise elect a leader and serve
-//! an obsolete history.
+//! A marker file that keeps a member that was removed from its HA service from starting until it is
+//! reset. Two removed members could otherwise elect a leader and serve an obsolete history.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -21,10 +21,10 @@ pub fn note(directory: &Path, service: &str, reason: &str) -> io::Result<()> {
     durable::replace(&marker(directory, service), format!("{reason}\n").as_bytes())
 }
 
-/// Whether this member may start; `service` is its command.
+/// Checks that no removal marker exists for the daemon `service`.
 ///
 /// # Errors
-/// It was removed; the text says why, and what to do.
+/// The member was removed. The message gives the reason and the remedy.
 pub fn check(directory: &Path, service: &str) -> anyhow::Result<()> {
     let reason = match fs::read_to_string(marker(directory, service)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

@@ -1,4 +1,4 @@
-//! What ends a daemon: a signal, or a part of it that gives up.
+//! Daemon shutdown, triggered by a signal or by a fatal error in a component.
 
 use std::future::Future;
 use std::sync::LazyLock;
@@ -7,21 +7,21 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-/// What shells are told by a daemon that gave up.
+/// The exit code of a daemon that stops after a fatal error.
 const EXIT_CODE_FAILED: u8 = 255;
 
 static GAVE_UP: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::default);
 
-/// A part of this process cannot go on: whoever waits in [`Stop::requested`] ends the whole, so that its supervisor
-/// starts it again.
+/// Reports a fatal error. [`Stop::requested`] then returns, so that the process exits and its
+/// supervisor restarts it.
 pub fn give_up(reason: &str) {
     tracing::error!(reason, "fatal error; shutting down");
     GAVE_UP.send_replace(true);
 }
 
-/// SIGTERM, and SIGINT from the keyboard. Made once, when the process starts: a signal that comes while
-/// nobody waits is remembered. (Once anybody has listened, signals no longer end the process by themselves,
-/// and in a container, where it is the first one, they never do.)
+/// Listens for SIGTERM and SIGINT. Create it once at process start, so that a signal that arrives
+/// before the wait is remembered. Once a handler is installed, or if the process is PID 1 in a
+/// container, signals do not terminate the process by themselves.
 pub struct Stop {
     terminate: Signal,
     interrupt: Signal,
@@ -32,15 +32,15 @@ pub struct Stop {
 /// The process was asked to stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Asked {
-    /// What shells expect of a process that a signal interrupted.
+    /// The process exit code: 128 plus the signal number, or 255 after a fatal error.
     pub exit_code: u8,
 }
 
 impl Stop {
-    /// Listens from now on.
+    /// Installs the signal handlers.
     ///
     /// # Errors
-    /// Signals cannot be listened to.
+    /// A handler cannot be installed.
     pub fn listen() -> std::io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -50,7 +50,7 @@ impl Stop {
         })
     }
 
-    /// Ends the process if it is still there so long after it was asked to stop.
+    /// Forces the process to exit if shutdown takes longer than `deadline`.
     #[must_use]
     pub fn within(self, deadline: Duration) -> Self {
         Self { deadline: Some(deadline), ..self }
@@ -87,10 +87,10 @@ impl Stop {
         self.begin(exit_code)
     }
 
-    /// Does something, unless the process is asked to stop first: then it is left as it stands.
+    /// Runs `work`, cancelling it if shutdown is requested first.
     ///
     /// # Errors
-    /// Asked to stop.
+    /// Shutdown was requested.
     pub async fn before<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Asked> {
         tokio::select! {
             biased;

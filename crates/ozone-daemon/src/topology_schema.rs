@@ -1,6 +1,7 @@
-//! The file of `ozone.scm.network.topology.schema.file`, in XML or YAML: which layers a network has, and what each costs.
+//! Parses the network topology schema (`ozone.scm.network.topology.schema.file`, XML or YAML),
+//! which defines the layers and their costs.
 //!
-//! Prefixes and default names are passed over. Java Ozone reads them, and decides nothing by them either.
+//! Prefixes and default names are ignored. Java Ozone parses them but bases no decision on them.
 
 use anyhow::{Context, anyhow, bail, ensure};
 use ozone_config::{Configuration, decode_text};
@@ -9,7 +10,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 const KEY: &str = "ozone.scm.network.topology.schema.file";
 const FILE_BYTES_MAX: u64 = 64 << 10;
-/// Those that Java Ozone has in its jars.
+/// The names and layer costs of the schemas bundled in Java Ozone's jars.
 const BUILT_IN: [(&str, &[u32]); 3] = [
     ("network-topology-default.xml", &[1, 1]),
     ("network-topology-default.yaml", &[1, 1]),
@@ -23,10 +24,11 @@ enum Kind {
     Leaf,
 }
 
-/// The costs of the layers above the machines, the root first. The file is looked for as it is named, then beside the site files.
+/// Returns the costs of the layers above the hosts, root first. The schema file is looked up as a
+/// path, then in the configuration directory.
 ///
 /// # Errors
-/// It is not there, or is no schema.
+/// The file is missing or invalid.
 pub fn costs(conf: &Configuration) -> anyhow::Result<Vec<u32>> {
     let name =
         conf.get(KEY)?.filter(|name| !name.is_empty()).unwrap_or_else(|| BUILT_IN[0].0.to_owned());

@@ -15,9 +15,10 @@ use crate::properties;
 
 use super::DIRECTORY_KEY;
 
-/// Variables with the directory of Ozone's logs; the first that is set counts.
+/// The environment variables that name Ozone's log directory, in order of precedence.
 const LOG_DIRECTORIES: [&str; 2] = ["OZONE_LOG_DIR", "HADOOP_LOG_DIR"];
-/// Where the Java distribution is; without a word about logs, they are in `logs` there.
+/// The variable that names the Java distribution, whose `logs` subdirectory is the default log
+/// directory.
 const HOME: &str = "OZONE_HOME";
 /// The shell script in the configuration directory that sets variables for Java daemons.
 const ENVIRONMENT: &str = "ozone-env.sh";
@@ -26,7 +27,7 @@ const ENVIRONMENT: &str = "ozone-env.sh";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Destination {
     pub path: PathBuf,
-    /// Somebody asked for it by a setting of ours: it must work.
+    /// Whether `ozonide.audit.dir` configured the path, which makes a failure to open it fatal.
     pub is_required: bool,
 }
 
@@ -106,7 +107,8 @@ fn expanded(text: &str, value_of: impl Fn(&str) -> Option<String>) -> Option<Str
     Some(result)
 }
 
-/// What the file for log4j says, or would say if Ozone's own were there.
+/// Returns the audit file that the log4j properties configure, or Ozone's default. Returns `None`
+/// if the logger is off.
 fn path_of(
     log4j: &BTreeMap<String, String>,
     kind: &str,
@@ -136,7 +138,7 @@ fn path_of(
     let known = expanded(text, |name| match name {
         "sys:hadoop.log.dir" => Some(directory.to_owned()),
         "hostName" => Some(host.to_owned()),
-        // Further look-ups of log4j are not known here.
+        // Of the other log4j lookups, only `env:` is supported.
         _ => name.strip_prefix("env:").map(|name| variable(name).unwrap_or_default()),
     });
     Some(known.map_or_else(usual, PathBuf::from))

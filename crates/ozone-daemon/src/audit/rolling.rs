@@ -1,5 +1,5 @@
-//! A log file that does not grow for ever: each day, and whenever it is large, it is put aside and
-//! compressed; after a month it goes. Names and limits are those of Ozone's `log4j2` settings.
+//! A log file that is rotated and compressed daily and at a size limit. Rotated files are deleted
+//! after 30 days. Names and limits follow Ozone's `log4j2` settings.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
@@ -11,9 +11,9 @@ use chrono::{DateTime, Local, NaiveDate};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-/// A larger file is put aside.
+/// The size at which the log file is rotated, in bytes.
 const FILE_BYTES_MAX: u64 = 64 << 20;
-/// Older files are removed.
+/// How long rotated log files are retained.
 const KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// The file that is written now.
@@ -29,7 +29,7 @@ fn day_of(time: SystemTime) -> NaiveDate {
 }
 
 impl RollingFile {
-    /// Goes on in the file at `path`, which is made if it is not there.
+    /// Opens the file at `path` for appending, creating it if needed.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().create(true).append(true).open(path)?;
         let found = file.metadata()?;
@@ -37,7 +37,7 @@ impl RollingFile {
         Ok(Self { path: path.to_owned(), file: BufWriter::new(file), bytes: found.len(), day })
     }
 
-    /// Adds a line of this time.
+    /// Appends a line logged at `time`, rotating the file first if that is due.
     pub fn write(&mut self, time: SystemTime, line: &str) -> io::Result<()> {
         let day = day_of(time);
         if self.bytes > 0 && (day > self.day || self.bytes >= FILE_BYTES_MAX) {
@@ -56,13 +56,13 @@ impl RollingFile {
         self.file.write_all(line.as_bytes())
     }
 
-    /// Hands over what is buffered.
+    /// Writes buffered lines to the file.
     pub fn flush(&mut self) -> io::Result<()> {
         self.file.flush()
     }
 }
 
-/// `<name>-` in front of day and number.
+/// Returns the `<name>-` prefix of rotated files.
 fn prefix(path: &Path) -> String {
     format!("{}-", path.file_stem().unwrap_or_default().to_string_lossy())
 }

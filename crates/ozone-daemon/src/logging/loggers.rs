@@ -1,8 +1,8 @@
-//! Java's loggers and levels in terms of ours: operators know `org.apache.hadoop.ozone.om`.
+//! Maps Java logger names and levels, which operators know, to `tracing` targets and levels.
 
 use tracing_subscriber::filter::LevelFilter;
 
-/// Our targets, and the Java package whose work each does.
+/// Pairs each `tracing` target with the equivalent Java package.
 const PACKAGES: [(&str, &str); 19] = [
     ("om", "org.apache.hadoop.ozone.om"),
     ("om_core", "org.apache.hadoop.ozone.om.request"),
@@ -25,7 +25,7 @@ const PACKAGES: [(&str, &str); 19] = [
     ("ratis", "org.apache.ratis.grpc"),
 ];
 
-/// What the root logger is called.
+/// The names that select the root logger.
 const ROOTS: [&str; 2] = ["root", "org.apache"];
 
 /// The targets behind a logger: those of all packages in it, else of the nearest package around it. The

@@ -23,12 +23,12 @@ const FORMAT_VARIABLE: &str = "OZONE_LOG_FORMAT";
 
 static LEVELS: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
-/// How the log begins.
+/// The initial log level and format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Options<'a> {
-    /// Level of the command line; wins over the environment.
+    /// The level from the command line, which overrides the environment.
     pub level: Option<&'a str>,
-    /// Level when nobody names one.
+    /// The level used if neither the command line nor the environment sets one.
     pub default: &'a str,
     /// JSON instead of text; else by `OZONE_LOG_FORMAT`.
     pub json: bool,
@@ -40,7 +40,8 @@ pub fn init(default: &str) {
     init_with(Options { default, ..Options::default() });
 }
 
-/// As [`init`]. What is no level is told, and the default used.
+/// Sets up logging like [`init`], with more options. An invalid level is reported and replaced by
+/// the default.
 pub fn init_with(options: Options<'_>) {
     let variable = |name: &&str| std::env::var(name).ok().filter(|text| !text.is_empty());
     let wanted =
@@ -77,7 +78,7 @@ pub fn init_with(options: Options<'_>) {
 fn parse(text: &str) -> Result<Targets, String> {
     if let Some(level) = loggers::level(text) {
         let all = Targets::new().with_default(level);
-        // It tells each step of each ticket.
+        // The `krb5` library logs every step of every ticket at INFO.
         return Ok(match level {
             LevelFilter::INFO => all.with_target("krb5", LevelFilter::WARN),
             _ => all,
@@ -127,7 +128,7 @@ fn within(target: &str, name: &str) -> bool {
     target.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
-/// Says once which written keys nothing reads.
+/// Logs a warning for each configured key that is unknown.
 pub fn report_unknown_keys(conf: &Configuration) {
     for unknown in conf.unknown_keys() {
         tracing::warn!("{unknown}");
