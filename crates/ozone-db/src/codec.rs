@@ -10,11 +10,11 @@ use thiserror::Error;
 #[error("{0}")]
 pub struct CodecError(pub String);
 
-/// Both ways of one type.
+/// The functions that encode and decode one key or value type.
 pub struct Codec<T> {
-    /// To bytes; borrowed where the value already is its bytes.
+    /// Encodes a value, borrowing its bytes where possible.
     pub encode: for<'a> fn(&'a T) -> Cow<'a, [u8]>,
-    /// From bytes.
+    /// Decodes a value from its stored bytes.
     pub decode: fn(&[u8]) -> Result<T, CodecError>,
 }
 

@@ -1,13 +1,14 @@
-//! Sums over the changes of tables, so that copies which one log keeps alike can be compared without reading them.
+//! Running checksums of table changes, which detect divergence between the members of a Raft group
+//! without scanning their databases.
 //!
 //! ```text
-//!  changes of an entry ─► sum of each table ─► a point every SPACING entries ─► differences between the points of
-//!                                                                             two copies: equal, or named
+//!  changes of an entry ─► sum of each table ─► a point every SPACING entries ─► compared between members
 //! ```
-//! What a change adds depends on its table, key, value and place in the log. Two copies that made the same changes
-//! between two points have the same difference there, wherever each began to count; a copy that was made by a
-//! program without sums begins anew. Another version may make other rows of an entry: only copies of the same program
-//! are compared, and each begins anew when its program changes.
+//! Each change adds a hash of its key, value and log index to its table's sum. Members that made
+//! identical changes between two points show the same increase, wherever each started counting. A
+//! database written without checksums starts over. Another release may write different rows for an
+//! entry, so only members with the same executable are compared, and the sums restart when it
+//! changes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read};
@@ -18,20 +19,21 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 use crate::Edit;
 
-/// Entries between two points.
+/// The number of log entries between two recorded points.
 const SPACING: u64 = 4_096;
-/// Points that are kept: under load, several times what the copies write between two comparisons.
+/// The most points retained. Under load they span several comparison intervals.
 const POINTS_MAX: usize = 48;
-/// Sums are numbers that every reader of JSON can hold.
+/// Limits sums to 53 bits, which every JSON parser represents exactly.
 const SUM_MASK: u64 = (1 << 53) - 1;
 
-/// What tells the program of this process from others; 0 until [`identify`] was called.
+/// The hash of this process's executable, set by [`identify`].
 static PROGRAM: OnceLock<u64> = OnceLock::new();
 
-/// Tells this process which program it is, by its file. To be called before any copy is opened.
+/// Hashes the executable, so that only digests from identical builds are compared. Call it before
+/// opening any database.
 ///
 /// # Errors
-/// It cannot be read.
+/// The executable cannot be read.
 pub fn identify(mut program: impl Read) -> io::Result<()> {
     if PROGRAM.get().is_some() {
         return Ok(());
@@ -51,58 +53,58 @@ fn program() -> u64 {
     PROGRAM.get().copied().unwrap_or(0)
 }
 
-/// The sums at one place in the log.
+/// The per-table checksums at one Raft log index.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Point {
-    /// Up to which entry.
+    /// The index of the last log entry included.
     pub index: u64,
-    /// For each table that changed.
+    /// The checksum of each table that has changed.
     pub sums: BTreeMap<String, u64>,
 }
 
-/// Running sums, and those at earlier places.
+/// A database's running per-table checksums, and their values at earlier log indexes.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Digests {
-    /// Which program counted.
+    /// The hash of the executable that computed the checksums.
     program: u64,
-    /// Where counting began.
+    /// The log index at which checksumming started.
     first: Point,
     points: VecDeque<Point>,
     now: Point,
 }
 
-/// Where two copies began to differ.
+/// The log range and tables in which two members' databases diverged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Difference {
-    /// Both made the same changes up to this entry, as far as they can tell.
+    /// The last compared log index at which the checksums matched.
     pub after: u64,
-    /// Not up to this one.
+    /// The first compared log index at which the checksums differ.
     pub up_to: u64,
-    /// In these tables.
+    /// The tables whose checksums differ.
     pub tables: Vec<String>,
 }
 
 impl Digests {
-    /// Counts from the entry after `index` on.
+    /// Creates empty checksums that cover the entries after `index`.
     pub fn starting_after(index: u64) -> Self {
         let first = Point { index, sums: BTreeMap::new() };
         Self { program: program(), now: first.clone(), first, points: VecDeque::new() }
     }
 
-    /// What [`Self::to_text`] wrote, if this program did, and the tables stand at `index` as they did then: who
-    /// changed them since did not count.
+    /// Restores checksums saved by [`Self::to_text`]. Starts over unless this executable saved them
+    /// at `index`, since later changes would be missing from the sums.
     pub fn restore(text: Option<&[u8]>, index: u64) -> Self {
         let stored = text.and_then(|text| serde_json::from_slice::<Self>(text).ok());
         let goes_on = |it: &Self| it.now.index == index && it.program == program();
         stored.filter(goes_on).unwrap_or_else(|| Self::starting_after(index))
     }
 
-    /// For a row of the tables, or another copy.
+    /// Serializes the checksums as JSON, for storage or for another member.
     pub fn to_text(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// Goes on to the entry at `index`, whose changes are added next.
+    /// Advances to the log entry at `index`, whose changes are added next.
     pub fn begin(&mut self, index: u64) {
         let passed = index.saturating_sub(1) / SPACING * SPACING;
         let last = self.points.back().map_or(self.first.index, |point| point.index);
@@ -115,7 +117,7 @@ impl Digests {
         self.now.index = self.now.index.max(index);
     }
 
-    /// Adds a change; without a value, the row goes.
+    /// Adds a row change to its table's checksum. A `value` of `None` is a deletion.
     pub fn add(&mut self, table: &str, key: &[u8], value: Option<&[u8]>) {
         let named = xxh3_64_with_seed(key, self.now.index);
         let change = match value {
@@ -145,11 +147,11 @@ impl Digests {
         all.map(|point| (point.index, point)).collect()
     }
 
-    /// Compares what both changed between the places that both know. `Ok(false)`: there are no two such places, or
-    /// they are copies of different programs.
+    /// Compares the changes between the log indexes that both members recorded. Returns `Ok(false)`
+    /// if they share fewer than two indexes or run different executables.
     ///
     /// # Errors
-    /// Where they began to differ.
+    /// The first range in which the members differ.
     pub fn compare(&self, other: &Self) -> Result<bool, Difference> {
         if self.program != other.program {
             return Ok(false);
@@ -180,8 +182,8 @@ impl Digests {
     }
 }
 
-/// Which of the `others` the copy `own` differs from, and whether a majority of all `members` agrees on something
-/// else than it: then it is the one that is wrong.
+/// Compares `own` with each of `others`. It has diverged if a majority of all `members` agree with
+/// each other and differ from it.
 pub fn evaluate(own: &Digests, others: &[Digests], members: usize) -> Judgement {
     let differing: Vec<(usize, Difference)> = (0..others.len())
         .filter_map(|other| Some((other, own.compare(&others[other]).err()?)))
@@ -194,12 +196,12 @@ pub fn evaluate(own: &Digests, others: &[Digests], members: usize) -> Judgement 
     Judgement { differing, diverged }
 }
 
-/// How one copy compares with others.
+/// The result of comparing one member's checksums with those of its peers.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Judgement {
-    /// Positions of the others that it differs from.
+    /// The position of each peer that differs, and the difference.
     pub differing: Vec<(usize, Difference)>,
-    /// A majority agrees with each other, and not with it.
+    /// Whether a majority of members agree with each other but not with this member.
     pub diverged: bool,
 }
 

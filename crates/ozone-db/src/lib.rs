@@ -23,80 +23,81 @@ pub use codec::{Codec, CodecError};
 pub use memory::MemoryStore;
 pub use table::TableDef;
 
-/// Why the store did not do what was asked.
+/// The error of a database operation.
 #[derive(Clone, Debug, Error)]
 pub enum DbError {
-    /// A row is not what its table holds.
+    /// A stored key or value failed to decode.
     #[error("table {table}, key {key}: {source}")]
     Codec {
-        /// The table.
+        /// The name of the row's table.
         table: &'static str,
-        /// The key, printable.
+        /// The row's key, with non-printable bytes escaped.
         key: String,
-        /// What is wrong.
+        /// The decoding error.
         source: CodecError,
     },
     /// The table is not part of this database.
     #[error("no table {0} in this database")]
     NoTable(String),
-    /// The engine failed; the data may be damaged or the disk full.
+    /// The storage engine failed, for example because of corruption or a full disk.
     #[error("database {path}: {message}")]
     Engine {
-        /// Where the database lives.
+        /// The path of the database.
         path: String,
-        /// The engine's words.
+        /// The storage engine's error message.
         message: String,
     },
 }
 
 impl DbError {
-    /// Whether trying again cannot help: what is stored is damaged, or this program does not know it.
+    /// Returns whether a retry cannot help, because the data is corrupt or the table is unknown.
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Codec { .. } | Self::NoTable(_) => true,
-            // RocksDB says first of what kind an error is.
+            // RocksDB error messages start with the error kind.
             Self::Engine { message, .. } => message.starts_with("Corruption"),
         }
     }
 }
 
-/// How far a write must have come when the call returns.
+/// The durability that a write must reach before the call returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Durability {
-    /// In the write-ahead log, on disk.
+    /// Synced to the write-ahead log on disk.
     Synced,
-    /// In the write-ahead log; survives the process, not the machine.
+    /// Written to the write-ahead log without a sync. It survives a process crash, but not a power
+    /// cut.
     Logged,
-    /// In memory; survives nothing until [`Store::flush`]. For what a Raft log can replay.
+    /// Held only in memory until [`Store::flush`]. Suitable for writes that a Raft log can replay.
     Memory,
 }
 
-/// One edit.
+/// One change in a write [`Batch`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Edit {
-    /// Inserts or replaces.
+    /// Inserts or replaces a row.
     Put {
-        /// Table.
+        /// The table to write to.
         table: &'static str,
-        /// Key.
+        /// The row's encoded key.
         key: Bytes,
-        /// Value.
+        /// The row's encoded value.
         value: Bytes,
     },
-    /// Removes, if there.
+    /// Deletes a row, if it exists.
     Delete {
-        /// Table.
+        /// The table to delete from.
         table: &'static str,
-        /// Key.
+        /// The encoded key of the row to delete.
         key: Bytes,
     },
     /// Removes every key in `from..to`.
     DeleteRange {
-        /// Table.
+        /// The table to delete from.
         table: &'static str,
-        /// First key.
+        /// The inclusive start of the deleted key range.
         from: Bytes,
-        /// First key after.
+        /// The exclusive end of the deleted key range.
         to: Bytes,
     },
 }
@@ -104,7 +105,7 @@ pub enum Edit {
 /// Edits that become visible and durable together.
 #[derive(Clone, Default, Debug)]
 pub struct Batch {
-    /// In order: a later edit of a key wins.
+    /// The edits in application order, so the last edit of a key wins.
     pub edits: Vec<Edit>,
 }
 
@@ -143,22 +144,22 @@ impl Batch {
 /// A range of keys, in ascending order.
 #[derive(Clone, Debug)]
 pub struct Range<'a> {
-    /// Where to begin.
+    /// The lower bound of the keys.
     pub from: Bound<&'a [u8]>,
-    /// Where to end.
+    /// The upper bound of the keys.
     pub to: Bound<&'a [u8]>,
 }
 
 impl<'a> Range<'a> {
-    /// Everything.
+    /// The range of all keys.
     pub const ALL: Range<'static> = Range { from: Bound::Unbounded, to: Bound::Unbounded };
 
-    /// From `key` on, inclusive.
+    /// Returns the range of keys at or after `key`.
     pub fn from(key: &'a [u8]) -> Self {
         Self { from: Bound::Included(key), to: Bound::Unbounded }
     }
 
-    /// After `key`.
+    /// Returns the range of keys strictly after `key`.
     pub fn after(key: &'a [u8]) -> Self {
         Self { from: Bound::Excluded(key), to: Bound::Unbounded }
     }
@@ -176,15 +177,15 @@ pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     None
 }
 
-/// Gets one row after another, borrowed: `visit(key, value)`.
+/// A scan callback that receives each row's key and value, and can stop the scan.
 pub type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
-/// What was written to a store after some moment, as the engine's own log has it.
+/// The write batches after a sequence number, read from the engine's write-ahead log.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Updates {
     /// Write batches in the engine's encoding, in order.
     pub batches: Vec<Bytes>,
-    /// Sequence number of the last of them; `None` without any.
+    /// The sequence number of the last returned batch; `None` if there is none.
     pub last: Option<u64>,
     /// Sequence number of the newest write to the store.
     pub latest: u64,
@@ -193,14 +194,14 @@ pub struct Updates {
 /// Why there are no [`Updates`].
 #[derive(thiserror::Error, Debug)]
 pub enum UpdatesError {
-    /// The log does not reach back so far: take a whole copy instead. `first` is where it begins.
+    /// The write-ahead log no longer reaches back far enough. Download a checkpoint instead.
     #[error(
         "the write-ahead log no longer contains sequence number {wanted}; download a checkpoint of the database"
     )]
     TooOld {
         /// The sequence number that was asked for.
         wanted: u64,
-        /// The first one that the log has.
+        /// The oldest sequence number in the write-ahead log, if known.
         first: Option<u64>,
     },
     /// The engine failed, or nothing was written yet under that number.
@@ -216,8 +217,8 @@ pub trait Store: Send + Sync + 'static {
     /// Unknown table, or the engine failed.
     fn get(&self, table: &'static str, key: &[u8]) -> Result<Option<Bytes>, DbError>;
 
-    /// Shows the rows of a range in ascending order until the visitor breaks. The view is of one
-    /// moment: writes that come later are not seen.
+    /// Passes the rows of a range to `visitor` in ascending order until it breaks. The scan sees a
+    /// snapshot, so later writes are invisible.
     ///
     /// # Errors
     /// Unknown table, or the engine failed.
@@ -275,10 +276,10 @@ pub trait Store: Send + Sync + 'static {
         Err(not_by_file(file))
     }
 
-    /// Takes in the rows of a file that [`Self::export_rows`] wrote.
+    /// Imports the rows of a file that [`Self::export_rows`] wrote.
     ///
     /// # Errors
-    /// It is no such file, or the engine failed.
+    /// The file is invalid, or the engine failed.
     fn import_rows(&self, table: &'static str, file: &Path) -> Result<(), DbError> {
         let _ = table;
         Err(not_by_file(file))
@@ -299,8 +300,8 @@ pub trait Store: Send + Sync + 'static {
         Err(UpdatesError::TooOld { wanted: sequence, first: None })
     }
 
-    /// What the engine tells about itself, of the whole and by table (`<table>_live_sst_files_size`);
-    /// for metrics. May take a moment.
+    /// Returns the engine's metrics, in total and per table (`<table>_live_sst_files_size`). The
+    /// call may be slow.
     fn gauges(&self) -> Vec<(String, u64)> {
         Vec::new()
     }

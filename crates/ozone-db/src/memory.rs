@@ -1,4 +1,4 @@
-//! An engine in memory, for tests of everything above.
+//! An in-memory storage engine for tests.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
@@ -77,7 +77,7 @@ impl Store for MemoryStore {
         })
     }
 
-    /// Lengths before keys and values: for other stores in memory.
+    /// Writes length-prefixed keys and values, which only another `MemoryStore` can import.
     fn export_rows(
         &self,
         table: &'static str,
@@ -123,7 +123,7 @@ fn of_file(file: &Path, message: &str) -> DbError {
     DbError::Engine { path: file.display().to_string(), message: message.to_owned() }
 }
 
-/// `BTreeMap::range` panics on these.
+/// Returns whether the bounds exclude every key. `BTreeMap::range` can panic on such bounds.
 fn is_empty(range: &Range<'_>) -> bool {
     match (range.from, range.to) {
         (Bound::Included(from), Bound::Included(to)) => from > to,

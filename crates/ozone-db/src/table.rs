@@ -1,4 +1,4 @@
-//! A table with its types.
+//! Typed access to a table through its key and value codecs.
 
 use std::ops::ControlFlow;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{Batch, Codec, CodecError, DbError, Range, Store};
 
-/// Name, key and value of a table.
+/// The name of a table and the codecs of its keys and values.
 pub struct TableDef<K, V> {
     /// The RocksDB column family.
     pub name: &'static str,
@@ -17,7 +17,7 @@ pub struct TableDef<K, V> {
 }
 
 impl<K, V> TableDef<K, V> {
-    /// A table.
+    /// Defines a table from its column family name and codecs.
     pub const fn new(name: &'static str, key: Codec<K>, value: Codec<V>) -> Self {
         Self { name, key, value }
     }
@@ -40,7 +40,7 @@ impl<K, V> TableDef<K, V> {
         batch.put(self.name, key, Bytes::from((self.value.encode)(value).into_owned()));
     }
 
-    /// Removes a row in a batch.
+    /// Adds the deletion of a row to a batch.
     pub fn delete(&self, batch: &mut Batch, key: &K) {
         batch.delete(self.name, Bytes::from((self.key.encode)(key).into_owned()));
     }
