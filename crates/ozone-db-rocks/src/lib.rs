@@ -1,10 +1,10 @@
-//! The RocksDB engine behind `ozone-db`, readable by RocksDB 7.7.3 of the Java side.
+//! The RocksDB engine behind `ozone-db`, whose files Java Ozone's RocksDB 7.7.3 can read.
 //!
-//! The only crate that links RocksDB. Invariant: every column family is opened with table format
-//! version 5; one open with the defaults of RocksDB 11 would write files that the Java daemons and
-//! tools cannot read (`docs/adr/2026-11-21-rocksdb-table-format.md`).
+//! This is the only crate that links RocksDB. Invariant: every column family is opened with table
+//! format version 5. A single open with the defaults of RocksDB 11 would write files that the Java
+//! daemons and tools cannot read (`docs/adr/2026-11-21-rocksdb-table-format.md`).
 //!
-//! A database that refuses writes after an I/O error is opened anew here: see `recovery.rs`.
+//! A database that rejects writes after an I/O error is reopened: see `recovery.rs`.
 
 mod compaction;
 mod recovery;
@@ -31,19 +31,21 @@ const TABLE_FORMAT_VERSION: i32 = 5;
 /// Bits per key of the bloom filters, as Ozone's.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 
-/// Size of the bloom filter of writes in memory, beside theirs: about as many bits for each key.
+/// The size of a memtable's bloom filter relative to the memtable. It gives about as many bits per
+/// key as the SST filters.
 const MEMORY_BLOOM_RATIO: f64 = 0.01;
 
-/// What flushes and compactions wrote is sent to the disk in pieces of so many bytes, as in Ozone: a
-/// sync of a whole file at once holds up those of the Raft log.
+/// Flush and compaction output is written back every this many bytes, as in Java Ozone. Syncing a
+/// whole file at once would delay Raft log syncs.
 const BYTES_PER_SYNC: u64 = 1 << 20;
-/// Read at once where files are read from begin to end.
+/// The readahead for checksum verification, in bytes.
 const VERIFY_READAHEAD_BYTES: usize = 2 << 20;
-/// Removed rows that a scan steps over in memory before what is in memory goes to disk...
+/// A memtable is flushed once a scan skips this many deleted rows in it.
 const MARKS_PER_SCAN_MAX: u32 = 10_000;
-/// ...and of so many rows in a file, one beside the other...
+/// The number of consecutive SST entries over which tombstones are counted.
 const MARKS_WINDOW: usize = 4_096;
-/// ...this many that are marks of removed ones have it compacted soon: whoever lists goes over them.
+/// The number of tombstones per window that marks an SST file for compaction, since they slow down
+/// listings.
 const MARKS_PER_WINDOW_MAX: usize = 2_048;
 
 /// Properties of RocksDB that are shown as metrics, of each table and in sum (`RocksDBStoreMetrics`).
@@ -69,17 +71,18 @@ const GAUGES: [&str; 14] = [
 pub struct RocksSettings {
     /// Memory for blocks read from disk, in bytes, shared by all tables.
     pub block_cache_bytes: usize,
-    /// Memory of one table's writes before they go to disk, in bytes.
+    /// The memtable size of each table, in bytes.
     pub write_buffer_bytes: usize,
     /// Flush all tables together, so that writes without a log stay consistent with each other.
     pub atomic_flush: bool,
     /// Open files kept at most; -1 keeps all.
     pub open_files_max: i32,
-    /// Table and key of a row that says how far the writes have come, where a Raft log can replay what
-    /// comes behind. One writer puts it into his batches. A database that lost such a batch by an error of
-    /// its disk takes no further ones, or the gap would stay.
+    /// The table and key of the row in which a single writer records its Raft log position with
+    /// each batch. If a disk error loses such a batch, the database rejects further writes, which
+    /// would make the gap permanent.
     pub progress: Option<(&'static str, &'static [u8])>,
-    /// Tables that are asked for each row before it is made: their writes in memory get a bloom filter, too.
+    /// The tables whose lookups usually miss, because each key is checked before its insertion.
+    /// Their memtables get a bloom filter.
     pub often_absent: &'static [&'static str],
     /// Whether files are compacted in the background.
     pub compacts: bool,
@@ -109,11 +112,11 @@ pub struct RocksStore {
 }
 
 impl RocksStore {
-    /// Opens `path`, creating it and any of `tables` that are missing. Tables on disk that are not
-    /// named are kept and left alone.
+    /// Opens `path`, creating it and any missing `tables`. Other existing tables are left
+    /// unchanged.
     ///
     /// # Errors
-    /// The directory cannot be made, is locked by another process, or is damaged.
+    /// The directory cannot be created, is locked by another process, or is corrupt.
     pub fn open(
         path: &Path,
         tables: &[&'static str],
@@ -128,11 +131,11 @@ impl RocksStore {
         Ok(Self::new(Opened::new(db), path, tables, settings, statistics))
     }
 
-    /// Opens `path` for reading and changes nothing there, not even after a crash. Of `tables`, those that
-    /// are missing count as empty.
+    /// Opens `path` read-only and changes nothing there, even after a crash. Missing `tables` read
+    /// as empty.
     ///
     /// # Errors
-    /// There is no database, or it is damaged.
+    /// The database is missing or corrupt.
     pub fn open_read_only(
         path: &Path,
         tables: &[&'static str],
@@ -168,15 +171,15 @@ impl RocksStore {
         }
     }
 
-    /// Where the database lives.
+    /// Returns the database's directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Reads all files, and holds them against the checksums of their blocks.
+    /// Reads all files of the database and verifies their block checksums.
     ///
     /// # Errors
-    /// One is damaged, or cannot be read.
+    /// A file is corrupt or unreadable.
     pub fn verify(&self) -> Result<(), DbError> {
         let mut read = ReadOptions::default();
         read.fill_cache(false);
@@ -184,7 +187,7 @@ impl RocksStore {
         self.look(|db| db.verify_checksum_opt(&read).map_err(|e| self.error(&e)))
     }
 
-    /// A table to read from; `None` where a database that is only read lacks it.
+    /// Returns a table's column family for reading, or `None` if a read-only database lacks it.
     fn known<'a>(
         &self,
         db: &'a DB,
@@ -197,7 +200,7 @@ impl RocksStore {
         }
     }
 
-    /// The oldest number that the log still has.
+    /// Returns the oldest sequence number in the write-ahead log.
     fn first_logged(&self, db: &DB) -> Result<Option<u64>, DbError> {
         let mut log = db.get_updates_since(0).map_err(|e| self.error(&e))?;
         let first = log.next().transpose().map_err(|e| self.error(&e))?;
@@ -268,7 +271,7 @@ impl Store for RocksStore {
             self.opened.note_unlogged();
         }
         self.note_tried(&batch);
-        // Every edit says what shall be there, not what changes: the same batch may be written twice.
+        // Edits are idempotent, so the batch can safely be retried.
         self.insist(|db| {
             let mut writes = WriteBatch::default();
             for edit in &batch.edits {
@@ -364,8 +367,8 @@ impl Store for RocksStore {
             let mut bytes = 0;
             for batch in log {
                 let (number, batch) = batch.map_err(|e| self.error(&e))?;
-                // The iterator passes over older batches silently: is this the next one, or was there
-                // another before it?
+                // The iterator silently skips batches that are no longer in the log, so check for a
+                // gap before the first one.
                 if updates.last.is_none() && number > sequence + 1 {
                     let first = self.first_logged(db)?;
                     if first.is_none_or(|first| first > sequence + 1) {
@@ -450,7 +453,7 @@ pub fn write_rows(
     match (failed, writer) {
         (Some(error), _) => Err(of_file(error)),
         (None, Some(mut writer)) => writer.finish().map_err(of_file),
-        // The engine has no file without rows.
+        // RocksDB cannot write an SST file without rows, so create an empty file.
         (None, None) => {
             std::fs::File::create(file).map(drop).map_err(|e| error(file, e.to_string()))
         }
@@ -499,7 +502,7 @@ fn families(
     names.into_iter().map(describe).collect()
 }
 
-/// A table to write to.
+/// Returns a table's column family for writing, or an error if it is missing.
 fn known<'a>(db: &'a DB, name: &'static str) -> Result<&'a ColumnFamily, DbError> {
     db.cf_handle(name).ok_or_else(|| DbError::NoTable(name.to_owned()))
 }
@@ -522,8 +525,8 @@ fn table_options(settings: &RocksSettings) -> BlockBasedOptions {
     table.set_format_version(TABLE_FORMAT_VERSION);
     table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
     table.set_block_cache(&Cache::new_lru_cache(settings.block_cache_bytes));
-    // Where rows are and which keys exist is read in pieces, as rows are: kept whole, a billion keys would take
-    // 3 GB of memory.
+    // Partition indexes and filters and load them through the block cache. Unpartitioned, they
+    // would take 3 GB of memory per billion keys.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_cache_index_and_filter_blocks(true);

@@ -1,14 +1,15 @@
-//! What follows an I/O error.
+//! Reopens a database after an I/O error.
 //!
-//! After most of them (`db/error_handler.cc`: all but a full disk, which it watches itself) RocksDB refuses
-//! every write until it is opened anew, however well the disk is by then. So whoever writes after such an
-//! error first looks whether the disk takes bytes again, and opens the database anew if it does: a passing
-//! fault costs one reopening, a lasting one is reported to each writer at once, and reads go on.
+//! After most I/O errors RocksDB rejects every write until it is reopened, even if the disk has
+//! recovered. The exception is a full disk, which it monitors itself (`db/error_handler.cc`). A
+//! writer that hits such an error therefore probes the disk and, if it is writable, reopens the
+//! database. A transient fault costs one reopen, a permanent one fails each write immediately, and
+//! reads continue.
 //!
-//! What was written is in the log of the database, which is read back. Rows that were written without a log
-//! would be gone; with such rows the database stays as it is, and who can replay them must start anew. So
-//! must he where the disk gave up a part of that log, which it may do after it has taken it: the row of
-//! [`crate::RocksSettings::progress`] is then an older one, or the database's sequence number is.
+//! Reopening replays the write-ahead log. It would lose unflushed writes that bypassed that log, so
+//! such a database is not reopened, and its owner must restart and replay them. A restart is also
+//! needed if the disk lost acknowledged log data, which shows as an outdated
+//! [`crate::RocksSettings::progress`] row or sequence number.
 
 use std::fs::File;
 use std::io::Write;
@@ -23,21 +24,22 @@ use rust_rocksdb::DB;
 
 use crate::{RocksStore, error, known, open};
 
-/// Reopening waits so long for readers to end.
+/// How long a reopen waits for readers to finish.
 const READERS_WAIT_MAX: Duration = Duration::from_secs(2);
-/// A disk that refused is not tried again sooner.
+/// The minimum interval between attempts to reopen the database.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// RocksDB goes on by itself so long after the disk has room again.
+/// How long RocksDB is left to recover from a full disk by itself before the database is reopened.
 const OWN_RECOVERY_MAX: Duration = Duration::from_secs(20);
-/// What a disk must take before the database is opened anew.
+/// The size of the test write that must succeed before a reopen, in bytes.
 const PROBE_BYTES: usize = 1 << 20;
 
-/// The database, which may be closed and opened below its users.
+/// A database handle that can be closed and reopened transparently to its users.
 pub(crate) struct Opened {
     state: RwLock<State>,
     is_read_only: bool,
     trouble: Mutex<Trouble>,
-    /// Writes that the database's log does not have, and how many of them its files have.
+    /// The number of writes that bypassed the write-ahead log. `unlogged_flushed` counts those
+    /// already flushed.
     unlogged: AtomicU64,
     unlogged_flushed: AtomicU64,
     progress: Mutex<Progress>,
@@ -48,16 +50,16 @@ pub(crate) struct Opened {
 /// The row of [`crate::RocksSettings::progress`].
 #[derive(Clone, Default)]
 struct Progress {
-    /// As the write that is under way has it: one that fails may have reached the disk all the same.
+    /// The value in the latest attempted write, which may have reached the disk even if it failed.
     tried: Option<Bytes>,
-    /// As the last write that succeeded had it.
+    /// The value in the last successful write.
     written: Option<Bytes>,
 }
 
 struct State {
-    /// `None` after it could not be opened again.
+    /// The open database; `None` after a failed reopen.
     db: Option<DB>,
-    /// How often it was opened again.
+    /// The number of times that the database was reopened.
     times: u64,
     /// Writes were lost: no further ones may follow.
     has_gap: bool,
@@ -94,22 +96,22 @@ impl Opened {
         self.is_read_only
     }
 
-    /// A write that only memory has is about to happen.
+    /// Counts an upcoming write that bypasses the write-ahead log.
     pub fn note_unlogged(&self) {
         self.unlogged.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// How many of them there were so far, for [`Self::note_flushed`].
+    /// Returns the number of writes that bypassed the write-ahead log, for [`Self::note_flushed`].
     pub fn unlogged(&self) -> u64 {
         self.unlogged.load(Ordering::Acquire)
     }
 
-    /// A write succeeded.
+    /// Records the sequence number after a successful write.
     pub fn note_sequence(&self, sequence: u64) {
         self.sequence.fetch_max(sequence, Ordering::AcqRel);
     }
 
-    /// Files have the first `count` of them.
+    /// Records that the first `count` unlogged writes are flushed to SST files.
     pub fn note_flushed(&self, count: u64) {
         self.unlogged_flushed.fetch_max(count, Ordering::AcqRel);
     }
@@ -143,7 +145,8 @@ impl RocksStore {
         }
     }
 
-    /// Writes; after an I/O error once more on the database opened anew, if the disk is well again.
+    /// Runs `write`. After an I/O error, reopens the database if the disk has recovered, and
+    /// retries once.
     pub(crate) fn insist<T>(
         &self,
         write: impl Fn(&DB) -> Result<T, DbError>,
@@ -172,7 +175,7 @@ impl RocksStore {
         written
     }
 
-    /// Opens the database anew unless somebody did since it had been opened `times` times.
+    /// Reopens the database, unless another thread has done so since the reopen count was `times`.
     fn reopen(&self, times: u64, reason: &DbError) -> Result<(), DbError> {
         if self.opened.is_read_only {
             return Err(reason.clone());
@@ -215,7 +218,7 @@ impl RocksStore {
         if has_gap { Err(self.gap()) } else { Ok(()) }
     }
 
-    /// A batch is about to be written.
+    /// Records the progress row of a batch that is about to be written.
     pub(crate) fn note_tried(&self, batch: &Batch) {
         let Some((table, key)) = self.settings.progress else { return };
         let newest = batch.edits.iter().rev().find_map(|edit| match edit {
@@ -227,14 +230,14 @@ impl RocksStore {
         }
     }
 
-    /// The batch was written.
+    /// Marks the last attempted progress row as successfully written.
     pub(crate) fn note_written(&self) {
         let mut progress = self.opened.progress.lock();
         let Progress { tried, written } = &mut *progress;
         written.clone_from(tried);
     }
 
-    /// Whether a database that was opened anew has what was written last.
+    /// Returns whether a reopened database contains the last successful write.
     fn has_progress(&self, db: &DB) -> Result<bool, DbError> {
         if db.latest_sequence_number() < self.opened.sequence.load(Ordering::Acquire) {
             return Ok(false);
@@ -261,19 +264,19 @@ impl RocksStore {
     }
 }
 
-/// Whether the directory takes a file with some bytes.
+/// Tests that the directory is writable by writing, syncing and removing a file.
 fn probe(directory: &Path) -> std::io::Result<()> {
     let path = directory.join("write-probe.tmp");
     let written = File::create(&path).and_then(|mut file| {
         file.write_all(&vec![0; PROBE_BYTES])?;
         file.sync_all()
     });
-    // A name that RocksDB does not know; the next probe takes it again.
+    // A leftover file is harmless: RocksDB ignores the name, and the next probe overwrites it.
     let removed = std::fs::remove_file(&path);
     written.and(removed)
 }
 
-/// RocksDB says first of what kind an error is.
+/// Returns whether RocksDB reported an I/O error. Its messages start with the error kind.
 fn is_io_error(error: &DbError) -> bool {
     matches!(error, DbError::Engine { message, .. } if message.starts_with("IO error"))
 }

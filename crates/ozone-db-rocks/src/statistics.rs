@@ -38,7 +38,7 @@ pub(crate) struct Statistics {
     pub gets: SampledTimer,
     pub seeks: SampledTimer,
     pub nexts: Counter,
-    /// Of point lookups only, as in RocksDB.
+    /// The bytes read by point lookups. As in RocksDB, scans are not counted.
     pub bytes_read: Counter,
     pub keys_written: Counter,
     pub bytes_written: Counter,
