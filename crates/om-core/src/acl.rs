@@ -1,4 +1,5 @@
-//! ACLs of new objects. `rights` is a little-endian bit set, see [`ALL`] and [`READ_LIST`].
+//! Builds and edits the ACLs of volumes, buckets and keys. The field `rights` is a little-endian
+//! bit set, see [`ALL`] and [`READ_LIST`].
 
 use bytes::Bytes;
 use om_proto::ozone_acl_info::{OzoneAclScope, OzoneAclType};
@@ -8,22 +9,23 @@ use ozone_db::DbError;
 use crate::layout::{Bucket, Walk};
 use crate::namespace::Namespace;
 
-/// Every right.
+/// The bit set of the ACL right ALL.
 pub const ALL: &[u8] = &[0x80];
-/// `ozone.om.group.rights`.
+/// The bit set of READ and LIST, which a creator's primary group gets (`ozone.om.group.rights`).
 pub const READ_LIST: &[u8] = &[0x09];
 
-/// What prepare puts in front of the ACLs of a request: the caller's and his group's.
+/// The most ACL entries that prepare puts before those of a request: the caller's and its primary
+/// group's.
 const OWN_MAX: usize = 2;
-/// Rights of more bytes belong to no right (`OzoneAcl.fromProtobuf`).
+/// The longest valid bit set of rights, in bytes (`OzoneAcl.fromProtobuf`).
 const RIGHTS_BYTES_MAX: usize = 4;
 
-/// What a user gets on what he makes (`ozone.om.user.rights`).
+/// The ACL entry that a user gets on an object that they create (`ozone.om.user.rights`).
 pub fn of_user(user: &str) -> OzoneAclInfo {
     access(OzoneAclType::User, user, ALL)
 }
 
-/// What a user's primary group gets.
+/// The ACL entry that the creator's primary group gets on a new object.
 pub fn of_group(group: &str) -> OzoneAclInfo {
     access(OzoneAclType::Group, group, READ_LIST)
 }
@@ -37,9 +39,9 @@ fn access(kind: OzoneAclType, name: &str, rights: &'static [u8]) -> OzoneAclInfo
     }
 }
 
-/// ACLs of a new key: the user's own, those of the request (prepare put the group's first), and the
-/// default ones of its folder or bucket. Those of the request stand beside the user's own, even for
-/// the same grantee (`OMKeyRequest.getAclsForKey`).
+/// The ACLs of a new key: the creator's entry, those of the request (prepare put the group's
+/// first), and the default ACLs of the parent directory or bucket. Entries of the request are not
+/// merged with the creator's, even for the same grantee (`OMKeyRequest.getAclsForKey`).
 pub fn of_key(user: &str, args: &KeyArgs, parent: &[OzoneAclInfo]) -> Vec<OzoneAclInfo> {
     let mut acls = Vec::with_capacity(args.acls.len() + 1);
     acls.push(of_user(user));
@@ -50,7 +52,8 @@ pub fn of_key(user: &str, args: &KeyArgs, parent: &[OzoneAclInfo]) -> Vec<OzoneA
     acls
 }
 
-/// [`of_key`], where the longest prefix with default ACLs goes before the folder.
+/// The ACLs of a new key, as [`of_key`] builds them. If the longest matching prefix has default
+/// ACLs, the key inherits them instead of its parent directory's.
 ///
 /// # Errors
 /// The store failed.
@@ -69,8 +72,8 @@ pub fn of_key_in(
     })
 }
 
-/// ACLs of a new folder: default ones stay default ones, and come before those of the request
-/// (`OMKeyRequest.getAclsForDir`).
+/// The ACLs of a new directory. Inherited ACLs keep the DEFAULT scope and precede those of the
+/// request (`OMKeyRequest.getAclsForDir`).
 pub fn of_folder(user: &str, args: &KeyArgs, parent: &[OzoneAclInfo]) -> Vec<OzoneAclInfo> {
     let mut acls = Vec::with_capacity(args.acls.len() + 1);
     acls.push(of_user(user));
@@ -100,7 +103,7 @@ fn push_new(acls: &mut Vec<OzoneAclInfo>, acl: &OzoneAclInfo) {
     }
 }
 
-/// Adds one unless the same is there; rights of the same grantee are united.
+/// Adds an ACL entry, or merges its rights into the existing entry for the same grantee and scope.
 pub fn add(acls: &mut Vec<OzoneAclInfo>, acl: OzoneAclInfo) {
     let same = acls.iter_mut().find(|other| {
         other.r#type == acl.r#type && other.name == acl.name && other.acl_scope == acl.acl_scope
@@ -117,8 +120,8 @@ pub fn add(acls: &mut Vec<OzoneAclInfo>, acl: OzoneAclInfo) {
     }
 }
 
-/// The message of the `IllegalArgumentException` for an ACL whose grantee or rights cannot be
-/// (`OzoneAcl.validateNameAndType`): a Java Ozone Manager could not read a row with it.
+/// Returns the `IllegalArgumentException` message if the grantee or rights of an ACL are invalid
+/// (`OzoneAcl.validateNameAndType`). Java Ozone could not read a row with such an ACL.
 pub fn fault(acl: &OzoneAclInfo) -> Option<String> {
     let kind = acl.r#type();
     if acl.rights.len() > RIGHTS_BYTES_MAX {
@@ -136,8 +139,8 @@ pub fn fault(acl: &OzoneAclInfo) -> Option<String> {
     }
 }
 
-/// Spells an ACL as the Java Ozone Manager stores it: everybody has one name, and rights are one byte,
-/// or two where the second is not 0.
+/// Normalizes an ACL to the form that Java Ozone stores: WORLD and ANONYMOUS entries are named
+/// after their type, and rights take one byte, or two if the second is not 0.
 pub fn settle(acl: &mut OzoneAclInfo) {
     if matches!(acl.r#type(), OzoneAclType::World | OzoneAclType::Anonymous) {
         acl.name = acl.r#type().as_str_name().to_owned();
@@ -149,7 +152,7 @@ pub fn settle(acl: &mut OzoneAclInfo) {
     };
 }
 
-/// Takes rights away from a grantee; without any he leaves the list.
+/// Revokes rights from a grantee, and removes the grantee's entry if no rights remain.
 pub fn remove(acls: &mut Vec<OzoneAclInfo>, acl: &OzoneAclInfo) {
     acls.retain_mut(|other| {
         let same = other.r#type == acl.r#type
@@ -169,7 +172,7 @@ pub fn remove(acls: &mut Vec<OzoneAclInfo>, acl: &OzoneAclInfo) {
     });
 }
 
-/// Adds the DEFAULT ones of a parent in the scope that the child gets them in.
+/// Adds the DEFAULT ACLs of a parent to a child's ACLs, with the given scope.
 pub fn inherit(acls: &mut Vec<OzoneAclInfo>, parent: &[OzoneAclInfo], scope: OzoneAclScope) {
     for acl in parent.iter().filter(|acl| acl.acl_scope == i32::from(OzoneAclScope::Default)) {
         add(acls, OzoneAclInfo { acl_scope: scope.into(), ..acl.clone() });

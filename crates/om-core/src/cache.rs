@@ -1,14 +1,14 @@
-//! Rows that are applied but not yet in the database, over the database.
+//! The table cache: rows that are applied but not yet flushed, layered over the database.
 //!
 //! ```text
 //!  apply ─► current ──rotate──► flushing ──Batch──► Store
 //!             ▲                    ▲                  ▲
 //!  get, scan ─┴────── newer wins ──┴──────────────────┘
 //! ```
-//! Each generation keeps the newest value of a row only, so a batch writes a busy row (a bucket's
-//! usage) once. Invariants: a row leaves a generation only after the store has it, and readers take
-//! hold of the generations before they look into the store; hence nobody misses a row in between.
-//! Changes of one transaction are never spread over two generations.
+//! Each generation keeps only the newest value of a row, so a batch writes a hot row (a bucket's
+//! usage) once. Invariants: a row leaves a generation only after the store has it, and readers
+//! reference the generations before they read the store, so no reader misses a row during a flush.
+//! The changes of one transaction are never spread over two generations.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, ControlFlow};
@@ -39,40 +39,40 @@ pub(crate) use version_floors::VersionFloors;
 
 /// Rows that a scan copies out of a generation at once.
 const SCAN_CHUNK_ROWS: usize = 256;
-/// Rows of a flush that stay in memory until the next one, at most.
+/// A flushed generation stays in memory until the next flush if it has at most this many rows.
 const FLUSHED_ROWS_MAX: usize = 20_000;
-/// The same in bytes.
+/// A flushed generation stays in memory until the next flush if it has at most this many bytes.
 const FLUSHED_BYTES_MAX: usize = 32 << 20;
-/// Keys whose rows in the store are known, per table and generation, at most.
+/// The most lookup results from the store that are cached per table and generation.
 const SEEN_KEYS_MAX: usize = 20_000;
-/// The longest row of them in bytes.
+/// The largest row, in bytes, that is cached as a lookup result.
 const SEEN_ROW_BYTES_MAX: usize = 1 << 10;
 
 /// The last applied entry of the log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Applied {
-    /// Term.
+    /// The Raft term of the entry.
     pub term: u64,
-    /// Index.
+    /// The Raft log index of the entry.
     pub index: u64,
 }
 
 impl Applied {
-    /// `<term>#<index>`, as `transactionInfoTable` holds it.
+    /// Formats the position as `<term>#<index>`, as `transactionInfoTable` stores it.
     pub fn to_row(self) -> String {
         format!("{}#{}", self.term, self.index)
     }
 
-    /// From `<term>#<index>`.
+    /// Parses `<term>#<index>`.
     pub fn from_row(row: &[u8]) -> Option<Self> {
         let (term, index) = std::str::from_utf8(row).ok()?.split_once('#')?;
         Some(Self { term: term.parse().ok()?, index: index.parse().ok()? })
     }
 
-    /// The last transaction that a store has.
+    /// Reads the position of the last flushed transaction from a store.
     ///
     /// # Errors
-    /// The store failed or holds garbage there.
+    /// The store failed, or its transaction info is corrupt.
     pub fn in_store(store: &dyn Store) -> Result<Option<Self>, DbError> {
         let table = tables::TRANSACTION_INFO;
         let Some(row) = store.get(table, tables::TRANSACTION_INFO_KEY)? else {
@@ -91,15 +91,15 @@ impl Applied {
 pub struct Change {
     /// Position of the table in [`tables::ALL`].
     pub slot: usize,
-    /// Key.
+    /// The key of the row.
     pub key: Bytes,
     /// The new value.
     pub value: Option<Bytes>,
-    /// No row had this key before.
+    /// The row did not exist before this change.
     pub is_new: bool,
-    /// Other members do not make this change.
+    /// Other OMs do not make this change, so the digests omit it.
     pub is_local: bool,
-    /// A bucket's row, decoded.
+    /// The decoded value, if the row is a bucket's.
     pub decoded: Option<Arc<BucketInfo>>,
 }
 
@@ -120,20 +120,21 @@ struct Row {
 
 type Rows = BTreeMap<Bytes, Row>;
 
-/// Changes that go to the store together.
+/// The changes that one flush writes to the store.
 #[derive(Default)]
 struct Generation {
     tables: [RwLock<Rows>; tables::ALL.len()],
-    /// Below zero never, though counted up and down.
+    /// The number of rows. The counter is signed because it is also decremented, but is never
+    /// negative.
     rows: AtomicIsize,
     bytes: AtomicIsize,
     applied: Mutex<Option<Applied>>,
-    /// The sums over all changes up to the last of these, once it is closed.
+    /// The digests of all changes up to the end of this generation; set when a flush begins.
     digests: OnceLock<String>,
-    /// [`TableCache::derive`] has been called for it.
+    /// Whether [`TableCache::derive`] has been called for this generation.
     was_derived: AtomicBool,
-    /// What the store had for keys that were looked up: nothing, mostly, since who makes a key asks
-    /// twice, at least; and rows that a batch will want.
+    /// Cached results of store lookups. Most record an absent row, because creating a key looks it
+    /// up at least twice; the others are rows prefetched for a batch request.
     seen: [RwLock<FxHashMap<Box<[u8]>, Option<Bytes>>>; tables::ALL.len()],
 }
 
@@ -165,25 +166,25 @@ impl Generation {
 struct Generations {
     current: Arc<Generation>,
     flushing: Option<Arc<Generation>>,
-    /// The rows that were flushed last. The store has them, too; here they are found quicker, and
-    /// what was just written is soon read or written again.
+    /// The most recently flushed generation. It is kept because recently written rows are often
+    /// read or written again, and memory is faster than the store.
     flushed: Option<Arc<Generation>>,
 }
 
-/// What is applied and waits for a flush.
+/// The amount of data that is applied but not yet flushed.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Backlog {
     /// Rows, each counted once however often it changed.
     pub rows: usize,
-    /// Bytes of their keys and newest values.
+    /// The size of the rows' keys and newest values, in bytes.
     pub bytes: usize,
 }
 
 /// What one flush writes.
 pub struct Flush {
-    /// The rows, and up to where they carry the state.
+    /// The changed rows and the transaction info.
     pub batch: Batch,
-    /// The last transaction in it.
+    /// The last transaction in the batch.
     pub applied: Applied,
 }
 
@@ -191,17 +192,17 @@ pub struct Flush {
 pub struct TableCache {
     store: Arc<dyn Store>,
     generations: RwLock<Generations>,
-    /// Sums over all changes, to compare with other members of the ring.
+    /// Digests of all changes, for comparison with the other members of the Raft group.
     digests: Mutex<Digests>,
-    /// Decoded: every request reads one of each.
+    /// Decoded volumes (and buckets, below), since every request reads one of each.
     pub(crate) volumes: Resident<VolumeInfo>,
     pub(crate) buckets: Resident<BucketInfo>,
-    /// Decoded: who names a file in a tree names the folders above it.
+    /// Decoded directories, since each FSO path lookup reads all parent directories.
     pub(crate) directories: Resident<DirectoryInfo>,
     pub(crate) vacancies: Vacancies,
     pub(crate) known_rows: KnownRows,
     pub(crate) version_floors: VersionFloors,
-    /// Whether any prefix may have ACLs: most clusters have none, and no key pays for looking.
+    /// Whether any prefix may have ACLs. Most clusters have none, and then skip the prefix lookups.
     prefixes: AtomicBool,
     pub(crate) snapshots: SharedCatalog,
     pub(crate) reservations_tracked: Tracking,
@@ -211,7 +212,7 @@ pub struct TableCache {
 impl TableCache {
     /// An empty cache over `store`.
     pub fn new(store: Arc<dyn Store>) -> Self {
-        // A store that cannot tell is asked each time.
+        // A table that cannot be read counts as non-empty, so that it is queried each time.
         let has_rows = |slot: usize| {
             let mut found = false;
             let asked = store.visit(tables::ALL[slot], Range::from(b""), &mut |_, _| {
@@ -220,7 +221,7 @@ impl TableCache {
             });
             found || asked.is_err()
         };
-        // Rows that cannot be read are met again, by whoever needs them.
+        // Read errors are ignored here; they recur when a request needs these rows.
         let flushed = Applied::in_store(&*store).ok().flatten().unwrap_or_default();
         let counted = store.get(tables::ALL[tables::META_SLOT], tables::DIGESTS_KEY).ok().flatten();
         let tracked = |table| Tracking::restore(&*store, table, flushed.index);
@@ -251,25 +252,25 @@ impl TableCache {
         self.snapshots.is_used()
     }
 
-    /// The database below.
+    /// The database under the cache.
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.store
     }
 
-    /// Sums over the changes up to what is applied now.
+    /// The digests of all changes applied so far.
     pub fn digests(&self) -> Digests {
         self.digests.lock().clone()
     }
 
-    /// The last transaction that the store has.
+    /// The position of the last flushed transaction.
     ///
     /// # Errors
-    /// The store failed or holds garbage there.
+    /// The store failed, or its transaction info is corrupt.
     pub fn flushed(&self) -> Result<Option<Applied>, DbError> {
         Applied::in_store(&*self.store)
     }
 
-    /// A row's bytes.
+    /// Reads the encoded value of a row from the cache, or else from the store.
     ///
     /// # Errors
     /// The store failed.
@@ -277,7 +278,7 @@ impl TableCache {
         self.look_up(slot, key, false)
     }
 
-    /// As [`Self::get`], and a row of a key or folder is found in memory by whoever asks again soon.
+    /// Like [`Self::get`], but also caches a key or directory row for a read that will follow soon.
     ///
     /// # Errors
     /// The store failed.
@@ -301,14 +302,15 @@ impl TableCache {
         };
         let found = self.store.get(tables::ALL[slot], key)?;
         if ahead || found.is_none() {
-            // Noted in the generation that was looked into, though a newer one may be there by now:
-            // a row that came meanwhile is in that one or a newer, and found first.
+            // The result is cached in the generation that was searched, even if it is no longer
+            // current. A row written meanwhile is in that generation or a newer one, and is found
+            // first.
             current.note(slot, key, found.as_ref());
         }
         Ok(found)
     }
 
-    /// Shows the rows of a range in order until `visit` breaks.
+    /// Visits the rows of a range in key order until `visit` breaks.
     ///
     /// # Errors
     /// The store failed.
@@ -325,7 +327,8 @@ impl TableCache {
         let mut newer = Unflushed::new(current, flushing, slot, &range);
         let mut stopped = false;
         self.store.visit(tables::ALL[slot], range, &mut |key, value| {
-            // Unflushed rows up to this key come first; one of the same key replaces it.
+            // Unflushed rows up to this key come first; one with an equal key replaces the stored
+            // row.
             while let Some((unflushed, replacement)) = newer.next_at_most(key) {
                 let same = unflushed == key;
                 if let Some(value) = replacement
@@ -351,7 +354,8 @@ impl TableCache {
         Ok(())
     }
 
-    /// Makes the changes of one transaction visible, all at once: whoever has seen one sees all from then on.
+    /// Makes the changes of one transaction visible atomically: a reader that has seen one of them
+    /// sees all of them from then on.
     pub fn apply(&self, at: Applied, changes: Vec<Change>) {
         // Locked until the rows are visible, so that a reader of the catalog finds the rows that go with it.
         let _catalog = self.snapshots.update(&changes);
@@ -369,7 +373,8 @@ impl TableCache {
         }
         let (mut added, mut grown) = (0_isize, 0_isize);
         let length = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len).cast_signed();
-        // Held until the last change is made. Readers hold one table at a time, so any order will do.
+        // The table locks are held until the last change is made. Readers lock one table at a time,
+        // so no lock order can deadlock.
         let mut tables: [_; tables::ALL.len()] = std::array::from_fn(|_| None);
         let mut decoded_buckets = Vec::new();
         for Change { slot, key, value, is_new, decoded, .. } in changes {
@@ -379,7 +384,8 @@ impl TableCache {
             }
             let rows = tables[slot].get_or_insert_with(|| current.tables[slot].write());
             match rows.get_mut(&key) {
-                // It came and went within this generation: the store need not know.
+                // The row was created and removed within this generation, so the store needs no
+                // tombstone.
                 Some(row) if row.is_new && value.is_none() => {
                     added -= 1;
                     grown -= key.len().cast_signed() + length(&row.value);
@@ -395,7 +401,7 @@ impl TableCache {
                     rows.insert(key, Row { value, is_new });
                 }
             }
-            // Who asks for the row from now on waits for the new one.
+            // The table lock makes readers of this row wait for the new value from here on.
             if is_put {
                 self.vacancies.put(slot, &name);
             }
@@ -410,7 +416,8 @@ impl TableCache {
                 None => {}
             }
         }
-        // These are visible at once: by now, what else changed is gone or waits.
+        // Decoded buckets are visible immediately, so they come last: all other changed rows are
+        // now invalidated or locked.
         for (name, bucket) in decoded_buckets {
             self.buckets.replace(&name, bucket);
         }
@@ -420,7 +427,7 @@ impl TableCache {
         *current.applied.lock() = Some(at);
     }
 
-    /// What waits for a flush, or is being written.
+    /// The amount of data that waits for a flush or is being flushed.
     pub fn backlog(&self) -> Backlog {
         let generations = self.generations.read();
         let (current, flushing) = (generations.current.backlog(), generations.flushing.as_ref());
@@ -433,9 +440,9 @@ impl TableCache {
         self.generations.read().current.applied.lock().is_some()
     }
 
-    /// Closes the current generation and hands out its rows for the store; `None` when there is
-    /// nothing. The caller writes the batch, then calls [`Self::finish_flush`]; one at a time. A
-    /// batch that was not finished is handed out again.
+    /// Closes the current generation and returns its rows as a batch; `None` if nothing was
+    /// applied. The caller writes the batch and then calls [`Self::finish_flush`], one flush at a
+    /// time. An unfinished batch is returned again.
     pub fn begin_flush(&self) -> Option<Flush> {
         let generation = {
             let mut generations = self.generations.write();
@@ -446,7 +453,8 @@ impl TableCache {
                         return None;
                     }
                     let closed = std::mem::take(&mut generations.current);
-                    // Nothing is applied meanwhile.
+                    // The write lock on the generations keeps apply from changing the digests
+                    // meanwhile.
                     closed.digests.get_or_init(|| self.digests.lock().to_text());
                     generations.flushing = Some(closed.clone());
                     closed
@@ -475,7 +483,7 @@ impl TableCache {
         Some(Flush { batch, applied })
     }
 
-    /// The rows handed out last are in the store.
+    /// Records that the batch from [`Self::begin_flush`] has been written to the store.
     pub fn finish_flush(&self) {
         let mut generations = self.generations.write();
         let written = generations.flushing.take();
@@ -485,7 +493,7 @@ impl TableCache {
         });
         let before = std::mem::replace(&mut generations.flushed, kept);
         drop(generations);
-        // Many small pieces of memory: nobody waits while they are given back.
+        // Freeing many small allocations is slow, so it happens after the lock is released.
         drop((before, written));
     }
 }
@@ -598,7 +606,7 @@ fn borrowed(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
     }
 }
 
-/// A range that `BTreeMap::range` would refuse with a panic, or that holds nothing.
+/// Whether a range is empty or inverted; `BTreeMap::range` can panic on such a range.
 fn is_empty(from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> bool {
     match (from, to) {
         (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,

@@ -1,12 +1,13 @@
-//! Every request kind: one file per verb, the phases of a write in one place.
+//! Dispatches OM requests to their handlers, one file per request type, and defines the phases of a
+//! write.
 //!
 //! ```text
-//!  prepare  leader   names checked, links followed, time and ids stamped; says what blocks it needs
-//!  provide  leader   the blocks that the shell got from SCM
-//!  apply    replicas, pure: refuse or edit, then answer
+//!  prepare  leader   names checked, links followed, time and ids stamped; returns the blocks needed
+//!  provide  leader   the blocks that the server got from SCM
+//!  apply    every OM, pure: reject or edit, then respond
 //!  read     leader, pure: from unflushed rows and the store
 //! ```
-//! A handler has neither lock, span, metric nor audit line: the dispatcher and the shell own those.
+//! Handlers have no locks, spans, metrics or audit logging: the dispatcher and the server own them.
 
 pub mod acl;
 mod adopt;
@@ -49,20 +50,21 @@ use crate::snapshots::{Notes, capture};
 pub use adopt::adopt;
 pub use unserved::unserved;
 
-/// Who asks, when, and the one id that the request may use: stamped by the leader.
+/// The caller of a request, with the time, unique id and settings that the leader supplies.
 #[derive(Clone, Copy)]
 pub struct Caller<'a> {
     /// Short name of the user.
     pub user: &'a str,
-    /// Full name, under which S3 secrets are kept; the same where there is no Kerberos.
+    /// The Kerberos principal, under which S3 secrets are stored; equal to `user` without Kerberos.
     pub principal: &'a str,
-    /// Our S3 gateway asks, which has held the call against the user's policies.
+    /// The request comes from Ozonide's S3 gateway, which has already evaluated the user's
+    /// policies.
     pub policies_evaluated: bool,
-    /// What the configuration of this host lets callers do.
+    /// The settings of this OM.
     pub rules: &'a Rules,
-    /// The groups that this host knows.
+    /// The group lookup of this host.
     pub groups: &'a dyn Groups,
-    /// Milliseconds since 1970.
+    /// The leader's time, in milliseconds since 1970.
     pub now: u64,
     /// `UniqueId.next()`: becomes the client id of an open key.
     pub unique_id: u64,
@@ -71,13 +73,15 @@ pub struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    /// What the caller and his primary group get on what he makes.
+    /// The ACL entries that the caller and their primary group get on an object that the caller
+    /// creates.
     pub(crate) fn acls(&self) -> impl Iterator<Item = OzoneAclInfo> {
         acls_of(self.user, self.groups)
     }
 }
 
-/// What a user and his primary group get on what he makes; nothing for a group that the host does not know.
+/// The ACL entries of a creator and their primary group; the latter only if this host knows the
+/// group.
 fn acls_of(user: &str, groups: &dyn Groups) -> impl Iterator<Item = OzoneAclInfo> + use<> {
     let group = groups.primary(user).map(|group| crate::acl::of_group(&group));
     [Some(crate::acl::of_user(user)), group].into_iter().flatten()
@@ -88,7 +92,7 @@ pub trait Groups: Sync {
     /// The primary group of a user.
     fn primary(&self, user: &str) -> Option<Arc<str>>;
 
-    /// Whether a user is in a group, be it his primary one or not.
+    /// Whether a user is in a group, primary or supplementary.
     fn include(&self, user: &str, group: &str) -> bool {
         self.primary(user).is_some_and(|primary| *primary == *group)
     }
@@ -102,20 +106,21 @@ pub trait Groups: Sync {
 /// Blocks that a request needs before it can be logged.
 #[derive(Clone, PartialEq, Debug)]
 pub struct BlocksWanted {
-    /// How many.
+    /// The number of blocks.
     pub count: usize,
-    /// For which replication.
+    /// The replication config of the blocks.
     pub replication: ReplicationConfig,
-    /// What the client had trouble with.
+    /// The datanodes, containers and pipelines that the client wants to avoid.
     pub exclude: ExcludeListProto,
 }
 
 /// A request that goes through the log.
 pub trait Write {
-    /// On the leader: refuses early, and stamps what apply must not find out by itself.
+    /// Validates the request on the leader, and adds the values that apply must not compute itself,
+    /// such as times and ids.
     ///
     /// # Errors
-    /// The answer to the client; nothing is logged.
+    /// The error is returned to the client, and nothing is logged.
     fn prepare(
         &mut self,
         ns: &Namespace<'_>,
@@ -127,74 +132,75 @@ pub trait Write {
         drop(blocks);
     }
 
-    /// On every replica: refuses or edits, and fills the reply.
+    /// Runs on every OM: rejects the request or edits the namespace, and fills the reply.
     ///
     /// # Errors
-    /// A refusal becomes the reply; a failing store stops the replica.
+    /// A rejection becomes the reply; a store failure stops the OM.
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure>;
 }
 
 /// An entry of the log while it is applied.
 pub struct Transaction<'a, 'n> {
-    /// Its place in the log.
+    /// The Raft term and index of the entry.
     pub at: At,
-    /// Who asked for it.
+    /// The user who sent the request.
     pub user: &'a str,
     /// The request came through an S3 gateway.
     pub is_s3: bool,
     /// The field `agreed` of the entry.
     agreed: &'a [u8],
-    /// The namespace before it, and what it edits.
+    /// The namespace before the entry, which also collects the entry's edits.
     pub ns: &'a mut Namespace<'n>,
-    /// What the client is told.
+    /// The response to the client.
     pub reply: &'a mut OmResponse,
-    /// What each member does beside its rows.
+    /// An action that each OM performs in addition to the row changes.
     pub effect: Option<Effect>,
 }
 
 impl Transaction<'_, '_> {
-    /// What the leader has added to the entry; nothing if a member may ignore it.
+    /// The data that the leader added to the entry; empty below the feature level at which all
+    /// members use it.
     pub(crate) fn extension(&self) -> Extension {
         let extension = self.ns.has_object_model().then(|| Extension::decode(self.agreed).ok());
         extension.flatten().unwrap_or_default()
     }
 }
 
-/// What an entry asks of the process that applied it, once its rows are there.
+/// An action that the OM server performs after it has applied an entry's rows.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Everything up to the entry is to be written out, and no other write taken.
+    /// Flush everything up to this entry, and reject further writes.
     Prepare,
-    /// Writes are taken again.
+    /// Accept writes again.
     CancelPrepare,
-    /// The layout of this version is in use from now on; the client of this id follows how far that is.
+    /// Use this release's layout version from now on. The client with this id polls the progress.
     Finalize(String),
     /// Snapshots in Java Ozone's format change.
     Checkpoints(CheckpointEffect),
 }
 
-/// What became of an applied entry.
+/// The result of applying a log entry.
 #[derive(Debug)]
 pub struct Outcome {
-    /// For the client.
+    /// The response to the client.
     pub reply: Box<OmResponse>,
-    /// Rows that changed; none of a refusal.
+    /// The changed rows; empty if the request was rejected.
     pub changes: Vec<Change>,
-    /// What is to be done beside them.
+    /// An action for the OM server in addition to the row changes.
     pub effect: Option<Effect>,
 }
 
 /// The answer to a query.
 #[derive(Debug)]
 pub enum Answer {
-    /// A message; the pipelines of its blocks are to be filled in if `locate`.
+    /// A decoded response. If `locate` is set, the server must add the pipelines of its blocks.
     Message {
         /// The reply.
         reply: Box<OmResponse>,
         /// Whether blocks need their pipelines.
         locate: bool,
     },
-    /// A reply that was encoded on the way.
+    /// A response that the handler has already encoded.
     Encoded(Bytes),
     /// A reply to be encoded once the pipelines of its containers are known.
     Stored(Box<dyn Unlocated>),
@@ -202,11 +208,11 @@ pub enum Answer {
 
 /// A reply put together from stored rows, which lacks the pipelines of their blocks.
 pub trait Unlocated: std::fmt::Debug + Send {
-    /// The containers whose pipelines it needs.
+    /// The containers whose pipelines the reply needs.
     fn containers(&self) -> &BTreeSet<i64>;
 
-    /// The whole reply. `pipelines` gives the encoded pipeline of a container; blocks of one that it
-    /// does not know get none.
+    /// Encodes the whole reply. `pipelines` returns the encoded pipeline of a container; blocks of
+    /// an unknown container get no pipeline.
     ///
     /// # Errors
     /// A row is malformed inside.
@@ -233,7 +239,7 @@ pub fn is_read(request: &OmRequest) -> bool {
     }
 }
 
-/// A reply that says OK so far.
+/// Creates the response to a request, initially with the status OK.
 pub fn reply_to(request: &OmRequest) -> Box<OmResponse> {
     Box::new(OmResponse {
         cmd_type: request.cmd_type,
@@ -244,14 +250,14 @@ pub fn reply_to(request: &OmRequest) -> Box<OmResponse> {
     })
 }
 
-/// Turns a reply into a refusal.
+/// Turns a response into an error response.
 pub fn set_error(reply: &mut OmResponse, error: OmError) {
     reply.success = Some(false);
     reply.status = error.status.into();
     reply.message = error.message;
 }
 
-/// See [`Write::prepare`].
+/// Checks the limits and permissions of a write on the leader, and calls its [`Write::prepare`].
 ///
 /// # Errors
 /// See [`Write::prepare`]; INVALID_REQUEST where the request has no body,
@@ -310,7 +316,7 @@ fn prepare_one(
     writes!(prepare_one)
 }
 
-/// See [`Write::provide`].
+/// Passes allocated blocks to the [`Write::provide`] of a request.
 pub fn provide(request: &mut OmRequest, blocks: Vec<KeyLocation>) {
     macro_rules! provide_one {
         ($($kind:ident $field:ident $(.$args:ident)? $([$($property:tt)*])?,)*) => {
@@ -426,8 +432,8 @@ fn unsupported(kind: Option<Type>, number: i32) -> OmError {
     OmError::new(Status::NotSupportedOperation, message)
 }
 
-/// Answers a query; a refusal is an answer too. [`Type::ServiceList`] and others that need the
-/// server's own state are not answered here: `None`.
+/// Serves a read; a rejection is returned as an error response. Returns `None` for
+/// [`Type::ServiceList`] and other types that need the server's own state.
 pub fn read(request: &OmRequest, ns: &Namespace<'_>, caller: &Caller<'_>) -> Option<Answer> {
     let kind = Type::try_from(request.cmd_type).ok();
     let mut reply = reply_to(request);
@@ -457,13 +463,13 @@ pub fn read(request: &OmRequest, ns: &Namespace<'_>, caller: &Caller<'_>) -> Opt
 
 /// How a query filled its reply.
 pub(crate) enum Read {
-    /// Completely.
+    /// The reply is complete.
     Reply,
-    /// But for pipelines.
+    /// The reply is complete except for the pipelines of its blocks.
     Locate,
-    /// It encoded the whole reply itself.
+    /// The handler has encoded the whole reply itself.
     Encoded(Bytes),
-    /// It lacks pipelines and the last encoding.
+    /// The reply consists of stored rows, and still needs pipelines and the final encoding.
     Stored(Box<dyn Unlocated>),
 }
 
@@ -572,7 +578,7 @@ fn read_one(
         | Type::RangerBgSync
         | Type::SetRangerServiceVersion => tenant::read(request, ns, caller, reply),
         Type::GetDelegationToken => {
-            // Without security there are none.
+            // Without security there are no delegation tokens.
             reply.get_delegation_token_response = Some(Box::default());
             Ok(Read::Reply)
         }
@@ -581,7 +587,7 @@ fn read_one(
             "There are no delegation tokens to renew or cancel: security is off",
         )),
         Type::ListTrash => {
-            // Nobody serves it any more, and the answer is a success all the same.
+            // Java Ozone no longer serves `ListTrash` either, but still returns success.
             reply.message = Some(format!("Unrecognized Command Type: {name}"));
             Ok(Read::Reply)
         }
@@ -589,7 +595,7 @@ fn read_one(
     }
 }
 
-/// Every key in a reply, for the shell to fill pipelines in.
+/// All keys in a reply, so that the server can add their pipelines.
 pub fn keys_in(reply: &mut OmResponse) -> Vec<&mut KeyInfo> {
     let mut keys: Vec<&mut KeyInfo> = Vec::new();
     keys.extend(reply.lookup_key_response.as_mut().and_then(|r| r.key_info.as_mut()));

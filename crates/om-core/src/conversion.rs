@@ -25,21 +25,23 @@ pub use job::{Work, job_of, work};
 pub use scan::{Cursor, Selection, page};
 pub use steps::Step;
 
-/// A key of at most this size would take three times its size or more as a stripe.
+/// Keys up to this size in bytes are not erasure-coded, because a stripe would take at least three
+/// times their size.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
-/// Of a deleted key: when a conversion replaced its blocks, in milliseconds since 1970.
+/// The property of a deleted key that records when a conversion replaced its blocks, in
+/// milliseconds since 1970.
 const CONVERTED_AT: &str = "Converted-At";
 
 /// A version of a key that a scan has selected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Candidate {
-    /// Its full name.
+    /// The full name of the key.
     pub name: String,
-    /// `null` where the bucket keeps no versions.
+    /// The version id; `null` in a bucket without versioning.
     pub version_id: String,
-    /// In bytes.
+    /// The size of the key in bytes.
     pub size: u64,
-    /// When the scan saw it.
+    /// The key's update id at the time of the scan.
     pub generation: u64,
 }
 
@@ -67,7 +69,8 @@ impl Candidate {
     }
 }
 
-/// Block versioning is left out: there, a writer carries the blocks of the key that it overwrites into the new one.
+/// Whether a key can and should be converted to `target`. Buckets with block versioning are
+/// excluded, because there a writer carries the blocks of the overwritten key into the new one.
 fn is_convertible(bucket: &Bucket, key: &KeyInfo, target: ReplicationConfig) -> bool {
     let is_small = matches!(target, ReplicationConfig::Ec(_)) && key.data_size <= SMALL_BYTES_MAX;
     !is_small
@@ -86,6 +89,6 @@ pub fn is_needed_by_backup(deleted: &KeyInfo, backup_index: u64) -> bool {
 /// Whether a deleted key has blocks that a conversion replaced less than `grace` ago: readers may still have it open.
 pub fn is_in_grace_period(deleted: &KeyInfo, now: u64, grace: Duration) -> bool {
     let converted = key::metadata(deleted, CONVERTED_AT).and_then(|time| time.parse::<u64>().ok());
-    // Clients can set any property: a time in the future must not keep blocks for ever.
+    // Clients can set any property, so a time in the future must not retain blocks forever.
     converted.is_some_and(|converted| Duration::from_millis(converted.abs_diff(now)) < grace)
 }

@@ -1,7 +1,8 @@
-//! What the background services ask for next: pure plans over the tables, made on the leader.
+//! Plans the requests of the background deleting services. The plans are pure functions of the
+//! tables, computed on the leader.
 //!
-//! A deleted folder is one row; its tree is taken apart level by level. Each plan is bounded, and a
-//! folder's own row goes only with the last of its children.
+//! A deleted directory is one row, and its tree is dismantled level by level. Each plan is bounded,
+//! and a directory's own row is removed only with its last children.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
@@ -21,24 +22,25 @@ use crate::parts;
 use crate::snapshots::{self, checkpoints::Needed};
 use crate::tables::{self, Table};
 
-/// Where in the tables the work on deleted trees stands.
+/// The directory deleting service's position in the deleted directory trees.
 ///
-/// Removed rows leave marks in the database until it is compacted, over which every scan from the begin
-/// of a big folder would go again. So the next step begins where the last one ended, and looks from the
-/// begin once more before it takes a folder for empty.
+/// Removed rows leave tombstones until the database is compacted, and each scan from the start of a
+/// large directory would step over them again. So a step resumes where the last one ended, and
+/// rescans from the start once before it considers a directory empty.
 #[derive(Clone, Default, Debug)]
 pub struct TreeWalk {
-    /// Up to here, rows of [`tables::DELETED_DIRECTORY`] were taken; their key, or empty.
+    /// The last finished row of [`tables::DELETED_DIRECTORY`]; empty at the start.
     after_folder: String,
-    /// The folder under way: its row, or empty.
+    /// The row of the directory in progress; empty if there is none.
     folder: String,
-    /// Up to here its folders were taken, and its files; their keys, or empty.
+    /// The last subdirectory row and the last file row taken from that directory; empty at the
+    /// start.
     after: [Vec<u8>; 2],
 }
 
 impl TreeWalk {
-    /// The next step: at most `limit` rows change place. `None` when nothing is deleted. The step must
-    /// have been applied before the next one is asked for; when it was not, a new walk is needed.
+    /// Plans the next step, which moves at most `limit` rows; `None` if no directory is deleted.
+    /// Each step must be applied before the next call; if one was not, a new walk is needed.
     ///
     /// # Errors
     /// The store failed.
@@ -52,7 +54,7 @@ impl TreeWalk {
         let mut needed = Needed::default();
         while left > 0 && finished {
             let Some((row, folder)) = self.next_folder(ns, &mut needed)? else {
-                // Folders that came meanwhile may lie before those that were taken.
+                // Directories deleted meanwhile may sort before the finished ones, so restart once.
                 may_restart &= !self.after_folder.is_empty() && request.deleted_path.is_empty();
                 if !may_restart {
                     break;
@@ -68,7 +70,8 @@ impl TreeWalk {
             let mut path = PurgePathRequest { volume_id, bucket_id, ..PurgePathRequest::default() };
             finished = self.take_children(ns, &folder, &mut path, &mut left)?;
             if snapshots::is_recorded(ns, (volume_id, bucket_id))? {
-                // Snapshots since the deletion must not retain what is below it.
+                // Children get the log index of the directory's deletion, so that later snapshots
+                // do not retain them.
                 let children =
                     path.mark_deleted_sub_dirs.iter_mut().chain(&mut path.deleted_sub_files);
                 children.for_each(|child| child.update_id = folder.update_id);
@@ -97,7 +100,7 @@ impl TreeWalk {
         Ok((!request.deleted_path.is_empty()).then_some(request))
     }
 
-    /// The folder under way, else the first one behind those that were taken.
+    /// The deleted directory in progress, or else the next one that no snapshot needs.
     fn next_folder(
         &mut self,
         ns: &Namespace<'_>,
@@ -123,7 +126,7 @@ impl TreeWalk {
         failed.map(|()| found)
     }
 
-    /// Takes up to `left` rows below a folder; true when none remains.
+    /// Adds up to `left` children of a deleted directory to `path`. Returns true if none remains.
     fn take_children(
         &mut self,
         ns: &Namespace<'_>,
@@ -156,7 +159,7 @@ impl TreeWalk {
                 return Ok(true);
             }
             if now > taken {
-                // What was taken just now is still there for whoever begins anew.
+                // A rescan would find the rows just taken, since this step is not applied yet.
                 return Ok(false);
             }
             self.after = Default::default();
@@ -164,7 +167,7 @@ impl TreeWalk {
     }
 }
 
-/// Takes rows behind `after` while there is room; sets `more` where there is none for a row.
+/// Takes up to `left` rows after the row `after`, and sets `more` if further rows remain.
 fn take<V: prost::Message + Default>(
     ns: &Namespace<'_>,
     table: &Table<V>,
@@ -191,8 +194,9 @@ fn take<V: prost::Message + Default>(
     Ok(())
 }
 
-/// Open keys untouched since `before` (ms since 1970) or without a bucket, at most `limit` of each kind: one request for
-/// flat layouts, one for trees, where there are any.
+/// Plans the deletion of open keys that were last modified before `before` (ms since 1970) or have
+/// no bucket. Returns at most one request for flat layouts and one for FSO, each with up to `limit`
+/// keys.
 ///
 /// # Errors
 /// The store failed.
@@ -252,7 +256,8 @@ fn is_expired(
         return Ok(false);
     }
     if lease::is_hsynced(row, open) {
-        // Its visible half is gone, but a snapshot may have it.
+        // The visible key has been deleted or replaced, but a snapshot may still refer to its
+        // blocks.
         return Ok(!snapshots.has(ns, open)?);
     }
     // Overwriting keeps the creation time of the old key; opening and every new block set the modification time.
@@ -281,18 +286,18 @@ pub fn forget_open_keys(
     Ok(())
 }
 
-/// The open key of a multipart upload, which expires with its upload.
+/// Whether an open key belongs to a multipart upload, and so expires only with that upload.
 fn is_upload(key: &KeyInfo) -> bool {
     key.key_location_list.last().is_some_and(|list| list.is_multipart_key.unwrap_or(false))
 }
 
-/// Multipart uploads that expired: the request that ends them, and how much that is.
+/// A request that aborts expired multipart uploads, with their counts.
 pub struct ExpiredUploads {
-    /// To be written.
+    /// The request to submit.
     pub request: MultipartUploadsExpiredAbortRequest,
-    /// Uploads in it.
+    /// The number of uploads in the request.
     pub uploads: usize,
-    /// Their parts.
+    /// The total number of parts of these uploads.
     pub parts: usize,
 }
 
@@ -321,12 +326,12 @@ pub fn expired_uploads(
                 .upload_end(name, upload.creation_time)
                 .is_none()
         {
-            // Rows that cannot be read fail the request, which reads them again.
+            // A read error is ignored here; apply reads the rows again and fails.
             let separate = parts::separate(ns, row.as_bytes(), &upload, 0, usize::MAX);
             let count = upload.part_key_info_list.len() + separate.map_or(0, |parts| parts.len());
             uploads += 1;
             parts += count;
-            // An upload without parts takes a place, too.
+            // An upload without parts counts as one part towards the limit.
             places += count.max(1);
             let bucket = (volume.to_owned(), bucket.to_owned());
             expired.entry(bucket).or_default().push(ExpiredMultipartUploadInfo { name: row });
@@ -348,7 +353,7 @@ fn ids_of(row: &str) -> Option<(u64, u64)> {
     Some((id()?, id()?))
 }
 
-/// Shows the rows that begin with `prefix`, behind `after` unless that is empty.
+/// Decodes and visits the rows with `prefix`, starting after the row `after` unless that is empty.
 pub(crate) fn each_row<V: prost::Message + Default>(
     ns: &Namespace<'_>,
     table: &Table<V>,

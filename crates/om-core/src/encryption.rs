@@ -1,9 +1,9 @@
-//! Encrypted buckets: what a request needs of the key management server before it can be logged, and
-//! where the answer goes (`BekInfoUtils`, `OMKeyRequest.generateRequiredEncryptionInfo`).
+//! Encrypted buckets (TDE): determines what a request needs from the KMS before it is logged, and
+//! adds the result to the request (`BekInfoUtils`, `OMKeyRequest.generateRequiredEncryptionInfo`).
 //!
-//! A bucket remembers the name of a key that only the server knows. Each of its files has a data key of
-//! its own, which is stored with the file as the server encrypted it. Parts of an upload share the one
-//! that the upload began with.
+//! A bucket stores the name of a key that only the KMS holds. Each file has its own data key, which
+//! is stored with the file as the KMS encrypted it. The parts of an upload share the upload's data
+//! key.
 
 use om_proto::{
     BucketEncryptionInfoProto, FileEncryptionInfoProto, KeyArgs, OmRequest, Status, Type,
@@ -15,19 +15,19 @@ use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::rules::Rules;
 
-/// What the server is to be asked.
+/// What a request needs from the KMS.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Wanted {
-    /// What kind of key this is; a bucket is to be encrypted with it.
+    /// The cipher of the KMS key with which a bucket is to be encrypted.
     Cipher {
-        /// Its name.
+        /// The name of the key in the KMS.
         key_name: String,
     },
-    /// A data key for a file or upload of a bucket that is encrypted like this.
+    /// A new data key for a file or upload in a bucket with this encryption.
     DataKey(BucketEncryptionInfoProto),
 }
 
-/// Refuses to make a bucket encrypted where there is no server to ask.
+/// Rejects bucket encryption if no KMS is configured.
 pub(crate) fn check_provider(
     wanted: Option<&BucketEncryptionInfoProto>,
     rules: &Rules,
@@ -41,8 +41,8 @@ pub(crate) fn check_provider(
     ))
 }
 
-/// What a prepared request needs. Only to be asked where there is a key provider: a bucket is read
-/// for it.
+/// Returns what a prepared request needs from the KMS. Call it only if a key provider is
+/// configured, because it reads the bucket.
 ///
 /// # Errors
 /// The store failed.
@@ -55,7 +55,7 @@ pub fn wanted(request: &OmRequest, ns: &Namespace<'_>) -> Result<Option<Wanted>,
     Ok(bucket.info.beinfo.clone().map(Wanted::DataKey))
 }
 
-/// Puts in what a bucket is to be encrypted with.
+/// Sets the bucket encryption info in a request that creates or updates a bucket.
 pub fn provide_cipher(request: &mut OmRequest, info: BucketEncryptionInfoProto) {
     if let Some(create) = &mut request.create_bucket_request {
         create.bucket_info.beinfo = Some(info);
@@ -66,7 +66,7 @@ pub fn provide_cipher(request: &mut OmRequest, info: BucketEncryptionInfoProto) 
     }
 }
 
-/// Puts in the data key of a new file.
+/// Sets the encrypted data key in a request that creates a key, file or upload.
 pub fn provide_data_key(request: &mut OmRequest, info: FileEncryptionInfoProto) {
     let args = if let Some(create) = &mut request.create_key_request {
         &mut create.key_args
@@ -80,8 +80,8 @@ pub fn provide_data_key(request: &mut OmRequest, info: FileEncryptionInfoProto) 
     args.file_encryption_info = Some(info);
 }
 
-/// Gives a part the data key of its upload (`getFileEncryptionInfoForMpuKey`). Of an upload that does
-/// not exist, apply tells.
+/// Gives a part the data key of its upload (`getFileEncryptionInfoForMpuKey`). A missing upload is
+/// reported later, by apply.
 pub(crate) fn share_with_part(
     args: &mut KeyArgs,
     bucket: &Bucket,

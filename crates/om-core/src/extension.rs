@@ -1,4 +1,4 @@
-//! What the leader tells apply beyond the fields of a request.
+//! Data that the leader passes to apply in addition to the fields of a request.
 //!
 //! It follows the leader's settings in the field `agreed` of the entry, where older members ignore it. Apply may use it
 //! from [`crate::FeatureLevel::OBJECT_MODEL`] on.
@@ -6,7 +6,8 @@
 use bytes::Bytes;
 use prost::Message;
 
-/// Its field numbers follow those of [`crate::reserved::ReservationChange`].
+/// The leader's additions to a log entry. The field numbers follow those of
+/// [`crate::reserved::ReservationChange`].
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Extension {
     /// The time of the leader in milliseconds since 1970, for requests that have no field for it.
@@ -15,19 +16,20 @@ pub(crate) struct Extension {
     /// MD5 of the lifecycle rules by which the leader found versions expired.
     #[prost(bytes = "vec", optional, tag = "103")]
     pub rules_digest: Option<Vec<u8>>,
-    /// What the entry does, in place of the body of its request.
+    /// A key conversion step, which the entry carries instead of a request body.
     #[prost(message, optional, tag = "104")]
     pub conversion: Option<crate::conversion::Step>,
-    /// The same for a client's request that Ozone's protocol does not have.
+    /// A client request that Ozone's protocol lacks, which the entry carries instead of a request
+    /// body.
     #[prost(oneof = "om_proto::extended::Extended", tags = "105, 107, 108")]
     pub request: Option<om_proto::extended::Extended>,
-    /// The same for the background work on snapshots.
+    /// A snapshot purge or migration step, which the entry carries instead of a request body.
     #[prost(message, optional, tag = "106")]
     pub snapshot: Option<crate::snapshots::Step>,
 }
 
 impl Extension {
-    /// For the field `agreed` of a request.
+    /// Encodes the extension for the field `agreed` of a request.
     pub fn encoded(&self) -> Bytes {
         self.encode_to_vec().into()
     }

@@ -28,14 +28,15 @@ use crate::{FeatureLevel, key, key_table, names, tables};
 const MARK: &str = "Implicit-Directory";
 const BY_S3: &str = "s3";
 const BY_OZONE: &str = "ozone";
-/// A directory with more implicit directories below it counts as used: the search runs in apply.
+/// The most implicit subdirectories searched, since the search runs in apply. A directory with more
+/// counts as in use.
 const SEARCHED_MAX: usize = 10_000;
 
 /// Which implicit directories [`prune`] may delete.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     All,
-    /// For requests that a file system may have caused.
+    /// Only directories that S3 created. Used for requests that may come from a file system client.
     CreatedByS3,
 }
 
@@ -82,8 +83,8 @@ fn first_row(
     Ok(first)
 }
 
-/// Whether a directory of a tree has only implicit directories below it, and no rows of the tables `files`. Edits of
-/// the transaction are not seen.
+/// Whether an FSO directory has only implicit directories below it, and no rows of the tables
+/// `files`. Edits of the current transaction are not seen.
 fn has_only_implicit(
     ns: &Namespace<'_>,
     bucket: &Bucket,
@@ -163,7 +164,7 @@ pub(crate) fn delete_if_unused(
     Ok(true)
 }
 
-/// Deletes one empty directory. It was never an object, so it leaves no version.
+/// Deletes an empty implicit directory. It was never an S3 object, so it leaves no version.
 fn delete(
     ns: &mut Namespace<'_>,
     bucket: &mut Bucket,
@@ -183,7 +184,8 @@ fn delete(
     key_table::remove_version(ns, bucket, &version, &mut removal, when.1).map(drop)
 }
 
-/// Follows the name of a new key. For S3, an unused implicit directory of that name is deleted first.
+/// Resolves the path of a new key. For S3, an unused implicit directory of that name is deleted
+/// first.
 ///
 /// # Errors
 /// See [`delete_if_unused`].

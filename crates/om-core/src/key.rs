@@ -1,4 +1,4 @@
-//! What is done with the blocks of a key.
+//! Helpers for the block lists and lease metadata of a key.
 
 use hdds_proto::hdds::KeyValue;
 use om_proto::{KeyArgs, KeyInfo, KeyLocation, KeyLocationList};
@@ -13,7 +13,7 @@ use crate::tables;
 /// count in no bucket.
 pub const RECLAIM_BLOCKS: u64 = 0;
 
-/// A version of a key's blocks.
+/// Creates one version of a key's block list.
 pub fn location_list(version: u64, key_locations: Vec<KeyLocation>) -> KeyLocationList {
     KeyLocationList {
         version: Some(version),
@@ -23,14 +23,15 @@ pub fn location_list(version: u64, key_locations: Vec<KeyLocation>) -> KeyLocati
     }
 }
 
-/// A block's place as rows hold it: no pipeline, no token, every field explicit.
+/// Brings a block location into its stored form: no pipeline, no token, and all optional fields
+/// set.
 pub fn compact(location: &mut KeyLocation) {
     location.pipeline = None;
     location.token = None;
     complete(location);
 }
 
-/// Takes out of the blocks that a client commits where they are, and the proof that it may write there.
+/// Removes the pipelines and block tokens from the blocks that a client commits.
 pub fn strip_pipelines_and_tokens(args: &mut KeyArgs) {
     for block in &mut args.key_locations {
         block.pipeline = None;
@@ -38,14 +39,14 @@ pub fn strip_pipelines_and_tokens(args: &mut KeyArgs) {
     }
 }
 
-/// Makes every field of a block's place explicit.
+/// Sets the unset optional fields of a block location to 0.
 pub fn complete(location: &mut KeyLocation) {
     location.create_version.get_or_insert(0);
     location.part_number.get_or_insert(0);
     location.block_id.block_commit_sequence_id.get_or_insert(0);
 }
 
-/// Container and local id.
+/// The container id and local id of a block.
 pub fn block_of(location: &KeyLocation) -> (i64, i64) {
     let block = &location.block_id.container_block_id;
     (block.container_id, block.local_id)
@@ -56,17 +57,18 @@ pub fn blocks(key: &KeyInfo) -> impl Iterator<Item = &KeyLocation> {
     key.key_location_list.iter().flat_map(|list| &list.key_locations)
 }
 
-/// Whether there is nothing to reclaim.
+/// Whether a key has no blocks.
 pub fn is_empty(key: &KeyInfo) -> bool {
     blocks(key).next().is_none()
 }
 
-/// Bytes on all disks for the key's size.
+/// The key's size in bytes, including replicas and parity.
 pub fn replicated_size(key: &KeyInfo) -> u64 {
     replication::of_stored(key).replicated_size(key.data_size)
 }
 
-/// Bytes on all disks for the key's blocks (`OMKeyRequest.sumBlockLengths`).
+/// The total length of the key's blocks in bytes, including replicas and parity
+/// (`OMKeyRequest.sumBlockLengths`).
 pub fn replicated_blocks(key: &KeyInfo) -> u64 {
     let replication = replication::of_stored(key);
     blocks(key).map(|block| replication.replicated_size(block.length)).sum()
@@ -77,19 +79,20 @@ pub fn metadata<'a>(key: &'a KeyInfo, name: &str) -> Option<&'a str> {
     key.metadata.iter().find(|pair| pair.key == name).and_then(|pair| pair.value.as_deref())
 }
 
-/// Marks in the metadata of open and finished keys, by which leases work (`OzoneConsts`).
+/// The metadata names that track leases on open and committed keys (`OzoneConsts`).
 pub mod mark {
-    /// On both: the client id (signed) of the writer that made the data of an open key visible.
+    /// On an hsynced key and its open key: the writer's client id, as a signed decimal.
     pub const HSYNC_CLIENT: &str = "hsyncClientId";
-    /// On an open key: somebody else is about to close it.
+    /// On an open key: another client has begun lease recovery.
     pub const LEASE_RECOVERY: &str = "leaseRecovery";
-    /// On an open key: its visible half was deleted.
+    /// On an open key: the key that its hsync made visible was deleted.
     pub const DELETED: &str = "deletedHsyncKey";
-    /// On an open key: another writer replaced its visible half.
+    /// On an open key: another writer overwrote the key that its hsync made visible.
     pub const OVERWRITTEN: &str = "overwrittenHsyncKey";
-    /// All of the above.
+    /// All metadata names that describe a lease.
     pub const OF_LEASES: [&str; 4] = [HSYNC_CLIENT, LEASE_RECOVERY, DELETED, OVERWRITTEN];
-    /// A deleted key that had been committed.
+    /// On a deleted key: it had been committed, so it counts in the bucket's usage until it is
+    /// purged.
     pub const COUNTED: &str = "CKDEL";
 }
 
@@ -104,7 +107,7 @@ pub fn hsync_client(key: &KeyInfo) -> Option<u64> {
     metadata(key, mark::HSYNC_CLIENT)?.parse().ok().map(i64::cast_unsigned)
 }
 
-/// Whether an open key takes nothing any more, because its visible half is gone.
+/// Whether an open key accepts no more writes, because its hsynced key was deleted or overwritten.
 pub fn is_dead(open: &KeyInfo) -> bool {
     [mark::DELETED, mark::OVERWRITTEN].iter().any(|mark| metadata(open, mark).is_some())
 }
@@ -117,7 +120,7 @@ pub(crate) fn remove_shared_blocks(key: &mut KeyInfo, other: &KeyInfo) {
     }
 }
 
-/// Marks the open key of a writer whose visible half goes away.
+/// Sets `mark` on the open key of an hsynced key that is being deleted or overwritten.
 ///
 /// # Errors
 /// The store failed.
@@ -135,7 +138,8 @@ pub fn mark_writer(
         set_metadata(&mut open, mark, "true");
         open.update_id = Some(at.index);
         if crate::snapshots::state_of(ns, bucket)?.is_some() {
-            // A restore may give them to a key again, which the expiry of this open key would not see.
+            // A restore may give these blocks to a key again, and the expiry of this open key would
+            // then delete them.
             remove_shared_blocks(&mut open, visible);
         }
         ns.put(bucket.layout.open_keys(), row, &open);

@@ -1,4 +1,4 @@
-//! The one way into the key tables, and the one way out.
+//! The only functions that add keys to the key tables or remove them.
 //!
 //! ```text
 //!  put_key         commit, hsync, complete, rename ─► versioning ─► quota ─► row ─► what it replaces is discarded
@@ -27,9 +27,9 @@ const COPYING: &str = "._COPYING_";
 
 /// A key that is about to become visible.
 pub(crate) struct NewKey<'a> {
-    /// Its full name.
+    /// The full name of the key.
     pub name: &'a str,
-    /// Its row in the key table.
+    /// The key's row in the key table.
     pub row: Vec<u8>,
     pub key: KeyInfo,
     /// The key that has this row now.
@@ -39,18 +39,20 @@ pub(crate) struct NewKey<'a> {
     pub unused: Option<KeyInfo>,
 }
 
-/// Where a new key comes from, which decides what the bucket has paid for already.
+/// The source of a new key, which determines what the bucket has already been charged for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin<'a> {
-    /// An open key: nothing.
+    /// A committed open key. Nothing has been charged yet.
     Write,
-    /// A snapshot: nothing.
+    /// A key restored from a snapshot. Nothing has been charged yet.
     Restore,
-    /// The open key whose hsync made the existing key visible: its name, and the bytes up to there.
+    /// The open key whose hsync made the existing key visible. Its name and hsynced bytes are
+    /// already charged.
     Append,
-    /// The multipart upload of this id: its bytes. The caller has checked the quota for its name.
+    /// The multipart upload with this id. Its bytes are already charged, and the caller has checked
+    /// the namespace quota.
     Upload(&'a str),
-    /// Another name in the bucket, or a directory that its caller has charged: everything.
+    /// A renamed key, or a directory marker that the caller charges. Nothing more is charged.
     Rename,
 }
 
@@ -68,7 +70,8 @@ pub(crate) fn put_key(
     let NewKey { name, row, mut key, existing, origin, unused } = new;
     let (at, is_versioned) = (when.1, bucket.versioning != Versioning::Off);
     let versioning = match bucket.versioning {
-        // As the version `null`, it could be destroyed without the permission to delete versions.
+        // The key gets a real version id: as the version `null`, it could be destroyed without the
+        // permission to delete versions.
         Versioning::Suspended
             if origin == Origin::Rename
                 && ns.has_object_model()
@@ -104,7 +107,7 @@ pub(crate) fn put_key(
             deleted_row = Some(DeletedRow::new(bucket, &format!("{name}/{id}"), object_id));
             replaced
         }
-        // A version `null` replaces the noncurrent one.
+        // With versioning suspended, the renamed key replaces a noncurrent version `null`.
         Origin::Rename if ns.has_object_model() && versioning == Versioning::Suspended => {
             versions::displace(ns, bucket, name, existing)?.and_then(|old| release(bucket, old))
         }
@@ -142,7 +145,8 @@ pub(crate) fn put_directory_key(
         ns.put(&tables::KEY, row, &key);
         return Ok(());
     }
-    // It is an object like any other. Without an id of its own it would replace an older version `null`.
+    // A directory marker is versioned like any object. Without its own version id it would replace
+    // an older version `null`.
     let new =
         NewKey { name: &name, row, key, existing: None, origin: Origin::Rename, unused: None };
     put_key(ns, bucket, new, when).map(drop)
@@ -163,7 +167,8 @@ fn charge_growth(
     Ok(())
 }
 
-/// Charges a key in place of the one that it replaces. Returns what of that one must be reclaimed.
+/// Charges the bucket for a key and releases the key that it replaces. Returns the replaced key if
+/// it has blocks to reclaim.
 fn charge_write(
     ns: &Namespace<'_>,
     bucket: &mut Bucket,
@@ -309,7 +314,7 @@ pub(crate) fn move_key(
     }
     if bucket.versioning != Versioning::Off {
         versions::check_name(bucket, to)?;
-        // Markers for names that only the file system uses would pile up.
+        // Temporary file system names get no delete marker, since such markers would accumulate.
         let is_temporary = from.ends_with(COPYING) || from.split('/').next() == Some(trash::TRASH);
         if (ns.has_object_model() && !is_temporary) || versions::has_noncurrent(ns, bucket, from)? {
             hide(ns, bucket, from, None, when)?;

@@ -1,4 +1,4 @@
-//! How a path becomes rows: the layout of a bucket as a value.
+//! Maps key names to table rows for each bucket layout.
 //!
 //! ```text
 //!            OBJECT_STORE, LEGACY                      FILE_SYSTEM_OPTIMIZED
@@ -6,8 +6,8 @@
 //!  folder    keyTable  /vol/bucket/a/b/ (a marker)     directoryTable /volId/bucketId/id of a/b
 //!  open key  the key's row and /<client id>, in openKeyTable or openFileTable
 //! ```
-//! Handlers ask a [`Bucket`] to [`walk`](Bucket::walk) a name and edit rows through the [`Walk`]; none
-//! of them knows which tables that means.
+//! Handlers have a [`Bucket`] [`walk`](Bucket::walk) a name, and edit rows through the [`Walk`], so
+//! they need not know which tables are involved.
 
 use std::sync::Arc;
 
@@ -31,19 +31,20 @@ pub(crate) const CREATED_MAX: usize = 255;
 /// Layout of a bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Layout {
-    /// Flat names; `/` means nothing.
+    /// OBJECT_STORE: flat names in which `/` has no special meaning.
     ObjectStore,
-    /// Flat names in which folders are keys that end in `/`.
+    /// LEGACY: flat names, where directories are keys that end in `/`.
     Legacy {
-        /// `ozone.om.enable.filesystem.paths`: paths are normalised, parents made on the way.
+        /// `ozone.om.enable.filesystem.paths`: paths are normalized and missing parents are
+        /// created.
         normalize: bool,
     },
-    /// A tree by parent ids.
+    /// FILE_SYSTEM_OPTIMIZED: a directory tree whose rows are keyed by parent id.
     FileSystem,
 }
 
 impl Layout {
-    /// The layout of a stored bucket; one without belongs to the time of LEGACY.
+    /// The layout of a stored bucket. A bucket without one predates layouts and is LEGACY.
     pub fn of(info: &BucketInfo, agreed: &Agreed) -> Self {
         match info.bucket_layout.and_then(|layout| BucketLayoutProto::try_from(layout).ok()) {
             Some(BucketLayoutProto::ObjectStore) => Self::ObjectStore,
@@ -59,22 +60,22 @@ impl Layout {
         matches!(self, Self::FileSystem | Self::Legacy { normalize: true })
     }
 
-    /// Whether folders are rows of their own table.
+    /// Whether the layout is FSO, where directories are rows of their own table.
     pub fn is_tree(self) -> bool {
         self == Self::FileSystem
     }
 
-    /// Whether folders are marker keys that end in `/` and are looked for without being asked.
+    /// Whether directories are marker keys ending in `/` that every path lookup checks.
     pub fn has_markers(self) -> bool {
         self == Self::Legacy { normalize: true }
     }
 
-    /// Where finished keys live.
+    /// The table of committed keys.
     pub fn keys(self) -> &'static Table<KeyInfo> {
         if self.is_tree() { &tables::FILE } else { &tables::KEY }
     }
 
-    /// Where keys under way live.
+    /// The table of open keys.
     pub fn open_keys(self) -> &'static Table<KeyInfo> {
         if self.is_tree() { &tables::OPEN_FILE } else { &tables::OPEN_KEY }
     }
@@ -83,65 +84,65 @@ impl Layout {
 /// A bucket that keys live in (never a link).
 #[derive(Clone, Debug)]
 pub struct Bucket {
-    /// Its row, shared with the cache until it is changed.
+    /// The bucket's row, shared with the cache until it is changed.
     pub info: Arc<BucketInfo>,
-    /// Its layout.
+    /// How the bucket maps key names to rows.
     pub layout: Layout,
-    /// Whether it keeps versions of its keys.
+    /// The bucket's S3 versioning state.
     pub versioning: Versioning,
-    /// Object id of the volume; only filled where paths are made of ids.
+    /// The object id of the volume for an FSO bucket; 0 for other layouts.
     pub volume_id: u64,
 }
 
-/// What a name leads to.
+/// The result of looking up a path.
 #[derive(Clone, Debug)]
 pub enum Leaf {
-    /// Nothing yet.
+    /// Nothing exists at the path.
     Free,
-    /// A key.
+    /// A key or file exists at the path.
     File(KeyInfo),
-    /// A folder, as a key without data.
+    /// A directory exists at the path; it is represented as a key without data.
     Folder(KeyInfo),
-    /// One of the folders in the path is a file: this one.
+    /// An ancestor of the path is a file. The value is that file's path.
     BelowFile(String),
 }
 
-/// A name followed as far as there are folders.
+/// The result of resolving a path through its existing parent directories.
 #[derive(Clone, Debug)]
 pub struct Walk {
-    /// The full name.
+    /// The full key name that was resolved.
     pub name: String,
-    /// What is there.
+    /// What exists at the path.
     pub leaf: Leaf,
-    /// Names of the folders that do not exist, from the top; for flat layouts their full names.
+    /// The missing parent directories, outermost first; in flat layouts by their full names.
     pub missing: Vec<String>,
     /// Id of the deepest folder that exists; 0 in flat layouts.
     known_parent: u64,
-    /// That folder, when it is not the bucket itself.
+    /// The deepest existing parent directory; `None` for the bucket root.
     parent: Option<Parent>,
 }
 
 /// The deepest folder that exists.
 #[derive(Clone, Debug)]
 enum Parent {
-    /// Of a tree.
+    /// A directory of an FSO bucket.
     Folder(Arc<DirectoryInfo>),
-    /// Of a flat layout: its ACLs.
+    /// The ACLs of a directory marker in a flat bucket.
     Marker(Vec<OzoneAclInfo>),
 }
 
 impl Bucket {
-    /// Volume and bucket.
+    /// The names of the volume and the bucket.
     pub fn names(&self) -> (&str, &str) {
         (&self.info.volume_name, &self.info.bucket_name)
     }
 
-    /// Its row, to be changed.
+    /// The bucket's row for modification, copied first if it is shared.
     pub fn info_mut(&mut self) -> &mut BucketInfo {
         Arc::make_mut(&mut self.info)
     }
 
-    /// Object id.
+    /// The object id of the bucket.
     pub fn id(&self) -> u64 {
         self.info.object_id.unwrap_or(0)
     }
@@ -169,7 +170,7 @@ impl Bucket {
         }
     }
 
-    /// What the rows of all its keys and directories begin with.
+    /// The row prefix of all keys and directories in the bucket.
     pub fn rows(&self) -> Vec<u8> {
         if self.layout.is_tree() {
             tables::bucket_tree(self.volume_id, self.id())
@@ -181,7 +182,7 @@ impl Bucket {
     /// The row of a name in a flat layout.
     pub fn flat_row(&self, name: &str) -> Vec<u8> {
         let (volume, bucket) = self.names();
-        // The key `/` is spelled so by Java (`OmMetadataManagerImpl.getOzoneKey`).
+        // Java Ozone stores the key `/` under the empty name (`OmMetadataManagerImpl.getOzoneKey`).
         tables::flat_key(volume, bucket, if name == "/" { "" } else { name })
     }
 
@@ -195,7 +196,8 @@ impl Bucket {
         }
     }
 
-    /// The row of a file, if that is what is there; what may be anything else is to be walked to.
+    /// The encoded row of the file with this name. `None` means that the name is missing or not a
+    /// plain file, and needs a full walk.
     ///
     /// # Errors
     /// The store failed.
@@ -218,15 +220,15 @@ impl Bucket {
             parent = folder.object_id;
         }
         let row = tables::path_key(self.volume_id, self.id(), parent, leaf);
-        // A folder of the same name comes first.
+        // A directory of the same name takes precedence.
         if ns.directory(&row)?.is_some() {
             return Ok(None);
         }
         Ok(ns.get_bytes(tables::FILE.slot, &row)?)
     }
 
-    /// Follows `name`. Flat layouts look for folders only where `folders` asks for them or the
-    /// layout always does.
+    /// Resolves a path. Flat layouts look for directories only if `folders` is set or the layout
+    /// normalizes paths.
     ///
     /// # Errors
     /// The store failed.
@@ -273,8 +275,8 @@ impl Bucket {
         Ok(walk)
     }
 
-    /// What is at a row of a tree. A database of a Java OM may have a file and a folder there: then it is
-    /// the folder (`OMFileRequest.getOMKeyInfoIfExists`).
+    /// Looks up the last component of an FSO path. If a database from Java Ozone has both a file
+    /// and a directory there, the directory wins (`OMFileRequest.getOMKeyInfoIfExists`).
     fn leaf_in_tree(&self, ns: &Namespace<'_>, name: &str, row: &[u8]) -> Result<Leaf, Failure> {
         if let Some(folder) = ns.directory(row)? {
             let folder = Arc::unwrap_or_clone(folder);
@@ -317,7 +319,7 @@ impl Bucket {
             known_parent: 0,
             parent: None,
         };
-        // What is there is there, whatever lies above it: a rename may have put it below a file.
+        // The ancestors of an existing key are not checked: a rename may have put it below a file.
         if !folders || !matches!(walk.leaf, Leaf::Free) {
             return Ok(walk);
         }
@@ -341,7 +343,7 @@ impl Bucket {
         Ok(walk)
     }
 
-    /// Whether a flat layout that treats `/` as a folder border has a marker of this folder.
+    /// Whether the layout uses directory markers and this directory has one.
     ///
     /// # Errors
     /// The store failed.
@@ -366,7 +368,8 @@ impl Bucket {
     }
 }
 
-/// A folder in the shape of a key, under its full name; `names` are volume and bucket.
+/// Converts a directory row to a `KeyInfo` with the full name `name`. `names` are the volume and
+/// bucket.
 pub fn folder_as_key(
     names: (&str, &str),
     folder: DirectoryInfo,
@@ -394,7 +397,7 @@ pub fn folder_as_key(
     key
 }
 
-/// Back from the shape of a key to a row of the directory table.
+/// Converts a `KeyInfo` back to a row of the directory table.
 pub fn key_as_folder(key: &KeyInfo) -> DirectoryInfo {
     DirectoryInfo {
         name: names::leaf(&key.key_name).to_owned(),
@@ -410,7 +413,7 @@ pub fn key_as_folder(key: &KeyInfo) -> DirectoryInfo {
 }
 
 impl Walk {
-    /// Refuses what has no object ids left.
+    /// Rejects a path with more missing parents than one transaction has object ids for.
     ///
     /// # Errors
     /// INVALID_KEY_NAME.
@@ -446,7 +449,7 @@ impl Walk {
         }
     }
 
-    /// The leaf's row among finished keys.
+    /// The leaf's row in the table of committed keys.
     pub fn row(&self, bucket: &Bucket, at: At) -> Vec<u8> {
         if bucket.layout.is_tree() {
             let leaf = names::leaf(&self.name);
@@ -493,7 +496,7 @@ impl Walk {
                 parent = folder.object_id;
                 ns.put(&tables::DIRECTORY, row, &folder);
             } else {
-                // The deepest missing parent is number one.
+                // Object ids are numbered upwards from the deepest missing parent, which gets 1.
                 let n = (self.missing.len() - position) as u64;
                 let marker =
                     marker(bucket, name, args, acls.clone(), at.object_id(n), at, ns.agreed);
@@ -535,7 +538,8 @@ impl Walk {
     }
 }
 
-/// Metadata of the request are the key's, not its folders'. Of a grantee, a folder of a tree has one ACL.
+/// Builds an FSO directory row, with one ACL entry per grantee. The request's metadata belongs to
+/// the key and is not copied.
 fn new_folder(args: &KeyArgs, listed: Vec<OzoneAclInfo>, at: At) -> DirectoryInfo {
     let now = args.modification_time.unwrap_or(0);
     let mut acls = Vec::with_capacity(listed.len());

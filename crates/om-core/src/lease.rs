@@ -1,4 +1,5 @@
-//! Files that an hsync made visible while they are open: two rows that share blocks.
+//! Leases of hsynced files. Such a file has two rows that share blocks: its open key and its
+//! visible key.
 //!
 //! A writer reports only the first hsync in each block, so the visible row knows all blocks with synced data but
 //! not the length of the last. Only datanodes know that.
@@ -27,7 +28,7 @@ pub(crate) fn is_hsynced(open_row: &str, open: &KeyInfo) -> bool {
     split_row(open_row).is_some_and(|(_, client)| key::hsync_client(open) == Some(client))
 }
 
-/// The visible half of an open key, from the table of finished `keys`.
+/// Looks up the key that an open key's hsync made visible, in the table `keys`.
 fn visible_half(
     ns: &Namespace<'_>,
     keys: &Table<KeyInfo>,
@@ -47,11 +48,13 @@ pub(crate) fn is_visible(
     if !is_hsynced(open_row, open) || key::is_dead(open) {
         return Ok(false);
     }
-    // In a flat bucket another Ozone Manager may have renamed the visible half, and nothing says where to.
+    // In a flat bucket, another OM implementation may have renamed the visible key, so it is
+    // assumed to exist.
     Ok(!is_tree || visible_half(ns, &tables::FILE, open_row)?.is_some())
 }
 
-/// Rejects the renaming of a key of a flat bucket whose open half would stay behind with the same blocks.
+/// Rejects the rename of an hsynced key in a flat bucket, whose open key would stay behind with the
+/// same blocks.
 ///
 /// # Errors
 /// RENAME_OPEN_FILE. The store failed.
@@ -82,7 +85,7 @@ pub(crate) fn rename_rejected(bucket: &Bucket, name: &str) -> Failure {
 /// A file whose lease has passed the hard limit.
 #[derive(Clone, Debug)]
 pub struct ExpiredLease {
-    /// The visible half, under its current full name.
+    /// The visible key, under its current full name.
     pub visible: KeyInfo,
     client_id: u64,
     /// A lease recovery was begun and not finished.
@@ -124,8 +127,8 @@ impl ExpiredLease {
     }
 }
 
-/// Visible open files whose writer has been silent since `before` (ms since 1970); at most `limit` of flat buckets,
-/// and as many of trees.
+/// Finds hsynced files whose open key was last modified at or before `before` (ms since 1970): at
+/// most `limit` in flat buckets, and `limit` in FSO buckets.
 ///
 /// # Errors
 /// The store failed.
@@ -173,7 +176,7 @@ fn current_name(
     {
         return Ok(Some(opened_as.to_owned()));
     }
-    // A directory above it was renamed. No table leads from an object id to its name.
+    // An ancestor was renamed. No table maps object ids to names, so the directories are scanned.
     let directories = tables::bucket_tree(bucket.volume_id, bucket.id());
     let (mut name, mut parent) = (names::leaf(&file.key_name).to_owned(), file.parent_id());
     let mut seen = Vec::new();

@@ -1,4 +1,5 @@
-//! The namespace of Ozone and its rules: which request changes which rows, and what it answers. Pure.
+//! The deterministic core of the Ozone Manager: which rows each request changes, and what it
+//! returns.
 //!
 //! ```text
 //!  request ─► command::prepare  (leader: names, links, layout; what must be brought from outside)
@@ -6,9 +7,9 @@
 //!                                                                  │ edits on success only
 //!  query   ─► command::read  ◄─── TableCache: unflushed rows over a Store ◄─┘
 //! ```
-//! Invariants: no clock, no random numbers, no threads, no I/O beyond [`ozone_db::Store`]; `apply`
-//! reads only the namespace and its request, so that every replica comes to the same rows. Whatever
-//! may refuse refuses before the first edit; a refusal leaves no trace but the consumed index.
+//! Invariants: no clock, no random numbers, no threads, no I/O beyond [`ozone_db::Store`]. `apply`
+//! reads only the namespace and its request, so that every OM writes the same rows. Validation
+//! precedes the first edit, and a rejected request changes nothing but the applied index.
 //!
 //! Start reading at [`command`], then [`layout`] (how a path becomes a row) and [`cache`].
 

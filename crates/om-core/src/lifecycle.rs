@@ -21,47 +21,48 @@ use crate::object_model::commit_time;
 use crate::tables::{self, Table};
 use crate::versions::{self, Versioning};
 
-/// Rows that are looked at in one go, and of these as many are ended.
+/// The most rows that one page scans. `ENDED_MAX` limits how many of them it expires.
 const ROWS_MAX: usize = 20_000;
 const ENDED_MAX: usize = 1000;
 
-/// Where to go on.
+/// The position at which a lifecycle scan resumes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Next {
-    /// Keys, behind a row.
+    /// In the current keys, after this row.
     Keys(Vec<u8>),
-    /// Older versions and marks, from a row on.
+    /// In the noncurrent versions and delete markers, at this row.
     Versions(Vec<u8>),
-    /// Uploads, behind a row.
+    /// In the multipart uploads, after this row.
     Uploads(Vec<u8>),
 }
 
-/// What is ended, and where to go on; `None` once all was looked at.
+/// The lifecycle actions that are due for one page of a bucket.
 #[derive(Default, Debug)]
 pub struct Page {
-    /// Keys and versions.
+    /// The request that deletes the expired keys and versions.
     pub deletes: Option<DeleteVersionsRequest>,
-    /// Uploads.
+    /// The request that aborts the expired multipart uploads.
     pub aborts: Option<MultipartUploadsExpiredAbortRequest>,
     /// Replicated keys and versions that are to be erasure coded.
     pub transitions: Vec<Candidate>,
-    /// The next page.
+    /// Where the next page starts; `None` once the whole bucket is scanned.
     pub next: Option<Next>,
 }
 
-/// A bucket with rules.
+/// A bucket that has lifecycle rules.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LifecycleBucket {
-    /// Volume.
+    /// The name of the volume.
     pub volume: String,
-    /// Bucket.
+    /// The name of the bucket.
     pub bucket: String,
-    /// Its rules, as it keeps them.
+    /// The lifecycle rules in their stored text form.
     pub rules: String,
 }
 
 impl LifecycleBucket {
-    /// For the field `agreed` of a request that expires versions: it has no effect once the rules have changed.
+    /// The value for the field `agreed` of a request that expires versions. It makes the request a
+    /// no-op if the rules have changed.
     pub fn condition(&self) -> Bytes {
         let rules_digest = Some(Md5::digest(&self.rules).to_vec());
         Extension { rules_digest, ..Extension::default() }.encoded()
@@ -86,19 +87,20 @@ pub(crate) fn has_rules(info: &BucketInfo, digest: &[u8]) -> bool {
     rules_of(info).is_some_and(|rules| Md5::digest(rules)[..] == *digest)
 }
 
-/// All buckets with rules.
+/// All buckets that have lifecycle rules.
 ///
 /// # Errors
 /// The store failed.
 pub fn buckets(ns: &Namespace<'_>) -> Result<Vec<LifecycleBucket>, Failure> {
     let mut found = Vec::new();
-    // Most buckets have none, and there can be a million.
+    // A byte search avoids decoding each row: most buckets have no rules, and there can be a
+    // million.
     let named = Finder::new(PROPERTY);
     ns.scan_prefix(tables::BUCKET.slot, b"/", None, &mut |_, value| {
         if named.find(value).is_none() {
             return ControlFlow::Continue(());
         }
-        // Rows that do not decode are told of by those who need them.
+        // A corrupt row is skipped here; requests for that bucket report it.
         let Ok(info) = BucketInfo::decode(value) else { return ControlFlow::Continue(()) };
         if let Some(rules) = rules_of(&info).map(str::to_owned) {
             found.push(LifecycleBucket {
@@ -130,12 +132,14 @@ fn expired(name: &str, version: &KeyInfo, is_newest: bool) -> ExpiredVersion {
     }
 }
 
-/// Every erasure-coded key has the storage class `STANDARD_IA` already.
+/// The conversion candidate for a transition; `None` for an erasure-coded key, which is
+/// `STANDARD_IA` already.
 fn transition(key: &KeyInfo) -> Option<Candidate> {
     key.ec_replication_config.is_none().then(|| Candidate::new(&key.key_name, key))
 }
 
-/// Shows rows until `visit` has enough, or there were many. Returns the row to go on behind, if there are more.
+/// Visits rows until `visit` breaks or `ROWS_MAX` is reached. Returns the last visited row if the
+/// scan stopped early.
 fn scan<V: Message + Default>(
     ns: &Namespace<'_>,
     table: &Table<V>,
@@ -173,7 +177,7 @@ pub fn page(
     at: Option<Next>,
 ) -> Result<Page, Failure> {
     let bucket = ns.bucket(&governed.volume, &governed.bucket)?;
-    // The gateway takes no rules for trees.
+    // The S3 gateway accepts no lifecycle rules for FSO buckets.
     if bucket.layout.is_tree() || rules_of(&bucket.info) != Some(governed.rules.as_str()) {
         return Ok(Page::default());
     }
@@ -225,7 +229,8 @@ impl Wanted<'_> {
         Ok(Page { deletes: self.deletes(ended), next: Some(next), aborts: None, transitions })
     }
 
-    /// Whole names at a time, be there many versions of one.
+    /// Scans a page of noncurrent versions. A page never splits the versions of one key, however
+    /// many there are.
     fn versions(&self, from: &[u8]) -> Result<Page, Failure> {
         if self.bucket.versioning == Versioning::Off {
             return Ok(Page { next: Some(Next::Uploads(Vec::new())), ..Page::default() });
@@ -282,7 +287,7 @@ impl Wanted<'_> {
         transitions: &mut Vec<Candidate>,
     ) -> Result<(), Failure> {
         let current = self.ns.get(&tables::KEY, &self.bucket.flat_row(name))?;
-        // The version `null` has its row behind the others, wherever it belongs.
+        // The row of the version `null` sorts last regardless of its age, so sort by position.
         older.sort_by_key(|version| std::cmp::Reverse(versions::position(version)));
         let mut older = older.into_iter();
         let newest = match current {
@@ -342,7 +347,7 @@ impl Wanted<'_> {
     }
 }
 
-/// Without the blocks: there can be many versions of a name.
+/// Drops the blocks and ACLs of a version to save memory, since a key can have many versions.
 fn slim(version: KeyInfo) -> KeyInfo {
     KeyInfo { key_location_list: Vec::new(), acls: Vec::new(), ..version }
 }

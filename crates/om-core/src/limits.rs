@@ -1,7 +1,7 @@
-//! How much one request may bring, and one page of a listing may hold.
+//! Size limits for requests and for the pages of listings.
 //!
-//! Only the leader asks, before a request is logged: what another Ozone Manager has logged is carried out
-//! whatever its size. Names that exist already may be as long as they are.
+//! Only the leader checks them, before it logs a request. Entries that another OM has logged are
+//! applied whatever their size, and existing names may exceed the limits.
 
 use hdds_proto::hdds::KeyValue;
 use om_proto::limits::{
@@ -14,17 +14,18 @@ use om_proto::{KeyArgs, OmRequest, OzoneAclInfo, Status};
 
 use crate::error::OmError;
 
-/// An answer with so many bytes takes no further row. A client takes 128 MB (`ipc.maximum.response.length`),
-/// and a row, which came in a request, is not larger than that.
+/// The size in bytes at which a page takes no further row. A client accepts 128 MB
+/// (`ipc.maximum.response.length`), and no row is larger than that, since it arrived in a request.
 pub const PAGE_BYTES_MAX: usize = 64 << 20;
 /// A listing repeats the row that it starts at, as long as it is no larger than this.
 pub const REPEATED_START_BYTES_MAX: usize = 1 << 20;
-/// About what the pipeline of a block adds to an answer: three datanodes with their ports.
+/// The estimated bytes that a block's pipeline adds to a response: three datanodes with their
+/// ports.
 pub const PIPELINE_BYTES: usize = 1 << 10;
-/// How much of a name that is refused its refusal shows, in characters.
+/// The most characters of a rejected name that the error message shows.
 const SHOWN_CHARS_MAX: usize = 100;
 
-/// Refuses names and lists that are too long.
+/// Rejects a request whose names, ACLs, metadata or tags exceed their limits.
 ///
 /// # Errors
 /// INVALID_KEY_NAME, INVALID_BUCKET_NAME; INVALID_REQUEST for all else.
@@ -87,7 +88,7 @@ pub fn check(request: &OmRequest) -> Result<(), OmError> {
     Ok(())
 }
 
-/// The arguments of what makes a key, folder or upload.
+/// The arguments of a request that creates a key, file, directory or upload.
 fn new_keys(r: &OmRequest) -> impl Iterator<Item = &KeyArgs> {
     let keys = r.create_key_request.iter().map(|body| &body.key_args);
     let files = r.create_file_request.iter().map(|body| &body.key_args);
@@ -98,7 +99,7 @@ fn new_keys(r: &OmRequest) -> impl Iterator<Item = &KeyArgs> {
 
 fn check_new_key(args: &KeyArgs) -> Result<(), OmError> {
     if args.is_multipart_key.unwrap_or(false) {
-        // The name is that of the upload, which is there.
+        // A part has the name of its existing upload, so only the part number is checked.
         let number = args.multipart_number.unwrap_or(0);
         if number > PART_NUMBER_MAX {
             let message = format!("Part number must be at most {PART_NUMBER_MAX}, got {number}");
@@ -136,7 +137,7 @@ fn check_acls(acls: &[OzoneAclInfo]) -> Result<(), OmError> {
     acls.iter().try_for_each(|acl| check_user(&acl.name))
 }
 
-/// Refuses more ACL entries than one object may have.
+/// Rejects more ACL entries than one object may have.
 ///
 /// # Errors
 /// INVALID_REQUEST.
@@ -185,24 +186,25 @@ fn check_pairs<'a>(
     Err(OmError::new(Status::InvalidRequest, message))
 }
 
-/// How far a page of a listing is filled that begins with the row it starts at.
+/// Counts the rows and bytes of a listing page, which may repeat the start row.
 #[derive(Debug)]
 pub(crate) struct Page {
     rows_max: usize,
     rows: usize,
-    /// Rows but the start: one at least, or nobody would get on.
+    /// The number of rows other than the start row. The byte limit always admits one, so that the
+    /// client makes progress.
     new_rows: usize,
     bytes: usize,
 }
 
-/// What becomes of a row.
+/// Whether a row is admitted to a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Admission {
-    /// It goes into the page.
+    /// The row goes into the page.
     Take,
-    /// It is left out.
+    /// The row is a start row that is too large to repeat, and is omitted.
     Skip,
-    /// The next page begins before it.
+    /// The page is full, and the row belongs to the next one.
     Full,
 }
 
@@ -211,12 +213,12 @@ impl Page {
         Self { rows_max, rows: 0, new_rows: 0, bytes: 0 }
     }
 
-    /// Whether nothing more goes in.
+    /// Whether the page has reached its row or byte limit.
     pub fn is_full(&self) -> bool {
         self.rows >= self.rows_max || (self.new_rows > 0 && self.bytes > PAGE_BYTES_MAX)
     }
 
-    /// Makes room for a row of so many bytes, if there is some.
+    /// Decides whether a row of `bytes` bytes fits into the page, and counts it if so.
     pub fn offer(&mut self, is_start: bool, bytes: usize) -> Admission {
         if is_start && bytes > REPEATED_START_BYTES_MAX {
             return Admission::Skip;

@@ -1,4 +1,5 @@
-//! What volumes, buckets and keys may be called (`HddsClientUtils.verifyResourceName`, `OmUtils`).
+//! Validates and normalizes the names of volumes, buckets and keys
+//! (`HddsClientUtils.verifyResourceName`, `OmUtils`).
 
 use om_proto::Status;
 
@@ -92,7 +93,8 @@ fn check_length(name: &str, kind: &str) -> Result<(), String> {
     Err(format!("{kind} name '{shown}' is too {fault}, valid length is 3-63 characters"))
 }
 
-/// Refuses names in the folder of snapshots; `verb` is `create` or `delete`.
+/// Rejects a key name at or below the reserved `.snapshot` directory. `verb` is `create` or
+/// `delete`.
 ///
 /// # Errors
 /// INVALID_KEY_NAME.
@@ -108,7 +110,7 @@ pub fn check_not_snapshot(key: &str, verb: &str) -> Result<(), OmError> {
     Err(OmError::new(Status::InvalidKeyName, message))
 }
 
-/// Refuses characters that S3 advises against.
+/// Rejects a key name with characters that S3 advises against.
 ///
 /// # Errors
 /// INVALID_KEY_NAME.

@@ -21,16 +21,16 @@ use crate::versions::Versioning;
 /// Links may lead to links; longer chains count as loops.
 const LINK_HOPS_MAX: usize = 64;
 
-/// Edits above which they are found by their keys instead of by going through them: purges and batches
-/// have thousands.
+/// Above this many edits, a transaction indexes them by row key instead of searching linearly.
+/// Purges and batches have thousands.
 const EDITS_SEARCHED_MAX: usize = 32;
 
-/// Where in the log a request stands.
+/// The position of a request in the Raft log.
 #[derive(Clone, Copy, Debug)]
 pub struct At {
-    /// Term.
+    /// The Raft term of the entry.
     pub term: u64,
-    /// Index.
+    /// The Raft log index of the entry.
     pub index: u64,
 }
 
@@ -43,25 +43,25 @@ impl At {
         (EPOCH << 62) | (self.index << 8) | n
     }
 
-    /// Where in the log an object was made; `None` for ids that tell nothing about it.
+    /// The log index at which an object was created; `None` if its id does not encode one.
     pub fn index_of(object_id: u64) -> Option<u64> {
         (object_id >> 62 == EPOCH).then_some((object_id & !(EPOCH << 62)) >> 8)
     }
 }
 
-/// One transaction's view.
+/// One transaction's view of the namespace: the table cache plus its own edits.
 pub struct Namespace<'a> {
     cache: &'a TableCache,
-    /// Settings that decide over rows.
+    /// The leader's settings that affect which rows apply writes.
     pub agreed: &'a Agreed,
     edits: Vec<Change>,
     /// Position of the last edit of each row, by table; empty while there are few edits.
     last_edits: Vec<FxHashMap<Bytes, usize>>,
-    /// Rows that are read will be read again soon.
+    /// Whether reads are prefetches, whose results are cached for apply.
     ahead: bool,
-    /// The key tables are those of a snapshot.
+    /// If set, the key tables are read from this snapshot.
     view: Option<View>,
-    /// Only while an entry is applied and there are snapshots.
+    /// Hints for recording snapshot history. Set only during apply, and only if snapshots exist.
     pub(crate) notes: Option<Notes>,
 }
 
@@ -72,18 +72,20 @@ impl<'a> Namespace<'a> {
         Self { cache, agreed, edits, last_edits, ahead: false, view: None, notes: None }
     }
 
-    /// Without edits, and with the keys and directories of a snapshot. Volumes, buckets and permissions are the current ones.
+    /// A view without edits that reads keys and directories from a snapshot. Volumes, buckets and
+    /// permissions are the current ones.
     #[must_use]
     pub fn with_view(&self, view: View) -> Self {
         Self { view: Some(view), ..Self::new(self.cache, self.agreed) }
     }
 
-    /// The snapshot that has this table, if one is read.
+    /// The snapshot view to read this table from; `None` for the live table.
     fn view_of(&self, slot: usize) -> Option<&View> {
         self.view.as_ref().filter(|_| View::covers(slot))
     }
 
-    /// The view of a leader who reads what apply will read, so that apply need not wait for the disk.
+    /// A prefetching view, with which the leader caches the rows that apply will read, so that
+    /// apply need not wait for the disk.
     pub(crate) fn ahead(&self) -> Self {
         Self { ahead: true, view: self.view.clone(), ..Self::new(self.cache, self.agreed) }
     }
@@ -119,7 +121,7 @@ impl<'a> Namespace<'a> {
         self.edits
     }
 
-    /// A row.
+    /// Reads and decodes a row, including this transaction's edits.
     ///
     /// # Errors
     /// The store failed.
@@ -134,7 +136,7 @@ impl<'a> Namespace<'a> {
         }
     }
 
-    /// A row's bytes.
+    /// Reads the encoded value of a row, including this transaction's edits.
     ///
     /// # Errors
     /// The store failed.
@@ -179,7 +181,7 @@ impl<'a> Namespace<'a> {
         }
     }
 
-    /// Whether a row is there.
+    /// Whether a row exists.
     ///
     /// # Errors
     /// The store failed.
@@ -215,7 +217,8 @@ impl<'a> Namespace<'a> {
         self.edit(Change::new(table.slot, key, None));
     }
 
-    /// Inserts, replaces or (`None`) removes a row that is no message.
+    /// Inserts, replaces or (`None`) removes a row whose value is raw bytes rather than a protobuf
+    /// message.
     pub fn put_bytes(&mut self, slot: usize, key: impl Into<Bytes>, value: Option<Bytes>) {
         self.edit(Change::new(slot, key, value));
     }
@@ -225,8 +228,8 @@ impl<'a> Namespace<'a> {
         self.edit(Change { is_local: true, ..Change::new(slot, key, value) });
     }
 
-    /// Shows rows whose keys begin with `prefix`, in order, from `start` on (inclusive; the prefix
-    /// itself when shorter). Edits of this transaction are not seen.
+    /// Visits the rows with `prefix` in key order, from `start` on (inclusive) if that is after the
+    /// prefix. Edits of this transaction are not seen.
     ///
     /// # Errors
     /// The store failed.
@@ -300,7 +303,7 @@ impl<'a> Namespace<'a> {
             .any(|row| row.len() > prefix.len() && row.starts_with(prefix) && !is_removed(row)))
     }
 
-    /// All rows of a small table that begin so, with their keys.
+    /// All rows with this prefix, with their keys. Only for small tables.
     pub(crate) fn rows_with_prefix<V: Message + Default>(
         &self,
         table: &Table<V>,
@@ -315,8 +318,8 @@ impl<'a> Namespace<'a> {
         rows.into_iter().collect()
     }
 
-    /// Looks whether any row's key begins with `prefix`, so that apply need not go over what was removed
-    /// there if it asks the same.
+    /// Checks during prepare whether a prefix has rows, so that the same check in apply need not
+    /// step over tombstones.
     ///
     /// # Errors
     /// The store failed.
@@ -367,7 +370,7 @@ impl<'a> Namespace<'a> {
         Ok(found >= count)
     }
 
-    /// A volume.
+    /// Looks up a volume by name.
     ///
     /// # Errors
     /// VOLUME_NOT_FOUND.
@@ -378,10 +381,10 @@ impl<'a> Namespace<'a> {
         })
     }
 
-    /// A bucket's row, whether link or not.
+    /// Looks up a bucket's row without following links.
     ///
     /// # Errors
-    /// VOLUME_NOT_FOUND or BUCKET_NOT_FOUND, in the words of prepare and of reads.
+    /// VOLUME_NOT_FOUND or BUCKET_NOT_FOUND, with the messages that prepare and reads use.
     pub fn bucket_row(&self, volume: &str, bucket: &str) -> Result<Arc<BucketInfo>, Failure> {
         if let Some(info) = self.resident_bucket(volume, bucket)? {
             return Ok(info);
@@ -393,7 +396,7 @@ impl<'a> Namespace<'a> {
         Err(Failure::new(Status::VolumeNotFound, format!("Volume not found: {volume}")))
     }
 
-    /// The bucket behind a name, links followed: for prepare and reads.
+    /// Looks up a bucket and follows its links. Used by prepare and by reads.
     ///
     /// # Errors
     /// VOLUME_NOT_FOUND, BUCKET_NOT_FOUND, DETECTED_LOOP_IN_BUCKET_LINKS.
@@ -414,10 +417,10 @@ impl<'a> Namespace<'a> {
         self.with_ids(info)
     }
 
-    /// The bucket of a request whose links prepare has followed: for apply.
+    /// Looks up a bucket without following links. Used by apply, since prepare has resolved them.
     ///
     /// # Errors
-    /// VOLUME_NOT_FOUND, BUCKET_NOT_FOUND, in the words of apply.
+    /// VOLUME_NOT_FOUND or BUCKET_NOT_FOUND, with the messages that apply uses.
     pub fn bucket(&self, volume: &str, bucket: &str) -> Result<Bucket, Failure> {
         match self.resident_bucket(volume, bucket)? {
             Some(info) => self.with_ids(info),
@@ -437,7 +440,7 @@ impl<'a> Namespace<'a> {
         self.resident(&tables::BUCKET, &self.cache.buckets, &key)
     }
 
-    /// A row that is kept decoded.
+    /// Reads a row through the cache of decoded rows, unless it is edited or read from a snapshot.
     fn resident<V: Message + Default>(
         &self,
         table: &Table<V>,
@@ -458,7 +461,7 @@ impl<'a> Namespace<'a> {
         Ok(row)
     }
 
-    /// A folder of a tree.
+    /// Looks up an FSO directory by its row key.
     ///
     /// # Errors
     /// The store failed.
@@ -477,7 +480,7 @@ impl<'a> Namespace<'a> {
 
     fn with_ids(&self, info: Arc<BucketInfo>) -> Result<Bucket, Failure> {
         let layout = Layout::of(&info, self.agreed);
-        // Only paths by id need the volume's id: the others spare themselves the row.
+        // Only FSO rows contain the volume id, so other layouts skip the volume lookup.
         let volume_id = match layout {
             Layout::FileSystem => self.volume_id(&info.volume_name)?,
             Layout::ObjectStore | Layout::Legacy { .. } => 0,
@@ -497,7 +500,8 @@ impl<'a> Namespace<'a> {
         self.put(&tables::BUCKET, key, info);
     }
 
-    /// As [`Self::put_bucket`], for what changes buckets often: the next request need not decode it.
+    /// Like [`Self::put_bucket`], but also caches the decoded row. For frequent requests, so that
+    /// the next one need not decode it.
     pub fn keep_bucket(&mut self, info: &Arc<BucketInfo>) {
         let key = tables::bucket_key(&info.volume_name, &info.bucket_name);
         let value = Some(Bytes::from(info.encode_to_vec()));

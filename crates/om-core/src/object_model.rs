@@ -20,7 +20,7 @@ const COMMIT_TIME_SLACK_MS: u64 = 60 * 60 * 1000;
 pub(crate) enum Operation {
     /// New data replace an object, or become its next version.
     Overwrite,
-    /// The same by its owner, through Ozone's API, in a bucket without versioning.
+    /// The owner overwrites their object through Ozone's API, in a bucket without versioning.
     OverwriteOwn,
     /// A client of Ozone's API writes the data and metadata of an object under another name.
     Copy,
@@ -42,7 +42,7 @@ impl Operation {
         }
     }
 
-    /// What a write with these arguments does to the key that has its name.
+    /// Classifies a write that replaces the `existing` key.
     pub fn replacing(
         existing: &KeyInfo,
         args: &KeyArgs,
@@ -102,16 +102,18 @@ impl Operation {
             key.creation_time = key.modification_time;
             key.file_checksum = None;
         }
-        // Versions exist side by side, and so do their rows in the deleted table.
+        // A new version needs its own object id, because versions coexist, also in the deleted
+        // table.
         key.object_id = writer.object_id.or(key.object_id);
     }
 }
 
-/// What a key would get from its writer if its name were free.
+/// The owner, ACLs and object id that a write would give to a new key.
 pub(crate) struct Writer {
     pub owner: Option<String>,
     pub acls: Vec<OzoneAclInfo>,
-    /// Only for a new version: an overwritten key keeps its id, by which snapshots know it.
+    /// Set only for a new version. An overwritten key keeps its object id, by which snapshots
+    /// identify it.
     pub object_id: Option<u64>,
 }
 
@@ -165,8 +167,8 @@ fn is_conditional(generation: Option<u64>) -> bool {
     generation.is_some_and(|generation| generation != 0)
 }
 
-/// Whether `user`, who names `owner` for the new key, overwrites their own. Where the request or the key names no owner,
-/// the key's creator counts, whose ACL entry is the first.
+/// Whether `user`, who names `owner` for the new key, overwrites their own key. If the request or
+/// the key names no owner, the key's creator counts, whose ACL entry is the first.
 fn is_own(key: &KeyInfo, owner: &str, user: &str) -> bool {
     let is_creator = |name: &str| key.acls.first().is_none_or(|creator| creator.name == name);
     match (owner, key.owner_name()) {
@@ -189,7 +191,7 @@ pub(crate) fn record_commit_time(key: &mut KeyInfo, bucket: &Bucket) {
     let is_needed = bucket.versioning != Versioning::Off
         || crate::lifecycle::rules_of(&bucket.info).is_some()
         || time.saturating_sub(key.creation_time) > COMMIT_TIME_SLACK_MS;
-    // Trees have no lifecycle rules.
+    // FSO buckets have no lifecycle rules.
     if is_needed && !bucket.layout.is_tree() {
         key::set_metadata(key, COMMIT_TIME, &time.to_string());
     }

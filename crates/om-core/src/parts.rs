@@ -18,9 +18,9 @@ use prost::Message;
 use crate::namespace::{At, Namespace};
 use crate::tables::{MULTIPART_INFO, PART};
 
-/// Parts in the row of an upload, from which on further ones get rows of their own.
+/// The number of parts stored in an upload's row before further parts get rows of their own.
 pub(crate) const INLINE_PARTS_MAX: usize = 64;
-/// A zero byte and the part number, big-endian.
+/// The length of a part row's suffix: a zero byte and the big-endian part number.
 const SUFFIX_BYTES: usize = 5;
 
 fn part_row(upload_row: &[u8], number: u32) -> Vec<u8> {
@@ -45,7 +45,7 @@ pub(crate) fn in_list(parts: &[PartKeyInfo], number: u32) -> Option<&PartKeyInfo
     position(parts, number).ok().map(|at| &parts[at])
 }
 
-/// One part of the upload that has this row.
+/// Looks up a part by number, in the upload's row or in its own.
 pub(crate) fn find(
     ns: &Namespace<'_>,
     row: &[u8],
@@ -94,7 +94,7 @@ pub(crate) fn separate(
     if is_full(upload) {
         let (prefix, start) = ([row, &[0]].concat(), part_row(row, first));
         ns.scan_prefix(PART.slot, &prefix, Some(&start), &mut |key, value| {
-            // The name of another key may begin with this row.
+            // Skip the rows of another key whose name begins with this upload's row.
             if upload_row(key) == row {
                 parts.push(PART.decode(key, Bytes::copy_from_slice(value)));
             }

@@ -1,4 +1,4 @@
-//! Space and names of a bucket: limits and accounts.
+//! Checks the space and namespace quotas of buckets, and tracks their usage.
 
 use om_proto::{BucketInfo, Status};
 
@@ -6,20 +6,20 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// No limit.
+/// The quota value that means no limit.
 pub const UNLIMITED: i64 = -1;
 
-/// Bytes on all disks, and keys and folders.
+/// An amount of quota usage: space and namespace.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Amount {
-    /// Of all replicas.
+    /// Bytes, including replicas and parity.
     pub bytes: i64,
-    /// Keys and folders.
+    /// The number of keys and directories.
     pub names: i64,
 }
 
-/// Refuses what would leave a bucket with more than its quotas allow: what is in it now and `more`, without
-/// what is `freed` on the way. What takes nothing more is accepted, however full the bucket is.
+/// Rejects a write if the bucket's usage plus `more`, minus `freed`, would exceed a quota. A write
+/// that does not increase the usage is always accepted.
 ///
 /// Deleted blocks that wait to be reclaimed count only where a snapshot may hold them.
 ///
@@ -98,14 +98,14 @@ fn has_snapshots(ns: &Namespace<'_>, bucket: &BucketInfo) -> Result<bool, Failur
     Ok(ns.has_snapshots() && ns.cache().snapshots.read()?.chain(&below).next().is_some())
 }
 
-/// Adds to what is used; `bytes` may be negative.
+/// Adds to a bucket's usage; `bytes` may be negative.
 pub fn charge(bucket: &mut BucketInfo, bytes: i64, names: usize) {
     bucket.used_bytes = Some(add(bucket.used_bytes, bytes));
     bucket.used_namespace = Some(add(bucket.used_namespace, names as i64));
 }
 
-/// Takes off what is used. What still occupies blocks stays on the account of pending deletion until
-/// it is purged.
+/// Subtracts from a bucket's usage. With `pending`, the amount counts as pending deletion until it
+/// is purged.
 pub fn release(bucket: &mut BucketInfo, bytes: u64, names: usize, pending: bool) {
     bucket.used_bytes = Some(add(bucket.used_bytes, -bytes.cast_signed()));
     bucket.used_namespace = Some(add(bucket.used_namespace, -(names as i64)));
@@ -115,7 +115,7 @@ pub fn release(bucket: &mut BucketInfo, bytes: u64, names: usize, pending: bool)
     }
 }
 
-/// Pending deletions are done.
+/// Subtracts purged keys from a bucket's pending-deletion usage.
 pub fn purge(bucket: &mut BucketInfo, bytes: u64, names: u64) {
     bucket.snapshot_used_bytes = Some(add(bucket.snapshot_used_bytes, -bytes.cast_signed()));
     bucket.snapshot_used_namespace =
@@ -126,8 +126,8 @@ fn signed(number: Option<u64>) -> i64 {
     number.unwrap_or(0).cast_signed()
 }
 
-/// Never below zero, but for accounts that Java left there: keys may be older than their bucket's account.
-/// `QuotaRepair` mends these.
+/// Adds to a usage counter, clamping at zero unless Java Ozone left it negative, as keys that
+/// predate usage tracking can. `QuotaRepair` corrects such counters.
 fn add(number: Option<u64>, by: i64) -> u64 {
     let before = signed(number);
     let after = before.saturating_add(by);

@@ -1,8 +1,9 @@
-//! The one way into the deleted table, from which the key deleting service hands blocks to SCM.
+//! The only code that adds keys to the deleted table, from which the key deleting service hands
+//! blocks to SCM.
 //!
-//! Every caller states why the blocks are [`ReclaimReason`]. A request that would delete a block of a key that stays is
-//! rejected and changes nothing. Before the transaction ends, [`crate::snapshots`] takes out the blocks that a snapshot or a
-//! restored key refers to.
+//! Every caller states a [`ReclaimReason`]. A request that would delete a block of a remaining key
+//! is rejected and changes nothing. Before the transaction ends, [`crate::snapshots`] takes out the
+//! blocks that a snapshot or a restored key refers to.
 
 use std::collections::HashSet;
 
@@ -15,21 +16,24 @@ use crate::layout::Bucket;
 use crate::namespace::{At, Namespace};
 use crate::tables;
 
-/// Metadata of buckets under GDPR; dropped with the key so that its data can no longer be read.
+/// The GDPR metadata of a key, which is dropped on deletion so that the data can no longer be
+/// decrypted.
 const GDPR_METADATA: [&str; 3] = ["gdprEnabled", "algorithm", "secret"];
 
 /// Why no key needs some blocks any more.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ReclaimReason<'a> {
-    /// This transaction removes their key or version for good.
+    /// This transaction permanently removes the key or version that has the blocks.
     Deleted,
-    /// This key or part replaces theirs, or was committed without them.
+    /// The given key or part replaces the one that had the blocks, or was committed without them.
     SupersededBy(&'a KeyInfo),
-    /// This transaction removes their open key, so that no client can commit them. These keys of the same name stay.
+    /// This transaction removes the blocks' open key, so no client can commit them. The `visible`
+    /// keys of the same name remain.
     Uncommitted { visible: &'a [KeyInfo] },
-    /// This transaction removes their part from its multipart upload.
+    /// This transaction removes the blocks' part from its multipart upload.
     PartDiscarded,
-    /// This transaction removes the last row of a snapshot that refers to them, and no key does.
+    /// This transaction removes the last snapshot row that refers to the blocks, and no live key
+    /// does.
     Unreferenced,
 }
 
@@ -53,7 +57,7 @@ impl ReclaimReason<'_> {
     }
 }
 
-/// Where keys stand in the deleted table: `<name>/<id>`, as a rule.
+/// The row for keys in the deleted table, normally `<name>/<id>`.
 pub(crate) struct DeletedRow {
     /// `/<volume>/<bucket>/<full name>`.
     pub name: Vec<u8>,
@@ -64,14 +68,14 @@ pub(crate) struct DeletedRow {
 }
 
 impl DeletedRow {
-    /// In a bucket that exists.
+    /// The row for a key of an existing bucket.
     pub fn new(bucket: &Bucket, full_name: &str, id: u64) -> Self {
         Self { name: bucket.flat_row(full_name), bucket_id: bucket.id(), id }
     }
 
-    /// A row that is not in use. A writer that opened a key over another has its object id; if that is deleted, and
-    /// again what the writer commits, the row of the first is still there, and replacing it would leave its blocks
-    /// on the datanodes for ever.
+    /// Returns a row key that is not in use. An overwriting key shares the object id of the key
+    /// that it replaces, so both can map to one row when they are deleted. Replacing the first row
+    /// would leak its blocks on the datanodes.
     fn free(&self, ns: &Namespace<'_>, at: At) -> Result<Vec<u8>, DbError> {
         let row = tables::with_id(&self.name, self.id);
         if self.id == at.object_id(0) || !ns.has(&tables::DELETED, &row)? {
@@ -113,8 +117,8 @@ pub(crate) fn retire(
     Ok(())
 }
 
-/// Says in the row of a deleted key whether the bucket's account has it until it is purged: Java Ozone
-/// releases nothing else.
+/// Records in a deleted key whether it counts in the bucket's usage until it is purged. Java Ozone
+/// releases usage only for keys with this mark.
 pub(crate) fn mark_for_deletion(key: &mut KeyInfo) {
     if key.object_id == Some(RECLAIM_BLOCKS) {
         key.metadata.retain(|pair| pair.key != mark::COUNTED);

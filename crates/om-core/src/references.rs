@@ -31,13 +31,13 @@ use crate::{TableCache, key, parts, replication, snapshots, versions};
 /// Subdirectories of one directory that wait in memory at most.
 const DIRECTORIES_PER_STEP_MAX: usize = 256;
 
-/// Receives what a scan finds.
+/// Receives the results of a block reference scan.
 pub trait Sink {
     /// Takes a referrer; `Break` ends the scan.
     fn referrer(&mut self, referrer: Referrer) -> ControlFlow<()>;
-    /// A row or snapshot cannot be read; the scan goes on.
+    /// Reports a row or snapshot that cannot be read. The scan continues.
     fn problem(&mut self, message: String);
-    /// The tables of the snapshot with this id.
+    /// Opens the checkpoint of the snapshot with this id.
     ///
     /// # Errors
     /// Why they cannot be opened.
@@ -82,14 +82,14 @@ pub fn scan(ns: &Namespace<'_>, scope: &Scope, sink: &mut dyn Sink) -> Result<()
 #[derive(Clone, Copy)]
 struct Names<'a> {
     name: &'a str,
-    /// Otherwise the key or directory of this name.
+    /// Whether `name` is a prefix. Otherwise it names exactly one key or directory.
     is_prefix: bool,
 }
 
 impl Names<'_> {
     const ALL: Names<'static> = Names { name: "", is_prefix: true };
 
-    /// Whether a name is wanted that has `rest` after [`Self::name`].
+    /// Whether a key is in scope whose name is [`Self::name`] followed by `rest`.
     fn takes(self, rest: &[u8]) -> bool {
         self.is_prefix || rest.first().is_none_or(|next| *next == b'/')
     }
@@ -97,13 +97,13 @@ impl Names<'_> {
 
 /// A directory whose children are yet to be scanned.
 struct Directory {
-    /// What the rows of the wanted children begin with.
+    /// The row prefix of the children in scope.
     rows: Vec<u8>,
-    /// With a slash at its end.
+    /// The directory's path, with a trailing slash.
     path: String,
     /// Whether all children with these rows are wanted, or the one of that name alone.
     is_prefix: bool,
-    /// The subdirectory to go on with; `None` at the start.
+    /// The subdirectory row at which the scan resumes; `None` at the start.
     resume: Option<Vec<u8>>,
 }
 
@@ -118,7 +118,7 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    /// Whole tables, so that rows count whose bucket is gone.
+    /// Scans whole tables, so that rows of deleted buckets are included.
     fn everything(&mut self, ns: &Namespace<'_>) -> Result<(), Failure> {
         self.flat_keys(ns, b"", Names::ALL, ReferrerKind::Key, &|row| lossy(row))?;
         self.versions_and_parts(ns, b"", Names::ALL)?;
@@ -152,7 +152,7 @@ impl Scan<'_> {
         let mut seen = HashSet::new();
         for (_, name) in self.buckets(ns, &tables::bucket_key(volume, ""))? {
             let bucket = match ns.resolve(volume, &name) {
-                // A link that leads nowhere has no data.
+                // A dangling link has no data.
                 Err(Failure::Rejected(_)) => continue,
                 bucket => bucket?,
             };
@@ -186,7 +186,7 @@ impl Scan<'_> {
         )?)
     }
 
-    /// The keys of a bucket of any layout, with `root` in front of their names.
+    /// Reports the keys of a bucket of any layout, with `root` prepended to their names.
     fn keys(
         &mut self,
         ns: &Namespace<'_>,
@@ -219,7 +219,8 @@ impl Scan<'_> {
         })
     }
 
-    /// Depth first, with memory for a few directories of each level.
+    /// Reports the files of an FSO bucket depth first, holding a bounded number of directories per
+    /// level.
     fn tree(
         &mut self,
         ns: &Namespace<'_>,
@@ -280,7 +281,7 @@ impl Scan<'_> {
         prefix: &[u8],
         names: Names,
     ) -> Result<(), DbError> {
-        // The row of the key itself, if it is wanted: what stands before the last separator.
+        // Extracts the key's path, which precedes the row's last separator, if the key is in scope.
         let path = |row: &[u8], separator: u8| {
             let key = &row[..row.iter().rposition(|byte| *byte == separator).unwrap_or(row.len())];
             key.strip_prefix(prefix).filter(|rest| names.takes(rest)).map(|_| lossy(key))
@@ -308,7 +309,8 @@ impl Scan<'_> {
         })
     }
 
-    /// `multipartPartsTable`, which Java Ozone 2.2.0 defines and does not fill yet.
+    /// Reports the parts in `multipartPartsTable`, which Java Ozone 2.2.0 defines but does not fill
+    /// yet.
     fn separate_parts(&mut self, ns: &Namespace<'_>) -> Result<(), DbError> {
         self.rows(ns, &tables::MULTIPART_PARTS, b"", |scan, _, part: MultipartPartInfo| {
             let blocks = part.key_location_list.iter().flat_map(|list| &list.key_locations);
@@ -316,7 +318,8 @@ impl Scan<'_> {
         })
     }
 
-    /// The deleted tables, and files below deleted directories. `flat` and `tree` are what rows begin with.
+    /// Reports the deleted tables and the files below deleted directories. `flat` and `tree` are
+    /// the row prefixes by names and by ids.
     fn deleted(
         &mut self,
         ns: &Namespace<'_>,
@@ -340,7 +343,8 @@ impl Scan<'_> {
         })
     }
 
-    /// The snapshot of a bucket that has this name; all if it is empty.
+    /// Reports the keys of the bucket's snapshot with this name, or of all its snapshots if `name`
+    /// is empty.
     fn snapshots_of(
         &mut self,
         ns: &Namespace<'_>,
@@ -374,7 +378,7 @@ impl Scan<'_> {
         if is_whole { self.old_rows(ns, bucket, &all) } else { Ok(()) }
     }
 
-    /// The keys that snapshots have and the bucket does not.
+    /// Reports the keys that snapshots have and the live bucket does not.
     fn old_rows(
         &mut self,
         ns: &Namespace<'_>,
@@ -415,7 +419,7 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// A snapshot in Java Ozone's format.
+    /// Reports the keys of a snapshot in Java Ozone's checkpoint format.
     fn checkpoint(&mut self, live: &Namespace<'_>, info: &SnapshotInfo, names: Names) {
         let root = root_of(info);
         let kind = if snapshots::is_active(info) {
@@ -424,7 +428,7 @@ impl Scan<'_> {
             ReferrerKind::Retained
         };
         let scanned = self.sink.open_snapshot(&snapshots::id_of(info)).and_then(|tables| {
-            // Rows of other buckets mean nothing in a snapshot.
+            // A checkpoint also contains other buckets, whose rows are not part of the snapshot.
             let ns = Namespace::new(&tables, live.agreed);
             let bucket = ns
                 .bucket(info.volume_name(), info.bucket_name())
@@ -442,7 +446,8 @@ impl Scan<'_> {
         }
     }
 
-    /// Readers use the last block list of a key; Java Ozone's bucket versioning keeps earlier ones.
+    /// Reports a key with its path. Only its last block list must be readable; earlier ones, which
+    /// Java Ozone's bucket versioning keeps, are reported as retained.
     fn named(&mut self, kind: ReferrerKind, path: String, detail: String, key: &KeyInfo) {
         self.matches += 1;
         let (last, earlier) = key.key_location_list.split_last().unzip();
@@ -473,7 +478,7 @@ impl Scan<'_> {
     }
 
     fn problem(&mut self, message: String) {
-        // What cannot be read may be what was asked for.
+        // An unreadable row may be the requested key, so it counts as a match.
         self.matches += 1;
         self.sink.problem(message);
     }

@@ -1,4 +1,5 @@
-//! Replication of keys between messages and [`ReplicationConfig`].
+//! Chooses the replication config of a key, and converts between protobuf fields and
+//! [`ReplicationConfig`].
 
 use hdds_proto::convert;
 use hdds_proto::hdds::{DefaultReplicationConfig, EcReplicationConfig, ReplicationType};
@@ -8,15 +9,15 @@ use om_proto::{BucketInfo, KeyArgs, KeyInfo, Status};
 use crate::error::OmError;
 use crate::rules::Agreed;
 
-/// Data and parity that `ozone.replication.allowed-configs` allows by default.
+/// The EC data and parity counts that `ozone.replication.allowed-configs` allows by default.
 const EC_ALLOWED: [(u32, u32); 3] = [(3, 2), (6, 3), (10, 4)];
-/// Cell sizes that it allows, in KB.
+/// The EC cell sizes in KB that `ozone.replication.allowed-configs` allows by default.
 const EC_CHUNK_KB_ALLOWED: [u32; 4] = [512, 1024, 2048, 4096];
 
-/// From the three fields that describe a replication; `None` when they name none.
+/// Parses a replication config from its three protobuf fields; `None` if they name none.
 ///
 /// # Errors
-/// INVALID_REQUEST for one that does not exist.
+/// INVALID_REQUEST if the config is invalid.
 pub fn from_proto(
     kind: Option<i32>,
     factor: Option<i32>,
@@ -54,7 +55,7 @@ pub fn from_proto(
     )
 }
 
-/// Refuses what `ozone.replication.allowed-configs` does not name.
+/// Rejects an EC config that the default of `ozone.replication.allowed-configs` does not allow.
 ///
 /// # Errors
 /// INVALID_REQUEST.
@@ -67,7 +68,7 @@ pub fn check_allowed(replication: ReplicationConfig) -> Result<(), OmError> {
     Err(OmError::new(Status::InvalidRequest, format!("Invalid replication config: EC{{{ec}}}")))
 }
 
-/// The client's wish, else the bucket's default, else the server's
+/// The replication config of a key: the one requested, else the bucket's default, else the server's
 /// (`OzoneConfigUtil.resolveReplicationConfigPreference`).
 ///
 /// # Errors
@@ -107,7 +108,7 @@ pub fn of_new_key(
     Ok(replication)
 }
 
-/// A bucket's default.
+/// Parses the default replication config of a bucket.
 ///
 /// # Errors
 /// INVALID_REQUEST.

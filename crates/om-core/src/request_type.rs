@@ -7,7 +7,7 @@ use om_proto::{KeyArgs, OmRequest, Type as T};
 /// Types from this number on are Ozonide's own.
 const OWN_TYPES_FROM: i32 = 1000;
 
-/// The way of a request through the OM.
+/// How the OM serves a type of request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Route {
     /// Answered without the log, also by a follower if the client allows it.
@@ -18,9 +18,10 @@ pub enum Route {
     SnapshotDiff,
     /// Prepared, logged and applied by the [`crate::command::Write`] of its body: the rows of `writes!`.
     Write,
-    /// The same by [`crate::command::tenant`], since its entry may have two bodies.
+    /// Prepared, logged and applied by [`crate::command::tenant`], since the entry may have two
+    /// bodies.
     TenantWrite,
-    /// The same for `GetS3Secret`.
+    /// `GetS3Secret`, whose entry also carries the secret that the leader generated.
     SecretWrite,
     /// Rejected. Java Ozone logs it, and a member that meets such an entry stops.
     JavaOnly,
@@ -33,11 +34,11 @@ pub enum Route {
 /// What the leader must know of the other members before it logs an entry. Java Ozone stops at a type that it lacks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Members {
-    /// Nothing: Java Ozone applies it too.
+    /// No restriction: Java Ozone applies the entry too.
     Any,
-    /// Each was seen to run Ozonide, and may be down now.
+    /// Each member must have been seen running Ozonide, but may be down now.
     OzonideSeen,
-    /// Each responds now and runs Ozonide.
+    /// Each member must be reachable now and run Ozonide.
     OzonideNow,
 }
 
@@ -61,13 +62,14 @@ pub enum LayoutFeature {
 /// The properties of a type of request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestType {
-    /// Where it goes.
+    /// How the OM serves the request.
     pub route: Route,
-    /// It reads many rows before it is answered or logged, and so must not hold up its connection.
+    /// The request reads many rows before it is answered or logged, and so must not block its
+    /// connection.
     pub is_slow: bool,
-    /// Which members can apply it.
+    /// What the other members must run before the leader logs the request.
     pub members: Members,
-    /// The layout feature that introduced it.
+    /// The layout feature that introduced the request type.
     pub since: LayoutFeature,
 }
 
@@ -173,9 +175,10 @@ pub const fn of(kind: T) -> RequestType {
                 T::ListSnapshot | T::GetSnapshotInfo => slow(Read),
                 T::SnapshotDiff | T::SubmitSnapshotDiff | T::CancelSnapshotDiff | T::ListSnapshotDiffJobs
                 => slow(Route::SnapshotDiff),
-                // Only releases before 2.2.0 log it.
+                // Only Java Ozone releases before 2.2.0 log this type.
                 T::SnapshotMoveDeletedKeys => quick(JavaOnly),
-                // The first three are applied if a leader logs them.
+                // Clients cannot send these, but the first three are applied if a Java Ozone leader
+                // logs them.
                 T::SetSnapshotProperty | T::SnapshotMoveTableKeys | T::SnapshotPurge
                 | T::PrintCompactionLogDag => quick(Unsupported),
                 T::UnknownCommand | T::RecoverTrash | T::PurgePaths => quick(Unknown),

@@ -21,10 +21,10 @@ use crate::tables::RESERVED_BLOCK;
 /// A row of [`RESERVED_BLOCK`].
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Reservation {
-    /// The block.
+    /// The id of the reserved block.
     #[prost(message, required, tag = "1")]
     pub block: ContainerBlockId,
-    /// Index of the entry that reserved it.
+    /// The log index of the entry that reserved the block.
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
@@ -41,17 +41,19 @@ pub struct ReservationChange {
 }
 
 impl ReservationChange {
-    /// For the field `agreed` of a request. The leader's settings are put in front when it is proposed.
+    /// Encodes the change for the field `agreed` of a request. The leader's settings are prepended
+    /// when the entry is proposed.
     pub fn encoded(&self) -> Bytes {
         self.encode_to_vec().into()
     }
 
-    /// From the field `agreed` of an entry.
+    /// Decodes the change from the field `agreed` of a log entry.
     pub(crate) fn of(agreed: &[u8]) -> Self {
         Self::decode(agreed).unwrap_or_default()
     }
 
-    /// Reads nothing, so that members with different rows make the same changes.
+    /// Applies the change without reading any row, so that members with different rows make the
+    /// same edits.
     pub(crate) fn apply(self, ns: &mut Namespace<'_>, at: At) {
         if let Some(block) = self.reserve {
             let reservation = Reservation { block, index: at.index };
@@ -67,7 +69,8 @@ fn row(local_id: i64) -> Vec<u8> {
     [b"/".as_slice(), itoa::Buffer::new().format(local_id).as_bytes()].concat()
 }
 
-/// Up to `limit` reservations that no client `is_held` to come back with, by their local id.
+/// Returns up to `limit` reservations that no client still holds. `is_held` checks a block's local
+/// id.
 ///
 /// # Errors
 /// The store failed.

@@ -1,17 +1,17 @@
-//! Who may do what (`OzoneNativeAuthorizer`), asked where [`Rules::acls_enforced`] and
-//! [`Rules::native_authorizer`] say so.
+//! Authorizes requests as `OzoneNativeAuthorizer` does, if [`Rules::acls_enforced`] and
+//! [`Rules::native_authorizer`] are set.
 //!
 //! ```text
-//!  blacklisted             nothing, nor what reads where he is on the list of those; this comes first
-//!  administrator           everything             read-only administrator    what reads
+//!  blacklisted             nothing (on the read blacklist: no reads); checked first
+//!  administrator           everything             read-only administrator   all reads
 //!  policies                a Deny of the user's or the bucket's policies; an Allow of the user's (`s3_authz::authorize`)
 //!  owner of the volume     all below it           owner of the bucket        the bucket and all in it
-//!  a tenant's user         sees its volume, makes buckets there; its administrator is as the volume's owner
-//!  others                  what the ACLs of object, prefix, bucket and volume say, all four
+//!  a tenant's user         sees its volume, creates buckets there; its administrator counts as volume owner
+//!  others                  what the ACLs of object, prefix, bucket and volume all grant
 //! ```
-//! The leader asks, after a request was prepared and before it is logged: replicas only apply.
-//! `guards.rs` says for every type of request who decides, and [`needs()`] what ACLs have to grant.
-//! Who follows a link needs READ on it ([`check_links`]).
+//! The leader authorizes a request after prepare and before logging it; followers only apply.
+//! `guards.rs` lists how each request type is authorized, and [`needs()`] what ACLs have to grant.
+//! Following a link requires READ on it ([`check_links`]).
 
 mod batches;
 mod explain;
@@ -92,10 +92,10 @@ impl Right {
     }
 }
 
-/// Refuses what the caller may not do.
+/// Rejects a request that the caller is not authorized to make.
 ///
 /// # Errors
-/// PERMISSION_DENIED, or that a place does not exist.
+/// PERMISSION_DENIED, or the volume, bucket or key does not exist.
 pub fn check(request: &OmRequest, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<(), Failure> {
     if caller.rules.acls_enforced && !caller.rules.is_admin(caller) {
         check_reserved(request, ns, caller)?;
@@ -107,7 +107,7 @@ pub fn check(request: &OmRequest, ns: &Namespace<'_>, caller: &Caller<'_>) -> Re
     request.delete_keys_request.as_ref().map_or(Ok(()), |batch| batches::check_markers(batch, ns))
 }
 
-/// Refuses to read a key whose volume the Ozone Manager has put in.
+/// Authorizes the read of a key whose volume the OM has resolved from the S3 context.
 ///
 /// # Errors
 /// As [`check`].
@@ -128,7 +128,7 @@ pub(crate) fn check_not_denied(
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
     let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
-    // In the context of S3 it names another volume, and has no needs of its own.
+    // A `GetKeyInfo` in the S3 context names another volume, so `needs` returns nothing for it.
     let read =
         request.get_key_info_request.iter().map(|body| needs::on_path(&body.key_args, Right::Read));
     for mut need in needs(request).into_iter().chain(read) {
@@ -143,8 +143,9 @@ pub(crate) fn is_blacklisted(ns: &Namespace<'_>, caller: &Caller<'_>) -> bool {
     Gate::new(ns, caller).is_some_and(|gate| gate.standing(Right::Write) == Some(false))
 }
 
-/// A snapshot diff shows the names of all keys to a caller who may read the bucket. Policies have no such permission, so one that
-/// admits the caller must allow listing, and none may deny it.
+/// Checks that the caller may see all key names, which a snapshot diff shows to any reader of the
+/// bucket. Policies have no such permission, so one that admits the caller must allow listing, and
+/// none may deny it.
 pub(crate) fn check_names_visible(
     bucket: &crate::layout::Bucket,
     ns: &Namespace<'_>,
@@ -159,8 +160,9 @@ pub(crate) fn check_names_visible(
     }
 }
 
-/// An access id of a tenant counts for buckets and keys in its volume, and for nothing else. Administrators of a tenant get
-/// the secret for any user that they name, and must not become that user elsewhere.
+/// Confines a tenant's access id to the buckets and keys of the tenant's volume. Tenant
+/// administrators get the secret of any user that they assign, and must not be able to impersonate
+/// that user elsewhere.
 ///
 /// # Errors
 /// PERMISSION_DENIED.
@@ -199,7 +201,8 @@ pub fn confine_to_tenant(
     ))
 }
 
-/// What is for administrators, or for them and the owner, whatever ACLs say.
+/// Rejects requests that are reserved for administrators, or for them and the owner, regardless of
+/// ACLs.
 fn check_reserved(
     request: &OmRequest,
     ns: &Namespace<'_>,
@@ -240,11 +243,11 @@ fn check_reserved(
     Ok(())
 }
 
-/// Refuses to follow links that the caller may not read (`OzoneManager.resolveBucketLink`), and what a policy denies under a link's
-/// name; asked before the names of a request become those of the real bucket.
+/// Rejects a request through links that the caller may not read (`OzoneManager.resolveBucketLink`),
+/// or that a policy denies under a link's name. Must be called before prepare resolves the links.
 ///
 /// # Errors
-/// PERMISSION_DENIED. Links that lead nowhere are for others to report.
+/// PERMISSION_DENIED. Dangling links are left to the handler to report.
 pub fn check_links(
     request: &OmRequest,
     ns: &Namespace<'_>,
@@ -265,7 +268,8 @@ pub fn check_links(
     Ok(())
 }
 
-/// Refuses a list of all volumes: `ozone.om.volume.listall.allowed` where ACLs are asked.
+/// Checks that the caller may list all volumes, which `ozone.om.volume.listall.allowed` governs if
+/// ACLs are checked.
 ///
 /// # Errors
 /// PERMISSION_DENIED.
@@ -278,7 +282,7 @@ pub fn check_list_all(ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<(), Fai
     }
 }
 
-/// Whether somebody finds a volume in his list.
+/// Whether a volume appears in the caller's volume listing.
 pub fn lists(ns: &Namespace<'_>, caller: &Caller<'_>, volume: &VolumeInfo) -> bool {
     let Some(gate) = Gate::new(ns, caller) else { return true };
     gate.standing(Right::List).unwrap_or_else(|| {

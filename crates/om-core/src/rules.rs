@@ -1,4 +1,4 @@
-//! What the configuration lets the namespace do.
+//! The configuration settings that govern the namespace.
 //!
 //! ```text
 //!  Rules    the leader consults them before a request is logged, and for queries
@@ -16,17 +16,17 @@ use prost::Message;
 use crate::command::Caller;
 use crate::{FeatureLevel, OmError, replication};
 
-/// Users and groups with rights of their own.
+/// A list of users and groups, such as the administrators or a blacklist.
 #[derive(Clone, Debug, Default)]
 pub struct Admins {
-    /// Short names of users; `*` is everybody.
+    /// Short user names; `*` matches all users.
     pub users: Vec<String>,
-    /// Groups.
+    /// The groups whose members are on the list.
     pub groups: Vec<String>,
 }
 
 impl Admins {
-    /// Whether the caller is one of them, or everybody is.
+    /// Whether the caller is on the list, or the list contains `*`.
     pub fn include(&self, caller: &Caller<'_>) -> bool {
         self.users.iter().any(|user| user == "*") || self.lists(caller) == Some(true)
     }
@@ -46,23 +46,23 @@ impl Admins {
     }
 }
 
-/// What a stored secret begins with that a [`Vault`] has encrypted.
+/// The prefix of a stored secret that a [`Vault`] has encrypted.
 pub const SEALED: &str = "ozonide-sealed:";
 
 /// Encrypts the secrets of S3 users.
 pub trait Vault: std::fmt::Debug + Send + Sync {
-    /// A secret as it is stored, behind [`SEALED`].
+    /// Encrypts a secret into the text that is stored after [`SEALED`].
     fn seal(&self, access_id: &str, secret: &str) -> Option<String>;
 
-    /// The secret again; `None` without its key.
+    /// Decrypts a stored secret; `None` if its encryption key is missing.
     fn open(&self, access_id: &str, sealed: &str) -> Option<String>;
 }
 
 impl Rules {
-    /// A stored secret as its user knows it.
+    /// Returns the plaintext of a stored S3 secret, decrypting it if necessary.
     ///
     /// # Errors
-    /// It is encrypted with a key that is not here.
+    /// The secret is encrypted with a key that this OM does not have.
     pub fn open_secret(&self, access_id: &str, stored: String) -> Result<String, OmError> {
         let Some(sealed) = stored.strip_prefix(SEALED) else { return Ok(stored) };
         self.vault.as_ref().and_then(|vault| vault.open(access_id, sealed)).ok_or_else(|| {
@@ -74,18 +74,19 @@ impl Rules {
         })
     }
 
-    /// Whether the caller may do everything.
+    /// Whether the caller is an Ozone administrator.
     pub fn is_admin(&self, caller: &Caller<'_>) -> bool {
         self.admins.include(caller)
     }
 
-    /// Whether the caller sees to the S3 secrets of all users.
+    /// Whether the caller may manage the S3 secrets of all users.
     pub fn is_s3_admin(&self, caller: &Caller<'_>) -> bool {
         self.s3_admins.include(caller)
     }
 }
 
-/// Settings that decide over rows.
+/// The settings that affect apply. The leader puts them into each log entry, so that all members
+/// write the same rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Agreed {
     /// `ozone.scm.block.size`, in bytes: what a new block may grow to.
@@ -94,11 +95,12 @@ pub struct Agreed {
     pub default_replication: ReplicationConfig,
     /// `ozone.default.bucket.layout`.
     pub default_layout: BucketLayoutProto,
-    /// `ozone.om.enable.filesystem.paths`: LEGACY buckets treat `/` as a folder border.
+    /// `ozone.om.enable.filesystem.paths`: LEGACY buckets treat `/` as a directory separator.
     pub filesystem_paths: bool,
     /// `ozone.om.user.max.volume`.
     pub volumes_per_user_max: usize,
-    /// Buckets may keep versions of their keys. Leaders that do not know how, as Java's, do not say so.
+    /// Whether S3 versioning is in effect. It is unset in entries from leaders that lack it, such
+    /// as Java Ozone.
     pub versions: bool,
     /// The lowest feature level among the members when the entry was logged.
     pub level: FeatureLevel,
@@ -119,7 +121,7 @@ impl Default for Agreed {
 }
 
 impl Agreed {
-    /// As it stands in a log entry.
+    /// Encodes the settings for a log entry.
     pub fn stamp(&self) -> Bytes {
         let (kind, factor, ec) = convert::replication_proto(self.default_replication);
         let replication =
@@ -136,7 +138,7 @@ impl Agreed {
         stamp.encode_to_vec().into()
     }
 
-    /// From a log entry; `None` if this version cannot act by it.
+    /// Decodes the settings of a log entry; `None` if this release cannot apply them.
     pub fn from_stamp(stamp: &[u8]) -> Option<Self> {
         let stamp = Stamp::decode(stamp).ok()?;
         Some(Self {
@@ -174,10 +176,10 @@ struct Stamp {
 /// Settings that the leader consults.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// What apply consults as well.
+    /// The settings that apply uses too.
     pub agreed: Agreed,
-    /// `ozone.key.preallocation.max.blocks`: blocks that a create brings along at most. A block that is chosen when its
-    /// writer needs it goes to disks that are free then.
+    /// `ozone.key.preallocation.max.blocks`: the most blocks allocated when a key is opened. A
+    /// block that is allocated only when needed goes to disks that are free at that time.
     pub preallocated_blocks_max: u64,
     /// `ozone.om.namespace.s3.strict`: names of volumes and buckets follow S3.
     pub strict_s3_names: bool,
@@ -193,16 +195,17 @@ pub struct Rules {
     pub s3_volume: String,
     /// `ozone.om.multitenancy.enabled`.
     pub tenants: bool,
-    /// `ozonide.om.s3.secret.keys.file`.
+    /// Encrypts stored S3 secrets with the keys in `ozonide.om.s3.secret.keys.file`.
     pub vault: Option<std::sync::Arc<dyn Vault>>,
     /// `hadoop.security.auth_to_local`, in a secure cluster.
     pub names: Option<std::sync::Arc<dyn crate::rights::UserNames>>,
-    /// `ozone.om.volume.listall.allowed`: whether others than administrators may list all volumes where
-    /// ACLs are asked.
+    /// `ozone.om.volume.listall.allowed`: whether non-administrators may list all volumes when ACLs
+    /// are checked.
     pub list_all_volumes: bool,
     /// Who may do everything; `ozone.administrators`, its groups, and the user of the OM.
     pub admins: Admins,
-    /// `ozone.s3.administrators` and groups, else those of the cluster: who may see to the secrets of all S3 users.
+    /// Who may manage the S3 secrets of all users: `ozone.s3.administrators` and its groups, or
+    /// else the cluster's administrators.
     pub s3_admins: Admins,
     /// `ozone.readonly.administrators` and groups: who may see everything.
     pub read_only_admins: Admins,
@@ -212,18 +215,19 @@ pub struct Rules {
     pub blacklist: Admins,
     /// `ozone.read.blacklist.users` and groups: who may see nothing.
     pub read_blacklist: Admins,
-    /// Administrators are told from others: `ozone.acl.enabled` where authorization works at all, that
-    /// is in a secure cluster or with `ozone.test.authorization.enabled`.
+    /// Whether authorization is enforced: `ozone.acl.enabled`, in a secure cluster or with
+    /// `ozone.test.authorization.enabled`.
     pub acls_enforced: bool,
-    /// ACLs are asked: `ozone.acl.authorizer.class` is `OzoneNativeAuthorizer`. The default class lets
-    /// everything pass.
+    /// Whether ACLs are checked: `ozone.acl.authorizer.class` is `OzoneNativeAuthorizer`. The
+    /// default class allows every request.
     pub native_authorizer: bool,
-    /// `hadoop.security.key.provider.path` names servers that can be asked: buckets may be encrypted.
+    /// Whether `hadoop.security.key.provider.path` names a KMS, so that buckets can be encrypted.
     pub key_provider: bool,
     /// `ozone.fs.hsync.enabled` and `ozone.hbase.enhancements.allowed`: open files may be read up to
     /// their last hsync, and taken over by lease recovery.
     pub hsync: bool,
-    /// `ozone.om.lease.soft.limit`, in ms: for so long nobody but the writer may close an open file.
+    /// `ozone.om.lease.soft.limit`, in ms: how long after its last update only the writer may close
+    /// an open file.
     pub lease_soft_limit_ms: u64,
     /// `ozone.filesystem.snapshot.enabled`: snapshots may be created.
     pub snapshots_enabled: bool,

@@ -1,4 +1,5 @@
-//! Snapshots of buckets, as the old values of the rows that have changed since.
+//! Bucket snapshots, stored copy-on-write as the old values of the rows that have changed since
+//! each snapshot.
 //!
 //! ```text
 //!  apply ─► edits of the key tables ─► capture ─► snapshotRowTable     row, epoch ─► the row before its first change
@@ -54,27 +55,28 @@ use crate::tracking::Tracking;
 /// A row of [`tables::SNAPSHOT_BUCKET`]. It exists from a bucket's first snapshot until none is left and no keys share blocks.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct BucketState {
-    /// The volume.
+    /// The name of the volume.
     #[prost(string, tag = "1")]
     pub volume: String,
-    /// The bucket.
+    /// The name of the bucket.
     #[prost(string, tag = "2")]
     pub bucket: String,
     /// Changes are recorded since this log index. Earlier snapshots were made by Java Ozone.
     #[prost(uint64, tag = "3")]
     pub since: u64,
-    /// The earlier snapshots are still read from their checkpoints.
+    /// Whether the snapshots before `since` are still read from their checkpoints.
     #[prost(bool, tag = "4")]
     pub is_migrating: bool,
-    /// `since` is an epoch without a snapshot. It keeps the state at the start of the migration, and is purged afterwards.
+    /// Whether `since` is an epoch without a snapshot. That epoch preserves the state at the start
+    /// of the migration, and is purged afterwards.
     #[prost(bool, tag = "5")]
     pub has_boundary: bool,
-    /// Blocks that several live rows refer to.
+    /// The number of blocks that several live rows refer to.
     #[prost(uint64, tag = "6")]
     pub shared_blocks: u64,
 }
 
-/// The state of a bucket whose changes are recorded.
+/// The snapshot state of a bucket; `None` if its changes are not recorded.
 pub(crate) fn state_of(
     ns: &Namespace<'_>,
     bucket: &Bucket,
@@ -152,21 +154,21 @@ pub fn of_bucket(ns: &Namespace<'_>, bucket: &Bucket) -> Result<Vec<SnapshotInfo
     Ok(found)
 }
 
-/// Opens the checkpoint of the snapshot with this id, or says why it cannot.
+/// Opens the checkpoint of the snapshot with this id, or returns an error message.
 pub type OpenCheckpoint<'a> = &'a dyn Fn(&str) -> Result<Arc<TableCache>, String>;
 
 /// An active snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Snapshot {
-    /// Its row.
+    /// The snapshot's row in `snapshotInfoTable`.
     pub info: SnapshotInfo,
-    /// It is read from a checkpoint.
+    /// Whether the snapshot is read from a checkpoint in Java Ozone's format.
     pub is_checkpoint: bool,
     row: Bytes,
 }
 
 impl Snapshot {
-    /// Finds it by its name.
+    /// Looks up an active snapshot by name, and verifies that its history is complete.
     ///
     /// # Errors
     /// FILE_NOT_FOUND if it does not exist or is deleted. INVALID_SNAPSHOT_ERROR if changes since it are not recorded.
@@ -185,13 +187,15 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    /// For apply, which must not depend on what this member knows of its own history.
+    /// Looks up an active snapshot without verifying its history. For apply, which must not depend
+    /// on member-local state.
     pub(crate) fn open_unverified(
         ns: &Namespace<'_>,
         bucket: &Bucket,
         name: &str,
     ) -> Result<Self, Failure> {
-        // The state first: a migration that begins in between may renumber the epochs.
+        // Read the state before the snapshot's row: a migration that begins in between may renumber
+        // the epochs.
         let state = state_of(ns, bucket)?;
         let (info, row) = (find(ns, bucket, name)?, Bytes::from(bucket.flat_row(name)));
         if !is_active(&info) {
@@ -199,23 +203,24 @@ impl Snapshot {
         }
         let is_checkpoint = match state {
             Some(state) => state.is_migrating && epoch_of(&info) < state.since,
-            // Unless the bucket's first snapshot was created in between.
+            // Read the state again, in case the bucket's first snapshot was created between the two
+            // reads.
             None => state_of(ns, bucket)?.is_none_or(|state| epoch_of(&info) < state.since),
         };
         Ok(Self { info, is_checkpoint, row })
     }
 
-    /// Its epoch.
+    /// The snapshot's epoch: the log index of its creation.
     pub fn epoch(&self) -> u64 {
         epoch_of(&self.info)
     }
 
-    /// Its id as text.
+    /// The snapshot's UUID as text.
     pub fn id(&self) -> String {
         id_of(&self.info)
     }
 
-    /// Its key tables. Blocks on the disk if it is a checkpoint.
+    /// The view of the snapshot's key tables. Opening a checkpoint does blocking disk I/O.
     ///
     /// # Errors
     /// INTERNAL_ERROR if the checkpoint cannot be opened.
@@ -228,7 +233,8 @@ impl Snapshot {
             .map_err(|why| Failure::new(Status::InternalError, why))
     }
 
-    /// To be called after a read: the rows of a snapshot that was deleted meanwhile may have been purged under the reader.
+    /// Checks after a read that the snapshot is still active. If it was deleted meanwhile, its rows
+    /// may have been purged during the read.
     ///
     /// # Errors
     /// FILE_NOT_FOUND.
@@ -246,7 +252,8 @@ fn inactive(row: &[u8]) -> Failure {
     Failure::new(Status::FileNotFound, message)
 }
 
-/// To be added to an offline edit that changes the last applied index and no key: without it, the snapshots would count as corrupt.
+/// Keeps snapshots valid across an offline edit that changes the last applied index and no key.
+/// Without this addition to its batch, they would count as corrupt.
 ///
 /// # Errors
 /// The store failed.
@@ -272,7 +279,7 @@ pub fn id_of(info: &SnapshotInfo) -> String {
     info.snapshot_id.map(text).unwrap_or_default()
 }
 
-/// As Java prints it.
+/// Formats a UUID as Java does.
 pub fn text(id: Uuid) -> String {
     hdds_proto::convert::uuid(&id).to_string()
 }

@@ -15,9 +15,9 @@ use prost::Message;
 use crate::reserved::Reservation;
 use crate::snapshots::{BlockReferences, BucketState, RowChange};
 
-/// A table with its place in the cache.
+/// A typed table of `om.db`, with its slot in the table cache.
 pub struct Table<V> {
-    /// Name, key and value.
+    /// The table's name and its key and value codecs.
     pub def: TableDef<Vec<u8>, V>,
     /// Position in [`ALL`].
     pub slot: usize,
@@ -28,10 +28,10 @@ impl<V: Message + Default> Table<V> {
         Self { def: TableDef::new(ALL[slot], codec::BYTES, codec::proto()), slot }
     }
 
-    /// A value from its bytes; `key` is for the error.
+    /// Decodes a value of this table. `key` is used only in the error.
     ///
     /// # Errors
-    /// The bytes are no such value.
+    /// The bytes are not a valid value.
     pub fn decode(&self, key: &[u8], value: Bytes) -> Result<V, DbError> {
         V::decode(value).map_err(|error| DbError::Codec {
             table: self.def.name,
@@ -41,7 +41,7 @@ impl<V: Message + Default> Table<V> {
     }
 }
 
-/// Every column family: those that a Java OM creates, and ours.
+/// Every column family of the table cache: first Java Ozone's, then Ozonide's own.
 pub const ALL: [&str; 31] = [
     "userTable",
     "volumeTable",
@@ -76,37 +76,39 @@ pub const ALL: [&str; 31] = [
     "snapshotBucketTable",
 ];
 
-/// So many of [`ALL`], from the first, are those of Java Ozone.
+/// The number of leading entries in [`ALL`] that are Java Ozone's tables.
 pub const JAVA_TABLES: usize = 23;
 
 /// `<user>`: the volumes of an owner.
 pub static USER: Table<PersistedUserVolumeInfo> = Table::new(0);
-/// `/<volume>`.
+/// `/<volume>`: volumes.
 pub static VOLUME: Table<VolumeInfo> = Table::new(1);
-/// `/<volume>/<bucket>`.
+/// `/<volume>/<bucket>`: buckets and bucket links.
 pub static BUCKET: Table<BucketInfo> = Table::new(2);
 /// `/<volume>/<bucket>/<key>`: keys of OBJECT_STORE and LEGACY buckets.
 pub static KEY: Table<KeyInfo> = Table::new(3);
-/// `/<volume>/<bucket>/<key>/<client id>`.
+/// `/<volume>/<bucket>/<key>/<client id>`: open keys of OBJECT_STORE and LEGACY buckets.
 pub static OPEN_KEY: Table<KeyInfo> = Table::new(4);
 /// `/<volume id>/<bucket id>/<parent id>/<name>`: files of FILE_SYSTEM_OPTIMIZED buckets.
 pub static FILE: Table<KeyInfo> = Table::new(5);
-/// `/<volume id>/<bucket id>/<parent id>/<name>`: their directories.
+/// `/<volume id>/<bucket id>/<parent id>/<name>`: directories of FILE_SYSTEM_OPTIMIZED buckets.
 pub static DIRECTORY: Table<DirectoryInfo> = Table::new(6);
-/// `/<volume id>/<bucket id>/<parent id>/<name>/<client id>`.
+/// `/<volume id>/<bucket id>/<parent id>/<name>/<client id>`: open files of FILE_SYSTEM_OPTIMIZED
+/// buckets.
 pub static OPEN_FILE: Table<KeyInfo> = Table::new(7);
 /// `/<volume>/<bucket>/<full key>/<object id>`: blocks to be reclaimed, of all layouts.
 pub static DELETED: Table<RepeatedKeyInfo> = Table::new(8);
 /// `/<volume id>/<bucket id>/<parent id>/<name>/<object id>`: trees to be reclaimed.
 pub static DELETED_DIRECTORY: Table<KeyInfo> = Table::new(9);
 
-/// Table of places in the log, each `<term>#<index>`.
+/// The table of Raft log positions, each stored as `<term>#<index>`.
 pub const TRANSACTION_INFO: &str = ALL[TRANSACTION_INFO_SLOT];
 /// Slot of [`TRANSACTION_INFO`].
 pub const TRANSACTION_INFO_SLOT: usize = 10;
-/// Its key of the last flushed transaction.
+/// The key in [`TRANSACTION_INFO`] of the last flushed transaction.
 pub const TRANSACTION_INFO_KEY: &[u8] = b"#TRANSACTIONINFO";
-/// Its key of the transaction that prepared the Ozone Manager for another version, if one did; term 0.
+/// The key in [`TRANSACTION_INFO`] of the transaction that prepared the OM for an upgrade or
+/// downgrade. Its term is always 0.
 pub const PREPARED_KEY: &[u8] = b"#PREPAREDINFO";
 /// `/<volume>/<bucket>/<key>/<upload id>`: uploads under way, of all layouts.
 pub static MULTIPART_INFO: Table<MultipartKeyInfo> = Table::new(11);
@@ -114,44 +116,47 @@ pub static MULTIPART_INFO: Table<MultipartKeyInfo> = Table::new(11);
 pub static MULTIPART_PARTS: Table<om_proto::MultipartPartInfo> = Table::new(12);
 /// `/<volume>/<bucket>/<prefix>/`: ACLs of prefixes (`PersistedPrefixInfo`, which has the same fields).
 pub static PREFIX: Table<PrefixInfo> = Table::new(13);
-/// `<access id>`.
+/// `<access id>`: S3 secrets.
 pub static S3_SECRET: Table<S3Secret> = Table::new(14);
 /// Slot of `dTokenTable`, whose keys are identifiers of tokens and whose values are times.
 pub const DELEGATION_TOKEN_SLOT: usize = 15;
 /// Slot of `metaTable`, whose values are texts.
 pub const META_SLOT: usize = 16;
-/// Its key of the layout version that the last finalized upgrade led to.
+/// The key in `metaTable` of the layout version that the last finalization set.
 pub const LAYOUT_VERSION_KEY: &[u8] = b"#LAYOUTVERSION";
-/// Its key of the sums over all changes; a text, as all values there.
+/// The key in `metaTable` of the digests of all changes, which are stored as text like all values
+/// there.
 pub const DIGESTS_KEY: &[u8] = b"#DIGESTS";
-/// `<tenant>`.
+/// `<tenant>`: tenants.
 pub static TENANT: Table<TenantState> = Table::new(17);
-/// `<tenant>$<user>`.
+/// `<tenant>$<user>`: the access ids of tenants.
 pub static TENANT_ACCESS_ID: Table<ExtendedUserAccessIdInfo> = Table::new(18);
-/// `<user>`: their access ids in all tenants.
+/// `<user>`: the access ids of a user in all tenants.
 pub static TENANT_USER: Table<TenantUserPrincipalInfo> = Table::new(19);
-/// `/<volume>/<bucket>/<snapshot>`.
+/// The name of the table of snapshots, whose keys are `/<volume>/<bucket>/<snapshot>`.
 pub const SNAPSHOT_INFO: &str = ALL[20];
 /// Slot of [`SNAPSHOT_INFO`].
 pub const SNAPSHOT_INFO_SLOT: usize = 20;
-/// The same with its values.
+/// `/<volume>/<bucket>/<snapshot>`: the snapshots of all buckets.
 pub static SNAPSHOT: Table<SnapshotInfo> = Table::new(SNAPSHOT_INFO_SLOT);
 /// Slot of `snapshotRenamedTable`: `/<volume>/<bucket>/<object id>`, whose value is the row's key that the
 /// object has in the newest snapshot.
 pub const SNAPSHOT_RENAMED_SLOT: usize = 21;
 
-/// Versions of keys that are not the newest, and marks of deletion: see [`crate::versions`]. Ours; a Java OM leaves it alone.
+/// Noncurrent versions and delete markers, see [`crate::versions`]. Java Ozone ignores this table.
 pub static VERSION: Table<KeyInfo> = Table::new(23);
 
-/// `<access id>`: what users of S3 may do. Ours, too.
+/// `<access id>`: the policies and groups of S3 users. Only Ozonide has this table.
 pub static USER_POLICY: Table<UserPolicies> = Table::new(24);
-/// What the rows of groups begin with there, before their names.
+/// The prefix that precedes a group's name in the rows of [`USER_POLICY`].
 pub const GROUP_PREFIX: &str = "\0group/";
 
-/// `/<local id>`: blocks that clients hold for small keys, see [`crate::reserved`]. Ours, too.
+/// `/<local id>`: blocks that clients hold for small keys, see [`crate::reserved`]. Only Ozonide
+/// has this table.
 pub static RESERVED_BLOCK: Table<Reservation> = Table::new(25);
 
-/// `<row of the upload> 00 <part number>`: parts beyond those in the row of their upload, see [`crate::parts`]. Ours.
+/// `<row of the upload> 00 <part number>`: parts that do not fit into the row of their upload, see
+/// [`crate::parts`]. Only Ozonide has this table.
 pub static PART: Table<PartKeyInfo> = Table::new(26);
 
 /// Slot of `snapshotRowTable`: rows of the key tables as snapshots have them. This and the next three are Ozonide's own, see
@@ -164,27 +169,28 @@ pub static SNAPSHOT_BLOCK: Table<BlockReferences> = Table::new(29);
 /// `<bucket rows>`: the buckets whose changes are recorded.
 pub static SNAPSHOT_BUCKET: Table<BucketState> = Table::new(30);
 
-/// Tables in which new names are looked for before they are made.
+/// Whether lookups in this table often miss, because new names are looked up before they are
+/// created.
 pub(crate) fn is_often_absent(slot: usize) -> bool {
     [KEY.slot, FILE.slot, DIRECTORY.slot].contains(&slot)
 }
 
-/// `/<volume>`.
+/// The row key of a volume: `/<volume>`.
 pub fn volume_key(volume: &str) -> Vec<u8> {
     joined(&[volume])
 }
 
-/// `/<volume>/<bucket>`.
+/// The row key of a bucket: `/<volume>/<bucket>`.
 pub fn bucket_key(volume: &str, bucket: &str) -> Vec<u8> {
     joined(&[volume, bucket])
 }
 
-/// `/<volume>/<bucket>/<key>`.
+/// The row key of a key in a flat bucket: `/<volume>/<bucket>/<key>`.
 pub fn flat_key(volume: &str, bucket: &str, key: &str) -> Vec<u8> {
     joined(&[volume, bucket, key])
 }
 
-/// `/<volume id>/<bucket id>/<parent id>/<name>`.
+/// The row key of an FSO file or directory: `/<volume id>/<bucket id>/<parent id>/<name>`.
 pub fn path_key(volume: u64, bucket: u64, parent: u64, name: &str) -> Vec<u8> {
     let mut key = String::with_capacity(66 + name.len());
     let mut digits = itoa::Buffer::new();
@@ -197,12 +203,12 @@ pub fn path_key(volume: u64, bucket: u64, parent: u64, name: &str) -> Vec<u8> {
     key.into_bytes()
 }
 
-/// `/<volume id>/<bucket id>/`: every file or folder of a bucket begins so.
+/// The row prefix of all files and directories of an FSO bucket: `/<volume id>/<bucket id>/`.
 pub fn bucket_tree(volume: u64, bucket: u64) -> Vec<u8> {
     format!("/{}/{}/", volume.cast_signed(), bucket.cast_signed()).into_bytes()
 }
 
-/// The row's key with a text behind it: uploads.
+/// Appends `/<text>` to a row key, as for the upload id of a multipart upload.
 pub fn with_text(key: &[u8], text: &str) -> Vec<u8> {
     let mut row = Vec::with_capacity(key.len() + 1 + text.len());
     row.extend_from_slice(key);
@@ -211,7 +217,7 @@ pub fn with_text(key: &[u8], text: &str) -> Vec<u8> {
     row
 }
 
-/// The row's key with an id behind it: open keys, deleted keys.
+/// Appends `/<id>` as a signed decimal to a row key, as for open keys and deleted keys.
 pub fn with_id(key: &[u8], id: u64) -> Vec<u8> {
     let mut text = Vec::with_capacity(key.len() + 21);
     text.extend_from_slice(key);

@@ -1,6 +1,7 @@
 //! Which tenant an access id or a user belongs to.
 //!
-//! A tenant is a volume with access ids `<tenant>$<user>`. Java Ozone has Ranger grant their rights; here the rows do.
+//! A tenant is a volume with access ids `<tenant>$<user>`. Java Ozone has Ranger grant their
+//! permissions; Ozonide derives them from the tenant tables.
 
 use om_proto::{ExtendedUserAccessIdInfo, OmRequest, Status, TenantState};
 
@@ -10,13 +11,13 @@ use crate::namespace::Namespace;
 use crate::rules::Rules;
 use crate::tables;
 
-/// Between tenant and user in an access id.
+/// The separator between the tenant and the user in an access id.
 pub const DELIMITER: char = '$';
 
 /// A user in one tenant.
 pub type Member = ExtendedUserAccessIdInfo;
 
-/// Who has an access id, if it is a tenant's.
+/// The tenant membership of an access id; `None` if it belongs to no tenant.
 ///
 /// # Errors
 /// The store failed.
@@ -32,7 +33,7 @@ pub fn member(
     Ok(found.map(|member| Member { access_id: Some(access_id.to_owned()), ..member }))
 }
 
-/// A user in all their tenants.
+/// The memberships of a user in all tenants.
 pub(crate) fn memberships(
     ns: &Namespace<'_>,
     rules: &Rules,
@@ -50,7 +51,7 @@ pub(crate) fn tenant(ns: &Namespace<'_>, id: &str) -> Result<TenantState, Failur
     ns.get(&tables::TENANT, id.as_bytes())?.ok_or_else(missing)
 }
 
-/// The caller in the tenant of a volume.
+/// The caller's membership in the tenant that owns a volume, if any.
 pub(crate) fn member_of_volume(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
@@ -81,7 +82,8 @@ pub(crate) fn administers(
     Ok(caller.rules.is_admin(caller) || own.iter().any(may))
 }
 
-/// The volume with the buckets of the access id that a request is made for, and its user if that is a tenant's.
+/// The S3 volume of the access id that a request is signed for, and the id's tenant membership, if
+/// any.
 pub(crate) fn s3_home(
     request: &OmRequest,
     ns: &Namespace<'_>,

@@ -10,16 +10,17 @@ const KEY: &[u8] = b"#TRACKING";
 /// so a flush by any other version shows as a gap.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub(crate) struct Tracking {
-    /// Those after this index…
+    /// The table has been maintained for all entries after this log index.
     #[prost(uint64, tag = "1")]
     pub after: u64,
-    /// …up to this one.
+    /// The log index of the last flush that maintained the table.
     #[prost(uint64, tag = "2")]
     up_to: u64,
 }
 
 impl Tracking {
-    /// Of a store that has the entries up to `flushed`.
+    /// Loads the tracking of a store that is flushed up to the index `flushed`. After a gap,
+    /// tracking restarts at that index.
     pub fn restore(store: &dyn Store, table: &'static str, flushed: u64) -> Self {
         let row = store.get(table, KEY).ok().flatten();
         let stored = row.and_then(|row| Self::decode(&row[..]).ok());

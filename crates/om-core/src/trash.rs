@@ -1,9 +1,9 @@
-//! What the trash emptier does: which users have a trash, which checkpoints are old, which requests
-//! carry that out (`TrashPolicyOzone`, `TrashOzoneFileSystem`).
+//! Plans the work of the trash emptier: finds each user's trash and its expired checkpoints, and
+//! builds the requests (`TrashPolicyOzone`, `TrashOzoneFileSystem`).
 //!
-//! A deleted path lies in `.Trash/USER/Current/…` of its bucket. In every turn checkpoints that are old
-//! enough are deleted, then `Current` is renamed to a checkpoint with the time in its name. The caller
-//! brings the time, and how names and times belong together.
+//! A deleted path lies in `.Trash/USER/Current/…` of its bucket. Each run deletes the expired
+//! checkpoints, then renames `Current` to a checkpoint that is named after the time. The caller
+//! supplies the time, and the mapping between names and times.
 
 use std::ops::ControlFlow;
 
@@ -18,34 +18,34 @@ use crate::layout::{Bucket, Layout, Leaf};
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// Folder of the trash of all users in a bucket.
+/// The directory at the root of a bucket that holds the trash of all users.
 pub const TRASH: &str = ".Trash";
-/// What was deleted since the last checkpoint.
+/// The trash directory that holds what was deleted since the last checkpoint.
 pub const CURRENT: &str = "Current";
 /// Keys of a flat bucket that one request deletes or renames.
 const KEYS_PER_REQUEST_MAX: usize = 1_000;
-/// Folders of one page of a listing.
+/// The number of entries requested per page when listing a trash directory.
 const PAGE_ROWS: u64 = 1_000;
-/// Other names that are tried when the one of a checkpoint is taken.
+/// The most names tried for a new checkpoint if its name is taken.
 const NAMES_MAX: u32 = 1_000;
 
 /// The trash of a user in a bucket.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Root {
-    /// Volume.
+    /// The name of the volume.
     pub volume: String,
-    /// Bucket, no link.
+    /// The name of the bucket, which is never a link.
     pub bucket: String,
-    /// `.Trash/USER`.
+    /// The path of the trash in the bucket: `.Trash/USER`.
     pub path: String,
 }
 
-/// Time as the caller knows it.
+/// The times and checkpoint names for one run of the trash emptier.
 #[derive(Clone, Copy)]
 pub struct Times<'a> {
-    /// Checkpoints of before this are deleted, in milliseconds since 1970.
+    /// Checkpoints older than this time are deleted, in milliseconds since 1970.
     pub oldest_ms: u64,
-    /// The time of a checkpoint's name, in milliseconds since 1970.
+    /// Parses a checkpoint's name into its time, in milliseconds since 1970.
     pub time_of: &'a dyn Fn(&str) -> Option<u64>,
     /// The name of a checkpoint made now.
     pub checkpoint: &'a str,
@@ -54,18 +54,18 @@ pub struct Times<'a> {
 /// What is to be done with one path of a trash.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// A checkpoint is old enough.
+    /// Delete the expired checkpoint at this path.
     Delete(String),
     /// `Current` becomes a checkpoint.
     Rename {
-        /// `.Trash/USER/Current`.
+        /// The source path, `.Trash/USER/Current`.
         from: String,
-        /// `.Trash/USER/<time>`.
+        /// The path of the new checkpoint, `.Trash/USER/<time>`.
         to: String,
     },
 }
 
-/// The buckets of a page, and the row at which the next page begins.
+/// One page of the buckets that can have a trash, and the row at which the next page begins.
 ///
 /// # Errors
 /// The store failed.
@@ -83,7 +83,8 @@ pub fn buckets(
             return ControlFlow::Break(());
         }
         seen += 1;
-        // What a link leads to has a row of its own. In an object store names are only names.
+        // Links are skipped, since their source has its own row. OBJECT_STORE buckets have no
+        // directories, and so no trash.
         if let Ok(info) = tables::BUCKET.decode(row, value.to_vec().into())
             && info.source_volume.is_none()
             && Layout::of(&info, ns.agreed) != Layout::ObjectStore
@@ -96,7 +97,7 @@ pub fn buckets(
     Ok((found, next))
 }
 
-/// Everybody's trash in a bucket.
+/// The trash roots of all users in a bucket.
 ///
 /// # Errors
 /// The store failed.
@@ -104,7 +105,8 @@ pub fn roots(ns: &Namespace<'_>, volume: &str, bucket: &str) -> Result<Vec<Root>
     let found = ns.resolve(volume, bucket)?;
     let mut users = folders(ns, volume, bucket, TRASH)?;
     if found.layout == (Layout::Legacy { normalize: false }) {
-        // Objects and files lie side by side here. Only file systems make folders, and a trash is one.
+        // This layout mixes objects and files. Only file systems create directory markers, so a
+        // real trash has one.
         let is_folder =
             |user: &String| ns.has(&tables::KEY, &found.flat_row(&format!("{TRASH}/{user}/")));
         let mut made = Vec::new();
@@ -125,7 +127,8 @@ pub fn roots(ns: &Namespace<'_>, volume: &str, bucket: &str) -> Result<Vec<Root>
         .collect())
 }
 
-/// What is to be done in a trash, in this order; and names in it that are no checkpoints.
+/// The steps for one trash in execution order, and the directory names in it that are not
+/// checkpoints.
 ///
 /// # Errors
 /// The store failed.
@@ -159,8 +162,8 @@ pub fn steps(
     Ok((steps, unknown))
 }
 
-/// The next request of a step; `None` when nothing is left to do. A tree goes at once, a flat bucket
-/// needs a request for every [`KEYS_PER_REQUEST_MAX`] keys.
+/// The next request of a step; `None` when the step is done. An FSO directory takes one request,
+/// and a flat bucket one for every [`KEYS_PER_REQUEST_MAX`] keys.
 ///
 /// # Errors
 /// The store failed.
@@ -233,7 +236,8 @@ fn of_keys(root: &Root, step: &Step, path: &str, keys: Vec<String>) -> OmRequest
     }
 }
 
-/// Some keys of a flat bucket below a folder, its marker among them.
+/// One request's worth of the keys below a directory of a flat bucket, including the directory's
+/// marker.
 fn keys_below(ns: &Namespace<'_>, bucket: &Bucket, path: &str) -> Result<Vec<String>, Failure> {
     let name = bucket.flat_row("").len();
     let prefix = bucket.flat_row(&format!("{path}/"));
@@ -251,7 +255,7 @@ fn keys_below(ns: &Namespace<'_>, bucket: &Bucket, path: &str) -> Result<Vec<Str
     Ok(keys)
 }
 
-/// Names of the folders in a folder, in order; none where there is no such folder.
+/// The sorted names of a directory's subdirectories; empty if the directory does not exist.
 fn folders(
     ns: &Namespace<'_>,
     volume: &str,
@@ -278,7 +282,7 @@ fn folders(
             Err(error) => return Err(error),
         };
         let Some((last, _)) = page.last() else { break };
-        // The start comes again; a page with nothing behind it is the last one.
+        // Each page repeats the start key, so a page that ends with it is the last.
         if last.key_name.trim_end_matches('/') == start_key {
             break;
         }

@@ -46,7 +46,7 @@ pub(crate) const SOURCES: [usize; 6] = [
     tables::VERSION.slot,
 ];
 
-/// Source rows that one step of a rebuild reads, in bytes.
+/// The most bytes of source rows that one step of a rebuild reads.
 const STEP_BYTES_MAX: usize = 16 << 20;
 
 /// The next step of a rebuild, over at most `rows_max` rows; `None` if the tables are complete.
@@ -90,7 +90,7 @@ pub fn row_count(store: &dyn Store, slot: usize) -> Result<Option<u64>, DbError>
     }))
 }
 
-/// Whether the tables are complete.
+/// Whether the derived tables are complete, with no rebuild pending.
 ///
 /// # Errors
 /// The store failed.

@@ -1,14 +1,16 @@
-//! Versions of keys: in a bucket that keeps them, what is replaced or deleted stays.
+//! S3 versioning: a versioned bucket keeps overwritten and deleted keys as noncurrent versions.
 //!
 //! ```text
-//!  keyTable      /vol/bucket/name                  the newest version, which is all that others than S3 see
-//!  versionTable  /vol/bucket/name 00 <16 digits>   older versions and marks of deletion, newest first
+//!  keyTable      /vol/bucket/name                  the current version; other APIs see only this
+//!  versionTable  /vol/bucket/name 00 <16 digits>   noncurrent versions and delete markers, newest first
 //! ```
-//! The digits are the complement of the version's number: the entry of the log that made it. The version `null` has
-//! the highest, so that it is found without a search; its place among the others is a property. A mark of deletion
-//! is the newest version of a key that keyTable lacks.
+//! The digits are the complement of the version's number, which is the log index of its creation.
+//! The version `null` has the highest digits, so that it is found without a search; a property
+//! stores its position among the others. If the key table has no row for a versioned key, its
+//! newest version is a delete marker.
 //!
-//! Trees keep no versions: their files have places, not names.
+//! FSO buckets have no versioning, because their files are identified by parent id and not by full
+//! name.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -33,24 +35,24 @@ use crate::tables;
 /// Properties of a version that only the Ozone Manager sets.
 pub const OWN_PROPERTIES: [&str; 3] = [VERSION_ID, VERSION_POSITION, DELETE_MARKER];
 
-/// Whether clients may not set a property.
+/// Whether a property is reserved for the OM, so that clients may not set it.
 pub fn is_reserved(name: &str) -> bool {
     name == COMMIT_TIME || OWN_PROPERTIES.contains(&name)
 }
 
-/// What a bucket does with versions.
+/// The S3 versioning state of a bucket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Versioning {
-    /// It never kept any.
+    /// Versioning has never been enabled.
     Off,
-    /// Each write makes one.
+    /// Each write creates a new version.
     On,
-    /// It keeps those that it has; writes replace the version `null`.
+    /// Existing versions are kept, and writes replace the version `null`.
     Suspended,
 }
 
 impl Versioning {
-    /// As a bucket's row says.
+    /// Reads the versioning state from a bucket's metadata.
     pub fn of(info: &BucketInfo) -> Self {
         match property(info, VERSIONING) {
             Some(VERSIONS_ON) => Self::On,
@@ -64,17 +66,17 @@ fn property<'a>(info: &'a BucketInfo, name: &str) -> Option<&'a str> {
     info.metadata.iter().find(|pair| pair.key == name).and_then(|pair| pair.value.as_deref())
 }
 
-/// The version that a key is.
+/// The version id of a key; `null` if it has none.
 pub fn id(key: &KeyInfo) -> &str {
     key::metadata(key, VERSION_ID).unwrap_or(NULL_VERSION)
 }
 
-/// Whether it is a mark of deletion.
+/// Whether a version is a delete marker.
 pub fn is_marker(key: &KeyInfo) -> bool {
     key::metadata(key, DELETE_MARKER).is_some()
 }
 
-/// Its place among the versions of its key: later ones have higher numbers.
+/// The position of a version among those of its key. Later versions have higher numbers.
 pub fn position(key: &KeyInfo) -> u64 {
     let number = key::metadata(key, VERSION_ID).or_else(|| key::metadata(key, VERSION_POSITION));
     number.and_then(number_of).unwrap_or(0)
@@ -84,20 +86,21 @@ fn number_of(id: &str) -> Option<u64> {
     u64::from_str_radix(id, 16).ok().filter(|_| id.len() == 16)
 }
 
-/// The row of an older version; `None` for ids that none can have.
+/// The row of a noncurrent version; `None` if the version id is malformed.
 fn row_of(bucket: &Bucket, name: &str, id: &str) -> Option<Vec<u8>> {
     let number = if id == NULL_VERSION { 0 } else { number_of(id)? };
     Some(row_at(bucket, name, number))
 }
 
-/// What the rows of all older versions of a key begin with.
+/// The row prefix of all noncurrent versions of a key.
 fn rows_of(bucket: &Bucket, name: &str) -> Vec<u8> {
     let mut row = bucket.flat_row(name);
     row.push(0);
     row
 }
 
-/// Refuses a name that cannot be told from a version of another.
+/// Rejects a name with a NUL in a versioned bucket, where it could be confused with the version
+/// rows of another key.
 ///
 /// # Errors
 /// INVALID_KEY_NAME.
@@ -115,8 +118,8 @@ fn keep(ns: &mut Namespace<'_>, bucket: &Bucket, name: &str, version: &KeyInfo) 
     }
 }
 
-/// Makes place for a new newest version: what is kept of the `current` one moves, and what is not is returned, to be
-/// given up.
+/// Prepares a name for a new current version: moves the `current` one to the version table if it is
+/// kept. Returns the version that is replaced instead, which the caller must discard.
 ///
 /// # Errors
 /// The store failed.
@@ -139,7 +142,7 @@ pub(crate) fn displace(
     if versioning == Versioning::On {
         return Ok(None);
     }
-    // There is one version `null`, wherever it is.
+    // A key has at most one version `null`, so a noncurrent one is replaced too.
     let Some(row) = row_of(bucket, name, NULL_VERSION) else { return Ok(None) };
     let replaced = ns.get(&tables::VERSION, &row)?;
     if replaced.is_some() {
@@ -148,8 +151,9 @@ pub(crate) fn displace(
     Ok(replaced)
 }
 
-/// Says of a key that is about to become the newest version which one it is: the same as `before` if that is only its
-/// beginning. Gives it the lock that the bucket has for new versions.
+/// Sets the version id of a key that is about to become current, and the bucket's default
+/// retention. If `before` is an earlier hsync of the same write, its version id and lock are kept
+/// instead.
 pub(crate) fn stamp(
     ns: &Namespace<'_>,
     key: &mut KeyInfo,
@@ -194,8 +198,9 @@ pub(crate) fn stamp(
     }
 }
 
-/// Puts a mark where a key was. The caller has taken the row of the key away, and charges the bucket; what is
-/// returned is to be given up.
+/// Creates the delete marker for a deleted key in a versioned bucket. The caller has removed the
+/// key's row, and charges the bucket. Returns the version that the caller must discard, and the
+/// marker.
 ///
 /// # Errors
 /// The store failed.
@@ -244,7 +249,8 @@ pub(crate) fn has_noncurrent(
     Ok(newest(ns, bucket, name, &mut Vec::new())?.is_some())
 }
 
-/// One version of a key; the newest, be it a mark of deletion, if `id` is empty.
+/// Looks up a version of a key. If `wanted` is empty, returns the newest version, which may be a
+/// delete marker.
 ///
 /// # Errors
 /// The store failed.
@@ -270,7 +276,7 @@ pub fn find(
     older(ns, bucket, name, wanted)
 }
 
-/// One version that is not the newest, or a mark of deletion.
+/// Looks up a noncurrent version or delete marker by its version id.
 ///
 /// # Errors
 /// The store failed.
@@ -284,8 +290,9 @@ pub fn older(
     Ok(ns.get(&tables::VERSION, &row)?)
 }
 
-/// The place of a version that a listing has shown, be it gone meanwhile. The place of a version `null` is lost with
-/// it: the listing then goes on with all versions that its key has left, and so may repeat some but skips none.
+/// The position of a listing's version marker, even if that version has been deleted. A deleted
+/// version `null` has no known position: the listing then continues with all remaining versions of
+/// its key, and so may repeat some but skips none.
 ///
 /// # Errors
 /// The store failed.
@@ -301,7 +308,8 @@ pub fn position_of(
     Ok(find(ns, bucket, name, wanted)?.as_ref().map_or(u64::MAX, position))
 }
 
-/// The row that a version of this place has, unless it is `null`.
+/// The row of the version at this position. It does not apply to the version `null`, whose row is
+/// fixed.
 pub fn row_at(bucket: &Bucket, name: &str, position: u64) -> Vec<u8> {
     let mut row = rows_of(bucket, name);
     row.extend_from_slice(format!("{:016x}", !position).as_bytes());
@@ -351,8 +359,8 @@ pub(crate) fn hsynced_by(
     Ok(found)
 }
 
-/// The newest of the older versions, with its row. No row of the key lies before `start`, which is moved on; it is
-/// empty if that is not known.
+/// The newest noncurrent version or delete marker of a key, with its row. `start` is a row before
+/// which the key has none, or empty if unknown; it is advanced.
 fn newest(
     ns: &Namespace<'_>,
     bucket: &Bucket,
@@ -485,7 +493,7 @@ pub fn check_retention_kept(
     }
 }
 
-/// Refuses to have a bucket keep versions that cannot.
+/// Rejects an invalid change to the versioning or Object Lock settings of a bucket.
 ///
 /// # Errors
 /// NOT_SUPPORTED_OPERATION, INVALID_REQUEST.

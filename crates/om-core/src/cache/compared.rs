@@ -1,4 +1,5 @@
-//! Fields that differ between healthy members. Digests leave them out, because a difference stops members from serving.
+//! Row fields that differ between healthy OMs. Digests omit them, because a digest mismatch stops
+//! an OM from serving.
 
 use om_proto::fields::{bucket_info, directory_info};
 use om_proto::{VolumeInfo, partial};
@@ -14,13 +15,14 @@ pub(super) fn part(slot: usize, row: &[u8]) -> Option<Vec<u8>> {
         Some([&row[..field.start], &row[field.end..]].concat())
     };
     if slot == tables::BUCKET.slot {
-        // Java counts deleted directories differently, so this depends on how long the member ran Java Ozone.
+        // Java Ozone counts deleted directories differently, so this field depends on how long the
+        // member ran Java Ozone.
         without(bucket_info::SNAPSHOT_USED_NAMESPACE)
     } else if slot == tables::DIRECTORY.slot {
-        // Java drops it in a rename.
+        // Java Ozone drops a directory's owner in a rename.
         without(directory_info::OWNER_NAME)
     } else if slot == tables::VOLUME.slot {
-        // Each member created it with its own clock, user and group.
+        // Each member created the S3 volume locally, with its own clock, user and group.
         let volume = VolumeInfo::decode(row).ok().filter(volume::is_created_locally)?;
         let shared = VolumeInfo {
             creation_time: None,

@@ -1,4 +1,5 @@
-//! Keeps the tables of [`crate::usage`] in step with the flushes. Only the thread that flushes may call these.
+//! Updates the derived tables of [`crate::usage`] with each flush. Only the flush thread may call
+//! these methods.
 
 use std::sync::atomic::Ordering;
 
@@ -20,7 +21,8 @@ impl TableCache {
             (generations.flushing.clone(), generations.flushed.clone())
         };
         let Some(flushing) = flushing else { return Ok(()) };
-        // A write that failed may have reached the store, and only the store knows.
+        // A failed write may still have reached the store, so a retry must read old values from the
+        // store.
         let is_retry = flushing.was_derived.swap(true, Ordering::Relaxed);
         let mut derivation = Derivation::begin(&*self.store)?;
         for (source, slot) in usage::SOURCES.into_iter().enumerate() {
@@ -28,7 +30,7 @@ impl TableCache {
                 if !derivation.covers(source, key) {
                     continue;
                 }
-                // The request that made a key has looked for it, which saves the read here.
+                // The request that created a key has looked it up, which saves a store read here.
                 let known =
                     flushing.seen(slot, key).or_else(|| flushed.as_ref()?.stored(slot, key));
                 let old = match known.filter(|_| !is_retry) {
@@ -57,7 +59,8 @@ impl TableCache {
 }
 
 impl Generation {
-    /// What the store has for a key, if this generation, the last one flushed, knows.
+    /// The stored value of a row, if the last flushed generation (`self`) wrote it or cached its
+    /// lookup.
     fn stored(&self, slot: usize, key: &[u8]) -> Option<Option<Bytes>> {
         let written = self.tables[slot].read().get(key).map(|row| row.value.clone());
         written.or_else(|| self.seen(slot, key))

@@ -6,13 +6,13 @@
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 
-/// All are forgotten when there are more.
+/// The most prefixes with a hint. At this limit all hints are dropped.
 const PREFIXES_MAX: usize = 4096;
 
 /// A table and a prefix of its rows.
 type Prefix = (usize, Vec<u8>);
 
-/// See the [module](self).
+/// Hints that let a prefix search start behind tombstones; see the [module](self).
 #[derive(Default)]
 pub(crate) struct KnownRows(Mutex<FxHashMap<Prefix, Vec<u8>>>);
 

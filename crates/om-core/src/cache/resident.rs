@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
 
-/// Rows kept at most, some tens of megabytes; beyond that all are dropped and come back as they are read.
+/// The most decoded rows kept, some tens of megabytes. At this limit all are evicted, and later
+/// reads load them again.
 const ROWS_MAX: usize = 50_000;
 
-/// Decoded rows of one table. A row is dropped when it changes and read again by who needs it next.
+/// A cache of the decoded rows of one table. A changed row is evicted, and the next read loads it
+/// again.
 pub(crate) struct Resident<V> {
     rows: RwLock<FxHashMap<Box<[u8]>, Arc<V>>>,
     version: AtomicU64,
@@ -26,12 +28,13 @@ impl<V> Resident<V> {
         self.rows.read().get(key).cloned()
     }
 
-    /// To be asked before a row is read for [`Self::keep`].
+    /// The change counter. Read it before reading a row that will be passed to [`Self::keep`].
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::SeqCst)
     }
 
-    /// Keeps a row that was read, unless any row changed since `version`: it may be outdated.
+    /// Caches a row, unless any row has changed since `version`, in which case this one may be
+    /// stale.
     pub(crate) fn keep(&self, version: u64, key: &[u8], row: Arc<V>) {
         let mut rows = self.rows.write();
         if self.version() != version {
@@ -43,7 +46,7 @@ impl<V> Resident<V> {
         rows.insert(key.into(), row);
     }
 
-    /// The row has changed to this.
+    /// Caches the new value of a changed row.
     pub(crate) fn replace(&self, key: &[u8], row: Arc<V>) {
         let mut rows = self.rows.write();
         self.version.fetch_add(1, Ordering::SeqCst);
@@ -54,7 +57,7 @@ impl<V> Resident<V> {
         }
     }
 
-    /// The row has changed.
+    /// Evicts a changed row.
     pub(crate) fn forget(&self, key: &[u8]) {
         let mut rows = self.rows.write();
         self.version.fetch_add(1, Ordering::SeqCst);

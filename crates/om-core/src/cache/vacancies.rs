@@ -1,18 +1,18 @@
-//! Prefixes without rows, found before apply asks.
+//! Caches that a prefix has no rows, so that apply need not scan it.
 //!
-//! Rows that were removed leave marks in the database until it is compacted, and a scan that finds
-//! nothing goes over all of them: after the deletion of a million keys that takes a good part of a
-//! second. So the leader looks while it prepares a request, on a thread that nobody waits for, and
-//! apply need not look again unless a row was put there meanwhile.
+//! Removed rows leave tombstones until the database is compacted, and a scan that finds nothing
+//! steps over all of them: after the deletion of a million keys that takes a good part of a second.
+//! The leader therefore scans during prepare, which blocks no other request, and apply scans again
+//! only if a row was inserted under the prefix meanwhile.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-/// Prefixes remembered at most, of requests that are under way; the oldest go first.
+/// The most prefixes tracked for requests in progress; the oldest is evicted first.
 const PREFIXES_MAX: usize = 64;
-/// Rows put after which a prefix that nobody asked for is forgotten: each of them is compared with it.
+/// An unused prefix is evicted after this many row writes, because each write is compared with it.
 const PUTS_MAX: u32 = 10_000;
 
 /// What is known of one prefix of a table.
@@ -22,7 +22,7 @@ struct Watched {
     /// The scan has ended and found nothing.
     vacant: bool,
     number: u64,
-    /// Rows that were put elsewhere since.
+    /// The number of rows written outside this prefix since tracking began.
     puts: u32,
 }
 
@@ -32,19 +32,19 @@ struct State {
     next_number: u64,
 }
 
-/// See the [module](self).
+/// The prefixes that are known to have no rows; see the [module](self).
 #[derive(Default)]
 pub(crate) struct Vacancies {
     state: Mutex<State>,
-    /// Length of the list: most of the time nobody has to look.
+    /// The number of tracked prefixes. It is usually 0, and callers then skip the lock.
     count: AtomicUsize,
 }
 
-/// A scan that is under way.
+/// Identifies a prefix scan in progress.
 pub(crate) struct Look(u64);
 
 impl Vacancies {
-    /// To be called before the scan begins.
+    /// Starts tracking a prefix. Must be called before the scan begins.
     pub(crate) fn begin(&self, slot: usize, prefix: &[u8]) -> Look {
         let mut state = self.state.lock();
         let number = state.next_number;
@@ -63,7 +63,7 @@ impl Vacancies {
         Look(number)
     }
 
-    /// The scan has ended. Nothing is remembered if a row came meanwhile.
+    /// Records the result of a scan, unless a row was written under the prefix meanwhile.
     pub(crate) fn end(&self, look: &Look, vacant: bool) {
         let mut state = self.state.lock();
         let Some(at) = state.watched.iter().position(|watched| watched.number == look.0) else {
@@ -77,7 +77,7 @@ impl Vacancies {
         }
     }
 
-    /// A row was put; to be called once readers see it.
+    /// Invalidates the tracked prefixes of a written row. Must be called once readers see the row.
     pub(crate) fn put(&self, slot: usize, key: &[u8]) {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
@@ -91,7 +91,8 @@ impl Vacancies {
         self.count.store(state.watched.len(), Ordering::SeqCst);
     }
 
-    /// Whether no row begins so, as far as known. Answers once: whoever looked asks once.
+    /// Whether a prefix is known to have no rows. The entry is consumed, since each scan serves one
+    /// apply.
     pub(crate) fn take(&self, slot: usize, prefix: &[u8]) -> bool {
         if self.count.load(Ordering::SeqCst) == 0 {
             return false;

@@ -8,7 +8,8 @@
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 
-/// Keys that have a floor, at most. Beyond, all are forgotten, which costs each one more scan from the top.
+/// The most keys with a floor. At this limit all floors are dropped, which costs each key one more
+/// scan from the start of its prefix.
 const FLOORS_MAX: usize = 4096;
 
 /// The floors of the version table. A prefix ends with a NUL.
@@ -18,25 +19,26 @@ pub(crate) struct VersionFloors(Mutex<State>);
 #[derive(Default)]
 struct State {
     floors: FxHashMap<Box<[u8]>, Vec<u8>>,
-    /// Rows that were put into the table.
+    /// The number of writes to the version table, by which a concurrent write is detected.
     puts: u64,
 }
 
-/// Where a scan may begin.
+/// The row at which a scan for a key's versions may begin.
 pub(crate) struct Floor {
-    /// Empty if none is known.
+    /// The row key; empty if no floor is known.
     pub row: Vec<u8>,
     puts: u64,
 }
 
 impl VersionFloors {
-    /// To be called before the scan of a prefix begins.
+    /// Returns the floor of a prefix. Must be called before the scan of that prefix begins.
     pub(crate) fn get(&self, prefix: &[u8]) -> Floor {
         let state = self.0.lock();
         Floor { row: state.floors.get(prefix).cloned().unwrap_or_default(), puts: state.puts }
     }
 
-    /// A scan from `floor` has found no row before `row`. That is ignored if a row was put meanwhile.
+    /// Raises the floor to `row` after a scan from `floor` found no earlier row. Does nothing if a
+    /// row was written meanwhile.
     pub(crate) fn raise(&self, prefix: &[u8], floor: &Floor, row: Vec<u8>) {
         let mut state = self.0.lock();
         if state.puts != floor.puts {
@@ -48,7 +50,8 @@ impl VersionFloors {
         state.floors.insert(prefix.into(), row);
     }
 
-    /// A row is put; to be called while scans wait for it.
+    /// Lowers the floors that lie after a written row. Must be called while the table lock blocks
+    /// scans.
     pub(crate) fn put(&self, row: &[u8]) {
         let mut state = self.0.lock();
         state.puts += 1;

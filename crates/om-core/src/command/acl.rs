@@ -19,7 +19,7 @@ use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::tables;
 
-/// What has ACLs, with its row.
+/// An object that has ACLs, with its row.
 enum Owner {
     Volume(VolumeInfo),
     Bucket(BucketInfo),
@@ -28,11 +28,12 @@ enum Owner {
         key: KeyInfo,
         is_folder: bool,
     },
-    /// Without a row yet if it has no ids.
+    /// A prefix. It has no row yet if its object id is unset.
     Prefix(PrefixInfo),
 }
 
-/// A prefix that nobody gave ACLs: those that it will have from above.
+/// Builds the row of a prefix that has none yet, with the ACLs inherited from an enclosing prefix
+/// or the bucket.
 fn new_prefix(ns: &Namespace<'_>, bucket: &Bucket, row: &[u8]) -> Result<PrefixInfo, Failure> {
     let above = ns.prefix_acls(&row[..row.len() - 1])?;
     let mut acls = Vec::new();
@@ -44,7 +45,7 @@ fn new_prefix(ns: &Namespace<'_>, bucket: &Bucket, row: &[u8]) -> Result<PrefixI
     Ok(PrefixInfo { name, acls, ..PrefixInfo::default() })
 }
 
-/// The ACLs that a request brings.
+/// All ACL entries in a request.
 fn brought(request: &mut OmRequest) -> Vec<&mut OzoneAclInfo> {
     let mut acls: Vec<&mut OzoneAclInfo> = Vec::new();
     macro_rules! take {
@@ -67,8 +68,9 @@ fn brought(request: &mut OmRequest) -> Vec<&mut OzoneAclInfo> {
     acls
 }
 
-/// What the genuine server refuses by an `IllegalArgumentException` of its RPC layer, or dies of: the
-/// message of that exception. The ACLs of other requests become as they are stored.
+/// Validates the ACLs and ACL path of a request, and normalizes the ACLs to their stored form.
+/// Returns the `IllegalArgumentException` message for input that Java Ozone rejects in its RPC
+/// layer or crashes on.
 pub fn malformed(request: &mut OmRequest) -> Option<String> {
     if let Some(message) = malformed_path(request) {
         return Some(message);
@@ -83,7 +85,8 @@ pub fn malformed(request: &mut OmRequest) -> Option<String> {
     None
 }
 
-/// A path too short for what it is to name (`OzoneObjInfo.fromProtobuf`).
+/// Returns an error message if an ACL path has too few components for its resource type
+/// (`OzoneObjInfo.fromProtobuf`).
 fn malformed_path(request: &OmRequest) -> Option<String> {
     let object = None
         .or(request.get_acl_request.as_ref().map(|body| &body.obj))
@@ -100,14 +103,14 @@ fn malformed_path(request: &OmRequest) -> Option<String> {
     (parts < wanted).then(|| format!("Unexpected argument for Ozone {name}. Path:{}", object.path))
 }
 
-/// Who asks for ACLs.
+/// Whether a request reads or edits ACLs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum For {
     Reading,
     Editing,
 }
 
-/// Volume, bucket and key of a path. Slashes before each do not count (`StringUtils.split`).
+/// Splits a path into volume, bucket and key, ignoring slashes before each (`StringUtils.split`).
 fn parts(path: &str) -> [Option<&str>; 3] {
     let mut rest = path;
     [true, true, false].map(|ends_at_slash| {
@@ -119,7 +122,8 @@ fn parts(path: &str) -> [Option<&str>; 3] {
     })
 }
 
-/// Every way to the ACLs of a missing key has its own words, or none.
+/// The error for a missing key. As in Java Ozone, its message depends on the operation and the
+/// layout.
 fn missing_key(bucket: &Bucket, object: &OzoneObj, key: &str, purpose: For) -> Failure {
     let name = match purpose {
         For::Reading => {
@@ -137,7 +141,7 @@ impl Owner {
     fn find(ns: &Namespace<'_>, object: &OzoneObj, purpose: For) -> Result<Self, Failure> {
         let [volume, bucket, key] = parts(&object.path);
         match (object.res_type(), volume, bucket, key) {
-            // What is behind a volume does not matter.
+            // Path components after the volume are ignored.
             (ObjectType::Volume, Some(volume), _, _) => {
                 ns.volume(volume).map(|row| Self::Volume(Arc::unwrap_or_clone(row)))
             }
@@ -189,7 +193,7 @@ impl Owner {
         }
     }
 
-    /// Whether it stays as it is without an edit: a volume's answer is a success all the same.
+    /// Whether the object is a volume, for which an ACL edit without effect still reports success.
     fn is_volume(&self) -> bool {
         matches!(self, Self::Volume(_))
     }
@@ -203,7 +207,7 @@ impl Owner {
         }
     }
 
-    /// The row of a prefix that has none.
+    /// The name of the prefix, if the object is a prefix that has no row yet.
     fn new_prefix(&self) -> Option<&str> {
         match self {
             Self::Prefix(info) if info.object_id.is_none() => Some(&info.name),
@@ -211,7 +215,7 @@ impl Owner {
         }
     }
 
-    /// Writes the row back, changed at this index and time.
+    /// Writes the object's row back, with this log index as update id and this modification time.
     fn put(self, ns: &mut Namespace<'_>, index: u64, now: Option<u64>) {
         match self {
             Self::Volume(mut info) => {

@@ -1,12 +1,14 @@
-//! Entries of a Java leader. It leaves to each member what ours writes into the entry.
+//! Completes log entries from a Java Ozone leader, which leaves to each member what an Ozonide
+//! leader writes into the entry.
 
 use om_proto::{KeyArgs, OmRequest, Type};
 
 use super::{Groups, acls_of};
 use crate::{acl, key};
 
-/// Takes out of committed blocks where they are: clients say it, and nobody stores it. Gives new volumes, buckets, keys
-/// and folders the rights of their maker and his primary group, as this host knows it. Every Java member does both.
+/// Strips pipelines and tokens from committed blocks, because clients send them but they are not
+/// stored. Adds the ACL entries of the creator and their primary group, as this host knows it, to
+/// new volumes, buckets, keys and directories. Every Java Ozone member does both.
 pub fn adopt(request: &mut OmRequest, groups: &dyn Groups) {
     if let Some(commit) = &mut request.commit_key_request {
         key::strip_pipelines_and_tokens(&mut commit.key_args);

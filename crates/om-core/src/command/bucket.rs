@@ -1,4 +1,4 @@
-//! Buckets.
+//! The handlers of bucket requests.
 
 pub mod create;
 pub mod delete;
@@ -14,8 +14,8 @@ use crate::error::{Failure, OmError};
 use crate::namespace::Namespace;
 use crate::quota::UNLIMITED;
 
-/// What a link shows of the bucket behind it; a dangling link shows itself
-/// (`OmBucketInfo.withOperationalPropertiesFrom`).
+/// Copies the properties of the source bucket into a link's info. A dangling link is returned
+/// unchanged (`OmBucketInfo.withOperationalPropertiesFrom`).
 fn enriched(ns: &Namespace<'_>, link: BucketInfo) -> Result<BucketInfo, Failure> {
     let (Some(volume), Some(bucket)) = (&link.source_volume, &link.source_bucket) else {
         return Ok(link);
@@ -45,7 +45,8 @@ fn enriched(ns: &Namespace<'_>, link: BucketInfo) -> Result<BucketInfo, Failure>
     })
 }
 
-/// Refuses a space quota of `bytes` for a bucket that does not fit its volume.
+/// Rejects a space quota of `bytes` if the quotas of all buckets together would exceed the
+/// volume's.
 fn check_space_quota(
     ns: &Namespace<'_>,
     volume: &VolumeInfo,

@@ -40,7 +40,8 @@ pub(super) fn apply(request: &Extended, tx: &mut Transaction<'_, '_>) -> Result<
     }
 }
 
-/// An ordinary request of a current client, from which a request in the envelope takes its checks and rights.
+/// An empty request of a current client version. An extended request reuses the validation and
+/// permission checks of such an ordinary request.
 pub(super) fn like(kind: Type) -> OmRequest {
     OmRequest { cmd_type: kind.into(), version: Some(BUCKET_LAYOUTS_SINCE), ..OmRequest::default() }
 }

@@ -1,4 +1,4 @@
-//! Files and folders: the file system's view of keys.
+//! The handlers of file and directory requests: the file system view of keys.
 
 pub(super) mod append;
 pub mod create_directory;

@@ -1,4 +1,5 @@
-//! Keys. What creates and commits files is shared with [`super::file`].
+//! The handlers of key requests. The code that opens and commits keys is shared with
+//! [`super::file`].
 
 pub mod abort;
 pub mod allocate_block;
@@ -34,7 +35,7 @@ use crate::key;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
 
-/// Stamps what every write of a key carries: the real bucket, the time, the owner's ACLs.
+/// Sets the resolved volume and bucket and the modification time in the arguments of a key write.
 pub(crate) fn stamp(args: &mut KeyArgs, bucket: &Bucket, caller: &Caller<'_>) {
     let (volume, name) = bucket.names();
     volume.clone_into(&mut args.volume_name);
@@ -42,13 +43,14 @@ pub(crate) fn stamp(args: &mut KeyArgs, bucket: &Bucket, caller: &Caller<'_>) {
     args.modification_time = Some(caller.now);
 }
 
-/// Puts the caller and his group in front of the ACLs of a new key.
+/// Prepends the entries of the caller and their primary group to the ACLs of a new key.
 pub(crate) fn stamp_new(args: &mut KeyArgs, caller: &Caller<'_>) {
     args.acls = caller.acls().chain(std::mem::take(&mut args.acls)).collect();
     args.owner_name.get_or_insert_default();
 }
 
-/// Follows links and stamps a request about an existing key.
+/// Resolves bucket links, normalizes the key name and sets the time in a request about an existing
+/// key.
 fn prepare_existing(
     args: &mut KeyArgs,
     ns: &Namespace<'_>,
@@ -57,7 +59,7 @@ fn prepare_existing(
     prepare_named(args, ns, caller, |bucket, name| Ok(bucket.key_name(name)))
 }
 
-/// [`prepare_existing`] for requests that refuse names that no key can have
+/// Like [`prepare_existing`], but rejects invalid key names
 /// (`OMClientRequest.validateAndNormalizeKey`).
 fn prepare_existing_checked(
     args: &mut KeyArgs,
@@ -79,7 +81,7 @@ fn prepare_named(
     Ok(bucket)
 }
 
-/// If-Match on the ETag of an existing key.
+/// Checks an If-Match condition against the ETag of the existing key.
 pub(crate) fn check_etag(
     expected: Option<&str>,
     existing: Option<&KeyInfo>,

@@ -1,4 +1,4 @@
-//! Multipart uploads: parts that become one key when all are there.
+//! Multipart uploads: parts are written separately, and become one key on completion.
 //!
 //! ```text
 //!  initiate   openKeyTable …/<upload id> (what the key will be)   multipartInfoTable (its parts)
@@ -6,8 +6,8 @@
 //!  complete   named parts ─► key; unnamed parts and the replaced key ─► deletedTable
 //!  abort      all parts ─► deletedTable
 //! ```
-//! A bucket pays for parts from their commit on. `multipartInfoTable` is keyed by names in all
-//! layouts; in a tree the upload remembers the folder that its open key lies in.
+//! A bucket is charged for a part from its commit on. `multipartInfoTable` is keyed by names in all
+//! layouts; in an FSO bucket the upload records the parent directory of its open key.
 
 pub mod abort;
 pub mod abort_expired;
@@ -40,7 +40,7 @@ fn prepare(args: &mut KeyArgs, ns: &Namespace<'_>, caller: &Caller<'_>) -> Resul
     Ok(bucket)
 }
 
-/// The row of an upload, and the front of the rows of what it gives up.
+/// The row of an upload, which is also the prefix of its discarded parts in the deleted table.
 fn row_of(bucket: &Bucket, name: &str, upload: &str) -> Vec<u8> {
     tables::with_text(&bucket.flat_row(name), upload)
 }
@@ -56,7 +56,7 @@ fn open_row(bucket: &Bucket, name: &str, upload: &MultipartKeyInfo) -> Vec<u8> {
     }
 }
 
-/// The open key of an upload, which says what its parts are stored like.
+/// The open key of an upload, which holds the replication config and encryption of its parts.
 ///
 /// # Errors
 /// NO_SUCH_MULTIPART_UPLOAD_ERROR.
@@ -69,7 +69,7 @@ pub(crate) fn open_key(
     Ok(open_upload(ns, bucket, name, upload_id)?.0)
 }
 
-/// [`open_key`] with the upload itself.
+/// Returns the [`open_key`] of an upload together with the upload's row.
 ///
 /// # Errors
 /// NO_SUCH_MULTIPART_UPLOAD_ERROR.
@@ -88,7 +88,8 @@ pub(crate) fn open_upload(
     Err(no_such_upload(upload_id).into())
 }
 
-/// Bytes on all disks of the part that another of its number replaces.
+/// The replicated size in bytes of the existing part with the request's part number; 0 if there is
+/// none.
 ///
 /// # Errors
 /// The store failed.
@@ -115,8 +116,8 @@ fn etag(part: &KeyInfo) -> Option<&str> {
     key::metadata(part, ETAG)
 }
 
-/// Hands blocks of an upload to the key deleting service. They were taken off the bucket's account
-/// already, hence nothing is given back when they are purged.
+/// Moves the blocks of a part to the deleted table. The bucket's usage has already been reduced, so
+/// their purge does not change it.
 fn give_up(
     ns: &mut Namespace<'_>,
     bucket: &Bucket,

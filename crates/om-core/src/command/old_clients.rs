@@ -1,8 +1,8 @@
-//! What clients of older versions are spared (`RequestFeatureValidator`): keys that they cannot read,
-//! and buckets that they would write to wrongly.
+//! Protects older clients from keys that they cannot read and from bucket layouts that they would
+//! write incorrectly (`RequestFeatureValidator`).
 //!
-//! A write is refused before it is prepared. The answer to a query keeps its `success`, loses its
-//! body and says why.
+//! A write is rejected before it is prepared. The response to a read keeps its `success` flag, but
+//! loses its body and gets an error message.
 
 use om_proto::{BucketLayoutProto, KeyInfo, OmRequest, OmResponse, Status, Type};
 
@@ -10,9 +10,9 @@ use crate::error::{Failure, OmError};
 use crate::layout::Layout;
 use crate::namespace::Namespace;
 
-/// Version of `OMRequest` from which on clients know buckets other than LEGACY
-/// (`ClientVersion.BUCKET_LAYOUT_SUPPORT`), the newest one. Older ones are taken for ignorant of
-/// erasure coding, too, as the genuine filters do.
+/// The first client version that supports layouts other than LEGACY
+/// (`ClientVersion.BUCKET_LAYOUT_SUPPORT`), which is the newest version. As in Java Ozone, older
+/// clients are assumed not to support erasure coding either.
 pub(super) const BUCKET_LAYOUTS_SINCE: u32 = 3;
 
 const EC_LIST: &str = "The list of keys contains keys with Erasure Coded replication set, hence the \
@@ -22,12 +22,12 @@ const LAYOUT_LIST: &str = "The list of keys is present in a bucket using bucket 
                            hence the client is not able to represent all the keys returned. Please \
                            upgrade the client to get the list of keys.";
 
-/// Whether the filters concern a client.
+/// Whether the request comes from a client that predates bucket layouts.
 pub(crate) fn is_old(request: &OmRequest) -> bool {
     request.version.unwrap_or(0) < BUCKET_LAYOUTS_SINCE
 }
 
-/// Refuses a write into a bucket that the client does not understand; its new buckets are LEGACY.
+/// Rejects an old client's write to a bucket that is not LEGACY, and makes its new buckets LEGACY.
 pub(crate) fn check_write(request: &mut OmRequest, ns: &Namespace<'_>) -> Result<(), Failure> {
     if let Some(body) = request.create_bucket_request.as_mut() {
         body.bucket_info.bucket_layout = Some(BucketLayoutProto::Legacy.into());
@@ -35,7 +35,7 @@ pub(crate) fn check_write(request: &mut OmRequest, ns: &Namespace<'_>) -> Result
     let Some((volume, bucket)) = written_bucket(request) else { return Ok(()) };
     let layout = match ns.resolve(volume, bucket) {
         Ok(bucket) => bucket.layout,
-        // The request itself says better what is missing.
+        // The request's own handler reports the missing volume or bucket more precisely.
         Err(Failure::Rejected(_)) => return Ok(()),
         Err(failure) => return Err(failure),
     };
@@ -75,7 +75,7 @@ fn written_bucket(request: &OmRequest) -> Option<(&str, &str)> {
     Some((&args.volume_name, &args.bucket_name))
 }
 
-/// Takes an answer back that the client would misread.
+/// Replaces a response with an error if an old client would misread its keys.
 pub(crate) fn filter(reply: &mut OmResponse, ns: &Namespace<'_>) -> Result<(), Failure> {
     let is_ec = |key: &KeyInfo| key.ec_replication_config.is_some();
     let place = |key: &KeyInfo| format!("{}/{}/{}", key.volume_name, key.bucket_name, key.key_name);

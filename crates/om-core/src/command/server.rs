@@ -17,7 +17,8 @@ use om_proto::Status;
 use crate::command::Caller;
 use crate::error::OmError;
 
-/// Refuses whom administrators are told from, in the words of what changes versions.
+/// Rejects a caller who is not an administrator if ACLs are enforced, with Java Ozone's message for
+/// upgrade requests.
 fn check_superuser(caller: &Caller<'_>, purpose: &str) -> Result<(), OmError> {
     if !caller.rules.acls_enforced || caller.rules.is_admin(caller) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The requests about snapshots. [`crate::snapshots`] says how those are stored.
+//! The handlers of snapshot requests. [`crate::snapshots`] describes how snapshots are stored.
 
 mod create;
 mod delete;
@@ -17,14 +17,14 @@ use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::rights;
 
-/// What a caller needs on a bucket.
+/// The permission that a snapshot request needs on its bucket.
 #[derive(Clone, Copy)]
 enum Access {
     Read,
     List,
 }
 
-/// The bucket behind a name, if the caller may follow the links to it and has this access.
+/// Resolves a bucket, and checks that the caller may follow the links to it and has this access.
 fn bucket_of(
     (volume, name): (&str, &str),
     access: Access,
@@ -78,7 +78,7 @@ fn bucket_to_change(
     Ok(bucket)
 }
 
-/// The volume and bucket of a request, as fields that the log entry gets.
+/// The resolved volume and bucket names, for the log entry.
 fn real_names(bucket: &Bucket) -> (Option<String>, Option<String>) {
     let (volume, name) = bucket.names();
     (Some(volume.to_owned()), Some(name.to_owned()))

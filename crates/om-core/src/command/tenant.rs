@@ -1,4 +1,5 @@
-//! Tenants: their rows and refusals are those of Java Ozone, so that either can lead a ring.
+//! The handlers of tenant requests. Their rows and errors match Java Ozone's, so that either can
+//! lead the Raft group.
 
 mod access_id;
 mod admin;
@@ -15,7 +16,8 @@ use crate::{tables, tenants};
 
 pub(super) use list::read;
 
-/// Some of these entries have two bodies, so each verb gets the whole request.
+/// Prepares a tenant write. Some of these log entries have two bodies, so each handler gets the
+/// whole request.
 pub(super) fn prepare(
     request: &mut OmRequest,
     ns: &Namespace<'_>,
@@ -31,7 +33,7 @@ pub(super) fn prepare(
     }
 }
 
-/// `None` for other requests.
+/// Applies a tenant write; returns `None` for any other request type.
 pub(super) fn apply(
     request: &mut OmRequest,
     tx: &mut Transaction<'_, '_>,
@@ -47,7 +49,7 @@ pub(super) fn apply(
     })
 }
 
-/// A Java leader notes how far it has compared tenants with Ranger.
+/// Stores the Ranger service version up to which a Java Ozone leader has synchronized tenants.
 fn note_ranger(request: &OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
     let set = body(request.set_ranger_service_version_request.as_ref(), "SetRangerServiceVersion")?;
     let version = set.ranger_service_version.cast_signed().to_string();
@@ -93,7 +95,7 @@ fn check_tenant_admin(
     Err(Failure::new(Status::PermissionDenied, message))
 }
 
-/// What the rows of a tenant's access ids begin with.
+/// The prefix of all access ids of a tenant.
 fn access_ids_of(tenant: &str) -> String {
     format!("{tenant}{}", tenants::DELIMITER)
 }

@@ -1,13 +1,13 @@
-//! Entries of the log that a Java Ozone Manager carries out and this one cannot.
+//! Detects log entries that Java Ozone applies and Ozonide cannot.
 //!
-//! To pass over one would leave rows that contradict the log, so a member that meets such an entry stops in front of it. What Java
-//! Ozone rejects when it applies the entry is not among them: that is rejected here too.
+//! Skipping one would leave rows that contradict the log, so a member stops before such an entry.
+//! Entries that Java Ozone rejects during apply are not among them: Ozonide rejects them too.
 
 use om_proto::{OmRequest, Type};
 
 use crate::request_type::{self, Route};
 
-/// What it is, if `request` is such an entry.
+/// Describes the request if it is a log entry that Ozonide cannot apply.
 pub fn unserved(request: &OmRequest) -> Option<String> {
     let Ok(kind) = Type::try_from(request.cmd_type) else {
         return Some(format!("a request of the unknown type {}", request.cmd_type));

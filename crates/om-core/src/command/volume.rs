@@ -1,4 +1,4 @@
-//! Volumes.
+//! The handlers of volume requests.
 
 pub mod create;
 pub mod delete;
@@ -20,8 +20,8 @@ use crate::tables;
 /// The index that the S3 volume's object id is made of (`OmUtils.getObjectIdFromTxId`, 2^54 - 1).
 const S3_VOLUME_INDEX: u64 = (1 << 54) - 1;
 
-/// A request that the genuine server refuses by an `IllegalStateException` of its RPC layer rather
-/// than by a status: the message of that exception.
+/// Returns the `IllegalStateException` message for a `SetVolumeProperty` that Java Ozone rejects in
+/// its RPC layer rather than with a status.
 pub fn malformed(request: &OmRequest) -> Option<&'static str> {
     let body = request.set_volume_property_request.as_deref()?;
     match (body.owner_name.is_some(), body.quota_in_bytes.is_some()) {
@@ -36,8 +36,8 @@ pub fn malformed(request: &OmRequest) -> Option<&'static str> {
     }
 }
 
-/// The volume of S3 buckets, made in the database itself at the first start: a transaction index of
-/// its own, beyond every real one, makes its object id.
+/// Builds the volume of S3 buckets, which is written directly to the database at the first start.
+/// Its object id derives from a reserved transaction index beyond every real one.
 pub fn s3_volume(name: &str, owner: &str, group: Option<&str>, now: u64) -> VolumeInfo {
     let mut volume_acls = vec![acl::of_user(owner)];
     volume_acls.extend(group.map(|group| OzoneAclInfo {
@@ -61,7 +61,7 @@ pub fn s3_volume(name: &str, owner: &str, group: Option<&str>, now: u64) -> Volu
     }
 }
 
-/// The rows that bring the volume of S3 buckets into a database without it; none where it is.
+/// The changes that create the S3 volume; empty if the database already has it.
 ///
 /// # Errors
 /// The store failed.
@@ -95,7 +95,7 @@ pub(crate) fn is_created_locally(volume: &VolumeInfo) -> bool {
     volume.object_id == Some(At { term: 0, index: S3_VOLUME_INDEX }.object_id(0))
 }
 
-/// The owner's list with one volume more.
+/// The owner's volume list with this volume added.
 pub(super) fn with_volume(
     ns: &Namespace<'_>,
     owner: &str,
@@ -121,7 +121,7 @@ pub(super) fn with_volume(
     Ok(PersistedUserVolumeInfo { volume_names, object_id, update_id: Some(at.index) })
 }
 
-/// The owner's list with one volume less.
+/// The owner's volume list with this volume removed.
 fn without_volume(
     ns: &Namespace<'_>,
     owner: &str,
@@ -146,8 +146,8 @@ pub(super) fn put_user(ns: &mut Namespace<'_>, owner: &str, list: &PersistedUser
     }
 }
 
-/// The order in which a Java `HashSet` of these strings, filled in this order, is walked: the genuine
-/// OM stores an owner's volumes so, and lists them as stored.
+/// Sorts names into the iteration order of a Java `HashSet` that was filled in the given order.
+/// Java Ozone stores and lists an owner's volumes in that order.
 pub(super) fn in_java_set_order(names: Vec<String>) -> Vec<String> {
     let mut buckets = 16_u32;
     while names.len() as u32 > buckets / 4 * 3 {
@@ -173,7 +173,7 @@ mod tests {
         // hashCode of one letter is its code: b = 98 = bucket 2, a = 97 = bucket 1, p = 112 = 0.
         let names = ["b", "a", "p"].map(str::to_owned).to_vec();
         assert_eq!(in_java_set_order(names), ["p", "a", "b"]);
-        // As `ozone sh volume list` of the genuine system showed them.
+        // As `ozone sh volume list` of Java Ozone showed them.
         let names = ["s3v", "vol1", "vol2", "vol3"].map(str::to_owned).to_vec();
         assert_eq!(in_java_set_order(names), ["s3v", "vol3", "vol2", "vol1"]);
     }

@@ -19,7 +19,7 @@ use crate::{replication, tables};
 /// A reason to convert keys of a bucket.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Work {
-    /// A job that is not finished, with its bandwidth.
+    /// An unfinished conversion job, with its bandwidth limit in bytes per second.
     Job(Selection, u64),
     /// Lifecycle rules with transitions.
     Transitions(LifecycleBucket),
@@ -30,7 +30,7 @@ pub fn job_of(info: &BucketInfo) -> Option<Job> {
     Job::parse(info.metadata.iter().find(|pair| pair.key == PROPERTY)?.value())
 }
 
-/// Changes the job of a bucket, if that is the one that `started` then.
+/// Changes the conversion job of a bucket, provided that its start time is `started`.
 pub(super) fn update(info: &mut BucketInfo, started: u64, change: impl FnOnce(&mut Job)) {
     let Some(mut job) = job_of(info).filter(|job| job.started == started) else { return };
     change(&mut job);
@@ -81,7 +81,7 @@ pub(crate) fn prepare(args: &mut BucketArgs, ns: &Namespace<'_>, now: u64) -> Re
     Ok(())
 }
 
-/// What there is to convert in all buckets.
+/// The unfinished conversion jobs and lifecycle transitions of all buckets.
 ///
 /// # Errors
 /// The store failed.

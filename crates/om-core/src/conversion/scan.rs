@@ -15,29 +15,30 @@ use crate::tables::{self, Table};
 /// Rows that one page reads at most.
 const ROWS_MAX: usize = if cfg!(test) { 3 } else { 2000 };
 
-/// The keys of a job.
+/// Selects the keys that a conversion job covers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Selection {
-    /// Volume.
+    /// The volume of the bucket.
     pub volume: String,
-    /// Bucket.
+    /// The bucket whose keys are converted.
     pub bucket: String,
     /// Keys that have this replication config are done.
     pub target: ReplicationConfig,
-    /// What their names begin with.
+    /// Only keys whose names have this prefix are converted.
     pub prefix: String,
-    /// Identifies the job. Keys that were created later are not its business, so that it ends.
+    /// The start time, which identifies the job. Keys created later are excluded, so that the job
+    /// ends.
     pub started: u64,
 }
 
-/// Where a scan stands: the ranges of rows that remain, the next one last.
+/// The position of a scan: a stack of the row ranges that remain.
 #[derive(Clone, Debug)]
 pub struct Cursor(Vec<Range>);
 
 #[derive(Clone, Debug)]
 struct Range {
     rows: Rows,
-    /// What its rows begin with.
+    /// The prefix of all rows in the range.
     prefix: Vec<u8>,
     /// The last row that was read; empty at the start.
     after: String,
@@ -71,7 +72,8 @@ impl Cursor {
     }
 }
 
-/// The next keys to convert, and where to go on unless the scan is complete. `from` is `None` at the start.
+/// Returns the next keys to convert, and a cursor unless the scan is complete. `from` is `None` at
+/// the start.
 ///
 /// # Errors
 /// The bucket is gone, or the store failed.

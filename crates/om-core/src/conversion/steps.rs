@@ -19,23 +19,24 @@ use crate::quota::{self, Amount};
 use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::{replication, tables, versions};
 
-/// One log entry.
+/// One step of a key conversion, as a log entry.
 #[derive(Clone, PartialEq, Message)]
 pub struct Step {
     #[prost(string, tag = "1")]
     volume: String,
     #[prost(string, tag = "2")]
     bucket: String,
-    /// Each conversion under way has one.
+    /// Identifies the open key that holds the new blocks. Each conversion in progress has its own
+    /// slot.
     #[prost(uint32, tag = "3")]
     slot: u32,
-    /// When the job started whose progress this is; 0 for a lifecycle transition.
+    /// The start time of the job that this step belongs to; 0 for a lifecycle transition.
     #[prost(uint64, tag = "4")]
     job: u64,
     /// The time of the leader.
     #[prost(uint64, tag = "5")]
     now: u64,
-    /// Without one, the blocks of the slot are discarded.
+    /// What the step does. `None` discards the blocks of the slot.
     #[prost(oneof = "Action", tags = "6, 7, 8")]
     action: Option<Action>,
 }
@@ -76,7 +77,8 @@ struct Report {
     error: Option<String>,
 }
 
-/// Of the open keys of slots. No volume has such a name, so no client can commit their blocks to a key of its own.
+/// The row prefix of the slots' open keys. It is not a valid volume name, so no client can commit
+/// their blocks to a key of its own.
 const ROW_PREFIX: &str = "/.conversion/";
 
 fn row_of(slot: u32) -> Vec<u8> {

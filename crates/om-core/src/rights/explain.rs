@@ -1,4 +1,4 @@
-//! Who may do what with an object, and what decides it.
+//! Explains the effective permissions on an object: who has which right, and why.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const RIGHTS: [Right; 7] = [
 
 const UNREAD: &str = "on the list ozone.read.blacklist.users or groups";
 
-/// Somebody of whom nothing is known but one group, or not even that.
+/// The group lookup for a hypothetical user who is in one given group, or in none.
 struct Member<'a>(Option<&'a str>);
 
 impl Groups for Member<'_> {
@@ -37,10 +37,11 @@ impl Groups for Member<'_> {
     }
 }
 
-/// What the user of the request may do, or, where he is not named, everybody who may do something.
+/// Returns the verdicts for the user that the request names or, if the name is empty, for all users
+/// and groups that have any right.
 ///
 /// # Errors
-/// The object is not there.
+/// The object does not exist.
 pub(crate) fn explain(
     request: &GetAclRequest,
     ns: &Namespace<'_>,
@@ -55,7 +56,7 @@ pub(crate) fn explain(
     let mut found = Vec::new();
     for (kind, name) in candidates(ns, caller, object)? {
         let group = Member((kind == "group").then_some(&*name));
-        // No user has a name like that.
+        // A group is evaluated with a user name that no real user can have.
         let user = if kind == "user" { &*name } else { "\0" };
         let groups: &dyn Groups = if kind == "user" { caller.groups } else { &group };
         let caller = Caller { user, principal: user, groups, ..*caller };
@@ -65,7 +66,8 @@ pub(crate) fn explain(
     Ok(found)
 }
 
-/// Whom lists, owners and ACLs name.
+/// The users and groups named by the administrator lists, the owners and the ACLs along the
+/// object's path.
 fn candidates(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
@@ -176,7 +178,7 @@ fn evaluate(
     }
     let reason = match allowed {
         true => granting(&gate, need)?,
-        // To write something, one has to read what is above.
+        // The read blacklist also blocks writes, because they need READ on the parent objects.
         false if gate.lacks_groups(Right::Read) => GROUPS_UNKNOWN.to_owned(),
         false if rules.read_blacklist.blocks(caller) => UNREAD.to_owned(),
         false => gate.lacking(need)?.join(", "),

@@ -26,18 +26,19 @@ use crate::versions;
 pub(super) const GROUPS_UNKNOWN: &str =
     "failed to look up the user's groups, which a blacklist requires; check the LDAP server";
 
-/// One caller before the namespace.
+/// Evaluates the permissions of one caller.
 pub(super) struct Gate<'a> {
     ns: &'a Namespace<'a>,
     caller: &'a Caller<'a>,
     rules: &'a Rules,
-    /// The caller's groups of `ozone admin group`, once an ACL asks for one.
+    /// The caller's groups from `ozone admin group`, loaded when an ACL first needs them.
     groups: OnceCell<Vec<String>>,
     policies: Policies<'a>,
 }
 
 impl<'a> Gate<'a> {
-    /// `None` for those who may do everything, and where no ACL is asked.
+    /// Returns `None` if nothing needs checking: ACLs are off, or the caller is an administrator on
+    /// no blacklist.
     pub(super) fn new(ns: &'a Namespace<'a>, caller: &'a Caller<'a>) -> Option<Self> {
         let rules = caller.rules;
         let is_listed = rules.blacklist.blocks(caller) || rules.read_blacklist.blocks(caller);
@@ -52,7 +53,8 @@ impl<'a> Gate<'a> {
         })
     }
 
-    /// What lists of users say before any ACL is asked; nothing about most users.
+    /// The decision of the blacklists and administrator lists, which precede ACLs; `None` if they
+    /// do not decide.
     pub(super) fn standing(&self, right: Right) -> Option<bool> {
         let rules = self.rules;
         if rules.blacklist.blocks(self.caller)
@@ -83,7 +85,8 @@ impl<'a> Gate<'a> {
         let need = Need { object, ..need.clone() };
         self.decide(verdict, &need, || {
             if need.whole && real.layout.is_tree() {
-                // Asked at once, without the volume before it (`checkACLsWithFSO`).
+                // The tree is checked directly, without a prior check of the volume
+                // (`checkACLsWithFSO`).
                 let is_owner = self.owns_volume(volume)? || self.owns_bucket(&need)?;
                 return self.grant(&need, is_owner);
             }
@@ -108,7 +111,7 @@ impl<'a> Gate<'a> {
         }
     }
 
-    /// What policies say. Lists of users come before them.
+    /// The verdict of the policies. Blacklists and administrator lists take precedence over them.
     pub(super) fn verdict(&self, need: &Need<'_>) -> Result<Verdict, Failure> {
         let creates_volume = need.object.kind == ObjectType::Volume && need.right == Right::Create;
         if creates_volume || self.standing(need.right).is_some() {
@@ -131,7 +134,7 @@ impl<'a> Gate<'a> {
             self.follow(volume, bucket)?;
         }
         match self.check_not_denied(need) {
-            // A link that leads nowhere is for the handler to report.
+            // The handler reports a dangling link.
             Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => Ok(()),
             checked => checked,
         }
@@ -148,7 +151,8 @@ impl<'a> Gate<'a> {
             || self.groups.get_or_init(read).iter().any(|own| own == group)
     }
 
-    /// Who creates a key sees its bucket, or the link to it, first (`OMKeyCreateRequest.preExecute`).
+    /// Checks that the creator of a key may read its bucket, or the link to it
+    /// (`OMKeyCreateRequest.preExecute`).
     pub(super) fn see_bucket(&self, request: &OmRequest) -> Result<(), Failure> {
         let key = request.create_key_request.as_ref().map(|body| &body.key_args);
         let key = key.filter(|args| !args.is_multipart_key.unwrap_or(false));
@@ -156,13 +160,13 @@ impl<'a> Gate<'a> {
         let file = file.filter(|args| !args.key_name.is_empty());
         let Some(args) = key.or(file) else { return Ok(()) };
         match self.pass(&on_bucket(&args.volume_name, &args.bucket_name, Right::Read)) {
-            // What is missing is for others to report.
+            // The handler reports a missing volume or bucket.
             Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => Ok(()),
             passed => passed,
         }
     }
 
-    /// READ on every link from here on.
+    /// Checks that the caller has READ on every link in the chain that starts at this bucket.
     pub(super) fn follow(&self, volume: &str, bucket: &str) -> Result<(), Failure> {
         for (volume, bucket) in self.links(volume, bucket)? {
             let is_owner = self.owns_volume(&volume)?;
@@ -171,7 +175,8 @@ impl<'a> Gate<'a> {
         Ok(())
     }
 
-    /// The links behind a name; circles and dangling ends are for [`Namespace::resolve`] to report.
+    /// The chain of links that starts at this bucket. [`Namespace::resolve`] reports loops and
+    /// dangling links.
     pub(super) fn links(
         &self,
         volume: &str,
@@ -200,7 +205,7 @@ impl<'a> Gate<'a> {
             || self.member(volume)?.is_some_and(|member| member.is_admin()))
     }
 
-    /// The caller in the tenant of a volume.
+    /// The caller's membership in the tenant that owns a volume, if any.
     pub(super) fn member(&self, volume: &str) -> Result<Option<Member>, Failure> {
         if !self.rules.tenants || self.ns.volume(volume)?.ref_count() == 0 {
             return Ok(None);
@@ -224,7 +229,7 @@ impl<'a> Gate<'a> {
         }
         let above =
             if kind == ObjectType::Bucket { need.right.above_bucket() } else { Right::Read };
-        // The volume is asked first, under the name of the whole object.
+        // The volume is checked first, but a denial names the whole object.
         let object = Object { kind: ObjectType::Volume, ..need.object.clone() };
         self.grant(&Need::new(object, above), false)?;
         self.grant(need, self.owns_bucket(need)?)
@@ -241,7 +246,7 @@ impl<'a> Gate<'a> {
         if self.allows(need, is_owner)? { Ok(()) } else { Err(self.permission_denied(need)) }
     }
 
-    /// What does not grant it, of all that has to.
+    /// Describes each object along the path whose ACLs do not grant the required right.
     pub(super) fn lacking(&self, need: &Need<'_>) -> Result<Vec<String>, Failure> {
         let Need { object, right, .. } = need;
         let mut lacking = Vec::new();
@@ -348,13 +353,14 @@ impl<'a> Gate<'a> {
             || right.reads() && self.member(volume)?.is_some())
     }
 
-    /// A prefix without ACLs grants everything.
+    /// Whether the ACLs of a prefix grant a right. A prefix without ACLs grants everything.
     fn prefix_grants(&self, bucket: &Bucket, key: &str, right: Right) -> Result<bool, Failure> {
         let prefix = self.ns.get(&tables::PREFIX, &bucket.flat_row(key))?;
         Ok(prefix.is_none_or(|prefix| self.granted(&prefix.acls, right)))
     }
 
-    /// Whether what the request really touches grants it: the version, the key, or the bucket where there is neither.
+    /// Whether the affected object grants the right: the version, the key, or the bucket if neither
+    /// exists.
     fn object_grants(&self, bucket: &Bucket, key: &str, need: &Need<'_>) -> Result<bool, Failure> {
         let (right, by_bucket) = (need.right, |right| self.granted(&bucket.info.acls, right));
         if need.purpose == Purpose::Locking {
@@ -381,9 +387,11 @@ impl<'a> Gate<'a> {
 
     fn key_grants(&self, bucket: &Bucket, key: &str, right: Right) -> Result<bool, Failure> {
         if right == Right::Write {
-            // Who has a key open may write it; rows of trees are not found by name.
+            // A write is checked against the open key's ACLs. FSO open keys are not found by name,
+            // and so pass.
             let open = self.ns.get(&tables::OPEN_KEY, &bucket.flat_row(key))?;
-            // An overwrite by the owner keeps the ACL, which may not name them; anybody else's gets a new one.
+            // The open key's owner may always write: an owner's overwrite keeps the old ACL, which
+            // may not name them. Other overwrites get a new ACL.
             let is_own = |open: &KeyInfo| {
                 self.ns.has_object_model() && open.owner_name() == self.caller.user
             };
@@ -402,7 +410,7 @@ impl<'a> Gate<'a> {
         }
     }
 
-    /// A folder and all below it, as far as the first that does not grant it
+    /// Whether a directory and everything below it grant a right. Stops at the first denial
     /// (`KeyManagerImpl.checkChildrenAcls`).
     fn tree_grants(&self, bucket: &Bucket, key: &str, right: Right) -> Result<bool, Failure> {
         if !bucket.layout.is_tree() {
@@ -429,7 +437,7 @@ impl<'a> Gate<'a> {
         Ok(true)
     }
 
-    /// Whether every row that begins so grants it; `acls` sees each that is looked at.
+    /// Whether every row with this prefix grants a right. `acls` is called for each row examined.
     fn rows_grant<V: Message + Default>(
         &self,
         table: &Table<V>,

@@ -1,19 +1,20 @@
-//! What guards each type of request. There is no default: a new type does not compile until it stands here.
+//! How each request type is authorized. There is no default: a new type does not compile until it
+//! is listed here.
 
 use om_proto::Type;
 
 /// Who decides whether a caller may make a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Guard {
-    /// ACLs, as `needs.rs` says.
+    /// ACLs must grant the rights that `needs.rs` lists.
     Acls,
-    /// Only administrators; mostly what the Ozone Manager sends to itself.
+    /// Only administrators may send the request; most of these come from the OM's own services.
     Administrators,
-    /// Its handler, key by key or in the words of Java Ozone.
+    /// The handler authorizes the request, key by key or with Java Ozone's error messages.
     Handler,
-    /// Everybody who has logged in.
+    /// Every authenticated user may send the request.
     Open,
-    /// It is refused whoever asks.
+    /// The request is rejected for every caller.
     Unserved,
 }
 

@@ -1,4 +1,4 @@
-//! What each request needs: the one table.
+//! The table of the permissions that each request requires.
 
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{KeyArgs, OmRequest, OzoneObj, Type};
@@ -6,7 +6,7 @@ use s3_authz::Action;
 
 use super::{Right, properties};
 
-/// What a request touches.
+/// The volume, bucket, key or prefix that a permission is checked on.
 #[derive(Clone, Debug)]
 pub(super) struct Object<'a> {
     pub(super) kind: ObjectType,
@@ -16,23 +16,23 @@ pub(super) struct Object<'a> {
     pub(super) follows: Follow,
 }
 
-/// Whether the bucket may be a link, and what counts is what it leads to.
+/// Whether a permission check follows a bucket link to its source bucket.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Follow {
-    /// The link itself is meant.
+    /// The permission is checked on the link itself.
     No,
-    /// Without asking who reads it.
+    /// Links are followed without checking READ on them.
     Silently,
-    /// By those who may read every link on the way.
+    /// Links are followed, and the caller needs READ on each of them.
     Reading,
 }
 
-/// One thing that a request needs.
+/// One permission that a request requires on one object.
 #[derive(Clone, Debug)]
 pub(super) struct Need<'a> {
     pub(super) object: Object<'a>,
     pub(super) right: Right,
-    /// In a tree, all below the key must grant it, too.
+    /// In an FSO bucket, everything below the key must grant the right too.
     pub(super) whole: bool,
     pub(super) purpose: Purpose,
     /// The version of the key, if the request names one.
@@ -43,23 +43,24 @@ pub(super) struct Need<'a> {
     pub(super) action: Option<Action>,
 }
 
-/// What policies tell apart where ACLs have one right.
+/// Distinguishes operations that need the same ACL right but are authorized differently.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Purpose {
     Plain,
-    /// The key is a folder whose entries are listed, maybe with the places of their data.
+    /// A directory is listed, with block locations if `located` is set.
     Listing {
         located: bool,
     },
-    /// The name of the key ends with the session that writes it.
+    /// An open key is written. Its name ends with the writer's client id.
     OpenKey,
-    /// The key gets another name.
+    /// The key is the source of a rename.
     Renaming,
-    /// A deletion that can take effect though the key does not exist: the bucket then has to grant it.
+    /// A deletion that can take effect although the key does not exist. The bucket must then grant
+    /// the right.
     Deleting,
     /// Retention or a legal hold is set: the bucket has to grant the right, even to the owner of the key.
     Locking,
-    /// No ACL has to grant it, but no policy may deny it.
+    /// No ACL has to grant the action, but no policy may deny it.
     NotDenied,
 }
 
@@ -76,17 +77,18 @@ impl<'a> Need<'a> {
         }
     }
 
-    /// The same with this action in policies.
+    /// Sets the action that policies are evaluated for.
     pub(super) fn with_action(self, action: Action) -> Self {
         Self { action: Some(action), ..self }
     }
 
-    /// The same of the version that the arguments name. Only for requests that honour `versionId`.
+    /// Applies the check to the version that the arguments name. Only for requests that honor
+    /// `versionId`.
     pub(super) fn of_version(self, args: &'a KeyArgs) -> Self {
         Self { version: args.version_id.as_deref().filter(|id| !id.is_empty()), ..self }
     }
 
-    /// That no policy denies `action` on the same object.
+    /// The requirement that no policy denies `action` on this object.
     pub(super) fn not_denied(&self, action: Action) -> Self {
         Self { purpose: Purpose::NotDenied, ..self.clone().with_action(action) }
     }
@@ -97,13 +99,14 @@ pub(super) fn on_volume(volume: &str, right: Right) -> Need<'_> {
     Need::new(Object { kind, volume, bucket: None, key: None, follows: Follow::No }, right)
 }
 
-/// A bucket itself, also one that is a link.
+/// Requires a right on a bucket itself, without following links.
 pub(super) fn on_bucket<'a>(volume: &'a str, bucket: &'a str, right: Right) -> Need<'a> {
     let kind = ObjectType::Bucket;
     Need::new(Object { kind, volume, bucket: Some(bucket), key: None, follows: Follow::No }, right)
 }
 
-/// The bucket that a name leads to, and what is asked for in it.
+/// Requires a right on the bucket that a name resolves to. `key` is the prefix or name requested in
+/// it.
 pub(super) fn in_bucket<'a>(
     volume: &'a str,
     bucket: &'a str,
@@ -123,18 +126,19 @@ pub(super) fn on_key(args: &KeyArgs, right: Right) -> Need<'_> {
     on_name(&args.volume_name, &args.bucket_name, &args.key_name, right)
 }
 
-/// A key; in a tree, a folder with all below it.
+/// Requires DELETE on a key or, in an FSO bucket, on a directory and everything below it.
 fn with_all_below(args: &KeyArgs) -> Need<'_> {
     Need { whole: true, ..on_key(args, Right::Delete) }
 }
 
-/// A key that `DeleteKey` removes. S3's deletion leaves a delete marker even where there is no key.
+/// The permission that `DeleteKey` requires. An S3 delete leaves a delete marker even if the key
+/// does not exist.
 fn to_delete(args: &KeyArgs) -> Need<'_> {
     let purpose = if args.leave_marker() { Purpose::Deleting } else { Purpose::Plain };
     Need { purpose, ..with_all_below(args) }
 }
 
-/// A key, or the bucket itself where the name is empty.
+/// Requires a right on a key, or on the bucket if the key name is empty.
 pub(super) fn on_path(args: &KeyArgs, right: Right) -> Need<'_> {
     if args.key_name.is_empty() {
         in_bucket(&args.volume_name, &args.bucket_name, Some(""), right)
@@ -143,7 +147,7 @@ pub(super) fn on_path(args: &KeyArgs, right: Right) -> Need<'_> {
     }
 }
 
-/// The open key of a client, whose ACLs are those of its row.
+/// Requires WRITE on a client's open key, which has its own ACLs.
 fn on_open_key(args: &KeyArgs, client: u64) -> Need<'_> {
     let key = format!("{}/{}", args.key_name, client.cast_signed());
     Need {
@@ -163,14 +167,14 @@ pub(super) fn on_object(object: &OzoneObj, right: Right) -> Option<Need<'_>> {
     }
     let follows = match kind {
         ObjectType::Key | ObjectType::Prefix => Follow::Reading,
-        // A link is shown as it is; who changes it changes what it leads to.
+        // Reading ACLs returns the link's own, but changing them affects the source bucket.
         ObjectType::Bucket if right == Right::WriteAcl => Follow::Silently,
         ObjectType::Bucket | ObjectType::Volume => Follow::No,
     };
     Some(Need::new(Object { kind, volume, bucket, key, follows }, right))
 }
 
-/// What a request needs; see the module.
+/// All permissions that a request requires.
 pub(super) fn needs(request: &OmRequest) -> Vec<Need<'_>> {
     let kind = Type::try_from(request.cmd_type).unwrap_or(Type::UnknownCommand);
     let of_keys = needs_of_keys(kind, request);
@@ -183,7 +187,7 @@ pub(super) fn needs(request: &OmRequest) -> Vec<Need<'_>> {
     needs
 }
 
-/// Volumes, buckets and ACLs.
+/// The permission that a volume, bucket or ACL request requires.
 fn needs_of_spaces(kind: Type, request: &OmRequest) -> Option<Need<'_>> {
     let r = request;
     Some(match kind {
@@ -206,7 +210,8 @@ fn needs_of_spaces(kind: Type, request: &OmRequest) -> Option<Need<'_>> {
         }
         Type::SetBucketProperty => {
             let args = r.set_bucket_property_request.as_ref()?.bucket_args.as_ref()?;
-            // Other properties are the owner's: see `check`.
+            // Only a change of owner needs an ACL right. `check` reserves the other properties for
+            // the owner.
             args.owner_name.as_ref()?;
             on_bucket(&args.volume_name, &args.bucket_name, Right::WriteAcl)
         }
@@ -235,7 +240,7 @@ fn needs_of_spaces(kind: Type, request: &OmRequest) -> Option<Need<'_>> {
     })
 }
 
-/// Keys, files and uploads.
+/// The permissions that a key, file or multipart request requires.
 fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
     let r = request;
     macro_rules! args {
@@ -266,7 +271,7 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
         Type::SetTimes => args!(set_times_request, |args| on_key(args, Right::WriteAcl)),
         Type::DeleteKey => args!(delete_key_request, to_delete),
         Type::LookupKey => args!(lookup_key_request, read_version),
-        // Its volume is not the one that it names: see `check_read`.
+        // The OM resolves the volume of this request, so `check_read` authorizes it later.
         Type::GetKeyInfo
             if r.get_key_info_request.as_ref().is_some_and(|body| body.assume_s3_context()) =>
         {
@@ -296,7 +301,7 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
     }
 }
 
-/// Requests that name keys in other ways, or several of them.
+/// The permissions of requests that name keys outside `KeyArgs`, or name several keys.
 fn needs_of_names(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
     let r = request;
     match kind {
@@ -319,14 +324,14 @@ fn needs_of_names(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
                 Need { moved_from, ..target },
             ];
             if to.is_empty() {
-                // It keeps its name, at the top of the bucket.
+                // An empty target moves the source to the bucket root under its own name.
                 let moved =
                     on_name(volume, bucket, crate::names::leaf(&args.key_name), Right::Create);
                 needs.push(Need { moved_from, ..moved.not_denied(Action::PutObject) });
             }
             needs
         }
-        // Keys of a batch are asked one by one, see `batches.rs`.
+        // `batches.rs` authorizes the keys of a batch one by one.
         Type::DeleteKeys | Type::DeleteVersions | Type::RenameKeys => Vec::new(),
         Type::ListMultipartUploads => r
             .list_multipart_uploads_request

@@ -1,4 +1,5 @@
-//! Puts the requests of Ozone's clients to the authorizer, [`s3_authz::authorize`].
+//! Evaluates user and bucket policies for the requests of Ozone clients, with
+//! [`s3_authz::authorize`].
 //!
 //! A user's policies hold in the volume of their S3 buckets; a Deny of a bucket policy holds wherever the bucket is. Conditions know the user,
 //! the time, the prefix of a listing, and the version and tags of a key.
@@ -29,7 +30,7 @@ type Parsed = Option<Rc<[Policy]>>;
 pub(super) struct Policies<'a> {
     ns: &'a Namespace<'a>,
     caller: &'a Caller<'a>,
-    /// The user's, by volume.
+    /// The caller's user and group policies, by volume.
     of_user: RefCell<BTreeMap<String, Parsed>>,
     /// Bucket policies, by their text.
     of_buckets: RefCell<BTreeMap<String, Parsed>>,
@@ -40,7 +41,7 @@ impl<'a> Policies<'a> {
         Self { ns, caller, of_user: RefCell::default(), of_buckets: RefCell::default() }
     }
 
-    /// What they say of a need, whose bucket may still be a link.
+    /// The verdict of the policies on a required permission, whose bucket may still be a link.
     pub(super) fn verdict(&self, gate: &Gate<'_>, need: &Need<'_>) -> Result<Verdict, Failure> {
         let (volume, name) = (need.object.volume, need.object.bucket);
         let (links, real) = match name.filter(|_| need.object.follows != Follow::No) {
@@ -51,8 +52,8 @@ impl<'a> Policies<'a> {
             real.as_ref().map_or((volume, name.unwrap_or("*")), Bucket::names);
         let mut volumes: BTreeSet<&str> = links.iter().map(|(volume, _)| &**volume).collect();
         volumes.insert(real_volume);
-        // Our gateway has evaluated the bucket policy and the policies of the volume that it names. It does not know those of another
-        // volume behind a link.
+        // Ozonide's gateway has evaluated the bucket policy and the policies of the volume that it
+        // names, but not those of another volume behind a link.
         let policies_evaluated = self.caller.policies_evaluated;
         volumes.retain(|other| !policies_evaluated || *other != volume);
         let Some(of_bucket) = self.of_bucket(need, real.as_ref())? else {
@@ -104,7 +105,8 @@ impl<'a> Policies<'a> {
         Ok(parsed)
     }
 
-    /// The bucket policy, or none. Only the owner gets to change it here, and it never keeps them from that.
+    /// The parsed bucket policy, if one applies. It never applies to changes of the policy itself,
+    /// so the owner cannot be locked out.
     fn of_bucket(&self, need: &Need<'_>, real: Option<&Bucket>) -> Result<Parsed, Failure> {
         let is_asked =
             !self.caller.policies_evaluated && !need.action.is_some_and(Action::manages_policy);
@@ -192,14 +194,16 @@ impl Inquiry<'_> {
         Ok(self.ask(action, Scope::Bucket))
     }
 
-    /// Ozone's clients look at volume and bucket before anything else, which S3 has no action for.
+    /// Decides READ on a volume or bucket. Ozone clients read both before anything else, and S3 has
+    /// no action for that.
     fn of_sight(&self, is_bucket: bool) -> Verdict {
         let Principal { user, policies, .. } = self.principal;
         let opens = |name| policies.iter().any(|it| it.opens(is_bucket.then_some(name), user));
         if self.bucket.user_name.is_some_and(opens) { Verdict::Allow } else { Verdict::Silent }
     }
 
-    /// A listing with block locations has tokens for them, and so reads all that it shows. A file lists itself.
+    /// Decides a directory listing. With block locations it includes block tokens, and so also
+    /// needs `GetObject` on all that it shows. Listing a file returns the file itself.
     fn of_listing(&mut self, directory: &str, located: bool) -> Verdict {
         let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
         let reads = located.then(|| {
@@ -246,7 +250,7 @@ impl Inquiry<'_> {
         };
         Ok(match (need.action, need.right) {
             (Some(action), _) => may(action),
-            // What is moved can be read under its new name.
+            // A rename also needs `GetObject`, because the key can be read under its new name.
             _ if need.purpose == Purpose::Renaming => {
                 both(may(Action::GetObject), may(Action::DeleteObject))
             }
@@ -260,7 +264,7 @@ impl Inquiry<'_> {
     }
 }
 
-/// Of two things that are both needed.
+/// Combines the verdicts of two actions that must both be allowed.
 fn both(one: Verdict, other: Verdict) -> Verdict {
     if one == Verdict::Allow || other == Verdict::Deny { other } else { one }
 }

@@ -43,7 +43,8 @@ fn of_lock<'a>(args: &'a KeyArgs, property: &KeyValue) -> Option<Need<'a>> {
     Some(Need { purpose: Purpose::Locking, ..on_key(args, Right::WriteAcl).with_action(action) })
 }
 
-/// The writer of a key chooses its ACL and tags unless a policy denies that.
+/// The extra permissions for the ACL, lock and tags of a new key. The writer may set the ACL and
+/// tags unless a policy denies that.
 fn of_new_key(args: &KeyArgs) -> Vec<Need<'_>> {
     let not_denied = |action| on_key(args, Right::Create).not_denied(action);
     let of_property = |property: &KeyValue| match property.key.as_str() {
@@ -79,7 +80,8 @@ fn of_change(request: &SetKeyPropertiesRequest) -> Vec<Need<'_>> {
     needs.into_iter().map(|need| need.of_version(args)).collect()
 }
 
-/// Only the owner sets these (`check_reserved`), but a Deny holds for the owner too.
+/// The policy checks for the S3 properties of a bucket. Only the owner sets them
+/// (`check_reserved`), but a Deny binds the owner too.
 fn of_bucket(args: &BucketArgs) -> Vec<Need<'_>> {
     let of_property = |property: &KeyValue| {
         let action = match property.key.as_str() {

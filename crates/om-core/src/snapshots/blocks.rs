@@ -1,4 +1,5 @@
-//! Reference counts of blocks. They decide what may be deleted, whatever keys are called and however they were renamed.
+//! Reference counts of blocks, which decide whether a block may be deleted, independently of key
+//! names and renames.
 //!
 //! A block has an entry while an old row refers to it, or more than one live row does, as after a restore. While only old rows do,
 //! it is charged to the bucket's `snapshotUsedBytes`.
@@ -22,28 +23,29 @@ use crate::{quota, replication};
 /// Container id and local id.
 pub(crate) type Block = (i64, i64);
 
-/// A row of [`tables::SNAPSHOT_BLOCK`].
+/// The reference counts of one block: a row of [`tables::SNAPSHOT_BLOCK`].
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct BlockReferences {
-    /// Live keys and noncurrent versions.
+    /// The number of live keys and noncurrent versions that refer to the block.
     #[prost(uint32, tag = "1")]
     pub keys: u32,
-    /// Old rows.
+    /// The number of old rows, kept for snapshots, that refer to the block.
     #[prost(uint32, tag = "2")]
     pub snapshots: u32,
-    /// Its share of the bucket's `snapshotUsedBytes`…
+    /// The block's share of the bucket's `snapshotUsedBytes`.
     #[prost(uint64, tag = "3")]
     charged_bytes: u64,
-    /// …and of `snapshotUsedNamespace`.
+    /// The block's share of the bucket's `snapshotUsedNamespace`.
     #[prost(uint64, tag = "4")]
     charged_names: u64,
-    /// A restore has given it to another object, which Java Ozone's rule for reclaiming would not see.
+    /// A restore has given the block to another object, which Java Ozone's reclaim rule would not
+    /// detect.
     #[prost(bool, tag = "5")]
     pub is_restored: bool,
 }
 
 impl BlockReferences {
-    /// A block without an entry that a row is found to refer to.
+    /// The counts implied for a block without an entry: one live row refers to it.
     pub(crate) fn live() -> Self {
         Self { keys: 1, ..Self::default() }
     }
@@ -52,7 +54,7 @@ impl BlockReferences {
         self.charged_bytes > 0 || self.charged_names > 0
     }
 
-    /// Takes its charge off the bucket.
+    /// Removes the block's charge from the bucket's snapshot usage.
     pub(crate) fn refund(&mut self, bucket: &mut Bucket) {
         if self.is_charged() {
             quota::purge(bucket.info_mut(), self.charged_bytes, self.charged_names);
@@ -100,7 +102,8 @@ pub(crate) fn remove_referenced(ns: &Namespace<'_>, key: &mut KeyInfo) -> Result
     Ok(())
 }
 
-/// Removes an entry that says no more than the absence of one.
+/// Removes a block's entry if it is redundant: no old row and at most one live row refers to the
+/// block.
 pub(crate) fn remove_if_trivial(ns: &mut Namespace<'_>, block: Block) -> Result<(), DbError> {
     if get(ns, block)?.is_some_and(|it| it.snapshots == 0 && it.keys <= 1) {
         ns.remove(&tables::SNAPSHOT_BLOCK, row_of(block));
@@ -160,7 +163,8 @@ impl Deltas {
         }
     }
 
-    /// Writes the entries and adds their blocks to `touched`. Returns by how many the shared blocks have grown.
+    /// Writes the changed counts and adds their blocks to `touched`. Returns the change in the
+    /// number of blocks that several live rows share.
     pub fn apply(self, ns: &mut Namespace<'_>, touched: &mut Vec<Block>) -> Result<i64, DbError> {
         let mut shared = 0;
         for (block, (keys, snapshots)) in self.0 {
@@ -192,7 +196,7 @@ pub(crate) fn share(
 ) -> Result<(), DbError> {
     let kept = existing.filter(|it| it.object_id == key.object_id).map(of_key).unwrap_or_default();
     for block in of_key(key) {
-        // Without an entry, no old row has it: the snapshot reads it from a live row.
+        // A block without an entry is in no old row, so the snapshot reads it from a live row.
         let mut references = get(ns, block)?.unwrap_or_else(BlockReferences::live);
         references.refund(bucket);
         references.is_restored |= !kept.contains(&block);

@@ -1,6 +1,7 @@
 //! The end of every transaction: records the old values of the rows that it changed, and counts references to blocks.
 //!
-//! It looks at the edits alone, so no command can forget it. On the write path of buckets with snapshots.
+//! Capture looks only at the edits, so no handler can bypass it. It is on the write path of buckets
+//! with snapshots.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,14 +17,14 @@ use super::{View, put_state};
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// What a transaction knows beyond its edits.
+/// Hints that a transaction collects so that its changes can be recorded for snapshots.
 #[derive(Default)]
 pub(crate) struct Notes {
-    /// The rows of the directories that it has looked up, by object id.
+    /// The row keys of the directories that the transaction has looked up, by object id.
     directories: RefCell<FxHashMap<u64, Bytes>>,
     /// Rows below deleted directories, with the log index of that deletion.
     orphans: FxHashMap<Bytes, u64>,
-    /// The row of a key table that it has read last, which is usually the one that it then replaces.
+    /// The key row that the transaction read last, which is usually the one that it then replaces.
     last_read: RefCell<Option<(RowKey, Bytes)>>,
 }
 
@@ -47,7 +48,8 @@ impl Notes {
         }
     }
 
-    /// The removal of a row counts as of `deleted`: later snapshots cannot reach it, and must not retain its blocks.
+    /// Dates the removal of a row to the log index `deleted`, when its directory was deleted. Later
+    /// snapshots cannot reach the row, and must not retain its blocks.
     pub fn orphan(&mut self, row: Bytes, deleted: u64) {
         self.orphans.insert(row, deleted);
     }
@@ -67,7 +69,8 @@ impl Notes {
     }
 }
 
-/// To be called after the last edit of a transaction.
+/// Records old rows and updates block references. Must be called after the last edit of a
+/// transaction.
 pub(crate) fn finish(ns: &mut Namespace<'_>) -> Result<(), DbError> {
     let Some(notes) = ns.notes.take() else { return Ok(()) };
     let mut touched = Vec::new();

@@ -18,27 +18,27 @@ use super::{BucketState, epoch_of, is_active};
 use crate::cache::Change;
 use crate::tables;
 
-/// A snapshot.
+/// The in-memory summary of one snapshot.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    /// In `snapshotInfoTable`.
+    /// The snapshot's row key in `snapshotInfoTable`.
     pub row: Bytes,
     pub id: Uuid,
     pub epoch: u64,
     pub is_active: bool,
     pub created: u64,
-    /// The one before it in its bucket…
+    /// The previous snapshot of the same bucket.
     pub previous: Option<Uuid>,
-    /// …and in the cluster.
+    /// The previous snapshot in the chain of all buckets.
     pub global_previous: Option<Uuid>,
 }
 
 /// The epochs in which the old values for a snapshot may be recorded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Span {
-    /// Its own.
+    /// The epoch of the active snapshot.
     pub active: u64,
-    /// Those of the deleted snapshots right after it.
+    /// The epochs of the deleted snapshots that directly follow the active one.
     pub deleted: Vec<u64>,
 }
 
@@ -52,16 +52,16 @@ fn key_of(id: Uuid) -> Id {
 pub(crate) struct Catalog {
     by_row: FxHashMap<Bytes, Arc<Entry>>,
     by_id: FxHashMap<Id, Arc<Entry>>,
-    /// By `/<volume>/<bucket>/`, oldest first.
+    /// The snapshots of each bucket, oldest first, keyed by `/<volume>/<bucket>/`.
     chains: FxHashMap<Bytes, BTreeMap<(u64, Id), Arc<Entry>>>,
-    /// By the prefix of the bucket's rows, with the key in `chains`.
+    /// The state of each bucket and its key in `chains`, keyed by the bucket's row prefix.
     states: BTreeMap<Bytes, (BucketState, Bytes)>,
-    /// A row could not be read. Changes cannot be recorded without it.
+    /// The first error from decoding a row. Changes cannot be recorded without that row.
     failure: Option<DbError>,
 }
 
 impl Catalog {
-    /// All snapshots, deleted ones included.
+    /// The number of snapshots, including deleted ones.
     pub fn count(&self) -> usize {
         self.by_row.len()
     }
@@ -88,12 +88,13 @@ impl Catalog {
         self.states.get(rows).map(|(state, _)| state)
     }
 
-    /// Whether that bucket has snapshots.
+    /// Whether the bucket with the row prefix `rows` has snapshots.
     pub fn has_snapshots(&self, rows: &[u8]) -> bool {
         self.states.get(rows).is_some_and(|(_, bucket)| self.chains.contains_key(bucket))
     }
 
-    /// Its epochs before `before`, newest first, and whether each is read from.
+    /// The epochs of a bucket before the log index `before`, newest first, each with whether it is
+    /// still read from.
     pub fn epochs(&self, rows: &[u8], before: u64) -> impl Iterator<Item = (u64, bool)> + use<'_> {
         let found = self.states.get(rows);
         let chain = found.and_then(|(_, bucket)| self.chains.get(bucket));
@@ -128,12 +129,12 @@ impl Catalog {
         None
     }
 
-    /// The end of the chain of all snapshots.
+    /// The id of the newest snapshot of all buckets.
     pub fn newest(&self) -> Option<Uuid> {
         newest(self.entries(), |entry| entry.global_previous)
     }
 
-    /// The end of the chain of a bucket.
+    /// The id of the newest snapshot of a bucket.
     pub fn newest_of(&self, bucket: &[u8]) -> Option<Uuid> {
         match self.chain(bucket).next_back()? {
             last if last.epoch > 0 => Some(last.id),
@@ -184,7 +185,7 @@ impl Catalog {
             self.states.remove(rows);
             return Ok(());
         };
-        // It counts as recorded even if its row is corrupt.
+        // The bucket counts as recorded even if its state row is corrupt.
         self.states.entry(rows.clone()).or_default();
         let state = tables::SNAPSHOT_BUCKET.decode(rows, value)?;
         let bucket = tables::flat_key(&state.volume, &state.bucket, "").into();
@@ -208,9 +209,10 @@ fn newest<'a>(
 /// The catalog of a table cache. No table may be read while a guard of it is held.
 pub(crate) struct SharedCatalog {
     catalog: RwLock<Catalog>,
-    /// Most clusters have no snapshots, and their writes do not take the lock.
+    /// Whether there may be snapshots. Most clusters have none, and their writes then skip the
+    /// lock.
     is_used: AtomicBool,
-    /// A table could not be scanned.
+    /// The error if a table could not be scanned when the catalog was loaded.
     unreadable: Option<DbError>,
 }
 
@@ -250,7 +252,8 @@ impl SharedCatalog {
         }
     }
 
-    /// Takes over the changes of a transaction; returns the lock if there were any.
+    /// Applies a transaction's changes to the catalog. Returns the write guard if any change
+    /// affected it.
     pub fn update(&self, changes: &[Change]) -> Option<RwLockWriteGuard<'_, Catalog>> {
         let mut locked = None;
         for change in changes.iter().filter(|change| SLOTS.contains(&change.slot)) {

@@ -27,31 +27,32 @@ use crate::{key, tables};
 const WAITING: [usize; 3] =
     [tables::DELETED.slot, tables::DELETED_DIRECTORY.slot, tables::SNAPSHOT_RENAMED_SLOT];
 
-/// What a log entry does to the checkpoints of a member. Ids are text.
+/// What a log entry does to the snapshot checkpoints of a member. Snapshot ids are given as text.
 #[derive(Clone, Debug)]
 pub enum CheckpointEffect {
-    /// Takes one of the tables as they were before the entry.
+    /// Creates a checkpoint of the tables as they were before the entry.
     Create {
-        /// The snapshot.
+        /// The id of the new snapshot.
         id: String,
-        /// The one before it in its bucket.
+        /// The id of the bucket's previous snapshot.
         previous: Option<String>,
     },
-    /// Edits waiting tables, before the rows of the entry are stored.
+    /// Edits the waiting tables of checkpoints, before the rows of the entry are stored.
     Edit(Vec<CheckpointEdit>),
-    /// Removes those of purged snapshots, after the rows of the entry are stored. Others may name their YAML files.
+    /// Removes the checkpoints of purged snapshots, after the rows of the entry are stored. Other
+    /// checkpoints may still name their YAML files.
     Purge(Vec<String>),
-    /// Removes all of a bucket, after the rows of the entry are stored.
+    /// Removes all checkpoints of a migrated bucket, after the rows of the entry are stored.
     Migrated(Vec<String>),
 }
 
-/// Edits of one checkpoint. They may be applied twice.
+/// Edits of one checkpoint's waiting tables. They are idempotent.
 #[derive(Clone, Debug)]
 pub struct CheckpointEdit {
-    /// The snapshot.
+    /// The id of the snapshot whose checkpoint is edited.
     pub id: String,
     changes: Vec<Change>,
-    /// Deleted keys are added to those that their row has.
+    /// Whether deleted keys are appended to an existing row instead of replacing it.
     appends: bool,
 }
 
@@ -78,7 +79,7 @@ impl CheckpointEdit {
     }
 }
 
-/// A row of the deleted table with further keys, each once.
+/// Appends keys to a row of the deleted table, skipping those that it already has.
 pub(super) fn appended(
     existing: Option<RepeatedKeyInfo>,
     more: RepeatedKeyInfo,
@@ -94,8 +95,9 @@ pub(super) fn appended(
 
 /// Which deleted keys and directories checkpoints may refer to.
 ///
-/// A snapshot has what was there when it was made, so a key that was created later is in none. All
-/// others count as needed, also those that were deleted before: the checkpoints are not opened for it.
+/// A key that was created after the newest checkpoint is in no snapshot. All other keys count as
+/// needed, even those deleted before the checkpoint, because the checkpoints are not opened for
+/// this check.
 #[derive(Clone, Default, Debug)]
 pub struct Needed {
     /// By volume and bucket: the log index of its newest checkpoint, if it has any.
@@ -111,11 +113,12 @@ impl Needed {
         if !ns.has_snapshots() {
             return Ok(false);
         }
-        // Outside a migration, the deleted table has no such block. This is the last check before data is lost.
+        // Outside a migration, the deleted table has no referenced block. This is the last check
+        // before data would be lost.
         if blocks::any_referenced(ns, std::slice::from_ref(deleted))? {
             return Ok(true);
         }
-        // Blocks that were never part of a finished key.
+        // A pseudo key's blocks were never part of a committed key, so no snapshot has them.
         if deleted.object_id == Some(key::RECLAIM_BLOCKS) {
             return Ok(false);
         }
@@ -133,7 +136,8 @@ impl Needed {
     }
 }
 
-/// The log index up to which a bucket's checkpoints were taken; the end of all logs if a row does not have it.
+/// The log index of a bucket's newest checkpoint; `u64::MAX` if a snapshot's row does not record
+/// its index.
 fn newest_checkpoint(ns: &Namespace<'_>, volume: &str, name: &str) -> Result<Option<u64>, DbError> {
     let state = match ns.bucket(volume, name) {
         Ok(bucket) => state_of(ns, &bucket)?,
@@ -159,7 +163,8 @@ fn newest_checkpoint(ns: &Namespace<'_>, volume: &str, name: &str) -> Result<Opt
     Ok(newest)
 }
 
-/// Notes under which row the newest checkpoint of its bucket has an object that is about to be renamed; an older note stays.
+/// Records the current row of an object before a rename, if its bucket has checkpoints. An existing
+/// record is kept, since it names the row in the newest checkpoint.
 pub(crate) fn note_rename(
     ns: &mut Namespace<'_>,
     bucket: &Bucket,
@@ -181,7 +186,7 @@ pub(super) fn rename_row(bucket: &Bucket, object_id: u64) -> Vec<u8> {
     bucket.flat_row(itoa::Buffer::new().format(object_id.cast_signed()))
 }
 
-/// The waiting tables, with what the rows of a bucket begin with in each.
+/// The waiting tables of a bucket, each with the bucket's row prefix in it.
 pub(super) fn waiting_rows(bucket: &Bucket) -> impl Iterator<Item = (usize, Vec<u8>)> {
     let has_table =
         |slot: &usize| *slot != tables::DELETED_DIRECTORY.slot || bucket.layout.is_tree();
@@ -191,7 +196,8 @@ pub(super) fn waiting_rows(bucket: &Bucket) -> impl Iterator<Item = (usize, Vec<
     })
 }
 
-/// A Java leader has created a snapshot: the waiting rows of its bucket pass from the live tables to its checkpoint.
+/// Applies a snapshot creation from a Java Ozone leader: the bucket's waiting rows move from the
+/// live tables to the new checkpoint.
 pub(crate) fn create(
     tx: &mut Transaction<'_, '_>,
     bucket: &Bucket,
@@ -224,8 +230,9 @@ fn touch(tx: &mut Transaction<'_, '_>, row: &[u8], mut info: SnapshotInfo) {
     tx.ns.put(&tables::SNAPSHOT, row.to_vec(), &info);
 }
 
-/// A purge was planned beside the snapshot before the one in the row `inside`, or beside the newest of all for the live tables. If
-/// another one came between, it is void (`SnapshotUtils.validatePreviousSnapshotId`).
+/// Rejects a purge if the previous snapshot has changed since it was planned
+/// (`SnapshotUtils.validatePreviousSnapshotId`). That is the predecessor of the snapshot in the row
+/// `inside` or, for the live tables, the newest snapshot of all.
 ///
 /// # Errors
 /// INVALID_REQUEST.
@@ -253,14 +260,15 @@ pub(crate) fn check_previous(
     Err(Failure::new(Status::InvalidRequest, message))
 }
 
-/// Only a Java leader purges inside of a snapshot.
+/// Rejects a purge inside a snapshot, which only a Java Ozone leader performs.
 pub(crate) fn reject_inside(snapshot: Option<&str>) -> Result<(), Failure> {
     let Some(snapshot) = snapshot else { return Ok(()) };
     let message = format!("Modifying snapshot {snapshot} is not supported by this Ozone Manager");
     Err(Failure::new(Status::NotSupportedOperation, message))
 }
 
-/// The edits that a purge has made to the waiting tables are meant for the checkpoint in the row `inside`, if it names one.
+/// Redirects a purge's edits of the waiting tables to the checkpoint of the snapshot in the row
+/// `inside`, if one is named.
 pub(crate) fn redirect(tx: &mut Transaction<'_, '_>, inside: Option<&str>) -> Result<(), Failure> {
     let Some(row) = inside else { return Ok(()) };
     if !tx.ns.has(&tables::SNAPSHOT, row.as_bytes())? {
@@ -342,7 +350,8 @@ pub(crate) fn move_rows(
     Ok(())
 }
 
-/// `SnapshotPurge`: deleted snapshots without waiting rows are removed, and Java Ozone looks at the next two of each again.
+/// `SnapshotPurge`: removes deleted snapshots without waiting rows, and resets the deep-clean flags
+/// of the next two snapshots after each.
 pub(crate) fn purge(
     request: &SnapshotPurgeRequest,
     tx: &mut Transaction<'_, '_>,

@@ -25,25 +25,25 @@ use crate::namespace::Namespace;
 use crate::versions::Versioning;
 use crate::{key, replication, tables};
 
-/// One line of a report.
+/// One entry of a snapshot diff report.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// What happened.
+    /// Whether the object was created, deleted, renamed or modified.
     pub kind: Kind,
-    /// Relative to the bucket.
+    /// The object's path, relative to the bucket.
     pub path: String,
-    /// Of a rename.
+    /// The new path, for a rename.
     pub target: Option<String>,
 }
 
 impl Entry {
-    /// As it is sent.
+    /// Converts the entry to its protobuf message.
     pub fn to_proto(&self) -> DiffReportEntryProto {
         let (source_path, target_path) = (Some(self.path.clone()), self.target.clone());
         DiffReportEntryProto { diff_type: Some(self.kind.into()), source_path, target_path }
     }
 
-    /// The position of its kind in a report of Java Ozone, from 1.
+    /// The position of the entry's kind in Java Ozone's report order, from 1.
     pub fn rank(&self) -> u8 {
         match self.kind {
             Kind::Delete => 1,
@@ -57,20 +57,20 @@ impl Entry {
 /// Two snapshots of a bucket, in either order.
 #[derive(Clone, Debug)]
 pub struct Pair {
-    /// Their bucket.
+    /// The bucket of both snapshots.
     pub bucket: Bucket,
-    /// The first.
+    /// The snapshot that the diff starts from.
     pub from: Snapshot,
-    /// The second.
+    /// The snapshot that the diff leads to.
     pub to: Snapshot,
 }
 
-/// When a comparison ends early.
+/// The conditions on which a snapshot diff fails early.
 #[derive(Clone, Copy)]
 pub struct Limits<'a> {
-    /// Changed keys and directories.
+    /// The most changed keys and directories that a diff may have.
     pub changes_max: usize,
-    /// Polled while it runs.
+    /// Polled during the comparison; returns true to cancel it.
     pub is_cancelled: &'a dyn Fn() -> bool,
 }
 
@@ -92,7 +92,8 @@ impl Limits<'_> {
 }
 
 impl Pair {
-    /// The entries in the order of Java Ozone: deletions, renames, creations, modifications, each by object id. Blocks on the disk.
+    /// Computes the diff in Java Ozone's order: deletions, renames, creations and modifications,
+    /// each by object id. Does blocking disk I/O.
     ///
     /// # Errors
     /// A limit was reached, a snapshot was deleted meanwhile, or the store failed.
@@ -118,14 +119,15 @@ struct Object {
     path: String,
 }
 
-/// One of the snapshots.
+/// One of the two compared snapshots, with its known directories.
 struct Side<'a> {
     ns: Namespace<'a>,
     directories: Directories,
 }
 
 impl Side<'_> {
-    /// What the snapshot has in a row, if that is below its root.
+    /// The object that a row holds in this snapshot; `None` if the row is absent or not reachable
+    /// from the root.
     fn object(&self, row: &RowKey, value: Option<Bytes>) -> Result<Option<Object>, DbError> {
         let Some((value, path)) =
             value.and_then(|value| Some((value, self.directories.path_of(row)?)))
@@ -162,7 +164,7 @@ impl<'a> Comparison<'a> {
         let [from, to] = views.clone().map(|view| ns.with_view(view));
         if let [View::History(a), View::History(b)] = views {
             let epochs = ns.cache().snapshots.read()?.epochs(&rows, a.max(b)).collect::<Vec<_>>();
-            // The newest first: a purge moves changes to older epochs meanwhile.
+            // Newest epoch first, because a concurrent purge moves changes to older epochs.
             for (epoch, _) in epochs.into_iter().take_while(|(epoch, _)| *epoch >= a.min(b)) {
                 history::changes(ns, (&rows, epoch), b"", |row, change| {
                     if !change.is_orphan {
@@ -272,7 +274,8 @@ impl<'a> Comparison<'a> {
                 _ => {}
             }
         }
-        // Compared backwards, a deleted directory comes back with rows that have not changed.
+        // In a reverse diff a deleted directory reappears. Its children's rows have not changed, so
+        // they are added here.
         let mut count = 0;
         while let Some(new) = created.pop() {
             count += 1;
@@ -289,7 +292,7 @@ impl<'a> Comparison<'a> {
         Ok(entries.into_iter().map(|(_, entry)| entry).collect())
     }
 
-    /// What is in a directory of the second snapshot.
+    /// The children of a directory in the second snapshot.
     fn children(&self, parent: &Object) -> Result<Vec<Object>, DbError> {
         let (below, mut found) = (self.bucket.rows_below(parent.id), Vec::new());
         let mut add = |slot, row: String, id| {

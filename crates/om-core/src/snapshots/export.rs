@@ -29,12 +29,12 @@ const BATCH_ROWS: usize = 10_000;
 pub struct Export<'a> {
     ns: &'a Namespace<'a>,
     bucket: Bucket,
-    /// Oldest first.
+    /// The bucket's snapshots, oldest first.
     pub snapshots: Vec<SnapshotInfo>,
 }
 
 impl<'a> Export<'a> {
-    /// `None` if the bucket no longer exists.
+    /// Prepares the export of a bucket's snapshots; `None` if the bucket no longer exists.
     ///
     /// # Errors
     /// Background work on its snapshots is pending, one is corrupt, or the store failed.
@@ -124,8 +124,9 @@ impl<'a> Export<'a> {
         Ok(target.write(batch, Durability::Memory)?)
     }
 
-    /// The waiting rows for what follows the snapshot at `position`: the next snapshot, or the live tables. To be called for the newest
-    /// first, with the same set of the blocks that are `placed` already.
+    /// Builds the waiting rows for what follows the snapshot at `position`: the next snapshot, or
+    /// the live tables. Call it for the newest snapshot first, and pass every call the same set of
+    /// already `placed` blocks.
     ///
     /// # Errors
     /// The store failed.
@@ -185,7 +186,8 @@ impl<'a> Export<'a> {
         Comparison::new(self.ns, &self.bucket, views, limits)?.departures(limits)
     }
 
-    /// Adds what the live tables need for Java Ozone's services to look at each snapshot again.
+    /// Resets the deep-clean flags of all snapshots, so that Java Ozone's deleting services process
+    /// them again.
     pub fn reset_properties(&self, batch: &mut Batch) {
         for info in &self.snapshots {
             let info = SnapshotInfo {
@@ -202,7 +204,7 @@ impl<'a> Export<'a> {
     }
 }
 
-/// Adds the removal of all of Ozonide's own rows for snapshots.
+/// Adds to a batch the deletion of all rows in Ozonide's own snapshot tables.
 pub fn clear(batch: &mut Batch) {
     let own = [
         tables::SNAPSHOT_ROW_SLOT,

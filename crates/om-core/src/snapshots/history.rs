@@ -51,9 +51,9 @@ pub struct RowChange {
 /// Where the key tables of a snapshot are.
 #[derive(Clone)]
 pub enum View {
-    /// In the live tables and their old rows, at this epoch.
+    /// The snapshot is read from the live tables and their old rows, at this epoch.
     History(u64),
-    /// In a checkpoint of Java Ozone.
+    /// The snapshot is read from a checkpoint in Java Ozone's format.
     Checkpoint(Arc<TableCache>),
 }
 
@@ -115,7 +115,7 @@ impl View {
 /// Rows that were copied out of a scan.
 struct Chunk {
     rows: VecDeque<(Vec<u8>, Vec<u8>)>,
-    /// The first row after them; `None` if the scan has ended.
+    /// The first row after the chunk; `None` if the scan has ended.
     end: Option<Vec<u8>>,
 }
 
@@ -201,7 +201,8 @@ fn letter_of(slot: usize) -> Option<u8> {
     TABLES.iter().find(|(other, _)| *other == slot).map(|(_, letter)| *letter)
 }
 
-/// Keeps the order of rows, also of those that are a prefix of another.
+/// Encodes a row key for `snapshotRowTable`. The escaping preserves the order of rows, even if one
+/// is a prefix of another.
 fn escaped(slot: usize, row: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(row.len() + 3 + EPOCH_BYTES);
     key.extend(letter_of(slot));
@@ -214,7 +215,7 @@ fn escaped(slot: usize, row: &[u8]) -> Vec<u8> {
     key
 }
 
-/// The row of a stored key without its epoch.
+/// Recovers the row key from a `snapshotRowTable` key whose epoch has been cut off.
 fn unescaped(stored: &[u8]) -> Vec<u8> {
     let mut bytes = stored.get(1..stored.len().saturating_sub(2)).unwrap_or_default().iter();
     let mut row = Vec::with_capacity(stored.len());
@@ -234,7 +235,7 @@ fn stored_key(slot: usize, row: &[u8], epoch: u64) -> Vec<u8> {
     key
 }
 
-/// What the rows of a bucket begin with: `row` up to its third slash.
+/// The bucket prefix of a row: everything up to and including its third slash.
 pub(crate) fn bucket_rows(row: &[u8]) -> Option<&[u8]> {
     memchr::memchr_iter(b'/', row).nth(2).map(|slash| &row[..=slash])
 }
@@ -247,7 +248,8 @@ pub(crate) struct RowKey {
 }
 
 impl RowKey {
-    /// The table and what follows the bucket's prefix, as log entries and the change table have it.
+    /// The table letter and the row key without its bucket prefix, as log entries and the change
+    /// table store it.
     pub fn relative(&self) -> Vec<u8> {
         let rest = &self.row[bucket_rows(&self.row).map_or(0, <[u8]>::len)..];
         letter_of(self.slot).into_iter().chain(rest.iter().copied()).collect()
@@ -271,7 +273,7 @@ impl RowKey {
         ns.get(&tables::SNAPSHOT_CHANGE, &self.change_key(epoch))
     }
 
-    /// Whether the snapshot of a span has its old value already.
+    /// Whether the row's old value is already recorded for the snapshot of a span.
     pub fn is_recorded(&self, ns: &Namespace<'_>, span: &Span) -> Result<bool, DbError> {
         for epoch in span.deleted.iter().chain([&span.active]) {
             if ns.has(&tables::SNAPSHOT_CHANGE, &self.change_key(*epoch))? {
@@ -281,7 +283,7 @@ impl RowKey {
         Ok(false)
     }
 
-    /// Stores the value that it had at the start of the epoch `change.stored_at`.
+    /// Stores the value that the row had at the start of the epoch `change.stored_at`.
     pub fn record(&self, ns: &mut Namespace<'_>, change: &RowChange, old: Option<Bytes>) {
         let key = stored_key(self.slot, &self.row, change.stored_at);
         ns.put_bytes(tables::SNAPSHOT_ROW_SLOT, key, Some(old.unwrap_or_default()));
@@ -298,7 +300,7 @@ impl RowKey {
         Ok(ns.get_bytes(tables::SNAPSHOT_ROW_SLOT, &key)?.filter(|old| !old.is_empty()))
     }
 
-    /// Takes a change out of `epoch`, and gives it to the epoch `heir`. Without one, the old value is removed.
+    /// Moves a change from `epoch` to the epoch `heir`. Without an heir, the old value is removed.
     pub fn pass_on(
         &self,
         ns: &mut Namespace<'_>,

@@ -34,7 +34,7 @@ use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// A step ends with the row that reaches this size.
+/// A migration step takes no further row once it has this many bytes.
 const STEP_BYTES_MAX: usize = 1 << 20;
 
 /// Starts recording the changes of a bucket, and the migration if it has snapshots already. Returns its state.
@@ -66,7 +66,8 @@ pub(crate) fn begin(tx: &mut Transaction<'_, '_>, bucket: &Bucket) -> Result<Buc
     Ok(state)
 }
 
-/// Each after its predecessor; by creation time where the chain is broken.
+/// Sorts snapshots so that each follows its predecessor, and by creation time where the chain is
+/// broken.
 fn in_chain_order(mut snapshots: Vec<SnapshotInfo>) -> Vec<SnapshotInfo> {
     snapshots.sort_by_key(SnapshotInfo::creation_time);
     let mut ordered: Vec<SnapshotInfo> = Vec::with_capacity(snapshots.len());
@@ -129,7 +130,7 @@ struct Row {
 pub(super) struct OldRows {
     #[prost(uint64, tag = "1")]
     epoch: u64,
-    /// See [`RowKey::relative`].
+    /// The rows, with keys in the form of [`RowKey::relative`].
     #[prost(message, repeated, tag = "2")]
     rows: Vec<Row>,
 }
@@ -159,15 +160,16 @@ impl OldRows {
     }
 }
 
-/// Rows of a waiting table, for the live one.
+/// A migration step that moves rows of a waiting table into the live tables.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct WaitingRows {
-    /// Of the live table, only the rows with a block that a snapshot refers to: the others may be purged meanwhile.
+    /// Rows of the deleted table. From the live table, only rows with a block that a snapshot
+    /// refers to are sent, since the others may be purged meanwhile.
     #[prost(message, repeated, tag = "1")]
     deleted_keys: Vec<Row>,
     #[prost(message, repeated, tag = "2")]
     deleted_directories: Vec<Row>,
-    /// Of the live table; they are removed.
+    /// Rows of the live `snapshotRenamedTable`, which the step removes.
     #[prost(message, repeated, tag = "3")]
     renames: Vec<Row>,
 }
@@ -217,7 +219,7 @@ fn mark_deleted(ns: &mut Namespace<'_>, mut key: KeyInfo) -> Result<Option<KeyIn
     Ok((taken_over.is_empty() || !key::is_empty(&key)).then_some(key))
 }
 
-/// What remains to be done, one table at a time.
+/// One remaining unit of migration work, which covers one table.
 enum Task {
     Compare {
         slot: usize,
@@ -225,7 +227,8 @@ enum Task {
         older: String,
         newer: Option<String>,
     },
-    /// Of the checkpoint with this id, or of the live tables.
+    /// Migrates a waiting table of the checkpoint with this id, or of the live tables if there is
+    /// no id.
     Waiting {
         slot: usize,
         prefix: Vec<u8>,
@@ -237,17 +240,17 @@ enum Task {
 pub struct Migration {
     bucket: Bucket,
     boundary: u64,
-    /// The next one last.
+    /// The remaining tasks, as a stack.
     tasks: Vec<Task>,
-    /// Where that one goes on.
+    /// The row at which the current task resumes.
     next_row: Vec<u8>,
-    /// Of the two snapshots that it compares.
+    /// The directories of the two snapshots that the current task compares.
     directories: Option<[Directories; 2]>,
     is_finished: bool,
 }
 
 impl Migration {
-    /// `None` unless the bucket is being migrated.
+    /// Plans the migration of a bucket; `None` unless the bucket is being migrated.
     ///
     /// # Errors
     /// The store failed.
@@ -258,7 +261,8 @@ impl Migration {
         let mut snapshots = of_bucket(ns, &bucket)?;
         snapshots.retain(|info| epoch_of(info) < state.since);
         let mut tasks = Vec::new();
-        // Deleted snapshots too: an earlier leader may have compared the one before with them.
+        // Deleted snapshots are included, because an earlier leader may have compared their
+        // predecessors with them.
         for (at, older) in snapshots.iter().enumerate() {
             let newer = snapshots.get(at + 1).map(id_of);
             let compare = |&slot| Task::Compare {
@@ -294,7 +298,7 @@ impl Migration {
         }))
     }
 
-    /// The next step, with at most `limit` rows; `None` after the last. Blocks on the disk.
+    /// The next step, with at most `limit` rows; `None` after the last. Does blocking disk I/O.
     ///
     /// # Errors
     /// A checkpoint cannot be opened, or a store failed.
@@ -352,7 +356,9 @@ impl Migration {
         Ok((!was_finished).then(|| Step::new(&self.bucket, Action::FinishMigration(()))))
     }
 
-    /// Rows below a deleted directory count as absent: Java Ozone leaves them in the live tables while a snapshot needs them.
+    /// Fills a page with the rows that differ between two snapshots. Rows below a deleted directory
+    /// count as absent, since Java Ozone leaves them in the live tables while a snapshot needs
+    /// them.
     fn compare(
         &mut self,
         [older, newer]: &[Namespace<'_>; 2],

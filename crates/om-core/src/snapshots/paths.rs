@@ -20,12 +20,12 @@ pub(crate) fn parent_of(row: &[u8]) -> Option<[u64; 3]> {
     Some([id()?, id()?, id()?])
 }
 
-/// The name in such a row.
+/// The name at the end of an FSO row key.
 pub(crate) fn leaf_of(row: &[u8]) -> &[u8] {
     row.splitn(5, |byte| *byte == b'/').last().unwrap_or(row)
 }
 
-/// Rows at which directories may be.
+/// The rows to look up in order to find the directories above a set of changes.
 #[derive(Default)]
 pub(crate) struct Candidates {
     rows: FxHashSet<Bytes>,
@@ -34,7 +34,8 @@ pub(crate) struct Candidates {
 }
 
 impl Candidates {
-    /// Adds what a change of the bucket with these `rows` knows.
+    /// Adds the ancestors of a change, and its own row if that is a directory. `rows` is the
+    /// bucket's row prefix.
     pub fn add(&mut self, rows: &[u8], row: &RowKey, change: &RowChange) {
         self.is_incomplete |= change.is_unlocated;
         self.rows.extend(change.ancestors.iter().map(|rest| Bytes::from([rows, rest].concat())));
@@ -47,7 +48,7 @@ impl Candidates {
 /// The directories of one snapshot, as far as they are known.
 pub(crate) struct Directories {
     root: u64,
-    /// The parent and the name of each.
+    /// The parent id and name of each directory, by object id.
     by_id: FxHashMap<u64, (u64, String)>,
 }
 
@@ -70,7 +71,7 @@ impl Directories {
         Ok(found)
     }
 
-    /// Scans all of them.
+    /// Loads all directories of the bucket in the snapshot `view`.
     pub fn all(view: &Namespace<'_>, bucket: &crate::layout::Bucket) -> Result<Self, DbError> {
         let mut found = Self { root: bucket.id(), by_id: FxHashMap::default() };
         if bucket.layout.is_tree() {

@@ -21,24 +21,25 @@ use crate::namespace::Namespace;
 use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::{replication, tables};
 
-/// Some changes of a deleted snapshot's epoch.
+/// A log entry that purges some of the changes in a deleted snapshot's epoch.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Purge {
     #[prost(uint64, tag = "1")]
     epoch: u64,
-    /// See [`RowKey::relative`].
+    /// The changed rows, in the form of [`RowKey::relative`].
     #[prost(bytes = "vec", repeated, tag = "2")]
     rows: Vec<Vec<u8>>,
-    /// The epoch has no others, so the snapshot is removed.
+    /// These are the epoch's last changes, so the snapshot itself is removed.
     #[prost(bool, tag = "3")]
     is_last: bool,
 }
 
-/// Where the purge of a bucket's deleted snapshots stands.
+/// The progress of purging a bucket's deleted snapshots.
 #[derive(Clone, Default, Debug)]
 pub struct Cursor {
     epoch: u64,
-    /// A scan from the start of the epoch would step over all that was removed.
+    /// The change at which the next step resumes. A scan from the start of the epoch would step
+    /// over the tombstones of purged changes.
     next: Vec<u8>,
 }
 
@@ -57,7 +58,7 @@ impl Cursor {
         let epoch = {
             let catalog = ns.cache().snapshots.read()?;
             let is_ready = catalog.state(&rows).is_some_and(|state| !state.is_migrating);
-            // The oldest first: its changes are passed on once at most.
+            // Purge the oldest snapshot first, so that each change is passed on at most once.
             let deleted = catalog.epochs(&rows, u64::MAX).filter(|(_, is_active)| !is_active);
             deleted.last().filter(|_| is_ready)
         };
@@ -77,7 +78,8 @@ impl Cursor {
     }
 }
 
-/// The epoch that needs the old value of a row once the next one is gone.
+/// The epoch of the previous active snapshot, if it still needs the old value of a row once the
+/// purged epoch is gone.
 fn heir(ns: &Namespace<'_>, row: &RowKey, before: Option<&Span>) -> Result<Option<u64>, DbError> {
     match before {
         Some(span) if !row.is_recorded(ns, span)? => Ok(Some(span.active)),
@@ -213,7 +215,8 @@ pub fn exclusive_size(
 ) -> Result<Option<SnapshotSize>, DbError> {
     let rows = bucket.rows();
     let before = ns.cache().snapshots.read()?.span(&rows, epoch);
-    // For each block: the rows that would go, its size, and that on all disks.
+    // For each block: the number of old rows that would be removed, its length, and its replicated
+    // size.
     let (mut dropped, mut changes) = (BTreeMap::<Block, (u32, u64, u64)>::new(), 0);
     history::changes::<DbError>(ns, (&rows, epoch), b"", |row, change| {
         changes += 1;

@@ -1,4 +1,4 @@
-//! Which snapshots the schedules of buckets ask for.
+//! Determines which snapshots to create and delete according to the snapshot schedules of buckets.
 
 use std::ops::ControlFlow;
 
@@ -32,9 +32,9 @@ pub(crate) fn check(properties: &[KeyValue]) -> Result<(), OmError> {
 /// A bucket with a schedule.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scheduled {
-    /// Its volume.
+    /// The name of the volume.
     pub volume: String,
-    /// Its name.
+    /// The name of the bucket.
     pub bucket: String,
     schedule: Schedule,
 }
@@ -68,7 +68,7 @@ impl Scheduled {
         (now / self.interval_ms() + 1).saturating_mul(self.interval_ms())
     }
 
-    /// The names and times of its active scheduled snapshots, oldest first.
+    /// The names and creation times of the bucket's active scheduled snapshots, oldest first.
     fn taken(&self, ns: &Namespace<'_>) -> Result<Vec<(String, u64)>, DbError> {
         let prefix = tables::flat_key(&self.volume, &self.bucket, "");
         let catalog = ns.cache().snapshots.read()?;
@@ -79,7 +79,7 @@ impl Scheduled {
         Ok(taken.collect())
     }
 
-    /// The snapshot of the current interval, unless it exists.
+    /// The request that creates the snapshot of the current interval; `None` if it exists.
     ///
     /// # Errors
     /// The store failed.

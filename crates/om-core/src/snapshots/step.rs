@@ -13,7 +13,7 @@ use crate::error::Failure;
 use crate::extension::Extension;
 use crate::layout::Bucket;
 
-/// One log entry. Applying it twice does no harm.
+/// One idempotent step of a snapshot purge or migration, as a log entry.
 #[derive(Clone, PartialEq, Message)]
 pub struct Step {
     #[prost(string, tag = "1")]

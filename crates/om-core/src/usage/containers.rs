@@ -49,7 +49,8 @@ pub(super) fn keys(
     Ok(page)
 }
 
-/// `None` if the key has been deleted or replaced.
+/// Describes the key that a container index row points to; `None` if the key has been deleted or
+/// replaced.
 fn describe(
     ns: &Namespace<'_>,
     container: i64,

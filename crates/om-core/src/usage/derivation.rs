@@ -34,14 +34,15 @@ pub(crate) struct Derivation<'a> {
     batch: Batch,
     /// What changes directly in each directory, by bucket id and directory id.
     in_directories: BTreeMap<(u64, u64), Node>,
-    /// The same by `/volume/bucket/prefix/`.
+    /// The changes directly under each prefix of a flat bucket, by `/volume/bucket/prefix/`.
     in_prefixes: BTreeMap<Vec<u8>, Node>,
     detached: Vec<Link>,
     attached: Vec<Link>,
 }
 
 impl<'a> Derivation<'a> {
-    /// Empties the tables if their stamp does not hold.
+    /// Starts the derived edits of a batch. If the stamp is missing or stale, the batch first
+    /// empties the derived tables.
     pub fn begin(store: &'a dyn Store) -> Result<Self, DbError> {
         let (stamp, mut batch) = (Stamp::read(store)?, Batch::default());
         let nodes = Nodes { store: stamp.is_some().then_some(store), changed: HashMap::new() };
@@ -64,12 +65,13 @@ impl<'a> Derivation<'a> {
         })
     }
 
-    /// Whether the tables include a row. The rebuild will come to the others.
+    /// Whether the derived tables already include a source row. The rebuild reads the other rows
+    /// later.
     pub fn covers(&self, source: usize, key: &[u8]) -> bool {
         self.stamp.cursor.as_ref().is_none_or(|it| (source, key) <= (it.source, &it.after[..]))
     }
 
-    /// The batch carries the database up to this entry.
+    /// Records the last log entry of the batch in the stamp.
     pub fn advance(&mut self, applied: Applied) {
         self.stamp.applied = applied;
     }
@@ -139,7 +141,7 @@ impl<'a> Derivation<'a> {
 
     pub fn finish(mut self) -> Result<Batch, DbError> {
         let nodes = &mut self.nodes;
-        // All removals come first: between them, two renames could otherwise form a cycle.
+        // All detachments come first; otherwise two renames could temporarily form a cycle.
         for link in self.detached {
             nodes.detach(&link)?;
         }
@@ -210,7 +212,8 @@ impl Nodes<'_> {
         self.add_upwards(link.bucket, link.parent, &sums, MINUS)
     }
 
-    /// Ignores what only a corrupt database has: a directory inside itself, or in two places.
+    /// Attaches a directory to its parent and adds its sums upwards. A cycle or a second parent,
+    /// which only a corrupt database has, is ignored.
     fn attach(&mut self, link: Link) -> Result<(), DbError> {
         let mut next = Some(link.parent);
         while let Some(above) = next {

@@ -1,4 +1,4 @@
-//! Answers the size of a path.
+//! Serves usage queries: the size of a path and of its children.
 //!
 //! The caller needs the permission of the listing that would show the same: `ListKeys` with the path as its prefix. The root and
 //! volumes are summed from the buckets that pass this check, and so have no rows of their own.
@@ -20,7 +20,7 @@ use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
 use crate::{quota, rights, tables};
 
-/// Bytes of the names that one request examines.
+/// The most bytes of names that one request examines.
 pub(super) const PAGE_BYTES_MAX: usize = 4 << 20;
 
 pub(super) fn usage(
@@ -50,7 +50,8 @@ pub(super) fn usage(
     Ok(usage)
 }
 
-/// Children in the order of their markers: their names, and in a flat bucket a directory's with its slash.
+/// A page of children, sorted by marker. A marker is the child's name, with a trailing slash for a
+/// directory of a flat bucket.
 struct Page<'a> {
     after: Option<&'a str>,
     capacity: usize,
@@ -71,7 +72,7 @@ impl<'a> Page<'a> {
         [prefix, self.after.unwrap_or_default().as_bytes()].concat()
     }
 
-    /// Breaks when the page is full.
+    /// Adds a child to the page. Returns `Break` if the page is full.
     fn push(&mut self, marker: &[u8], kind: PathKind, sums: &Sums) -> ControlFlow<()> {
         let marker = String::from_utf8_lossy(marker).into_owned();
         let mut child = Child::default();
@@ -94,7 +95,7 @@ impl<'a> Page<'a> {
         ControlFlow::Continue(())
     }
 
-    /// Fills it from two pages, as far as both of them reach.
+    /// Fills the page by merging two sorted pages, up to the last marker that both of them cover.
     fn merge(&mut self, pages: [Page<'_>; 2]) {
         let ends = pages.iter().filter(|page| page.has_more).filter_map(|page| page.entries.last());
         let end = ends.map(|(marker, _)| marker.clone()).min();
@@ -113,7 +114,8 @@ struct Reader<'a> {
     store: &'a dyn Store,
 }
 
-/// Whether a check has passed. A place that is deleted meanwhile counts as denied.
+/// Turns a rejection into `None`. A volume or bucket that was deleted meanwhile thus counts as
+/// denied.
 fn passes<T>(checked: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match checked {
         Ok(value) => Ok(Some(value)),

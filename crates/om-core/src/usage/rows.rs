@@ -9,14 +9,14 @@ use prost::Message;
 use super::USAGE_TABLE;
 use crate::replication;
 
-/// Levels of prefixes that have rows in a flat bucket.
+/// The deepest prefix level that has usage rows in a flat bucket.
 pub(super) const PREFIX_DEPTH_MAX: usize = 16;
 /// The longest prefix that has a row, without volume and bucket.
 pub(super) const PREFIX_BYTES_MAX: usize = 1024;
 
 const NODES: TableDef<Vec<u8>, Node> = TableDef::new(USAGE_TABLE, codec::BYTES, codec::proto());
 
-/// Sums over all that is below a directory. As a difference, its numbers wrap around.
+/// The totals of everything below a directory. In a difference, negative numbers wrap around.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct Sums {
     #[prost(uint64, tag = "1")]
@@ -33,7 +33,7 @@ pub(super) struct Sums {
     /// Keys of a flat bucket whose directory has no row.
     #[prost(uint64, tag = "6")]
     pub deep_keys: u64,
-    /// Files by size, without trailing zeros.
+    /// A histogram of file sizes, without trailing zero bins.
     #[prost(uint64, repeated, tag = "7")]
     pub bins: Vec<u64>,
 }
@@ -76,7 +76,7 @@ impl Sums {
         while self.bins.pop_if(|last| *last == 0).is_some() {}
     }
 
-    /// A prefix exists for as long as it has keys.
+    /// Whether any key is counted. A prefix exists only while it has keys.
     pub fn has_keys(&self) -> bool {
         self.files != 0 || self.markers != 0
     }
@@ -101,10 +101,11 @@ pub(super) struct Node {
     pub sums: Sums,
     #[prost(uint64, tag = "2")]
     pub direct_bytes: u64,
-    /// In a tree, the directory whose sums include these. A bucket and a deleted directory have none.
+    /// The id of the parent FSO directory, whose sums include these. A bucket root and a deleted
+    /// directory have none.
     #[prost(fixed64, optional, tag = "3")]
     pub parent: Option<u64>,
-    /// Its name in that directory.
+    /// The directory's name in its parent.
     #[prost(bytes = "vec", tag = "4")]
     pub name: Vec<u8>,
 }
@@ -119,7 +120,7 @@ impl Node {
     }
 }
 
-/// The row of a directory of a tree; the bucket's own has its id twice.
+/// The usage row key of an FSO directory. The bucket root uses the bucket id as its directory id.
 pub(super) fn tree_key(bucket: u64, directory: u64) -> Vec<u8> {
     [&b"t"[..], &bucket.to_be_bytes(), &directory.to_be_bytes()].concat()
 }
@@ -129,7 +130,8 @@ pub(super) fn prefix_key(depth: usize, prefix: &[u8]) -> Vec<u8> {
     [&[b'p', depth as u8][..], prefix].concat()
 }
 
-/// The lengths of the prefixes of a flat key's row that have rows, beginning with `/volume/bucket/`.
+/// The lengths of those prefixes of a flat key's row that have usage rows, beginning with
+/// `/volume/bucket/`.
 pub(super) fn prefix_ends(row: &[u8]) -> impl Iterator<Item = usize> {
     let ends = memchr::memchr_iter(b'/', row).skip(2).map(|slash| slash + 1);
     let mut bucket = None;
@@ -169,7 +171,7 @@ pub(super) struct StoredKey {
     kind: Option<i32>,
     #[prost(int32, optional, tag = "6")]
     factor: Option<i32>,
-    /// Decoding merges all lists into this one.
+    /// The blocks of all versions: protobuf decoding merges the repeated lists into this one.
     #[prost(message, required, tag = "7")]
     locations: Locations,
     #[prost(message, optional, tag = "17")]
@@ -189,7 +191,7 @@ struct Location {
 }
 
 impl StoredKey {
-    /// A corrupt row counts as an empty file: it must not keep the database from being flushed.
+    /// Decodes a key's row. A corrupt row counts as an empty file, so that it cannot block flushes.
     pub fn of(value: &[u8]) -> Self {
         Self::decode(value).unwrap_or_default()
     }
@@ -200,7 +202,7 @@ impl StoredKey {
         stored.ok().flatten().unwrap_or(single).replicated_size(self.size)
     }
 
-    /// In order, each once.
+    /// The ids of the key's containers, sorted and without duplicates.
     pub fn containers(&self) -> Vec<i64> {
         let blocks = self.locations.blocks.iter();
         let mut ids: Vec<i64> = blocks.map(|it| it.id.container_block_id.container_id).collect();

@@ -1,4 +1,5 @@
-//! The row that says for which state of the database the derived tables hold, and how far their rebuild is.
+//! The stamp: a row that records which database state the derived tables reflect, and the progress
+//! of their rebuild.
 
 use ozone_db::{Batch, DbError, Store};
 
@@ -8,7 +9,8 @@ use crate::cache::Applied;
 use crate::tables;
 
 pub(super) const KEY: &[u8] = b"#USAGE";
-/// A release that changes the derived rows changes this, and both it and its predecessor then rebuild them.
+/// The format version of the derived rows. A release that changes them changes this, so that an
+/// upgrade or downgrade rebuilds them.
 const FORMAT: &str = "1";
 
 /// The source rows that a rebuild has read: all tables before `source`, and that one up to `after`.
@@ -19,24 +21,26 @@ pub(super) struct Cursor {
     pub after: Vec<u8>,
 }
 
-/// It is text, as Java Ozone expects of `metaTable`: `<format> <term>#<index> <row counts> [<source> <key in hex>]`.
+/// The state of the derived tables. It is stored as text, as Java Ozone expects of `metaTable`:
+/// `<format> <term>#<index> <row counts> [<source> <key in hex>]`.
 pub(super) struct Stamp {
-    /// Another implementation's flush moves the transaction info away from this.
+    /// The last entry that the derived tables reflect. It differs from the transaction info after a
+    /// flush by another implementation.
     pub applied: Applied,
-    /// Rows of each of [`SOURCES`].
+    /// The row count of each table in [`SOURCES`].
     pub rows: [u64; SOURCES.len()],
-    /// `None` once the tables are complete.
+    /// The progress of the rebuild; `None` once the tables are complete.
     pub cursor: Option<Cursor>,
 }
 
 impl Stamp {
-    /// Of empty tables.
+    /// The stamp of empty derived tables, whose rebuild starts from the beginning.
     pub fn initial(store: &dyn Store) -> Result<Self, DbError> {
         let applied = Applied::in_store(store)?.unwrap_or_default();
         Ok(Self { applied, rows: [0; SOURCES.len()], cursor: Some(Cursor::default()) })
     }
 
-    /// `None` if the tables do not hold for the rest of the database.
+    /// Reads the stamp; `None` if it is missing or does not match the database's transaction info.
     pub fn read(store: &dyn Store) -> Result<Option<Self>, DbError> {
         loop {
             let applied = Applied::in_store(store)?;

@@ -1,4 +1,5 @@
-//! `AddAcl`, `RemoveAcl`, `SetAcl`. An edit without effect answers false, `success` false, status OK.
+//! `AddAcl`, `RemoveAcl` and `SetAcl`. An edit without effect returns `response` false and
+//! `success` false, with the status OK.
 
 use om_proto::{
     AddAclRequest, AddAclResponse, OzoneAclInfo, OzoneObj, RemoveAclRequest, RemoveAclResponse,
@@ -12,11 +13,11 @@ use crate::error::Failure;
 use crate::limits;
 use crate::namespace::{At, Namespace};
 
-/// What an edit did.
+/// The result of an ACL edit.
 struct Edited {
-    /// It had an effect.
+    /// Whether the ACLs changed.
     changed: bool,
-    /// `OMResponse.success`: without effect only volumes succeed.
+    /// The value of `OMResponse.success`. An edit without effect succeeds only on a volume.
     success: bool,
 }
 

@@ -1,4 +1,4 @@
-//! `GetAcl`.
+//! `GetAcl`: returns the ACLs of a volume, bucket, key or prefix.
 
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{GetAclRequest, GetAclResponse, OmResponse, OzoneObj, Status};
@@ -25,7 +25,7 @@ pub(crate) fn read(
             Err(failure) => return Err(failure),
         },
         None => match Owner::find(ns, &request.obj, For::Reading)? {
-            // A prefix that nobody gave ACLs has none.
+            // A prefix without a row has no ACLs, not even inherited ones.
             Owner::Prefix(info) if info.object_id.is_none() => Vec::new(),
             owner => owner.acls().to_vec(),
         },
@@ -35,7 +35,8 @@ pub(crate) fn read(
     Ok(Read::Reply)
 }
 
-/// A link answers with its own ACLs (`BucketManagerImpl.getAcl`): `--source` of the shell follows it.
+/// The volume and bucket, if the object is a bucket. A link returns its own ACLs
+/// (`BucketManagerImpl.getAcl`); the shell follows it with `--source`.
 fn bucket_of(object: &OzoneObj) -> Option<(&str, &str)> {
     let path = object.path.strip_prefix('/').unwrap_or(&object.path);
     let (volume, bucket) = path.split_once('/').filter(|(volume, _)| !volume.is_empty())?;

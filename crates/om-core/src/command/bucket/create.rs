@@ -1,4 +1,4 @@
-//! `CreateBucket`: a bucket, or a link to one.
+//! `CreateBucket`: creates a bucket or a bucket link.
 
 use om_proto::ozone_acl_info::OzoneAclScope;
 use om_proto::{

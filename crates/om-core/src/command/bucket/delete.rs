@@ -1,4 +1,4 @@
-//! `DeleteBucket`: an empty one.
+//! `DeleteBucket`: deletes a bucket if it is empty.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl Write for DeleteBucketRequest {
                     ns.foresee_prefix(slot, &prefix)?;
                 }
             }
-            // Apply says it in its own words.
+            // Apply reports the missing bucket, with its own message.
             Err(Failure::Rejected(_)) => {}
             Err(failure) => return Err(failure),
         }
@@ -72,7 +72,7 @@ fn is_empty(ns: &Namespace<'_>, bucket: &Bucket) -> Result<bool, Failure> {
     Ok(true)
 }
 
-/// Tables in which rows of the bucket may be, and what those begin with.
+/// The tables and row prefixes that must have no rows for the bucket to be empty.
 fn contents(bucket: &Bucket) -> Vec<(usize, Vec<u8>)> {
     if bucket.info.source_bucket.is_some() {
         return Vec::new();
@@ -81,7 +81,8 @@ fn contents(bucket: &Bucket) -> Vec<(usize, Vec<u8>)> {
         let below = bucket.flat_row("");
         return vec![(tables::KEY.slot, below.clone()), (tables::VERSION.slot, below)];
     }
-    // What is left of deleted folders waits for the directory deleting service, and belongs to no bucket any more.
+    // Only the root is checked: rows below deleted directories wait for the directory deleting
+    // service, and no longer belong to the bucket.
     let top = tables::path_key(bucket.volume_id, bucket.id(), bucket.id(), "");
     vec![(tables::FILE.slot, top.clone()), (tables::DIRECTORY.slot, top)]
 }

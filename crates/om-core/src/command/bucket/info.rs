@@ -1,4 +1,4 @@
-//! `InfoBucket`.
+//! `InfoBucket`: returns the properties of a bucket or bucket link.
 
 use std::sync::Arc;
 

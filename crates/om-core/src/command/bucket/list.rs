@@ -1,4 +1,4 @@
-//! `ListBuckets`, by name.
+//! `ListBuckets`: returns a page of a volume's buckets, sorted by name.
 
 use std::ops::ControlFlow;
 

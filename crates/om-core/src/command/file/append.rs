@@ -1,4 +1,4 @@
-//! Opens a closed file again.
+//! Append: reopens a closed file for writing.
 //!
 //! The file is left as an hsync leaves it: a visible row and an open row with the same blocks and the writer's id. Block
 //! allocation, commit, lease recovery and expiry therefore need no special case, in Java Ozone either. New data begins a new block.
@@ -16,7 +16,8 @@ use crate::namespace::Namespace;
 use crate::versions::Versioning;
 use crate::{replication, tables};
 
-/// Every append adds a block to the file's row.
+/// Append is rejected for a file with this many blocks, since every append adds a block to the
+/// file's row.
 const BLOCKS_MAX: usize = 10_000;
 
 pub(in crate::command) fn prepare(
@@ -28,7 +29,7 @@ pub(in crate::command) fn prepare(
         let message = "Append requires ozone.fs.hsync.enabled and ozone.hbase.enhancements.allowed on the Ozone Managers";
         return Err(Failure::new(Status::NotSupportedOperation, message));
     }
-    // It needs the permissions of an overwrite.
+    // An append needs the permissions of an overwrite.
     let key_args = KeyArgs {
         volume_name: append.volume.clone(),
         bucket_name: append.bucket.clone(),
@@ -74,7 +75,7 @@ pub(in crate::command) fn apply(
     forget_content(&mut file);
     key::set_metadata(&mut file, mark::HSYNC_CLIENT, &append.client_id.cast_signed().to_string());
     file.update_id = Some(tx.at.index);
-    // The lease counts from this time.
+    // The lease expiry counts from the open key's modification time.
     let open = KeyInfo { modification_time: append.now, ..file.clone() };
     tx.ns.put(bucket.layout.open_keys(), tables::with_id(&row, append.client_id), &open);
     crate::names::leaf(name).clone_into(&mut file.key_name);
@@ -87,7 +88,7 @@ pub(in crate::command) fn apply(
     Ok(())
 }
 
-/// Why a file cannot grow.
+/// The reason why a file cannot be appended to, if there is one.
 fn obstacle(bucket: &Bucket, file: &KeyInfo) -> Option<String> {
     let is_multipart = file.key_location_list.iter().any(|list| list.is_multipart_key());
     let reason = if !bucket.layout.is_tree() {

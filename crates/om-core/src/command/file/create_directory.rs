@@ -1,4 +1,4 @@
-//! `CreateDirectory`, with all that is missing above it.
+//! `CreateDirectory`: creates a directory and its missing parents.
 //!
 //! From an S3 gateway it is a `PutObject` of `a/`: the directory gets the metadata of the request, also if it exists.
 //! Java Ozone drops them, and so does every entry below [`crate::FeatureLevel::OBJECT_MODEL`].
@@ -15,7 +15,8 @@ use crate::namespace::Namespace;
 use crate::quota::{self, Amount};
 use crate::{FeatureLevel, names, object_model, tables, versions};
 
-/// A directory has no data to encrypt or to checksum. Its version id and lock, if any, come from the bucket.
+/// Whether a directory stores this metadata entry. A directory has no data to encrypt or to
+/// checksum, and its version id and lock, if any, come from the bucket.
 fn is_stored(pair: &KeyValue) -> bool {
     Property::of_metadata(&pair.key).is_none_or(|property| property == Property::S3Acl)
         && !versions::is_reserved(&pair.key)
@@ -46,7 +47,7 @@ fn put_back(tx: &mut Transaction<'_, '_>, bucket: &Bucket, mut directory: KeyInf
 /// Whether the request replaces the metadata of the directory that exists, if one does.
 ///
 /// # Errors
-/// It expects a generation that the directory does not have.
+/// The request expects a generation that the directory does not have.
 fn replaces_metadata(args: &KeyArgs, leaf: &Leaf) -> Result<bool, Failure> {
     match (args.expected_data_generation, leaf) {
         (None, Leaf::Folder(directory)) => Ok(directory.metadata != args.metadata),
@@ -59,7 +60,8 @@ fn replaces_metadata(args: &KeyArgs, leaf: &Leaf) -> Result<bool, Failure> {
     }
 }
 
-/// Whether another user writes the object of a directory. A request with a generation only removes its metadata.
+/// Whether a user other than the owner writes the S3 object of a directory. A request with an
+/// expected generation only removes the metadata.
 fn changes_owner(args: &KeyArgs, directory: &KeyInfo, tx: &Transaction<'_, '_>) -> bool {
     tx.ns.has_level(FeatureLevel::SNAPSHOTS)
         && args.expected_data_generation.is_none()
@@ -105,7 +107,8 @@ impl Write for CreateDirectoryRequest {
         let is_object = tx.is_s3 && tx.ns.has_object_model();
         let is_implicit = implicit_directories::apply_to(tx.ns, &bucket)
             && matches!(&walk.leaf, Leaf::Folder(it) if implicit_directories::is_marked(&it.metadata));
-        // An implicit directory is no object, so that a request that expects none succeeds. Its mark is replaced, too.
+        // An implicit directory is not an S3 object, so a create-if-absent succeeds. Replacing the
+        // metadata also makes it explicit.
         let replaces = is_object && (replaces_metadata(&args, &walk.leaf)? || is_implicit);
         let file = match &walk.leaf {
             Leaf::File(_) => Some(format!("/{}/{}/{name}", args.volume_name, args.bucket_name)),
@@ -147,7 +150,7 @@ impl Write for CreateDirectoryRequest {
         quota::check(tx.ns, &bucket.info, more, Amount::default())?;
 
         quota::charge(bucket.info_mut(), 0, created);
-        // `mkdir -p` asks for the parents, too.
+        // Parents are implicit only for S3: `mkdir -p` requests the parents explicitly.
         let metadata = if is_object { implicit_directories::mark(tx, &bucket) } else { Vec::new() };
         walk.put_missing(tx.ns, &mut bucket, tx.user, &args, &metadata, tx.at)?;
         walk.put_folder(tx.ns, &mut bucket, tx.user, &args, tx.at)?;

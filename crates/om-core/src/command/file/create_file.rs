@@ -1,4 +1,5 @@
-//! `CreateFile`: as `CreateKey`, with the manners of a file system.
+//! `CreateFile`: opens a key like `CreateKey`, with file system checks for overwrites and parent
+//! directories.
 
 use om_proto::{CreateFileRequest, CreateFileResponse, KeyLocation, Status};
 
@@ -31,7 +32,8 @@ impl Write for CreateFileRequest {
         let walk = bucket.walk(tx.ns, &self.key_args.key_name, true)?;
         self.check(&walk)?;
         let client = self.client_id.unwrap_or(0);
-        // One block is what prepare puts in where the client does not know.
+        // Prepare sets the size to one block if the client does not know it, so that value means
+        // unknown.
         let expected = self.key_args.data_size.filter(|size| *size != tx.ns.agreed.block_bytes);
         let expected = expected.unwrap_or(0);
         let key_info = open::apply(self.key_args, expected, client, &mut bucket, walk, tx)?;

@@ -1,31 +1,32 @@
-//! The fields of an encoded message, for rows that are copied without being decoded.
+//! Iterates over the fields of an encoded protobuf message, for rows that are copied without being
+//! decoded.
 
 use ozone_db::CodecError;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-/// A field.
+/// One field of an encoded protobuf message.
 pub(crate) struct Field<'a> {
-    /// Its number.
+    /// The field number.
     pub number: u32,
-    /// What it holds.
+    /// The field's value.
     pub content: Content<'a>,
-    /// Its bytes, with key and length.
+    /// The whole encoded field, including its tag and length.
     pub whole: &'a [u8],
 }
 
-/// What a field holds.
+/// The value of an encoded field.
 pub(crate) enum Content<'a> {
-    /// A number, as it is encoded.
+    /// The raw value of a varint field.
     Number(u64),
-    /// A text, bytes or a message.
+    /// The value of a length-delimited field: a string, bytes or a message.
     Bytes(&'a [u8]),
 }
 
 impl<'a> Field<'a> {
-    /// Text, bytes or message.
+    /// The value of a length-delimited field.
     ///
     /// # Errors
-    /// It is a number.
+    /// The field is a varint.
     pub fn bytes(&self) -> Result<&'a [u8], CodecError> {
         match self.content {
             Content::Bytes(bytes) => Ok(bytes),
@@ -34,16 +35,15 @@ impl<'a> Field<'a> {
     }
 }
 
-/// The fields of a message, in their order; after an error there are no more.
+/// An iterator over the fields of an encoded message. It ends after the first error.
 pub(crate) struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
-    /// Of this message.
     pub fn of(message: &'a [u8]) -> Self {
         Self(message)
     }
 
-    /// What was not read yet.
+    /// The part of the message that has not been read yet.
     pub fn rest(&self) -> &'a [u8] {
         self.0
     }
@@ -51,7 +51,7 @@ impl<'a> Fields<'a> {
     fn field(&mut self) -> Result<Field<'a>, CodecError> {
         let begin = self.0;
         let (number, kind) = match begin {
-            // All numbers below 16, which is most of them.
+            // Fast path: most field numbers are below 16, so their tag is one byte.
             [key @ 8..0x80, rest @ ..] => {
                 self.0 = rest;
                 let kind = WireType::try_from(u64::from(key & 7));
@@ -101,7 +101,7 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
-/// A row that does not decode.
+/// Converts a protobuf decoding error into the error for a corrupt row.
 pub(crate) fn malformed(error: &prost::DecodeError) -> CodecError {
     CodecError(error.to_string())
 }

@@ -1,4 +1,4 @@
-//! From a stored key to the few fields of `BasicKeyInfo`, without decoding the rest.
+//! Converts an encoded `KeyInfo` to the few fields of `BasicKeyInfo`, without decoding the rest.
 
 use om_proto::fields::{basic_key_info, key_info, key_value};
 use om_proto::listing::{CHECKSUM_TYPE, CHECKSUMS_FIELD, PLAINTEXT_SIZE_FIELD};
@@ -12,7 +12,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use super::fields::{Content, Fields};
 use crate::command::key::list::put_bytes;
 
-/// What becomes of a field of `KeyInfo`: its number in `BasicKeyInfo`.
+/// Maps a field number of `KeyInfo` to the corresponding one of `BasicKeyInfo`.
 fn target(field: u32) -> Option<u32> {
     Some(match field {
         key_info::DATA_SIZE => basic_key_info::DATA_SIZE,
@@ -30,7 +30,7 @@ fn target(field: u32) -> Option<u32> {
 /// Appends the row as a `BasicKeyInfo` in field `into`, under another name if one is given.
 ///
 /// # Errors
-/// The bytes are no `KeyInfo`.
+/// The bytes are not a valid `KeyInfo`.
 pub(crate) fn put_row(
     to: &mut Vec<u8>,
     into: u32,
@@ -103,7 +103,7 @@ pub(crate) fn property(pair: &[u8]) -> Result<(&[u8], Option<&[u8]>), CodecError
     Ok((key, value))
 }
 
-/// The same for a key that is decoded already.
+/// Converts a decoded key to a `BasicKeyInfo`.
 pub(crate) fn of_key(key: KeyInfo) -> BasicKeyInfo {
     BasicKeyInfo {
         e_tag: crate::key::metadata(&key, ETAG).map(str::to_owned),

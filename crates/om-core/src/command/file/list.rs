@@ -1,7 +1,8 @@
-//! `ListStatus` and `ListStatusLight`: one level of a folder, in byte order.
+//! `ListStatus` and `ListStatusLight`: list the children of one directory, in byte order.
 //!
-//! `startKey` is returned too when it exists; clients drop what they have seen. In flat layouts a
-//! level is carved out of the names: everything below a first-level folder counts as that folder.
+//! The entry `startKey` is returned too if it exists; clients drop the duplicate. In flat layouts
+//! the children are derived from the key names: all keys below a subdirectory are reported as that
+//! subdirectory.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -26,24 +27,24 @@ use crate::names;
 use crate::namespace::Namespace;
 use crate::tables::{self, Table};
 
-/// A page has room for the start, which it may hold again, and for one more, or clients that ask for one
-/// entry at a time would never get on (`OzoneConfigUtil.limitValue`).
+/// The smallest page holds the repeated start entry and one more; otherwise clients that request
+/// one entry at a time would make no progress (`OzoneConfigUtil.limitValue`).
 const PAGE_ROWS_MIN: usize = 2;
 
-/// Rows of the directory table that a listing of S3 examines after each scan.
+/// The most directory rows that an S3 listing copies per scan before it checks which are hidden.
 const FOLDERS_AT_ONCE: usize = 128;
 
 /// Receives a row and its value, and returns whether it wants more.
 type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool, DbError>;
 
-/// One child, and whether it is a folder.
+/// A child of a directory, and whether it is a directory itself.
 pub(crate) type Child = (KeyInfo, bool);
 
-/// What a request asks for.
+/// The entries that a listing request resolves to.
 enum Found {
-    /// A level of a tree: its rows are copied into the reply.
+    /// A directory of an FSO bucket, whose rows are copied into the reply without decoding.
     Level(Box<Level>),
-    /// Anything else.
+    /// Decoded entries: a single file, an empty result, or a listing of a flat bucket.
     Children(Vec<Child>),
 }
 
@@ -109,7 +110,7 @@ pub(crate) fn read_light(
     Ok(Read::Reply)
 }
 
-/// Markers of flat layouts tell no block size.
+/// The block size to report for an entry: 0 for a directory marker of a flat layout.
 fn block_size(key: &KeyInfo, is_folder: bool, block_bytes: u64) -> u64 {
     let is_marker = is_folder && key.key_name.ends_with('/') && key.is_file == Some(false);
     if is_marker { 0 } else { block_bytes }
@@ -127,7 +128,8 @@ pub(crate) fn children(
     }
 }
 
-/// At most `rows_max` rows, whatever the request says.
+/// Resolves a listing request. The page has at most `rows_max` rows, even if the request asks for
+/// more.
 fn find(
     request: &ListStatusRequest,
     ns: &Namespace<'_>,
@@ -146,7 +148,7 @@ fn find(
     let partial = request.allow_partial_prefix.unwrap_or(false);
     if bucket.layout.is_tree() {
         let start = bucket.key_name(&request.start_key);
-        // As in a lookup, only S3 names a version.
+        // As in a lookup, only the S3 gateway sets `version_id`, so the field marks an S3 listing.
         let hides = args.version_id.is_some() && implicit_directories::apply_to(ns, &bucket);
         let mut found = in_tree(ns, bucket, &name, &start, max, partial)?;
         if let Found::Level(level) = &mut found {
@@ -154,7 +156,8 @@ fn find(
         }
         Ok(found)
     } else {
-        // As it is: its slash tells a folder from a file of the same name.
+        // The start key is not normalized: its trailing slash distinguishes a directory from a file
+        // of the same name.
         let page = Page::new(max);
         in_flat(ns, &bucket, &name, &request.start_key, (page, form), request.recursive)
             .map(Found::Children)
@@ -169,7 +172,8 @@ fn in_tree(
     max: usize,
     partial: bool,
 ) -> Result<Found, Failure> {
-    // Asked for the top, a start chooses the level (`OzoneListStatusHelper.listStatusFSO`).
+    // If the request names the bucket root, the start key's parent is listed
+    // (`OzoneListStatusHelper.listStatusFSO`).
     let name = if name.is_empty() { names::parent(start).unwrap_or("") } else { name };
     if !start.is_empty() && !name.is_empty() && !is_near(name, start) {
         return Ok(Found::Children(Vec::new()));
@@ -182,7 +186,8 @@ fn in_tree(
         Some(Leaf::Free | Leaf::BelowFile(_)) if !partial => {
             return Err(super::not_found(&bucket, name));
         }
-        // A file is the beginning of other names, too.
+        // With a partial prefix, even the name of a file is treated as a prefix of its siblings'
+        // names.
         Some(Leaf::Free | Leaf::BelowFile(_) | Leaf::File(_)) => {
             let parent = names::parent(name).unwrap_or("");
             let id = if parent.is_empty() {
@@ -213,13 +218,14 @@ fn in_tree(
     })))
 }
 
-/// Whether `start` lies in the folder `name`, or beside it.
+/// Whether `start` is a child or a sibling of the directory `name`.
 fn is_near(name: &str, start: &str) -> bool {
     let parent = names::parent(start);
     parent == Some(name) || parent == names::parent(name)
 }
 
-/// The name of the child of `folder` at which `start` lies: a start outside is before all of them.
+/// The child of `folder` that is or contains `start`. It is empty, and sorts first, if `start` is
+/// outside the directory.
 fn first_child<'a>(folder: &str, start: &'a str) -> &'a str {
     let rest = match folder {
         "" => Some(start),
@@ -228,24 +234,25 @@ fn first_child<'a>(folder: &str, start: &'a str) -> &'a str {
     rest.and_then(|rest| rest.split('/').next()).unwrap_or("")
 }
 
-/// What lies in one folder of a tree.
+/// The range of children to list in one directory of an FSO bucket.
 pub(super) struct Level {
     bucket: Bucket,
-    /// What the full names of the children begin with: empty, or the folder with `/` behind it.
+    /// The prefix of the children's full names: the directory with a trailing `/`, or empty at the
+    /// root.
     pub folder: String,
-    /// What the rows of all children begin with.
+    /// The row prefix of all children.
     below: Vec<u8>,
-    /// What the rows asked for begin with.
+    /// The row prefix of the requested children.
     prefix: Vec<u8>,
-    /// The first row asked for.
+    /// The row at which the listing starts.
     from: Vec<u8>,
-    /// Children returned at most.
+    /// The most children to return.
     pub max: usize,
     /// Whether implicit directories without files are left out.
     hides_implicit: bool,
 }
 
-/// A row of a level.
+/// The encoded row of a file or subdirectory in a listed directory.
 pub(super) struct Row<'a> {
     pub key: &'a [u8],
     pub value: &'a [u8],
@@ -253,7 +260,7 @@ pub(super) struct Row<'a> {
 }
 
 impl Level {
-    /// The level inside one of its folders, from the first child on.
+    /// The listing of a subdirectory, from its first child on.
     pub fn inside(&self, folder: &Row<'_>, max: usize) -> Result<Self, DbError> {
         let info = tables::DIRECTORY.decode(folder.key, Bytes::copy_from_slice(folder.value))?;
         let below = self.bucket.rows_below(info.object_id);
@@ -262,8 +269,8 @@ impl Level {
         Ok(Self { bucket: self.bucket.clone(), folder, below, prefix, from, max, ..*self })
     }
 
-    /// Shows the first rows of both tables in one order, as many as a page of this form takes. Returns true only if
-    /// there are no others.
+    /// Visits one page of files and subdirectories, merged in key order. Returns true only if no
+    /// further children exist.
     pub fn visit(
         &self,
         ns: &Namespace<'_>,
@@ -273,7 +280,7 @@ impl Level {
         let bytes_of =
             |key: &[u8], value: &[u8]| key.len() + self.folder.len() + page::bytes_of(value, form);
         let mut folders = VecDeque::new();
-        // No page takes more folders than one of folders only.
+        // One page of directories is enough, since the merged page cannot hold more.
         let mut page = Page::new(self.max);
         self.scan_folders(ns, &mut |key, value| {
             let admission = page.offer(key == self.from, bytes_of(key, value));
@@ -304,14 +311,14 @@ impl Level {
         Ok(goes_on)
     }
 
-    /// Shows the folders that are not hidden until `visit` says false.
+    /// Visits the subdirectories that are not hidden, until `visit` returns false.
     fn scan_folders(&self, ns: &Namespace<'_>, visit: Visitor<'_>) -> Result<(), DbError> {
         if !self.hides_implicit {
             return self.scan(ns, &tables::DIRECTORY, &self.from, visit);
         }
         let mut from = self.from.clone();
         loop {
-            // Copied out of the scan, so that others can run.
+            // The rows are copied out of the scan, because `is_hidden` runs scans of its own.
             let mut rows = Vec::new();
             self.scan(ns, &tables::DIRECTORY, &from, &mut |key, value| {
                 rows.push((key.to_vec(), value.to_vec()));
@@ -331,7 +338,7 @@ impl Level {
         }
     }
 
-    /// Shows the rows of one table until `visit` says false.
+    /// Visits the children in one table until `visit` returns false.
     fn scan(
         &self,
         ns: &Namespace<'_>,
@@ -357,7 +364,7 @@ impl Level {
         broken.map_or(Ok(()), Err)
     }
 
-    /// The full name of a row's child.
+    /// The full key name of the child in this row.
     fn name_of(&self, key: &[u8]) -> String {
         format!("{}{}", self.folder, String::from_utf8_lossy(self.leaf_of(key)))
     }
@@ -427,7 +434,7 @@ fn in_flat(
     (mut page, form): (Page, Form),
     recursive: bool,
 ) -> Result<Vec<Child>, Failure> {
-    // With a start, nobody asks what the folder is (`KeyManagerImpl.listStatus`).
+    // With a start key, the directory itself is not looked up (`KeyManagerImpl.listStatus`).
     if !name.is_empty() && start.is_empty() {
         match status::find(ns, bucket, name)? {
             Some((file, false)) => return Ok(vec![(file, false)]),
@@ -445,17 +452,18 @@ fn in_flat(
     let start_row = bucket.flat_row(start.trim_end_matches('/'));
     let mut from = bucket.flat_row(start).max(rows.clone());
     let mut children: Vec<Child> = Vec::new();
-    // Every round reads up to the first row below a new folder, then jumps behind that folder.
+    // Each iteration scans up to the first row of a new subdirectory, then seeks past that
+    // subdirectory.
     while !page.is_full() {
         let mut next = None;
         let mut broken = None;
         ns.scan_prefix(tables::KEY.slot, &rows, Some(&from), &mut |key, value| {
             if key.len() == rows.len() {
-                return ControlFlow::Continue(()); // the folder's own marker
+                return ControlFlow::Continue(()); // the listed directory's own marker
             }
             let rest = &key[rows.len()..];
             let border = rest.iter().position(|byte| *byte == b'/');
-            // Where the name of a folder ends whose marker this is, or of one that it lies in.
+            // The end of the name of the subdirectory that this row marks or lies in.
             let folder = border.filter(|border| border + 1 == rest.len() || !recursive);
             let folder = folder.map(|border| &key[..=rows.len() + border]);
             let row = folder.unwrap_or(key);

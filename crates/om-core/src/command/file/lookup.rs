@@ -1,4 +1,4 @@
-//! `LookupFile`: a file with its blocks.
+//! `LookupFile`: returns a file with its blocks.
 
 use om_proto::fields::{lookup_file_response, om_response};
 use om_proto::{LookupFileRequest, LookupFileResponse, OmResponse, Status};
@@ -9,7 +9,7 @@ use crate::command::key::stored::{ReplyField, StoredKey};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 
-/// `OMResponse.lookupFileResponse.keyInfo`.
+/// The position of the key in the reply: `OMResponse.lookupFileResponse.keyInfo`.
 const REPLY_FIELD: ReplyField =
     ReplyField { response: om_response::LOOKUP_FILE_RESPONSE, key: lookup_file_response::KEY_INFO };
 
@@ -22,14 +22,14 @@ pub(crate) fn read(
     let args = &request.key_args;
     let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
     let name = bucket.key_name(&args.key_name);
-    // In the words of Java Ozone, though nobody writes here.
+    // The message is Java Ozone's, although this request does not write.
     let not_a_file =
         || Failure::new(Status::NotAFile, format!("Can not write to directory: {name}"));
     if name.is_empty() {
         return Err(not_a_file());
     }
     if !is_old {
-        // Flat layouts say what the row says, which after a multipart upload is not a file.
+        // Flat layouts return `isFile` as stored, which is false after a multipart upload.
         let as_file = bucket.layout.is_tree();
         let (at, response) = ((ns, &bucket, &*name), LookupFileResponse::default());
         if let Some(found) = StoredKey::find(args, at, as_file, REPLY_FIELD, reply, &response)? {

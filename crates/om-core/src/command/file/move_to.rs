@@ -27,7 +27,8 @@ fn delete_target(request: &Move) -> DeleteKeyRequest {
     DeleteKeyRequest { key_args: args(request, &request.to) }
 }
 
-/// In the result, `overwrites` means that there is a target and that the caller may delete it.
+/// Validates and authorizes a move. In the returned request, `overwrites` means that the target
+/// exists and the caller may delete it.
 pub(in crate::command) fn prepare(
     request: &Move,
     ns: &Namespace<'_>,

@@ -1,10 +1,10 @@
 //! A page of `ListStatus`, put together from stored rows without decoding them.
 //!
 //! ```text
-//!  rows ─► StatusPage ─ containers() ─► the shell asks where they are ─► encode(pipelines) ─► bytes
+//!  rows ─► StatusPage ─ containers() ─► the server locates them ─► encode(pipelines) ─► bytes
 //! ```
-//! A row differs from what a client gets in its name, which is the full one there, and in the pipelines
-//! of its blocks; the rest is copied as it is.
+//! The response differs from a stored row only in the key name, which is the full path, and in the
+//! pipelines of the blocks. All other fields are copied unchanged.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -29,13 +29,13 @@ use crate::command::Unlocated;
 use crate::command::key::list::put_bytes;
 use crate::limits::PIPELINE_BYTES;
 
-/// Volume and bucket are the first fields of a row.
+/// The number of fields at the start of a row that hold the volume and bucket names.
 const LEADING_FIELDS: usize = 2;
 
-/// Times, size, owner and so on of a row in the light form.
+/// The estimated size in bytes of a light entry without its name: times, size, owner and so on.
 const LIGHT_BYTES: usize = 128;
 
-/// Which reply it is.
+/// Which of the two `ListStatus` responses is built.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Form {
     /// `ListStatusResponse`.
@@ -47,7 +47,7 @@ pub(crate) enum Form {
     Light,
 }
 
-/// A page that lacks pipelines.
+/// A page of `ListStatus` entries whose blocks do not have their pipelines yet.
 #[derive(Debug)]
 pub(crate) struct StatusPage {
     form: Form,
@@ -55,7 +55,7 @@ pub(crate) struct StatusPage {
 
     /// The reply around the page, encoded.
     reply: Vec<u8>,
-    /// Names and rows, one behind the other.
+    /// The full names and encoded rows of all entries, concatenated.
     bytes: Vec<u8>,
     entries: Vec<Entry>,
     containers: BTreeSet<i64>,
@@ -63,12 +63,13 @@ pub(crate) struct StatusPage {
 
 #[derive(Debug)]
 struct Entry {
-    /// Where the name ends in the bytes of the page; empty where the row has the full one.
+    /// The offset in the page's bytes at which the name ends. The name is empty if the row has the
+    /// full name.
     name: usize,
-    /// Where the row ends.
+    /// The offset in the page's bytes at which the row ends.
     row: usize,
     kind: Kind,
-    /// See [`RowExtension`].
+    /// This flag and `is_last` are sent in the entry's [`RowExtension`].
     are_children_included: bool,
     is_last: bool,
 }
@@ -89,7 +90,7 @@ enum Kind {
     },
 }
 
-/// The pipeline of a container, encoded.
+/// Returns the encoded pipeline of a container id, if it is known.
 pub type Pipelines<'a> = &'a dyn Fn(i64) -> Option<Bytes>;
 
 impl StatusPage {
@@ -114,7 +115,7 @@ impl StatusPage {
         self.entries[position].is_last = true;
     }
 
-    /// A folder in the shape of a key, under its full name.
+    /// Appends a directory, given as a `KeyInfo` with its full name.
     pub(crate) fn push_folder(&mut self, folder: &KeyInfo) {
         let name = self.bytes.len();
         // Writing to a Vec does not fail.
@@ -122,10 +123,11 @@ impl StatusPage {
         self.entries.push(Entry::new(name, self.bytes.len(), Kind::Folder));
     }
 
-    /// The row of a file and its name in a folder, whose full name ends in `/` if it is not empty.
+    /// Appends the encoded row of the file `leaf`. `folder` is the path of its directory, which is
+    /// empty or ends in `/`.
     ///
     /// # Errors
-    /// The row is no `KeyInfo`.
+    /// The row is not a valid `KeyInfo`.
     pub(crate) fn push_file(
         &mut self,
         folder: &str,
@@ -215,11 +217,12 @@ impl Unlocated for StatusPage {
 
 /// The field numbers in which the two forms differ.
 struct ResponseFields {
-    /// In `OMResponse`.
+    /// The field of the page in `OMResponse`.
     page: u32,
-    /// In the page.
+    /// The field of an entry in the page.
     status: u32,
-    /// In a status, as are the next two.
+    /// The field of the key in an entry. `block_size` and `is_directory` are fields of an entry
+    /// too.
     key: u32,
     block_size: u32,
     is_directory: u32,
@@ -255,7 +258,7 @@ pub(crate) fn bytes_of(row: &[u8], form: Form) -> usize {
     }
 }
 
-/// The blocks of a row; one that is malformed is reported when it is copied.
+/// Counts the blocks of an encoded key. A corrupt row is reported later, when it is copied.
 fn blocks_in(row: &[u8]) -> usize {
     let versions = Fields::of(row).flatten().filter(|field| field.number == KEY_LOCATION_LIST);
     let blocks = versions.filter_map(|version| {
@@ -265,7 +268,8 @@ fn blocks_in(row: &[u8]) -> usize {
     blocks.sum()
 }
 
-/// Adds the containers of a version's blocks; says whether there are any.
+/// Adds the container ids of an encoded block list to `to`. Returns whether the list has any
+/// blocks.
 pub(crate) fn containers_of(version: &[u8], to: &mut BTreeSet<i64>) -> Result<bool, CodecError> {
     let mut any = false;
     for block in Fields::of(version) {
@@ -278,7 +282,7 @@ pub(crate) fn containers_of(version: &[u8], to: &mut BTreeSet<i64>) -> Result<bo
     Ok(any)
 }
 
-/// Copies a row, with another name and with pipelines.
+/// Copies an encoded key, replacing its name and adding pipelines to its blocks.
 pub(crate) fn put_key(
     to: &mut Vec<u8>,
     row: &[u8],

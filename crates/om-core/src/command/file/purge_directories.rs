@@ -1,7 +1,8 @@
-//! `PurgeDirectories`: the directory deleting service takes deleted trees apart, level by level.
+//! `PurgeDirectories`: the directory deleting service dismantles deleted directory trees, level by
+//! level.
 //!
-//! Files of a deleted folder go to the deleted table, its folders to the deleted directory table,
-//! and the folder's own row goes when nothing is left below it.
+//! The files of a deleted directory move to the deleted table, and its subdirectories to the
+//! deleted directory table. The directory's own row is removed once it has no children.
 
 use om_proto::{PurgeDirectoriesRequest, PurgeDirectoriesResponse};
 
@@ -104,7 +105,7 @@ fn delete_sub_file(
     if let Some(bucket) = bucket {
         return remove_key(ns, bucket, file, (0, at)).map(drop);
     }
-    // The bucket is gone, and its usage with it.
+    // The bucket has been deleted, so there is no usage to update.
     let parent = file.parent_id.unwrap_or(0);
     let row = tables::path_key(volume_id, bucket_id, parent, names::leaf(&file.key_name));
     ns.remove(&tables::FILE, row);

@@ -1,4 +1,4 @@
-//! `GetFileStatus`: a file, a folder, or the bucket itself.
+//! `GetFileStatus`: returns the status of a file, a directory or the bucket root.
 
 use std::ops::ControlFlow;
 
@@ -33,12 +33,12 @@ pub(crate) fn read(
         }
     };
     reply.get_file_status_response = Some(Box::new(GetFileStatusResponse { status }));
-    // Flat layouts answer HEAD as any other.
+    // Flat layouts ignore `headOp` and always return pipelines.
     if bucket.layout.is_tree() { Ok(lookup::locate(args)) } else { Ok(Read::Locate) }
 }
 
-/// What a normalised name shows: a file, or a folder (`true`). In flat layouts a folder is there as
-/// soon as any key lies below it.
+/// Looks up a normalized name, and returns the entry and whether it is a directory. In flat layouts
+/// a directory exists as soon as any key lies below it.
 pub(crate) fn find(
     ns: &Namespace<'_>,
     bucket: &Bucket,
@@ -48,12 +48,12 @@ pub(crate) fn find(
         && name.ends_with('/')
         && let Some(marker) = ns.get(bucket.layout.keys(), &bucket.flat_row(name))?
     {
-        // Asked for by its full name, a marker is a key like any other.
+        // A directory marker that is requested with its trailing slash is an ordinary key.
         return Ok(Some((marker, false)));
     }
     match bucket.leaf(ns, name)? {
         Leaf::File(mut key) => {
-            // Flat layouts say what the row says, which after a multipart upload is not a file.
+            // Flat layouts return `isFile` as stored, which is false after a multipart upload.
             if bucket.layout.is_tree() {
                 key.is_file = Some(true);
             }
@@ -75,7 +75,8 @@ pub(crate) fn find(
     }
 }
 
-/// What deletes and renames say of a name in a tree that leads nowhere (`OzonePrefixPathImpl`).
+/// The error that a delete or rename returns for a missing path in an FSO bucket
+/// (`OzonePrefixPathImpl`).
 pub(crate) fn not_in_tree(bucket: &Bucket, name: &str) -> Failure {
     let (volume, bucket) = bucket.names();
     let message =
@@ -97,7 +98,7 @@ fn first_below(
     Ok(first.transpose()?)
 }
 
-/// A folder that no row stands for: it looks like the first key below it.
+/// Builds the status of a directory that has no row, from the first key below it.
 pub(crate) fn implied_folder(child: KeyInfo, name: String) -> KeyInfo {
     KeyInfo {
         key_name: name,

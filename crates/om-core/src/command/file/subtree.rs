@@ -1,7 +1,8 @@
 //! A page of `ListStatusLight` for a client that walks a tree ([`om_proto::listing`]).
 //!
-//! A request for each directory costs far more than the few rows of a small one. So the page marks the last child of
-//! the directory that was asked for and, unless the client groups names, includes what is in small subdirectories.
+//! A request per directory costs far more than the few rows of a small one. So the page marks the
+//! last child of the requested directory and, unless the client groups names, includes the contents
+//! of small subdirectories.
 
 use om_proto::{KeyArgs, ListStatusRequest, OmRequest, OmResponse};
 
@@ -12,16 +13,17 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rights;
 
-/// A subdirectory with so many children or more is left to a request of its own.
+/// A subdirectory with this many children or more is not included; the client lists it separately.
 const CHILDREN_MAX: usize = 128;
-/// So is one that is deeper than this below the directory that was asked for.
+/// Subdirectories more than this many levels below the requested directory are not included.
 const DEPTH_MAX: usize = 16;
-/// Names and rows of all subdirectories in a page.
+/// The most bytes of names and rows that the included subdirectories add to a page.
 const INCLUDED_BYTES_MAX: usize = 4 << 20;
-/// Children of the directory itself, at least: the first may be the start, which the client has seen.
+/// The minimum of direct children in a page: the first may be the start key, which the client has
+/// seen.
 const OWN_ROWS_MIN: usize = 2;
 
-/// A row that was copied out of a scan, so that others can run.
+/// A row copied out of a scan, so that subdirectories can be scanned afterwards.
 struct Child {
     key: Vec<u8>,
     value: Vec<u8>,
@@ -34,7 +36,7 @@ impl Child {
     }
 }
 
-/// The first children of a level, and whether it has no others.
+/// One page of a directory's children, and whether that is all of them.
 fn children(level: &Level, ns: &Namespace<'_>) -> Result<(Vec<Child>, bool), Failure> {
     let mut children = Vec::new();
     let is_complete = level.visit(ns, Form::Light, &mut |Row { key, value, is_folder }| {
@@ -55,7 +57,8 @@ struct Walk<'a, 'n> {
     bytes_left: usize,
 }
 
-/// The page of a level. With `descends`, subdirectories are included as long as the level's limit of rows allows.
+/// Builds the page of a directory. With `descends`, subdirectories are included as far as the row
+/// limit allows.
 pub(super) fn page(
     level: &Level,
     descends: bool,

@@ -24,7 +24,8 @@ pub fn plan(
             (true, tables::path_key(bucket.volume_id, bucket.id(), id.parent_id, leaf))
         }
         Ok(bucket) => (false, bucket.flat_row(&id.key)),
-        // The rows of a tree are not found without its bucket: the open key cleanup service deletes them.
+        // FSO rows cannot be located without their bucket; the open key cleanup service deletes
+        // them.
         Err(Failure::Rejected(_)) => (false, tables::flat_key(&id.volume, &id.bucket, &id.key)),
         Err(failure) => return Err(failure),
     };
@@ -43,8 +44,9 @@ pub fn plan(
         let message = format!("Failed to abort key {}: an hsync has made it visible", id.key);
         return Err(Failure::new(Status::InvalidRequest, message));
     }
-    // With `isVersionEnabled` it lists the blocks of the key that it replaces, which members of Java Ozone or of an
-    // earlier version would delete with it. It is left to expire.
+    // With `isVersionEnabled`, the open key also lists the blocks of the key that it replaces.
+    // Members that run Java Ozone or an earlier release would delete those too, so the open key is
+    // left to expire.
     if open.key_location_list.len() > 1 {
         return Ok(None);
     }

@@ -1,4 +1,4 @@
-//! `AllocateBlock`: one more block for a key under way.
+//! `AllocateBlock`: adds a block to an open key.
 
 use om_proto::{AllocateBlockRequest, AllocateBlockResponse, KeyInfo, KeyLocation, Status};
 
@@ -68,8 +68,9 @@ impl Write for AllocateBlockRequest {
     }
 }
 
-/// Whoever asks for one more block has filled those before, unless he had trouble with some: then nobody
-/// knows how much he has written, and the commit will tell.
+/// The total length of an open key's allocated blocks. A client that requests another block has
+/// filled the earlier ones, unless it reports failures; then only the commit reveals how much it
+/// wrote.
 fn allocated_bytes(key: &KeyInfo) -> u64 {
     let latest = key.key_location_list.last();
     latest.map_or(0, |list| list.key_locations.iter().map(|block| block.length).sum())

@@ -1,7 +1,7 @@
 //! `CommitKey`: an open key becomes a key.
 //!
-//! Blocks of the version that it replaces, and blocks that were allocated but not used, go to the
-//! deleted table; the bucket pays for the new size and gets the old one back once that is purged.
+//! Blocks of the replaced version, and blocks that were allocated but not used, go to the deleted
+//! table. The bucket is charged for the new size, and is credited the old size once that is purged.
 
 use std::collections::HashSet;
 
@@ -32,7 +32,7 @@ impl Write for CommitKeyRequest {
         }
         super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
         key::strip_pipelines_and_tokens(&mut self.key_args);
-        // A client states what it expects when it opens the key.
+        // The expected generation is set when the key is opened; a client cannot set it at commit.
         self.key_args.expected_data_generation = None;
         Ok(None)
     }
@@ -57,12 +57,14 @@ impl Write for CommitKeyRequest {
         let open = tx.ns.get(bucket.layout.open_keys(), &open_row)?;
         let mut open = lease.check(open, &open_row, &args)?;
         let is_own = existing.as_ref().and_then(key::hsync_client) == Some(writer);
-        // The writer's first hsync has checked its expectation, and has changed the generation.
+        // The writer's first hsync has already checked the expected generation, and has changed the
+        // generation.
         if !(is_own && tx.ns.has_level(FeatureLevel::SNAPSHOTS)) {
             check_generation(open.expected_data_generation, existing.as_ref())?;
         }
         if key::hsync_client(&open) == Some(writer) {
-            // The leader closes an expired lease only if the file is still as it saw it.
+            // The leader closes an expired lease only if the file has not changed since the leader
+            // read it.
             check_generation(args.expected_data_generation, existing.as_ref())?;
         }
         let full_name = args.key_name.clone();
@@ -118,8 +120,8 @@ fn check_path(ns: &Namespace<'_>, bucket: &Bucket, walk: &Walk, name: &str) -> R
     Ok(())
 }
 
-/// Whether the folder of a name is still there. Where folders are markers, only the marker counts: a
-/// file of the same name may stand beside it.
+/// Whether the parent directory still exists. In a layout with directory markers only the marker
+/// counts, since a file of the same name may also exist.
 fn has_folder(ns: &Namespace<'_>, bucket: &Bucket, walk: &Walk) -> Result<bool, Failure> {
     match names::parent(&walk.name) {
         Some(parent) if bucket.layout.has_markers() => bucket.has_marker(ns, parent),
@@ -127,7 +129,7 @@ fn has_folder(ns: &Namespace<'_>, bucket: &Bucket, walk: &Walk) -> Result<bool, 
     }
 }
 
-/// Who commits, and whether the key stays open.
+/// The client that commits, and whether the commit is an hsync or a lease recovery.
 struct Lease {
     client: u64,
     is_hsync: bool,
@@ -135,7 +137,8 @@ struct Lease {
 }
 
 impl Lease {
-    /// The client whose open key is committed: recovery closes that of the last hsync.
+    /// The client id of the open key to commit. A lease recovery closes the open key of the last
+    /// hsync.
     fn writer(&self, existing: Option<&KeyInfo>, row: &[u8]) -> Result<u64, OmError> {
         let Some(existing) = existing.filter(|_| self.is_recovery) else { return Ok(self.client) };
         key::hsync_client(existing).ok_or_else(|| {
@@ -145,7 +148,8 @@ impl Lease {
         })
     }
 
-    /// The open key, if it may be committed in this way.
+    /// Returns the open key, or an error if it is missing, deleted, overwritten or under another
+    /// client's lease recovery.
     fn check(
         &self,
         open: Option<KeyInfo>,
@@ -222,7 +226,7 @@ pub(crate) fn finish(open: KeyInfo, args: KeyArgs, at: At) -> (KeyInfo, Vec<KeyL
     (key, unused)
 }
 
-/// Blocks without a key, to be reclaimed.
+/// Wraps unused blocks in a pseudo key, so that they can be reclaimed.
 pub(crate) fn pseudo_key(unused: Vec<KeyLocation>, committed: &KeyInfo) -> Option<KeyInfo> {
     if unused.is_empty() || committed.data_size == 0 {
         return None;
@@ -234,7 +238,8 @@ pub(crate) fn pseudo_key(unused: Vec<KeyLocation>, committed: &KeyInfo) -> Optio
     })
 }
 
-/// The expectation of an atomic write still holds.
+/// Checks that the key still has the generation that an atomic write expects; 0 means that it must
+/// not exist.
 fn check_generation(expected: Option<u64>, existing: Option<&KeyInfo>) -> Result<(), OmError> {
     let Some(expected) = expected else { return Ok(()) };
     let conflict = |message: String| Err(OmError::new(Status::AtomicWriteConflict, message));

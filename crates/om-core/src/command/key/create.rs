@@ -1,4 +1,4 @@
-//! `CreateKey`: a key under way, invisible until it is committed.
+//! `CreateKey`: creates an open key, which is invisible until it is committed.
 
 use om_proto::{CreateKeyRequest, CreateKeyResponse, KeyLocation, Status};
 
@@ -34,7 +34,7 @@ impl Write for CreateKeyRequest {
             &args.key_name,
             args.modification_time(),
         )?;
-        // What the client expects is judged before what is in its way.
+        // A failed precondition is reported before a path conflict.
         if !matches!(walk.leaf, Leaf::File(_)) {
             open::check_expectations(&args, None)?;
         }

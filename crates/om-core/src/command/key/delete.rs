@@ -1,4 +1,4 @@
-//! `DeleteKey`: a key; in a tree also a folder, which takes what is in it along.
+//! `DeleteKey`: deletes a key or, in an FSO bucket, a directory with its contents.
 
 use std::ops::ControlFlow;
 
@@ -16,7 +16,7 @@ use crate::quota;
 use crate::tables;
 use crate::versions::Versioning;
 
-/// Tables in which children of a folder of a tree are.
+/// The tables that hold the children of an FSO directory.
 const CHILDREN: [usize; 2] = [tables::FILE.slot, tables::DIRECTORY.slot];
 
 impl Write for DeleteKeyRequest {
@@ -108,12 +108,12 @@ impl Write for DeleteKeyRequest {
     }
 }
 
-/// Whether what is deleted leaves a mark though nothing is there, as S3 has it.
+/// Whether deleting a missing key creates a delete marker, as S3 does in a versioned bucket.
 pub(crate) fn leaves_marker(bucket: &Bucket, asked: Option<bool>) -> bool {
     bucket.versioning != Versioning::Off && asked.unwrap_or(false)
 }
 
-/// Takes a folder out of the tree, with all below it, for the directory deleting service. The caller
+/// Unlinks a directory, and leaves its contents to the directory deleting service. The caller
 /// writes the bucket back.
 ///
 /// # Errors

@@ -1,5 +1,5 @@
-//! `DeleteKeys`: many keys of a bucket; those that are not there, and those that the caller may not
-//! delete, are reported and stay.
+//! `DeleteKeys`: deletes many keys of a bucket. Keys that are missing, or that the caller may not
+//! delete, are reported in the response.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -14,11 +14,13 @@ use crate::layout::Leaf;
 use crate::namespace::Namespace;
 use crate::rights;
 
-/// Keys that are looked up before the batch is applied: every writer waits for that.
+/// The most keys that prepare prefetches. Prefetching shortens the apply of the batch, which blocks
+/// all other writes.
 const AHEAD_KEYS_MAX: usize = 10_000;
 
-/// Names with their places in the request. All are there when the batch begins (`OMKeysDeleteRequest` finds
-/// them first): in a tree, what lies in a folder goes before the folder takes it along.
+/// Pairs names with their positions in the request and, for FSO, sorts the deepest first. Children
+/// are thus found before their directory is deleted, as in `OMKeysDeleteRequest`, which looks up
+/// all names first.
 fn deepest_first(names: Vec<String>, is_tree: bool) -> Vec<(usize, String)> {
     let mut names: Vec<(usize, String)> = names.into_iter().enumerate().collect();
     if is_tree {
@@ -86,7 +88,8 @@ impl Write for DeleteKeysRequest {
                 error_msg: Some((*message).to_owned()),
             })
             .collect();
-        // Under the names of the request, which may be those of a link.
+        // The response uses the volume and bucket names of the request, which may be those of a
+        // link.
         let un_deleted_keys = Some(DeleteKeyArgs {
             volume_name: args.volume_name,
             bucket_name: args.bucket_name,

@@ -1,5 +1,5 @@
-//! `DeleteOpenKeys`: keys that expired or were aborted. Committing one of them afterwards fails, and one that was
-//! committed before is not found: the order in the log decides.
+//! `DeleteOpenKeys`: deletes open keys that expired or were aborted. The log order decides a race
+//! with a commit: a later commit fails, and a key that was committed earlier is skipped.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -50,7 +50,7 @@ fn delete(
     let mut by_name: BTreeMap<String, Writers> = BTreeMap::new();
     for row in group.keys.into_iter().map(|open| open.name) {
         let Some(open) = tx.ns.get(open_keys, row.as_bytes())? else { continue };
-        // Its first hsync may have come after the leader chose it.
+        // The key's first hsync may have been applied after the leader selected it.
         if lease::is_visible(tx.ns, is_tree, &row, &open)? {
             continue;
         }
@@ -110,6 +110,6 @@ fn uncommitted(mut open: KeyInfo, visible: &[KeyInfo]) -> KeyInfo {
     for list in &mut open.key_location_list {
         list.key_locations.retain(|block| !shared.contains(&block_of(block)));
     }
-    // No bucket was charged for these blocks, so none gets anything back.
+    // No bucket was charged for these blocks, so their purge must not reduce any usage.
     KeyInfo { object_id: Some(key::RECLAIM_BLOCKS), ..open }
 }

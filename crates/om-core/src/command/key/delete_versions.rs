@@ -1,5 +1,5 @@
-//! `DeleteVersions`, ours: certain versions of keys go for good. What S3 deletes without naming a version goes by way of
-//! `DeleteKey`, and may leave a mark.
+//! `DeleteVersions`, an Ozonide extension: permanently deletes specific versions of keys. An S3
+//! delete without a version id uses `DeleteKey` instead, and may create a delete marker.
 
 use om_proto::{
     DeleteVersionsRequest, DeleteVersionsResponse, DeletedVersion, ExpiredVersion, KeyVersion,
@@ -16,10 +16,10 @@ use crate::namespace::Namespace;
 use crate::rights;
 use crate::versions::{self, Removal, Versioning};
 
-/// As S3 has it; the Ozone Manager carries out the whole request in one go.
+/// The most versions per request, as in S3. The OM applies the whole request in one transaction.
 const VERSIONS_MAX: usize = 1000;
 
-/// Whether the caller may end locks that an administrator can end.
+/// Whether the caller asks to bypass GOVERNANCE retention and is allowed to.
 pub(crate) fn may_bypass(asked: Option<bool>, bucket: &Bucket, caller: &Caller<'_>) -> bool {
     let is_owner = bucket.info.owner.as_deref() == Some(caller.user);
     let rules = caller.rules;
@@ -42,7 +42,7 @@ impl Write for DeleteVersionsRequest {
         volume.clone_into(&mut self.volume_name);
         name.clone_into(&mut self.bucket_name);
         self.now = Some(caller.now);
-        // Only the leader's own service says so.
+        // Only the leader's lifecycle service may set expired versions.
         self.expired.clear();
         self.bypass_governance = Some(may_bypass(self.bypass_governance, &bucket, caller));
         Ok(None)
@@ -85,7 +85,7 @@ impl Write for DeleteVersionsRequest {
         }
         for version in self.expired.into_iter().filter(|_| are_rules_current) {
             match expire(tx, &mut bucket, version, &mut removal, now) {
-                // It is locked.
+                // A rejection means that the version is locked; it is skipped.
                 Ok(()) | Err(Failure::Rejected(_)) => {}
                 Err(failure) => return Err(failure),
             }
@@ -99,7 +99,7 @@ impl Write for DeleteVersionsRequest {
     }
 }
 
-/// Ends what a lifecycle rule wants to end, unless somebody wrote it meanwhile.
+/// Expires a key or version that a lifecycle rule selected, unless it has been modified since.
 fn expire(
     tx: &mut Transaction<'_, '_>,
     bucket: &mut Bucket,
@@ -122,14 +122,15 @@ fn expire(
             None => Ok(()),
         };
     }
-    // Deleting the versions above it has made it current, with the same update id.
+    // Deleting the newer versions may have made this noncurrent version current, without changing
+    // its update id.
     if tx.ns.has_object_model() && current.is_some_and(|key| versions::id(&key) == version_id) {
         return Ok(());
     }
     remove_version(tx.ns, bucket, &KeyVersion { key: name, version_id }, removal, tx.at).map(drop)
 }
 
-/// Where no versions are kept, each key has one.
+/// Deletes a version in a bucket without versioning, where each key has only the version `null`.
 fn delete_only(
     tx: &mut Transaction<'_, '_>,
     bucket: &mut Bucket,

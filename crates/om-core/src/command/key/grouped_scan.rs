@@ -18,7 +18,7 @@ const STEPS_BEFORE_SEEK: usize = 16;
 /// Receives a row and its value.
 type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
-/// A scan of one table.
+/// A scan of one table that visits only the first row of each common prefix.
 pub(crate) struct GroupedScan<'a> {
     pub bucket: &'a Bucket,
     pub slot: usize,
@@ -29,7 +29,7 @@ pub(crate) struct GroupedScan<'a> {
     pub delimiter: &'a str,
 }
 
-/// Names, relative to the key `/`.
+/// A range of key names: before, at or after the key `/`.
 #[derive(Clone, Copy)]
 enum Segment {
     BeforeSlash,
@@ -40,7 +40,7 @@ enum Segment {
 /// The common prefix of the last row that was visited.
 struct Group {
     prefix: Option<String>,
-    /// Its rows that were stepped over.
+    /// The number of rows of this common prefix that were skipped.
     steps: usize,
     steps_max: usize,
 }
@@ -72,7 +72,7 @@ impl GroupedScan<'_> {
         Ok(())
     }
 
-    /// Breaks if the visitor did.
+    /// Scans one segment of the names. Returns `Break` if the visitor did.
     fn segment(
         &self,
         ns: &Namespace<'_>,
@@ -104,7 +104,8 @@ impl GroupedScan<'_> {
                     if group.steps < group.steps_max || is_slash {
                         return ControlFlow::Continue(());
                     }
-                    // Partitions are of similar size: after a large one, seek at once.
+                    // Common prefixes tend to be of similar size, so after a large one the scan
+                    // seeks immediately.
                     group.steps_max = 1;
                     seek = prefix_end(&row_of(current));
                     return ControlFlow::Break(());

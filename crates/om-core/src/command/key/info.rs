@@ -1,4 +1,4 @@
-//! `GetKeyInfo`: a key with its blocks; under S3 also the volume that it is in.
+//! `GetKeyInfo`: returns a key with its blocks and, in the S3 context, the volume that it is in.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 
-/// `OMResponse.getKeyInfoResponse.keyInfo`.
+/// The position of the key in the reply: `OMResponse.getKeyInfoResponse.keyInfo`.
 const REPLY_FIELD: ReplyField = ReplyField {
     response: om_response::GET_KEY_INFO_RESPONSE,
     key: get_key_info_response::KEY_INFO,

@@ -19,7 +19,7 @@ use crate::limits::PAGE_BYTES_MAX;
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// Which of the two replies.
+/// Which of the two `ListKeys` responses is built.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
     /// `ListKeysResponse`.
@@ -47,7 +47,8 @@ impl Form {
     }
 }
 
-/// `delimiter` is that of a listing of S3 ([`om_proto::listing`]), whose prefix and start are never normalized.
+/// Lists one page of keys. `delimiter` is set for an S3 listing ([`om_proto::listing`]), whose
+/// prefix and start key are never normalized.
 pub(crate) fn read(
     request: &ListKeysRequest,
     ns: &Namespace<'_>,
@@ -124,7 +125,7 @@ pub(crate) fn read(
     Ok(Read::Encoded(encoded.into()))
 }
 
-/// A length-delimited field.
+/// Appends a length-delimited protobuf field.
 pub(crate) fn put_bytes(to: &mut Vec<u8>, field: u32, bytes: &[u8]) {
     encode_key(field, WireType::LengthDelimited, to);
     encode_varint(bytes.len() as u64, to);

@@ -1,4 +1,4 @@
-//! `ListOpenFiles`: keys under way, of all trees or of one bucket.
+//! `ListOpenFiles`: lists the open keys of all FSO buckets, or of one bucket.
 
 use std::ops::ControlFlow;
 
@@ -59,7 +59,7 @@ pub(crate) fn read(
     Ok(Read::Reply)
 }
 
-/// The table and the front of the rows that a path stands for.
+/// The open key table and the row prefix to scan for a path.
 fn place(path: &str, ns: &Namespace<'_>) -> Result<(&'static Table<KeyInfo>, Vec<u8>), Failure> {
     let trimmed = path.trim_start_matches('/');
     if trimmed.is_empty() {
@@ -86,7 +86,8 @@ fn place(path: &str, ns: &Namespace<'_>) -> Result<(&'static Table<KeyInfo>, Vec
     Ok((bucket.layout.open_keys(), prefix))
 }
 
-/// The client id at the end of a row; uploads have none.
+/// The client id at the end of an open key's row; `u64::MAX` for a multipart upload, which has
+/// none.
 fn client_of(row: &str) -> u64 {
     let end = row.rsplit('/').next().unwrap_or_default();
     end.parse::<i64>().map_or(u64::MAX, i64::cast_unsigned)

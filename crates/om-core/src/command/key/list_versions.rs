@@ -1,4 +1,5 @@
-//! `ListVersions`, ours: all versions of the keys of a bucket, and marks of deletion; by name, and the newest first.
+//! `ListVersions`, an Ozonide extension: lists the versions and delete markers of a bucket, by key
+//! name and then newest first.
 
 use std::cmp::Reverse;
 use std::ops::ControlFlow;
@@ -17,7 +18,7 @@ use crate::namespace::Namespace;
 use crate::tables::{self, Table};
 use crate::versions;
 
-/// Where a listing goes on: behind a version, or all of them, of a key.
+/// The point after which a listing resumes: one version of a key, or all of its versions.
 struct Marker<'a> {
     name: &'a str,
     position: Option<u64>,
@@ -35,7 +36,7 @@ impl Marker<'_> {
     }
 }
 
-/// Rows of one table, and whether there are more.
+/// The versions read from one table, and whether more follow.
 struct Rows {
     versions: Vec<KeyInfo>,
     is_cut: bool,
@@ -67,7 +68,7 @@ pub(crate) fn read(
     let scan =
         |slot, suffix_bytes| GroupedScan { bucket: &bucket, slot, suffix_bytes, prefix, delimiter };
     let newest = rows(ns, &tables::KEY, (&scan(tables::KEY.slot, 0), &[]), &marker, count)?;
-    // Without a place, the listing begins behind all rows of the name.
+    // Without a version marker, the scan starts after all versions of the marker key.
     let from = position.map_or_else(|| vec![1], suffix_of);
     let scan = scan(tables::VERSION.slot, suffix_of(0).len());
     let mut older = rows(ns, &tables::VERSION, (&scan, &from), &marker, count)?;
@@ -96,7 +97,7 @@ pub(crate) fn read(
     Ok(Read::Reply)
 }
 
-/// As many as are wanted and one more, without their blocks.
+/// Reads up to `count + 1` versions after the marker from one table, without their blocks.
 fn rows(
     ns: &Namespace<'_>,
     table: &Table<KeyInfo>,
@@ -127,7 +128,8 @@ fn rows(
     malformed.map(|()| Rows { versions, is_cut })
 }
 
-/// The version `null` of the last key may lie behind the rows that were read, and belong between them.
+/// Adds the version `null` of the last key if it belongs among the versions read. Its row sorts
+/// last, so a truncated scan may have missed it.
 fn add_null(
     ns: &Namespace<'_>,
     bucket: &Bucket,

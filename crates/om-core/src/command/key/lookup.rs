@@ -1,4 +1,4 @@
-//! `LookupKey`: a key with its blocks, for older clients.
+//! `LookupKey`: returns a key with its blocks. Older clients use it instead of `GetKeyInfo`.
 
 use om_proto::fields::{lookup_key_response, om_response};
 use om_proto::{KeyArgs, KeyInfo, LookupKeyRequest, LookupKeyResponse, OmResponse};
@@ -12,7 +12,7 @@ use crate::layout::Leaf;
 use crate::namespace::Namespace;
 use crate::versions::{self, Versioning};
 
-/// `OMResponse.lookupKeyResponse.keyInfo`.
+/// The position of the key in the reply: `OMResponse.lookupKeyResponse.keyInfo`.
 const REPLY_FIELD: ReplyField =
     ReplyField { response: om_response::LOOKUP_KEY_RESPONSE, key: lookup_key_response::KEY_INFO };
 
@@ -31,7 +31,7 @@ pub(crate) fn read(
     Ok(locate(&request.key_args))
 }
 
-/// What [`find`] would find, not decoded, if it is a plain file.
+/// The fast path of [`find`]: returns the undecoded row if the request is a plain lookup of a file.
 pub(crate) fn stored(
     args: &KeyArgs,
     ns: &Namespace<'_>,
@@ -44,15 +44,15 @@ pub(crate) fn stored(
     StoredKey::find(args, (ns, &bucket, &name), true, reply_field, reply, response)
 }
 
-/// Pipelines unless the caller only wants to know about the key.
+/// Whether the reply needs pipelines; a metadata-only lookup (`headOp`) does not.
 pub(crate) fn locate(args: &KeyArgs) -> Read {
     if args.head_op.unwrap_or(false) { Read::Reply } else { Read::Locate }
 }
 
-/// The key that the arguments name; a folder of a tree counts, with `/` behind its name.
+/// Looks up the key that the arguments name. An FSO directory is returned with a trailing `/`.
 pub(crate) fn find(args: &KeyArgs, ns: &Namespace<'_>) -> Result<KeyInfo, Failure> {
     let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
-    // Refuses names that no key can have, unlike lookups of files.
+    // Unlike a file lookup, a key lookup rejects invalid names.
     let name = bucket.new_key_name(&args.key_name)?;
     let leaf = match args.version_id.as_deref().filter(|id| !id.is_empty()) {
         Some(id) => versions::find(ns, &bucket, &name, id)?.map_or(Leaf::Free, Leaf::File),
@@ -97,7 +97,7 @@ pub(crate) fn find(args: &KeyArgs, ns: &Namespace<'_>) -> Result<KeyInfo, Failur
     Ok(key)
 }
 
-/// A GET of one part: its blocks, and their length as size.
+/// Reduces a multipart key to the blocks and size of one part, for a GET with a part number.
 fn only_part(key: &mut KeyInfo, part: u32) {
     if !key.key_location_list.last().is_some_and(|list| list.is_multipart_key.unwrap_or(false)) {
         return;

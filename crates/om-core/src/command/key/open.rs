@@ -20,11 +20,11 @@ use crate::rules::Rules;
 use crate::tables;
 use crate::versions::{self, Versioning};
 
-/// `expectedDataGeneration`: the key must not exist.
+/// The value of `expectedDataGeneration` that requires the key not to exist.
 const MUST_BE_ABSENT: u64 = 0;
 
-/// Checks and stamps the arguments of a new key; the blocks that its size calls for, at least
-/// `blocks_min`.
+/// Validates and completes the arguments of a new key. Returns the blocks to allocate for its size,
+/// or `blocks_min` if the size is unknown.
 pub(crate) fn prepare(
     args: &mut KeyArgs,
     ns: &Namespace<'_>,
@@ -32,7 +32,8 @@ pub(crate) fn prepare(
     blocks_min: u64,
 ) -> Result<Option<BlocksWanted>, Failure> {
     names::check_not_snapshot(&args.key_name, "create")?;
-    // Java keeps a key without a name in a row that no listing shows and no request deletes.
+    // Java Ozone would store a key with an empty name in a row that can be neither listed nor
+    // deleted.
     if args.key_name.is_empty() {
         return Err(Failure::new(Status::InvalidKeyName, "Invalid KeyPath, empty keyName"));
     }
@@ -45,7 +46,8 @@ pub(crate) fn prepare(
     versions::check_name(&bucket, &args.key_name)?;
     super::stamp(args, &bucket, caller);
     super::stamp_new(args, caller);
-    // A copy of an open file brings its metadata along.
+    // A client that copies an open file also copies its lease metadata, which must not apply to the
+    // copy.
     args.metadata.retain(|pair| !key::mark::OF_LEASES.contains(&pair.key.as_str()));
     if caller.rules.hsync && args.expected_data_generation.is_some_and(|of| of != MUST_BE_ABSENT) {
         check_rewritable(ns, &bucket, &args.key_name)?;
@@ -66,7 +68,8 @@ pub(crate) fn prepare(
     Ok((count > 0).then(|| BlocksWanted { count, replication, exclude: Default::default() }))
 }
 
-/// An hsync within a block does not change a file's generation: a rewrite would drop what is synced meanwhile.
+/// Rejects the rewrite of a file that is open for writing. An hsync within a block does not change
+/// the generation, so the rewrite would lose data synced meanwhile.
 fn check_rewritable(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<(), Failure> {
     let Leaf::File(file) = bucket.walk(ns, name, false)?.leaf else { return Ok(()) };
     let Some(writer) = key::hsync_client(&file) else { return Ok(()) };
@@ -88,7 +91,7 @@ fn blocks_for(bytes: u64, replication: ReplicationConfig, rules: &Rules) -> usiz
     blocks.min(rules.preallocated_blocks_max) as usize
 }
 
-/// What a bucket gets back when the key that a name leads to is replaced.
+/// The quota usage that is freed when the key at this leaf is overwritten.
 pub(crate) fn replaced(bucket: &Bucket, leaf: &Leaf) -> Amount {
     match leaf {
         Leaf::File(key)
@@ -100,9 +103,9 @@ pub(crate) fn replaced(bucket: &Bucket, leaf: &Leaf) -> Amount {
     }
 }
 
-/// Writes the open key and the folders above it; the key as the client gets it, with pipelines. Blocks are
-/// larger than most keys: quotas are asked for the `expected_bytes` that the client means to write, if he
-/// says so. The commit asks for what he wrote.
+/// Writes the open key and its missing parent directories, and returns the key with pipelines.
+/// Blocks are larger than most keys, so the quota is checked for the `expected_bytes` that the
+/// client announces, if any. The commit checks the actual size.
 pub(crate) fn apply(
     mut args: KeyArgs,
     expected_bytes: u64,
@@ -132,7 +135,8 @@ pub(crate) fn apply(
     let replication = if is_part {
         let upload_id = args.multipart_upload_id.as_deref().unwrap_or("");
         let (open, upload) = multipart::open_upload(ns, bucket, &args.key_name, upload_id)?;
-        // The key is replaced when all parts are there, not before.
+        // A part frees only the part that it replaces; the key is replaced when the upload
+        // completes.
         freed.bytes = multipart::replaced_size(ns, bucket, &args, &upload)?;
         replication::of_stored(&open)
     } else {
@@ -152,7 +156,7 @@ pub(crate) fn apply(
     }
     let row = tables::with_id(&walk.row(bucket, at), client);
     let (object_id, parent_id) = (walk.object_id(bucket, at), walk.parent_id(at));
-    // A part has nothing of the key that its upload will replace.
+    // A part inherits nothing from the key that its upload will replace.
     let operation = operation.filter(|_| !is_part);
     let acls = match operation {
         Some(operation) if operation.keeps(Property::OzoneAcl) => Vec::new(),
@@ -207,7 +211,8 @@ fn new_key(
     (key, args.key_locations)
 }
 
-/// The key that replaces an existing one, with what the operation keeps of it.
+/// Builds the open key that overwrites an existing key, with the properties that the operation
+/// keeps.
 fn overwriting(
     existing: KeyInfo,
     args: KeyArgs,
@@ -259,7 +264,7 @@ pub(crate) fn append(key: &mut KeyInfo, blocks: Vec<KeyLocation>) {
 
 type Located = (Option<hdds_proto::hdds::Pipeline>, Option<hdds_proto::common::TokenProto>);
 
-/// Rows hold neither pipelines nor tokens: sets them aside while the row is written.
+/// Removes and returns the pipelines and tokens of a key's latest blocks, which rows do not store.
 pub(crate) fn take_pipelines(key: &mut KeyInfo) -> Vec<Located> {
     let Some(latest) = key.key_location_list.last_mut() else { return Vec::new() };
     latest
@@ -277,8 +282,8 @@ pub(crate) fn put_pipelines(key: &mut KeyInfo, located: Vec<Located>) {
     }
 }
 
-/// An encrypted bucket takes no plain keys, e.g. where the key provider was taken out of the
-/// configuration (`validateEncryptionKeyInfo`).
+/// Rejects an unencrypted key in an encrypted bucket, as after the key provider was removed from
+/// the configuration (`validateEncryptionKeyInfo`).
 pub(crate) fn check_encrypted(bucket: &BucketInfo, args: &KeyArgs) -> Result<(), OmError> {
     if bucket.beinfo.is_none() || args.file_encryption_info.is_some() {
         return Ok(());
@@ -290,7 +295,7 @@ pub(crate) fn check_encrypted(bucket: &BucketInfo, args: &KeyArgs) -> Result<(),
     Err(OmError::new(Status::InvalidRequest, message))
 }
 
-/// Atomic rewrite and create-if-absent.
+/// Checks the preconditions of a conditional write: the expected generation and ETag.
 pub(crate) fn check_expectations(
     args: &KeyArgs,
     existing: Option<&KeyInfo>,
@@ -299,7 +304,7 @@ pub(crate) fn check_expectations(
     super::check_etag(args.expected_e_tag.as_deref(), existing)
 }
 
-/// The key is as old as the client believes.
+/// Checks that the existing key has the generation that the client expects.
 pub(crate) fn check_generation(args: &KeyArgs, existing: Option<&KeyInfo>) -> Result<(), OmError> {
     match (args.expected_data_generation, existing) {
         (None, _) | (Some(MUST_BE_ABSENT), None) => Ok(()),

@@ -1,4 +1,5 @@
-//! `PurgeKeys`: SCM has taken note of deleted blocks; forget the keys and what they still occupied.
+//! `PurgeKeys`: removes keys from the deleted table once SCM has accepted their blocks for
+//! deletion, and releases their pending usage.
 
 use om_proto::{PurgeKeysRequest, PurgeKeysResponse, RepeatedKeyInfo, Status};
 
@@ -35,7 +36,8 @@ impl Write for PurgeKeysRequest {
                 continue;
             };
             let row = tables::bucket_key(volume, bucket);
-            // A bucket that was deleted and made anew owes nothing.
+            // A bucket that was recreated under the same name has another id, and was never charged
+            // for these keys.
             if let Some(mut info) = tx.ns.get(&tables::BUCKET, &row)?
                 && info.object_id == name.bucket_id
             {

@@ -1,7 +1,7 @@
-//! `RecoverLease`: somebody else than the writer is about to close an open file.
+//! `RecoverLease`: a client other than the writer begins to close an open file.
 //!
-//! The open key is marked, so that its writer cannot go on; the client then finds out how much of the
-//! last block is there and commits with the recovery flag.
+//! The open key is marked, so that its writer cannot continue. The recovering client then
+//! determines the length of the last block and commits with the recovery flag.
 
 use om_proto::{KeyInfo, RecoverLeaseRequest, RecoverLeaseResponse, Status};
 
@@ -12,7 +12,7 @@ use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// The visible half of an open file, the open half and its row.
+/// An hsynced file: its visible key, its open key and the open key's row.
 struct OpenFile {
     visible: KeyInfo,
     open: KeyInfo,
@@ -35,7 +35,8 @@ impl Write for RecoverLeaseRequest {
         }
         let (volume_name, bucket_name) = bucket.names();
         self.key_name = Some(bucket.new_key_name(self.key_name())?);
-        // Only the leader has a clock: what it lets pass is forced in the log.
+        // Only the leader may read the clock, so it checks the soft limit and logs the request with
+        // `force` set.
         let file = find(ns, &bucket, self.key_name())?;
         let limit = file.open.modification_time + caller.rules.lease_soft_limit_ms;
         let recovering = key::metadata(&file.open, mark::LEASE_RECOVERY).is_some();
@@ -105,7 +106,7 @@ fn find(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<OpenFile, Fai
     Ok(OpenFile { visible, open, open_row })
 }
 
-/// With its last version only.
+/// Drops all block lists of a key except the latest.
 fn latest(mut key: KeyInfo) -> KeyInfo {
     let old = key.key_location_list.len().saturating_sub(1);
     key.key_location_list.drain(..old);

@@ -1,4 +1,4 @@
-//! `RenameKey`: a key; in a tree also a folder with all that is in it.
+//! `RenameKey`: renames a key or, in an FSO bucket, a directory with its contents.
 
 use om_proto::{KeyArgs, KeyInfo, RenameKeyRequest, RenameKeyResponse, Status};
 
@@ -82,7 +82,7 @@ fn flat(
     move_key(ns, bucket, key, (from, to), when)
 }
 
-/// A key or folder, and which of the two.
+/// A file or directory of an FSO bucket.
 struct Node {
     info: KeyInfo,
     is_folder: bool,
@@ -117,7 +117,7 @@ fn in_tree(
         let message = "Cannot rename a directory to its own subdirectory";
         return Err(Failure::new(Status::KeyRenameError, message));
     }
-    // The root of the bucket is a folder: what goes there keeps its name.
+    // An empty target is the bucket root: the source moves there and keeps its name.
     let target = if to.is_empty() { None } else { node(ns, bucket, to)? };
     let exists = |message: String| Err(OmError::new(Status::KeyAlreadyExists, message).into());
     let (parent, name) = match target {

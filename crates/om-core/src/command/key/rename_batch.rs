@@ -1,4 +1,4 @@
-//! `RenameKeys`: many keys of a flat bucket; those that cannot be renamed are reported.
+//! `RenameKeys`: renames many keys of a flat bucket, and reports the keys that cannot be renamed.
 
 use om_proto::{RenameKeysMap, RenameKeysRequest, RenameKeysResponse, Status};
 
@@ -31,7 +31,8 @@ impl Write for RenameKeysRequest {
         for pair in args.rename_keys_map.iter().filter(|_| caller.rules.hsync) {
             lease::check_renamable(ns, &bucket, &pair.from_key_name)?;
         }
-        // Below the feature level of the object model, apply does not know the time.
+        // Object Lock is checked here too, because below the object model's feature level apply
+        // does not know the time.
         for pair in args.rename_keys_map.iter().filter(|_| bucket.versioning != Versioning::Off) {
             if let Some(key) = ns.get(&tables::KEY, &bucket.flat_row(&pair.from_key_name))? {
                 versions::check_unlocked(&key, false, caller.now)?;

@@ -18,7 +18,7 @@ pub(super) const IN_LOG: &str = "replacement";
 /// Whether a client's request is a replacement; removes the property that marks it.
 ///
 /// # Errors
-/// It names the version [`IN_LOG`].
+/// The request names the reserved version [`IN_LOG`].
 pub(super) fn take_mark(request: &mut SetKeyPropertiesRequest) -> Result<bool, OmError> {
     let (args, properties) = (&request.key_args, &mut request.properties);
     if args.version_id() == IN_LOG {
@@ -29,7 +29,8 @@ pub(super) fn take_mark(request: &mut SetKeyPropertiesRequest) -> Result<bool, O
     Ok(mark.filter(|_| may_replace).map(|at| properties.remove(at)).is_some())
 }
 
-/// An overwrite gives the key a new Ozone ACL. A replacement changes none: that would grant access to the old data.
+/// Checks that a replacement can keep the key's Ozone ACL. An overwrite would set a new ACL, but
+/// changing it in place would grant access to the old data.
 ///
 /// # Errors
 /// The key's ACL is not the one that a new key of `user` would get.
@@ -51,7 +52,8 @@ pub(super) fn check_acl(
 /// Gives the key the times of a new object.
 ///
 /// # Errors
-/// An older member would not apply it, it has to be a new version, or the key has changed since its lookup.
+/// An older member could not apply the entry, the bucket has versioning, or the key has changed
+/// since its lookup.
 pub(super) fn renew(
     args: &KeyArgs,
     ns: &Namespace<'_>,

@@ -1,4 +1,5 @@
-//! `SetKeyProperties`, ours: properties, tags and locks of a key that is there, or of one of its older versions.
+//! `SetKeyProperties`, an Ozonide extension: changes the properties, tags and Object Lock of a key
+//! or one of its noncurrent versions.
 
 use om_proto::object_lock::Lock;
 use om_proto::s3::OBJECT_LOCK;
@@ -27,7 +28,8 @@ impl Write for SetKeyPropertiesRequest {
             let message = format!("{} can only be set by the Ozone Manager", pair.key);
             return Err(Failure::new(Status::InvalidRequest, message));
         }
-        // Apply checks the first value of a property, and stores the last.
+        // Duplicates are rejected because apply would check the first value of a property but store
+        // the last.
         let count = |name: &str| self.properties.iter().filter(|pair| pair.key == name).count();
         if let Some(name) = Lock::PROPERTIES.into_iter().find(|name| count(name) > 1) {
             return Err(Failure::new(Status::InvalidRequest, format!("{name} must be given once")));
@@ -71,7 +73,8 @@ impl Write for SetKeyPropertiesRequest {
     }
 }
 
-/// A property that is given, and what it becomes.
+/// The change to a property: `None` if the request omits it, `Some(None)` if the request removes
+/// it.
 type Given<'a> = Option<Option<&'a str>>;
 
 trait Changes {

@@ -11,7 +11,7 @@ use crate::object_model::record_commit_time;
 use crate::tables;
 use crate::versions::{self, Versioning};
 
-/// Leaves a time as it is.
+/// The time value with which a request leaves a timestamp unchanged.
 const KEEP: i64 = -1;
 
 impl Write for SetTimesRequest {
@@ -35,7 +35,7 @@ impl Write for SetTimesRequest {
         let (mtime, atime) = (self.mtime.cast_signed(), self.atime.cast_signed());
         if mtime < KEEP || atime < KEEP {
             let message = format!("Invalid mtime {mtime} or atime {atime}");
-            // Flat layouts give no reason.
+            // In flat layouts the error has no message.
             let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
             let message = bucket.layout.is_tree().then_some(message);
             return Err(OmError { status: Status::InvalidRequest, message }.into());

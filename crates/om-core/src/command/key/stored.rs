@@ -1,7 +1,8 @@
-//! The answer about one file, put together from its row without decoding it: what clients ask most.
+//! Builds the response to a file lookup, the most frequent read, from the stored row without
+//! decoding it.
 //!
-//! It is the answer that [`lookup::find`](super::lookup::find) would lead to; whatever is not the plain
-//! case (folders, markers, parts, old versions, an order of datanodes) is left to that.
+//! The response equals that of [`lookup::find`](super::lookup::find), which handles all other
+//! cases: directories, markers, parts, old versions and sorted datanodes.
 
 use std::collections::BTreeSet;
 
@@ -24,30 +25,31 @@ use crate::namespace::Namespace;
 /// Where the key goes in a reply: the field of `OMResponse`, and the field in that.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplyField {
-    /// In `OMResponse`.
+    /// The field of the response in `OMResponse`.
     pub response: u32,
-    /// In the response.
+    /// The field of the key in that response.
     pub key: u32,
 }
 
-/// An answer about one file, without pipelines.
+/// The response to a file lookup, before pipelines are added.
 #[derive(Debug)]
 pub(crate) struct StoredKey {
     reply_field: ReplyField,
-    /// The reply without the response, encoded.
+    /// The encoded `OMResponse` without the lookup's response message.
     reply: Vec<u8>,
-    /// The rest of the response, encoded.
+    /// The encoded response message without the key.
     response: Vec<u8>,
     name: String,
     row: Bytes,
-    /// The row does not say that it is a file, though the answer does.
+    /// The response must have `isFile` set, but the row does not.
     needs_is_file: bool,
     containers: BTreeSet<i64>,
 }
 
 impl StoredKey {
-    /// The answer if the arguments ask plainly for what is a file. `response` is all else that the
-    /// response holds; the answer says that it is a file also where the row does not, if `as_file`.
+    /// Returns the response if the request is a plain lookup and the name is a file. `response`
+    /// holds the fields other than the key. With `as_file`, `isFile` is set even if the row lacks
+    /// it.
     ///
     /// # Errors
     /// The store failed.
@@ -68,7 +70,7 @@ impl StoredKey {
         }
         let Some(row) = bucket.file_row(ns, name)? else { return Ok(None) };
         let locate = !args.head_op.unwrap_or(false);
-        // A row that is malformed is reported by whoever decodes it.
+        // A corrupt row falls back to the decoding path, which reports the error.
         let Ok(seen) = Seen::of(&row, locate) else { return Ok(None) };
         if seen.is_sse || seen.versions > 1 && args.latest_version_location() {
             return Ok(None);
@@ -107,14 +109,15 @@ impl Unlocated for StoredKey {
     }
 }
 
-/// What one look over a row tells.
+/// The facts gathered in one pass over an encoded key.
 #[derive(Default)]
 struct Seen {
     is_file: bool,
-    /// The response for an encrypted object may have a property that its row lacks.
+    /// The object has server-side encryption, so its response may need a property that the row
+    /// lacks.
     is_sse: bool,
     versions: usize,
-    /// Of all blocks, if they are wanted.
+    /// The containers of all blocks; collected only if pipelines are needed.
     containers: BTreeSet<i64>,
 }
 

@@ -98,7 +98,7 @@ pub(crate) fn read(
     let name = bucket.new_key_name(&args.key_name)?;
     let tags = match bucket.walk(ns, &name, false)?.leaf {
         Leaf::File(key) => key.tags,
-        // A folder of a tree has no place for any.
+        // The row of an FSO directory has no field for tags.
         Leaf::Folder(_) if bucket.layout.is_tree() => Vec::new(),
         Leaf::Free | Leaf::Folder(_) | Leaf::BelowFile(_) => {
             return Err(super::not_found(&name));

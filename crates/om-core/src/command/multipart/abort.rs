@@ -1,4 +1,4 @@
-//! `AbortMultiPartUpload`.
+//! `AbortMultiPartUpload`: removes an upload and discards its parts.
 
 use om_proto::{MultipartUploadAbortRequest, Status};
 

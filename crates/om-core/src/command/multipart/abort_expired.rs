@@ -1,4 +1,4 @@
-//! `AbortExpiredMultiPartUploads`: uploads that were begun long ago and never completed.
+//! `AbortExpiredMultiPartUploads`: aborts uploads that were not completed in time.
 
 use om_proto::{MultipartUploadsExpiredAbortRequest, MultipartUploadsExpiredAbortResponse};
 
@@ -20,7 +20,8 @@ impl Write for MultipartUploadsExpiredAbortRequest {
         for group in self.expired_multipart_uploads_per_bucket {
             let mut bucket = match tx.ns.bucket(&group.volume_name, &group.bucket_name) {
                 Ok(bucket) => bucket,
-                // Deleted since the plan was made: nothing is left to abort.
+                // The bucket was deleted after the leader selected the uploads, so nothing is left
+                // to abort.
                 Err(Failure::Rejected(_)) => continue,
                 Err(failure) => return Err(failure),
             };

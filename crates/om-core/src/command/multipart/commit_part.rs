@@ -50,7 +50,8 @@ impl Write for MultipartCommitUploadPartRequest {
         }
         let row = super::row_of(&bucket, &name, &upload_id);
         let Some(upload) = tx.ns.get(&tables::MULTIPART_INFO, &row)? else {
-            // The upload was aborted or completed meanwhile: its blocks would stay for ever.
+            // The upload was aborted or completed meanwhile. Discard the part, or its blocks would
+            // leak.
             tx.ns.remove(bucket.layout.open_keys(), open_row);
             let when = (part.modification_time, tx.at);
             implicit_directories::prune(tx.ns, &mut bucket, &name, Scope::CreatedByS3, when)?;
@@ -90,7 +91,7 @@ impl Write for MultipartCommitUploadPartRequest {
     }
 }
 
-/// `/<volume>/<bucket>/<key>-<upload id>-<number>`.
+/// The name of a part: `/<volume>/<bucket>/<key>-<upload id>-<number>`.
 fn part_name(row: &[u8], upload_id: &str, number: u32) -> String {
     format!("{}-{upload_id}-{number}", String::from_utf8_lossy(row))
 }

@@ -23,7 +23,7 @@ use crate::quota::{self, Amount};
 use crate::tables;
 use crate::versions::Versioning;
 
-/// Smallest part but the last, in bytes (`OzoneConsts.OM_MULTIPART_MIN_SIZE`).
+/// The minimum size in bytes of every part except the last (`OzoneConsts.OM_MULTIPART_MIN_SIZE`).
 const PART_BYTES_MIN: u64 = 5 << 20;
 
 impl Write for MultipartUploadCompleteRequest {
@@ -108,8 +108,8 @@ impl Write for MultipartUploadCompleteRequest {
     }
 }
 
-/// What the upload does to the key that has its name. Sets the owner: who initiated the upload, except where a new key
-/// gets the one that Ozone's API names at the completion.
+/// Determines how the upload overwrites an existing key, and sets the owner. The owner is the
+/// upload's initiator, except where Ozone's API names one for a new key at completion.
 fn replacing(
     existing: Option<&KeyInfo>,
     open: &KeyInfo,
@@ -121,7 +121,8 @@ fn replacing(
     if tx.ns.has_object_model() && is_of_initiator && !open.owner_name().is_empty() {
         args.owner_name.clone_from(&open.owner_name);
     }
-    // Its condition is checked, and makes no rewrite of it.
+    // The precondition has been checked. It is cleared so that the completion does not count as a
+    // rewrite.
     args.expected_data_generation = None;
     existing.map(|existing| Operation::replacing(existing, args, bucket, tx))
 }
@@ -162,7 +163,8 @@ fn walk(
     }
 }
 
-/// Folders that have vanished since the upload began, and are made again.
+/// The number of FSO parent directories that were deleted since the upload began and must be
+/// recreated.
 fn made_on_the_way(bucket: &Bucket, walk: &Walk) -> usize {
     if bucket.layout.is_tree() { walk.missing.len() } else { 0 }
 }
@@ -182,7 +184,8 @@ fn put_folders(
     Ok(())
 }
 
-/// A bucket with `isVersionEnabled` does not reclaim what is replaced: its blocks stay listed until the key is deleted.
+/// Adds an empty block list in a bucket with `isVersionEnabled`, where overwritten blocks stay
+/// listed until the key is deleted.
 fn with_new_list(mut key: KeyInfo, bucket: &Bucket) -> KeyInfo {
     if bucket.info.is_version_enabled && bucket.versioning == Versioning::Off {
         let version = key.key_location_list.last().map_or(0, |last| last.version() + 1);
@@ -192,7 +195,7 @@ fn with_new_list(mut key: KeyInfo, bucket: &Bucket) -> KeyInfo {
     key
 }
 
-/// The key: new, or an existing one with other data.
+/// Builds the completed key, either as a new key or as the existing one with the upload's data.
 fn completed(
     existing: Option<KeyInfo>,
     open: KeyInfo,
@@ -264,8 +267,9 @@ fn discard_unnamed(
     Ok(())
 }
 
-/// What S3 clients work out for themselves: the MD5 of the MD5s of the named parts, as bytes, and how many
-/// these are. A part whose ETag is no MD5 counts with the text of it, or of its name.
+/// The multipart ETag as S3 clients compute it: the MD5 of the binary MD5s of the named parts,
+/// followed by the part count. A part whose ETag is not an MD5 contributes the text of its ETag, or
+/// of its name.
 fn hash(named: &[Part], known: &[PartKeyInfo]) -> String {
     let mut digest = Md5::new();
     for part in named {
@@ -294,7 +298,7 @@ fn md5_of(etag: &str) -> Option<[u8; 16]> {
     Some(md5)
 }
 
-/// Words refusals as the genuine OM does.
+/// Builds the errors of a completion, with Java Ozone's messages.
 struct ErrorBuilder<'a> {
     args: &'a KeyArgs,
 }
@@ -311,7 +315,8 @@ impl ErrorBuilder<'_> {
         )
     }
 
-    /// Checks the list of parts; the size of the key and its blocks.
+    /// Validates the requested parts against the uploaded ones. Returns the size and blocks of the
+    /// key.
     fn check_parts(
         &self,
         wanted: &[Part],

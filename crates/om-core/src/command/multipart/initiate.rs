@@ -1,4 +1,4 @@
-//! `InitiateMultiPartUpload`.
+//! `InitiateMultiPartUpload`: creates an upload and its open key.
 
 use om_proto::{
     KeyArgs, KeyInfo, MultipartInfoInitiateRequest, MultipartInfoInitiateResponse,
@@ -36,7 +36,7 @@ impl Write for MultipartInfoInitiateRequest {
         let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let walk = walk(tx, &mut bucket, &args)?;
         let replication = replication::of_key(&args, &bucket.info, tx.ns.agreed)?;
-        // In flat layouts the folders come with the finished key or never.
+        // Only FSO buckets create the missing parent directories at this point.
         if bucket.layout.is_tree() && !walk.missing.is_empty() {
             let more = Amount { names: walk.missing.len() as i64, ..Amount::default() };
             quota::check(tx.ns, &bucket.info, more, Amount::default())?;
@@ -127,7 +127,8 @@ fn walk(
     }
 }
 
-/// `<UUID version 7>-<unique id>` (`OMMultipartUploadUtils.getMultipartUploadId`).
+/// Generates an upload id, `<UUID version 7>-<unique id>`
+/// (`OMMultipartUploadUtils.getMultipartUploadId`).
 fn upload_id(caller: &Caller<'_>) -> String {
     let random = (caller.random)();
     let mut tail = [0; 10];

@@ -38,9 +38,9 @@ pub(crate) fn read(
         bytes += part.part_name.len() + super::etag(&part.part_key_info).map_or(0, str::len);
         bytes <= PAGE_BYTES_MAX
     });
-    // One at least, or nobody would get on.
+    // The byte limit always admits one part, so that the client makes progress.
     let page = &later[..later.len().min(max).min(fitting.count().max(1))];
-    // Asked for none, the genuine server looks at no part, and so not at the marker.
+    // If `maxParts` is 0, Java Ozone ignores the marker and reports truncation if any part exists.
     let unseen = if max == 0 { &upload.part_key_info_list[..] } else { &[] };
     let is_truncated = page.len() < later.len() || !unseen.is_empty();
     let returns_all = request.tell_all == Some(true);
@@ -57,7 +57,7 @@ pub(crate) fn read(
         response.upload_properties = open.metadata;
         response.owner = open.owner_name;
     }
-    // Parts are stored as the upload said, unless it says nothing any more.
+    // Report the replication config of the last listed part, or the upload's if the page is empty.
     (response.r#type, response.factor, response.ec_replication_config) = match page.last() {
         Some(part) => {
             let part = &part.part_key_info;

@@ -1,7 +1,8 @@
 //! `ListMultipartUploads`: uploads in progress, by key name and then by upload id.
 //!
-//! Their rows are `NAME/ID`, which sort differently: the rows of `a` follow those of `a-b` and lie among those of
-//! `a/b`. So a page keeps the least uploads that it has seen, and scans on until no row can hold a lesser one.
+//! Their rows are `NAME/ID`, which sort differently: the rows of `a` follow those of `a-b` and lie
+//! among those of `a/b`. So a page keeps the uploads that sort first so far, and the scan continues
+//! until no later row can sort before them.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -95,13 +96,13 @@ fn upload(
     })
 }
 
-/// The least uploads behind the markers of a request, of those seen so far.
+/// The first uploads after the request's markers, in listing order, among the rows scanned so far.
 struct Page<'a> {
     request: &'a ListMultipartUploadsRequest,
-    /// By name and id.
+    /// The uploads, keyed by key name and upload id.
     uploads: BTreeMap<(String, String), MultipartUploadInfo>,
     bytes: usize,
-    /// The least upload that did not fit.
+    /// The first upload, in listing order, that did not fit into the page.
     next: Option<(String, String)>,
     /// The row at which the scan can stop, without volume and bucket.
     end: Option<String>,
@@ -133,7 +134,8 @@ impl<'a> Page<'a> {
         }
     }
 
-    /// Clients that do not paginate expect all uploads.
+    /// Whether the page exceeds its row or byte limit. Clients that do not paginate get all
+    /// uploads.
     fn is_overfull(&self) -> bool {
         let count_max = usize::try_from(self.request.max_uploads()).unwrap_or(0);
         let count = self.uploads.len();
@@ -141,15 +143,15 @@ impl<'a> Page<'a> {
             && (count > count_max || count > 1 && self.bytes > PAGE_BYTES_MAX)
     }
 
-    /// The row before which all uploads up to those of `name` lie. Later rows than its own belong to a lesser name
-    /// only if `name` continues that one with a character up to `/`.
+    /// The row before which all uploads of `name` and of smaller names lie. A smaller name has rows
+    /// after those of `name` only if `name` extends it with a character up to `/`.
     fn end_of_scan(&self, name: &str) -> String {
         let stems = name.match_indices(|c| c <= '/').map(|(end, _)| &name[..end]);
         let mut listed = stems.filter(|stem| {
             key_name(stem).starts_with(&self.request.prefix)
                 && key_name(stem) >= self.request.key_marker()
         });
-        // `0` follows `/`.
+        // `0` is the byte after `/`, so this bound follows all rows of the name.
         format!("{}0", listed.next().unwrap_or(name))
     }
 }

@@ -1,4 +1,5 @@
-//! Delegation tokens: what the leader has made or judged is written down here.
+//! Applies the log entries that issue, renew and cancel delegation tokens. The leader has already
+//! created or validated the token.
 //!
 //! A row of `dTokenTable` is a token's identifier and the time by which it has to be renewed, in milliseconds, 8 bytes.
 
@@ -19,7 +20,7 @@ fn put(tx: &mut Transaction<'_, '_>, identifier: Bytes, renew_by: Option<u64>) {
     tx.ns.put_bytes(tables::DELEGATION_TOKEN_SLOT, identifier, row);
 }
 
-/// Whether a request is about them.
+/// Whether a request gets, renews or cancels a delegation token.
 pub fn is_about(request: &OmRequest) -> bool {
     matches!(
         Type::try_from(request.cmd_type),
@@ -27,7 +28,7 @@ pub fn is_about(request: &OmRequest) -> bool {
     )
 }
 
-/// Carries out a logged request; `None` if it is about something else.
+/// Applies a delegation token request; returns `None` for any other request type.
 pub(crate) fn apply(
     request: &mut OmRequest,
     tx: &mut Transaction<'_, '_>,
@@ -52,7 +53,7 @@ fn get(request: &mut OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(), Fail
     let update = request.update_get_delegation_token_request.take();
     let response =
         update.as_ref().and_then(|update| update.get_delegation_token_response.response.clone());
-    // Without security there is none.
+    // Without security the entry has no token.
     let Some(token) = response.as_ref().and_then(|response| response.token.clone()) else {
         tx.reply.get_delegation_token_response = Some(Box::default());
         return Ok(());

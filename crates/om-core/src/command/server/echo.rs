@@ -1,4 +1,5 @@
-//! `EchoRPC`: measures the way; through the log unless read-only.
+//! `EchoRPC`: a no-op request for measuring RPC performance. It goes through the Raft log unless it
+//! is read-only.
 
 use om_proto::{EchoRpcRequest, EchoRpcResponse, OmResponse, Status};
 

@@ -1,5 +1,6 @@
-//! `FinalizeUpgrade`: the database takes the layout version of this program
-//! (`OMFinalizeUpgradeRequest`). The shell does so with its directory, and says how far that is.
+//! `FinalizeUpgrade`: sets the database's layout version to this release's
+//! (`OMFinalizeUpgradeRequest`). The server then updates its metadata directory and reports the
+//! progress.
 
 use hdds_proto::hdds::{UpgradeFinalizationStatus, upgrade_finalization_status};
 use om_proto::{FinalizeUpgradeRequest, FinalizeUpgradeResponse};

@@ -1,8 +1,8 @@
-//! `Prepare` and `CancelPrepare`: an Ozone Manager before and after a change of version
-//! (`OMPrepareRequest`, `OMCancelPrepareRequest`).
+//! `Prepare` and `CancelPrepare`: quiesce an OM before an upgrade or downgrade, and resume writes
+//! afterwards (`OMPrepareRequest`, `OMCancelPrepareRequest`).
 //!
-//! Here is what the log carries: who may ask, and the row that says where the log was prepared. The
-//! shell flushes, writes its marker file and closes its gate for writes.
+//! This module authorizes the requests and records the log index of the preparation. The server
+//! flushes, writes its marker file and blocks writes.
 
 use bytes::Bytes;
 use om_proto::{
@@ -16,7 +16,7 @@ use crate::error::{Failure, OmError};
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// The row of a log prepared at `index` (`OMPrepareResponse`): it never has the term.
+/// The value that records a preparation at `index` (`OMPrepareResponse`). Its term is always 0.
 fn row(index: u64) -> Bytes {
     Applied { term: 0, index }.to_row().into()
 }
@@ -26,7 +26,7 @@ pub fn passes_when_prepared(kind: Type) -> bool {
     matches!(kind, Type::Prepare | Type::CancelPrepare)
 }
 
-/// The refusal of all other writes.
+/// The error that a prepared OM returns for a write.
 pub fn error_when_prepared(kind: Type) -> OmError {
     let name = kind.as_str_name();
     let message = format!("Cannot apply write request {name} when OM is in prepare mode.");
@@ -62,7 +62,8 @@ impl Write for CancelPrepareRequest {
         Ok(None)
     }
 
-    /// Java leaves the row to the next start, which removes it where the marker file is gone.
+    /// Removes the prepare row. Java Ozone removes it only at the next start, if the marker file is
+    /// gone.
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         tx.effect = Some(Effect::CancelPrepare);
         tx.ns.put_bytes(tables::TRANSACTION_INFO_SLOT, tables::PREPARED_KEY, None);

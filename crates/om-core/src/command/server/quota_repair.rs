@@ -1,8 +1,8 @@
-//! `QuotaRepair`: what buckets say they use becomes what is in them (`QuotaRepairTask`,
-//! `OMQuotaRepairRequest`).
+//! `QuotaRepair`: corrects the recorded usage of buckets to match their contents
+//! (`QuotaRepairTask`, `OMQuotaRepairRequest`).
 //!
-//! The leader counts a frozen copy of the tables ([`plan`]); what goes through the log are
-//! differences, so that what is written meanwhile is not lost.
+//! The leader counts a frozen copy of the tables ([`plan`]) and logs only the differences, so that
+//! concurrent writes stay counted.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -21,7 +21,8 @@ use crate::namespace::Namespace;
 use crate::quota::UNLIMITED;
 use crate::tables::{self, Table};
 
-/// A quota from before there were accounts (`OzoneConsts.OLD_QUOTA_DEFAULT`).
+/// The quota value of volumes and buckets that predate usage tracking
+/// (`OzoneConsts.OLD_QUOTA_DEFAULT`).
 const OLD: i64 = -2;
 
 impl Write for QuotaRepairRequest {
@@ -43,9 +44,9 @@ impl Write for QuotaRepairRequest {
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         for count in self.bucket_count {
             let row = tables::bucket_key(&count.vol_name, &count.bucket_name);
-            // Deleted since it was counted: nothing is left to repair.
+            // A bucket that was deleted since the count needs no repair.
             let Some(mut bucket) = tx.ns.get(&tables::BUCKET, &row)? else { continue };
-            // Java may have left less than nothing: the difference is one of signed numbers.
+            // Java Ozone may have left a negative usage, so the addition is signed.
             let add = |used: Option<u64>, by: i64| Some(used.unwrap_or(0).wrapping_add_signed(by));
             bucket.used_bytes = add(bucket.used_bytes, count.diff_used_bytes);
             bucket.used_namespace = add(bucket.used_namespace, count.diff_used_namespace);
@@ -82,11 +83,12 @@ fn is_old(volume: &VolumeInfo) -> bool {
         || volume.quota_in_namespace.unwrap_or(OLD) == OLD
 }
 
-/// What must be added to the accounts of `buckets` (`/<volume>/<bucket>`; of all where empty). `ns` should
-/// not change meanwhile. As Java counts, and the parts of uploads under way, which Java forgets.
+/// Computes the usage corrections for `buckets` (`/<volume>/<bucket>`; all buckets if empty). `ns`
+/// should not change meanwhile. The count follows Java Ozone's, but also includes the parts of
+/// unfinished uploads.
 ///
 /// # Errors
-/// BUCKET_NOT_FOUND where none of them is there; the store failed.
+/// BUCKET_NOT_FOUND if none of the buckets exists, or the store failed.
 pub fn plan(ns: &Namespace<'_>, buckets: &[String]) -> Result<QuotaRepairRequest, Failure> {
     let mut wanted: Vec<BucketInfo> = all(ns, &tables::BUCKET)?;
     if !buckets.is_empty() {
@@ -139,9 +141,9 @@ pub fn plan(ns: &Namespace<'_>, buckets: &[String]) -> Result<QuotaRepairRequest
 
 #[derive(Default)]
 struct Accounts {
-    /// Beginnings of rows, to positions in `used`.
+    /// Maps the row prefix of each bucket to its position in `used`.
     buckets: BTreeMap<Vec<u8>, usize>,
-    /// Bytes and names.
+    /// The counted bytes and names of each bucket.
     used: Vec<(u64, u64)>,
 }
 
@@ -163,7 +165,7 @@ impl Accounts {
     }
 }
 
-/// `/<volume>/<bucket>/`, by names or ids.
+/// The bucket prefix of a row, `/<volume>/<bucket>/`, which consists of names or ids.
 fn bucket_of(row: &[u8]) -> Option<&[u8]> {
     let mut slashes = row.iter().enumerate().filter(|(_, byte)| **byte == b'/');
     slashes.nth(2).map(|(at, _)| &row[..=at])

@@ -1,6 +1,7 @@
 //! S3 secrets: `GetS3Secret`, `SetS3Secret`, `RevokeS3Secret`.
 //!
-//! The leader draws a new secret; it travels in the log, so that every replica stores the same.
+//! The leader generates a new secret and puts it into the log entry, so that every OM stores the
+//! same one.
 
 use om_proto::{
     GetS3SecretRequest, GetS3SecretResponse, OmResponse, RevokeS3SecretRequest, S3Secret,
@@ -16,7 +17,8 @@ use crate::{tables, tenants};
 /// Shortest secret, in characters (`OzoneConsts.S3_SECRET_KEY_MIN_LENGTH`).
 const SECRET_CHARS_MIN: usize = 8;
 
-/// Everybody sees to his own secret, an administrator to all.
+/// Checks that the caller owns the access id, or is an S3 administrator or an administrator of its
+/// tenant.
 fn check_caller(ns: &Namespace<'_>, caller: &Caller<'_>, access_id: &str) -> Result<(), Failure> {
     if access_id.is_empty() {
         return Err(Failure::new(Status::InvalidRequest, "The access id is empty"));
@@ -47,14 +49,14 @@ fn check_caller(ns: &Namespace<'_>, caller: &Caller<'_>, access_id: &str) -> Res
     ))
 }
 
-/// A secret for an access id: 64 hexadecimal digits.
+/// Generates a random secret of 64 hexadecimal digits for an access id.
 pub(crate) fn draw(caller: &Caller<'_>, access_id: &str) -> UpdateGetS3SecretRequest {
     let digest = Sha256::digest((caller.random)());
     let aws_secret = digest.iter().map(|byte| format!("{byte:02x}")).collect();
     UpdateGetS3SecretRequest { kerberos_id: access_id.to_owned(), aws_secret }
 }
 
-/// Early checks of `GetS3Secret`; whether a new secret is needed.
+/// Authorizes a `GetS3Secret`, and returns whether the leader must generate a secret.
 pub(crate) fn prepare_get(
     request: &mut GetS3SecretRequest,
     ns: &Namespace<'_>,
@@ -64,7 +66,8 @@ pub(crate) fn prepare_get(
     Ok(*request.create_if_not_exist.get_or_insert(true))
 }
 
-/// Gives a secret out once, when it is made; that of a tenant's member whenever it is asked for.
+/// Applies `GetS3Secret`. A secret is returned only once, when it is created, except that a tenant
+/// user's is returned every time.
 pub(crate) fn apply_get(
     request: GetS3SecretRequest,
     drawn: Option<UpdateGetS3SecretRequest>,
@@ -146,7 +149,7 @@ impl Write for RevokeS3SecretRequest {
         if tx.ns.has(&tables::S3_SECRET, &row)? {
             tx.ns.remove(&tables::S3_SECRET, row);
         } else {
-            // The genuine answer: a success with this status and no words.
+            // As in Java Ozone, the response is a success with this status and no message.
             tx.reply.status = Status::S3SecretNotFound.into();
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! `SignForS3`, ours: what a user's secret signs. A gateway holds signatures of clients against it and never sees the secret.
+//! `SignForS3`, an Ozonide extension: derives a signature or signing key from a user's secret. A
+//! gateway verifies client signatures with the result, and never sees the secret.
 
 use om_proto::{
     OmResponse, S3Authentication, S3Secret, SignForS3Request, SignForS3Response, Status,
@@ -26,8 +27,8 @@ fn sign(secret: &S3Secret, request: &SignForS3Request) -> Option<Vec<u8>> {
     Some(SigningKey::derive(secret, day, region, request.service.as_ref()?).into_bytes())
 }
 
-/// Whether a request of a gateway carries the signature of whom it is made for. Such a text has four lines; the third says day,
-/// region and service.
+/// Whether a gateway's request carries a valid SigV4 signature of the user that it acts for. The
+/// string to sign has four lines; the third holds the date, region and service.
 ///
 /// # Errors
 /// The store failed.

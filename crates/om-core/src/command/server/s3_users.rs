@@ -1,4 +1,5 @@
-//! `ListS3Users`, ours: who has a secret for S3, and which policies.
+//! `ListS3Users`, an Ozonide extension: lists the users that have an S3 secret, or the groups, with
+//! their policies.
 
 use std::ops::ControlFlow;
 
@@ -9,7 +10,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// Of a page.
+/// The most users in one page.
 const USERS_MAX: u32 = 1_000;
 
 pub(crate) fn read(

@@ -1,5 +1,5 @@
-//! `SetSnapshotProperty`: what the deleting services of Java Ozone found out about snapshots. They log it
-//! each round; clients have no business with it.
+//! `SetSnapshotProperty`: stores the snapshot sizes and deep-clean flags that Java Ozone's deleting
+//! services log in each run. Clients do not send it.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// Applies all that the request has.
+/// Applies all snapshot property updates in a request.
 pub(crate) fn apply(request: &mut OmRequest, ns: &mut Namespace<'_>) -> Result<(), Failure> {
     let first = request.set_snapshot_property_request.take().map(|body| *body);
     let others = std::mem::take(&mut request.set_snapshot_property_requests);

@@ -1,4 +1,5 @@
-//! `SetUserPolicy`, ours: what a user of S3 or a group may do, beside what buckets say, and who is in which group.
+//! `SetUserPolicy`, an Ozonide extension: sets the policies of an S3 user or group, and the group
+//! memberships of a user.
 
 use hdds_proto::hdds::KeyValue;
 use om_proto::{SetUserPolicyRequest, Status, UserPolicies};
@@ -8,9 +9,9 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// Of all policies of a user or group: every request that is signed reads them.
+/// The size limit in bytes for all policies of one user or group, which every signed request reads.
 const BYTES_MAX: usize = 32 << 10;
-/// Of a user.
+/// The most groups that one user can be in.
 const GROUPS_MAX: usize = 32;
 const GROUP_CHARS_MAX: usize = 128;
 

@@ -1,4 +1,4 @@
-//! `CreateSnapshot`: one row, which begins an epoch.
+//! `CreateSnapshot`: writes the snapshot's row, which begins a new epoch of the bucket.
 
 use chrono::DateTime;
 use hdds_proto::convert;

@@ -1,4 +1,4 @@
-//! `DeleteSnapshot`: marks it; [`crate::snapshots::purge`] does the rest.
+//! `DeleteSnapshot`: marks a snapshot as deleted. [`crate::snapshots::purge`] reclaims it later.
 
 use om_proto::{DeleteSnapshotRequest, SnapshotStatusProto, Status};
 
@@ -31,7 +31,7 @@ impl Write for DeleteSnapshotRequest {
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let bucket = tx.ns.bucket(self.volume_name(), self.bucket_name())?;
         if tx.ns.has_level(FeatureLevel::SNAPSHOTS) {
-            // A rejection below takes this back.
+            // A rejection below discards the edits that begin the migration.
             migration::begin(tx, &bucket)?;
         }
         let row = bucket.flat_row(self.snapshot_name());

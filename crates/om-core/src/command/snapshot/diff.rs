@@ -1,4 +1,4 @@
-//! Authorizes the requests about diffs and finds their snapshots. The jobs are the server's.
+//! Authorizes snapshot diff requests and resolves their snapshots. The server runs the diff jobs.
 
 use super::{Access, bucket_of};
 use crate::command::Caller;
@@ -28,7 +28,7 @@ pub fn pair(
     })
 }
 
-/// The bucket whose jobs are listed.
+/// Resolves the bucket whose diff jobs are listed, and checks that the caller may list it.
 ///
 /// # Errors
 /// PERMISSION_DENIED, or it does not exist.

@@ -8,7 +8,8 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::snapshots::{self, purge};
 
-/// A snapshot with more changes after it gets the size that the background service has stored.
+/// The most changes scanned to compute a snapshot's exclusive size. Beyond that, the size stored by
+/// the background service is returned.
 const CHANGES_MAX: usize = 20_000;
 
 pub(crate) fn read(

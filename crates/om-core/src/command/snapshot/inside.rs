@@ -25,9 +25,9 @@ use crate::{key, replication};
 /// A read inside of a snapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Inside {
-    /// The snapshot.
+    /// The snapshot to read from.
     pub snapshot: Snapshot,
-    /// The request for its view.
+    /// The request with the `.snapshot/<snapshot>/` prefix removed from its names.
     pub request: OmRequest,
 }
 
@@ -153,14 +153,15 @@ const NAMES: [&[u32]; 8] = {
 };
 
 impl Inside {
-    /// An encoded response of the snapshot's view, with the names that the client knows.
+    /// Adds the snapshot prefix back to the key names in an encoded response.
     pub fn answer(&self, reply: &[u8]) -> Vec<u8> {
         let prefix = format!("{DIRECTORY}/{}/", self.snapshot.info.name());
         let reply = self.with_root(reply).map_or(Cow::Borrowed(reply), Cow::Owned);
         prefixed(&reply, &NAMES, prefix.as_bytes()).unwrap_or_else(|| reply.into_owned())
     }
 
-    /// The status of a bucket's root has no key; that of a snapshot's has one, for its name.
+    /// Adds a key to the status of a snapshot's root, to carry its name. The status of a bucket's
+    /// root has no key.
     fn with_root(&self, reply: &[u8]) -> Option<Vec<u8>> {
         self.request.get_file_status_request.as_ref()?;
         let mut reply = OmResponse::decode(reply).ok()?;

@@ -26,7 +26,7 @@ pub(crate) fn read(
             return ControlFlow::Continue(());
         }
         if listed.snapshot_info.len() >= max {
-            // There are more.
+            // Setting `last_snapshot` signals that another page follows.
             listed.last_snapshot = listed.snapshot_info.last().and_then(|last| last.name.clone());
             return ControlFlow::Break(());
         }

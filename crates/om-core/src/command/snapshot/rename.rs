@@ -1,4 +1,4 @@
-//! `RenameSnapshot`: its row moves; its id and epoch stay.
+//! `RenameSnapshot`: moves the snapshot's row to the new name. Its id and epoch do not change.
 
 use om_proto::{RenameSnapshotRequest, RenameSnapshotResponse, Status};
 
@@ -53,7 +53,7 @@ impl Write for RenameSnapshotRequest {
             ));
         }
         info.name = Some(new.to_owned());
-        // In this order: the catalog has each id once.
+        // The removal must come first, because the catalog holds each snapshot id once.
         tx.ns.remove(&tables::SNAPSHOT, bucket.flat_row(old));
         tx.ns.put(&tables::SNAPSHOT, bucket.flat_row(new), &info);
         tx.reply.rename_snapshot_response =

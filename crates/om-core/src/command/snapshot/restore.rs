@@ -115,16 +115,16 @@ pub(in crate::command) fn apply(
 
 struct Restorer<'a, 'n> {
     ns: &'a mut Namespace<'n>,
-    /// The snapshot.
+    /// The namespace as the snapshot has it.
     view: Namespace<'n>,
     bucket: Bucket,
     when: (u64, At),
-    /// Object ids that this transaction has used.
+    /// The number of object ids that this transaction has used.
     ids: u64,
     done: Restored,
 }
 
-/// What a name is. In a flat bucket, a directory marker is a key like any other.
+/// Looks up a name. In a flat bucket, a directory marker counts as an ordinary key.
 fn leaf(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<Leaf, Failure> {
     Ok(match bucket.walk(ns, name, false)?.leaf {
         Leaf::Folder(marker) if !bucket.layout.is_tree() && name.ends_with('/') => {
@@ -206,7 +206,8 @@ impl Restorer<'_, '_> {
         Ok(true)
     }
 
-    /// A restored object is a new one: the old one may live on under another name.
+    /// Allocates the id of a restored object. It needs a new id, because the original may still
+    /// exist under another name.
     fn next_id(&mut self) -> u64 {
         self.ids += 1;
         self.when.1.object_id(self.ids)
@@ -281,7 +282,8 @@ impl Restorer<'_, '_> {
         key_table::put_key(self.ns, &mut self.bucket, new, self.when).map(drop)
     }
 
-    /// The open key of a file that was deleted while it was written, before its snapshots were migrated, still has its blocks.
+    /// Removes a restored key's blocks from the open key of its former writer. That open key still
+    /// lists them if the file was deleted while open, before the snapshots were migrated.
     fn release_writer(&mut self, key: &KeyInfo) -> Result<(), Failure> {
         let Some(client) = key::hsync_client(key) else { return Ok(()) };
         let (table, row) =

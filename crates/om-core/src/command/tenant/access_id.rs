@@ -13,7 +13,7 @@ use crate::tenants::{self, DELIMITER, Member};
 
 const ASSIGN: &str = "TenantAssignUserAccessId";
 const REVOKE: &str = "TenantRevokeUserAccessId";
-/// Below `OzoneConsts.OZONE_MAXIMUM_ACCESS_ID_LENGTH`.
+/// The longest access id in characters, one less than `OzoneConsts.OZONE_MAXIMUM_ACCESS_ID_LENGTH`.
 const CHARS_MAX: usize = 99;
 
 pub(super) fn prepare_assign(
@@ -90,7 +90,8 @@ pub(super) fn existing(ns: &Namespace<'_>, id: &str) -> Result<Member, Failure> 
     ns.get(&tables::TENANT_ACCESS_ID, id.as_bytes())?.ok_or_else(missing)
 }
 
-/// The tenant is that of the row, whichever the request names.
+/// Authorizes the revocation of an access id. The tenant is taken from the access id's row, not
+/// from the request.
 pub(super) fn prepare_revoke(
     request: &mut OmRequest,
     ns: &Namespace<'_>,

@@ -1,4 +1,5 @@
-//! `TenantAssignAdmin` and `TenantRevokeAdmin`. A delegated administrator may name others.
+//! `TenantAssignAdmin` and `TenantRevokeAdmin`. A delegated tenant administrator may appoint other
+//! administrators.
 
 use om_proto::{OmRequest, Status, Type};
 
@@ -9,11 +10,11 @@ use crate::namespace::Namespace;
 use crate::tables;
 use crate::tenants::{self, Member};
 
-/// What both requests say.
+/// The fields that `TenantAssignAdmin` and `TenantRevokeAdmin` have in common.
 struct Change<'a> {
     access_id: &'a str,
     tenant: &'a mut Option<String>,
-    /// Whether the new administrator is a delegated one; `None` where one goes.
+    /// Whether the new administrator is a delegated one; `None` for a revocation.
     delegated: Option<bool>,
 }
 

@@ -1,4 +1,4 @@
-//! `CreateTenant`, with its volume.
+//! `CreateTenant`: creates a tenant and its volume.
 
 use std::sync::Arc;
 
@@ -46,13 +46,15 @@ pub(super) fn prepare(
         modification_time: Some(caller.now),
         ..VolumeInfo::default()
     };
-    // A Java member stops at an entry that gives a volume a second tenant.
+    // Checked before logging, because a Java Ozone member stops at an entry that gives a volume a
+    // second tenant.
     existing(ns, &volume_info.volume, create.force_creation_when_volume_exists())?;
     request.create_volume_request = Some(Box::new(CreateVolumeRequest { volume_info }));
     Ok(())
 }
 
-/// The volume if it is there, and may be taken.
+/// Returns the volume if it exists. An existing volume is an error unless `force` is set and it has
+/// no tenant.
 fn existing(ns: &Namespace<'_>, name: &str, force: bool) -> Result<Option<VolumeInfo>, Failure> {
     if !ns.has(&tables::VOLUME, &tables::volume_key(name))? {
         return Ok(None);

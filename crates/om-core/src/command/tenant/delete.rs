@@ -1,4 +1,4 @@
-//! `DeleteTenant`: one without access ids. Its volume stays.
+//! `DeleteTenant`: deletes a tenant that has no access ids. Its volume is kept.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::tables;
 
-/// The tenant that can go, and its volume.
+/// Checks that the tenant exists and has no access ids. Returns its id and volume name.
 fn empty<'a>(request: &'a OmRequest, ns: &Namespace<'_>) -> Result<(&'a str, String), Failure> {
     let id = body(request.delete_tenant_request.as_ref(), "DeleteTenant")?.tenant_id();
     let missing = || {

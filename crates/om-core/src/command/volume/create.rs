@@ -1,4 +1,4 @@
-//! `CreateVolume`.
+//! `CreateVolume`: creates a volume and adds it to its owner's volume list.
 
 use om_proto::{CreateVolumeRequest, CreateVolumeResponse, Status};
 

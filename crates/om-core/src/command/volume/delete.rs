@@ -1,4 +1,4 @@
-//! `DeleteVolume`: an empty one.
+//! `DeleteVolume`: deletes a volume that has no buckets and no tenant.
 
 use om_proto::{DeleteVolumeRequest, DeleteVolumeResponse, Status};
 

@@ -1,4 +1,4 @@
-//! `InfoVolume`.
+//! `InfoVolume`: returns the properties of a volume.
 
 use std::sync::Arc;
 

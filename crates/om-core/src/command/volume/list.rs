@@ -1,5 +1,5 @@
-//! `ListVolume`: of the cluster by name, of a user in the order of his list; where rights are enforced,
-//! a user's are those that he may list.
+//! `ListVolume`: lists all volumes by name, or a user's volumes in stored order. If ACLs are
+//! enforced, a user's volumes are those that the user may list.
 
 use std::ops::ControlFlow;
 
@@ -33,7 +33,7 @@ pub(crate) fn read(
         if user != caller.user {
             rights::check_list_all(ns, caller)?;
         }
-        // A page of all volumes, of which he gets to see what his rights show him.
+        // Read a page of all volumes, and keep those that the user may list.
         let whose = Caller {
             user,
             principal: if user == caller.user { caller.principal } else { user },
@@ -49,7 +49,8 @@ pub(crate) fn read(
     Ok(Read::Reply)
 }
 
-/// A start that does not exist yields nothing (`OmMetadataManagerImpl.listAllVolumes`).
+/// Lists a page of all volumes. The page is empty if the start volume does not exist
+/// (`OmMetadataManagerImpl.listAllVolumes`).
 fn of_cluster(
     ns: &Namespace<'_>,
     prefix: &str,

@@ -1,4 +1,4 @@
-//! `SetVolumeProperty`: another owner, or other quotas.
+//! `SetVolumeProperty`: changes the owner or the quotas of a volume.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

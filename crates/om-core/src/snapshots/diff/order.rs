@@ -12,10 +12,11 @@ use std::collections::{BTreeSet, BinaryHeap, HashMap};
 
 use super::{Entry, Kind};
 
-/// What the temporary names begin with, at the root of the bucket.
+/// The prefix of the temporary names, which are at the root of the bucket.
 const TEMPORARY: &str = ".snapshot-diff-";
 
-/// The two halves of an entry. A modification counts as the first.
+/// The two halves of a diff entry: freeing its old path, and occupying its new one. A modification
+/// counts as the first.
 #[derive(Clone, Copy)]
 enum Half {
     Take = 0,
@@ -23,9 +24,9 @@ enum Half {
 }
 
 struct Graph {
-    /// For each half of each entry: how many halves must come before it…
+    /// For each half of each entry, the number of unfinished halves that must precede it.
     waiting: Vec<[u32; 2]>,
-    /// …and those that wait for it.
+    /// For each half of each entry, the halves that wait for it.
     followers: Vec<[Vec<(usize, Half)>; 2]>,
 }
 
@@ -43,7 +44,8 @@ impl Graph {
         let takes: HashMap<&str, usize> = takers.map(|(at, it)| (it.path.as_str(), at)).collect();
         let puts: HashMap<&str, usize> =
             positions().filter_map(|(at, it)| Some((put_path(it)?, at))).collect();
-        // The nearest one is enough: it waits for those above it in turn.
+        // A dependency on the nearest ancestor is enough, since that one is ordered against its own
+        // ancestors.
         let above = |of: &HashMap<&str, usize>, path: &str| {
             let slashes = path.rmatch_indices('/').filter(|_| is_tree);
             slashes.into_iter().find_map(|(slash, _)| of.get(&path[..slash]).copied())
@@ -79,7 +81,7 @@ impl Graph {
         self.waiting[then.0][then.1 as usize] += 1;
     }
 
-    /// A half is done. Returns the entries of which a half has become ready.
+    /// Marks one half of an entry as done. Returns the entries of which a half has become ready.
     fn finish(&mut self, at: usize, half: Half) -> Vec<usize> {
         let mut followers = std::mem::take(&mut self.followers[at][half as usize]);
         followers.retain(|(next, half)| {
@@ -90,7 +92,7 @@ impl Graph {
     }
 }
 
-/// The entries of [`super::Pair::compare`] in an order in which each finds its source and a free target.
+/// Sorts the entries of [`super::Pair::compare`] so that each finds its source and a free target.
 pub fn replayable(entries: &[Entry], is_tree: bool) -> Vec<Entry> {
     let mut graph = Graph::new(entries, is_tree);
     let mut ordered = Vec::with_capacity(entries.len());
