@@ -15,15 +15,16 @@ const UNUSED_BLOCK: &str = "unused-block";
 pub struct OpenKeyId {
     pub volume: String,
     pub bucket: String,
-    /// The full name.
+    /// The full name of the key.
     pub key: String,
-    /// Object id of its directory in a FILE_SYSTEM_OPTIMIZED bucket, which may have been renamed or deleted since.
+    /// The object id of the key's parent in a FILE_SYSTEM_OPTIMIZED bucket. That directory may have
+    /// been renamed or deleted since.
     pub parent_id: u64,
     pub client_id: u64,
 }
 
 impl OpenKeyId {
-    /// The open key that `CreateKey` or `CreateFile` returned.
+    /// Identifies the open key that `CreateKey` or `CreateFile` returned.
     pub fn new(open: &crate::KeyInfo, client_id: u64) -> Self {
         Self {
             volume: open.volume_name.clone(),
@@ -39,14 +40,15 @@ impl OpenKeyId {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Abort {
-    /// A key or a part that it opened.
+    /// An open key or part that the client opened.
     Key(OpenKeyId),
-    /// Local ids of blocks that were reserved for its small keys, and to which it wrote nothing.
+    /// The local ids of blocks that were reserved for the client's small keys, and to which it
+    /// wrote nothing.
     UnusedBlocks { volume: String, bucket: String, local_ids: Vec<i64> },
 }
 
 impl Abort {
-    /// The request that says so.
+    /// Encodes the abort as a `DeleteOpenKeys` request.
     pub fn into_request(self) -> OmRequest {
         let entry = |name, id| OpenKey { name, client_id: Some(id) };
         let (volume_name, bucket_name, keys) = match self {
@@ -90,7 +92,7 @@ impl Abort {
         (!local_ids.is_empty()).then_some(Self::UnusedBlocks { volume, bucket, local_ids })
     }
 
-    /// The volume that it names.
+    /// The volume of the aborted key or blocks.
     pub fn volume(&self) -> &str {
         match self {
             Self::Key(OpenKeyId { volume, .. }) | Self::UnusedBlocks { volume, .. } => volume,

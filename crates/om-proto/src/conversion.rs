@@ -12,43 +12,45 @@ pub const PROPERTY: &str = "Conversion-Job";
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Count {
-    /// Keys and noncurrent versions.
+    /// The number of keys and noncurrent versions.
     pub keys: u64,
-    /// Without replicas or parity.
+    /// The size of the keys in bytes, without replicas or parity.
     pub bytes: u64,
 }
 
 impl Count {
-    /// So many keys with so many bytes in all.
+    /// A count of `keys` keys with a total size of `bytes`.
     pub fn new(keys: u64, bytes: u64) -> Self {
         Self { keys, bytes }
     }
 
-    /// The sum of both.
+    /// Adds two counts, saturating on overflow.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self::new(self.keys.saturating_add(other.keys), self.bytes.saturating_add(other.bytes))
     }
 }
 
-/// What is to be converted, and how far that is. An unknown field makes it unreadable: it could be a condition.
+/// A conversion job and its progress. An unknown field fails parsing, because it could restrict
+/// which keys are converted.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Job {
-    /// The target, such as `EC/rs-3-2-1024k`.
+    /// The target replication config, such as `EC/rs-3-2-1024k`.
     pub replication: String,
-    /// What the names of the keys begin with.
+    /// Only keys whose names have this prefix are converted.
     pub prefix: String,
-    /// Bytes per second; 0 leaves the limit to the Ozone Manager.
+    /// The bandwidth limit in bytes per second; 0 leaves the limit to the Ozone Manager.
     pub bandwidth: u64,
-    /// In milliseconds since 1970, and unique in its bucket. 0 if the Ozone Manager does not know conversions.
+    /// The start time in milliseconds since 1970, unique within the bucket. It is 0 if the Ozone
+    /// Manager does not support conversions.
     pub started: u64,
-    /// In milliseconds since 1970.
+    /// The finish time in milliseconds since 1970; `None` while the job runs.
     pub finished: Option<u64>,
-    /// What has got the new replication config.
+    /// The keys that have been converted so far.
     pub converted: Count,
-    /// That and what remains; `None` until the keys are counted.
+    /// The converted and remaining keys together; `None` until the keys are counted.
     pub total: Option<Count>,
     /// Why the job waits, or why a finished one has left keys out.
     pub error: Option<String>,
@@ -60,17 +62,17 @@ impl Job {
         Self { replication: replication.to_string(), prefix, bandwidth, ..Self::default() }
     }
 
-    /// From the value of [`PROPERTY`].
+    /// Parses the JSON value of [`PROPERTY`].
     pub fn parse(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok()
     }
 
-    /// The value of [`PROPERTY`].
+    /// Serializes the job as the JSON value of [`PROPERTY`].
     pub fn to_text(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// [`Self::replication`], if that names a replication config.
+    /// Parses [`Self::replication`]; `None` if it is not a valid replication config.
     pub fn target(&self) -> Option<ReplicationConfig> {
         let (kind, text) = self.replication.split_once('/')?;
         ReplicationConfig::parse(kind, text).ok()

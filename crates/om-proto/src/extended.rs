@@ -11,9 +11,10 @@ use crate::snapshot::Restore;
 use crate::usage::{CapacityQuery, ContainerQuery, UsageQuery};
 use crate::{OmRequest, Type};
 
-/// The method of `OzoneManagerProtocol`.
+/// The RPC method of `OzoneManagerProtocol` that carries extended requests.
 pub const METHOD: &str = "submitExtended";
-/// See the [module](self).
+/// The request type that an extended request has within the client, the OM and the log; see the
+/// [module](self).
 pub const CARRIER: Type = Type::SetKeyProperties;
 
 /// A request in the envelope. Its field numbers follow the others that log entries have in `agreed`.
@@ -59,7 +60,7 @@ pub struct Append {
     /// In log entries only: the client id of the open key.
     #[prost(uint64, tag = "4")]
     pub client_id: u64,
-    /// In log entries only: the time of the leader.
+    /// In log entries only: the leader's time, in milliseconds since 1970.
     #[prost(uint64, tag = "5")]
     pub now: u64,
 }
@@ -79,20 +80,20 @@ pub struct Move {
     /// Atomically replaces a file with a file, or an empty directory with a directory.
     #[prost(bool, tag = "5")]
     pub overwrites: bool,
-    /// In log entries only: the time of the leader.
+    /// In log entries only: the leader's time, in milliseconds since 1970.
     #[prost(uint64, tag = "6")]
     pub now: u64,
 }
 
 impl Append {
-    /// A client's request.
+    /// An append request as a client sends it, without the fields that the leader sets.
     pub fn new(volume: &str, bucket: &str, key: &str) -> Self {
         Self { volume: volume.into(), bucket: bucket.into(), key: key.into(), ..Self::default() }
     }
 }
 
 impl Move {
-    /// A client's request.
+    /// A move request as a client sends it, without the leader's time.
     pub fn new(volume: &str, bucket: &str, (from, to): (&str, &str), overwrites: bool) -> Self {
         let (volume, bucket, from, to) = (volume.into(), bucket.into(), from.into(), to.into());
         Self { volume, bucket, from, to, overwrites, now: 0 }
@@ -100,30 +101,30 @@ impl Move {
 }
 
 impl Extended {
-    /// For the field `agreed`.
+    /// Encodes the request for the field `agreed` of an `OMRequest`.
     pub fn encoded(self) -> Bytes {
         Envelope { request: Some(self) }.encode_to_vec().into()
     }
 
-    /// The request that carries it.
+    /// Wraps the request in an `OMRequest` of the type [`CARRIER`].
     pub fn into_request(self) -> OmRequest {
         let (cmd_type, agreed) = (CARRIER.into(), Some(self.encoded()));
         OmRequest { cmd_type, agreed, ..OmRequest::default() }
     }
 
-    /// `None` for any other request.
+    /// Extracts the extended request from an `OMRequest`; `None` if it carries none.
     pub fn from_request(request: &OmRequest) -> Option<Self> {
         let has_no_body =
             request.cmd_type == i32::from(CARRIER) && request.set_key_properties_request.is_none();
         Envelope::decode(request.agreed.as_deref().filter(|_| has_no_body)?).ok()?.request
     }
 
-    /// Whether it is served without the log.
+    /// Whether the request is a read, which is served without the Raft log.
     pub fn is_read(&self) -> bool {
         matches!(self, Self::Usage(_) | Self::ContainerKeys(_) | Self::Capacity(_))
     }
 
-    /// The volume and the bucket that it is about; empty where it names none.
+    /// The volume and bucket that the request names; empty if it names none.
     pub fn bucket(&self) -> (&str, &str) {
         match self {
             Self::Restore(Restore { volume, bucket, .. })
@@ -137,7 +138,7 @@ impl Extended {
         }
     }
 
-    /// Its operation in the audit log.
+    /// The name of the request's operation in the audit log.
     pub fn operation(&self) -> &'static str {
         match self {
             Self::Restore(_) => "RESTORE_SNAPSHOT",
@@ -149,7 +150,7 @@ impl Extended {
         }
     }
 
-    /// Its parameters in the audit log.
+    /// The request's parameters, formatted for the audit log.
     pub fn parameters(&self) -> String {
         let own = match self {
             Self::Restore(Restore { snapshot, names, deletes, .. }) => {

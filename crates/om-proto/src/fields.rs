@@ -1,6 +1,7 @@
 //! Field numbers, for the hot paths that copy or inspect encoded messages without decoding them.
 //!
-//! A test holds each against the descriptors of `proto/`. Messages that decode only some fields are in [`crate::partial`].
+//! A test checks each number against the descriptors of `proto/`. Messages that decode only some
+//! fields are in [`crate::partial`].
 
 macro_rules! fields {
     ($($module:ident $message:literal { $($field:ident = $number:literal),+ $(,)? })*) => {
@@ -11,7 +12,7 @@ macro_rules! fields {
             }
         )*
 
-        /// All of them: message, field, number.
+        /// All listed fields, as message name, field name and number.
         pub const ALL: &[(&str, &str, u32)] = &[$($(($message, stringify!($field), $number),)+)*];
     };
 }

@@ -5,7 +5,7 @@
 
 use prost::{Enumeration, Message};
 
-/// The method of `OMAdminProtocol`.
+/// The RPC method of `OMAdminProtocol` that serves block reference scans.
 pub const METHOD: &str = "scanBlockReferences";
 
 /// Starts a scan, or fetches its next page.
@@ -22,13 +22,13 @@ pub struct ScanRequest {
     pub scope: Option<Scope>,
 }
 
-/// A part of the namespace. An empty field stands for everything below the one before it.
+/// The part of the namespace to scan. An empty field selects everything in the enclosing level.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Scope {
-    /// The volume.
+    /// The volume to scan; empty for all volumes.
     #[prost(string, tag = "1")]
     pub volume: String,
-    /// The bucket, which may be a link.
+    /// The bucket to scan, which may be a link; empty for all buckets.
     #[prost(string, tag = "2")]
     pub bucket: String,
     /// A key or directory; a prefix if there is neither of this name.
@@ -39,19 +39,19 @@ pub struct Scope {
 /// One page of a scan; it may be empty.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ScanResponse {
-    /// How the scan goes on.
+    /// Whether the scan continues, has finished or has failed.
     #[prost(enumeration = "ScanState", tag = "1")]
     pub state: i32,
-    /// Why it failed.
+    /// The error message if the scan failed.
     #[prost(string, tag = "2")]
     pub message: String,
     /// The id of the scan.
     #[prost(uint64, tag = "3")]
     pub scan: u64,
-    /// Only in the first page.
+    /// The scanned OM service; set only in the first page.
     #[prost(message, optional, tag = "4")]
     pub service: Option<ServiceInfo>,
-    /// What refers to blocks.
+    /// The keys and other objects that refer to blocks.
     #[prost(message, repeated, tag = "5")]
     pub referrers: Vec<Referrer>,
     /// Rows or snapshots that could not be read: their references are unknown.
@@ -59,10 +59,10 @@ pub struct ScanResponse {
     pub problems: Vec<String>,
 }
 
-/// How a scan goes on.
+/// The state of a scan after a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
 pub enum ScanState {
-    /// It failed. This is also what an unknown state counts as.
+    /// The scan failed. An unknown state is also read as this one.
     Failed = 0,
     /// There are further pages.
     Running = 1,
@@ -77,19 +77,20 @@ pub enum ScanState {
 /// The OM service that is scanned.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ServiceInfo {
-    /// Its service id, which SCM records as the owner of its containers.
+    /// The OM service id, which SCM records as the owner of the service's containers.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// The cluster that it belongs to.
+    /// The id of the cluster that the service belongs to.
     #[prost(string, tag = "2")]
     pub cluster_id: String,
     /// `ozone.om.open.key.expire.threshold`, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub open_key_expiry_ms: u64,
-    /// The number of its epoch.
+    /// The number of the service's current epoch.
     #[prost(uint64, tag = "4")]
     pub epoch: u64,
-    /// It was restored or recovered, and may not be the history that the blocks belong to.
+    /// The service was restored or recovered and is on hold: its namespace may not match the blocks
+    /// on the datanodes.
     #[prost(bool, tag = "5")]
     pub is_on_hold: bool,
 }
@@ -97,7 +98,7 @@ pub struct ServiceInfo {
 /// A key, or something else that refers to blocks.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Referrer {
-    /// What it is.
+    /// The kind of object that refers to the blocks.
     #[prost(enumeration = "ReferrerKind", tag = "1")]
     pub kind: i32,
     /// `/volume/bucket/key`; empty unless [`ReferrerKind::is_readable`].
@@ -106,10 +107,10 @@ pub struct Referrer {
     /// The id of a version; for a part, upload id and part number.
     #[prost(string, tag = "3")]
     pub detail: String,
-    /// Its blocks.
+    /// The blocks that the referrer refers to.
     #[prost(message, repeated, tag = "4")]
     pub blocks: Vec<BlockReference>,
-    /// Their replication config as `TYPE/CONFIG`; empty if it is not known.
+    /// The replication config of the blocks as `TYPE/CONFIG`; empty if it is not known.
     #[prost(string, tag = "5")]
     pub replication: String,
 }
@@ -142,16 +143,17 @@ impl ReferrerKind {
 /// A block, and what a reader needs of it.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct BlockReference {
-    /// Its container.
+    /// The id of the block's container.
     #[prost(int64, tag = "1")]
     pub container: i64,
-    /// Its local id.
+    /// The block's local id within its container.
     #[prost(int64, tag = "2")]
     pub local_id: i64,
-    /// Bytes that it must have; for erasure coding, the data of the whole block group.
+    /// The minimum length of the block in bytes; for erasure coding, the data of the whole block
+    /// group.
     #[prost(uint64, tag = "3")]
     pub length: u64,
-    /// The BCSID that it must have reached.
+    /// The minimum BCSID of the block.
     #[prost(uint64, tag = "4")]
     pub bcsid: u64,
 }

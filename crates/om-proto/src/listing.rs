@@ -49,7 +49,7 @@ pub struct ResponseExtension {
 }
 
 impl ResponseExtension {
-    /// One for each row of the page, in the same order.
+    /// The extension of each row in the page, in the page's order.
     pub fn into_rows(self) -> Vec<RowExtension> {
         let mut rows = self.keys.unwrap_or_default().rows;
         let statuses = self.statuses.unwrap_or_default().rows;
@@ -58,21 +58,21 @@ impl ResponseExtension {
     }
 }
 
-/// `ListKeysLightResponse`.
+/// The part of `ListKeysLightResponse` that leads to the row extensions.
 #[derive(Clone, PartialEq, Message)]
 struct Keys {
     #[prost(message, repeated, tag = "1")]
     rows: Vec<RowExtension>,
 }
 
-/// `ListStatusLightResponse`.
+/// The part of `ListStatusLightResponse` that leads to the row extensions.
 #[derive(Clone, PartialEq, Message)]
 struct Statuses {
     #[prost(message, repeated, tag = "1")]
     rows: Vec<FileStatus>,
 }
 
-/// `OzoneFileStatusProtoLight`.
+/// The part of `OzoneFileStatusProtoLight` that holds the row extension.
 #[derive(Clone, PartialEq, Message)]
 struct FileStatus {
     #[prost(message, optional, tag = "3")]
@@ -86,13 +86,14 @@ pub struct RowExtension {
     /// The properties that begin with [`crate::s3::CHECKSUM`]. Only [`CHECKSUM_TYPE`] has its value.
     #[prost(message, repeated, tag = "1000")]
     pub checksums: Vec<KeyValue>,
-    /// Of an object whose stored size differs, see [`crate::object::size`].
+    /// The plaintext size in bytes of an encrypted object, whose stored size differs; see
+    /// [`crate::object::size`].
     #[prost(uint64, optional, tag = "1001")]
     pub plaintext_size: Option<u64>,
-    /// Of a directory: the page has all its children.
+    /// The row is a directory, and the page includes all its children.
     #[prost(bool, tag = "1002")]
     pub are_children_included: bool,
-    /// The directory that was asked for has no child after this one.
+    /// The row is the last child of the requested directory.
     #[prost(bool, tag = "1003")]
     pub is_last: bool,
 }

@@ -7,19 +7,20 @@ use hdds_proto::hdds::KeyValue;
 
 use crate::{KeyInfo, KeyLocation};
 
-/// Of an object or a part: its ETag, without quotes.
+/// The property that holds the ETag of an object or part, without quotes.
 pub const ETAG: &str = "ETag";
-/// Of a multipart object: the numbers and stored sizes of its parts, such as `1-9:5242880 12:17`.
-/// `CompleteMultipartUpload` stores only properties with the prefix [`crate::s3::CHECKSUM`], in every released version.
+/// The property that holds the part numbers and stored sizes of a multipart object, such as
+/// `1-9:5242880 12:17`. It has the prefix [`crate::s3::CHECKSUM`] because in every release
+/// `CompleteMultipartUpload` stores only such properties.
 pub const PART_SIZES: &str = "x-amz-checksum-Part-Sizes";
-/// Of a multipart object: the upload that created it.
+/// The property that holds the id of the upload that created a multipart object.
 pub const UPLOAD_ID: &str = "x-amz-checksum-Upload-Id";
 /// The properties that the completion of an upload adds.
 pub const OF_UPLOAD: [&str; 2] = [PART_SIZES, UPLOAD_ID];
 
-/// Of an object with authenticated encryption: its format.
+/// The property that names the format of an object with authenticated encryption.
 pub const ENCRYPTION_FORMAT: &str = "Encryption-Format";
-/// The only format: each part is a sequence of segments.
+/// The only value of [`ENCRYPTION_FORMAT`]: each part is a sequence of segments.
 pub const SEGMENTED: &str = "AES256-GCM-HKDF-64KB";
 /// Plaintext bytes in each segment of a part but the last.
 pub const SEGMENT_BYTES: u64 = 64 << 10;
@@ -28,19 +29,21 @@ pub const SEGMENT_OVERHEAD: u64 = 32;
 /// Each encrypted object has one of these properties; earlier versions wrote the last two.
 pub const OF_ENCRYPTED: [&str; 3] = [ENCRYPTION_FORMAT, "Encryption-IV", "Customer-Key-IV"];
 
-/// Only in a response whose block list is limited to a range: the offset in the key of its first block.
+/// The property that gives the key offset of the first listed block. Only responses whose block
+/// list is limited to a range have it.
 pub const FIRST_BLOCK_OFFSET: &str = "First-Block-Offset";
-/// The offset of a range that is the end of an object.
+/// The offset that marks a suffix range, which selects the last bytes of an object.
 pub const SUFFIX: u64 = u64::MAX;
 
-/// A key of at most so many bytes keeps all its blocks: the gateway may read it whole to verify a range.
+/// A key up to this size in bytes keeps all its blocks in a range response, because the gateway may
+/// read it whole to verify the range.
 pub const WHOLE_BYTES_MAX: u64 = 1 << 20;
 const PART_NUMBER_MAX: u32 = 10_000;
 
 /// The number of a part, and its size in bytes.
 pub type Part = (u32, u64);
 
-/// The value of [`PART_SIZES`].
+/// Encodes part numbers and sizes as the value of [`PART_SIZES`].
 pub fn encode_parts(parts: &[Part]) -> String {
     let runs = parts.chunk_by(|a, b| a.0.checked_add(1) == Some(b.0) && a.1 == b.1);
     let runs = runs.map(|run| match (run[0], run[run.len() - 1].0) {
@@ -145,7 +148,8 @@ pub fn size(key: &KeyInfo) -> u64 {
 /// Limits the block list of a response to the blocks that a range of the object needs. A `GetKeyInfo` names the range
 /// as the offset and length of its only key location, which other Ozone Managers ignore.
 pub fn limit_to_range(key: &mut KeyInfo, range: &KeyLocation) {
-    // An encrypted bucket decrypts by the positions of all blocks.
+    // Keys of an encrypted bucket keep their whole list, because decryption needs the positions of
+    // all blocks.
     let is_simple = key.key_location_list.len() == 1
         && key.key_location_list[0].key_locations.len() > 1
         && key.file_encryption_info.is_none();

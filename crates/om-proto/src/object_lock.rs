@@ -17,17 +17,17 @@ const ENABLED: &str = "Enabled";
 pub enum Mode {
     /// A user with permission can bypass the retention.
     Governance,
-    /// No user can.
+    /// No user can bypass the retention.
     Compliance,
 }
 
 impl Mode {
-    /// From its name in S3.
+    /// Parses the S3 name of a retention mode.
     pub fn parse(text: &str) -> Option<Self> {
         [Self::Governance, Self::Compliance].into_iter().find(|mode| mode.as_str() == text)
     }
 
-    /// Its name in S3.
+    /// The S3 name of the retention mode.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Governance => GOVERNANCE,
@@ -40,14 +40,14 @@ impl Mode {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Retention {
-    /// Who can bypass it.
+    /// The mode, which decides whether the retention can be bypassed.
     pub mode: Mode,
     /// The retain-until date, in milliseconds since 1970.
     pub until: u64,
 }
 
 impl Retention {
-    /// In this mode, until this time.
+    /// A retention in `mode` until the time `until`, in milliseconds since 1970.
     pub fn new(mode: Mode, until: u64) -> Self {
         Self { mode, until }
     }
@@ -72,12 +72,12 @@ pub enum LegalHold {
 }
 
 impl LegalHold {
-    /// From its name in S3.
+    /// Parses the S3 name of a legal hold status.
     pub fn parse(text: &str) -> Option<Self> {
         [Self::On, Self::Off].into_iter().find(|status| status.as_str() == text)
     }
 
-    /// Its name in S3.
+    /// The S3 name of the legal hold status.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::On => "ON",
@@ -85,7 +85,7 @@ impl LegalHold {
         }
     }
 
-    /// The property that stores it.
+    /// The name and value of the property that stores this status.
     pub fn property(self) -> (&'static str, String) {
         (LEGAL_HOLD, self.as_str().to_owned())
     }
@@ -108,7 +108,7 @@ impl<'a> Lock<'a> {
     /// All properties that store a lock.
     pub const PROPERTIES: [&'static str; 3] = [LOCK_MODE, LOCK_UNTIL, LEGAL_HOLD];
 
-    /// From the properties of a version, which `property` looks up by name.
+    /// Reads the lock from the properties of a version, which `property` looks up by name.
     pub fn read(property: impl Fn(&str) -> Option<&'a str>) -> Self {
         Self {
             mode: property(LOCK_MODE),
@@ -117,23 +117,24 @@ impl<'a> Lock<'a> {
         }
     }
 
-    /// That of a stored version.
+    /// Reads the lock from the metadata of a stored version.
     pub fn of(version: &'a KeyInfo) -> Self {
         Self::read(|name| crate::object::property(version, name))
     }
 
-    /// Whether it names a retention mode, so that the default retention of the bucket does not apply.
+    /// Whether the lock names a retention mode, so that the bucket's default retention does not
+    /// apply.
     pub fn has_mode(&self) -> bool {
         self.mode.is_some()
     }
 
-    /// Its retention, which may have ended.
+    /// The lock's retention, which may have expired.
     pub fn retention(&self) -> Option<Retention> {
         let mode = Mode::parse(self.mode?).unwrap_or(Mode::Compliance);
         Some(Retention { mode, until: self.until? })
     }
 
-    /// Its legal hold, if one was ever set.
+    /// The status of the legal hold, if one was ever set.
     pub fn legal_hold(&self) -> Option<LegalHold> {
         self.legal_hold
     }
@@ -144,7 +145,7 @@ impl<'a> Lock<'a> {
         self.retention().filter(|retention| retention.until > now && !is_bypassed(retention))
     }
 
-    /// Whether its retention has the mode of `before` and ends no earlier.
+    /// Whether this lock's retention has the mode of `before` and ends no earlier.
     pub fn extends(&self, before: &Lock<'_>) -> bool {
         self.mode == before.mode && self.until >= before.until
     }
@@ -178,17 +179,17 @@ impl Period {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Configuration {
-    /// The retention of new versions that bring none.
+    /// The retention of new versions that do not specify one.
     pub default_retention: Option<(Mode, Period)>,
 }
 
 impl Configuration {
-    /// Object Lock is enabled, with this default retention.
+    /// A configuration with Object Lock enabled and this default retention.
     pub fn new(default_retention: Option<(Mode, Period)>) -> Self {
         Self { default_retention }
     }
 
-    /// From `Enabled`, or a text like `Enabled GOVERNANCE 2 Days`.
+    /// Parses `Enabled`, or a text such as `Enabled GOVERNANCE 2 Days`.
     pub fn parse(text: &str) -> Option<Self> {
         let (mode, period) = match text.split(' ').collect::<Vec<_>>()[..] {
             [ENABLED] => return Some(Self::default()),

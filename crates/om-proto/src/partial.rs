@@ -50,7 +50,7 @@ fn success(mut rest: &[u8]) -> Option<bool> {
     }
 }
 
-/// The `OMResponse` to `CommitKey`.
+/// The fields that a client needs of the `OMResponse` to `CommitKey`.
 #[derive(Clone, PartialEq, Message)]
 #[non_exhaustive]
 pub struct CommitResponse {
@@ -62,7 +62,7 @@ pub struct CommitResponse {
     pub committed: Committed,
 }
 
-/// `CommitKeyResponse`.
+/// The fields of `CommitKeyResponse` that Ozonide adds: the version id and a reserved block.
 #[derive(Clone, PartialEq, Message)]
 #[non_exhaustive]
 pub struct Committed {

@@ -3,30 +3,30 @@
 use hdds_proto::recovery::Epoch;
 use prost::Message;
 
-/// The method of `OMAdminProtocol`.
+/// The RPC method of `OMAdminProtocol` that queries the epoch and releases the hold.
 pub const METHOD: &str = "getEpoch";
 
-/// Has the leader announce its epoch to SCM.
+/// Asks the OM leader to announce its epoch to SCM.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct EpochRequest {
-    /// Under an SCM that keeps no holds, ends the hold of this Ozone Manager.
+    /// Whether to release this OM's own hold, which applies if SCM does not keep holds.
     #[prost(bool, tag = "1")]
     pub releases: bool,
 }
 
-/// The history that the service is in.
+/// The current epoch of the OM service, which identifies its history, and its hold state.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct EpochResponse {
-    /// Which one that is.
+    /// The current epoch of the OM service.
     #[prost(message, required, tag = "1")]
     pub epoch: Epoch,
-    /// It deletes nothing on its own.
+    /// Whether the service is on hold, and so deletes nothing on its own.
     #[prost(bool, tag = "2")]
     pub is_on_hold: bool,
-    /// The id under which it allocates containers.
+    /// The owner id under which the service allocates containers.
     #[prost(string, tag = "3")]
     pub owner: String,
-    /// The cluster that it belongs to.
+    /// The id of the cluster that the service belongs to.
     #[prost(string, tag = "4")]
     pub cluster_id: String,
 }

@@ -1,41 +1,50 @@
-//! Properties of buckets and keys by which Ozone Manager and S3 gateway understand each other.
+//! The bucket and key properties in which the Ozone Manager and the S3 gateway store S3 state.
 //!
-//! Java Ozone keeps them as any other. Properties that users give are in small letters.
+//! Java Ozone stores them like any other metadata. The names of user-defined properties are
+//! lowercase.
 
-/// Of a bucket: whether it keeps versions of its keys.
+/// The bucket property that holds the S3 versioning state. It is absent if versioning was never
+/// enabled.
 pub const VERSIONING: &str = "s3.versioning";
-/// Its values; a bucket without it never kept any.
+/// The value of [`VERSIONING`] for enabled versioning.
 pub const VERSIONS_ON: &str = "Enabled";
-/// New versions replace each other, and the older ones stay.
+/// The value of [`VERSIONING`] for suspended versioning: writes replace the version `null`, and
+/// older versions are kept.
 pub const VERSIONS_SUSPENDED: &str = "Suspended";
 
-/// Of a key: which version it is, in 16 hexadecimal digits. One without it is the version `null`.
+/// The key property that holds the version id, as 16 hexadecimal digits. A key without it is the
+/// version `null`.
 pub const VERSION_ID: &str = "Version-Id";
-/// The version that keys have where none are kept.
+/// The version id of keys that were written while versioning was not enabled.
 pub const NULL_VERSION: &str = "null";
-/// Of a version `null` in a bucket that kept others before: its place among them.
+/// The key property that holds the position of a version `null` among the other versions of its
+/// key.
 pub const VERSION_POSITION: &str = "Version-Place";
-/// Of a mark that says when a key was deleted.
+/// The key property that identifies a delete marker.
 pub const DELETE_MARKER: &str = "Delete-Marker";
-/// Of a key whose modification time was set: when it was committed, in milliseconds since 1970.
+/// The key property that preserves the commit time when the modification time is changed, in
+/// milliseconds since 1970.
 pub const COMMIT_TIME: &str = "Commit-Time";
-/// Of a multipart upload: the user who initiated it, if another one will own the object.
+/// The property of a multipart upload that names its initiator, if another user will own the
+/// object.
 pub const INITIATOR: &str = "s3.Initiator";
 
-/// Of a bucket: its versions can be locked. See [`crate::object_lock::Configuration`].
+/// The bucket property that enables Object Lock. See [`crate::object_lock::Configuration`].
 pub const OBJECT_LOCK: &str = "s3.object-lock";
-/// Of a version: `GOVERNANCE` or `COMPLIANCE`.
+/// The key property that holds a version's retention mode: `GOVERNANCE` or `COMPLIANCE`.
 pub const LOCK_MODE: &str = "Lock-Mode";
-/// Until when that holds, in milliseconds since 1970.
+/// The key property that holds a version's retain-until date, in milliseconds since 1970.
 pub const LOCK_UNTIL: &str = "Lock-Until";
-/// `ON` as long as nobody may delete the version.
+/// The key property that holds a version's legal hold. While it is `ON`, the version cannot be
+/// deleted.
 pub const LEGAL_HOLD: &str = "Legal-Hold";
-/// The mode that an administrator can end.
+/// The retention mode that a user with permission can bypass.
 pub const GOVERNANCE: &str = "GOVERNANCE";
-/// The mode that nobody can end.
+/// The retention mode that no user can bypass.
 pub const COMPLIANCE: &str = "COMPLIANCE";
 
-/// What begins the names of checksums of objects and parts, as of the headers that tell them.
+/// The name prefix of the checksum properties of objects and parts, and of the corresponding S3
+/// headers.
 pub const CHECKSUM: &str = "x-amz-checksum-";
 
 /// When an object was committed, which is what lifecycle rules count from. `recorded` is its [`COMMIT_TIME`].
@@ -43,32 +52,32 @@ pub fn commit_time(recorded: Option<&str>, creation_time: u64, modification_time
     recorded.and_then(|time| time.parse().ok()).unwrap_or(creation_time.max(modification_time))
 }
 
-/// What an object has beside its data.
+/// A kind of object property, which an overwrite or copy either keeps or drops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Property {
     /// The field `ownerName` of the key.
     Owner,
-    /// Its field `acls`.
+    /// The Ozone ACL, in the key's field `acls`.
     OzoneAcl,
-    /// The S3 ACL, in its metadata.
+    /// The S3 ACL, in the key's metadata.
     S3Acl,
-    /// Its field `tags`.
+    /// The object tags, in the key's field `tags`.
     Tags,
-    /// Retention and legal hold, in its metadata.
+    /// The retention and legal hold, in the key's metadata.
     Lock,
-    /// ETag and checksums, in its metadata.
+    /// The ETag and checksums, in the key's metadata.
     Checksums,
-    /// Sizes and checksums of the parts, in its metadata.
+    /// The sizes and checksums of the parts, in the key's metadata.
     Parts,
-    /// What decryption needs, in its metadata.
+    /// The parameters of server-side encryption, in the key's metadata.
     Encryption,
-    /// Its field `creationTime`.
+    /// The key's field `creationTime`.
     CreationTime,
 }
 
 impl Property {
-    /// Whether `ozone sh key cp` keeps it.
+    /// Whether `ozone sh key cp` gives this property to the copy.
     pub fn is_copied(self) -> bool {
         matches!(self, Self::Tags | Self::Checksums | Self::Parts | Self::Encryption)
     }

@@ -12,7 +12,7 @@ use crate::{EchoRpcResponse, OmRequest, OmResponse};
 pub const DIRECTORY: &str = ".snapshot";
 /// The property of a bucket that holds its [`Schedule`], as JSON; empty for none.
 pub const SCHEDULE_PROPERTY: &str = "Snapshot-Schedule";
-/// Names in one [`Restore`], at most.
+/// The most names in one [`Restore`] request.
 pub const RESTORE_NAMES_MAX: usize = 1000;
 
 /// Splits `.snapshot/<snapshot>/<key>`; the key may be empty.
@@ -27,30 +27,31 @@ pub fn split(name: &str) -> Option<(&str, &str)> {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Schedule {
-    /// The interval.
+    /// The interval between scheduled snapshots, in seconds.
     pub every_seconds: u64,
-    /// Older scheduled snapshots are deleted.
+    /// The number of scheduled snapshots to retain; older ones are deleted.
     pub keep: u32,
 }
 
 impl Schedule {
-    /// The interval is rounded down to seconds.
+    /// A schedule that retains `keep` snapshots. The interval `every` is rounded down to seconds.
     pub fn new(every: Duration, keep: u32) -> Self {
         Self { every_seconds: every.as_secs(), keep }
     }
 
-    /// From the value of [`SCHEDULE_PROPERTY`]; `None` unless both numbers are at least 1.
+    /// Parses the JSON value of [`SCHEDULE_PROPERTY`]; `None` unless both numbers are at least 1.
     pub fn parse(text: &str) -> Option<Self> {
         serde_json::from_str(text).ok().filter(|it: &Self| it.every_seconds > 0 && it.keep > 0)
     }
 
-    /// The value of [`SCHEDULE_PROPERTY`].
+    /// Serializes the schedule as the JSON value of [`SCHEDULE_PROPERTY`].
     pub fn to_text(self) -> String {
         serde_json::to_string(&self).unwrap_or_default()
     }
 }
 
-/// Makes names of a bucket what they are in a snapshot. It travels as an [`Extended`] request.
+/// Restores keys and directories to their state in a snapshot. It is sent as an [`Extended`]
+/// request.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct Restore {
@@ -66,19 +67,19 @@ pub struct Restore {
     /// Instead of restoring the names, deletes those that the snapshot lacks.
     #[prost(bool, tag = "5")]
     pub deletes: bool,
-    /// In log entries only: the time of the leader.
+    /// In log entries only: the leader's time, in milliseconds since 1970.
     #[prost(uint64, tag = "6")]
     pub now: u64,
 }
 
 impl Restore {
-    /// Without names.
+    /// A restore request with an empty list of names.
     pub fn new(volume: &str, bucket: &str, snapshot: &str) -> Self {
         let (volume, bucket, snapshot) = (volume.into(), bucket.into(), snapshot.into());
         Self { volume, bucket, snapshot, ..Self::default() }
     }
 
-    /// The request that carries it.
+    /// Wraps the restore in an extended `OMRequest`.
     pub fn into_request(self) -> OmRequest {
         Extended::Restore(self).into_request()
     }
@@ -88,13 +89,13 @@ impl Restore {
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct Restored {
-    /// So many of the names are done; the client sends the others again.
+    /// The number of leading names that were processed; the client sends the rest again.
     #[prost(uint32, tag = "1")]
     pub processed: u32,
-    /// Keys and directories that were restored or deleted.
+    /// The number of keys and directories that were restored or deleted.
     #[prost(uint32, tag = "2")]
     pub changed: u32,
-    /// The size of the restored keys.
+    /// The total size of the restored keys, in bytes.
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
     /// Nothing was done yet: the bucket's snapshots are being migrated from Java Ozone's format.
@@ -103,7 +104,7 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// Puts it into a response.
+    /// Stores the result in an `OMResponse`, as its echo payload.
     pub fn write_to(self, response: &mut OmResponse) {
         let payload = Some(self.encode_to_vec().into());
         response.echo_rpc_response = Some(Box::new(EchoRpcResponse { payload }));

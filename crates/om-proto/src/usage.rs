@@ -9,7 +9,7 @@ use crate::{EchoRpcResponse, OmResponse};
 pub const CHILDREN_MAX: u32 = 10_000;
 /// Keys in one page of [`ContainerKeys`], at most.
 pub const CONTAINER_KEYS_MAX: u32 = 1000;
-/// Bins of [`Usage::distribution`].
+/// The number of bins in [`Usage::distribution`].
 pub const BINS: usize = 41;
 
 /// The bin of a file's size: bin `i` holds sizes up to 2^(10+i) bytes, and the last one also all larger files.
@@ -28,7 +28,7 @@ pub struct UsageQuery {
     /// Children to return, up to [`CHILDREN_MAX`]; 0 for none.
     #[prost(uint32, tag = "2")]
     pub limit: u32,
-    /// Files are children too. Otherwise only volumes, buckets and directories are.
+    /// Whether files are returned as children too, in addition to volumes, buckets and directories.
     #[prost(bool, tag = "3")]
     pub files: bool,
     /// Returns the largest of the next [`CHILDREN_MAX`] children, instead of the next ones by name.
@@ -40,7 +40,7 @@ pub struct UsageQuery {
 }
 
 impl UsageQuery {
-    /// Without children.
+    /// A query for the totals of a path, without its children.
     pub fn new(path: &str) -> Self {
         Self { path: path.to_owned(), ..Self::default() }
     }
@@ -72,12 +72,12 @@ pub enum PathKind {
 pub struct Totals {
     #[prost(uint64, tag = "1")]
     pub bytes: u64,
-    /// With replicas and parity.
+    /// The size in bytes including replicas and parity.
     #[prost(uint64, tag = "2")]
     pub replicated_bytes: u64,
     #[prost(uint64, tag = "3")]
     pub files: u64,
-    /// Without the path itself.
+    /// The number of directories, not counting the path itself.
     #[prost(uint64, tag = "4")]
     pub directories: u64,
 }
@@ -86,7 +86,7 @@ pub struct Totals {
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct Child {
-    /// The last part of its path, without slashes.
+    /// The last component of the child's path, without slashes.
     #[prost(string, tag = "1")]
     pub name: String,
     #[prost(enumeration = "PathKind", tag = "2")]
@@ -102,13 +102,15 @@ pub struct Quota {
     /// The space quota, if one is set.
     #[prost(uint64, optional, tag = "1")]
     pub bytes: Option<u64>,
-    /// With replicas, noncurrent versions and parts. For a volume, the sum over its buckets.
+    /// The bytes charged to the space quota, including replicas, noncurrent versions and parts. For
+    /// a volume, the sum over its buckets.
     #[prost(uint64, tag = "2")]
     pub used_bytes: u64,
     /// The namespace quota, if one is set.
     #[prost(uint64, optional, tag = "3")]
     pub names: Option<u64>,
-    /// Buckets of a volume; keys and directories of a bucket.
+    /// The count charged to the namespace quota: the buckets of a volume, or the keys and
+    /// directories of a bucket.
     #[prost(uint64, tag = "4")]
     pub used_names: u64,
 }
@@ -124,16 +126,17 @@ pub struct Usage {
     /// Bytes of the files directly in a bucket or directory.
     #[prost(uint64, tag = "3")]
     pub direct_bytes: u64,
-    /// Volumes below the root.
+    /// The number of volumes below the root.
     #[prost(uint64, tag = "4")]
     pub volumes: u64,
-    /// Buckets below the root or a volume. A link counts, but adds nothing to the totals.
+    /// The number of buckets below the root or a volume. A link counts, but adds nothing to the
+    /// totals.
     #[prost(uint64, tag = "5")]
     pub buckets: u64,
     /// Files by size, in [`BINS`] bins: see [`bin_of`].
     #[prost(uint64, repeated, tag = "6")]
     pub distribution: Vec<u64>,
-    /// Of a volume or bucket.
+    /// The quotas, if the path is a volume or bucket.
     #[prost(message, optional, tag = "7")]
     pub quota: Option<Quota>,
     #[prost(message, repeated, tag = "8")]
@@ -144,7 +147,7 @@ pub struct Usage {
     /// Volumes or buckets that the caller may not list were left out.
     #[prost(bool, tag = "10")]
     pub is_partial: bool,
-    /// Links among [`Self::buckets`].
+    /// The number of links among [`Self::buckets`].
     #[prost(uint64, tag = "11")]
     pub links: u64,
     /// Keys of flat buckets below the deepest prefix that has sums. The totals include them, but not their directories.
@@ -157,7 +160,7 @@ pub struct Usage {
 #[non_exhaustive]
 pub struct CapacityQuery {}
 
-/// The disks of all healthy datanodes, before replication.
+/// The raw disk capacity of all healthy datanodes, before replication.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct Capacity {
@@ -175,7 +178,7 @@ pub struct Capacity {
 pub struct ContainerQuery {
     #[prost(int64, tag = "1")]
     pub container: i64,
-    /// Up to [`CONTAINER_KEYS_MAX`].
+    /// The most keys to return, up to [`CONTAINER_KEYS_MAX`].
     #[prost(uint32, tag = "2")]
     pub limit: u32,
     /// [`ContainerKeys::next`] of the previous page.
@@ -194,7 +197,7 @@ pub struct ContainerKey {
     /// The full name in the bucket.
     #[prost(string, tag = "3")]
     pub key: String,
-    /// The size of the whole key.
+    /// The size of the whole key, in bytes.
     #[prost(uint64, tag = "4")]
     pub size: u64,
     /// The local ids of its blocks in this container.
@@ -203,10 +206,10 @@ pub struct ContainerKey {
     /// The version id, if this is a noncurrent version.
     #[prost(string, optional, tag = "6")]
     pub noncurrent_version: Option<String>,
-    /// Milliseconds since 1970.
+    /// The creation time, in milliseconds since 1970.
     #[prost(uint64, tag = "7")]
     pub creation_time: u64,
-    /// Milliseconds since 1970.
+    /// The modification time, in milliseconds since 1970.
     #[prost(uint64, tag = "8")]
     pub modification_time: u64,
 }
@@ -215,7 +218,7 @@ pub struct ContainerKey {
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct ContainerKeys {
-    /// May be fewer than the limit, even none, although more follow.
+    /// The keys of the page. There may be fewer than the limit, even none, although more follow.
     #[prost(message, repeated, tag = "1")]
     pub keys: Vec<ContainerKey>,
     /// If more may follow, the [`ContainerQuery::start_after`] of the next page.
@@ -236,7 +239,7 @@ pub struct Response {
 }
 
 impl Response {
-    /// Puts it into a response.
+    /// Stores the result in an `OMResponse`, as its echo payload.
     pub fn write_to(&self, response: &mut OmResponse) {
         let payload = Some(self.encode_to_vec().into());
         response.echo_rpc_response = Some(Box::new(EchoRpcResponse { payload }));
