@@ -1,4 +1,4 @@
-//! Connections of a port, one after another, whatever the machine lacks meanwhile.
+//! Accepts TCP connections, survives accept errors and performs TLS handshakes.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -17,21 +17,21 @@ use tonic::transport::server::Connected;
 use crate::pieces::{InPieces, buffered};
 use crate::yielding::Yielding;
 
-/// Pause after a failed accept: out of descriptors, mostly, which others have to give back first.
+/// The pause after a failed accept, which usually means that file descriptors ran out.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long a client may take to agree on keys.
+/// The timeout of a client's TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Clients that do so at once; further ones wait.
+/// The most concurrent TLS handshakes per port; further connections wait.
 const HANDSHAKES_MAX: usize = 1_000;
 
-/// The connections to `listener`. An accept that fails is tried again: a server whose stream of connections
-/// ends with an error would be deaf until the process is restarted.
+/// Returns the stream of connections to `listener`. Failed accepts are retried, because an error
+/// would stop the server from accepting until the process restarts.
 pub fn connections(listener: TcpListener) -> impl Stream<Item = io::Result<TcpStream>> + Send {
     stream::unfold((listener, 0_u32), |(listener, mut failures)| async move {
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {
-                    // Without it the connection works all the same.
+                    // A failure is harmless: the connection works without `TCP_NODELAY`.
                     let _ = stream.set_nodelay(true);
                     return Some((Ok(stream), (listener, 0)));
                 }
@@ -47,19 +47,19 @@ pub fn connections(listener: TcpListener) -> impl Stream<Item = io::Result<TcpSt
     })
 }
 
-/// A connection as it is served.
+/// An accepted connection, with or without TLS.
 #[derive(Debug)]
 pub enum Connection<S> {
-    /// Bytes travel as they are.
+    /// An unencrypted connection.
     Plain(Yielding<S>),
-    /// Nobody else reads or changes them.
+    /// A connection protected by TLS.
     Tls(Box<Yielding<InPieces<TlsStream<BufReader<S>>>>>),
 }
 
-/// A connection that has just been accepted, once its client has agreed on keys.
+/// Performs the server's TLS handshake on a newly accepted connection.
 ///
 /// # Errors
-/// It wants something else, or takes too long.
+/// The handshake fails or times out.
 pub async fn secured<S>(stream: S, tls: Arc<ServerConfig>) -> io::Result<Connection<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -70,7 +70,8 @@ where
     Ok(Connection::Tls(Box::new(Yielding::new(InPieces(stream)))))
 }
 
-/// The failed handshakes of a port. A peer with a bad certificate retries many times a second.
+/// Rate-limits the logging of failed handshakes. A peer with a bad certificate retries many times a
+/// second.
 #[derive(Default)]
 struct Failures {
     logged: Option<Instant>,
@@ -80,7 +81,8 @@ struct Failures {
 impl Failures {
     const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-    /// Counts one. Returns those since the last line of the log if another is due.
+    /// Counts a failure. If a log line is due, returns the number of failures since the previous
+    /// one.
     fn add(&mut self, now: Instant) -> Option<u64> {
         self.unlogged += 1;
         if self.logged.is_some_and(|logged| now - logged < Self::LOG_INTERVAL) {
@@ -91,7 +93,8 @@ impl Failures {
     }
 }
 
-/// Wraps connections in TLS if there is a configuration for it. Slow or wrong handshakes hold up nobody else.
+/// Wraps connections in TLS if `tls` is set. Handshakes run concurrently, so a slow or failing one
+/// delays no other.
 pub fn protect<S>(
     incoming: impl Stream<Item = io::Result<S>> + Send + Unpin,
     tls: Option<Arc<ServerConfig>>,

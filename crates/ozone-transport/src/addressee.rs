@@ -28,17 +28,18 @@ impl Addressee {
         Self { header, kind: "datanode", id: id.parse().ok() }
     }
 
-    /// Names it in the headers of a request.
+    /// Adds the intended cluster or datanode id to a request's headers.
     pub fn add_to(&self, headers: &mut HeaderMap) {
         if let Some(id) = &self.id {
             headers.insert(self.header.clone(), id.clone());
         }
     }
 
-    /// Checks the headers of a request that this addressee has received.
+    /// Checks that a received request is meant for this server. A request without the header
+    /// passes.
     ///
     /// # Errors
-    /// They name another one.
+    /// The header names another cluster or datanode.
     pub fn check(&self, headers: &HeaderMap) -> Result<(), String> {
         match (headers.get(&self.header), &self.id) {
             (Some(named), Some(own)) if named != own => Err(format!(
@@ -49,10 +50,11 @@ impl Addressee {
         }
     }
 
-    /// As [`Self::check`]. To a gRPC client, the server that it wants is unavailable.
+    /// Checks like [`Self::check`], but reports a mismatch as gRPC `UNAVAILABLE`, since the
+    /// intended server was not reached.
     ///
     /// # Errors
-    /// As there.
+    /// The header names another cluster or datanode.
     pub fn check_grpc(&self, headers: &HeaderMap) -> Result<(), Status> {
         self.check(headers).map_err(Status::unavailable)
     }

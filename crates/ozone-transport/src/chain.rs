@@ -1,14 +1,14 @@
-//! Whether a certificate is one of the cluster's.
+//! Verifies certificate chains issued by the cluster's SCM.
 //!
-//! Java's SCM shows the certificate with which it signs others, where the usual rules want one that cannot sign. So the way to
-//! a root is walked here: each certificate is valid now and signed by the next, which may sign. Certificates of other
-//! issuers are for [`crate::trust_store`].
+//! Java's SCM presents its CA certificate as an end-entity certificate, which standard validation
+//! rejects. This module therefore builds the path itself: each certificate must be currently valid
+//! and signed by the next, which must be a CA. [`crate::trust_store`] handles other issuers.
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Certificates from the end to a root, at most.
+/// The most certificates in a path from the end entity to a root.
 const LENGTH_MAX: usize = 8;
 
 pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
@@ -33,10 +33,10 @@ fn is_signed_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>)
         && certificate.verify_signature(Some(issuer.public_key())).is_ok()
 }
 
-/// Walks from `end` over `between` to one of `roots`, or finds it among them.
+/// Checks that `end` is one of `roots`, or chains to one through the intermediates in `between`.
 ///
 /// # Errors
-/// There is no such way, or a certificate on it is not valid now.
+/// No such path exists, or a certificate on it is outside its validity period.
 pub(crate) fn check(
     end: &[u8],
     between: &[CertificateDer<'_>],

@@ -1,4 +1,4 @@
-//! A connection on which gRPC calls are made, whatever the other side answers.
+//! A gRPC client channel that adds the addressee header and tolerates malformed status details.
 
 use std::task::{Context, Poll};
 
@@ -11,7 +11,7 @@ use tower::Service;
 
 use crate::Addressee;
 
-/// Made by a [`crate::Dialer`]. Clones share the connection.
+/// A gRPC client channel created by a [`crate::Dialer`]. Clones share the connection.
 #[derive(Clone, Debug)]
 pub struct Channel {
     pub(crate) inner: tonic::transport::Channel,
@@ -35,7 +35,8 @@ impl Service<Request<Body>> for Channel {
     }
 }
 
-/// Takes the details of a status out of headers or trailers: tonic panics where they are no Base64, and nobody here reads them.
+/// Removes the unused gRPC status details from headers or trailers, because tonic panics if they
+/// are not valid Base64.
 pub fn forget_details(fields: &mut HeaderMap) {
     fields.remove("grpc-status-details-bin");
 }

@@ -21,16 +21,19 @@ use crate::trust_store::{Presented, TrustStore};
 /// HTTP/2, which gRPC speaks.
 const ALPN: &[u8] = b"h2";
 
-/// Who may be at the other end.
+/// The authentication mode of a TLS connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Peers {
-    /// Daemons of the cluster: both sides show a certificate, of whatever name.
+    /// Mutual TLS between daemons: both sides present a certificate, and names are not checked
+    /// against SCM-issued ones.
     Daemons,
-    /// As a server: anybody. As a client: the daemon of the name that was dialled.
+    /// Server-only TLS: the server accepts any client, and the client verifies the server's host
+    /// name.
     Anybody,
 }
 
-/// Replaced in place when certificates are renewed: the next handshake uses the new ones. Clones share them.
+/// The TLS key, certificate chain and trusted roots of a process, shared by clones. A renewal
+/// replaces them in place and applies from the next handshake.
 #[derive(Clone, Default)]
 pub struct Credentials(Arc<ArcSwap<Held>>);
 
@@ -51,10 +54,10 @@ impl std::fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// Shows this certificate from now on, the own one first in `chain`.
+    /// Sets the key and certificate chain to present, with the end-entity certificate first.
     ///
     /// # Errors
-    /// The key is of a kind that TLS does not have, or not that of the certificate.
+    /// The key type is unsupported, or the key does not match the certificate.
     pub fn set_own(
         &self,
         chain: Vec<CertificateDer<'static>>,
@@ -88,20 +91,20 @@ impl Credentials {
         self.0.load().own.as_ref().map(|own| own.cert.clone()).unwrap_or_default()
     }
 
-    /// Whether there is anybody to trust.
+    /// Returns whether any trusted root is set.
     pub fn has_roots(&self) -> bool {
         !self.0.load().roots.is_empty()
     }
 
-    /// For a port.
+    /// Builds a TLS server configuration that uses these credentials.
     ///
     /// # Errors
-    /// The cryptography of this build lacks something: a defect.
+    /// The crypto provider of this build lacks a required feature, which is a bug.
     pub fn server(&self, peers: Peers) -> Result<Arc<ServerConfig>, Error> {
         self.server_with_versions(peers, rustls::DEFAULT_VERSIONS)
     }
 
-    /// For a port that accepts only these versions of TLS.
+    /// Builds a TLS server configuration that accepts only the given protocol versions.
     ///
     /// # Errors
     /// As for [`Self::server`].
@@ -122,7 +125,7 @@ impl Credentials {
         Ok(Arc::new(config))
     }
 
-    /// For connections to ports.
+    /// Builds a TLS client configuration that uses these credentials.
     ///
     /// # Errors
     /// As for [`Self::server`].
@@ -141,7 +144,8 @@ impl Credentials {
     }
 }
 
-/// Looks at the credentials of the moment for each handshake.
+/// Verifies peers and supplies the local certificate, using the current credentials at each
+/// handshake.
 struct PeerVerifier {
     credentials: Credentials,
     peers: Peers,
@@ -154,7 +158,8 @@ impl PeerVerifier {
         Self { credentials, peers, provider: Arc::new(ring::default_provider()) }
     }
 
-    /// `name` is that of a server, and `None` for a client.
+    /// Verifies a peer's certificate chain. `name` is the expected name of a server, or `None` if
+    /// the peer is a client.
     fn check(&self, peer: &Presented<'_>, name: Option<&ServerName<'_>>) -> Result<(), Error> {
         let held = self.credentials.0.load();
         if held.is_external {
@@ -176,7 +181,7 @@ impl std::fmt::Debug for PeerVerifier {
     }
 }
 
-/// What both kinds of verifiers say of signatures.
+/// Implements the signature methods that the client and server certificate verifiers share.
 macro_rules! signatures {
     () => {
         fn verify_tls12_signature(
@@ -223,7 +228,8 @@ impl ServerCertVerifier for PeerVerifier {
 
 impl ClientCertVerifier for PeerVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // They change while we run; a client without hints shows what it has.
+        // The roots can change at run time, so send no hints. Clients then present the certificate
+        // they have.
         &[]
     }
 

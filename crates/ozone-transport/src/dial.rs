@@ -22,14 +22,14 @@ use crate::pieces::{InPieces, buffered};
 use crate::yielding::Yielding;
 use crate::{Addressee, Channel, Credentials, Peers};
 
-/// The kernel asks a silent other side: after this time, this often, and so many times.
+/// TCP keepalive parameters: idle time, probe interval and probe count.
 const PROBE_AFTER: Duration = Duration::from_secs(60);
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 const PROBES_MAX: u32 = 3;
 
-/// Knows the roots that a client should trust.
+/// A source of the root certificates that a client trusts.
 pub trait Trust: Send + Sync + 'static {
-    /// Asks for them.
+    /// Fetches the current root certificates.
     fn roots(&self) -> BoxFuture<'_, io::Result<Vec<CertificateDer<'static>>>>;
 }
 
@@ -38,7 +38,7 @@ pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
-/// How connections are made. Clones share the configuration.
+/// Opens outgoing connections, with or without TLS. Clones share the configuration.
 #[derive(Clone, Default)]
 pub struct Dialer {
     tls: Option<Secure>,
@@ -52,23 +52,24 @@ impl std::fmt::Debug for Dialer {
 }
 
 impl Dialer {
-    /// With TLS. The default is without.
+    /// Creates a dialer that uses TLS. The default dialer does not.
     pub fn secure(tls: Arc<ClientConfig>) -> Self {
         Self { tls: Some(Secure { tls, trust: None }), addressee: None }
     }
 
-    /// With TLS, as somebody who has no certificate and learns from `trust` whom to believe: at first, and again when
-    /// a server shows something unknown.
+    /// Creates a TLS dialer without a client certificate. It fetches roots from `trust` on first
+    /// use, and again when a server's certificate fails validation.
     ///
     /// # Errors
-    /// The cryptography of this build lacks something: a defect.
+    /// The crypto provider of this build lacks a required feature, which is a bug.
     pub fn trusting(trust: Arc<dyn Trust>) -> Result<Self, rustls::Error> {
         let credentials = Credentials::default();
         let tls = credentials.client(Peers::Anybody)?;
         Ok(Self { tls: Some(Secure { tls, trust: Some((credentials, trust)) }), addressee: None })
     }
 
-    /// The same, for channels whose requests only this addressee serves.
+    /// Makes the dialer's channels name `addressee` in every request, so that other servers reject
+    /// them.
     #[must_use]
     pub fn to(self, addressee: Addressee) -> Self {
         Self { addressee: Some(addressee), ..self }
@@ -94,10 +95,10 @@ impl Dialer {
         }
     }
 
-    /// A connection to `host:port`, for another protocol than gRPC.
+    /// Opens a raw connection to `host:port`, for protocols other than gRPC.
     ///
     /// # Errors
-    /// Nobody answers, or not with a certificate that we trust.
+    /// The connection fails, or the server's certificate is not trusted.
     pub async fn stream(&self, address: &str) -> io::Result<Box<dyn Duplex>> {
         let Some(tls) = &self.tls else {
             let stream = TcpStream::connect(address).await?;
@@ -108,10 +109,10 @@ impl Dialer {
         Ok(Box::new(InPieces(tls.clone().connect(uri).await?)))
     }
 
-    /// A channel that is connected.
+    /// Opens a gRPC channel and waits until it is connected.
     ///
     /// # Errors
-    /// Nobody answers, or not with a certificate that we trust.
+    /// The connection fails, or the server's certificate is not trusted.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
         Ok(self.wrap(match &self.tls {
             None => endpoint.connect().await?,
@@ -134,7 +135,7 @@ impl Secure {
         }
         match dial(&self.tls, &uri).await {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                // The cluster may have another root by now.
+                // The cluster's root certificate may have been rotated.
                 credentials.set_roots(trust.roots().await?);
                 dial(&self.tls, &uri).await
             }
@@ -154,7 +155,7 @@ async fn socket(uri: &Uri) -> io::Result<TcpStream> {
         .with_time(PROBE_AFTER)
         .with_interval(PROBE_INTERVAL)
         .with_retries(PROBES_MAX);
-    // Without them a dead machine is noticed later.
+    // A failure to enable keepalive only delays the detection of a dead peer.
     let _ = SockRef::from(&stream).set_tcp_keepalive(&probes);
     Ok(stream)
 }

@@ -1,12 +1,12 @@
-//! Connections of gRPC ports and to them, plain or with TLS.
+//! Incoming and outgoing gRPC connections, with or without TLS.
 //!
 //! ```text
 //!  TcpListener ─► connections ─► protect ─► tonic's server        Dialer ─► tonic's channel
 //!                                   ▲                               ▲
 //!                                   └── Credentials: key and trust ─┘   replaced while connections are open
 //! ```
-//! Whoever holds a certificate below a root of the cluster is one of its daemons; that is all that daemons ask of each other,
-//! as Java's do. Clients also want the name that they dialled.
+//! As in Java Ozone, daemons accept any peer whose certificate chains to a root of the cluster.
+//! Clients also verify the server's host name.
 
 mod accept;
 mod addressee;

@@ -9,9 +9,9 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
 
-/// Bytes that are copied at once.
+/// The bytes copied per `memcpy`, kept below the 4 KB at which unaligned copies become slow.
 const PIECE: usize = 2048;
-/// Pieces of a write: about as much as rustls takes at once.
+/// The most pieces per vectored write, roughly what rustls accepts at once.
 const PIECES_MAX: usize = 40;
 
 /// Bytes that are read from the socket at once.
@@ -22,7 +22,7 @@ pub(crate) fn buffered<S: AsyncRead>(socket: S) -> BufReader<S> {
     BufReader::with_capacity(READ_BYTES, socket)
 }
 
-/// A TLS connection.
+/// A TLS stream that copies plaintext in small pieces, to avoid slow unaligned `memcpy`.
 #[derive(Debug)]
 pub struct InPieces<T>(pub T);
 

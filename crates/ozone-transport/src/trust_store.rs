@@ -21,7 +21,7 @@ pub(crate) struct TrustStore<'a> {
     pub provider: &'a Arc<CryptoProvider>,
 }
 
-/// What a peer presents.
+/// The certificate chain that a TLS peer presents, and the time at which to validate it.
 pub(crate) struct Presented<'a> {
     pub end: &'a CertificateDer<'a>,
     pub intermediates: &'a [CertificateDer<'a>],

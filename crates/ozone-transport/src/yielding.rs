@@ -1,7 +1,8 @@
-//! Connections that let other tasks run after each frame's worth of bytes.
+//! Connections that yield to other tasks after reading one frame's worth of bytes.
 //!
-//! HTTP/2 would otherwise read all that the socket has, megabytes, before anybody takes the first frame: each frame would
-//! need memory of its own, and be gone from the processor's cache when it is copied.
+//! HTTP/2 would otherwise read megabytes from the socket before the first frame is consumed. Each
+//! frame would then need its own memory, and would have left the CPU cache by the time it is
+//! copied.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -12,11 +13,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// The largest HTTP/2 frame to accept: few system calls, and small enough for a second-level cache, in bytes.
 pub const FRAME_BYTES_MAX: u32 = 256 << 10;
 
-/// A connection.
+/// A connection that yields to other tasks after reading [`FRAME_BYTES_MAX`] bytes without a pause.
 #[derive(Debug)]
 pub struct Yielding<T> {
     pub(crate) stream: T,
-    /// Since a read was last pending.
+    /// The bytes read since a read last returned `Pending`.
     read_bytes: usize,
 }
 
