@@ -1,4 +1,4 @@
-//! Asks the pages of other daemons.
+//! An HTTP client for the endpoints of other daemons.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +46,8 @@ where
     Ok(Client::builder(TokioExecutor::new()).build(connector))
 }
 
-/// Reaches pages by the way that is open, and says who asks where that is wanted.
+/// A client for daemons' HTTP endpoints. It uses HTTP or HTTPS as configured, and authenticates if
+/// it has a login.
 #[derive(Clone)]
 pub struct PageClient {
     client: HttpClient<Full<Bytes>>,
@@ -55,7 +56,7 @@ pub struct PageClient {
     cluster: Option<Addressee>,
 }
 
-/// A daemon answers, but not with the page.
+/// The error for an HTTP response with a status other than 200.
 #[derive(Debug, thiserror::Error)]
 #[error("request to {address} failed with HTTP status {status}")]
 pub(crate) struct NotShown {
@@ -70,15 +71,15 @@ impl std::fmt::Debug for PageClient {
 }
 
 impl PageClient {
-    /// As `ozone.http.policy` says; `login` is who this process is.
+    /// Creates a client that follows `ozone.http.policy` and authenticates with `login`.
     ///
     /// # Errors
-    /// The files of HTTPS cannot be read.
+    /// The TLS configuration cannot be read.
     pub fn read(conf: &Configuration, login: Option<Arc<Login>>) -> anyhow::Result<Self> {
         Self::new(conf, Policy::read(conf)? == Policy::Https, login)
     }
 
-    /// By HTTPS if `is_secure`.
+    /// Creates a client that uses HTTPS if `is_secure`.
     ///
     /// # Errors
     /// See [`Self::read`].
@@ -90,18 +91,19 @@ impl PageClient {
         Ok(Self { client: http_client(conf, is_secure)?, is_secure, login, cluster: None })
     }
 
-    /// The same, for daemons of this cluster only: see [`crate::cluster::only_for`].
+    /// Adds the cluster id to every request, so that other clusters reject it: see
+    /// [`crate::cluster::only_for`].
     #[must_use]
     pub fn of_cluster(self, cluster_id: &str) -> Self {
         Self { cluster: Some(Addressee::cluster(cluster_id)), ..self }
     }
 
-    /// The same without a login.
+    /// Returns a clone that does not authenticate.
     pub(crate) fn anonymous(&self) -> Self {
         Self { login: None, ..self.clone() }
     }
 
-    /// Whether it goes to the ports of HTTPS.
+    /// Returns whether the client uses HTTPS.
     pub fn is_secure(&self) -> bool {
         self.is_secure
     }
@@ -111,10 +113,10 @@ impl PageClient {
         if self.is_secure { "https" } else { "http" }
     }
 
-    /// Sends a request for `path` to `address`, `host:port`.
+    /// Sends a request for `path` to `address` (`host:port`).
     ///
     /// # Errors
-    /// Nobody answers there, or the own login has ended.
+    /// The daemon is unreachable, or the login has expired.
     pub async fn send(
         &self,
         address: &str,
@@ -135,10 +137,10 @@ impl PageClient {
         Ok(self.client.request(request).await?)
     }
 
-    /// Reads a page of at most `bytes_max`.
+    /// Fetches a response body of at most `bytes_max` bytes.
     ///
     /// # Errors
-    /// As for [`Self::send`]; or it is not shown, or longer.
+    /// [`Self::send`] fails, the status is not 200, or the body is too long.
     pub async fn get(&self, address: &str, path: &str, bytes_max: usize) -> anyhow::Result<Bytes> {
         let answer = self.send(address, path, Request::default()).await?;
         let status = answer.status();

@@ -67,7 +67,7 @@ fn property<'a>(conf: &Configuration, redactor: &Redactor, key: &'a str) -> Opti
     Some(Property { key, value, is_final: conf.is_final(key), resource })
 }
 
-/// What was written and what has a default, each once.
+/// Returns all keys that are configured or have a default, sorted and deduplicated.
 fn all_keys(conf: &Configuration) -> Vec<&str> {
     let mut keys: Vec<&str> = conf.written().map(|(key, _)| key).collect();
     keys.extend(DEFAULTS.iter().map(|(key, _)| *key));
@@ -131,6 +131,7 @@ fn xml_error(message: &str) -> String {
     format!("{XML_HEAD}<error>{}</error>", escape(message))
 }
 
+/// Lists the settings of each requested tag, as
 /// `{"OM": {"key": {"name", "value", "description"}}}`.
 fn by_tag(conf: &Configuration, wanted: &str) -> Response {
     let redactor = Redactor::new(conf);

@@ -1,6 +1,7 @@
-//! Whether the members of a ring hold the same rows: each shows its sums at `/digests`, and asks the others for theirs.
+//! Detects divergence within a Raft group: each member serves its table checksums at `/digests` and
+//! compares them with its peers'.
 //!
-//! A member of Java Ozone has no such page, and is left out.
+//! Java Ozone members lack the endpoint and are skipped.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -20,27 +21,27 @@ use crate::client::NotShown;
 use crate::suspension::Suspension;
 
 const PATH: &str = "/digests";
-/// Between two comparisons. It costs a small message for each member.
+/// The interval between comparisons. Each costs one small request per member.
 const INTERVAL: Duration = Duration::from_secs(2);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Many times what sums take.
+/// The size limit of a `/digests` response, in bytes, far above the usual size.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// Another member.
+/// Another member of the Raft group.
 #[derive(Clone, Debug)]
 pub struct Other {
-    /// Its node id.
+    /// The member's node id.
     pub name: String,
-    /// Host and port of its pages.
+    /// The `host:port` of the member's HTTP server.
     pub address: String,
 }
 
-/// The members that showed sums when they last answered: they are not of Java Ozone, although they may not run now.
+/// The members known to run Ozonide, because their last response had digests. They may be down now.
 #[derive(Clone, Default, Debug)]
 pub struct OzonideMembers(Arc<Mutex<HashSet<String>>>);
 
 impl OzonideMembers {
-    /// Whether it is one of them.
+    /// Returns whether `other` is known to run Ozonide.
     pub fn has(&self, other: &Other) -> bool {
         self.0.lock().contains(&other.name)
     }
@@ -56,8 +57,8 @@ impl OzonideMembers {
     }
 }
 
-/// Has this process know which program it is; see [`ozone_db::digest`]. Where its file cannot be read, it compares
-/// itself with those that do not know either.
+/// Hashes this executable for [`ozone_db::digest`]. If it is unreadable, the process is compared
+/// only with members that also lack a hash.
 pub fn identify_program() {
     let read = || digest::identify(File::open(std::env::current_exe()?)?);
     if let Err(error) = read() {
@@ -65,7 +66,7 @@ pub fn identify_program() {
     }
 }
 
-/// The page that shows the own sums.
+/// Returns the `/digests` route, which serves this member's checksums.
 pub fn page(own: impl Fn() -> Digests + Clone + Send + Sync + 'static) -> Router {
     let page = move || {
         let kind = [("content-type", "application/json; charset=utf8")];
@@ -74,7 +75,7 @@ pub fn page(own: impl Fn() -> Digests + Clone + Send + Sync + 'static) -> Router
     Router::new().route(PATH, get(page))
 }
 
-/// Those that show no sums: they are of Java Ozone, or do not run.
+/// Returns the names of the members that serve no digests, because they run Java Ozone or are down.
 pub async fn silent(client: &PageClient, others: Vec<Other>, ours: &OzonideMembers) -> Vec<String> {
     let mut silent = Vec::new();
     for other in &others {
@@ -96,7 +97,7 @@ pub struct Comparison {
     client: PageClient,
     others: Vec<Other>,
     ours: OzonideMembers,
-    /// Differences that are in the log: with whom, and since when.
+    /// The differences already logged, as peer name and starting log index.
     named: HashSet<(String, u64)>,
     /// Members that ran Java Ozone when they last responded.
     java: HashSet<String>,
@@ -125,7 +126,8 @@ impl Comparison {
         }
     }
 
-    /// Says what differs, if this member is outvoted.
+    /// Runs one comparison. Returns a description of the differences if a majority contradicts this
+    /// member.
     pub(crate) async fn compare(&mut self, own: impl Fn() -> Digests) -> Option<String> {
         let (mut names, mut digests) = (Vec::new(), Vec::new());
         for other in &self.others {
@@ -143,7 +145,7 @@ impl Comparison {
                 }
             }
         }
-        // Looked at last: it knows the places that the others have come to.
+        // Read the local digests last, so that they cover the log indexes that the peers reported.
         let judgement = evaluate(&own(), &digests, self.others.len() + 1);
         let mut found = Vec::new();
         for (other, difference) in judgement.differing {

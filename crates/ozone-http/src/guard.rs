@@ -1,4 +1,4 @@
-//! Who may see the pages of a daemon in a secure cluster.
+//! Authentication and authorization for a daemon's HTTP endpoints in a secure cluster.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -16,17 +16,18 @@ use ozone_config::Configuration;
 
 use crate::settings::AuthKeys;
 
-/// Name of the cookie.
+/// The name of Hadoop's authentication cookie.
 const COOKIE: &str = "hadoop.auth";
-/// How long it is good, in milliseconds: 10 hours.
+/// The lifetime of the authentication cookie, in milliseconds: 10 hours.
 const COOKIE_MS: u64 = 36_000_000;
-/// Pages that change something, or hand out everything.
+/// The endpoints restricted to administrators, because they change state or expose the whole
+/// database.
 const FOR_ADMINS: [&str; 3] = ["/logLevel", "/dbCheckpoint", "/v2/dbCheckpoint"];
-/// Pages that [`INSTRUMENTATION_FOR_ADMINS`] adds to them.
+/// The endpoints restricted to administrators if [`INSTRUMENTATION_FOR_ADMINS`] is set.
 const INSTRUMENTATION: [&str; 3] = ["/conf", "/jmx", "/stacks"];
 const INSTRUMENTATION_FOR_ADMINS: &str = "hadoop.security.instrumentation.requires.admin";
 
-/// Asks for tickets.
+/// Authenticates HTTP requests by Kerberos or shared key, and restricts admin endpoints.
 #[derive(Debug)]
 pub struct Guard {
     proofs: Proofs,
@@ -42,20 +43,21 @@ enum Proofs {
     Keys(Arc<Keys>),
 }
 
-/// Who asks for a page: an extension of the request.
+/// A request extension that holds the authenticated user.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Visitor {
-    /// Short name.
+    /// The user's short name.
     pub name: String,
-    /// Full name.
+    /// The user's full principal name.
     pub principal: String,
 }
 
 impl Guard {
-    /// `None` where the pages are open.
+    /// Reads the HTTP authentication settings. Returns `None` if authentication is disabled.
     ///
     /// # Errors
-    /// The keytab is missing, or lacks the key of the pages; or a setting restricts the pages in an unsupported way.
+    /// The keytab is missing or lacks the HTTP principal's key, or a setting requests an
+    /// unsupported restriction.
     pub fn read(conf: &Configuration, keys: AuthKeys, host: &str) -> anyhow::Result<Option<Self>> {
         let kind = conf.string(keys.kind, "simple")?;
         let is_wanted = conf.boolean("ozone.security.http.kerberos.enabled", false)?;
@@ -85,7 +87,8 @@ impl Guard {
             _ => CookieSigner::default(),
         };
         let names = NameRules::read(conf)?;
-        // The daemon itself: other members of its Raft group fetch its checkpoints.
+        // The daemon's own user is an administrator, because other members of its Raft group fetch
+        // its checkpoints.
         let own = match ServicePrincipal::exact(conf, daemon)? {
             Some(daemon) => names.short(&daemon.on(host)?)?,
             None => String::new(),
@@ -155,7 +158,8 @@ impl Guard {
         Ok((Visitor { name, principal }, response_headers))
     }
 
-    /// Who has the key of a name sends a header that is good for minutes.
+    /// Authenticates a request by its short-lived `Authorization` header, derived from a shared
+    /// key.
     fn of_key(
         &self,
         keys: &Keys,
@@ -199,7 +203,8 @@ fn check_open(conf: &Configuration, kind: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lets in who shows a ticket, and to some pages administrators only.
+/// Middleware that authenticates each request and admits only administrators to the admin
+/// endpoints.
 pub async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: Next) -> Response {
     let (visitor, response_headers) = match guard.identify(request.headers()) {
         Ok(identified) => identified,

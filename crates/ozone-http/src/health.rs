@@ -25,17 +25,17 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Readiness {
-    /// The status is 200 if so, and 503 if not.
+    /// Whether the daemon is ready. The HTTP status is 200 if so, otherwise 503.
     pub ready: bool,
-    /// For people.
+    /// A human-readable explanation of the state.
     pub reason: String,
-    /// For how long it has not been ready, where that is known.
+    /// How long the daemon has not been ready, in seconds, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub for_seconds: Option<u64>,
     /// Of a member of a Raft group: the last entry that it has applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_index: Option<u64>,
-    /// For programs.
+    /// Machine-readable states that may need an operator's attention.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }
@@ -49,16 +49,16 @@ pub enum Condition {
     SafeMode,
     /// An upgrade waits for its finalization.
     NotFinalized,
-    /// The disk of its database or of its Raft log is full, or nearly so.
+    /// The disk of the daemon's database or Raft log is full or nearly full.
     DiskFull,
-    /// It is suspended: its rows differ from those of another member, and no majority agrees.
+    /// The member is suspended because its database differs from another's and no majority agrees.
     Diverged,
-    /// Of a later release.
+    /// A condition from a later release.
     #[serde(other)]
     Unknown,
 }
 
-/// Determines the readiness of a daemon. It must be cheap: anybody may ask.
+/// Determines the readiness of a daemon. It must be cheap, because the endpoint is unauthenticated.
 pub type Probe = Arc<dyn Fn() -> BoxFuture<'static, Readiness> + Send + Sync>;
 
 /// A probe that does not wait.
@@ -108,7 +108,7 @@ impl From<Result<String, String>> for Readiness {
 }
 
 impl Readiness {
-    /// Adds what a member of a Raft group knows.
+    /// Adds a Raft member's applied index and the time for which it has had no leader.
     #[must_use]
     pub fn of_member(self, applied_index: Option<u64>, without_leader: Option<Duration>) -> Self {
         Self { applied_index, for_seconds: without_leader.map(|time| time.as_secs()), ..self }
@@ -121,7 +121,8 @@ impl Readiness {
         self
     }
 
-    /// That of the daemon at `address`. `None` if it does not respond within `timeout`, or lacks the endpoint.
+    /// Fetches the readiness of the daemon at `address`. Returns `None` on a timeout or if the
+    /// endpoint is missing.
     pub async fn fetch(client: &PageClient, address: &str, timeout: Duration) -> Option<Self> {
         let client = client.anonymous();
         let fetched = async {

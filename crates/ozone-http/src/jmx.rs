@@ -55,7 +55,7 @@ fn answer(daemon: &Daemon, query: &Query) -> (StatusCode, Value) {
     }
 }
 
-/// `get=<bean>::<attribute>`.
+/// Serves a `get=<bean>::<attribute>` query for a single attribute.
 fn one_attribute(daemon: &Daemon, text: &str) -> (StatusCode, Value) {
     let Some((name, attribute)) = text.split_once("::") else {
         return (StatusCode::OK, error_value("query format is not as expected."));
@@ -128,7 +128,7 @@ fn of_metrics(records: &Records) -> impl Iterator<Item = Shown> {
     })
 }
 
-/// Whole numbers without a fraction.
+/// Converts a metric to JSON, writing whole numbers without a fraction.
 fn number(value: f64) -> Value {
     // Up to here every whole number has its own f64.
     const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
@@ -173,7 +173,8 @@ impl Pattern {
     }
 }
 
-/// `*` any letters, `?` one. Linear in the text for each star.
+/// Matches `text` against a glob in which `*` is any sequence and `?` one character. Each star
+/// costs time linear in the text.
 fn wild(pattern: &str, text: &str) -> bool {
     let (pattern, text): (Vec<char>, Vec<char>) =
         (pattern.chars().collect(), text.chars().collect());

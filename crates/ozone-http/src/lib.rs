@@ -48,9 +48,9 @@ pub use settings::{AuthKeys, BindAddress, HttpKeys, HttpSettings};
 /// A bean of `/jmx` that is no record of metrics, e.g. `…,name=OzoneManagerInfo,component=ServerRuntime`.
 #[derive(Clone, Debug)]
 pub struct Bean {
-    /// Object name.
+    /// The JMX object name.
     pub name: String,
-    /// Class behind it.
+    /// The class name reported as `modelerType`.
     pub modeler: &'static str,
     /// Attributes in order.
     pub attributes: serde_json::Map<String, serde_json::Value>,
@@ -59,18 +59,18 @@ pub struct Bean {
 /// Makes the daemon's own beans.
 pub type Beans = Arc<dyn Fn() -> Vec<Bean> + Send + Sync>;
 
-/// What the pages of a daemon show.
+/// The state of a daemon that its HTTP endpoints expose.
 #[derive(Clone)]
 pub struct Daemon {
-    /// Name for people: `Ozone Manager`.
+    /// The display name, such as `Ozone Manager`.
     pub title: &'static str,
-    /// Its settings.
+    /// The configuration shown at `/conf`.
     pub conf: Arc<Configuration>,
-    /// Its metrics.
+    /// The metrics shown at `/prom` and `/jmx`.
     pub registry: Arc<Registry>,
-    /// Its beans; the first one is shown on `/`.
+    /// The daemon's JMX beans. The first is also shown on `/`.
     pub beans: Beans,
-    /// Whether it is ready.
+    /// The probe behind `/health/ready`.
     pub readiness: health::Probe,
 }
 
@@ -97,7 +97,7 @@ impl Daemon {
             }
             None => pages,
         };
-        // Who has a token for the metrics needs no ticket.
+        // With a Prometheus bearer token, `/prom` needs no other authentication.
         let pages = match settings.prometheus_token {
             Some(_) => guarded(pages).merge(metrics),
             None => guarded(pages.merge(metrics)),
@@ -115,7 +115,7 @@ pub fn registry(service: &str, host: &str) -> Arc<Registry> {
     registry
 }
 
-/// The version that beans tell: Ozone's, with ours behind it.
+/// Returns the version that beans report: Ozone's, followed by Ozonide's.
 pub fn version() -> String {
     format!("{OZONE_VERSION}, Ozonide {}", env!("CARGO_PKG_VERSION"))
 }

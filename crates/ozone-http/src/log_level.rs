@@ -12,7 +12,7 @@ use crate::query::Query;
 
 /// Begins the lines that tools read.
 const MARKER: &str = "<!-- OUTPUT -->";
-/// What a genuine server tells is its class of loggers.
+/// The value of "Log Class", where a Java server reports its logger class.
 const LOG_CLASS: &str = "tracing";
 
 pub fn routes() -> Router {

@@ -1,4 +1,4 @@
-//! `/`, what is said about wrong requests, and what every answer carries.
+//! The index page, error pages and the headers common to all responses.
 
 use axum::Router;
 use axum::response::{Html, IntoResponse, Response};
@@ -54,7 +54,7 @@ fn front_page(daemon: &Daemon) -> String {
     page
 }
 
-/// Text for HTML and XML.
+/// Escapes text for HTML and XML.
 pub fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -63,7 +63,7 @@ pub fn escape(text: &str) -> String {
             '<' => escaped.push_str("&lt;"),
             '>' => escaped.push_str("&gt;"),
             '"' => escaped.push_str("&quot;"),
-            // XML has no way to write the others.
+            // XML cannot represent other control characters.
             '\t' | '\n' | '\r' | ' '.. => escaped.push(letter),
             _ => escaped.push('\u{fffd}'),
         }
@@ -71,7 +71,7 @@ pub fn escape(text: &str) -> String {
     escaped
 }
 
-/// An answer with its type.
+/// Builds a response with the given status and content type.
 pub fn typed(
     status: StatusCode,
     kind: &'static str,
@@ -80,7 +80,7 @@ pub fn typed(
     (status, [(header::CONTENT_TYPE, kind)], body.into()).into_response()
 }
 
-/// 404.
+/// Responds with a 404 page.
 pub async fn not_found(uri: Uri) -> Response {
     wrong(StatusCode::NOT_FOUND, "Not Found", &uri)
 }
@@ -103,7 +103,7 @@ fn wrong(status: StatusCode, message: &str, uri: &Uri) -> Response {
     typed(status, "text/html;charset=utf-8", page)
 }
 
-/// What the genuine servers send with everything.
+/// Adds the cache and security headers that Java Ozone sends with every response.
 pub async fn common_headers(mut response: Response) -> Response {
     const HEADERS: [(HeaderName, &str); 5] = [
         (header::CACHE_CONTROL, "no-cache"),

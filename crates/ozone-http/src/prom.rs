@@ -1,4 +1,4 @@
-//! `/prom` (`PrometheusServlet`).
+//! The `/prom` endpoint, which serves metrics in Prometheus format (`PrometheusServlet`).
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ fn allowed(token: Option<&str>, headers: &HeaderMap) -> bool {
     let Some(token) = token else { return true };
     let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let given = given.and_then(|value| value.strip_prefix("Bearer "));
-    // Every byte is compared: the time tells nothing.
+    // Compare in constant time, so that timing does not leak the token.
     given.is_some_and(|given| {
         given.len() == token.len()
             && given.bytes().zip(token.bytes()).fold(0, |all, (a, b)| all | (a ^ b)) == 0

@@ -4,7 +4,7 @@ use ozone_config::Configuration;
 
 /// What stands for a secret.
 pub const REDACTED: &str = "<redacted>";
-/// The setting with patterns of one's own.
+/// The setting that lists additional patterns of sensitive keys.
 const PATTERNS_KEY: &str = "hadoop.security.sensitive-config-keys";
 /// Hadoop's patterns, and tokens.
 const PATTERNS: [&str; 12] = [
@@ -22,7 +22,7 @@ const PATTERNS: [&str; 12] = [
     "hadoop.security.sensitive-config-keys",
 ];
 
-/// Knows the patterns of one configuration.
+/// Hides the values of sensitive settings, which it recognizes by key patterns.
 pub struct Redactor(Vec<Pattern>);
 
 /// Pieces that must follow each other in a key; the subset of regular expressions that such settings
@@ -60,7 +60,7 @@ impl Redactor {
         Self(PATTERNS.into_iter().chain(own).map(Pattern::new).collect())
     }
 
-    /// The value, or what stands for it.
+    /// Returns `value`, or [`REDACTED`] if `key` is sensitive.
     pub fn shown<'a>(&self, key: &str, value: &'a str) -> &'a str {
         let key = key.to_lowercase();
         let secret = !value.is_empty() && self.0.iter().any(|pattern| pattern.matches(&key));

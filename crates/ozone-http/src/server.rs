@@ -1,4 +1,4 @@
-//! The listener: a limited number of connections, none that dawdles.
+//! The HTTP and HTTPS listener, with connection limits and timeouts.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use crate::{Daemon, HttpSettings};
 /// Pause after a failed accept (out of file descriptors, mostly).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A client that takes nothing of its answer for so long loses its connection.
+/// A connection is closed if its client accepts no response data for this long.
 const UNREAD_MAX: Duration = Duration::from_secs(300);
 
-/// What a port grants its clients.
+/// The connection limits and timeouts of an HTTP server.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Connections served at a time; further ones wait in the kernel.
@@ -38,7 +38,7 @@ pub struct Limits {
     pub drain: Duration,
 }
 
-/// A few operators, browsers and scrapers.
+/// The limits of a daemon's admin port, which serves only a few operators and scrapers.
 const FOR_OPERATORS: Limits = Limits {
     connections: 256,
     idle: Duration::from_secs(30),
@@ -60,10 +60,10 @@ struct Secure {
 }
 
 impl Ports {
-    /// Opens those that are not switched off.
+    /// Binds the enabled HTTP and HTTPS ports.
     ///
     /// # Errors
-    /// A port is taken, or the host has no address.
+    /// A port is in use, or the host does not resolve.
     pub async fn open(settings: &HttpSettings) -> anyhow::Result<Self> {
         let mut ports = Self::default();
         if let Some(bind_address) = &settings.plain {
@@ -76,12 +76,12 @@ impl Ports {
         Ok(ports)
     }
 
-    /// Where HTTP is.
+    /// Returns the bound HTTP address, if HTTP is enabled.
     pub fn plain_address(&self) -> Option<SocketAddr> {
         self.plain.as_ref()?.local_addr().ok()
     }
 
-    /// Where HTTPS is.
+    /// Returns the bound HTTPS address, if HTTPS is enabled.
     pub fn secure_address(&self) -> Option<SocketAddr> {
         self.secure.as_ref()?.listener.local_addr().ok()
     }
@@ -115,7 +115,7 @@ impl HttpServer {
         Self::serve_router(ports, daemon.router(settings, own), FOR_OPERATORS)
     }
 
-    /// Serves nothing but `router`, for a door that is not an operator's.
+    /// Serves only `router`, without the common operator endpoints.
     pub fn serve_router(ports: Ports, router: Router, limits: Limits) -> Self {
         let (stop, connections) = (CancellationToken::new(), TaskTracker::new());
         let (address, secure_address) = (ports.plain_address(), ports.secure_address());
@@ -133,12 +133,12 @@ impl HttpServer {
         Self { address, secure_address, drain: limits.drain, stop, connections }
     }
 
-    /// Where it listens for HTTP; `None` when that is switched off.
+    /// Returns the HTTP listen address, or `None` if HTTP is disabled.
     pub fn address(&self) -> Option<SocketAddr> {
         self.address
     }
 
-    /// Where it listens for HTTPS.
+    /// Returns the HTTPS listen address, or `None` if HTTPS is disabled.
     pub fn secure_address(&self) -> Option<SocketAddr> {
         self.secure_address
     }
@@ -157,11 +157,11 @@ impl Drop for HttpServer {
     }
 }
 
-/// Who is at the other end of the connection of a request: one of its extensions.
+/// A request extension that holds the client's IP address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Remote(pub IpAddr);
 
-/// Nobody else reads or changes a request: one of its extensions, where it came by HTTPS.
+/// A request extension that marks a request as received over HTTPS.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OverTls;
 

@@ -1,4 +1,4 @@
-//! Where the port opens, and what it may tell.
+//! The bind addresses and access settings of a daemon's HTTP server.
 
 use std::sync::Arc;
 
@@ -10,51 +10,52 @@ use tokio::net::{TcpListener, lookup_host};
 use crate::Guard;
 use crate::https::{Https, Policy};
 
-/// Names of the keys of one daemon; those of a node in a ring are resolved by the daemon.
+/// The names of one daemon's HTTP settings. The daemon resolves the per-node keys of an HA service
+/// itself.
 #[derive(Clone, Debug)]
 pub struct HttpKeys {
-    /// E.g. `ozone.om.http-address`.
+    /// The key of the HTTP address, e.g. `ozone.om.http-address`.
     pub address: String,
-    /// E.g. `ozone.om.http-bind-host`.
+    /// The key of the HTTP bind host, e.g. `ozone.om.http-bind-host`.
     pub bind_host: String,
-    /// E.g. `ozone.om.https-address`.
+    /// The key of the HTTPS address, e.g. `ozone.om.https-address`.
     pub https_address: String,
-    /// E.g. `ozone.om.https-bind-host`.
+    /// The key of the HTTPS bind host, e.g. `ozone.om.https-bind-host`.
     pub https_bind_host: String,
-    /// E.g. `ozone.om.http.enabled`.
+    /// The key that enables the server, e.g. `ozone.om.http.enabled`.
     pub enabled: &'static str,
-    /// Port where none is written. That of HTTPS is the next one.
+    /// The default HTTP port. The default HTTPS port is one higher.
     pub port: u16,
-    /// `None` for a port that is no operator's.
+    /// The keys of the authentication settings; `None` for a port without operator endpoints.
     pub auth: Option<AuthKeys>,
 }
 
-/// Names of the keys that say how somebody proves who asks.
+/// The names of one daemon's HTTP authentication settings.
 #[derive(Clone, Copy, Debug)]
 pub struct AuthKeys {
-    /// E.g. `ozone.om.http.auth.type`.
+    /// The key of the authentication type, e.g. `ozone.om.http.auth.type`.
     pub kind: &'static str,
-    /// E.g. `ozone.om.http.auth.kerberos.principal`.
+    /// The key of the HTTP principal, e.g. `ozone.om.http.auth.kerberos.principal`.
     pub principal: &'static str,
-    /// E.g. `ozone.om.http.auth.kerberos.keytab`.
+    /// The key of the HTTP keytab, e.g. `ozone.om.http.auth.kerberos.keytab`.
     pub keytab: &'static str,
-    /// Who the daemon itself is, e.g. `ozone.om.kerberos.principal`.
+    /// The key of the daemon's own principal, e.g. `ozone.om.kerberos.principal`.
     pub daemon: &'static str,
 }
 
-/// What the ports of the pages need to know.
+/// The settings of a daemon's HTTP and HTTPS ports.
 #[derive(Clone, Debug)]
 pub struct HttpSettings {
     /// Where HTTP opens; `None` when it is switched off.
     pub plain: Option<BindAddress>,
-    /// Where HTTPS opens, and what it shows.
+    /// The HTTPS bind address and certificates; `None` if HTTPS is disabled.
     pub secure: Option<(BindAddress, Https)>,
-    /// `hdds.prometheus.endpoint.enabled`, true.
+    /// Whether `/prom` is served (`hdds.prometheus.endpoint.enabled`, default true).
     pub prometheus: bool,
     /// `hdds.prometheus.endpoint.token`: what `Authorization: Bearer` must hold; none is asked for when
     /// it is not set.
     pub prometheus_token: Option<String>,
-    /// Asks for tickets in a secure cluster.
+    /// Authenticates requests in a secure cluster.
     pub guard: Option<Arc<Guard>>,
     /// What `/conf` shows after a reconfiguration. Clones share it.
     pub(crate) reconfigured: Arc<RwLock<Option<Arc<Configuration>>>>,
@@ -70,12 +71,12 @@ pub struct BindAddress {
 }
 
 impl HttpSettings {
-    /// Reads them (`BaseHttpServer`). The host of the address is what others call this daemon by, a load
-    /// balancer perhaps: the port opens on every interface unless the bind host says otherwise. HTTPS that is asked
-    /// for without a key does not open, and HTTP not in its stead.
+    /// Reads the settings as `BaseHttpServer` does. The address may name a load balancer, so the
+    /// server binds all interfaces unless a bind host is set. If HTTPS is requested without a key,
+    /// it stays closed and HTTP does not replace it.
     ///
     /// # Errors
-    /// A value is malformed, or the key for HTTPS cannot be read.
+    /// A value is malformed, or the HTTPS key cannot be read.
     pub fn read(conf: &Configuration, keys: &HttpKeys) -> anyhow::Result<Self> {
         let policy = Policy::read(conf)?;
         let enabled = conf.boolean(keys.enabled, true)?;
@@ -120,10 +121,10 @@ impl HttpSettings {
 }
 
 impl BindAddress {
-    /// Opens it.
+    /// Resolves the address and binds a listener to it.
     ///
     /// # Errors
-    /// The port is taken, or the host has no address.
+    /// The port is in use, or the host does not resolve.
     pub(crate) async fn listen(&self) -> anyhow::Result<TcpListener> {
         let Self { address, key } = self;
         let found = lookup_host(address).await.ok().and_then(|mut found| found.next());
@@ -148,14 +149,14 @@ fn bind_address(
     };
     let host = match conf.get(bind_key)? {
         Some(bind) => bind,
-        // Blanks are written there: Java takes the address then.
+        // If the bind host is set but blank, Java uses the host of the address.
         None if conf.is_set(bind_key) && !host.is_empty() => host.to_owned(),
         None => "0.0.0.0".to_owned(),
     };
     Ok(BindAddress { address: format!("{host}:{port}"), key: key.to_owned() })
 }
 
-/// The host of an address, or this one's name where that says nothing.
+/// Returns the host of `address`, or this machine's name if it is empty or a wildcard.
 fn own_host(address: &str) -> String {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     match host {

@@ -47,7 +47,7 @@ fn threads() -> String {
     text
 }
 
-/// A thread that ended meanwhile is left out.
+/// Appends one thread's state to the dump, unless the thread has exited.
 fn thread(text: &mut String, id: u32) {
     let directory = Path::new("/proc/self/task").join(id.to_string());
     let read = |name: &str| fs::read_to_string(directory.join(name)).unwrap_or_default();
@@ -79,7 +79,7 @@ fn thread(text: &mut String, id: u32) {
     if !waits_in.is_empty() && waits_in != "0" {
         let _ = writeln!(text, "  Waiting in {waits_in}");
     }
-    // Only root may read it.
+    // The kernel stack is readable only by root.
     for line in read("stack").lines() {
         let _ = writeln!(text, "    {line}");
     }

@@ -1,6 +1,8 @@
-//! A member whose rows differ from those of another serves nothing until a majority shows which of them is right.
+//! Suspends an OM or SCM whose database differs from another member's, until a majority shows which
+//! is correct.
 //!
-//! It stays in its Raft group and keeps showing its digests, so that a member that returns can decide.
+//! A suspended member stays in its Raft group and keeps serving its digests, so that a returning
+//! member can break the tie.
 
 use ozone_config::{ConfigError, Configuration};
 use ozone_metrics::Records;
@@ -8,8 +10,8 @@ use tokio::sync::watch;
 
 use crate::health::Condition;
 
-/// Consecutive comparisons that change the state. A single one may miss a member that is restarting, or find two members
-/// at different entries.
+/// The number of consecutive comparisons needed to suspend or resume. A single one may miss a
+/// restarting member, or find members at different log entries.
 const ROUNDS: u32 = 3;
 
 /// Whether this member is suspended. Clones share the state.
@@ -22,14 +24,14 @@ pub struct Suspension {
 #[derive(Default, Debug)]
 struct State {
     reason: Option<String>,
-    /// Consecutive comparisons that called for the other state.
+    /// The number of consecutive comparisons that favored changing the suspension state.
     rounds: u32,
     /// Members whose rows differed from this one's in the last comparison.
     differing: usize,
 }
 
 impl Suspension {
-    /// Not suspended yet.
+    /// Reads `ozonide.ha.suspend.on.divergence` and starts in the unsuspended state.
     ///
     /// # Errors
     /// The setting is malformed.
@@ -46,7 +48,7 @@ impl Suspension {
         self.state.borrow().reason.clone().map_or(Ok(()), Err)
     }
 
-    /// For `/health/ready`.
+    /// Returns the `/health/ready` condition to report while suspended.
     pub fn condition(&self) -> Option<Condition> {
         self.check().is_err().then_some(Condition::Diverged)
     }

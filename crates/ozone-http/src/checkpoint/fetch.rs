@@ -1,7 +1,7 @@
-//! Fetches the state of the leader, file by file.
+//! Downloads the leader's database checkpoint, resumably.
 //!
-//! What arrived whole stays when a transfer breaks, and the next attempt asks for the rest. A leader of Java
-//! Ozone may send its state in several parts; then the next part is asked for in the same way.
+//! Complete files are kept when a transfer fails, and the next attempt requests only the rest. A
+//! Java Ozone leader may send its checkpoint in several parts, which are requested in the same way.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -29,25 +29,25 @@ use crate::PageClient;
 const PAGE: &str = "/v2/dbCheckpoint?includeSnapshotData=true&flushBeforeCheckpoint=true";
 /// How long the leader may take to write its state out before it sends.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
-/// How long it may be silent while it sends.
+/// The longest time without data before a download fails.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest list of places, in bytes.
+/// The size limit of the archive's `hardLinkFile`, in bytes.
 const HARD_LINK_FILE_BYTES_MAX: u64 = 256 << 20;
-/// A state that comes in more parts than this never ends.
+/// The most parts of one checkpoint download, which guards against an endless transfer.
 const PARTS_MAX: usize = 10_000;
 /// A file of the folder that is no part of the download: the caller may note its source there.
 pub const SOURCE: &str = "source";
-/// The end of the name of a file that has not arrived whole.
+/// The file name suffix of an incomplete download.
 const UNFINISHED: &str = ".part";
-/// Between the fields of a form.
+/// The multipart boundary of the form that lists already downloaded files.
 const BOUNDARY: &str = "ozonide-held-files";
 
-/// Which file belongs where: places below the daemon's directory, and files in the folder.
+/// Maps each path relative to the daemon's directory to its downloaded file.
 pub type FileMap = BTreeMap<String, PathBuf>;
 
-/// What a transfer brought.
+/// The result of a checkpoint download.
 pub struct Fetched {
-    /// The files.
+    /// The downloaded files, by their destination path.
     pub file_map: FileMap,
     /// Bytes that came over the network.
     pub received: u64,
@@ -99,7 +99,7 @@ pub async fn fetch_throttled(
     bail!("{source} sends its checkpoint in more than {PARTS_MAX} parts")
 }
 
-/// The files that arrived.
+/// Returns the names of the completely downloaded files in `folder`.
 fn held(folder: &Path) -> anyhow::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -141,7 +141,7 @@ async fn part(
             )),
         };
         let is_end = piece.is_err();
-        // Whoever unpacks has stopped, and says why.
+        // If the unpacking task has stopped, its result holds the error.
         if pieces.send(piece).await.is_err() || is_end {
             break;
         }

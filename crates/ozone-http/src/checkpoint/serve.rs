@@ -21,14 +21,14 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::HARD_LINK_FILE;
 
-/// The longest list of files that the client has already.
+/// The size limit of the form that lists the files a client already has, in bytes.
 const FORM_BYTES_MAX: usize = 64 << 20;
 
 /// A daemon whose database can be downloaded.
 pub trait Source: Send + Sync + 'static {
     /// `om` or `scm`: the database is `NAME.db` in [`Self::directory`], and the version file `NAME/current/VERSION`.
     const NAME: &'static str;
-    /// The folder of Ozone snapshots there.
+    /// The subdirectory of [`Self::directory`] that holds Ozone snapshots, if any.
     const SNAPSHOTS: Option<&'static str> = None;
 
     /// The daemon's directory.
@@ -47,7 +47,7 @@ pub trait Source: Send + Sync + 'static {
     fn checkpoint(&self) -> anyhow::Result<Copy>;
 }
 
-/// How files are named.
+/// How files are named in the archive: by their own names, or by inode id with a map of paths.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Names {
     Own,
@@ -60,11 +60,11 @@ struct Wanted {
     snapshots: bool,
     /// The `VERSION` file, for a backup.
     version: bool,
-    /// Files that it has.
+    /// The files that the client already has, which are not sent.
     held: HashSet<String>,
 }
 
-/// Both routes.
+/// Returns the `/dbCheckpoint` and `/v2/dbCheckpoint` routes.
 pub fn routes<S: Source>(source: S) -> Router {
     let source = Arc::new(source);
     let route = |names| {
@@ -102,7 +102,8 @@ async fn respond<S: Source>(source: Arc<S>, names: Names, request: Request) -> R
         let failed = pieces.clone();
         if let Err(error) = send::<S>(&directory, &copy, &wanted, Outgoing::new(pieces)) {
             tracing::warn!(%error, "failed to send a checkpoint");
-            // A reader must not take what it has for the whole.
+            // Fail the body, so that the client does not mistake a partial archive for a complete
+            // one.
             let _ = failed.blocking_send(Err(error));
         }
     });
@@ -147,7 +148,7 @@ async fn wanted(names: Names, request: Request) -> Result<Wanted, Response> {
 /// A file to send.
 struct Sent {
     path: PathBuf,
-    /// Below the daemon's directory.
+    /// The file's path relative to the daemon's directory.
     relative_path: String,
 }
 
@@ -191,7 +192,7 @@ fn send<S: Source>(
     archive.finish()
 }
 
-/// As Java names them: where the file is on the disk, and when it was written.
+/// Returns a file's archive name as Java Ozone builds it, from device, inode and modification time.
 fn id(file: &fs::Metadata) -> String {
     let written_ms = file.mtime() * 1_000 + file.mtime_nsec() / 1_000_000;
     format!("(dev={:x},ino={})-{written_ms}", file.dev(), file.ino())

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use super::{Finding, Kind};
 
-/// Allows for one lost packet.
+/// The timeout of a connection check, long enough for one lost packet.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Something that a daemon depends on.
@@ -22,7 +22,7 @@ pub enum Check {
 }
 
 impl Check {
-    /// Does not return while a disk hangs.
+    /// Runs the check and returns a finding if it fails. Does not return while a disk hangs.
     pub(super) async fn run(&self) -> Option<Finding> {
         match self {
             Self::Directory(directory) => {

@@ -64,7 +64,7 @@ pub enum Kind {
     CertificateInvalid,
     /// Datanodes report containers that SCM does not know, and keys may refer to them. The error is their number.
     UnknownContainers,
-    /// Likewise, but no key refers to them.
+    /// Datanodes report containers that SCM does not know, and no key refers to them.
     UnreferencedContainers,
     /// Containers lack a healthy replica, and are being closed. The error is their number.
     ClosingDegraded,
@@ -72,7 +72,7 @@ pub enum Kind {
     OnHold,
     /// An Ozone Manager was restored for inspection.
     ReadOnly,
-    /// Of a later release.
+    /// A kind of finding from a later release.
     #[serde(other)]
     Unknown,
 }
@@ -84,17 +84,18 @@ pub enum Kind {
 pub struct Finding {
     /// What is wrong.
     pub kind: Kind,
-    /// With what; empty for the daemon itself.
+    /// The affected object, such as a directory or peer; empty for the daemon itself.
     pub object: String,
     /// The cause, if there is more to say.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
-    /// For how long this process has seen it without interruption.
+    /// How long the daemon has observed the problem continuously, in seconds.
     pub for_seconds: u64,
 }
 
 impl Finding {
-    /// One that begins now, unless it was already seen.
+    /// Creates a finding with a duration of zero. The monitor extends it if the problem was seen
+    /// before.
     pub fn new(kind: Kind, object: impl Into<String>) -> Self {
         Self { kind, object: object.into(), error: String::new(), for_seconds: 0 }
     }
@@ -105,24 +106,24 @@ impl Finding {
         Self { error: error.into(), ..self }
     }
 
-    /// It is known to have begun this long ago.
+    /// Sets how long the problem is known to have existed.
     #[must_use]
     pub fn lasting(self, time: Duration) -> Self {
         Self { for_seconds: time.as_secs(), ..self }
     }
 }
 
-/// The response.
+/// The response of `/health/diagnosis`: a daemon's clock and current problems.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Diagnosis {
     /// The daemon's clock, in seconds since 1970.
     pub time_seconds: u64,
-    /// Since that clock last jumped, if it has.
+    /// The seconds since the daemon's clock last jumped, if it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds_since_clock_jump: Option<u64>,
-    /// Of an Ozone Manager or SCM.
+    /// The cluster id, which only an OM or SCM reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
     /// Empty for a healthy daemon.
@@ -130,7 +131,8 @@ pub struct Diagnosis {
 }
 
 impl Diagnosis {
-    /// That of the daemon at `address`. `None` if it does not respond within `timeout`, denies access or lacks the endpoint.
+    /// Fetches the diagnosis of the daemon at `address`. Returns `None` on a timeout, if access is
+    /// denied or if the endpoint is missing.
     pub async fn fetch(client: &PageClient, address: &str, timeout: Duration) -> Option<Self> {
         let body = tokio::time::timeout(timeout, client.get(address, PATH, RESPONSE_BYTES_MAX));
         serde_json::from_slice(&body.await.ok()?.ok()?).ok()

@@ -20,7 +20,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Requests cannot make a check run more often.
 pub(super) const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(250);
-/// For a check that takes longer, a request gets the previous result.
+/// How long a request waits for running checks before it reports their previous results.
 const REQUEST_WAIT: Duration = Duration::from_millis(400);
 /// A check that takes longer has failed. It is not started again before it ends.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -29,9 +29,9 @@ const CLOCK_JUMP_SECONDS_MIN: u64 = 5;
 /// A daemon's state at one moment.
 #[derive(Debug, Default)]
 pub struct Observation {
-    /// What it knows to be wrong.
+    /// The problems that the daemon already knows of.
     pub findings: Vec<Finding>,
-    /// What is to be tested.
+    /// The disk and connection checks to run.
     pub checks: Vec<Check>,
     /// See [`Diagnosis::cluster_id`].
     pub cluster_id: Option<String>,
@@ -124,7 +124,8 @@ impl Run {
 pub(super) struct History {
     runs: BTreeMap<Check, Run>,
     first_seen: BTreeMap<(Kind, String), Instant>,
-    /// The last reading of the time of day.
+    /// The last wall clock reading, in seconds, with its monotonic time. It is used to detect clock
+    /// jumps.
     clock: Option<(Instant, u64)>,
     clock_jumped: Option<Instant>,
 }

@@ -1,4 +1,4 @@
-//! HTTPS: keys and trust from the files that Java's daemons take theirs from, read again when they change.
+//! Loads HTTPS keys and trust from Java Ozone's key store files, and reloads them when they change.
 
 #[cfg(test)]
 mod tests;
@@ -17,22 +17,22 @@ use ozone_transport::{Credentials, Peers};
 /// How often files are looked at: a certificate may be renewed every few weeks.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
-/// `ozone.http.policy`.
+/// The protocols that a daemon's web server offers (`ozone.http.policy`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Policy {
-    /// `HTTP_ONLY`.
+    /// `HTTP_ONLY`: only the HTTP port is opened.
     Http,
-    /// `HTTPS_ONLY`.
+    /// `HTTPS_ONLY`: only the HTTPS port is opened.
     Https,
-    /// `HTTP_AND_HTTPS`.
+    /// `HTTP_AND_HTTPS`: both ports are opened.
     Both,
 }
 
 impl Policy {
-    /// Reads it.
+    /// Reads `ozone.http.policy`, which defaults to `HTTP_ONLY`.
     ///
     /// # Errors
-    /// It is none of the three.
+    /// The value is not a known policy.
     pub fn read(conf: &Configuration) -> anyhow::Result<Self> {
         let accepted = "HTTP_ONLY, HTTPS_ONLY or HTTP_AND_HTTPS";
         Ok(conf.typed("ozone.http.policy", Self::Http, accepted, |text| match text {
@@ -44,7 +44,7 @@ impl Policy {
     }
 }
 
-/// What a port shows, and whom it lets in.
+/// The certificate of an HTTPS port and, if client authentication is required, its trust store.
 #[derive(Clone, Debug)]
 pub struct Https {
     credentials: Credentials,
@@ -71,7 +71,8 @@ fn allows_tls12(conf: &Configuration) -> anyhow::Result<bool> {
 }
 
 impl Https {
-    /// Of a server: `ssl-server.xml`. `None` where no key is named.
+    /// Loads the server's key and trust stores from `ssl-server.xml`. Returns `None` if no key
+    /// store is configured.
     ///
     /// # Errors
     /// A file cannot be read, or holds no key.
@@ -103,10 +104,10 @@ impl Https {
         Ok(())
     }
 
-    /// For HTTP/1.1 over TLS.
+    /// Builds the TLS server configuration for HTTP/1.1.
     ///
     /// # Errors
-    /// The cryptography of this build lacks something: a defect.
+    /// The crypto provider of this build lacks a required feature, which is a bug.
     pub(crate) fn server(&self) -> anyhow::Result<Arc<ServerConfig>> {
         let peers = if self.trusted.is_some() { Peers::Daemons } else { Peers::Anybody };
         let only_tls13 = [&version::TLS13];
@@ -122,7 +123,7 @@ impl Https {
         self.own.changed().max(trusted)
     }
 
-    /// Shows new certificates as soon as their files have them.
+    /// Polls the key and trust store files, and reloads them when they change.
     pub(crate) async fn follow(self) {
         let mut seen = self.changed();
         loop {
@@ -137,7 +138,7 @@ impl Https {
                     tracing::info!(keystore = self.own.name(), "reloaded the HTTPS certificates");
                     seen = changed;
                 }
-                // Perhaps it is being written: it is tried again.
+                // The file may be partly written, so retry at the next interval.
                 Ok(Err(error)) => {
                     tracing::warn!(
                         "failed to reload the HTTPS certificates; keeping the old ones: {error:#}"
