@@ -6,7 +6,7 @@
 //! ```
 //! The wire format is the W3C trace context that Ozone's clients write
 //! (`traceparent=00-<trace>-<span>-01;`). Any other text is used verbatim. A request without an id
-//! costs one comparison and gets no span, unless the log level is DEBUG.
+//! costs one comparison and gets no span here.
 
 use std::future::Future;
 use std::sync::Arc;
