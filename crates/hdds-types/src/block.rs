@@ -1,4 +1,4 @@
-//! Where a piece of a key lives.
+//! The id of a block, which locates a part of a key in a container.
 
 use std::fmt;
 
@@ -8,7 +8,8 @@ use crate::{ContainerId, LocalId};
 /// datanodes store it in a pack, and conversions to erasure coding skip it.
 pub const SMALL_BLOCK_BYTES_MAX: usize = 64 << 10;
 
-/// A block: container, local id, and how fresh a replica must be to serve it.
+/// Identifies a block by container and local id, with the BCSID that a replica must have reached to
+/// serve it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct BlockId {
     /// The container that holds the block.

@@ -1,4 +1,4 @@
-//! Who the client acts as when there is no Kerberos.
+//! Determines the user that the client acts as, and looks up local users and groups.
 
 use hadoop_auth::{Login, NameRules};
 use hadoop_rpc::sasl::ClientSecurity;
@@ -15,10 +15,11 @@ pub fn current() -> String {
     }
 }
 
-/// As [`current`]; in a cluster with Kerberos the short name of who is logged in.
+/// Returns the short name of the logged-in principal in a secure cluster, and otherwise
+/// [`current`].
 ///
 /// # Errors
-/// Nobody is logged in.
+/// There is no valid login.
 pub fn of(conf: &Configuration) -> Result<String, ClientError> {
     if !hadoop_auth::is_proven(conf)? || is_job(conf)? {
         return Ok(current());
@@ -30,7 +31,7 @@ pub fn of(conf: &Configuration) -> Result<String, ClientError> {
 /// As [`of`], but the full name in a cluster with Kerberos: S3 secrets are kept under it.
 ///
 /// # Errors
-/// Nobody is logged in.
+/// There is no valid login.
 pub fn full(conf: &Configuration) -> Result<String, ClientError> {
     if !hadoop_auth::is_proven(conf)? || is_job(conf)? {
         return Ok(current());

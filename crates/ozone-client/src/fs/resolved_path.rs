@@ -4,23 +4,23 @@ use md5::{Digest, Md5};
 
 use super::{FsError, FsSettings};
 
-/// First part of a path that stands for the user's temporary bucket.
+/// The first path component that `ofs` maps to the user's temporary bucket.
 const TMP: &str = "tmp";
 
-/// What a path of a file system names.
+/// The root, volume or key to which a file system path refers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ResolvedPath {
-    /// The volumes.
+    /// The root of `ofs`, which contains the volumes.
     Root,
-    /// A volume.
+    /// The directory of the named volume, which contains its buckets.
     Volume(String),
     /// A key, or the root of a bucket (no key).
     Key {
-        /// Volume.
+        /// The name of the volume that contains the bucket.
         volume: String,
-        /// Bucket.
+        /// The name of the bucket that contains the key.
         bucket: String,
-        /// Key without slashes around; empty for the bucket.
+        /// The key name without leading or trailing slashes; empty for the bucket itself.
         key: String,
         /// Path of the bucket in the file system: `/volume/bucket`, `/tmp`, or nothing.
         prefix: String,
@@ -28,7 +28,7 @@ pub enum ResolvedPath {
 }
 
 impl ResolvedPath {
-    /// What a path of `ofs` names.
+    /// Resolves an `ofs` path, mapping `/tmp` to the user's or the shared temporary bucket.
     pub(super) fn rooted(path: &str, settings: &FsSettings, user: &str) -> Self {
         let path = path.trim_matches('/');
         let (first, rest) = path.split_once('/').unwrap_or((path, ""));
@@ -56,7 +56,7 @@ impl ResolvedPath {
         }
     }
 
-    /// Whether it is a bucket itself.
+    /// Whether the path is the root of a bucket.
     pub fn is_bucket(&self) -> bool {
         matches!(self, Self::Key { key, .. } if key.is_empty())
     }
@@ -76,7 +76,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Refuses what no path may have (`OzoneFSUtils.isValidName`).
+/// Rejects a relative path, or one with `.`, `..` or a colon in a component
+/// (`OzoneFSUtils.isValidName`).
 pub(super) fn check(path: &str) -> Result<(), FsError> {
     let bad = |part: &str| part == "." || part == ".." || part.contains(':');
     if !path.starts_with('/') || path.split('/').any(bad) {

@@ -1,8 +1,9 @@
-//! What a request is signed for, as AWS defines it: the text that both sides put together, and the signature of it.
+//! AWS request signatures: parses them, and builds the string to sign that client and gateway both
+//! compute.
 //!
 //! ```text
-//!  version 4   headers or query   HMAC-SHA256 under a key that is made for one day, region and service
-//!  version 2   headers or query   HMAC-SHA1 under the secret itself: URLs that older SDKs make
+//!  version 4   headers or query   HMAC-SHA256 under a key derived for one day, region and service
+//!  version 2   headers or query   HMAC-SHA1 under the secret itself; older SDKs presign URLs with it
 //! ```
 
 use std::collections::BTreeMap;
@@ -21,9 +22,9 @@ use crate::authn::caller::{INCOMPLETE_QUERY, MALFORMED_CREDENTIAL, malformed_que
 use crate::http::query;
 use crate::resource::Resource;
 
-/// How far the clock of a client may be off.
+/// The maximum clock skew between client and gateway, in minutes.
 const SKEW_MINUTES: i64 = 15;
-/// Parts of a query that version 2 signs.
+/// The query parameters that Signature Version 2 includes in the string to sign.
 const SUBRESOURCES: [&str; 36] = [
     "accelerate",
     "acl",
@@ -63,27 +64,28 @@ const SUBRESOURCES: [&str; 36] = [
     "website",
 ];
 
-/// How a request is signed.
+/// The signature version of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Version 4; the time of the request belongs to the signatures of chunks.
+    /// SigV4. The request time is kept because the signatures of body chunks cover it.
     V4 { scope: Scope, time: String },
-    /// Version 2.
+    /// The legacy Signature Version 2, which uses HMAC-SHA1.
     V2,
 }
 
-/// What somebody has signed.
+/// The parsed signature of a request, with the data needed to verify it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Signed {
-    /// The access key.
+    /// The access key of the signer.
     pub id: String,
-    /// How.
+    /// The signature version.
     pub kind: Kind,
-    /// What.
+    /// The string to sign, which the gateway computed from the request.
     pub text: String,
-    /// The signature, as it came.
+    /// The signature as the client sent it.
     pub signature: String,
-    /// What is said of the body.
+    /// The payload hash that was signed (`x-amz-content-sha256`); only for SigV4 in the
+    /// `Authorization` header.
     pub payload: Option<String>,
 }
 
@@ -95,7 +97,7 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// The date of a request, in either of its headers, as version 4 writes it.
+/// Returns the request time from `X-Amz-Date` or `Date`, in the SigV4 format.
 fn time_of(headers: &HeaderMap) -> S3Result<String> {
     let given = header(headers, "x-amz-date").or_else(|| header(headers, "date"));
     let given = given.ok_or_else(|| {
@@ -117,7 +119,8 @@ fn check_clock(time: &str, now: DateTime<Utc>) -> S3Result<()> {
     Ok(())
 }
 
-/// Headers of S3 change what a request does: with one more, a URL that was signed for an upload would copy any object.
+/// Rejects unsigned `x-amz-*` headers, because they change what a request does. With one added
+/// header, a URL that was presigned for an upload could copy any object.
 fn check_all_signed(headers: &HeaderMap, names: &str) -> S3Result<()> {
     let mut own = headers
         .keys()
@@ -205,7 +208,8 @@ fn of_query(parts: &Parts, path: &str) -> S3Result<Option<Signed>> {
     Ok(Some(Signed { id, kind: Kind::V2, text, signature, payload: None }))
 }
 
-/// What version 2 signs; `date` is when a URL expires, or the date of the request.
+/// Builds the string to sign of Signature Version 2. `date` is the expiry of a presigned URL, or
+/// the date of the request.
 fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
     let mut given: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (name, value) in &parts.headers {
@@ -214,7 +218,7 @@ fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
     }
     let query = parts.uri.query().unwrap_or_default();
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
-        // A URL has headers in its query, such as the token of a temporary key.
+        // A presigned URL carries headers, such as the session token, in its query.
         if query::is_header(&name) {
             given.entry(name.to_ascii_lowercase()).or_insert_with(|| vec![value.into_owned()]);
         }
@@ -227,7 +231,7 @@ fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
     }
     text.push_str(path);
     if !path.trim_start_matches('/').contains('/') && !path.ends_with('/') {
-        // A bucket is written with a slash behind it.
+        // The canonical path of a bucket ends with a slash.
         text.push('/');
     }
     let query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
@@ -243,12 +247,13 @@ fn text_of_v2(parts: &Parts, path: &str, date: &str) -> String {
     text
 }
 
-/// What a request is signed for; `None` if it is not signed.
+/// Parses the signature of a request and computes its string to sign. Returns `None` if the request
+/// is not signed.
 ///
 /// # Errors
-/// The signature makes no sense, or is too old.
+/// The signature is malformed or omits a header, or the request time is too far from `now`.
 pub fn of(parts: &Parts, domains: &[String], now: DateTime<Utc>) -> S3Result<Option<Signed>> {
-    // The bucket of a host belongs to what version 2 signs.
+    // Signature Version 2 signs the bucket as part of the path, also in virtual-hosted style.
     let bucket = Resource::is_in_host(&parts.headers, domains)
         .then(|| Resource::of(&parts.uri, &parts.headers, domains).bucket);
     let path = match bucket {
@@ -261,7 +266,8 @@ pub fn of(parts: &Parts, domains: &[String], now: DateTime<Utc>) -> S3Result<Opt
     }
 }
 
-/// What a form is signed for: its policy, as it came.
+/// Parses the signature of a POST Object form, whose fields `get` looks up. The string to sign is
+/// the `policy` field as it was sent.
 pub fn of_form(get: impl Fn(&str) -> Option<String>) -> Option<Signed> {
     let text = get("policy")?;
     if let (Some(credential), Some(signature)) = (get("x-amz-credential"), get("x-amz-signature")) {
@@ -274,13 +280,13 @@ pub fn of_form(get: impl Fn(&str) -> Option<String>) -> Option<Signed> {
 }
 
 impl Signed {
-    /// Whether this is the signature of the text, which is `right`.
+    /// Whether the client's signature equals the expected signature `right`.
     pub fn is(&self, right: &[u8]) -> bool {
         let given = match self.kind {
             Kind::V4 { .. } => hex::decode(&self.signature).ok(),
             Kind::V2 => STANDARD.decode(&self.signature).ok(),
         };
-        // The time that this takes says nothing of the right one.
+        // Compare in constant time, so that timing reveals nothing about the expected signature.
         given.is_some_and(|given| {
             given.len() == right.len()
                 && given.iter().zip(right).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
@@ -288,14 +294,15 @@ impl Signed {
     }
 }
 
-/// What the signature of a chunk is made of.
+/// Builds the string to sign of an `aws-chunked` chunk from the previous signature `before` and the
+/// chunk's SHA-256 `sum`.
 pub fn text_of_chunk(time: &str, scope: &Scope, before: &str, sum: &[u8]) -> String {
     let nothing = hex::encode(Sha256::digest(b""));
     let sum = hex::encode(sum);
     format!("{ALGORITHM}-PAYLOAD\n{time}\n{}\n{before}\n{nothing}\n{sum}", scope.text())
 }
 
-/// What the signature of the lines behind the last chunk is made of.
+/// Builds the string to sign of the trailers that follow the last `aws-chunked` chunk.
 pub fn text_of_trailers(time: &str, scope: &Scope, before: &str, sum: &[u8]) -> String {
     format!("{ALGORITHM}-TRAILER\n{time}\n{}\n{before}\n{}", scope.text(), hex::encode(sum))
 }
