@@ -12,10 +12,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, ControlFlow};
-use std::sync::atomic::{AtomicBool, AtomicIsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use invariant::invariant;
 use om_proto::{BucketInfo, DirectoryInfo, VolumeInfo};
 use ozone_db::digest::Digests;
 use ozone_db::{Batch, DbError, Range, Store};
@@ -143,6 +144,18 @@ impl Generation {
         Backlog { rows: read(&self.rows), bytes: read(&self.bytes) }
     }
 
+    /// Whether the counters agree with the rows. Only for a closed generation.
+    fn has_exact_backlog(&self) -> bool {
+        let (mut rows, mut bytes) = (0, 0);
+        for table in &self.tables {
+            for (key, row) in table.read().iter() {
+                rows += 1;
+                bytes += (key.len() + row.value.as_ref().map_or(0, Bytes::len)).cast_signed();
+            }
+        }
+        (rows, bytes) == (self.rows.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
+    }
+
     fn seen(&self, slot: usize, key: &[u8]) -> Option<Option<Bytes>> {
         if !tables::is_often_absent(slot) {
             return None;
@@ -191,6 +204,8 @@ pub struct Flush {
 pub struct TableCache {
     store: Arc<dyn Store>,
     generations: RwLock<Generations>,
+    /// The last log index that was applied to this cache; 0 before the first.
+    last_index: AtomicU64,
     /// Sums over all changes, to compare with other members of the ring.
     digests: Mutex<Digests>,
     /// Decoded: every request reads one of each.
@@ -232,6 +247,7 @@ impl TableCache {
             snapshots_tracked: tracked(tables::SNAPSHOT_BUCKET.def.name),
             store,
             generations: RwLock::default(),
+            last_index: AtomicU64::new(0),
             volumes: Resident::default(),
             buckets: Resident::default(),
             directories: Resident::default(),
@@ -249,6 +265,11 @@ impl TableCache {
     /// Whether there may be Ozone snapshots.
     pub fn has_snapshots(&self) -> bool {
         self.snapshots.is_used()
+    }
+
+    /// The last log index that was applied to this cache, not counting what its store had; 0 before the first.
+    pub(crate) fn last_index(&self) -> u64 {
+        self.last_index.load(Ordering::Relaxed)
     }
 
     /// The database below.
@@ -353,6 +374,8 @@ impl TableCache {
 
     /// Makes the changes of one transaction visible, all at once: whoever has seen one sees all from then on.
     pub fn apply(&self, at: Applied, changes: Vec<Change>) {
+        let last = self.last_index.swap(at.index, Ordering::Relaxed);
+        invariant!(last <= at.index, "the applied index went back from {last} to {}", at.index);
         // Locked until the rows are visible, so that a reader of the catalog finds the rows that go with it.
         let _catalog = self.snapshots.update(&changes);
         let generations = self.generations.read();
@@ -454,6 +477,10 @@ impl TableCache {
             }
         };
         let applied = (*generation.applied.lock())?;
+        invariant!(
+            generation.has_exact_backlog(),
+            "the backlog at {applied:?} differs from its rows"
+        );
         let mut batch = Batch::default();
         for (slot, rows) in generation.tables.iter().enumerate() {
             for (key, row) in rows.read().iter() {

@@ -37,6 +37,7 @@ use prost::Message;
 use crate::cache::Change;
 use crate::error::{Failure, OmError};
 use crate::extension::Extension;
+use crate::invariants;
 use crate::limits;
 use crate::namespace::{At, Namespace};
 use crate::request_type::{self, Route, writes};
@@ -336,6 +337,7 @@ pub fn apply(
     at: At,
     mut ns: Namespace<'_>,
 ) -> Result<Outcome, DbError> {
+    invariants::check_order(&ns, at);
     let mut reply = reply_to(&request);
     let user = request.user_info.take().and_then(|info| info.user_name).unwrap_or_default();
     let agreed = request.agreed.take().unwrap_or_default();
@@ -355,6 +357,7 @@ pub fn apply(
         Ok(()) => {
             ReservationChange::of(&agreed).apply(&mut ns, at);
             capture::finish(&mut ns)?;
+            invariants::check_usage(&ns);
             Ok(Outcome { reply, changes: ns.into_edits(), effect })
         }
         Err(Failure::Rejected(error)) => {

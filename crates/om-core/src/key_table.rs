@@ -1,11 +1,14 @@
-//! The one way into the key tables, and the one way out.
+//! Commits, deletions and flat renames of keys, with their versioning and quota.
 //!
 //! ```text
 //!  put_key         commit, hsync, complete, rename ─► versioning ─► quota ─► row ─► what it replaces is discarded
 //!  remove_key      delete, expire, purge           ─► row ─► delete marker, or the key is discarded
 //!  remove_version  delete or expire a version      ─► row ─► the next version is promoted ─► discarded
 //! ```
-//! Commands that change the properties of a key edit its row in place.
+//! Other code writes the key, file, directory and version tables too, and some of it charges the quota itself: changes of
+//! properties, renames in a tree, new and purged directories, and conversions, among others. Whatever must see every
+//! change belongs at the end of [`crate::command::apply`], which has all edits of a transaction
+//! ([`Namespace::edits`]), as the capture for snapshots does.
 
 use std::collections::HashSet;
 

@@ -22,6 +22,7 @@ pub mod error;
 mod extension;
 pub mod feature_level;
 mod implicit_directories;
+mod invariants;
 pub mod key;
 mod key_table;
 pub mod layout;

@@ -15,7 +15,7 @@
 //! log entry of its own; a restart replays the log from the index in the tables; nothing on the disk changes
 //! before it is sure that this version can go on with what is there (`log_check.rs`).
 //! Several SCMs are one ring (`ha/`), in which each hears all datanodes, and the leader alone orders them about.
-//! Start reading at [`Scm`], then `shared.rs`, `machine.rs`, `rpc/`.
+//! Start reading at [`Scm`], then `parts.rs`, `shared.rs`, `machine.rs`, `rpc/`.
 
 mod authorization;
 mod clock;
@@ -23,9 +23,11 @@ mod database;
 mod diagnosis;
 mod ha;
 mod http;
+mod leadership;
 mod log_check;
 mod machine;
 mod metrics;
+mod parts;
 mod prepare;
 mod reconfig;
 pub mod recovery;
@@ -37,6 +39,7 @@ mod server;
 mod services;
 mod settings;
 mod shared;
+mod state;
 mod storage;
 
 #[cfg(test)]

@@ -180,7 +180,7 @@ impl Uninitialized {
         let limits = ServerSettings { security, ..ServerSettings::read(conf)? };
         let protocol: Arc<dyn Protocol> = Arc::new(NotInitialized);
         let server =
-            crate::server::listen(settings.block, limits, vec![(block::PROTOCOL, protocol)]);
+            crate::parts::listen(settings.block, limits, vec![(block::PROTOCOL, protocol)]);
         Ok(Some(server.await?))
     }
 

@@ -29,6 +29,17 @@ impl Ledger {
         batch: &mut Batch,
     ) -> Result<Answer, Rejection> {
         self.version += 1;
+        let answer = self.apply_call(call, now, batch);
+        self.check_invariants();
+        answer
+    }
+
+    fn apply_call(
+        &mut self,
+        call: &ReplicatedCall,
+        now: Millis,
+        batch: &mut Batch,
+    ) -> Result<Answer, Rejection> {
         match call {
             ReplicatedCall::AddContainer(info) => self.add_container(info, batch),
             ReplicatedCall::RemoveContainer(id) => self.remove_container(*id, batch),

@@ -10,6 +10,7 @@ mod container;
 mod deleted;
 #[cfg(test)]
 mod golden_tests;
+mod invariants;
 mod kept;
 pub mod load;
 mod pipeline;

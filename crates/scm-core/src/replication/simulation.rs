@@ -521,17 +521,13 @@ fn decommissioning_does_not_count_replicas_that_are_deleted_in_the_same_turn() {
 
 /// Looks for a planted mistake: after how many runs it was found, and how it showed.
 fn hunt(bug: Bug, runs: u64) -> Option<(u64, String)> {
-    let hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(|_| {}));
-    let found = (0..runs).find_map(|seed| {
+    (0..runs).find_map(|seed| {
         let text = |panic: Box<dyn std::any::Any + Send>| {
             panic.downcast_ref::<String>().cloned().unwrap_or_default()
         };
         let ended = std::panic::catch_unwind(|| run(seed, Some(bug))).map_err(text).flatten();
         ended.err().map(|report| (seed + 1, report))
-    });
-    std::panic::set_hook(hook);
-    found
+    })
 }
 
 /// So that the checks themselves are checked.

@@ -184,6 +184,9 @@ impl Lease {
 
 /// The open key with its final size and blocks, and the blocks that were not used.
 /// Pipelines that the client sent with them are kept.
+///
+/// The size is the client's, and blocks that were not allocated for this key are dropped without an error. So no code may
+/// assume that the size of a key equals the sum of its blocks.
 pub(crate) fn finish(open: KeyInfo, args: KeyArgs, at: At) -> (KeyInfo, Vec<KeyLocation>) {
     let mut key = open;
     key.expected_data_generation = None;

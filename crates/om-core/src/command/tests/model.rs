@@ -206,6 +206,7 @@ fn the_namespace_is_what_a_simple_model_says_in_every_layout() {
     let steps = number("OM_MODEL_STEPS").unwrap_or(STEPS);
     let budget = Duration::from_secs(number("OM_MODEL_SECONDS").unwrap_or(0));
     let first = number("OM_MODEL_SEED").unwrap_or(SEED);
+    #[expect(clippy::disallowed_methods, reason = "limits the number of runs, and affects none")]
     let begin = Instant::now();
     for round in 0.. {
         let seed = first.wrapping_add(round);

@@ -398,6 +398,13 @@ impl Run {
     }
 }
 
+/// No client sees the mark of an implicit directory, so a report need not mention that it changed.
+fn unmarked(key: &KeyInfo) -> KeyInfo {
+    let mut key = key.clone();
+    crate::implicit_directories::unmark(&mut key.metadata);
+    key
+}
+
 /// Carries out a report, entry by entry. Each needs its source, a free target and, in a tree, the target's directory.
 fn replay(from: &Contents, entries: &[Entry], to: &Contents, is_tree: bool) -> Result<(), String> {
     let plain =
@@ -431,7 +438,7 @@ fn replay(from: &Contents, entries: &[Entry], to: &Contents, is_tree: bool) -> R
     }
     for (name, key) in to {
         let found = state.remove(&plain(name)).ok_or(format!("{name} is missing"))?;
-        if found.is_some_and(|found| !has_same_content(found, key)) {
+        if found.is_some_and(|found| !has_same_content(&unmarked(found), &unmarked(key))) {
             return Err(format!("{name} is outdated"));
         }
     }
