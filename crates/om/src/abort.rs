@@ -15,7 +15,7 @@ use crate::outstanding::Session;
 use crate::parts::Service;
 use crate::submit::{encode, error_response};
 
-/// Open keys whose writers are remembered; beyond, the oldest are forgotten.
+/// The maximum number of open keys whose writers are tracked. The oldest are evicted first.
 const WRITERS_MAX: usize = 100_000;
 
 /// The users who opened keys at this Ozone Manager. A row names only the owner, who may be another user.
@@ -49,7 +49,7 @@ fn entry(body: DeleteOpenKeysRequest) -> OmRequest {
 }
 
 impl Service {
-    /// Answers the `request` in which `user` sent an abort. Repeating it does no harm.
+    /// Aborts an open key or releases reserved blocks for `user`. The operation is idempotent.
     pub(crate) async fn abort(
         &self,
         user: &str,

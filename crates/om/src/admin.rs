@@ -1,6 +1,6 @@
-//! What administrators ask an Ozone Manager on its RPC port, beside the protocol of clients.
+//! The OM's administrative and inter-OM RPC protocols.
 //!
-//! Failures travel inside the answers here, as the genuine clients of these protocols expect.
+//! Failures are returned inside the responses, as Java Ozone's clients expect.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub const INTER_SERVICE: &str = "org.apache.hadoop.ozone.om.protocol.OMInterServ
 /// Name of the protocol that changes settings of a running server.
 pub const RECONFIGURE: &str = ozone_reconfig::PROTOCOL;
 
-/// Answers [`ADMIN`].
+/// The RPC handler for the administrative protocol, [`ADMIN`].
 pub(crate) struct OmAdminProtocol {
     pub membership: Arc<Membership>,
     pub access: Arc<AccessControl>,
@@ -124,7 +124,7 @@ impl Protocol for OmAdminProtocol {
     }
 }
 
-/// Answers [`INTER_SERVICE`].
+/// The RPC handler for [`INTER_SERVICE`], through which a new OM asks to join the Raft group.
 pub struct OmInterServiceProtocol(pub(crate) Arc<Membership>);
 
 #[async_trait]

@@ -13,7 +13,7 @@ use crate::settings::Settings;
 /// What the leader knows about blocks that are not committed yet. None of it is replicated.
 pub(crate) struct BlockAllocator {
     pub pool: BlockPool,
-    /// Handed out before their keys.
+    /// Blocks that clients received in advance for their next small key.
     pub reserved: ReservedBlocks,
     pub writers: Writers,
 }
@@ -40,7 +40,7 @@ impl BlockAllocator {
         }
     }
 
-    /// The blocks that a prepared request needs.
+    /// Takes the blocks that a prepared request needs from the pool.
     pub async fn allocate(
         &self,
         request: &OmRequest,
@@ -80,19 +80,19 @@ fn allocation_error(error: ScmError) -> OmError {
     }
 }
 
-/// The session of a new key.
+/// Returns the client id of the key that a `CreateKey` or `CreateFile` request opens.
 pub(crate) fn session_that_opens(request: &OmRequest) -> Option<u64> {
     let key = request.create_key_request.as_ref().and_then(|create| create.client_id);
     key.or_else(|| request.create_file_request.as_ref().and_then(|create| create.client_id))
 }
 
-/// The session that gets blocks.
+/// Returns the client id of the open key for which the request allocates blocks.
 fn session_that_writes(request: &OmRequest) -> Option<u64> {
     let more = request.allocate_block_request.as_ref().map(|allocate| allocate.client_id);
     more.or_else(|| session_that_opens(request))
 }
 
-/// The session that writes nothing more after this request.
+/// Returns the client id of the key or part that the request commits. An hsync does not count.
 pub(crate) fn session_that_ends(request: &OmRequest) -> Option<u64> {
     let key = request.commit_key_request.as_ref().filter(|commit| !commit.hsync());
     let part = request.commit_multi_part_upload_request.as_ref();

@@ -1,4 +1,4 @@
-//! What the audit log says about a request (`OMAction`, `Auditable.toAuditMap`).
+//! Builds the audit log entry of a request (`OMAction`, `Auditable.toAuditMap`).
 
 use hadoop_rpc::server::{CallContext, RpcError};
 use om_proto::extended::Extended;
@@ -6,7 +6,7 @@ use om_proto::{KeyArgs, OmRequest, OmResponse, Type};
 use ozone_daemon::audit::{self, Entry};
 use prost::Message;
 
-/// Operations that Ozone's audit log calls otherwise than their request.
+/// Request types whose action name in the audit log differs from the type's name.
 const ACTIONS: [(Type, &str); 20] = [
     (Type::InfoVolume, "READ_VOLUME"),
     (Type::InfoBucket, "READ_BUCKET"),
@@ -30,7 +30,7 @@ const ACTIONS: [(Type, &str); 20] = [
     (Type::FinalizeUpgrade, "UPGRADE_FINALIZE"),
 ];
 
-/// A request before it is carried out: its outcome is not known yet.
+/// Starts the audit entry of a request, before its outcome is known.
 pub(crate) fn begin(context: &CallContext, request: &OmRequest) -> Entry {
     Entry {
         user: context.user.clone(),
@@ -42,7 +42,7 @@ pub(crate) fn begin(context: &CallContext, request: &OmRequest) -> Entry {
     }
 }
 
-/// With its outcome.
+/// Completes an audit entry with the request's failure, if any.
 pub(crate) fn end(mut entry: Entry, answer: &Result<bytes::Bytes, RpcError>) -> Entry {
     entry.failure = match answer {
         Err(error) => Some(error.to_string()),
@@ -56,7 +56,8 @@ pub(crate) fn end(mut entry: Entry, answer: &Result<bytes::Bytes, RpcError>) -> 
     entry
 }
 
-/// `CreateVolume` → `CREATE_VOLUME`, with the exceptions above.
+/// Returns the audit action of a request type, such as `CREATE_VOLUME`, unless [`ACTIONS`]
+/// overrides it.
 fn action(kind: i32) -> String {
     let Ok(kind) = Type::try_from(kind) else { return format!("TYPE_{kind}") };
     if let Some((_, action)) = ACTIONS.iter().find(|(other, _)| *other == kind) {

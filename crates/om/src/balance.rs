@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 /// An account without a new block for this long is dropped.
 const IDLE: Duration = Duration::from_secs(600);
-/// A candidate gets more writers than the least busy one only until it has been given so many blocks without finishing any.
+/// A pipeline or container with this many blocks allocated since its last commit gets no more
+/// writers than the least busy candidate.
 const UNCONFIRMED_MAX: usize = 5;
 
 /// Blocks of each class are balanced separately. Otherwise all small blocks would go to whichever pipeline is one full block behind.
@@ -42,7 +43,7 @@ impl SizeClass {
     }
 }
 
-/// What pipelines or containers have taken, and are about to take.
+/// The bytes written and expected per pipeline or container, by size class.
 pub(crate) struct Accounts<K>(HashMap<(K, SizeClass), Account>);
 
 struct Account {
@@ -50,7 +51,7 @@ struct Account {
     open: usize,
     /// Blocks handed out since one was last finished.
     unconfirmed: usize,
-    /// Only the difference to other accounts has a meaning.
+    /// Bytes written or expected. Only the difference between accounts is meaningful.
     bytes: u64,
     used: Instant,
 }
@@ -68,7 +69,7 @@ impl<K> Default for Accounts<K> {
 }
 
 impl<K: Copy + Eq + Hash> Accounts<K> {
-    /// A block is handed out.
+    /// Charges a newly allocated block of the expected size `bytes` to the account of `key`.
     pub fn open(&mut self, key: K, class: SizeClass, bytes: u64, now: Instant) {
         let account = self.0.entry((key, class)).or_insert(Account::new(0, now));
         account.open += 1;
@@ -87,7 +88,7 @@ impl<K: Copy + Eq + Hash> Accounts<K> {
         }
     }
 
-    /// A block of so many bytes was written.
+    /// Charges the actual length of a written block to the account of `key`.
     pub fn written(&mut self, key: K, class: SizeClass, bytes: u64) {
         if class != SizeClass::Small
             && let Some(account) = self.0.get_mut(&(key, class))

@@ -1,17 +1,17 @@
-//! Blocks for new keys, allocated ahead so that a create does not wait for SCM.
+//! Preallocates blocks for new keys, so that a create does not wait for SCM.
 //!
-//! A pool per replication is filled by as many blocks as were taken in the last [`FRESH`]; older ones
-//! are dropped, since their pipeline may be gone. A client that had trouble (an exclude list) never
-//! gets a pooled block: SCM chooses anew.
+//! Each replication config has a pool, refilled with as many blocks as were taken in the last
+//! [`FRESH`]. Older blocks are dropped, since their pipeline may be closed. A client that sends an
+//! exclude list always gets new blocks from SCM.
 //!
-//! Among the pipelines at hand a small key gets the one with the fewest small blocks that were handed out and not
-//! committed since. So a pipeline that stands still, because a datanode died or hangs, keeps its share
-//! of the clients busy and no more, and this before anybody has noticed; where only such pipelines are
-//! at hand, SCM is asked for others ([`Outstanding::is_late`]). Within a pipeline it gets the container with the fewest such blocks.
-//! Larger blocks go to the pipeline and container with the fewest bytes ([`crate::balance`]). Among equals, blocks go out in the order in
-//! which SCM chose them.
+//! A small key gets the pipeline, and then the container, with the fewest uncommitted small blocks.
+//! A pipeline that stalls on a dead or hung datanode therefore blocks only its share of the
+//! clients, even before the failure is detected. If all pooled pipelines are late
+//! ([`Outstanding::is_late`]), the pool asks SCM for others. Larger blocks go to the pipeline and
+//! container with the fewest bytes ([`crate::balance`]). Ties follow SCM's allocation order.
 //!
-//! A block group needs all its datanodes, so one that a writer has excluded is avoided for other erasure-coded keys too ([`SUSPECT`]).
+//! An EC block group needs all its datanodes, so a datanode that one writer has excluded is avoided
+//! for other erasure-coded keys too ([`SUSPECT`]).
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -36,27 +36,28 @@ mod model;
 
 /// How long a pooled block may wait for a key.
 const FRESH: Duration = Duration::from_secs(5);
-/// Blocks asked of SCM beyond what is needed now, at least.
+/// The minimum number of blocks to request from SCM beyond the current need.
 const AHEAD_MIN: usize = 4;
-/// Blocks asked of SCM beyond what is needed now, at most; also the most that a pipeline has waiting.
+/// The maximum number of blocks to request beyond the current need, and to pool per pipeline.
 const AHEAD_MAX: usize = 256;
-/// Blocks of a pipeline whose containers are compared: SCM deals them in turn.
+/// How many pooled blocks of a pipeline are compared to find the least loaded container. SCM
+/// allocates containers round-robin.
 const COMPARED_MAX: usize = 16;
-/// When SCM had no other pipeline, it is not asked again for this long.
+/// How long the pool stops asking for other pipelines after SCM had only late ones.
 const NO_OTHER: Duration = Duration::from_secs(1);
 /// How long block groups avoid a datanode that a writer has excluded, where SCM has others.
 const SUSPECT: Duration = Duration::from_secs(60);
-/// Of so many datanodes, the latest are avoided.
+/// The maximum number of suspect datanodes to avoid. The most recently excluded are kept.
 const SUSPECTS_MAX: usize = 32;
 
-/// A block as SCM gave it. Its pipeline is most of it, and is shared.
+/// A block allocated by SCM. The pipeline, which is most of its size, is shared between blocks.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Allocated {
     pub container_block_id: Option<ContainerBlockId>,
     pub pipeline: Option<Arc<Known>>,
 }
 
-/// Hands out blocks.
+/// A cache of blocks preallocated from SCM, with one pool per replication config.
 #[derive(Clone)]
 pub struct BlockPool {
     scm: ScmBlockClient,
@@ -69,32 +70,33 @@ pub struct BlockPool {
 #[derive(Default)]
 struct Pool {
     state: Mutex<PoolState>,
-    /// Held by the one who asks SCM, so that a burst asks once; with the last failure and when it came.
+    /// Held while calling SCM, so that a burst of requests makes one call. Holds the last error and
+    /// its time.
     asking: tokio::sync::Mutex<Option<(Instant, ScmError)>>,
-    /// A task is about to ask, or does.
+    /// Whether a background refill is scheduled or running.
     is_refilled: AtomicBool,
 }
 
 #[derive(Default)]
 struct PoolState {
-    /// By pipeline, oldest first; none is empty.
+    /// Pooled blocks by pipeline, oldest first. No queue is empty.
     blocks: BTreeMap<Option<PipelineId>, VecDeque<(Instant, Allocated)>>,
     taken: VecDeque<(Instant, usize)>,
     no_other_since: Option<Instant>,
-    /// Open blocks at the latest take.
+    /// The number of uncommitted blocks when the pool was last used.
     open: usize,
-    /// Datanodes by their UUIDs, oldest first.
+    /// UUIDs of datanodes that EC writers have excluded, oldest first.
     suspects: VecDeque<(Instant, String)>,
 }
 
-/// How much a taker wants blocks.
+/// Which attempt of a request is taking blocks from the pool.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Demand {
-    /// For the first time.
+    /// The first attempt, which counts towards the measured demand.
     New,
-    /// Again, after somebody else may have asked SCM.
+    /// The second attempt, after another request may have refilled the pool.
     Again,
-    /// After asking SCM: what is there will do.
+    /// The last attempt, after calling SCM. It accepts blocks of late pipelines too.
     Whatever,
 }
 
@@ -106,10 +108,10 @@ impl BlockPool {
         Self { scm, owner: owner.into(), block_bytes, pools, outstanding }
     }
 
-    /// The blocks that a request of this session wants, ready for `om_core::command::provide`.
+    /// Takes blocks for a session, in the form that `om_core::command::provide` needs.
     ///
     /// # Errors
-    /// SCM refuses or does not answer.
+    /// SCM rejects the allocation or is unreachable.
     pub async fn take(
         &self,
         wanted: &BlocksWanted,
@@ -144,7 +146,8 @@ impl BlockPool {
         Ok(located.collect())
     }
 
-    /// As [`Self::take`], for a client. One that asks again without a failure has filled its block.
+    /// Like [`Self::take`], for a client. A further request without a failure means that the client
+    /// has filled its previous block.
     pub(crate) async fn take_next(
         &self,
         wanted: &BlocksWanted,
@@ -162,7 +165,7 @@ impl BlockPool {
         Ok(blocks)
     }
 
-    /// A block for a key that is yet to come, with its pipeline apart.
+    /// Takes a block to reserve for a future key, and returns its location and pipeline separately.
     pub(crate) async fn take_ahead(
         &self,
         replication: ReplicationConfig,
@@ -170,12 +173,12 @@ impl BlockPool {
         let block =
             self.take_pooled(replication, 1, Writer { session: 0, bytes: 0 }).await.ok()?.pop()?;
         let location = self.location(&block)?;
-        // It waits with the client: that says nothing of its pipeline.
+        // The client may hold the block idle, so it must not count as load on its pipeline.
         self.release(std::slice::from_ref(&location));
         Some((location, block.pipeline?))
     }
 
-    /// A client commits these blocks: they are written.
+    /// Records that a client has committed `blocks`, with their actual lengths.
     pub fn committed(&self, blocks: &[KeyLocation]) {
         let (mut outstanding, now) = (self.outstanding.lock(), Instant::now());
         for block in blocks {
@@ -190,7 +193,7 @@ impl BlockPool {
         ids.for_each(|id| outstanding.release(id));
     }
 
-    /// The session has committed its key, or did not get it.
+    /// Releases the blocks of a session whose key was committed or could not be opened.
     pub fn ended(&self, session: Session) {
         self.outstanding.lock().ended(session);
     }
@@ -232,14 +235,14 @@ impl BlockPool {
         Ok(blocks)
     }
 
-    /// Asks for more in the background, unless somebody does already.
+    /// Refills the pool in the background, unless a refill is already running.
     fn refill(&self, replication: ReplicationConfig, pool: Arc<Pool>) {
         if pool.is_refilled.swap(true, Ordering::AcqRel) {
             return;
         }
         let this = self.clone();
         tokio::spawn(async move {
-            // The next create asks itself and reports what is wrong.
+            // A failure is only logged: the next create calls SCM itself and reports the error.
             if let Ok(_asking) = pool.asking.try_lock()
                 && let Err(error) = this.fetch(replication, pool.ahead(), &pool).await
             {
@@ -249,7 +252,7 @@ impl BlockPool {
         });
     }
 
-    /// Puts more on the shelf: of pipelines that are not late and have no suspect, if SCM has any.
+    /// Adds blocks from SCM to the pool, avoiding late pipelines and suspect datanodes if possible.
     async fn fetch(
         &self,
         replication: ReplicationConfig,
@@ -341,8 +344,8 @@ impl BlockPool {
 }
 
 impl Pool {
-    /// Up to `count` fresh blocks, and whether more should be fetched in the background. Fewer, although
-    /// there are some, when all at hand are of late pipelines and SCM may have another.
+    /// Returns up to `count` fresh blocks, and whether the pool needs a refill. Blocks of late
+    /// pipelines are withheld while SCM may have another pipeline.
     fn take(
         &self,
         count: usize,

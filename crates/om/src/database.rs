@@ -9,7 +9,7 @@ use ozone_daemon::exchange;
 use ozone_db::DbError;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 
-/// Where it is in the directory of an Ozone Manager.
+/// Returns the path of `om.db` in an OM's database directory.
 pub(crate) fn path(directory: &Path) -> PathBuf {
     directory.join("om.db")
 }
@@ -19,7 +19,7 @@ pub(crate) fn look(path: &Path) -> Result<RocksStore, DbError> {
     RocksStore::open_read_only(path, &tables::ALL, &RocksSettings::default())
 }
 
-/// The last entry that it has; `None` if it is absent or new.
+/// Returns the last log entry flushed to `om.db`, or `None` if the database is absent or new.
 pub(crate) fn applied(directory: &Path) -> Result<Option<Applied>, DbError> {
     let path = path(directory);
     if path.join("CURRENT").exists() { Applied::in_store(&look(&path)?) } else { Ok(None) }
@@ -33,7 +33,7 @@ pub(crate) fn recover(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Opens it to read and write.
+/// Opens `om.db` for reading and writing, behind a table cache.
 pub(crate) fn open(directory: &Path) -> Result<TableCache, DbError> {
     let settings = RocksSettings {
         progress: Some((tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY)),

@@ -1,16 +1,16 @@
-//! Writes what is applied to RocksDB, behind the replies.
+//! Flushes applied rows to RocksDB asynchronously, after the responses are sent.
 //!
-//! One thread takes all rows that are applied but unflushed and writes them as one batch, together
-//! with the last (term, index). Nobody waits for it but a snapshot and a stop, so it lets rows gather
-//! for [`GATHER`]: a bucket that a thousand commits changed is then written once.
+//! One thread writes all unflushed rows as one batch, together with the last (term, index). Only a
+//! snapshot or a shutdown waits for it, so it accumulates rows for [`GATHER`]: a bucket that a
+//! thousand commits changed is then written once.
 //!
-//! When the database is slow (it compacts, or the disk is busy), rows wait in memory and requests are
-//! answered all the same, up to [`BACKLOG_MAX`]; then apply waits, hence every writer, until a batch was
-//! written.
+//! While the database is slow, rows stay in memory and requests still complete, up to
+//! [`BACKLOG_MAX`]. Beyond that, apply and hence every writer waits for a flush.
 //!
-//! The same thread derives the rows of [`om_core::usage`] for each batch, and rebuilds them in steps between batches.
+//! The thread also derives the rows of [`om_core::usage`] for each batch, and rebuilds them in
+//! steps between batches.
 //!
-//! While the database cannot be written, new writes are refused: see [`DoubleBuffer::check`].
+//! While the database cannot be written, new writes are rejected: see [`DoubleBuffer::check`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,13 +31,13 @@ use crate::kept_replies::KeptReplies;
 const GATHER: Duration = Duration::from_millis(100);
 /// Unflushed rows above which they are written at once.
 const ROWS_GATHERED_MAX: usize = 20_000;
-/// After a batch could not be written, it is tried again so often.
+/// The delay before a failed batch is retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// What may wait for the disk before apply does: seconds of the fastest deletion.
+/// The unflushed backlog above which apply blocks. It holds some seconds of the fastest deletion.
 const BACKLOG_MAX: Backlog = Backlog { rows: 200_000, bytes: 256 << 20 };
 /// Rows in one step of a rebuild of the usage tables; a flush may have to wait for it.
 const REBUILD_STEP_ROWS: usize = 10_000;
-/// The pause between two such steps.
+/// The pause between two steps of a usage table rebuild.
 const REBUILD_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
@@ -68,7 +68,7 @@ struct BufferMetrics {
     transactions: Rate,
     transactions_max: Gauge,
     rows: Rate,
-    /// Apply waited because of [`BACKLOG_MAX`].
+    /// The time that apply was blocked by [`BACKLOG_MAX`].
     waits: Timer,
 }
 
@@ -79,10 +79,10 @@ pub struct DoubleBuffer {
 }
 
 impl DoubleBuffer {
-    /// Starts the thread.
+    /// Starts the flush thread.
     ///
     /// # Errors
-    /// The system has no thread left.
+    /// The thread cannot be spawned.
     pub fn start(tables: CurrentTables) -> std::io::Result<Self> {
         let shared = Arc::new(Shared {
             tables,
@@ -125,11 +125,11 @@ impl DoubleBuffer {
         &self.shared.replies
     }
 
-    /// Whether the database takes what is applied. Who wants to write must not begin otherwise: the rows
-    /// would gather in memory.
+    /// Checks that the last flush succeeded. Otherwise no write may begin, because its rows would
+    /// accumulate in memory.
     ///
     /// # Errors
-    /// Why not, for the client.
+    /// The cause of the flush failure, as a message for the client.
     pub fn check(&self) -> Result<(), String> {
         if !self.shared.is_failing.load(Ordering::Acquire) {
             return Ok(());
@@ -143,7 +143,7 @@ impl DoubleBuffer {
         })
     }
 
-    /// Rows were applied. Waits while more are unflushed than memory should hold.
+    /// Wakes the flush thread after an apply, and blocks while the backlog exceeds [`BACKLOG_MAX`].
     pub fn applied(&self) {
         let backlog = self.shared.tables.get().backlog();
         {
@@ -192,8 +192,7 @@ impl DoubleBuffer {
         Ok(())
     }
 
-    /// Writes everything that is applied now, and makes it survive a crash of the machine; what is
-    /// applied meanwhile may be left. Says up to where.
+    /// Makes all rows applied before the call durable, and returns the last durable log position.
     ///
     /// # Errors
     /// RocksDB failed.
@@ -278,7 +277,7 @@ impl Shared {
         }
     }
 
-    /// What [`DoubleBuffer::check`] says from now on.
+    /// Records the result of a flush for [`DoubleBuffer::check`].
     fn note(&self, written: &Result<(), DbError>) {
         if written.is_ok() && !self.is_failing.load(Ordering::Acquire) {
             return;
@@ -287,7 +286,7 @@ impl Shared {
         *write_error = written.as_ref().err().map(ToString::to_string);
         self.is_failing.store(write_error.is_some(), Ordering::Release);
         if write_error.is_some() {
-            // Whoever met it, the thread tries again: nothing is applied meanwhile that would wake it.
+            // Wake the flush thread to retry: writes are now rejected, so no apply would wake it.
             self.signals.lock().dirty = true;
             self.wake.notify_one();
         }

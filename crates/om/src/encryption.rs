@@ -1,4 +1,4 @@
-//! The key management server, between prepare and the log: ciphers of buckets, data keys of files.
+//! Calls the KMS while a request is prepared, for the cipher of a bucket or the data key of a file.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -22,20 +22,20 @@ use crate::users;
 /// The only cipher of files (`CipherSuite.AES_CTR_NOPADDING`).
 const AES_CTR: &str = "AES/CTR/NoPadding";
 
-/// What the Ozone Manager knows of key management servers.
+/// The OM's KMS settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// `hadoop.security.key.provider.path` as written: clients are told.
+    /// `hadoop.security.key.provider.path` verbatim, as it is returned to clients.
     pub path: Option<String>,
-    /// The same, if it is one that can be asked.
+    /// The parsed provider path, if it is a valid KMS address.
     pub address: Option<KmsAddress>,
-    /// How it is asked.
+    /// The settings of the KMS client.
     pub kms: KmsSettings,
-    /// When data keys are made ready after a start.
+    /// The schedule for prefetching data keys after startup.
     warm_up: WarmUp,
 }
 
-/// `EDEKCacheLoader`.
+/// The schedule for prefetching encrypted data keys (Java's `EDEKCacheLoader`).
 #[derive(Clone, Debug)]
 struct WarmUp {
     /// `ozone.om.edekcacheloader.initial.delay.ms`, 3 s.
@@ -47,8 +47,8 @@ struct WarmUp {
 }
 
 impl Settings {
-    /// Reads them all. A provider that cannot be used is told in the log and counts as none, as with
-    /// the genuine Ozone Manager: clusters without encrypted buckets share such settings.
+    /// Reads the KMS settings. As in Java Ozone, an unusable provider is logged and ignored,
+    /// because clusters without encrypted buckets share such settings.
     ///
     /// # Errors
     /// A value is malformed.
@@ -78,7 +78,7 @@ impl Settings {
     }
 }
 
-/// The servers that keep the keys of encrypted buckets.
+/// The KMS client, with a cache of encrypted data keys.
 pub(crate) struct KeyProvider {
     client: KmsClient,
     ready: KeyCache,
@@ -136,7 +136,7 @@ impl KeyProvider {
         })
     }
 
-    /// Makes data keys ready for all of these.
+    /// Prefetches data keys for each of the named bucket keys.
     async fn warm_up(&self, key_names: &BTreeSet<String>) -> Result<(), KmsError> {
         for key_name in key_names {
             self.ready.warm_up(key_name).await?;
@@ -145,7 +145,7 @@ impl KeyProvider {
     }
 }
 
-/// The server's trouble is not the client's fault.
+/// Maps a KMS failure to `INTERNAL_ERROR`, since the client is not at fault.
 fn to_om_error(error: KmsError) -> OmError {
     OmError::new(Status::InternalError, error.to_string())
 }
@@ -203,7 +203,7 @@ pub(crate) async fn warm_up(
     }
 }
 
-/// The names of the keys of all buckets.
+/// Returns the encryption key names of all encrypted buckets.
 fn keys_of_buckets(current: &Tables) -> Result<BTreeSet<String>, DbError> {
     let mut names = BTreeSet::new();
     let mut malformed = None;

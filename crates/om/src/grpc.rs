@@ -1,5 +1,5 @@
-//! Port 8981: `OzoneManagerService/submitRequest`, the way in of Java S3 gateways that are set to
-//! `GrpcOmTransportFactory`. The same requests, checks and answers as over Hadoop RPC.
+//! Serves `OzoneManagerService/submitRequest` on port 8981, for Java S3 gateways that use
+//! `GrpcOmTransportFactory`. Requests, checks and responses are as over Hadoop RPC.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -34,15 +34,15 @@ const ENABLED_KEY: &str = "ozone.om.s3.grpc.server_enabled";
 const SUBMIT_PATH: &str = "/hadoop.ozone.OzoneManagerService/submitRequest";
 /// Calls at the same time on one connection.
 const CALLS_PER_CONNECTION_MAX: u32 = 1_000;
-/// Where a gateway says for whom it asks.
+/// The metadata header in which an S3 gateway passes its client's IP address.
 const CLIENT_ADDRESS: &str = "client_ip_address";
 
-/// How the port is opened.
+/// The settings of the OM's gRPC port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GrpcSettings {
     /// `ozone.om.grpc.port`, 8981.
     pub port: u16,
-    /// Somebody chose the port.
+    /// Whether the port is configured explicitly, in which case a bind failure is fatal.
     pub is_chosen: bool,
     /// `ozone.om.grpc.maximum.response.length`, 128 MB: the largest message.
     pub message_bytes_max: usize,
@@ -69,16 +69,16 @@ impl GrpcSettings {
     }
 }
 
-/// The open port.
+/// The running gRPC server for S3 gateways.
 pub(crate) struct GrpcServer {
-    /// Where it listens.
+    /// The bound address.
     pub address: SocketAddr,
     task: JoinHandle<()>,
 }
 
 impl GrpcServer {
-    /// Listens on the host of Hadoop RPC. A usual port that is taken costs only this way in, since nearly
-    /// nobody uses it; one that was chosen must be free.
+    /// Listens on the host of the Hadoop RPC server. If the default port is taken, this rarely used
+    /// transport is disabled. An explicitly configured port must be free.
     pub async fn start(
         settings: GrpcSettings,
         rpc: SocketAddr,
@@ -135,7 +135,7 @@ impl GrpcServer {
 struct Submit {
     protocol: Arc<OzoneManagerProtocol>,
     message_bytes_max: usize,
-    /// Numbers the calls: no client repeats one here.
+    /// Generates call ids. Clients do not retry calls on this transport.
     calls: Arc<AtomicUsize>,
 }
 
@@ -185,7 +185,7 @@ impl UnaryService<Bytes> for SubmitService {
     }
 }
 
-/// Who asks: there is no session that would know.
+/// Derives the caller's claimed identity from the request, since gRPC has no authenticated session.
 fn context(request: &Request<Bytes>, call: usize) -> CallContext {
     let body = OmRequest::decode(request.get_ref().clone()).unwrap_or_default();
     let named = body.s3_authentication.and_then(|s3| s3.access_id);
@@ -211,7 +211,7 @@ fn context(request: &Request<Bytes>, call: usize) -> CallContext {
     }
 }
 
-/// Messages as they are: the protocol decodes and encodes them.
+/// A pass-through codec. The protocol handler decodes and encodes the messages itself.
 #[derive(Clone, Copy)]
 struct Raw;
 

@@ -46,7 +46,8 @@ pub(crate) struct Announced {
     unsupported: Option<Instant>,
 }
 
-/// See the [module](self).
+/// Tracks this OM's epoch with SCM, which decides whether deletions are on hold or the OM is
+/// superseded.
 pub(crate) struct History {
     settings: Arc<Settings>,
     tables: CurrentTables,
@@ -100,7 +101,7 @@ impl History {
         known.map_or(epoch.number != 0, |it| it.is_on_hold)
     }
 
-    /// The containers of SCM's last response that need a description.
+    /// Whether SCM's last response listed containers that need a description.
     pub fn has_undescribed_containers(&self) -> bool {
         self.announced.lock().as_ref().is_some_and(|it| !it.undescribed.is_empty())
     }
@@ -116,7 +117,7 @@ impl History {
         (self.is_read_only || is_unknown_to_scm).then(|| Finding::new(kind, ""))
     }
 
-    /// `None` if SCM lacks the method.
+    /// Sends a recovery command to SCM. Returns `None` if SCM lacks the method.
     pub async fn send(&self, command: Command) -> Result<Option<Response>, ScmError> {
         self.scm.call_extension(METHOD, &Request::from(command)).await
     }

@@ -17,10 +17,11 @@ const NODE_DEFAULT: &str = "om1";
 /// Service and node id.
 pub type Identity = (String, String);
 
-/// Finds them in the configuration. `is_local` says whether an address belongs to this machine.
+/// Finds this OM's service id and node id. `is_local` tests whether an address belongs to this
+/// machine.
 ///
 /// # Errors
-/// No node, or more than one, can be this one; the message says what to set.
+/// No node matches, or more than one does. The message names the key to set.
 pub fn find(
     conf: &Configuration,
     is_local: impl Fn(&HostPort) -> bool,
@@ -40,7 +41,7 @@ pub fn find(
             members.filter(|(node, _)| known.as_ref().is_none_or(|known| known == node)).collect();
         every.push((service, nodes));
     }
-    // Where the ids decide, nobody has to ask the resolver: the port cannot be opened if they are wrong.
+    // If the ids select one node, skip name resolution: wrong ids fail when the port is bound.
     if every.iter().map(|(_, nodes)| nodes.len()).sum::<usize>() == 1 {
         let found = every
             .into_iter()

@@ -20,7 +20,7 @@ pub fn random_bytes() -> [u8; 32] {
 pub struct UniqueIds(AtomicU64);
 
 impl UniqueIds {
-    /// The next id.
+    /// Returns an id that is greater than all earlier ones from this generator.
     pub fn next(&self) -> u64 {
         let fresh = now_ms() << 16;
         let step = |last: u64| Some(fresh.max(last + 1));

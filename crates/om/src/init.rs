@@ -23,20 +23,20 @@ use crate::users;
 /// What `om --init` did.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Initialized {
-    /// The cluster.
+    /// The cluster id.
     pub cluster_id: String,
-    /// This OM.
+    /// The UUID of this OM.
     pub om_id: String,
     /// The directory was new.
     pub is_new: bool,
 }
 
-/// What `om/current/VERSION` says.
+/// The contents of `om/current/VERSION`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Version {
-    /// The cluster.
+    /// The cluster id.
     pub cluster_id: String,
-    /// This OM.
+    /// The UUID of this OM.
     pub om_id: String,
     /// The layout of the directory.
     pub layout: u32,
@@ -123,10 +123,11 @@ pub(crate) fn is_torn(settings: &Settings) -> anyhow::Result<bool> {
     })
 }
 
-/// What is lost is known elsewhere: the cluster by SCM, the layout by the database if it was ever upgraded.
+/// Rebuilds a torn `VERSION` file from SCM's cluster id and the layout version in `om.db`, if an
+/// upgrade recorded one.
 fn complete(settings: &Settings, cluster_id: String) -> anyhow::Result<()> {
     let path = version_path(&settings.directory);
-    // A line may have been cut in the middle, so only what follows from nothing else is taken over.
+    // A line may be truncated, so only values that have no other source are reused.
     let left = properties::read_torn(&path)?.unwrap_or_default();
     let layout = match value(&left, "layoutVersion") {
         Some(layout) => layout,
@@ -154,13 +155,13 @@ fn upgraded_to(database: &Path) -> anyhow::Result<Option<u32>> {
     layout_of(&RocksStore::open_read_only(database, &tables::ALL, &RocksSettings::default())?)
 }
 
-/// The layout that a database says it has: only an upgrade leaves one.
+/// Returns the layout version stored in the database. Only an upgrade writes one.
 pub(crate) fn layout_of(store: &dyn Store) -> anyhow::Result<Option<u32>> {
     let row = store.get(tables::ALL[tables::META_SLOT], tables::LAYOUT_VERSION_KEY)?;
     Ok(row.and_then(|text| std::str::from_utf8(&text).ok()?.parse().ok()))
 }
 
-/// A value that is there and whole.
+/// Parses the value of `key`. Returns `None` if it is missing or malformed.
 fn value<T: FromStr>(pairs: &BTreeMap<String, String>, key: &str) -> Option<T> {
     pairs.get(key)?.parse().ok()
 }

@@ -19,12 +19,12 @@ use prost::Message;
 const TABLE: &str = "metaTable";
 /// Flushes whose replies are kept: some seconds under load, since rows gather for a while.
 const SLOTS: u64 = 128;
-/// A longer reply is not kept: those of commits, renames and deletions are short, and who opens a key
-/// twice has only opened it twice.
+/// The largest reply that is persisted. Replies to commits, renames and deletions are short, and
+/// opening a key twice is harmless.
 const REPLY_BYTES_MAX: usize = 512;
-/// Replies of one flush, in bytes; the oldest go first.
+/// The limit on the replies of one flush, in bytes. The oldest are dropped first.
 const ROW_BYTES_MAX: usize = 256 << 10;
-/// Counted for a reply besides its message.
+/// The bytes counted for each reply in addition to its message.
 const OVERHEAD_BYTES: usize = 40;
 
 #[derive(Clone, PartialEq, Message)]
@@ -58,7 +58,7 @@ impl Kept {
 struct Unflushed {
     replies: VecDeque<Kept>,
     bytes: usize,
-    /// Of the next row.
+    /// The flush number of the next row of replies.
     number: u64,
 }
 
@@ -108,7 +108,7 @@ impl KeptReplies {
         }
     }
 
-    /// What an earlier process kept, oldest first. A row that cannot be read is passed over: it only
+    /// Loads the persisted replies, oldest first. An unreadable row is skipped, since it only
     /// spares a client an error.
     ///
     /// # Errors

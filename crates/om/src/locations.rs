@@ -1,4 +1,4 @@
-//! Where the containers of a key's blocks are, remembered (`ScmClient.containerLocationCache`).
+//! Caches the pipeline of each container (`ScmClient.containerLocationCache`).
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -20,13 +20,13 @@ const CLIENT_PORTS: [&str; 3] = ["RATIS", "STANDALONE", "RATIS_DATASTREAM"];
 
 /// How long a read waits for containers that an SCM in safe mode cannot place yet.
 const SAFE_MODE_WAIT: Duration = Duration::from_secs(20);
-/// How often it asks meanwhile.
+/// The interval at which a waiting read polls an SCM in safe mode.
 const SAFE_MODE_POLL: Duration = Duration::from_millis(250);
 
-/// Containers, and when SCM said where they are.
+/// Cached pipelines by container id, with the time at which SCM returned each.
 type Remembered = HashMap<i64, (Instant, Arc<Known>)>;
 
-/// Container to pipeline.
+/// A cache from container id to pipeline, filled from SCM.
 pub struct Locations {
     scm: ScmClient,
     entries_max: usize,
@@ -48,7 +48,7 @@ impl Topology {
         })
     }
 
-    /// Where the client with this address is, seen from datanodes.
+    /// Returns the position of the client at `ip` in the network topology.
     pub async fn client_location(&self, ip: &Arc<str>) -> ClientLocation {
         ClientLocation {
             ip: ip.clone(),
@@ -58,7 +58,7 @@ impl Topology {
     }
 }
 
-/// Where a container is, in both forms.
+/// A container's pipeline, both as a message and encoded.
 #[derive(PartialEq, Debug)]
 pub(crate) struct Known {
     pub pipeline: Pipeline,
@@ -66,7 +66,7 @@ pub(crate) struct Known {
 }
 
 impl Known {
-    /// As clients are told it.
+    /// Removes the ports that clients do not need from `pipeline`, and encodes it.
     pub fn new(mut pipeline: Pipeline) -> Self {
         for_clients(&mut pipeline);
         Self { encoded: pipeline.encode_to_vec().into(), pipeline }
@@ -79,8 +79,8 @@ impl Locations {
         Self { scm, entries_max, ttl, known: Mutex::default() }
     }
 
-    /// Fills in the pipelines of all blocks if every one is remembered; else says that [`Self::fill`]
-    /// must ask.
+    /// Fills in the pipelines of all blocks from the cache. Returns false on a miss, which needs
+    /// [`Self::fill`].
     pub fn fill_known(&self, keys: Vec<&mut KeyInfo>) -> bool {
         let now = Instant::now();
         let known = self.known.lock();
@@ -102,10 +102,10 @@ impl Locations {
         self.fill_blocks(blocks_of(keys).collect(), refresh).await
     }
 
-    /// [`Self::fill`] for some blocks.
+    /// Like [`Self::fill`], for individual blocks.
     ///
     /// # Errors
-    /// As there.
+    /// SCM is unreachable, or does not know a container.
     pub async fn fill_blocks(
         &self,
         mut blocks: Vec<&mut KeyLocation>,
@@ -149,7 +149,7 @@ impl Locations {
         Ok(found.into_iter().map(|(container, known)| (container, known.encoded.clone())).collect())
     }
 
-    /// Where a container is, unless that was learnt too long ago.
+    /// Returns the cached pipeline of a container, unless it has expired.
     fn fresh<'a>(
         &self,
         known: &'a Remembered,
@@ -185,7 +185,7 @@ impl Locations {
         let answers = self.ask(missing).await?;
         let mut known = self.known.lock();
         if known.len() + answers.len() > self.entries_max {
-            // Rare: what is still used comes back with one call.
+            // Clearing the cache is rare, and one call to SCM restores the entries still in use.
             known.clear();
         }
         for answer in answers {
@@ -203,8 +203,8 @@ impl Locations {
 
     async fn ask(&self, wanted: Vec<ContainerId>) -> Result<Vec<ContainerWithPipeline>, ScmError> {
         let mut deadline = None;
-        // Only what SCM says after its safe mode is its last word: an answer from before leaves out
-        // containers that the datanodes had not reported yet.
+        // Only a response after safe mode is final. An earlier one omits containers that the
+        // datanodes had not reported yet.
         let mut is_last_word = false;
         loop {
             let ids = wanted.iter().copied();
@@ -253,13 +253,13 @@ fn not_found(container: ContainerId) -> ScmError {
     }
 }
 
-/// Where a client is.
+/// A client's position in the network topology.
 pub struct ClientLocation {
-    /// Its address.
+    /// The client's IP address.
     pub ip: Arc<str>,
-    /// The rack that it stands in, unless a datanode has its address.
+    /// The client's rack. A datanode with the client's address overrides it.
     pub rack: Arc<str>,
-    /// How far it is from there to other racks.
+    /// The topology costs from which distances between racks are computed.
     pub network: Arc<Schema>,
 }
 

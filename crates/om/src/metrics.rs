@@ -1,4 +1,4 @@
-//! What the OM counts, under Ozone's names.
+//! The OM's metrics, under Java Ozone's names.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(crate) struct OmMetrics {
     pub calls: Arc<CallTable>,
     /// Prepare of writes (`PreExecuteLatencyNs`).
     pub prepare: Rate,
-    /// Through the log and back (`SubmitToRatisLatencyNs`).
+    /// The time from proposing a write to its response (`SubmitToRatisLatencyNs`).
     pub submit: Rate,
     pub writes: WriteMetrics,
     pub deleting: DeletingMetrics,
@@ -187,7 +187,7 @@ const OPERATIONS: [(&str, &[Type]); 37] = [
     ("PutObjectTagging", &[Type::PutObjectTagging]),
 ];
 
-/// Names of `OMPerformanceMetrics` and the requests whose time, from arrival to answer, each is.
+/// Latency names of `OMPerformanceMetrics`, with the request types that each measures.
 const LATENCIES: [(&str, &[Type]); 6] = [
     ("CreateKeySuccessLatencyNs", &[Type::CreateKey]),
     ("GetKeyInfoLatencyNs", &[Type::GetKeyInfo]),
@@ -197,7 +197,7 @@ const LATENCIES: [(&str, &[Type]); 6] = [
     ("S3VolumeContextLatencyNs", &[Type::GetS3VolumeContext]),
 ];
 
-/// Buckets that have metrics of their own.
+/// The maximum number of buckets with per-bucket metrics.
 const BUCKETS_SHOWN_MAX: usize = 1_000;
 
 /// `Num…Ops` counts every operation whose name begins so; the rest is the file system's.

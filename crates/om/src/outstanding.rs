@@ -16,18 +16,19 @@ use crate::blocks::{Allocated, pipeline_of};
 /// A block that is not committed for this long is not counted any more: its writer has gone, or
 /// writes slowly.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(120);
-/// Blocks that are remembered; beyond, the oldest are forgotten.
+/// The maximum number of tracked blocks. The oldest are evicted first.
 const BLOCKS_MAX: usize = 65_536;
 
 /// A pipeline with a block that was handed out this long ago, and is not committed, is late.
 pub(crate) const LATE: Duration = Duration::from_millis(500);
-/// Under load, it is late only after so many times the usual duration of such a block.
+/// Under load, a pipeline is late only once a block has taken this multiple of the average write
+/// time.
 const LATE_FACTOR: u32 = 4;
-/// The usual duration is a moving average over about so many blocks.
+/// The approximate number of blocks in the moving average of write times.
 const DURATION_SAMPLES: u32 = 16;
 /// Blocks that a pipeline makes up for after it was slow or unavailable.
 const PIPELINE_LAG_BLOCKS_MAX: u64 = 8;
-/// The same for a container within its pipeline.
+/// The maximum number of blocks that a container catches up on within its pipeline.
 const CONTAINER_LAG_BLOCKS_MAX: u64 = 3;
 
 /// The client id that a key was opened with.
@@ -41,15 +42,15 @@ pub(crate) struct Writer {
     pub bytes: u64,
 }
 
-/// What is on its way.
+/// Tracks allocated but uncommitted blocks, to measure the load and latency of pipelines.
 #[derive(Default)]
 pub(crate) struct Outstanding {
     block_bytes: u64,
-    /// By local id.
+    /// The uncommitted blocks by local id.
     blocks: HashMap<i64, OpenBlock>,
     /// Local ids of the open blocks.
     sessions: HashMap<Session, SmallVec<[i64; 2]>>,
-    /// Oldest first; also those that are committed.
+    /// Allocation times and local ids, oldest first. Committed blocks are removed lazily.
     order: VecDeque<(Instant, i64)>,
     pipelines: HashMap<PipelineId, Load>,
     pipeline_accounts: Accounts<PipelineId>,
@@ -70,7 +71,7 @@ struct OpenBlock {
 #[derive(Default)]
 struct Load {
     open: HashSet<i64>,
-    /// By size class, oldest first; the first one is open.
+    /// Allocation times and local ids per size class, oldest first. The first block is uncommitted.
     order: [VecDeque<(Instant, i64)>; SizeClass::COUNT],
 }
 
@@ -83,7 +84,7 @@ impl Outstanding {
         SizeClass::of(bytes, self.block_bytes)
     }
 
-    /// A client gets this block.
+    /// Starts tracking a block that was allocated to `writer`.
     pub fn handed_out(&mut self, block: &Allocated, writer: Writer, now: Instant) {
         let Some(ContainerBlockId { container_id: container, local_id: id }) =
             block.container_block_id
@@ -108,7 +109,7 @@ impl Outstanding {
         load.order[class as usize].push_back((now, id));
     }
 
-    /// The block with this local id is written, with so many bytes.
+    /// Records that the block with local id `id` was committed with a length of `bytes`.
     pub fn committed(&mut self, id: i64, bytes: u64, now: Instant) {
         let Some(block) = self.remove(id) else { return };
         if !block.is_slow {
@@ -121,7 +122,7 @@ impl Outstanding {
         self.written(&block, bytes.min(self.block_bytes));
     }
 
-    /// The block with this local id counts no more.
+    /// Stops tracking a block without counting it as written.
     pub fn release(&mut self, id: i64) {
         self.remove(id);
     }
@@ -201,7 +202,8 @@ impl Outstanding {
         pipeline.map_or(0, |id| self.pipeline_accounts.writers(id, SizeClass::Small))
     }
 
-    /// Open small blocks in the container of this one, which are on the same disks.
+    /// Returns the number of uncommitted small blocks in the container of `block`, which share its
+    /// disks.
     pub fn container_load(&self, block: &Allocated) -> usize {
         let id = block.container_block_id.map(|id| id.container_id);
         id.map_or(0, |id| self.container_accounts.writers(id, SizeClass::Small))
@@ -229,7 +231,7 @@ impl Outstanding {
         self.container_accounts.choose(candidates, class, lag, now)
     }
 
-    /// Forgets what takes too long.
+    /// Drops blocks older than [`COMMIT_TIMEOUT`], and idle accounts.
     pub fn expire(&mut self, now: Instant) {
         while let Some((since, id)) = self.order.front().copied()
             && (now - since > COMMIT_TIMEOUT || !self.blocks.contains_key(&id))

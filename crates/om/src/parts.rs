@@ -37,7 +37,7 @@ use crate::tables::Tables;
 use crate::upgrade::Upgrade;
 use crate::users;
 
-/// What the requests of clients work with.
+/// The components that the handlers of client requests use.
 pub(crate) struct Service {
     pub settings: Arc<Settings>,
     pub raft: Arc<RaftHandle>,
@@ -63,7 +63,7 @@ pub(crate) struct Service {
     pub audit: Option<Arc<AuditLog>>,
 }
 
-/// What is open before there is a [`Service`].
+/// The resources that startup opens before it builds the [`Service`].
 pub(crate) struct Opened<'a> {
     pub settings: Arc<Settings>,
     pub cluster_id: &'a str,

@@ -25,7 +25,7 @@ pub(crate) struct Preparer {
     pub membership: Arc<Membership>,
     pub access: Arc<AccessControl>,
     pub blocks: Arc<BlockAllocator>,
-    /// For encrypted buckets, if one is configured.
+    /// The KMS client for encrypted buckets, if a KMS is configured.
     pub key_provider: Option<Arc<KeyProvider>>,
 }
 
@@ -40,7 +40,8 @@ impl Preparer {
         self.prepare_with(user, principal, request, None).await
     }
 
-    /// The same with a block that the client has already.
+    /// Prepares a request for the log, using the client's `reserved` block, if any, instead of a
+    /// new one.
     pub async fn prepare_with(
         &self,
         user: &str,

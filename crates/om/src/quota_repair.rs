@@ -44,7 +44,7 @@ impl QuotaRepair {
         Self { context, state: Mutex::default() }
     }
 
-    /// As JSON.
+    /// Returns the status of the last quota repair as JSON.
     pub(crate) fn status(&self) -> String {
         let state = self.state.lock();
         if state.runs == 0 {
@@ -115,7 +115,7 @@ impl QuotaRepair {
         let agreed = settings.rules.agreed;
         let directory = settings.directory.clone();
         let counted = tokio::task::spawn_blocking(move || {
-            // What was answered before the call is counted, also if it has not reached the database.
+            // Flush first, so that every write acknowledged before the call is counted.
             buffer.flush_all()?;
             count(tables.store(), &agreed, &directory, &buckets)
         });

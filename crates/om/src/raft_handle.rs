@@ -129,13 +129,15 @@ impl RaftHandle {
         read.map(drop).map_err(|error| self.rpc_error(&error))
     }
 
-    /// Transfers leadership for as long as `om.db` takes no rows: this OM would reject every write.
+    /// Transfers leadership away while `om.db` cannot be written, since this OM would reject every
+    /// write.
     pub async fn give_way_without_disk(self: Arc<Self>, stop: CancellationToken) {
         let is_unfit = || self.buffer.check().is_err();
         stop.run_until_cancelled(self.server.give_way_while(self.group, is_unfit)).await;
     }
 
-    /// The exception that makes clients fail over meanwhile, if another member can lead.
+    /// Returns the exception that makes clients fail over from this OM, or `None` if no other
+    /// member can lead.
     pub fn giving_way(&self, reason: &str) -> Option<RpcError> {
         let message = format!("{} {reason}", not_leader_message(&self.node, None));
         self.server.has_other_voters(self.group).then(|| RpcError::new(NOT_LEADER, message))

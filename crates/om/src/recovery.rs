@@ -180,10 +180,10 @@ fn set_state_aside(settings: &Settings, repair: &mut Repair<'_>) -> anyhow::Resu
     })
 }
 
-/// Shows everything in a backup that refers to blocks, and returns what could not be read. Blocks on the disk.
+/// Visits every block reference in a backup, and returns the read errors. Does blocking I/O.
 ///
 /// # Errors
-/// Its database does not open.
+/// The backup's database cannot be opened.
 pub fn scan_backup(
     backup: &Backup,
     visit: &mut dyn FnMut(Referrer),
@@ -237,7 +237,8 @@ fn named(member: &Member) -> (&str, String) {
     (&member.node, member.rpc.to_string())
 }
 
-/// What belongs to one history of the namespace.
+/// Returns the paths of the database, snapshots, Raft logs and markers, which a reset or restore
+/// moves aside.
 fn state(settings: &Settings) -> Vec<PathBuf> {
     let directory = &settings.directory;
     let logs = [&*settings.service, identity::SERVICE_DEFAULT]
@@ -261,7 +262,7 @@ fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<
         index: lost_ids::skip(at.index, 0, ENTRIES_PER_SECOND_MAX, now),
     };
     let mut batch = Batch::default();
-    // They may have been committed since the backup, and their expiry would delete the blocks.
+    // Open keys may have been committed since the backup, and their expiry would delete the blocks.
     if cause != Cause::Recover {
         deletion::forget_open_keys(store, &mut batch)?;
     }

@@ -30,9 +30,9 @@ use crate::snapshots::SnapshotCheckpoints;
 
 /// Scans that run at once at most.
 const SCANS_MAX: usize = 8;
-/// A scan is abandoned when its client has not asked for so long.
+/// The time without a client request after which a scan is abandoned.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// A request waits so long for a page, and then gets an empty one.
+/// How long a request waits for the next page before it returns an empty one.
 const PAGE_WAIT: Duration = Duration::from_secs(2);
 /// A page ends with the referrer that reaches this size.
 const PAGE_BYTES: usize = 512 << 10;
@@ -128,7 +128,7 @@ fn ended(state: ScanState, message: &str) -> ScanResponse {
     ScanResponse { state: state.into(), message: message.to_owned(), ..ScanResponse::default() }
 }
 
-/// Takes the view and starts the thread that scans it. Blocks on the disk.
+/// Takes a checkpoint and starts the thread that scans it. Does blocking I/O.
 fn spawn(
     context: &Context,
     scope: Scope,
@@ -235,7 +235,8 @@ struct Pager {
     page: ScanResponse,
     bytes: usize,
     problems: usize,
-    /// A page was not taken: none may follow, least of all one that says that the scan is finished.
+    /// Whether the client failed to fetch a page. No later page may be sent, least of all one that
+    /// reports completion.
     is_abandoned: bool,
     snapshots: SnapshotCheckpoints,
 }

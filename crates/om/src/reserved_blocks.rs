@@ -16,9 +16,9 @@ pub(crate) struct Reserved {
     pub location: KeyLocation,
     pub replication: ReplicationConfig,
     pub user: Arc<str>,
-    /// It is valid in this term only: the leader of a later one deletes it.
+    /// The only Raft term in which the reservation is valid. A later leader deletes the block.
     pub term: u64,
-    /// The client may commit it until then.
+    /// The deadline for committing the block.
     pub until: Instant,
 }
 
@@ -28,7 +28,8 @@ impl Reserved {
     }
 }
 
-/// By local id; `None` while a request has taken the block. A block that has left never comes back.
+/// Reserved blocks by local id. A value is `None` while a commit uses the block. A removed block is
+/// never added again.
 #[derive(Clone, Default)]
 pub(crate) struct ReservedBlocks(Arc<Mutex<HashMap<i64, Option<Reserved>>>>);
 
@@ -49,7 +50,7 @@ impl ReservedBlocks {
         self.0.lock().len() >= BLOCKS_MAX
     }
 
-    /// Must come before the reservation is logged.
+    /// Registers a reservation. This must happen before the reservation is logged.
     pub fn add(&self, reserved: Reserved) {
         self.0.lock().insert(reserved.local_id(), Some(reserved));
     }

@@ -43,11 +43,12 @@ const GET_CLUSTER_ID: &str = "getClusterId";
 pub struct OzoneManagerProtocol(pub Arc<Service>);
 
 impl OzoneManagerProtocol {
-    /// An S3 gateway asks for its users over connections of its own (`OMClientRequest.getUserInfo`).
+    /// Replaces the caller with the S3 user on whose behalf a gateway sends the request, verifying
+    /// the signature in a secure cluster (`OMClientRequest.getUserInfo`).
     fn identify(&self, context: &mut CallContext, request: &mut OmRequest) -> Result<(), OmError> {
         request.s3_authentication.take_if(|signed| signed.access_id().is_empty());
         let Some(signed) = request.s3_authentication.as_mut() else {
-            // Port 8981: nobody has proven anything there.
+            // Callers on the gRPC port (8981) are not authenticated.
             let is_unauthenticated =
                 self.0.access.secured.is_some() && context.proof == Proof::Claimed;
             return if is_unauthenticated { Err(unsigned("nobody")) } else { Ok(()) };
@@ -83,7 +84,8 @@ impl OzoneManagerProtocol {
             && !admins.users.iter().any(|user| *user == *context.user)
     }
 
-    /// Whether somebody asks who may see the secrets of all S3 users, and so has them sign by himself.
+    /// Whether the caller is an S3 administrator, who may read all secrets and so is trusted to
+    /// verify signatures itself.
     fn is_gateway(&self, context: &CallContext) -> bool {
         let Service { settings, .. } = &*self.0;
         context.proof.is_own()
@@ -190,7 +192,7 @@ impl Protocol for OzoneManagerProtocol {
     }
 }
 
-/// The answer to a gateway whose user has not signed.
+/// Returns the error for an S3 request whose signature is missing or wrong.
 fn unsigned(user: &str) -> OmError {
     let message = format!("User {user} request authorization failure: signatures do NOT match");
     OmError::new(Status::InvalidToken, message)
@@ -201,13 +203,14 @@ fn operation(kind: i32) -> &'static str {
     Type::try_from(kind).map_or("unknown", |kind| kind.as_str_name())
 }
 
-/// Pages of listings and what looks up many rows while it is prepared hold up the other calls of a
-/// connection.
+/// Whether a request, such as a listing, reads so many rows that it would delay the other calls on
+/// its connection.
 fn takes_long(request: &[u8]) -> bool {
     partial::request_type(request).is_some_and(|kind| request_type::of(kind).is_slow)
 }
 
-/// Java refuses a message without its required fields, and an enum number that it does not know.
+/// Decodes a request. Like Java Ozone, it rejects missing required fields and an unknown request
+/// type.
 fn parse(bytes: Bytes) -> Result<Box<OmRequest>, RpcError> {
     let malformed = |message: String| {
         RpcError::new("com.google.protobuf.InvalidProtocolBufferException", message)
@@ -246,7 +249,7 @@ impl Service {
             reply.prepare_status_response = Some(Box::new(self.upgrade.prepared.status()));
             return Ok(encode(&reply));
         }
-        // What may wait for something is boxed: the others do not pay for its size.
+        // Futures that may wait are boxed, to keep the future of other reads small.
         match self.raft.check_leader() {
             Ok(()) if self.raft.server.can_read_locally(self.raft.group) => {}
             led => Box::pin(self.catch_up(request, led)).await?,
@@ -274,8 +277,9 @@ impl Service {
         })
     }
 
-    /// Waits until everything is applied here that was committed when the request came. A leader may have been
-    /// replaced without noticing; a follower answers where the client says that any member will do.
+    /// Waits until all entries committed before the request are applied here, since a leader may
+    /// have been deposed without noticing. A follower serves only clients that allow follower
+    /// reads.
     async fn catch_up(
         &self,
         request: &OmRequest,
@@ -345,7 +349,7 @@ impl Service {
         }
     }
 
-    /// Where a client is that wants to know the nearest datanodes first.
+    /// Returns the client's network location if the request asks for datanodes sorted by distance.
     async fn client_location(
         &self,
         context: &CallContext,
@@ -495,7 +499,7 @@ impl Service {
     }
 }
 
-/// The answer when SCM does not tell where containers are.
+/// Returns the error response for a failed container lookup in SCM.
 fn unlocated(request: &OmRequest, error: &ScmError) -> Box<OmResponse> {
     let mut error_reply = command::reply_to(request);
     let error = OmError::new(Status::ScmGetPipelineException, error.to_string());
@@ -508,7 +512,7 @@ fn wants_refresh(request: &OmRequest) -> bool {
     args.is_some_and(|args| args.force_update_container_cache_from_scm.unwrap_or(false))
 }
 
-/// `sortDatanodes`, in the arguments of all reads that tell blocks.
+/// Whether a read that returns block locations sets `sortDatanodes`.
 fn wants_nearest_first(request: &OmRequest) -> bool {
     let args = [
         request.get_key_info_request.as_ref().map(|body| &body.key_args),

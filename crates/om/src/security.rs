@@ -35,7 +35,7 @@ const SERIAL: &str = "omCertSerialId";
 /// Folder of keys and certificates in the metadata directory.
 const FOLDER: &str = "om";
 
-/// Who may call which protocol of the RPC port.
+/// The service-level ACL of each protocol on the RPC port.
 pub(crate) const RULES: [Rule; 4] = [
     Rule { protocol: rpc::PROTOCOL, list: "ozone.om.security.client.protocol.acl", caller: None },
     Rule { protocol: admin::ADMIN, list: "ozone.om.security.admin.protocol.acl", caller: None },
@@ -51,7 +51,7 @@ pub(crate) const RULES: [Rule; 4] = [
     },
 ];
 
-/// Of one Ozone Manager; there is none in an open cluster.
+/// An OM's certificate, secret keys and token settings. It exists only in a secure cluster.
 pub(crate) struct Security {
     pub settings: SecuritySettings,
     pub secrets: SecretKeySource,
@@ -93,7 +93,7 @@ impl Security {
                 ports: Vec::new(),
             },
             match &serial {
-                // Asked only for a new one.
+                // The SCM id is needed only to request a new certificate.
                 Some(_) => String::new(),
                 None => scm_blocks.get_scm_info().await.context("failed to get the SCM id")?.scm_id,
             },

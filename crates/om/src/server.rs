@@ -45,9 +45,9 @@ pub enum Start {
     /// As a member of its service.
     #[default]
     Member,
-    /// New to a service that runs: it asks to be taken in.
+    /// As a new member that asks to join a running service.
     Bootstrap {
-        /// Does not ask first whether the others have it in their configuration.
+        /// Skips the check that the other OMs have this one in their configuration.
         force: bool,
     },
     /// Empty, in a service that has existed before: it serves and votes once a leader has brought it up to date.
@@ -66,11 +66,11 @@ pub struct Om {
 }
 
 impl Om {
-    /// Opens `om.db`, joins the Raft group and listens. Returns when the port is open and, in a group of
-    /// one, leadership is taken.
+    /// Opens `om.db`, joins the Raft group and listens. Returns when the port is open and, in a
+    /// group of one, this OM leads.
     ///
     /// # Errors
-    /// `--init` was not run, a directory or port cannot be used, or `om.db` is damaged.
+    /// `--init` was not run, a directory or port cannot be used, or `om.db` is corrupt.
     pub fn start(conf: &Configuration) -> BoxFuture<'_, anyhow::Result<Self>> {
         Self::start_as(conf, Start::Member)
     }
@@ -145,7 +145,7 @@ impl Om {
         self.service.history.superseded.run_until_cancelled(self.machine.removal()).await;
     }
 
-    /// Where clients call.
+    /// Returns the bound address of the client RPC server.
     pub fn rpc_address(&self) -> SocketAddr {
         self.rpc.address()
     }

@@ -45,7 +45,7 @@ impl ServiceList {
         let leader = self.raft.leadership.borrow().leader.as_ref().map(ToString::to_string);
         let info = |member: &Member| {
             let is_self = member.node == self.settings.node;
-            // Those of this one are the ports that are really open.
+            // This OM reports its bound ports, not the configured ones.
             let (rpc, http, https) = if is_self {
                 (self.rpc_port(), self.http_port, self.https_port)
             } else {

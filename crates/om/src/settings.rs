@@ -31,7 +31,7 @@ use crate::users::Groups;
 pub struct Settings {
     /// The service this one belongs to (`identity::find`).
     pub service: String,
-    /// Its node id there.
+    /// This OM's node id within its service.
     pub node: String,
     /// All Ozone Managers of the service, this one among them.
     pub(crate) members: Vec<Member>,
@@ -45,7 +45,7 @@ pub struct Settings {
     pub groups: Arc<Groups>,
     /// `ozone.om.http-address[.<service>.<node>]`, default port 9874.
     pub http: HostPort,
-    /// The HTTP port itself.
+    /// The settings of the HTTP server.
     pub http_server: HttpSettings,
     /// `ozone.om.https-address[.<service>.<node>]`, default port 9875.
     pub https: HostPort,
@@ -53,15 +53,15 @@ pub struct Settings {
     pub ratis_port: u16,
     /// `ozone.om.db.dirs`, else `ozone.metadata.dirs`: holds `om/current/VERSION` and `om.db`.
     pub directory: PathBuf,
-    /// `ozone.metadata.dirs`, else the same: holds the marker of a prepared Ozone Manager.
+    /// `ozone.metadata.dirs`, else the database directory: holds the prepare marker.
     pub metadata_directory: PathBuf,
     /// `ozone.om.ratis.storage.dir`, else `om.ratis` in the metadata directory.
     pub ratis_directory: PathBuf,
-    /// Its permissions: those of the database.
+    /// The permissions of the Raft directory, from `ozone.om.db.dirs.permissions`.
     pub directory_mode: u32,
     /// The log and its elections.
     pub(crate) raft: Tuning,
-    /// Who keeps the keys of encrypted buckets.
+    /// The KMS settings for encrypted buckets.
     pub encryption: encryption::Settings,
     /// The rules of the namespace at the start. Requests are authorized by [`Self::current_rules`].
     pub rules: Rules,
@@ -109,10 +109,10 @@ impl Settings {
         self.live.rules().unwrap_or(&self.rules)
     }
 
-    /// Reads them all.
+    /// Reads the OM's settings from the configuration.
     ///
     /// # Errors
-    /// A value is malformed, or this node cannot tell which one it is.
+    /// A value is malformed, or this node's id cannot be determined.
     pub fn read(conf: &Configuration) -> anyhow::Result<Self> {
         let (service, node) = identity::find(conf, addresses::is_local)?;
         let own = |key: &str| own_key(conf, key, &service, &node);
@@ -274,7 +274,8 @@ fn acls_enforced(conf: &Configuration) -> anyhow::Result<bool> {
     Ok(is_enforced)
 }
 
-/// Which of the authorizers is set.
+/// Whether `ozone.acl.authorizer.class` selects the native authorizer instead of the permissive
+/// one.
 fn native_authorizer(conf: &Configuration) -> anyhow::Result<bool> {
     let key = "ozone.acl.authorizer.class";
     let permissive = "org.apache.hadoop.ozone.security.acl.OzoneAccessAuthorizer";
@@ -288,7 +289,7 @@ fn native_authorizer(conf: &Configuration) -> anyhow::Result<bool> {
     }
 }
 
-/// Who is named under two keys, and the user of the Ozone Manager, who is always an administrator.
+/// Reads administrators from the keys `users` and `groups`, and adds the OM's own user.
 fn admins(conf: &Configuration, users: &str, groups: &str) -> anyhow::Result<Admins> {
     let Admins { mut users, groups } = named(conf, users, groups)?;
     users.push(crate::users::process_user());
@@ -301,7 +302,7 @@ fn admins(conf: &Configuration, users: &str, groups: &str) -> anyhow::Result<Adm
     Ok(Admins { users, groups })
 }
 
-/// Who sees to S3 secrets; the administrators of the cluster where nobody is named.
+/// Reads the S3 administrators, who manage S3 secrets. The default is the cluster's administrators.
 fn s3_admins(conf: &Configuration) -> anyhow::Result<Admins> {
     let is_named = |key| conf.list(key).map(|names| !names.is_empty());
     let has_users = is_named("ozone.s3.administrators")?;

@@ -33,10 +33,11 @@ use crate::raft_handle::RetryKey;
 use crate::reserved_blocks::{Reserved, Taken};
 use crate::submit::{encode, error_response};
 
-/// How long a client may take to commit a reserved block, unless open keys expire sooner. Ours begin none after 60 s.
+/// How long a client may take to commit a reserved block, unless open keys expire sooner. Ozonide's
+/// client starts no write to one after 60 s.
 const RESERVATION_LIFETIME: Duration = Duration::from_secs(120);
 
-/// Whether a commit is more than that.
+/// Whether a commit also creates its key or reserves a block.
 pub(crate) fn is_more(request: &OmRequest) -> bool {
     let commit = request.commit_key_request.as_ref();
     commit.is_some_and(|commit| commit.create_key() || commit.reserve_block())
@@ -100,7 +101,7 @@ impl Service {
         if self.blocks.reserved.is_full() {
             return None;
         }
-        // Without one the client goes on as ever.
+        // Without a reserved block, the client opens its next key in the usual way.
         let (mut location, pipeline) = self.blocks.pool.take_ahead(replication).await?;
         self.access.let_write(user, std::slice::from_mut(&mut location));
         let block = with_field(&location.encode_to_vec(), PIPELINE, &pipeline.encoded);
@@ -173,7 +174,7 @@ impl Service {
         self.preparer.prepare_with(user, principal, &mut create, Some(reserved)).await?;
         let args = create.create_key_request.as_ref().map(|create| &create.key_args);
         if args.is_none_or(|args| args.file_encryption_info.is_some()) {
-            // What is written is not encrypted.
+            // The key needs encryption, but the client has already written plain data.
             return Err(not_open());
         }
         Ok(create)
@@ -192,7 +193,7 @@ impl Service {
     }
 }
 
-/// Makes a commit one of the key that the other request opens.
+/// Rewrites `commit` to refer to the key that `created` opens.
 fn close(commit: &mut CommitKeyRequest, created: &CreateKeyRequest) {
     commit.client_id = created.client_id.unwrap_or(0);
     let (args, of_created) = (&mut commit.key_args, &created.key_args);
@@ -201,7 +202,7 @@ fn close(commit: &mut CommitKeyRequest, created: &CreateKeyRequest) {
     args.key_name.clone_from(&of_created.key_name);
     args.modification_time = of_created.modification_time;
     key::strip_pipelines_and_tokens(args);
-    // What was asked of the key that is replaced is asked when the new one is opened.
+    // Conditions on the replaced key are checked by the `CreateKey` request.
     args.expected_data_generation = None;
     args.expected_e_tag = None;
     args.owner_name = None;
@@ -214,12 +215,13 @@ fn not_open() -> OmError {
     OmError::new(Status::KeyNotFound, "The block is not reserved here: open the key first")
 }
 
-/// A reply with a block in it: fields of a message may come in pieces.
+/// Appends a reserved block to an encoded response. Protobuf merges repeated occurrences of a
+/// message field.
 fn with_reserved(reply: &Bytes, block: &[u8]) -> Bytes {
     with_field(reply, COMMIT_KEY_RESPONSE, &with_field(&[], RESERVED_BLOCK, block)).into()
 }
 
-/// A message with another in a field, both encoded.
+/// Appends the encoded message `inner` to `message` as field `tag`.
 fn with_field(message: &[u8], tag: u32, inner: &[u8]) -> Vec<u8> {
     let mut whole = Vec::with_capacity(message.len() + inner.len() + 8);
     whole.extend_from_slice(message);

@@ -35,7 +35,7 @@ pub struct OmStateMachine {
     upgrade: Arc<Upgrade>,
     installer: Arc<Installer>,
     node: String,
-    /// The others let this one go.
+    /// Set when this OM is removed from the Raft group.
     left: watch::Sender<bool>,
 }
 
@@ -94,7 +94,7 @@ impl OmStateMachine {
         if let Some(effect @ (Effect::Prepare | Effect::CancelPrepare | Effect::Finalize(_))) =
             effect
         {
-            // Not kept: who asks again after a restart needs it done again.
+            // The reply is not persisted: a retry after a restart must run the request again.
             tables.apply(applied, changes);
             self.upgrade.carry_out(&effect, applied, &self.buffer, &mut reply);
             return Ok(Bytes::from(reply.encode_to_vec()));
@@ -137,7 +137,7 @@ impl OmStateMachine {
         Ok(())
     }
 
-    /// Entries in front of `at` are kept, and nothing else changes: who carries the entry out finds the
+    /// Flushes the entries before `at` and aborts, so that an OM that supports the entry finds the
     /// tables as they were when it was logged.
     fn stop_before(&self, at: TermIndex, what: &str) -> ! {
         let flushed = self.buffer.flush_all();
@@ -165,8 +165,8 @@ impl OmStateMachine {
 }
 
 impl StateMachine for OmStateMachine {
-    /// The server's own requests come with what they were made from. Others come from clients of the Raft
-    /// group, and must not get into the log unless they can be applied.
+    /// Validates an entry before it is logged. The OM's own requests carry their parsed form.
+    /// Others come from Raft clients, and are rejected unless they can be applied.
     fn prepare(
         &self,
         message: Bytes,
@@ -201,7 +201,8 @@ impl StateMachine for OmStateMachine {
             .map(|entry| {
                 let at = entry.at;
                 if *last_applied >= Some(at) {
-                    // An installed state has it already, and nobody waits for the answer.
+                    // An installed Raft snapshot already contains the entry, and no client waits
+                    // for the reply.
                     return Ok(Bytes::new());
                 }
                 let reply = self.apply_one(&tables, entry).unwrap_or_else(|error| stop(at, &error));
@@ -273,18 +274,18 @@ impl StateMachine for OmStateMachine {
     }
 }
 
-/// A replica that cannot apply must not go on: better down than different from the others.
+/// Aborts the process after a failed apply, because continuing would diverge from the other OMs.
 fn stop(at: TermIndex, error: &DbError) -> ! {
     tracing::error!(%at, %error, "failed to apply a Raft log entry; this Ozone Manager stops. Check the disk of om.db; if om.db is corrupt, see \
      docs/recovery.md");
     std::process::abort();
 }
 
-/// There is one group, opened at the start.
+/// Provides the state machine of the OM's only Raft group, which is opened at startup.
 pub struct OneGroup {
-    /// Its id.
+    /// The id of the Raft group.
     pub group: GroupId,
-    /// Its state machine.
+    /// The state machine of the Raft group.
     pub machine: Arc<OmStateMachine>,
 }
 

@@ -160,7 +160,7 @@ async fn start_server(
             Start::Member => settings.members.iter().map(Member::peer).collect(),
             Start::Bootstrap { .. } | Start::Replacement => Vec::new(),
         };
-        // One that is there and could not be opened is tried again, and says why.
+        // Adding a group that exists but failed to open retries it and returns the cause.
         raft.add_group(group, peers).await.with_context(|| {
             format!(
                 "the Raft log in {} cannot be used with {}; replace this member with `ozone repair reset --om`, or \

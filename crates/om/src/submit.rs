@@ -117,8 +117,8 @@ impl Service {
         }
     }
 
-    /// Where the last blocks of a file under recovery are; a client without that cannot go on, but may
-    /// ask again.
+    /// Adds pipelines and tokens to the last blocks in a lease recovery response. If the lookup
+    /// fails, the client gets an error and may retry.
     async fn with_pipelines(&self, user: &str, bytes: Bytes) -> Bytes {
         let Ok(mut reply) = OmResponse::decode(bytes.clone()) else { return bytes };
         let blocks = command::blocks_under_recovery(&mut reply);
@@ -147,7 +147,7 @@ fn changes_conversion(request: &OmRequest) -> bool {
     args.is_some_and(|args| args.metadata.iter().any(|pair| pair.key == conversion::PROPERTY))
 }
 
-/// The answer to a request that is refused.
+/// Encodes the response that rejects `request` with `error`.
 pub(crate) fn error_response(request: &OmRequest, error: OmError) -> Bytes {
     let mut reply = command::reply_to(request);
     command::set_error(&mut reply, error);

@@ -1,7 +1,7 @@
-//! Whether this Ozone Manager can go on where another one left off; asked before anything is written.
+//! Checks at startup, before any write, that this OM can apply the rest of the Raft log.
 //!
-//! A Java Ozone Manager that was killed leaves entries in its log that its tables do not have yet. If one of
-//! them is of a kind that is not served here, the start is refused, and the directory stays as it is.
+//! A killed Java OM leaves log entries that its tables lack. If one is unsupported, startup fails
+//! and the directory is unchanged.
 
 use std::ops::ControlFlow;
 
@@ -14,7 +14,7 @@ use prost::Message;
 use crate::database;
 use crate::settings::Settings;
 
-/// What helps when an entry cannot be carried out.
+/// The advice to the operator when a log entry is unsupported.
 pub(crate) const WAY_OUT: &str = "Start the Java Ozone Manager once on this directory, wait until it serves \
                                   and stop it; then start this one again";
 

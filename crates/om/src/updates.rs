@@ -7,20 +7,21 @@ use ozone_db::{Updates, UpdatesError};
 
 use crate::tables::Tables;
 
-/// Batches in one answer, in bytes, as far as one more does not begin before: the answer has to fit a
-/// message of Hadoop RPC. Ozone's limit, `ozone.om.delta.update.data.size.max.limit`, is 1 GB.
+/// The soft limit on the batches in one response, in bytes, which must fit a Hadoop RPC message.
+/// Java Ozone's `ozone.om.delta.update.data.size.max.limit` is 1 GB.
 const ANSWER_BYTES_MAX: u64 = 32 << 20;
 /// What Java writes where there is no number: -1.
 const NO_SEQUENCE: u64 = u64::MAX;
 
-/// A count that is refused before anything is looked up.
+/// Returns the error message for a `DBUpdates` request whose limit is not positive.
 pub(crate) fn malformed(request: &OmRequest) -> Option<&'static str> {
     let count = request.db_updates_request.as_ref()?.limit_count?;
     (count.cast_signed() <= 0).then_some("Illegal count for getUpdatesSince.")
 }
 
 impl Tables {
-    /// What was flushed since then. What is applied and not flushed yet comes with a later answer.
+    /// Returns the batches flushed after the requested sequence number. Unflushed rows come in a
+    /// later response.
     pub(crate) async fn updates(
         &self,
         request: DbUpdatesRequest,

@@ -99,7 +99,7 @@ pub(crate) fn seal(rules: &Rules, request: &mut OmRequest) -> Result<(), OmError
     Ok(())
 }
 
-/// The reply as its client reads it.
+/// Decrypts the S3 secret in an encoded response, for the client.
 pub(crate) fn open(rules: &Rules, bytes: Bytes) -> Bytes {
     let Ok(mut reply) = OmResponse::decode(bytes.clone()) else { return bytes };
     let made = reply.get_s3_secret_response.as_deref_mut().map(|it| &mut it.s3_secret);

@@ -64,7 +64,7 @@ impl WriteMetrics {
         }
     }
 
-    /// Adds those of `OMMetrics`.
+    /// Adds the write counters to the `OMMetrics` record.
     pub fn collect(&self, om: &mut Record<'_>) {
         om.counter("NumKeyHSyncs", self.hsyncs.get());
         om.counter("TotalDataCommitted", self.committed_bytes.get());

@@ -29,7 +29,7 @@ struct Cluster {
     random: Random,
     pipelines: Vec<Arc<Known>>,
     speeds: Vec<f64>,
-    /// Of each container. Container `c` belongs to pipeline `c % PIPELINES`.
+    /// The three disks of each container. Container `c` belongs to pipeline `c % PIPELINES`.
     disks: Vec<[usize; 3]>,
     /// Blocks that SCM has dealt, by pipeline.
     dealt: [usize; PIPELINES],
@@ -60,7 +60,8 @@ impl Cluster {
         }
     }
 
-    /// As SCM does: a random pipeline, and its containers in turn.
+    /// Allocates a block as SCM does: from a random pipeline, with its containers in round-robin
+    /// order.
     fn deal(&mut self) -> Allocated {
         let pipeline = self.random.below(PIPELINES);
         self.dealt[pipeline] += 1;

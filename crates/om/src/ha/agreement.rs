@@ -1,4 +1,4 @@
-//! Whether the other Ozone Managers hold the same rows.
+//! Detects divergence between the OMs' databases, and checks that all members can apply a request.
 
 use std::sync::Arc;
 
@@ -87,7 +87,8 @@ pub(crate) async fn check_members(
     Err(OmError::new(Status::NotSupportedOperation, message))
 }
 
-/// Compares while the process runs, and ends it when a majority holds other rows.
+/// Keeps comparing database digests with the other OMs, and aborts the process if it diverges from
+/// the majority.
 pub(crate) async fn watch(
     membership: Arc<Membership>,
     tables: Arc<Tables>,

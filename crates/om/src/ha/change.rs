@@ -1,4 +1,4 @@
-//! Taking members into the ring, letting them go, and handing leadership over.
+//! Adds OMs to the Raft group, removes them, and transfers leadership.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::admin::{ADMIN, INTER_SERVICE};
 use crate::raft_handle::RaftHandle;
 use crate::settings::Settings;
 
-/// How long a new member looks for the leader.
+/// How many times a new member asks the other OMs to add it before it fails.
 const JOIN_TRIES: u32 = 30;
 const JOIN_PAUSE: Duration = Duration::from_secs(1);
 
@@ -43,8 +43,8 @@ pub(crate) struct Membership {
 }
 
 impl Membership {
-    /// Who is in the ring now: voters, and members that only follow. Their addresses are those of the
-    /// configuration: an Ozone Manager that was alone may have had one that nobody else can reach.
+    /// Returns the voters and the listeners of the Raft group. Addresses come from the
+    /// configuration, because a formerly standalone OM may have recorded an unreachable one.
     fn group_members(&self) -> (Vec<RaftPeerProto>, Vec<RaftPeerProto>) {
         let mut peers =
             self.raft.server.info(self.raft.group).map(|info| info.peers).unwrap_or_default();
@@ -58,10 +58,10 @@ impl Membership {
         peers.into_iter().partition(|peer| peer.startup_role() != RaftPeerRole::Listener)
     }
 
-    /// Takes a new Ozone Manager in. It must have been started to join.
+    /// Adds an OM that was started with `--bootstrap` to the Raft group.
     ///
     /// # Errors
-    /// Not the ready leader; everything else is in the answer.
+    /// This OM is not the ready leader. Other failures are in the response.
     pub(crate) async fn add_member(
         &self,
         request: BootstrapOmRequest,
@@ -99,10 +99,10 @@ impl Membership {
         })
     }
 
-    /// Lets a member go for good.
+    /// Removes an OM from the Raft group permanently.
     ///
     /// # Errors
-    /// Not the ready leader; everything else is in the answer.
+    /// This OM is not the ready leader. Other failures are in the response.
     pub(crate) async fn remove_member(
         &self,
         request: DecommissionOmRequest,
@@ -167,7 +167,7 @@ impl Membership {
     }
 }
 
-/// The members of a service; of one that lists none, the only one.
+/// Returns the configured members of a service, or just `only` if none are listed.
 pub(crate) fn listed(
     conf: &Configuration,
     service: &str,
@@ -191,7 +191,7 @@ fn active(member: &Member) -> OmNodeInfo {
     }
 }
 
-/// Asks the ring of a service to take this Ozone Manager in.
+/// The client with which a new OM asks to join the Raft group of its service.
 pub(crate) struct Bootstrapper<'a> {
     conf: &'a Configuration,
     user: String,
@@ -248,10 +248,10 @@ impl<'a> Bootstrapper<'a> {
         Ok(())
     }
 
-    /// Returns once this one is a member.
+    /// Asks the leader to add this OM, and returns once it is a member.
     ///
     /// # Errors
-    /// The leader refuses, or is not found.
+    /// The leader rejects the request, or is not found.
     pub async fn join(&self, pages: &PageClient) -> anyhow::Result<()> {
         let rpc = self.client()?;
         let request = BootstrapOmRequest {
@@ -263,7 +263,7 @@ impl<'a> Bootstrapper<'a> {
         let mut last = None;
         for _ in 0..JOIN_TRIES {
             for member in &self.others {
-                // It would replace its own member of the same node id.
+                // The other cluster's leader would replace its own member that has this node id.
                 if digests::is_of_other_cluster(pages, &member.pages(pages).to_string()).await {
                     bail!(
                         "cluster id mismatch: {} at {} belongs to another cluster; check the OM and SCM addresses",

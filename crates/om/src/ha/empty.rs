@@ -32,11 +32,11 @@ const CONTAINERS_PER_PAGE: u32 = 1_000;
 const ADVICE: &str = "Bring a majority of the Ozone Managers back; or run `ozone repair recover --om` on the one that \
                       has survived; or `ozone repair restore DIR --om` on one of them (docs/recovery.md)";
 
-/// How this Ozone Manager starts if it is not told to bootstrap. An empty one asks SCM and its peers first, unless
-/// `may_be_empty`.
+/// Chooses the start mode of an OM without `--bootstrap`. Unless `may_be_empty`, an empty OM first
+/// asks its peers and SCM whether the service has data.
 ///
 /// # Errors
-/// It is empty and the only member of a service that has data; or SCM cannot tell.
+/// The OM is empty and the only member of a service that has data, or the query to SCM fails.
 pub fn choose_start(
     conf: &Configuration,
     may_be_empty: bool,

@@ -50,9 +50,10 @@ pub(crate) struct FeatureLevels {
 /// What a member responded when it was last asked for its level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Report {
-    /// It lacks the page.
+    /// The member lacks the `/featureLevel` endpoint, so it runs an older release.
     OlderRelease,
-    /// It rejected the request, as during a key rotation. That lowers the level only while it lasts.
+    /// The member rejected the request, as during a key rotation. The level is lowered only while
+    /// that lasts.
     Rejected,
     Level(u32),
 }
@@ -66,7 +67,7 @@ impl Report {
         }
     }
 
-    /// As stored in [`FILE`].
+    /// Returns the number that represents the report in [`FILE`].
     fn number(self) -> u32 {
         match self {
             Self::OlderRelease => 0,
@@ -177,7 +178,7 @@ impl FeatureLevels {
         self.stamped.load().0
     }
 
-    /// The same as it stands in a log entry.
+    /// Returns the encoded settings and feature level that the leader adds to each log entry.
     pub fn stamp(&self) -> Bytes {
         self.stamped.load().1.clone()
     }

@@ -1,11 +1,11 @@
-//! Puts the state of the leader in the place of `om.db`, while everything runs.
+//! Installs a Raft snapshot: replaces `om.db` with the leader's checkpoint while the OM runs.
 //!
 //! ```text
-//!  fetched files ─► om.db.fetched/om.db, held against its checksums ─► om.db away, that one in its place ─► opened
+//!  fetched files ─► om.db.fetched/om.db, checksums verified ─► exchanged with om.db ─► opened
 //!                        (a crash here leaves the old one)
 //! ```
-//! Nothing is applied meanwhile, and reads are sent to the other members. A start after a crash in the middle
-//! goes on with the old database, and is healed again.
+//! Nothing is applied meanwhile, and reads are redirected to the other members. After a crash in
+//! the middle, the OM starts with the old database and installs a snapshot again.
 
 use std::fs;
 use std::io;
@@ -29,14 +29,14 @@ use crate::database;
 use crate::snapshots::{self, SnapshotCheckpoints};
 use crate::upgrade::Upgrade;
 
-/// Where files arrive.
+/// The download directory for the leader's checkpoint, beside `om.db`.
 const FOLDER: &str = "om.db.fetched";
-/// Which files of `om.db` came from which leader, so that they need not come again.
+/// The file that records which SST files came from which leader, to avoid downloading them again.
 pub(crate) const ORIGIN: &str = "om.db.origin";
-/// Between two attempts: the leader asks again at once.
+/// The pause after a failed installation, because the leader repeats its request at once.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Exchanges the state of this Ozone Manager.
+/// Replaces this OM's database with a checkpoint from the leader.
 pub(crate) struct Installer {
     pub tables: CurrentTables,
     pub upgrade: Arc<Upgrade>,
@@ -44,17 +44,17 @@ pub(crate) struct Installer {
     pub checkpoints: Arc<SnapshotCheckpoints>,
     /// Holds `om.db`.
     pub directory: PathBuf,
-    /// Asks the pages of the others.
+    /// The client for the HTTP endpoints of the other OMs.
     pub pages: PageClient,
-    /// Up to where the log is in the tables. Held while entries are applied.
+    /// The last applied log position. The lock is held while entries are applied.
     pub last_applied: Mutex<Option<TermIndex>>,
 }
 
 impl Installer {
-    /// Fetches the state of the member `leader` and puts it in the place of the own one; says where it stands.
+    /// Downloads and installs the checkpoint of `leader`, and returns its log position.
     ///
     /// # Errors
-    /// It cannot be had, or not be used here; the own state is as it was.
+    /// The checkpoint cannot be downloaded or opened. The local database is then unchanged.
     pub async fn install(self: Arc<Self>, leader: &str) -> anyhow::Result<TermIndex> {
         let installed = self.clone().try_install(leader).await;
         if installed.is_err() {
@@ -105,7 +105,8 @@ impl Installer {
         // From here on the files of `om.db` may be other ones with the same names.
         durable::remove(&self.directory.join(ORIGIN))?;
         self.upgrade.before_install(&database::look(&new)?)?;
-        // First, so that no crash leaves the new database without them. The old one is too far behind to lead.
+        // Install bucket snapshots first, so that no crash leaves the new database without them.
+        // The old database is too far behind to lead.
         self.checkpoints.install(&received, &aside)?;
         let old = self.tables.close();
         if let Err(error) = await_readers(&old, "om.db") {
@@ -130,7 +131,7 @@ impl Installer {
     }
 }
 
-/// Empties the folder unless its files are of this source.
+/// Empties the download directory unless its files came from `source`.
 fn prepare_download(source: &str, folder: &Path) -> anyhow::Result<()> {
     let mark = folder.join(SOURCE);
     if fs::read_to_string(&mark).ok().as_deref() != Some(source) {
@@ -194,7 +195,7 @@ fn assemble(file_map: &FileMap, folder: &Path, new: &Path) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Looks at every checksum; says where the state stands.
+/// Verifies all checksums of a downloaded database, and returns its log position.
 fn inspect(path: &Path) -> anyhow::Result<TermIndex> {
     let store = database::look(path)?;
     store.verify()?;
@@ -203,7 +204,7 @@ fn inspect(path: &Path) -> anyhow::Result<TermIndex> {
     Ok(TermIndex::new(at.term, at.index))
 }
 
-/// Notes which files came from where.
+/// Records the source of the installed SST files in [`ORIGIN`].
 fn note_origin(directory: &Path, file_map: &FileMap, source: &str) -> io::Result<()> {
     let mut text = format!("{source}\n");
     for (relative_path, file) in file_map {
@@ -219,8 +220,8 @@ fn note_origin(directory: &Path, file_map: &FileMap, source: &str) -> io::Result
     durable::replace(&directory.join(ORIGIN), text.as_bytes())
 }
 
-/// Puts the files of `om.db` that came from `source` before beside those that arrive. Their numbers are never
-/// used again, so one of the same name is the same.
+/// Hard-links SST files that came from `source` earlier into the download directory. File numbers
+/// are never reused, so equal names mean equal contents.
 fn recall(directory: &Path, folder: &Path, source: &str) -> anyhow::Result<()> {
     let Ok(text) = fs::read_to_string(directory.join(ORIGIN)) else { return Ok(()) };
     let mut lines = text.lines();

@@ -1,4 +1,4 @@
-//! Who belongs to a service, by the configuration.
+//! The configured members of an OM service.
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -17,25 +17,25 @@ const HTTP_PORT: u16 = 9874;
 pub(crate) struct Member {
     /// Its node id.
     pub node: String,
-    /// Where clients call.
+    /// The address of the member's client RPC server.
     pub rpc: HostPort,
-    /// Its pages, where it hands out its state.
+    /// The member's HTTP address, which serves database checkpoints.
     pub http: HostPort,
-    /// The same by HTTPS.
+    /// The member's HTTPS address.
     pub https: HostPort,
-    /// Where the others replicate to, on the same host as `rpc`.
+    /// The member's Raft port, on the host of `rpc`.
     pub ratis_port: u16,
     /// It follows, and neither votes nor leads (`ozone.om.listener.nodes.<service>`).
     pub is_listener: bool,
 }
 
 impl Member {
-    /// Where a client of pages finds them.
+    /// Returns the member's HTTP or HTTPS address, depending on the scheme of `client`.
     pub fn pages(&self, client: &PageClient) -> &HostPort {
         if client.is_secure() { &self.https } else { &self.http }
     }
 
-    /// As Raft knows it.
+    /// Returns the member as a Raft peer.
     pub fn peer(&self) -> RaftPeerProto {
         let role = if self.is_listener { RaftPeerRole::Listener } else { RaftPeerRole::Follower };
         RaftPeerProto {
@@ -79,7 +79,8 @@ pub(crate) fn members(conf: &Configuration, service: &str) -> anyhow::Result<Vec
     Ok(members)
 }
 
-/// Without a host of its own, the port is where the others are (`OmUtils.getHttpAddressForOMPeerNode`).
+/// Reads a member's HTTP or HTTPS address. A missing or wildcard host defaults to the RPC host
+/// (`OmUtils.getHttpAddressForOMPeerNode`).
 fn pages(
     conf: &Configuration,
     (key, port): (&str, u16),

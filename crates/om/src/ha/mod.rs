@@ -1,14 +1,14 @@
-//! The Ozone Managers of a service, as one replicated service.
+//! High availability: the OMs of a service as one Raft group.
 //!
 //! ```text
-//!  members     who belongs to it, by the configuration
-//!  checkpoint  the state of this one, for others: GET /v2/dbCheckpoint
-//!  install     downloads the state of the leader, and puts it in the place of om.db while everything runs
-//!  empty       the start of a member without a state
-//!  agreement   whether all hold the same rows
-//!  feature_level  what all can apply
-//!  change      taking members in, and letting them go
-//!  tuning      settings of the log and of elections
+//!  member         the configured members
+//!  checkpoint     serves om.db at GET /v2/dbCheckpoint
+//!  install        replaces om.db with the leader's checkpoint
+//!  empty          starts a member that has no state
+//!  agreement      detects divergence between members
+//!  feature_level  finds the rules that all members can apply
+//!  change         adds and removes members
+//!  tuning         settings of the log and of elections
 //! ```
 
 pub(crate) mod agreement;

@@ -1,23 +1,26 @@
-//! How the Raft of the Ozone Managers works, under Ozone's keys.
+//! The Raft settings of the OM, under Java Ozone's keys.
 
 use std::time::Duration;
 
 use multiraft::RaftSettings;
 use ozone_config::{ConfigError, Configuration, Unit};
 
-/// Under load the next entries tell it.
+/// How long the leader delays announcing a new commit index. Under load, the next append carries
+/// it.
 const COMMIT_NEWS_DELAY: Duration = Duration::from_millis(20);
 /// Between the shortest and the longest election timeout, as in Java Ozone.
 const ELECTION_SPREAD: Duration = Duration::from_millis(200);
 
-/// Settings that people tune.
+/// The configurable Raft settings of the OM.
 #[derive(Clone, Debug)]
 pub(crate) struct Tuning {
     /// `ozone.om.ratis.minimum.timeout`, 5 s.
     pub election_timeout: Duration,
-    /// Where that is not set: members of ours need not wait so long.
+    /// The heartbeat interval that lets Ozonide members fail over sooner. `None` if the election
+    /// timeout is set explicitly.
     pub promised_heartbeat: Option<Duration>,
-    /// None in a secure cluster: members look at their own rows to know tokens, and a cancelled one is of no use at once.
+    /// The delay before followers learn of a commit. It is zero in a secure cluster, where each
+    /// member validates tokens from its own rows and a cancellation must take effect at once.
     pub commit_news_delay: Duration,
     /// `ozone.om.ratis.segment.size`, 4 MB.
     pub segment_bytes: u64,
@@ -27,13 +30,15 @@ pub(crate) struct Tuning {
     pub snapshot_after_entries: u64,
     /// `ozone.om.ratis.log.purge.gap`, 1,000,000 entries.
     pub purge_gap: u64,
-    /// `ozone.om.ratis.log.purge.upto.snapshot.index`, true: members that are behind take over the state.
+    /// `ozone.om.ratis.log.purge.upto.snapshot.index`, true: lagging members install a Raft
+    /// snapshot.
     pub purge_up_to_snapshot: bool,
     /// `ozone.om.ratis.server.retry.cache.timeout`, 10 min.
     pub retry_cache_expiry: Duration,
     /// `ozone.om.ratis.server.request.timeout`, 3 s.
     pub request_timeout: Duration,
-    /// `ozone.om.ratis.server.failure.timeout.duration`, 120 s: a member that is silent for so long is told of.
+    /// `ozone.om.ratis.server.failure.timeout.duration`, 120 s: the silence after which a member is
+    /// reported.
     pub slowness_timeout: Duration,
     /// `ozone.om.ratis.server.pending.write.element-limit`, 4096.
     pub pending_requests_max: usize,
@@ -43,7 +48,7 @@ pub(crate) struct Tuning {
 }
 
 impl Tuning {
-    /// Reads them.
+    /// Reads the Raft settings from the configuration.
     ///
     /// # Errors
     /// A value is malformed.
@@ -80,7 +85,7 @@ impl Tuning {
         })
     }
 
-    /// As the engine wants them.
+    /// Returns the Raft engine's `settings` with the OM's values filled in.
     pub fn apply(&self, settings: RaftSettings) -> RaftSettings {
         RaftSettings {
             election_timeout_min: self.election_timeout,

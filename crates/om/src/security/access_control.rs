@@ -12,7 +12,7 @@ use crate::ids::UniqueIds;
 use crate::settings::Settings;
 use crate::users::Groups;
 
-/// What only a secure cluster has.
+/// The security components that exist only in a secure cluster.
 pub(crate) struct Secured {
     pub security: Arc<Security>,
     pub tokens: Arc<Tokens>,
@@ -22,7 +22,7 @@ pub(crate) struct Secured {
 pub(crate) struct AccessControl {
     pub settings: Arc<Settings>,
     pub groups: Arc<Groups>,
-    /// Each caller gets one.
+    /// Generates the unique id of each request's `Caller`.
     pub ids: UniqueIds,
     pub secured: Option<Secured>,
 }

@@ -1,4 +1,4 @@
-//! Tokens with which clients reach the blocks that an answer names.
+//! Adds block tokens to the block locations in responses.
 
 use bytes::Bytes;
 use hdds_security::token::{self, Access};
@@ -11,7 +11,7 @@ use super::Security;
 use crate::ids::now_ms;
 
 impl Security {
-    /// Lets `owner` write, and read what is written so far.
+    /// Adds read and write tokens for `owner` to `blocks`.
     pub fn let_write(&self, owner: &str, blocks: &mut [KeyLocation]) {
         self.grant(owner, blocks.iter_mut(), &[Access::Read, Access::Write]);
     }
@@ -43,7 +43,7 @@ impl Security {
         }
     }
 
-    /// The same answer with a token for each block that `owner` may read.
+    /// Adds a read token for `owner` to each block in an encoded lookup response.
     pub fn let_read(&self, owner: &str, answer: Bytes) -> Bytes {
         if !self.settings.block_tokens {
             return answer;
@@ -63,7 +63,7 @@ impl Security {
         reply.encode_to_vec().into()
     }
 
-    /// Lets whoever mends an open file finish its last blocks.
+    /// Adds read and write tokens to the last blocks of a file under lease recovery.
     pub fn let_recover(&self, owner: &str, reply: &mut OmResponse) {
         let blocks = command::blocks_under_recovery(reply).into_iter();
         self.grant(owner, blocks, &[Access::Read, Access::Write]);

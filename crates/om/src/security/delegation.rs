@@ -1,4 +1,4 @@
-//! Delegation tokens: made and judged here by the leader, written down by all members.
+//! Delegation tokens, which the leader issues and renews and all members store.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -25,12 +25,12 @@ use super::Security;
 use crate::current::CurrentTables;
 use crate::ids::now_ms;
 
-/// What Hadoop calls them.
+/// The Hadoop token kind of OM delegation tokens.
 const KIND: &str = "OzoneToken";
-/// Java writes a number of a key here that means nothing any more.
+/// The master key id that Java Ozone writes into tokens. It is no longer used.
 const MASTER_KEY: u32 = 1;
 
-/// Those that are known, with what checks them.
+/// Validates delegation tokens against the token table and SCM's secret keys.
 pub(crate) struct Tokens {
     tables: CurrentTables,
     secrets: SecretKeys,
@@ -38,11 +38,11 @@ pub(crate) struct Tokens {
     /// Where clients call, as `host:port`.
     address: OnceLock<String>,
     service: String,
-    /// The last number that was given; 0 before the table was looked through.
+    /// The last sequence number issued, or 0 before the token table has been scanned.
     last: AtomicU32,
 }
 
-/// As Java prints one.
+/// Formats a token identifier as Java Ozone prints it.
 fn describe(token: &OmTokenProto) -> String {
     format!(
         "{KIND} owner={}, renewer={}, realUser={}, issueDate={}, maxDate={}, sequenceNumber={}, masterKeyId={}",
@@ -72,14 +72,15 @@ impl Tokens {
         self.names.short(access_id).unwrap_or_else(|_| access_id.to_owned())
     }
 
-    /// The port is open.
+    /// Records the RPC address, which new tokens carry as their service.
     pub fn listens_on(&self, address: String) {
         let _ = self.address.set(address);
     }
 
-    /// Whether a token is valid now; its password then.
+    /// Checks that a token is known and unexpired, and returns its password.
     fn check(&self, token: &OmTokenProto) -> Result<Vec<u8>, String> {
-        // As it was written when it was made, whatever came.
+        // Re-encode the identifier, so that it matches the stored row however the client encoded
+        // it.
         let identifier = token.encode_to_vec();
         let row = self.tables.get().get(tables::DELEGATION_TOKEN_SLOT, &identifier);
         let row = row.map_err(|error| error.to_string())?;
@@ -135,7 +136,8 @@ impl TokenPasswords for Tokens {
 }
 
 impl Security {
-    /// Adds to a request about tokens what its leader has to: a new token, or a new time.
+    /// Prepares a token request on the leader: adds the new token or expiry time, or authorizes a
+    /// cancellation.
     pub fn prepare_token(
         &self,
         tokens: &Tokens,
@@ -254,7 +256,7 @@ fn read(identifier: &Bytes) -> Result<OmTokenProto, String> {
     OmTokenProto::decode(identifier.clone()).map_err(|_| "malformed token identifier".to_owned())
 }
 
-/// The owner may, and the renewer.
+/// Checks that the token exists and that the caller is its owner or renewer.
 fn may_cancel(tokens: &Tokens, context: &CallContext, token: &TokenProto) -> Result<(), String> {
     let known = read(&token.identifier)?;
     let is_renewer = !known.renewer().is_empty() && known.renewer() == &*context.user;
@@ -269,7 +271,7 @@ fn may_cancel(tokens: &Tokens, context: &CallContext, token: &TokenProto) -> Res
     }
 }
 
-/// Java says the same of both.
+/// Returns the error for a failed renewal or cancellation. Java Ozone uses one message for both.
 fn token_error(token: &TokenProto, why: &str) -> OmError {
     let known = read(&token.identifier).unwrap_or_default();
     OmError::new(

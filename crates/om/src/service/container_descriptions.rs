@@ -16,7 +16,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 const CONTAINERS_PER_REQUEST_MAX: usize = 2_000;
 
-/// Works until stopped.
+/// Describes unknown containers to SCM on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, stop: CancellationToken) {
     let working = async {
         loop {

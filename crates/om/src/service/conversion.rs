@@ -82,7 +82,8 @@ fn reconcile(
     }
 }
 
-/// After an error the task ends, and is started again.
+/// Runs one conversion job or one bucket's transitions. After an error the task ends and is
+/// restarted.
 async fn perform(converter: Arc<Converter>, work: Work) {
     let (volume, bucket, target, job, bandwidth) = match &work {
         Work::Job(job, bandwidth) => (&job.volume, &job.bucket, job.target, Some(job), *bandwidth),
@@ -109,7 +110,7 @@ struct Task<'a> {
     converter: &'a Converter,
     conversion: Conversion<'a>,
     job: Option<&'a Selection>,
-    /// Why the latest key that failed in this pass did.
+    /// The error of the last key that failed in this pass.
     error: Mutex<Option<String>>,
 }
 
@@ -190,7 +191,8 @@ impl Task<'_> {
         stream::iter(candidates).for_each_concurrent(KEYS_MAX, |key| self.convert(key)).await;
     }
 
-    /// Waits for as long as the cluster takes no blocks: the next key would fail in the same way.
+    /// Converts one key, retrying while the failure is cluster-wide, since the next key would fail
+    /// too.
     async fn convert(&self, key: Candidate) {
         let (volume, bucket) = self.conversion.bucket;
         let (metrics, mut reported) = (&self.converter.context.metrics.conversions, None);

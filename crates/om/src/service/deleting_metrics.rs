@@ -1,12 +1,11 @@
-//! What the services count that take deleted keys and trees away (`DeletingServiceMetrics`), as the leader
-//! sees it.
+//! The leader's metrics of the key and directory deleting services (`DeletingServiceMetrics`).
 
 use ozone_metrics::{Counter, Record, Records};
 use parking_lot::Mutex;
 
 use crate::ids::now_ms;
 
-/// What is counted "in the interval" begins anew so often, in seconds (`METRIC_RESET_INTERVAL`).
+/// The period after which the per-interval metrics are reset, in seconds (`METRIC_RESET_INTERVAL`).
 const INTERVAL_S: u64 = 24 * 60 * 60;
 
 /// A round of the key deleting service.
@@ -14,9 +13,9 @@ const INTERVAL_S: u64 = 24 * 60 * 60;
 pub(crate) struct KeyRound {
     /// Rows of the deleted table that were looked at.
     pub iterated: u64,
-    /// Those that are gone.
+    /// Rows of the deleted table that were purged.
     pub reclaimed: u64,
-    /// What they occupied on all disks, in bytes.
+    /// The replicated size of the purged keys, in bytes.
     pub reclaimed_bytes: u64,
 }
 
@@ -25,9 +24,9 @@ pub(crate) struct KeyRound {
 pub(crate) struct DirectoryRound {
     /// Deleted directories that are gone.
     pub purged: u64,
-    /// Directories found in them.
+    /// Subdirectories found in the deleted directories.
     pub directories: u64,
-    /// Files found in them.
+    /// Files found in the deleted directories.
     pub files: u64,
 }
 
@@ -58,7 +57,7 @@ struct Rounds {
     interval_bytes: u64,
 }
 
-/// See the [module](self).
+/// The totals and latest rounds of the key and directory deleting services.
 #[derive(Default)]
 pub(crate) struct DeletingMetrics {
     keys_processed: Counter,
@@ -74,12 +73,12 @@ impl DeletingMetrics {
         self.rounds.lock().key_runs.current = now_ms();
     }
 
-    /// Rows were taken up.
+    /// Counts rows of the deleted table that are submitted for purging.
     pub(crate) fn keys_taken(&self, count: u64) {
         self.keys_processed.add(count);
     }
 
-    /// They are gone.
+    /// Counts rows of the deleted table that were purged.
     pub(crate) fn keys_gone(&self, count: u64) {
         self.keys_purged.add(count);
     }
@@ -107,7 +106,7 @@ impl DeletingMetrics {
         rounds.directory_runs.end();
     }
 
-    /// Adds those of `OMPerformanceMetrics`.
+    /// Adds the latencies of both services to the `OMPerformanceMetrics` record.
     pub(crate) fn collect_latencies(&self, performance: &mut Record<'_>) {
         let rounds = self.rounds.lock();
         performance.gauge("KeyDeletingServiceLatencyMs", rounds.key_runs.took_ms);
@@ -130,7 +129,7 @@ impl DeletingMetrics {
             ("NumSubFilesSentForPurge", files),
             ("NumSubFilesMovedToDeletedTable", files),
         ] {
-            // Gauges there, though they only rise.
+            // Java Ozone exports these totals as gauges, although they only increase.
             record.gauge(name, total);
         }
         let rounds = self.rounds.lock();

@@ -9,13 +9,13 @@ use tokio_util::sync::CancellationToken;
 use super::deleting_metrics::DirectoryRound;
 use super::{Context, Stopped};
 
-/// Rows that one entry of the log moves at most. Applying them takes about 10 µs each, and whoever
-/// writes meanwhile waits.
+/// The maximum number of rows that one log entry moves. Each takes about 10 µs to apply, which
+/// delays concurrent writes.
 const ROWS_PER_REQUEST_MAX: usize = 500;
 /// Longest pause after a request; it lasts as long as the request took, so that writers get their share.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Works until stopped.
+/// Purges deleted directories periodically on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, stop: CancellationToken) {
     let mut walk = TreeWalk::default();
     let interval = &context.settings.live.directory_deleting_interval;

@@ -19,7 +19,7 @@ use crate::security::AccessControl;
 /// Files whose datanodes are asked at the same time.
 const CONCURRENT_FILES: usize = 16;
 
-/// What it takes to find the length of a block that is being written.
+/// The clients that lease recovery needs to find the length of a file's last block.
 pub(crate) struct LeaseRecovery {
     pub scm: ScmClient,
     pub datanodes: Datanodes,
@@ -64,7 +64,8 @@ async fn close_file(
     Ok(context.raft.must_write(request).await?)
 }
 
-/// Ends the writing of a block that has so many `replicas`, and gives it its final length.
+/// Finalizes a block on its datanodes and sets its final length. `replicas` is the required replica
+/// count.
 async fn finalize(
     leases: &LeaseRecovery,
     block: &mut KeyLocation,

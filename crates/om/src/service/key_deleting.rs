@@ -26,14 +26,13 @@ use crate::ids::now_ms;
 
 /// Blocks handed to SCM in one request at most.
 const BLOCKS_PER_REQUEST_MAX: usize = 20_000;
-/// Keys of one request, to SCM and in one entry of the log, at most: whoever writes meanwhile waits for
-/// it to be applied.
+/// The maximum number of keys per SCM request and log entry. Concurrent writes wait while the entry
+/// is applied.
 const KEYS_PER_REQUEST_MAX: usize = 1_000;
 /// Longest pause after a request; it lasts as long as the request took, so that writers get their share.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Rows in a look at the table that stay because snapshots need them, at most; the next round goes on
-/// behind them.
+/// The maximum number of retained rows that one scan skips. The next round continues after them.
 const NEEDED_ROWS_MAX: usize = 200_000;
 
 /// A row of the deleted table.
@@ -42,7 +41,7 @@ struct Deleted {
     info: RepeatedKeyInfo,
 }
 
-/// Works until stopped.
+/// Purges deleted keys periodically on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, scm: ScmBlockClient, stop: CancellationToken) {
     let mut start = Vec::new();
     while context.next_round(context.settings.key_deleting_interval, &stop).await {
@@ -56,7 +55,8 @@ pub async fn run(context: Context, scm: ScmBlockClient, stop: CancellationToken)
     }
 }
 
-/// Goes on at the row `start`, and leaves there where the next round does: after the last one at the first.
+/// Purges keys from the row `start`, and updates `start` for the next round, wrapping at the end of
+/// the table.
 async fn round(
     context: &Context,
     scm: &ScmBlockClient,
@@ -148,7 +148,8 @@ fn next_rows(
     broken.map_or(Ok(Found { rows, next }), Err)
 }
 
-/// What the rows that SCM took occupied on all disks, in bytes. The others stay.
+/// Sends the blocks of `rows` to SCM and purges the rows that it accepted. Returns their replicated
+/// size in bytes.
 async fn reclaim(
     context: &Context,
     scm: &ScmBlockClient,
@@ -210,8 +211,8 @@ pub(super) async fn delete_blocks(
     Ok(Rejected { keys, error })
 }
 
-/// Leaves in `asked` the keys that SCM did not take with all their blocks: nobody would ever free them if
-/// they were forgotten.
+/// Leaves in `asked` the keys for which SCM did not accept every block. Purging those keys would
+/// leak the blocks.
 fn retain_rejected(
     asked: &mut HashSet<String>,
     results: &[DeleteKeyBlocksResultProto],

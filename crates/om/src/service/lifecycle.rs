@@ -1,6 +1,7 @@
-//! Ends what the lifecycle rules of buckets want to end.
+//! Expires objects and aborts multipart uploads according to lifecycle rules.
 //!
-//! All that rules count ends with a day. So each bucket is gone through once a day, and anew when its rules change or another Ozone Manager leads.
+//! Rules count in whole days, so each bucket is scanned once a day, and again when its rules or the
+//! leader change.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 use super::{Context, Stopped};
 use crate::ids::now_ms;
 
-/// How often it is seen whether a day has begun, or rules have changed: as part of a day.
+/// How many times per day the service checks for a new day or changed rules.
 const LOOKS_A_DAY: u32 = 1440;
 const LOOK_MIN: Duration = Duration::from_millis(500);
-/// Versions that one request ends.
+/// The maximum number of versions that one request expires.
 const BATCH: usize = 1000;
 
 /// How often the rules of all buckets are read.
@@ -25,7 +26,7 @@ pub(super) fn look_interval(day: Duration) -> Duration {
     (day / LOOKS_A_DAY).max(LOOK_MIN)
 }
 
-/// Works until stopped.
+/// Applies lifecycle rules on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, stop: CancellationToken) {
     let day = context.settings.lifecycle_day;
     let mut done: HashMap<(String, String), (u64, String)> = HashMap::new();

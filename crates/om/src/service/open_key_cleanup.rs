@@ -1,4 +1,4 @@
-//! Gives up keys that were opened long ago and never committed (`OpenKeyCleanupService`).
+//! Deletes expired open keys, which were never committed (`OpenKeyCleanupService`).
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use super::expired_leases::{self, LeaseRecovery};
 use super::{Context, Stopped};
 use crate::ids::now_ms;
 
-/// Works until stopped.
+/// Cleans up expired open keys and leases on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, leases: LeaseRecovery, stop: CancellationToken) {
     while context.next_round(context.settings.open_key_cleanup_interval, &stop).await {
         let begun = Instant::now();
@@ -60,7 +60,7 @@ async fn round(context: &Context, leases: &LeaseRecovery) -> Result<usize, Stopp
     Ok(expired)
 }
 
-/// When what expires now was touched last (ms since 1970), and how much a round takes.
+/// Returns the expiry cutoff for `age` (ms since 1970) and the maximum number of keys per round.
 fn limits(context: &Context, age: Duration) -> (u64, usize) {
     let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
     (now_ms().saturating_sub(age), context.settings.open_key_cleanup_limit)

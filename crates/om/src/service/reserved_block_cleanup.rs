@@ -19,7 +19,7 @@ use crate::reserved_blocks::ReservedBlocks;
 /// Blocks in one request to SCM and one entry of the log, at most.
 const BLOCKS_PER_REQUEST_MAX: usize = 5_000;
 
-/// Works until stopped.
+/// Deletes unused reserved blocks periodically on the leader, until `stop` is cancelled.
 pub async fn run(
     context: Context,
     scm: ScmBlockClient,
@@ -78,7 +78,8 @@ async fn delete_some(
     Ok(count)
 }
 
-/// Most of them are empty, and no bucket was charged for any.
+/// Builds the deletion request for unused blocks. Sizes are zero: most are empty, and no bucket was
+/// charged.
 fn key_blocks(unused: &[Reservation]) -> KeyBlocks {
     let id = |found: &Reservation| BlockId {
         container_block_id: found.block,

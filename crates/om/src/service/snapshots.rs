@@ -28,7 +28,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const LEADERSHIP_POLL: Duration = Duration::from_secs(1);
 /// Snapshots whose sizes go into one log entry.
 const SIZES_PER_STEP_MAX: usize = 50;
-/// The service pauses so many times as long as it took to compute sizes.
+/// The pause after computing snapshot sizes, as a multiple of the time the computation took.
 const SIZES_PAUSE_FACTOR: u32 = 20;
 
 /// Wakes the services after a request has given them work.
@@ -219,7 +219,7 @@ async fn follow(
         Some(request) => write(request).await,
         None => Ok(()),
     };
-    // Also if the creation has failed: the limit of snapshots may be why.
+    // Delete old snapshots even if the creation failed, since the snapshot limit may be the cause.
     for request in context.tables.look(|ns| bucket.deletions(ns))? {
         write(request).await?;
     }

@@ -16,7 +16,7 @@ use crate::ids::now_ms;
 /// Tokens that a round forgets at most.
 const LIMIT: usize = 10_000;
 
-/// Works until stopped.
+/// Removes expired delegation tokens every `interval` on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, interval: Duration, stop: CancellationToken) {
     while context.next_round(interval, &stop).await {
         match round(&context).await {

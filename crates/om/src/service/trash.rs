@@ -1,4 +1,4 @@
-//! Makes checkpoints of everybody's trash and deletes old ones (`TrashPolicyOzone.Emptier`).
+//! Checkpoints each user's trash and deletes old checkpoints (`TrashPolicyOzone.Emptier`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,17 +18,17 @@ const MINUTE_MS: f64 = 60_000.0;
 const CHECKPOINT: &str = "%y%m%d%H%M%S";
 /// Older names of checkpoints, without seconds.
 const OLD_CHECKPOINT: &str = "%y%m%d%H%M";
-/// Buckets that are looked at between two breaths.
+/// The number of buckets processed before the task yields.
 const BUCKETS_PER_PAGE: usize = 1_000;
 
 /// When the emptier works.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Schedule {
-    /// A checkpoint lives so long, in milliseconds: `ozone.fs.trash.interval`, else
-    /// `fs.trash.interval`, minutes.
+    /// The lifetime of a trash checkpoint in milliseconds. From `ozone.fs.trash.interval`, else
+    /// `fs.trash.interval`, in minutes.
     pub deletion_ms: u64,
-    /// Between two turns, in milliseconds: `ozone.fs.trash.checkpoint.interval`, else
-    /// `fs.trash.checkpoint.interval`, minutes; the above where this is 0 or longer.
+    /// The time between runs in milliseconds. From `ozone.fs.trash.checkpoint.interval`, else
+    /// `fs.trash.checkpoint.interval`, in minutes; `deletion_ms` if that is 0 or longer.
     pub turn_ms: u64,
 }
 
@@ -123,7 +123,7 @@ async fn turn(
     Ok(())
 }
 
-/// One user's trash in one bucket. What fails is told and left for the next turn.
+/// Empties one user's trash in one bucket. Failures are logged and retried in the next run.
 async fn empty(context: &Context, preparer: &Preparer, schedule: Schedule, root: &Root) {
     let metrics = &context.metrics.trash;
     metrics.roots_processed.add(1);

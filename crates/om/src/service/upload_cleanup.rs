@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Context, Stopped};
 use crate::ids::now_ms;
 
-/// Works until stopped.
+/// Aborts expired multipart uploads periodically on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, stop: CancellationToken) {
     while context.next_round(context.settings.upload_cleanup_interval, &stop).await {
         match round(&context).await {

@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use crate::database;
 use crate::double_buffer::DoubleBuffer;
 
-/// Beside `om.db`.
+/// The directory of snapshot checkpoints, beside `om.db`.
 pub(crate) const FOLDER: &str = "db.snapshots";
 const CHECKPOINTS: &str = "checkpointState";
 /// Open at the same time, at most; the least recently used one is closed.
@@ -38,7 +38,7 @@ const OPEN_FILES_MAX: i32 = 128;
 pub(crate) struct SnapshotCheckpoints {
     /// Holds `om.db`.
     directory: PathBuf,
-    /// By id, the one that was used last at the end. Locked while files change.
+    /// The open checkpoints by id, most recently used last. The lock is held while files change.
     open: Mutex<Vec<(String, Arc<TableCache>)>>,
 }
 
@@ -60,7 +60,7 @@ fn field<'a>(yaml: &'a str, name: &str) -> Option<&'a str> {
 }
 
 impl SnapshotCheckpoints {
-    /// Those of the Ozone Manager in `directory`.
+    /// Creates the checkpoint cache of the OM whose database is in `directory`.
     pub fn new(directory: &Path) -> Self {
         Self { directory: directory.to_owned(), open: Mutex::default() }
     }
@@ -95,7 +95,7 @@ impl SnapshotCheckpoints {
         self.folder().join(format!("om.db-{id}.yaml"))
     }
 
-    /// Empty if there is none.
+    /// Reads the YAML file of a snapshot. Returns an empty string if the file does not exist.
     fn yaml(&self, id: &str) -> anyhow::Result<String> {
         let path = self.yaml_path(id);
         match fs::read_to_string(&path) {
@@ -182,7 +182,8 @@ impl SnapshotCheckpoints {
         Ok(store.flush()?)
     }
 
-    /// The part that must wait until they are: a replay would need the files.
+    /// Removes purged or migrated checkpoints once the entry's rows are durable. Until then a
+    /// replay would need the files.
     pub fn after_rows(
         &self,
         effect: &CheckpointEffect,

@@ -28,7 +28,7 @@ pub(crate) struct DiffSettings {
     retention: Duration,
     /// `max.page.size`, in entries.
     pub page_max: usize,
-    /// `job.default.wait.time`: what a client is told to wait after submitting a job.
+    /// `job.default.wait.time`: how long a client should wait after submitting a job.
     pub wait: Duration,
 }
 
@@ -57,7 +57,7 @@ impl DiffSettings {
 pub(super) struct Report {
     /// In the order of Java Ozone.
     pub entries: Vec<Entry>,
-    /// In an order in which they can be carried out, if that is another.
+    /// The entries in an order in which they can be replayed, if that differs from `entries`.
     reordered: Option<Vec<Entry>>,
 }
 
@@ -78,7 +78,7 @@ pub(super) enum State {
 
 pub(super) struct Job {
     pub pair: Pair,
-    /// In milliseconds since 1970.
+    /// The job's creation time, in milliseconds since 1970.
     pub created: u64,
     state: watch::Sender<State>,
     is_cancelled: AtomicBool,
@@ -128,7 +128,7 @@ impl Job {
         }
     }
 
-    /// Blocks on the disk.
+    /// Computes the diff and returns the job's final state. Does blocking I/O.
     fn run(&self, tables: &Tables, changes_max: usize) -> State {
         let limits =
             Limits { changes_max, is_cancelled: &|| self.is_cancelled.load(Ordering::Relaxed) };

@@ -20,7 +20,7 @@ use crate::parts::Service;
 
 /// How long a request waits for its job.
 const JOB_WAIT: Duration = Duration::from_secs(2);
-/// How long a client is told to wait for a job that is in progress.
+/// The retry delay returned to a client whose job is in progress, in milliseconds.
 const RETRY_MS: i64 = 500;
 /// Digits of the position in a token, after one for the kind of its entry.
 const TOKEN_DIGITS: usize = 20;

@@ -7,8 +7,8 @@ use om_proto::{BucketLayoutProto, OmRequest, Status, Type};
 
 use super::finalization::FEATURES;
 
-/// Refuses what a directory of the version `layout` does not know yet. New buckets get the layout that
-/// it knows.
+/// Rejects requests that need a newer layout version than `layout`. Before bucket layouts are
+/// finalized, new buckets default to LEGACY.
 ///
 /// # Errors
 /// NOT_SUPPORTED_OPERATION_PRIOR_FINALIZATION.

@@ -1,8 +1,8 @@
-//! Ends an upgrade: the directory takes the layout version of this program (`BasicUpgradeFinalizer`,
+//! Finalizes an upgrade by raising the directory's layout version (`BasicUpgradeFinalizer`,
 //! `OMUpgradeFinalizer`).
 //!
-//! `om/current/VERSION` and `metaTable` promise the layout to an older Java Ozone Manager. Until they promise
-//! the newest, what the older one could not read is refused: see `features.rs`.
+//! `om/current/VERSION` and `metaTable` record the layout version. Until it is the newest,
+//! `features.rs` rejects requests whose rows an older Java OM could not read.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -45,16 +45,16 @@ pub(crate) struct Finalization {
 #[derive(Debug)]
 struct Progress {
     stage: Stage,
-    /// Of the directory.
+    /// The layout version of the OM's directory.
     layout_version: u32,
     /// The client that finalizes.
     client: Option<String>,
-    /// What it was not told yet.
+    /// Progress messages not yet returned to the finalizing client.
     messages: Vec<String>,
 }
 
 impl Finalization {
-    /// Of a directory with this layout version.
+    /// Creates the finalization state of a directory that has `layout_version`.
     pub fn new(directory: &Path, layout_version: u32) -> Self {
         let needed = layout_version < LAYOUT_VERSION;
         let stage = if needed { Stage::FinalizationRequired } else { Stage::AlreadyFinalized };
@@ -114,10 +114,11 @@ impl Finalization {
         Ok(Stage::StartingFinalization)
     }
 
-    /// As far as the client that finalizes was not told; others may only look.
+    /// Returns the status, and the pending messages if the caller is the finalizing client. Other
+    /// clients may only read the status.
     ///
     /// # Errors
-    /// Another client finalizes.
+    /// Another client is finalizing.
     pub fn report(
         &self,
         request: &FinalizeUpgradeProgressRequest,

@@ -34,7 +34,7 @@ fn files(directory: &Path) -> impl Iterator<Item = (FeatureLevel, PathBuf)> {
 }
 
 impl LevelHold {
-    /// As the last run left it.
+    /// Restores the held feature level from the marker files in `directory`.
     pub fn restore(directory: &Path) -> Self {
         let held = files(directory).find(|(_, file)| file.try_exists().unwrap_or(true));
         Self {
@@ -61,7 +61,8 @@ impl LevelHold {
         file.map_or(Ok(()), |(_, file)| durable::replace(&file, EXPLANATION))
     }
 
-    /// Returns whether the group has waited for this.
+    /// Releases the hold on the feature level, and returns whether the group was awaiting
+    /// finalization.
     ///
     /// # Errors
     /// The file cannot be removed; the level stays held.

@@ -20,7 +20,7 @@ use crate::double_buffer::DoubleBuffer;
 use crate::init::{self, LAYOUT_VERSION};
 use crate::settings::Settings;
 
-/// Both halves: before the new version, and at its end.
+/// The upgrade state of this OM: prepare mode before an upgrade, and finalization after it.
 #[derive(Debug)]
 pub(crate) struct Upgrade {
     /// The gate for writes.
@@ -30,10 +30,10 @@ pub(crate) struct Upgrade {
 }
 
 impl Upgrade {
-    /// As the last run left it.
+    /// Restores the upgrade state from disk.
     ///
     /// # Errors
-    /// What it left contradicts itself, or cannot be read.
+    /// The stored state is inconsistent, or cannot be read.
     pub fn restore(
         settings: &Settings,
         version: &init::Version,
@@ -68,7 +68,7 @@ impl Upgrade {
         self.prepared.follow(store)
     }
 
-    /// Refuses what an older version could not read, until the upgrade is finalized.
+    /// Rejects requests that an older version could not read, until the upgrade is finalized.
     ///
     /// # Errors
     /// NOT_SUPPORTED_OPERATION_PRIOR_FINALIZATION.

@@ -128,7 +128,7 @@ impl Prepared {
         Ok(())
     }
 
-    /// Refuses what may not enter the log now.
+    /// Rejects a request type that is not allowed in prepare mode.
     ///
     /// # Errors
     /// NOT_SUPPORTED_OPERATION_WHEN_PREPARED.
@@ -182,7 +182,7 @@ impl Prepared {
         }
     }
 
-    /// As clients are told.
+    /// Returns the prepare status and index for a `PrepareStatus` response.
     pub fn status(&self) -> PrepareStatusResponse {
         let (status, index) = match *self.state.read() {
             State::Open => (PrepareStatus::NotPrepared, NO_INDEX),
@@ -200,7 +200,7 @@ fn check(state: State, kind: Type) -> Result<(), OmError> {
     Err(prepare::error_when_prepared(kind))
 }
 
-/// A place in the log that the database remembers.
+/// Reads the log position stored under `key` in the transaction info table.
 fn place(store: &dyn Store, key: &'static [u8]) -> anyhow::Result<Option<Applied>> {
     let Some(row) = store.get(tables::TRANSACTION_INFO, key)? else { return Ok(None) };
     Applied::from_row(&row).map(Some).context("a row of transactionInfoTable is not <term>#<index>")

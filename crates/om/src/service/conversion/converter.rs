@@ -28,7 +28,7 @@ pub(super) const KEYS_MAX: usize = 4;
 /// Why a key was not converted.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failed {
-    /// Other keys may succeed.
+    /// The failure concerns this key only. Other keys may succeed.
     #[error("{0}")]
     Key(String),
     /// No key can be converted for now.
@@ -63,7 +63,7 @@ pub(crate) struct Converter {
     taken_slots: Mutex<HashSet<u32>>,
     /// For moving data: see [`Turn`].
     permits: Semaphore,
-    /// All buckets with transitions are due at midnight.
+    /// Serializes scans, because all buckets with transitions are due at midnight.
     scanning: tokio::sync::Mutex<()>,
 }
 
@@ -103,7 +103,7 @@ impl Converter {
         Ok(self.context.tables.plan(|ns| Ok(scan(ns))).await??)
     }
 
-    /// `None` if a conversion has it.
+    /// Claims the open key slot `number`. Returns `None` if a conversion is using it.
     fn slot(&self, number: u32) -> Option<Slot<'_>> {
         let is_free = self.taken_slots.lock().insert(number);
         is_free.then(|| Slot { number, taken: &self.taken_slots })

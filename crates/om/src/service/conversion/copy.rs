@@ -116,7 +116,7 @@ impl<'a> Copy<'a> {
         Ok(())
     }
 
-    /// A new block with its pipeline and token, which the log knows.
+    /// Allocates a block with its pipeline and token, and records it in the Raft log.
     async fn allocate(&self) -> Result<KeyLocation, Failed> {
         let (Converter { pool, access, context, .. }, target) =
             (self.converter, self.conversion.target);

@@ -6,7 +6,7 @@ use ozone_http::diagnosis::{Finding, Kind};
 use ozone_metrics::{Counter, Record};
 use parking_lot::Mutex;
 
-/// Of jobs and lifecycle transitions together.
+/// The metrics of conversion jobs and lifecycle transitions together.
 #[derive(Default)]
 pub(crate) struct ConversionMetrics {
     pub(super) keys: Counter,
@@ -16,7 +16,7 @@ pub(crate) struct ConversionMetrics {
     waiting: Mutex<BTreeMap<String, (usize, String)>>,
 }
 
-/// A key waits until this is dropped.
+/// A guard that counts a key as waiting until it is dropped.
 pub(super) struct Waiting<'a> {
     metrics: &'a ConversionMetrics,
     bucket: String,

@@ -13,12 +13,12 @@ const CHUNK_BYTES: u64 = 1 << 20;
 /// The bandwidth of one job.
 pub(super) struct JobPace {
     pace: Pace,
-    /// What it allows in a second, in whole stripes; `None` without a limit.
+    /// The bytes allowed per second, rounded to whole stripes; `None` without a limit.
     step_bytes: Option<u64>,
 }
 
 impl JobPace {
-    /// 0 means no limit.
+    /// Creates the rate limit of a job. A `bytes_per_second` of 0 means no limit.
     pub fn new(bytes_per_second: u64, target: ReplicationConfig) -> Self {
         let unit = match target {
             ReplicationConfig::Ec(ec) => (u64::from(ec.data) * u64::from(ec.chunk_bytes)).max(1),
