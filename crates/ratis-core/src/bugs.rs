@@ -1,51 +1,52 @@
-//! Mistakes that tests plant to see whether the simulator finds them.
+//! Bugs that tests inject to verify that the simulator detects them.
 
-/// One mistake.
+/// A protocol violation that a test can inject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Bug {
-    /// A second candidate of the same term gets this node's vote, too.
+    /// A node votes for a second candidate in one term.
     VoteTwice,
-    /// The vote is not written down before the answer.
+    /// A node replies to a vote request without persisting its vote.
     VoteNotSaved,
-    /// The candidate's log is not compared.
+    /// A node grants its vote without checking that the candidate's log is up to date.
     VoteForOldLog,
-    /// Answers to an earlier round count.
+    /// A candidate counts vote replies from an earlier election round.
     VoteFromOtherRound,
     /// A candidate wins without a majority.
     MinorityWins,
-    /// An entry of an earlier term is committed by counting copies.
+    /// A leader commits an entry of an earlier term because a majority has stored it.
     CommitOldTerm,
-    /// A leader tells, and a follower believes, a commit index beyond what was compared.
+    /// A leader sends, and a follower accepts, a commit index beyond the entries known to match.
     CommitUnverified,
-    /// A follower answers before the disk has the entries.
+    /// A follower acknowledges entries before it has synced them.
     ReplyBeforeSync,
     /// A leader counts entries that its own disk does not have.
     LeaderCountsUnsynced,
-    /// After a truncation, what was durable before still counts.
+    /// The durable index is not lowered when the log is truncated.
     DurableNotRewound,
-    /// Only the index of the previous entry is compared.
+    /// A follower checks the index of an append request's previous entry, but not its term.
     PreviousNotChecked,
-    /// A read is answered without asking whether this is still the leader.
+    /// A leader serves a read without confirming its leadership with a quorum.
     ReadWithoutRound,
-    /// The configuration is changed in one step.
+    /// A membership change skips the joint configuration.
     NoJointConfiguration,
-    /// A leader takes requests before it has applied what earlier terms left.
+    /// A leader accepts requests before it has applied the entries of earlier terms.
     UnreadyLeaderServes,
     /// A leader answers reads before its term has a committed entry.
     ReadBeforeReady,
-    /// Entries are reported durable without a sync (planted in the disk).
+    /// The simulated disk skips the sync of entries that are then reported as durable.
     SyncSkipped,
-    /// The file with the vote is replaced, but its name is not synced (planted in the disk).
+    /// The simulated disk does not sync the rename that replaces `raft-meta`, which holds the vote.
     VoteFileLost,
-    /// An entry that was torn by a crash counts (planted in the disk).
+    /// Recovery accepts a log entry that a crash tore (injected in the simulated disk).
     TornTailAccepted,
-    /// A repeated request is not recognised (planted in the engine).
+    /// The simulated engine does not recognize a retried request.
     RepetitionNotKnown,
-    /// A follower whose connections to the leader are refused takes its lease for ended.
+    /// A follower treats the lease it granted as expired when the leader's port rejects
+    /// connections.
     LeaseEndsWhenRefused,
     /// A follower votes during a lease that it granted.
     VoteIgnoresLease,
-    /// A read under a lease does not wait for the commit index (planted in the engine).
+    /// The simulated engine serves a lease read before it has applied up to the commit index.
     LeaseReadBeforeApply,
     /// Only a reply to entries raises a follower's match index, so it can stay behind in an idle group.
     CommitImpliesNoMatch,

@@ -1,4 +1,5 @@
-//! What is committed, and how far `watch` got (`LeaderStateImpl.updateCommit`, `WatchRequests`).
+//! Advances the leader's commit index and computes the index reached at each replication level of
+//! `watch` (`LeaderStateImpl.updateCommit`, `WatchRequests`).
 
 use ratis_proto::common::ReplicationLevel;
 
@@ -9,8 +10,8 @@ use crate::progress::Progress;
 use crate::types::{Millis, PeerId};
 
 impl Core {
-    /// On the leader: what a majority has made durable is committed, if the entry is of this term
-    /// (earlier ones follow along). The leader's own share is what it has synced.
+    /// On the leader, commits the highest entry that is durable on a majority, if that entry is of
+    /// the current term; earlier entries commit with it. The leader counts only what it has synced.
     pub(crate) fn update_commit(&mut self) {
         if self.leading().is_none() {
             return;
@@ -27,7 +28,7 @@ impl Core {
         }
     }
 
-    /// How far entries are durable on the voters.
+    /// The highest log indexes that are durable on all, a majority and any of the voters.
     fn matched(&self) -> Reached {
         let me = &self.settings.id;
         let mine =
@@ -36,7 +37,7 @@ impl Core {
             .reached(|id| if id == me { mine } else { self.peer(id).and_then(|peer| peer.matched) })
     }
 
-    /// How far entries are committed on the voters.
+    /// The highest log indexes that are committed on all, a majority and any of the voters.
     fn committed(&self) -> Reached {
         let me = &self.settings.id;
         self.conf().reached(|id| {
@@ -48,14 +49,14 @@ impl Core {
         })
     }
 
-    /// How far a follower holds what is committed: as it says, or as follows from what it has made durable. The news that
-    /// an entry is committed reach it later, and nobody has to wait for that.
+    /// The highest committed index that a follower holds, as reported by it or implied by its match
+    /// index. The follower learns of a commit later, and clients need not wait for that.
     pub(crate) fn committed_by(&self, peer: &Progress) -> Option<u64> {
         peer.commit.max(peer.matched.min(self.commit))
     }
 
-    /// How far the group got, by level of `watch`; `None` while nothing is reached, and on everybody but
-    /// the leader.
+    /// The highest log index that has reached the given replication level of `watch`. `None` if no
+    /// entry has, or if this node is not the leader.
     pub fn level(&self, level: ReplicationLevel) -> Option<u64> {
         self.leading()?;
         match level {
@@ -66,12 +67,12 @@ impl Core {
         }
     }
 
-    /// How far the group got by a level that asks for everybody ([`ReplicationLevel::All`] and
-    /// [`ReplicationLevel::AllCommitted`]), leaving out the voters that are gone, or were asked something `silence_timeout`
-    /// milliseconds ago or longer and have said nothing since; never past what a majority is known to
-    /// have committed. `None` for
-    /// other levels, unless leading, and while nobody is that silent. Whoever waits for more than that
-    /// waits for somebody who may never come.
+    /// The highest log index that has reached [`ReplicationLevel::All`] or
+    /// [`ReplicationLevel::AllCommitted`], ignoring voters that are down or have not replied for
+    /// `silence_timeout` milliseconds. A watch for a higher index may never complete. The result
+    /// never exceeds what a majority is known to have committed.
+    ///
+    /// Returns `None` for other levels, on a non-leader, and while no follower is unresponsive.
     pub fn level_without_silent(
         &self,
         level: ReplicationLevel,
@@ -102,19 +103,21 @@ impl Core {
             }),
             ReplicationLevel::Majority | ReplicationLevel::MajorityCommitted => None,
         };
-        // Whoever is told so takes those for lost that are not known to have it: a majority must be known.
+        // The client treats replicas not known to have the entry as lost, so a majority must be
+        // known to have it.
         reached.min(self.committed().majority)
     }
 
-    /// When the next voter becomes too silent for [`Self::level_without_silent`]; `None` while all
-    /// that were asked have answered, or are so silent already.
+    /// The next time at which [`Self::level_without_silent`] starts to ignore a follower. `None` if
+    /// every follower has replied or has already exceeded `silence_timeout`.
     pub fn silence_deadline(&self, now: Millis, silence_timeout: Millis) -> Option<Millis> {
         let peers = self.leading()?.progress.values();
         let due = |since: Millis| since.saturating_add(silence_timeout);
         peers.filter_map(|peer| peer.silent_since).map(due).filter(|due| *due > now).min()
     }
 
-    /// The leader's next step in a change of configuration, once an entry of it is committed.
+    /// Takes the leader's next step in a membership change once the configuration entry is
+    /// committed.
     fn configuration_committed(&mut self) {
         let conf = self.conf();
         if !self.is_settled(conf) {
@@ -134,12 +137,12 @@ impl Core {
             self.become_follower(self.hard.term, None);
             self.push(Effect::Removed);
         } else if !self.conf().is_voter(&self.settings.id) {
-            // Now a listener: leads no more.
+            // This node has become a listener, so it steps down.
             self.become_follower(self.hard.term, None);
         }
     }
 
-    /// A leader that is removed lets the others know that its last entry is committed.
+    /// Sends the commit index to the followers before a leader that was removed steps down.
     fn send_commit_before_stepping_down(&mut self) {
         if let RoleState::Leader(leading) = &mut self.role {
             for peer in leading.progress.values_mut() {
@@ -149,7 +152,7 @@ impl Core {
         }
     }
 
-    /// Peers that only the old configuration had are not written to any more.
+    /// Stops replicating to peers that were members of the old configuration only.
     pub(crate) fn drop_progress_of_removed_peers(&mut self) {
         let keep: Vec<PeerId> = self.conf().others(&self.settings.id);
         if let Some(leading) = self.leading_mut() {

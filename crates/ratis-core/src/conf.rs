@@ -1,14 +1,15 @@
-//! Who is in the group: the configuration in force and those it may fall back to.
+//! Raft group membership: the current configuration, and earlier ones that a log truncation can
+//! restore.
 
 use ratis_proto::common::log_entry_proto::LogEntryBody;
 use ratis_proto::common::{LogEntryProto, RaftConfigurationProto, RaftPeerProto};
 
 use crate::types::{PeerId, TermIndex, from_wire};
 
-/// One configuration, stable or joint.
+/// The voters and listeners of a Raft group, as a stable or a joint configuration.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Conf {
-    /// Its entry; `None` for the configuration a group is created with.
+    /// Term and index of the configuration's log entry; `None` for a group's initial configuration.
     pub(crate) at: Option<TermIndex>,
     pub(crate) proto: RaftConfigurationProto,
     /// Voters of the (new) configuration.
@@ -33,7 +34,7 @@ impl Conf {
         }
     }
 
-    /// From an entry, if it is a configuration entry.
+    /// Extracts the configuration from a log entry; `None` for other kinds of entry.
     pub(crate) fn from_entry(entry: &LogEntryProto) -> Option<Self> {
         let Some(LogEntryBody::ConfigurationEntry(proto)) = &entry.log_entry_body else {
             return None;
@@ -50,12 +51,12 @@ impl Conf {
         }
     }
 
-    /// Between two configurations: both majorities are needed.
+    /// Whether this is a joint configuration, which needs majorities of both old and new voters.
     pub(crate) fn is_joint(&self) -> bool {
         !self.old_voters.is_empty()
     }
 
-    /// May lead: voters of the new configuration.
+    /// Whether the peer is a voter of the new configuration, and so may be the leader.
     pub(crate) fn is_voter(&self, id: &PeerId) -> bool {
         self.voters.contains(id)
     }
@@ -64,12 +65,12 @@ impl Conf {
         self.listeners.contains(id) && !self.voters.contains(id)
     }
 
-    /// Whether the peer plays any part.
+    /// Whether the peer is a voter (old or new) or a listener.
     pub(crate) fn is_member(&self, id: &PeerId) -> bool {
         self.voters.contains(id) || self.old_voters.contains(id) || self.listeners.contains(id)
     }
 
-    /// Everyone but `me`, each once, voters first.
+    /// All members except `me`, without duplicates, voters first.
     pub(crate) fn others(&self, me: &PeerId) -> Vec<PeerId> {
         let mut others: Vec<PeerId> = Vec::new();
         for id in self.voters.iter().chain(&self.old_voters).chain(&self.listeners) {
@@ -80,7 +81,7 @@ impl Conf {
         others
     }
 
-    /// Everyone but `me` who votes, old voters included.
+    /// All old and new voters except `me`, without duplicates.
     pub(crate) fn other_voters(&self, me: &PeerId) -> Vec<PeerId> {
         let mut others: Vec<PeerId> = Vec::new();
         for id in self.voters.iter().chain(&self.old_voters) {
@@ -91,14 +92,14 @@ impl Conf {
         others
     }
 
-    /// Whether those for whom `yes` holds are a majority, of both configurations while joint.
+    /// Whether the voters that satisfy `yes` are a majority (of both configurations while joint).
     pub(crate) fn has_majority(&self, yes: impl Fn(&PeerId) -> bool) -> bool {
         let majority =
             |voters: &[PeerId]| voters.iter().filter(|id| yes(id)).count() > voters.len() / 2;
         majority(&self.voters) && (!self.is_joint() || majority(&self.old_voters))
     }
 
-    /// Whether without those for whom `no` holds there cannot be a majority any more.
+    /// Whether a majority is impossible without the voters that satisfy `no`.
     pub(crate) fn is_rejected(&self, no: impl Fn(&PeerId) -> bool) -> bool {
         let rejected =
             |voters: &[PeerId]| voters.iter().filter(|id| !no(id)).count() <= voters.len() / 2;
@@ -137,13 +138,13 @@ impl Conf {
             .find(|peer| peer.id.as_ref() == id.0.as_bytes())
     }
 
-    /// Priority of a voter; voters only.
+    /// The peer's leader election priority; `None` if it is not a voter.
     pub(crate) fn priority(&self, id: &PeerId) -> Option<u32> {
         self.proto.peers.iter().find(|peer| peer.id.as_ref() == id.0.as_bytes()).map(|p| p.priority)
     }
 }
 
-/// How far a group got.
+/// The highest log index reached by all voters, by a majority, and by any voter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Reached {
     pub(crate) all: Option<u64>,
@@ -151,8 +152,8 @@ pub(crate) struct Reached {
     pub(crate) any: Option<u64>,
 }
 
-/// The configuration in force (the last one appended) and those before it that may come back when
-/// entries are truncated. The first one stays: it is committed, or given from outside.
+/// The current configuration (the last one appended) and earlier ones that a log truncation can
+/// restore. `base` is never truncated: it is committed, or was not taken from the log.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Configurations {
     base: Conf,
@@ -168,14 +169,15 @@ impl Configurations {
         self.appended.last().unwrap_or(&self.base)
     }
 
-    /// A configuration entry was appended. One that is older than what is known already is passed over.
+    /// Records an appended configuration entry, unless it is no newer than the current
+    /// configuration.
     pub(crate) fn append(&mut self, conf: Conf) {
         if conf.at > self.current().at {
             self.appended.push(conf);
         }
     }
 
-    /// A leader told its configuration outside of the log (with a snapshot).
+    /// Adopts the configuration from a leader's snapshot notification, if it is newer.
     pub(crate) fn adopt(&mut self, conf: Conf) {
         if conf.at > self.current().at {
             self.base = conf;
@@ -183,12 +185,13 @@ impl Configurations {
         }
     }
 
-    /// Entries from `from` on are gone.
+    /// Discards the configurations at log index `from` and above.
     pub(crate) fn truncate(&mut self, from: u64) {
         self.appended.retain(|conf| conf.at.is_some_and(|at| at.index < from));
     }
 
-    /// Everything up to `commit` stays for good: earlier configurations are not needed any more.
+    /// Discards the configurations superseded at or below `commit`, which no truncation can
+    /// restore.
     pub(crate) fn compact(&mut self, commit: Option<u64>) {
         let settled = self.appended.partition_point(|conf| conf.at.map(|at| at.index) <= commit);
         if let Some(last) = self.appended.drain(..settled).next_back() {

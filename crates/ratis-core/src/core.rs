@@ -1,4 +1,4 @@
-//! The state of one member, its construction, and the inputs that concern every role.
+//! The state of one Raft group member, its construction, and the inputs common to all roles.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,64 +22,65 @@ use crate::types::{
     HardState, Leadership, Millis, PeerId, Role, TermIndex, after, from_wire, to_wire,
 };
 
-/// What the disk holds of a member when it starts.
+/// The persistent state of a Raft group member, as read from disk at startup.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Recovered {
-    /// From `raft-meta`.
+    /// The term and vote stored in `raft-meta`.
     pub hard_state: HardState,
     /// The initial configuration (`raft-meta.conf`, or the peers of groupAdd), used until the log has
     /// a newer one; its `index` is `u64::MAX` when it never was in a log.
     pub configuration: LogEntryProto,
     /// Every configuration entry of the log, in order.
     pub configurations: Vec<LogEntryProto>,
-    /// Where the state machine's durable state stands.
+    /// The last log entry included in the state machine's durable state.
     pub snapshot: Option<TermIndex>,
-    /// First index on disk; without entries the index that comes next.
+    /// Index of the first log entry on disk, or of the next entry if the log is empty.
     pub log_start: u64,
-    /// Terms by runs: (term, number of entries), from `log_start`, in order, without gaps.
+    /// The log's terms, run-length encoded as (term, number of entries), from `log_start` without
+    /// gaps.
     pub terms: Vec<(u64, u64)>,
-    /// Committed for sure (from the last metadata entry on disk), if known.
+    /// An index known to be committed, from the last metadata entry on disk.
     pub commit: Option<u64>,
 }
 
-/// Why a proposal was not taken.
+/// The reason why a proposal was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum ProposeError {
-    /// Not the leader: see [`Core::leadership`] for where to go.
+    /// This node is not the leader; [`Core::leadership`] names the leader, if known.
     #[error("not the leader")]
     NotLeader,
-    /// Leader, but its first entry is not applied yet: try again shortly.
+    /// The leader has not yet applied the first entry of its term. Retry shortly.
     #[error("leader but not ready yet")]
     NotReady,
-    /// Leadership is being handed over: try again shortly.
+    /// A leadership transfer has paused writes. Retry shortly.
     #[error("a leadership transfer is in progress")]
     SteppingDown,
-    /// Another change of configuration or transfer is under way.
+    /// Another configuration change or leadership transfer is in progress.
     #[error("another configuration change or leadership transfer is in progress")]
     Busy,
-    /// The request makes no sense: says why.
+    /// The request is invalid, for the given reason.
     #[error("{0}")]
     Invalid(&'static str),
 }
 
-/// A member at a glance.
+/// The role and log indexes of a Raft group member.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Status {
-    /// Term, role, leader.
+    /// The current term, this member's role and the known leader.
     pub leadership: Leadership,
-    /// Committed up to here.
+    /// Index of the last committed entry.
     pub commit: Option<u64>,
-    /// Applied up to here, as the engine said.
+    /// Index of the last applied entry, as reported by the engine.
     pub applied: Option<u64>,
-    /// Last entry, durable or not.
+    /// Term and index of the last log entry, which may not be durable yet.
     pub last: Option<TermIndex>,
-    /// Durable up to here.
+    /// Index of the last entry that is synced to disk.
     pub durable: Option<u64>,
     /// First index of the log.
     pub log_start: u64,
 }
 
-/// The role and what only exists in it.
+/// A member's Raft role, with the state specific to that role.
 #[derive(Debug)]
 pub(crate) enum RoleState {
     Follower(Following),
@@ -87,27 +88,29 @@ pub(crate) enum RoleState {
     Leader(Box<Leading>),
 }
 
-/// One member of one group.
+/// The Raft protocol state of one member of one Raft group.
 #[derive(Debug)]
 pub struct Core {
     pub(crate) settings: Settings,
     pub(crate) jitter: Jitter,
-    /// Latest time seen.
+    /// The latest time passed to any input; never decreases.
     pub(crate) now: Millis,
     pub(crate) hard: HardState,
     pub(crate) role: RoleState,
     pub(crate) leader: Option<PeerId>,
-    /// What the last leader promised.
+    /// The heartbeat interval that the most recent leader promised.
     pub(crate) promised_heartbeat: Option<Millis>,
-    /// The last lease that this member granted expires then.
+    /// When the last leader lease that this member granted expires.
     pub(crate) granted_until: Millis,
-    /// A leader was seen since the start.
+    /// Whether this member has known a leader since it started.
     pub(crate) met_leader: bool,
-    /// The leader is known to be gone: elections come quickly until then.
+    /// Until this time election timeouts are shortened, because the leader appears to be down.
     pub(crate) hurry_until: Millis,
-    /// Elections that this node has lost in a hurry.
+    /// Elections started since the leader was found to be down; each lengthens the shortened
+    /// timeout.
     pub(crate) hurried_elections: u32,
-    /// Member from the start, or taken in by a leader: may campaign and vote.
+    /// Whether this node may campaign and vote: it is an initial member, or a leader has caught it
+    /// up.
     pub(crate) initialized: bool,
     pub(crate) elections_paused: bool,
     pub(crate) log: Log,
@@ -115,14 +118,14 @@ pub struct Core {
     pub(crate) snapshot: Option<TermIndex>,
     pub(crate) durable: Option<u64>,
     pub(crate) commit: Option<u64>,
-    /// Known to be committed, perhaps ahead of what is durable here.
+    /// The highest index known to be committed, which may exceed the local durable index.
     pub(crate) commit_target: Option<u64>,
-    /// What the leader of a term said is committed, perhaps ahead of what has arrived here.
+    /// A leader's term and the highest commit index it sent, which may exceed the local log.
     pub(crate) commit_heard: (u64, Option<u64>),
-    /// Up to where the log is that of the leader of a term.
+    /// A leader's term and the index up to which the local log is known to match that leader's.
     pub(crate) verified: (u64, Option<u64>),
     pub(crate) applied: Option<u64>,
-    /// Commit indices of peers by hearsay.
+    /// Commit indexes of the other members, as relayed by leaders.
     pub(crate) gossip: BTreeMap<PeerId, CommitInfoProto>,
     /// Replies to append requests that wait for the disk, in request order.
     pub(crate) pending_replies: VecDeque<PendingReply>,
@@ -137,9 +140,9 @@ pub struct Core {
 }
 
 impl Core {
-    /// Takes up where the disk left off, as a follower (or listener). The whole recovered log counts as
-    /// durable. A log that ends before the state machine's state, or contradicts it, is dropped by an
-    /// [`Effect::ResetLog`].
+    /// Restores a member from its persistent state, as a follower or listener. The whole recovered
+    /// log counts as durable. A log that ends before the snapshot, or conflicts with it, is
+    /// discarded by an [`Effect::ResetLog`].
     pub fn new(settings: Settings, recovered: Recovered, now: Millis) -> Self {
         let Recovered {
             hard_state,
@@ -221,7 +224,8 @@ impl Core {
 
     // ---- time ---------------------------------------------------------------------------------
 
-    /// Time passed. Call it at [`Self::deadline`] or on any regular tick.
+    /// Advances the clock and handles expired timers. Call this at [`Self::deadline`] or
+    /// periodically.
     pub fn tick(&mut self, now: Millis) {
         self.advance_clock(now);
         match &self.role {
@@ -233,7 +237,7 @@ impl Core {
         self.tick_forwarded_reads();
     }
 
-    /// When the next tick matters. Changes with every input.
+    /// The time at which the next tick is due. Any input can change it.
     pub fn deadline(&self) -> Millis {
         let role = match &self.role {
             RoleState::Follower(following) => self.follower_deadline(following),
@@ -253,8 +257,8 @@ impl Core {
 
     // ---- effects ------------------------------------------------------------------------------
 
-    /// What is to be done, in order. Call it after every input, or after several: what a leader has to
-    /// send is gathered here, so that many proposals travel in one request.
+    /// Returns the effects that the engine must execute, in order. Call this after one or more
+    /// inputs: a leader builds its append requests here, so several proposals share one request.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         self.pump();
         self.check_invariants(self.announced.term);
@@ -291,7 +295,7 @@ impl Core {
         self.push(Effect::Finished(id, outcome));
     }
 
-    /// Tells the engine where leadership of the group stands if that changed.
+    /// Emits [`Effect::Leadership`] if the term, role or leader has changed.
     pub(crate) fn announce(&mut self) {
         let leadership = self.leadership();
         if leadership != self.announced {
@@ -341,10 +345,11 @@ impl Core {
 
     // ---- log and state machine ----------------------------------------------------------------
 
-    /// Everything up to this entry is synced and its bulk bytes are written.
+    /// Reports that the log up to and including `upto` is synced and its state machine data
+    /// written.
     pub fn durable(&mut self, now: Millis, upto: TermIndex) {
         self.advance_clock(now);
-        // Reports overtaken by a truncation name an entry that is not in the log any more.
+        // Ignore a report for an entry that has since been truncated.
         if !self.log.contains(upto) || Some(upto.index) <= self.durable {
             return;
         }
@@ -357,7 +362,7 @@ impl Core {
         self.progress_made();
     }
 
-    /// Everything up to this index is applied.
+    /// Reports that the state machine has applied all entries up to and including `index`.
     pub fn applied(&mut self, now: Millis, index: u64) {
         self.advance_clock(now);
         self.applied = self.applied.max(Some(index));
@@ -371,19 +376,20 @@ impl Core {
         }
     }
 
-    /// Entries below `index` left the engine's memory; they will be asked for by [`Effect::Load`].
+    /// Reports that the engine evicted the entries below `index` from memory. The core requests
+    /// them with [`Effect::Load`] when needed.
     pub fn cached_from(&mut self, index: u64) {
         self.log.set_hot_from(index);
     }
 
-    /// The state machine's state is durable up to here.
+    /// Reports that the state machine's state is durable up to and including entry `at`.
     pub fn snapshot_taken(&mut self, at: TermIndex) {
         if self.snapshot.is_none_or(|old| old.index < at.index) {
             self.snapshot = Some(at);
         }
     }
 
-    /// The log now starts at this index.
+    /// Reports that the log entries below index `start` were purged.
     pub fn purged(&mut self, start: u64) {
         invariant!(
             start <= after(self.snapshot.map(|at| at.index)).max(self.log.start()),
@@ -393,7 +399,7 @@ impl Core {
         self.log.purge(start);
     }
 
-    /// Marks entries as committed, as far as they are durable here.
+    /// Advances the commit index to `index`, but not beyond the local durable index.
     pub(crate) fn commit_to(&mut self, index: Option<u64>) {
         let durable =
             if planted!(self, LeaderCountsUnsynced) { self.log.last_index() } else { self.durable };
@@ -412,7 +418,7 @@ impl Core {
 
     // ---- questions ----------------------------------------------------------------------------
 
-    /// Term, role and leader.
+    /// The current term, this member's role and the known leader.
     pub fn leadership(&self) -> Leadership {
         let role = match &self.role {
             RoleState::Leader(leading) => Role::Leader { ready: leading.ready },
@@ -423,7 +429,7 @@ impl Core {
         Leadership { term: self.hard.term, role, leader: self.leader.clone() }
     }
 
-    /// Where everything stands.
+    /// Returns this member's role and log indexes.
     pub fn status(&self) -> Status {
         Status {
             leadership: self.leadership(),
@@ -435,7 +441,7 @@ impl Core {
         }
     }
 
-    /// The configuration in force.
+    /// The current membership: the last configuration appended, whether committed or not.
     pub fn configuration(&self) -> &RaftConfigurationProto {
         &self.conf().proto
     }
@@ -449,7 +455,7 @@ impl Core {
         self.log.term_at(index)
     }
 
-    /// Commit index of every peer as far as known, this node first; for client replies.
+    /// The known commit index of each member, this node first, for use in client replies.
     pub fn commit_infos(&self) -> Vec<CommitInfoProto> {
         let conf = self.conf();
         let me = &self.settings.id;
@@ -480,7 +486,7 @@ impl Core {
         infos
     }
 
-    /// Remembers what a leader says about everybody's commit index.
+    /// Records the other members' commit indexes that a leader has relayed.
     pub(crate) fn hear(&mut self, infos: Vec<CommitInfoProto>) {
         for info in infos {
             let Some(server) = &info.server else { continue };

@@ -1,21 +1,23 @@
-//! What the core asks of the engine.
+//! Effects: the actions that the Raft core asks the engine, which does all I/O, to execute.
 //!
 //! # Rules for the engine
-//! 1. Carry effects out **in list order**. Only [`Effect::SaveVote`] is a barrier: nothing after it may
-//!    happen before it is synced. It is rare (a term change or a vote), so blocking the group is fine.
-//! 2. [`Effect::Truncate`] and [`Effect::Append`] go to the log writer, which works in order; nobody waits.
-//!    When entries are synced **and** their bulk bytes are written, call `Core::durable` with the place
-//!    of the last one. Reports may be merged and must not go backwards; a report for an entry that was
-//!    truncated in between is recognised by its term and ignored.
-//! 3. [`Effect::Send`] with entries: take `entries` from memory, put them into `request.entries`, send on
-//!    the peer's entry stream. The core only names entries from `Core::cached_from` on, so this never
-//!    waits. Heartbeats (no entries) may use a second stream.
-//! 4. [`Effect::Load`]: read entries (and bulk bytes) from disk, in the background, from `first`, as many
-//!    as fit, at least one; then call `Core::loaded`. If it says yes, a `Send` of exactly these follows.
-//! 5. [`Effect::Commit`]: apply up to there in order; call `Core::applied`.
-//! 6. Hand the request back with the reply (or failure) to `Core::vote_reply`: Ratis' vote replies do not
-//!    say which request they answer.
-//! 7. Messages may be lost, delayed, doubled. When a stream to a peer breaks, call `Core::stream_failed`.
+//! 1. Execute effects **in list order**. Only [`Effect::SaveVote`] is a barrier: no later effect
+//!    may run before it is synced. It is rare (a term change or a vote), so it may block the group.
+//! 2. Queue [`Effect::Truncate`] and [`Effect::Append`] to the log writer, which keeps their order,
+//!    and do not wait. When entries are synced **and** their state machine data are written, call
+//!    `Core::durable` with the last one. Reports may be merged and must not go backwards; a report
+//!    for an entry that was truncated meanwhile is recognized by its term and ignored.
+//! 3. For an [`Effect::Send`] with entries, copy `entries` from memory into `request.entries` and
+//!    send it on the peer's entry stream. The core only names entries from `Core::cached_from` on,
+//!    so this never waits. Heartbeats (no entries) may use a second stream.
+//! 4. For [`Effect::Load`], read as many entries from `first` as fit, at least one, with their
+//!    state machine data, in the background. Then call `Core::loaded`. If it returns true, a `Send`
+//!    of exactly these entries follows.
+//! 5. For [`Effect::Commit`], apply the entries up to that index in order and call `Core::applied`.
+//! 6. Pass the original request with its reply (or failure) to `Core::vote_reply`, because Ratis
+//!    vote replies do not identify their request.
+//! 7. Messages may be lost, delayed or duplicated. When a stream to a peer breaks, call
+//!    `Core::stream_failed`.
 
 use std::ops::Range;
 
@@ -28,11 +30,12 @@ use ratis_proto::common::{
 
 use crate::types::{HardState, Leadership, PeerId, TermIndex};
 
-/// Names the call that waits for a [`Reply`]; chosen by the engine, returned as is.
+/// Identifies the incoming RPC that awaits a [`Reply`]. The engine chooses the value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReplyTo(pub u64);
 
-/// Names a local request (read, change of configuration, transfer); chosen by the engine.
+/// Identifies a local read, configuration change or leadership transfer. The engine chooses the
+/// value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RequestId(pub u64);
 
@@ -43,9 +46,9 @@ pub enum Message {
     Vote(RequestVoteRequestProto),
     /// `appendEntries`; the reply goes to `Core::append_reply`.
     Append {
-        /// Complete but for its entries.
+        /// The append request, whose `entries` field the engine must fill in.
         request: AppendEntriesRequestProto,
-        /// The entries to put in; empty for a heartbeat.
+        /// Log indexes of the entries to send; empty for a heartbeat.
         entries: Range<u64>,
     },
     /// `installSnapshot` as a notification; the reply goes to `Core::snapshot_reply`.
@@ -59,26 +62,26 @@ pub enum Message {
 /// A reply to a peer's request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Reply {
-    /// To `requestVote`.
+    /// The reply to `requestVote`.
     Vote(RequestVoteReplyProto),
-    /// To `appendEntries`. Those to requests with entries come in request order.
+    /// The reply to `appendEntries`. Requests that carry entries are answered in request order.
     Append(AppendEntriesReplyProto),
-    /// To `installSnapshot`.
+    /// The reply to `installSnapshot`.
     Snapshot(InstallSnapshotReplyProto),
-    /// To `startLeaderElection`.
+    /// The reply to `startLeaderElection`.
     StartElection(StartLeaderElectionReplyProto),
-    /// To `readIndex`.
+    /// The reply to `readIndex`.
     ReadIndex(ReadIndexReplyProto),
 }
 
 /// How a change of configuration or a transfer of leadership ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// It is done.
+    /// The configuration change or leadership transfer succeeded.
     Done,
-    /// This node lost leadership first; ask the new leader.
+    /// This node lost leadership before the request completed. Retry on the new leader.
     LeadershipLost,
-    /// A new peer did not catch up. The old configuration holds.
+    /// A new peer did not catch up in time, so the configuration is unchanged.
     TimedOut,
     /// The target of a transfer did not become the leader.
     TransferFailed(TransferFailure),
@@ -88,74 +91,77 @@ pub enum Outcome {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferFailure {
-    /// Its requests fail, or it does not reply.
+    /// Requests to the target fail, or the target does not reply.
     #[error("it is down or unreachable")]
     Unreachable,
-    /// It did not get the whole log in time.
+    /// The target did not receive the whole log in time.
     #[error("it did not catch up in time, and is {entries} log entries behind")]
     Lagging {
-        /// The entries that it lacks.
+        /// The number of log entries that the target lacks.
         entries: u64,
     },
-    /// It has the log, but rejected the request to start an election.
+    /// The target has the whole log, but rejected the request to start an election.
     #[error("it declined; it may still be applying its log, or its elections are paused")]
     Declined,
-    /// It was asked to start an election, and did not win one in time.
+    /// The target was asked to start an election, and did not win one in time.
     #[error("it was not elected within the election timeout")]
     NotElected,
 }
 
-/// Something for the engine to do, see the rules in the [module](self).
+/// An action that the engine must execute, under the rules in the [module](self) documentation.
 #[expect(clippy::large_enum_variant, reason = "most effects are the large ones")]
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {
     /// Write `raft-meta` and sync it **before** anything that follows in the list.
     SaveVote(HardState),
-    /// Drop the log from this index on. Replies to clients waiting for these entries fail with NotLeader.
+    /// Truncate the log from this index on. Client requests waiting for these entries fail with
+    /// NotLeader.
     Truncate(u64),
-    /// Append to the log; always continues it without a gap. Never empty.
+    /// Append these entries to the log. The list is never empty and never leaves a gap.
     Append(Vec<LogEntryProto>),
-    /// The state machine now stands at this place (a snapshot was installed): forget the whole log, go on
-    /// after it.
+    /// Discard the whole log and continue after this entry, up to which a snapshot holds the state.
     ResetLog(TermIndex),
-    /// Send a request.
+    /// Send a request to the given peer.
     Send(PeerId, Message),
-    /// Answer a request.
+    /// Send the reply to a peer's pending request.
     Reply(ReplyTo, Reply),
     /// Close the streams to a peer; what is in flight on them counts as lost. The next `Send` opens
     /// new ones.
     ResetStream(PeerId),
-    /// Read cold entries for a peer, then call `Core::loaded` with the same ticket.
+    /// Read entries that are not in memory from disk for a peer, then call `Core::loaded` with
+    /// `ticket`.
     Load {
-        /// For whom.
+        /// The follower that needs the entries.
         peer: PeerId,
-        /// Handed back to `Core::loaded`; tells stale loads apart.
+        /// Identifies this load in `Core::loaded`, so that stale loads are ignored.
         ticket: u64,
-        /// The first entry.
+        /// Index of the first entry to read.
         first: u64,
-        /// Entries at most; stop at `Settings::append_bytes_max`, too.
+        /// The maximum number of entries to read. `Settings::append_bytes_max` also applies.
         entries_max: usize,
     },
     /// Everything up to this index is committed.
     Commit(u64),
     /// Term, role, leader or readiness changed.
     Leadership(Leadership),
-    /// Matched or committed indices of peers moved: look at waiting watches. At most once per list.
+    /// A match or commit index advanced: re-check pending watches. Emitted at most once per effect
+    /// list.
     Progress,
-    /// Fetch the leader's state, whose log starts at the given place; then call
-    /// `Core::snapshot_installed`.
+    /// Download and install the leader's snapshot, then call `Core::snapshot_installed`.
     InstallSnapshot {
-        /// From whom.
+        /// The leader to download the snapshot from.
         leader: PeerId,
         /// The first entry the leader still has.
         first_available: TermIndex,
     },
-    /// A local read may be served once this index is applied; `None`: it failed, ask again later.
+    /// The local read may be served once this index is applied. `None` means it failed and can be
+    /// retried.
     Read(RequestId, Option<u64>),
     /// A change of configuration or a transfer ended.
     Finished(RequestId, Outcome),
-    /// A peer (`None`: the leader) is silent for the slowness timeout. Once per silence.
+    /// A follower (`None`: the leader) has been unresponsive for the slowness timeout. Emitted once
+    /// until it responds again.
     Slow(Option<PeerId>),
-    /// The leader says that this node is no member any more: close the group here.
+    /// This node has been removed from the Raft group: close the group locally.
     Removed,
 }

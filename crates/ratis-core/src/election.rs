@@ -1,11 +1,11 @@
-//! Asking for votes and giving them (`LeaderElection`, `VoteContext`).
+//! Leader election: requesting and granting votes (`LeaderElection`, `VoteContext`).
 //!
 //! ```text
 //!   follower ── timeout ──► PRE_VOTE at the current term ── passed ──► ELECTION at term + 1 ── passed ──► leader
 //!      ▲                      │        ▲    │ timeout                     │       │ timeout
 //!      └──────── rejected ────┘        └────┘◄──────────── back to PRE_VOTE ──────┘
 //! ```
-//! A pre-vote changes nothing anywhere; only ELECTION moves terms and is written down.
+//! A pre-vote changes no persistent state; only ELECTION raises the term and is persisted.
 
 use std::collections::BTreeMap;
 
@@ -17,20 +17,20 @@ use crate::effect::{Effect, Message, Reply, ReplyTo};
 use crate::follower::Following;
 use crate::types::{Millis, PeerId, last_from_wire, last_to_wire};
 
-/// Share of the election timeout that a winner waits for silent peers of higher priority. Ratis waits
-/// the whole of it, which a hung leader makes long.
+/// A candidate with a majority waits the election timeout divided by this for peers of higher
+/// priority to reply. Ratis waits the whole timeout, which delays failover from a hung leader.
 const PRIORITY_WAIT_DIVISOR: Millis = 10;
-/// Elections that a node may lose before it waits for whole election timeouts again.
+/// How many elections a node may lose with shortened timeouts before it uses normal ones again.
 const HURRIED_ELECTIONS: u32 = 3;
 
-/// Which question is asked.
+/// The phase of a campaign: the pre-vote, or the election that raises the term.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
     PreVote,
     Election,
 }
 
-/// What a peer answered.
+/// The result of a vote request to one peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Answer {
     Granted,
@@ -38,18 +38,18 @@ enum Answer {
     Failed,
 }
 
-/// A round of asking for votes.
+/// A candidate's state during one round of vote requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Campaign {
     pub(crate) phase: Phase,
     pub(crate) deadline: Millis,
-    /// How long a majority waits for peers of higher priority to speak up.
+    /// Until this time a candidate with a majority waits for the replies of higher-priority peers.
     priority_deadline: Millis,
     asked: usize,
     answers: BTreeMap<PeerId, Answer>,
 }
 
-/// What the answers so far amount to.
+/// The result of a voting round, given the replies received so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Tally {
     Passed,
@@ -58,7 +58,7 @@ enum Tally {
 }
 
 impl Core {
-    /// Starts over as a candidate; `forced` (by the leader's wish) skips the pre-vote.
+    /// Starts a new campaign. `forced`, used for a leadership transfer, skips the pre-vote.
     pub(crate) fn campaign(&mut self, forced: bool) {
         let phase =
             if forced || !self.settings.pre_vote { Phase::Election } else { Phase::PreVote };
@@ -71,7 +71,8 @@ impl Core {
             self.hard.term = self.hard.term.saturating_add(1);
             self.hard.voted_for = Some(self.settings.id.clone());
             self.save_vote();
-            // Others may have hurried just as much. Who lost to them hurries less the next time, and soon not at all.
+            // Other nodes with shortened timeouts may split the vote, so back off with each
+            // election.
             self.hurried_elections += 1;
             if self.hurried_elections > HURRIED_ELECTIONS {
                 self.hurry_until = 0;
@@ -110,8 +111,8 @@ impl Core {
         }
     }
 
-    /// A peer answered a vote request. `request` is the one that was sent: Ratis' replies do not say
-    /// which they belong to.
+    /// Handles a peer's vote reply. The caller passes the original `request`, because Ratis replies
+    /// do not identify it.
     pub fn vote_reply(
         &mut self,
         now: Millis,
@@ -133,8 +134,8 @@ impl Core {
             return;
         }
         let granted = reply.server_reply.as_ref().is_some_and(|header| header.success);
-        // With commits at hand, the vote of somebody who lost his log must not decide. While members
-        // change an empty log is nothing unusual.
+        // Once entries are committed, the vote of a peer that lost its log must not count. During a
+        // membership change an empty log is normal.
         let counts =
             self.commit.is_none() || self.conf().is_joint() || has_log(reply.last_entry.as_ref());
         let answer = if granted && counts { Answer::Granted } else { Answer::Denied };
@@ -147,7 +148,7 @@ impl Core {
         self.decide();
     }
 
-    /// A vote request failed: the peer is not there.
+    /// Records that a vote request to a peer failed without a reply.
     pub fn vote_failed(&mut self, now: Millis, from: &PeerId, request: &RequestVoteRequestProto) {
         self.advance_clock(now);
         if self.is_asking(request) {
@@ -163,7 +164,7 @@ impl Core {
                 && request.pre_vote == (campaign.phase == Phase::PreVote))
     }
 
-    /// The first answer of a peer counts.
+    /// Records a peer's vote. Only its first result in a round counts.
     fn answered(&mut self, from: &PeerId, answer: Answer) {
         if let RoleState::Candidate(campaign) = &mut self.role {
             campaign.answers.entry(from.clone()).or_insert(answer);
@@ -194,7 +195,7 @@ impl Core {
             return Tally::Passed;
         }
         let all_answered = campaign.answers.len() >= campaign.asked;
-        // Peers of higher priority are heard before a majority decides, unless they stay silent.
+        // A majority wins only after the higher-priority peers have replied, failed or timed out.
         let superiors_heard = conf.voters.iter().all(|id| {
             !self.outranks_me(id) || matches!(answer(id), Some(Answer::Granted | Answer::Denied))
         });
@@ -225,8 +226,8 @@ impl Core {
         }
     }
 
-    /// Whether this node may ask for votes at all: as a voter, old or new; and as long as the
-    /// configuration without it is not committed, for it may be the only one to have that entry.
+    /// Whether this node may start an election. It must be an old or new voter, or its removal must
+    /// be uncommitted, since it may be the only node that has that configuration entry.
     pub(crate) fn may_campaign(&self) -> bool {
         let conf = self.conf();
         let me = &self.settings.id;
@@ -240,7 +241,8 @@ impl Core {
         conf.at.is_none_or(|at| Some(at.index) <= self.commit)
     }
 
-    /// Whether this node is the one meant to lead: of highest priority, among equals the first by id.
+    /// Whether this node is the preferred leader: the voter of highest priority, with ties broken
+    /// by lowest id.
     fn is_preferred(&self) -> bool {
         let conf = self.conf();
         let me = &self.settings.id;
@@ -280,7 +282,8 @@ impl Core {
 
     // ---- voting -------------------------------------------------------------------------------
 
-    /// A peer asks for this node's vote. Answered at once; an election vote is synced first.
+    /// Handles a candidate's vote request. A vote in a real election is synced before the reply is
+    /// sent.
     pub fn vote_request(&mut self, now: Millis, to: ReplyTo, request: RequestVoteRequestProto) {
         self.advance_clock(now);
         let Some(header) = request.server_request.clone() else { return };
@@ -290,7 +293,7 @@ impl Core {
         let recognized = self.recognizes(&candidate, last, request.candidate_term, phase);
         let granted = recognized && self.grants(&candidate, last);
         if recognized && phase == Phase::Election {
-            // Also for a candidate whose log is too old: its term counts.
+            // Adopt the candidate's term even if its log is too old to get the vote.
             let raised = request.candidate_term > self.hard.term;
             self.step_back(request.candidate_term);
             if granted {
@@ -305,7 +308,8 @@ impl Core {
                 self.hurry_until = 0;
                 self.end_rest();
             }
-            // In a pre-vote who rests goes on resting: the same candidate will ask for the vote itself.
+            // A pre-vote does not end the wait after stepping down: the candidate's real vote
+            // request must still find this node waiting.
             self.reset_election_timer();
         }
         let should_shutdown = !granted
@@ -320,12 +324,13 @@ impl Core {
         self.reply(to, Reply::Vote(reply));
     }
 
-    /// Whether the candidate's question is worth an answer on the merits of its log.
+    /// Whether a candidate is eligible for this node's vote, before their logs are compared.
     ///
-    /// Ratis asks that the candidate is in the voter's configuration. That can stop a group for good
-    /// when the voter lags behind a change of members and its vote is needed to elect a new one. Here
-    /// only a candidate that certainly lags behind its own removal is turned away. Likewise a listener
-    /// votes if asked: nobody asks who is no voter, so it is to become one and does not know yet.
+    /// Ratis requires the candidate to be in the voter's configuration. That can block a group
+    /// forever if the voter has missed a membership change and its vote is needed to elect a new
+    /// member. Here, membership excludes only a candidate that has certainly missed its own
+    /// removal. A listener also votes if asked: only voters are asked, so it has been promoted and
+    /// does not know yet.
     fn recognizes(
         &mut self,
         candidate: &PeerId,
@@ -336,8 +341,8 @@ impl Core {
         if candidate == &self.settings.id || self.has_expelled(candidate, last) {
             return false;
         }
-        // A node that is being taken in may have been a member before and lost its memory since: it does
-        // not vote before it has the whole configuration history.
+        // A joining node may be a former member that lost its state, so it does not vote before it
+        // has the whole configuration history.
         if !self.initialized {
             return false;
         }
@@ -359,7 +364,8 @@ impl Core {
         !self.has_other_leader(candidate)
     }
 
-    /// Leader stickiness: whoever is led does not help to overthrow.
+    /// Whether this node has a live leader other than the candidate, and so withholds its vote
+    /// (leader stickiness).
     fn has_other_leader(&mut self, candidate: &PeerId) -> bool {
         match &self.role {
             RoleState::Leader(_) => self.check_leadership(),
@@ -372,7 +378,8 @@ impl Core {
         }
     }
 
-    /// Compares logs, then priorities.
+    /// Whether the candidate's log, or with equal logs its priority, qualifies it for this node's
+    /// vote.
     fn grants(&self, candidate: &PeerId, last: Option<&TermIndexProto>) -> bool {
         let mine = self.log.last();
         let theirs = last_from_wire(last);
@@ -382,8 +389,9 @@ impl Core {
         match mine.cmp(&theirs) {
             std::cmp::Ordering::Less => true,
             std::cmp::Ordering::Greater => false,
-            // A voter that is about to leave the group has no priority to defend. Nor has one that
-            // stepped down and rests: else nobody would lead for all that time, as in Ratis.
+            // A voter that is leaving the group has no priority. A leader that just stepped down
+            // ignores its priority too; otherwise the group would have no leader during its wait,
+            // as in Ratis.
             std::cmp::Ordering::Equal => {
                 self.rests()
                     || self.conf().priority(&self.settings.id) <= self.conf().priority(candidate)
@@ -391,7 +399,7 @@ impl Core {
         }
     }
 
-    /// Stepped down a while ago, and lets others try first.
+    /// Whether this node recently stepped down as leader and is still waiting before it campaigns.
     fn rests(&self) -> bool {
         let RoleState::Follower(following) = &self.role else { return false };
         following.campaign_not_before.is_some_and(|until| self.now < until)
@@ -400,7 +408,7 @@ impl Core {
     /// Whether the candidate was removed from the group without noticing.
     fn has_expelled(&self, candidate: &PeerId, last: Option<&TermIndexProto>) -> bool {
         let conf = self.conf();
-        // Its log ends before the entry of the configuration, or in a term before that entry's.
+        // The candidate's log ends before the configuration entry, or in an earlier term.
         let behind = match (last_from_wire(last), conf.at) {
             (Some(last), Some(at)) => last.index < at.index || last.term < at.term,
             (None, _) => true,
@@ -412,8 +420,8 @@ impl Core {
 
     // ---- stepping down ------------------------------------------------------------------------
 
-    /// Becomes a follower at `term` (the present one or higher) and writes a new term down. What a
-    /// leader or candidate had under way ends.
+    /// Becomes a follower in `term` (the current one or higher) and persists the term if it is new.
+    /// Any campaign or pending leader operation ends.
     pub(crate) fn become_follower(&mut self, term: u64, campaign_not_before: Option<Millis>) {
         let raised = term > self.hard.term;
         self.step_back(term);
@@ -425,7 +433,7 @@ impl Core {
         }
     }
 
-    /// As [`Self::become_follower`], without writing the term down.
+    /// Becomes a follower like [`Self::become_follower`], but does not persist the term.
     fn step_back(&mut self, term: u64) {
         let led = matches!(self.role, RoleState::Leader(_));
         if term > self.hard.term {

@@ -1,4 +1,4 @@
-//! Following: append requests, their replies, and catching up by the leader's snapshot
+//! The follower role: handles append requests and installs the leader's snapshot
 //! (`RaftServerImpl.appendEntries`, `SnapshotInstallationHandler`).
 
 use prost::Message as _;
@@ -15,16 +15,16 @@ use crate::core::{Core, RoleState};
 use crate::effect::{Effect, Reply, ReplyTo};
 use crate::types::{Millis, PeerId, TermIndex, after, from_wire, to_wire};
 
-/// What only a follower has.
+/// The timers of a member in the follower role.
 #[derive(Clone, Debug)]
 pub(crate) struct Following {
-    /// The last sign of a leader, or vote: the next campaign counts from it.
+    /// When the election timer was last reset, by contact with a leader or by granting a vote.
     pub(crate) last_contact: Millis,
-    /// The last sign of a leader. A vote is none: who keeps asking for votes must not make others believe
-    /// in a leader that is gone.
+    /// When a leader was last heard from. Votes do not update this, so that repeated vote requests
+    /// cannot make a dead leader appear alive.
     pub(crate) led_at: Millis,
     pub(crate) timeout: Millis,
-    /// After losing the majority as a leader.
+    /// The earliest time at which this node may campaign after stepping down as leader.
     pub(crate) campaign_not_before: Option<Millis>,
     slow_reported: bool,
 }
@@ -41,33 +41,35 @@ impl Following {
     }
 }
 
-/// A reply to an append request with entries, in its place in the queue.
+/// A reply to an append request with entries, queued so that replies are sent in request order.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingReply {
     to: ReplyTo,
-    /// Released once this entry is durable; at once where there is none.
+    /// The entry that must be durable before the reply is sent, if any.
     waits_for: Option<TermIndex>,
     reply: AppendEntriesReplyProto,
 }
 
-/// Catching up by the leader's snapshot.
+/// A follower's progress in installing the leader's snapshot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Installation {
-    /// Under way: the leader's first entry.
+    /// Whether a snapshot installation is in progress.
     running: bool,
-    /// Done, but the leader was not told yet.
+    /// The last entry of an installed snapshot that has not been reported to the leader yet.
     installed: Option<TermIndex>,
-    /// The members may have changed before the state that was installed. The next notification says who they are, or
-    /// the next leader's first entry; whoever campaigned before might ask only those who are members no more.
+    /// Whether the installed snapshot may hide a membership change. The next snapshot notification
+    /// or configuration entry clears this. A campaign before then might reach only former members.
     pub(crate) members_unknown: bool,
 }
 
-/// Why entries were not taken; where the leader should go on.
+/// Rejection of entries that do not continue the log; `next` is the index the leader should send
+/// next.
 struct Inconsistent {
     next: u64,
 }
 
-/// The farthest index of the newest term.
+/// Updates a (term, index) high-water mark: the index only grows within a term, and restarts in
+/// another.
 fn farthest(before: (u64, Option<u64>), term: u64, index: Option<u64>) -> (u64, Option<u64>) {
     if before.0 == term { (term, before.1.max(index)) } else { (term, index) }
 }
@@ -86,7 +88,7 @@ impl Core {
             self.push(Effect::Slow(None));
             return;
         }
-        // Entries on their way to the disk are a sign of life, too.
+        // Do not campaign while the leader's entries or snapshot are still being written.
         let waits = busy || following.campaign_not_before.is_some_and(|until| now < until);
         if silence >= following.timeout && !waits && may_campaign {
             self.campaign(false);
@@ -103,11 +105,11 @@ impl Core {
         if due > self.now || (self.may_campaign() && !busy) {
             return due;
         }
-        // Nothing to do at the moment: look again once in a while.
+        // The timeout has passed but this node cannot campaign now, so poll periodically.
         self.now.saturating_add(self.settings.heartbeat_interval())
     }
 
-    /// A recognized leader: the next campaign is an election timeout away.
+    /// Records contact with the recognized leader and resets the election timer.
     pub(crate) fn heard_from_leader(&mut self) {
         self.reset_election_timer();
         self.end_rest();
@@ -117,14 +119,14 @@ impl Core {
         }
     }
 
-    /// The rest after stepping down is over.
+    /// Ends the period after stepping down in which this node may not campaign.
     pub(crate) fn end_rest(&mut self) {
         if let RoleState::Follower(following) = &mut self.role {
             following.campaign_not_before = None;
         }
     }
 
-    /// The next campaign is an election timeout away at least.
+    /// Restarts the election timer with a newly drawn timeout.
     pub(crate) fn reset_election_timer(&mut self) {
         let timeout = self.next_election_timeout();
         let now = self.now;
@@ -135,9 +137,10 @@ impl Core {
         }
     }
 
-    /// The leader's port refuses connections, so its process has probably ended: this node follows nobody, and
-    /// starts a pre-vote shortly instead of after an election timeout. The leader may be alive, so a lease that
-    /// it was granted still holds, and its next heartbeat ends this.
+    /// Reports that the leader's port rejects connections, so its process has probably exited. This
+    /// node forgets the leader and starts a pre-vote shortly instead of after an election timeout.
+    /// The leader may be alive, so a granted lease still holds, and its next heartbeat cancels the
+    /// early election.
     pub fn leader_gone(&mut self, now: Millis, leader: &PeerId) {
         self.advance_clock(now);
         if self.leader.as_ref() != Some(leader) || !matches!(self.role, RoleState::Follower(_)) {
@@ -160,7 +163,8 @@ impl Core {
 
     // ---- appending ----------------------------------------------------------------------------
 
-    /// A leader's append request or heartbeat. Success is answered once the entries are durable.
+    /// Handles a leader's append request or heartbeat. Success is returned once the entries are
+    /// durable.
     pub fn append_request(&mut self, now: Millis, to: ReplyTo, request: AppendEntriesRequestProto) {
         self.advance_clock(now);
         let Some(header) = request.server_request.clone() else { return };
@@ -201,8 +205,8 @@ impl Core {
                 return;
             }
         };
-        // Everything up to the previous entry or the last of the request is the leader's; nothing is
-        // known of what follows.
+        // The log matches the leader's up to the request's last entry, or its previous entry if it
+        // has none. Later entries are unverified.
         let known = last.or(previous).map(|at| at.index);
         let commit = from_wire(request.leader_commit);
         self.verified = farthest(self.verified, request.leader_term, known);
@@ -222,7 +226,7 @@ impl Core {
         self.queue_reply(PendingReply { to, waits_for: last, reply });
     }
 
-    /// Whether the peer leads, as far as this node knows (`ServerState.recognizeLeader`).
+    /// Whether this node accepts the peer as the leader of `term` (`ServerState.recognizeLeader`).
     pub(crate) fn recognize_leader(&self, leader: &PeerId, term: u64) -> bool {
         if leader == &self.settings.id {
             return false;
@@ -235,7 +239,8 @@ impl Core {
 
     /// Follows a recognized leader.
     pub(crate) fn follow(&mut self, leader: &PeerId, term: u64) {
-        // Written down together with the term: a restart must not take this node for a full member.
+        // Persist the `initializing` flag with the term, so that this node does not restart as a
+        // full member.
         let begins = !self.initialized && !self.hard.initializing;
         self.hard.initializing |= begins;
         if term > self.hard.term || !matches!(self.role, RoleState::Follower(_)) {
@@ -253,7 +258,8 @@ impl Core {
         self.heard_from_leader();
     }
 
-    /// The leader has brought this node up: from now on it votes, after a restart, too.
+    /// Marks this node as caught up by the leader, so that it votes from now on, also after a
+    /// restart.
     fn initialize(&mut self) {
         if self.initialized {
             return;
@@ -264,7 +270,8 @@ impl Core {
         }
     }
 
-    /// Takes entries into the log. `Ok` is the last entry of the request.
+    /// Appends a request's entries, truncating conflicting ones, and returns the request's last
+    /// entry.
     fn append_entries(
         &mut self,
         previous: Option<TermIndex>,
@@ -328,7 +335,8 @@ impl Core {
                     Err(Inconsistent { next: self.log.next().min(previous.index) })
                 }
             }
-            // Without a previous entry only what follows the settled part can be taken.
+            // Without a previous entry, the first entry must directly follow the commit index or
+            // snapshot.
             (None, Some(first)) if first != after(settled) => {
                 Err(Inconsistent { next: self.log.next().min(first) })
             }
@@ -336,7 +344,8 @@ impl Core {
         }
     }
 
-    /// Drops the log from `from` on: another leader's entries take the place.
+    /// Truncates the log from index `from` on, and fails the pending replies for the removed
+    /// entries.
     fn truncate(&mut self, from: u64) {
         // `check_entries` rejects every request that would lead here.
         assert!(
@@ -364,8 +373,8 @@ impl Core {
         }
     }
 
-    /// The leader of a term said that everything up to this index is committed. The log of another term's leader may
-    /// have other entries there.
+    /// Records a commit index from the leader of `term`. It is ignored unless `term` is current,
+    /// because the log of another term's leader may have different entries there.
     pub(crate) fn hear_commit(&mut self, term: u64, index: u64) {
         if term != self.hard.term || !matches!(self.role, RoleState::Follower(_)) {
             return;
@@ -378,7 +387,7 @@ impl Core {
         }
     }
 
-    /// Commits what the leader said, as far as it is durable.
+    /// Advances the commit index to the leader's, limited by the local durable index.
     pub(crate) fn follow_commit(&mut self) {
         self.commit_to(self.commit_target);
     }
@@ -425,8 +434,8 @@ impl Core {
 
     // ---- the leader's snapshot ----------------------------------------------------------------
 
-    /// The leader purged what this node needs: the state machine is asked to fetch the leader's state.
-    /// Chunks of a snapshot are refused, as every Ozone server does.
+    /// Handles the leader's notification that it has purged entries this node needs, by asking the
+    /// state machine to fetch a snapshot. Snapshot chunks are rejected, as by every Ozone server.
     pub fn snapshot_request(
         &mut self,
         now: Millis,
@@ -494,15 +503,15 @@ impl Core {
             server_reply: self.reply_header(header, success),
             term,
             result: result.into(),
-            // A Java leader insists on this case, with 0 where there is no index.
+            // A Java leader requires this field, with 0 if there is no index.
             install_snapshot_reply_body: Some(InstallSnapshotReplyBody::SnapshotIndex(
                 index.unwrap_or(0),
             )),
         }
     }
 
-    /// The installation asked for by [`Effect::InstallSnapshot`] ended: where the state stands now, or
-    /// `None` if it failed (the leader will ask again).
+    /// Reports the end of an [`Effect::InstallSnapshot`]. `at` is the snapshot's last entry, or
+    /// `None` if the installation failed, in which case the leader sends another notification.
     pub fn snapshot_installed(&mut self, now: Millis, at: Option<TermIndex>) {
         self.advance_clock(now);
         if !std::mem::take(&mut self.installation.running) {
@@ -516,7 +525,7 @@ impl Core {
         }
         self.snapshot = self.snapshot.max(Some(at));
         if self.log.contains(at) && Some(at.index) <= self.durable {
-            // The log goes on behind the snapshot and agrees with it.
+            // The log already contains the snapshot's last entry, so it is kept.
             self.commit_target = self.commit_target.max(Some(at.index));
         } else {
             self.configurations.compact(Some(at.index));

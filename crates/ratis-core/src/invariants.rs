@@ -1,11 +1,12 @@
-//! What holds for a member between any two inputs, whatever its peers send.
+//! Invariants of a Raft member that hold between any two inputs, whatever its peers send.
 
 use invariant::invariant;
 
 use crate::core::{Core, RoleState};
 
 impl Core {
-    /// `earlier_term` is a term that this member has had.
+    /// Asserts that the log indexes are ordered, that the term is at least `earlier_term`, and that
+    /// a leader has voted for itself.
     pub(crate) fn check_invariants(&self, earlier_term: u64) {
         // A planted bug tests the simulator's own checks, so these must not find it first.
         #[cfg(test)]

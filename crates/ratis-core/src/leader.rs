@@ -1,8 +1,8 @@
-//! Leading: proposals, what is sent to whom, and what followers answer (`LeaderStateImpl`,
-//! `GrpcLogAppender`).
+//! The leader role: accepts proposals, replicates the log and handles followers' replies
+//! (`LeaderStateImpl`, `GrpcLogAppender`).
 //!
-//! Nothing is sent while an input is handled: [`Core::take_effects`] calls `pump`, which looks at every
-//! follower and sends what is due. So proposals that come together travel together.
+//! Nothing is sent while an input is handled. [`Core::take_effects`] calls `pump`, which sends each
+//! follower what is due, so proposals that arrive together are batched.
 
 use std::collections::BTreeMap;
 
@@ -28,23 +28,23 @@ const CALL_TERM_SHIFT: u32 = 40;
 /// The bits of a term that a call id carries; keeps the id positive for Java.
 const CALL_TERM_MASK: u64 = (1 << 23) - 1;
 
-/// What only a leader has.
+/// The state of a member in the leader role.
 #[derive(Debug)]
 pub(crate) struct Leading {
     pub(crate) since: Millis,
-    /// The first entry of the term.
+    /// Index of the first log entry of this leader's term.
     pub(crate) start_index: u64,
-    /// That entry is applied.
+    /// Whether the first entry of this leader's term is applied, so that it can serve clients.
     pub(crate) ready: bool,
     pub(crate) progress: BTreeMap<PeerId, Progress>,
-    /// The last call id, counting over all followers.
+    /// The last call id issued; one sequence covers all followers.
     pub(crate) last_call: u64,
     pub(crate) last_ticket: u64,
     pub(crate) staging: Option<Staging>,
-    /// Who waits for the configuration in force to be committed.
+    /// The membership change request that waits for the current configuration to be committed.
     pub(crate) conf_request: Option<RequestId>,
     pub(crate) transfer: Option<Transfer>,
-    /// After a follower of higher priority did not take over.
+    /// The earliest time to yield to a higher-priority follower again after a failed transfer.
     pub(crate) yield_not_before: Millis,
     pub(crate) reads: Vec<WaitingRead>,
 }
@@ -103,14 +103,16 @@ impl Core {
         self.met_leader = true;
         self.end_handing_over();
         self.announce();
-        // Commits what earlier terms left, and tells everyone the configuration. A joint one stays
-        // joint: only once it is committed may the new one stand alone.
+        // This entry commits the entries of earlier terms and distributes the configuration. A
+        // joint configuration stays joint, because the new one may take over only after it is
+        // committed.
         let proto = self.conf().proto.clone();
         self.append_configuration(proto);
         self.update_commit();
     }
 
-    /// What waits for this leader ends. The role is replaced by the caller.
+    /// Fails the leader's pending reads and membership changes, and hands off a running transfer.
+    /// The caller changes the role.
     pub(crate) fn stop_leading(&mut self) {
         let now = self.now;
         let Some(leading) = self.leading_mut() else { return };
@@ -130,7 +132,7 @@ impl Core {
 
     // ---- proposals ----------------------------------------------------------------------------
 
-    /// Whether a client's request can be taken now.
+    /// Checks that this node is a leader that can accept client requests now.
     ///
     /// # Errors
     /// See [`ProposeError`].
@@ -145,8 +147,8 @@ impl Core {
         Ok(())
     }
 
-    /// Appends a client's entry; it comes out in an [`Effect::Append`] with its term and index. Bulk
-    /// data ride inside (`stateMachineEntry.stateMachineData`).
+    /// Appends a client's entry, which is emitted in an [`Effect::Append`] with its term and index.
+    /// The entry carries its state machine data inline (`stateMachineEntry.stateMachineData`).
     ///
     /// # Errors
     /// See [`ProposeError`].
@@ -239,7 +241,7 @@ impl Core {
                     .map_or(0, |at| at.saturating_add(settings.heartbeat_interval())),
             );
             let retry = if peer.retry_at > self.now { peer.retry_at } else { Millis::MAX };
-            // With a heartbeat out, its answer comes first.
+            // Do not schedule a commit update while a heartbeat awaits its reply.
             let news = self.commit_news_at(peer).filter(|_| peer.heartbeat.is_none());
             let news = news.map_or(Millis::MAX, |at| at.max(peer.retry_at));
             let entries = self.entries_due(leading, id).unwrap_or(Millis::MAX);
@@ -247,7 +249,8 @@ impl Core {
         })
     }
 
-    /// When a follower is to hear that entries are committed, if nothing else tells it.
+    /// When to send an idle follower the new commit index in a heartbeat; `None` if there is no
+    /// need.
     fn commit_news_at(&self, peer: &Progress) -> Option<Millis> {
         let idle = peer.in_flight.is_empty() && peer.loading.is_none();
         let sendable = self.commit.min(peer.next.checked_sub(1));
@@ -267,7 +270,7 @@ impl Core {
 
     // ---- sending ------------------------------------------------------------------------------
 
-    /// Sends what is due to everyone.
+    /// Sends each follower the entries, heartbeat or snapshot notification that are due.
     pub(crate) fn pump(&mut self) {
         let Some(leading) = self.leading() else { return };
         let peers: Vec<PeerId> = leading.progress.keys().cloned().collect();
@@ -349,9 +352,9 @@ impl Core {
         self.push(Effect::Load { peer: id.clone(), ticket, first, entries_max });
     }
 
-    /// The load with this ticket is done: `entries` of them (0: it failed, and is tried again after
-    /// a while). True if an [`Effect::Send`] of exactly these follows; else they are to be forgotten,
-    /// for they may be older than the log is now.
+    /// Reports that the [`Effect::Load`] with `ticket` has read `entries` entries; 0 means that it
+    /// failed and is retried later. Returns true if an [`Effect::Send`] of exactly these entries
+    /// follows. Otherwise the engine must discard them, because they may be stale.
     #[must_use = "entries that are not sent must not be kept"]
     pub fn loaded(&mut self, now: Millis, peer: &PeerId, ticket: u64, entries: u64) -> bool {
         self.advance_clock(now);
@@ -392,7 +395,8 @@ impl Core {
         self.push(Effect::Send(id.clone(), Message::Append { request, entries: first..end }));
     }
 
-    /// Term of an entry that stands before what is sent.
+    /// Looks up the term at `index` in the log or the snapshot, for an append request's previous
+    /// entry.
     fn place(&self, index: u64) -> Option<TermIndex> {
         self.log
             .term_at(index)
@@ -400,7 +404,8 @@ impl Core {
             .or_else(|| self.snapshot.filter(|at| at.index == index))
     }
 
-    /// Whether a heartbeat is due, and why: for the clock, a commit to tell, a read to confirm, or a transfer.
+    /// Whether a follower needs a heartbeat now: for the timer, a new commit index, a read
+    /// confirmation, a leadership transfer or a membership change.
     fn heartbeat_is_due(&self, id: &PeerId) -> bool {
         let Some(leading) = self.leading() else { return false };
         let Some(peer) = leading.progress.get(id) else { return false };
@@ -426,7 +431,7 @@ impl Core {
         let gossip_interval = self.settings.heartbeat_interval();
         let Some(peer) = self.peer(id) else { return };
         let idle = peer.in_flight.is_empty() && peer.loading.is_none();
-        // With entries in flight only what is confirmed can be relied on.
+        // While entries are in flight, only the match index is known to be on the follower.
         let known = if idle { peer.next.checked_sub(1) } else { peer.matched };
         let previous = known.and_then(|index| self.place(index));
         let commit = if planted!(self, CommitUnverified) {
@@ -477,7 +482,7 @@ impl Core {
 
     // ---- replies ------------------------------------------------------------------------------
 
-    /// A follower answered an append request or heartbeat.
+    /// Handles a follower's reply to an append request or heartbeat.
     pub fn append_reply(&mut self, now: Millis, from: &PeerId, reply: &AppendEntriesReplyProto) {
         self.advance_clock(now);
         let now = self.now;
@@ -497,8 +502,8 @@ impl Core {
         peer.spoke(now);
         let result = AppendResult::try_from(reply.result);
         if !matches!(result, Ok(AppendResult::NotLeader) | Err(_)) {
-            // A request with entries that went well opens the pipeline, a refused one closes it: then
-            // one request at a time looks for the place where the logs agree.
+            // A successful append enables pipelining and a rejection disables it. The leader then
+            // sends one request at a time to find where the logs match.
             peer.established = match result {
                 Ok(AppendResult::Success) => peer.established || !reply.is_hearbeat,
                 _ => false,
@@ -533,7 +538,8 @@ impl Core {
         let mut news = commit > peer.commit;
         peer.commit = peer.commit.max(commit);
         let matched = from_wire(reply.match_index).filter(|_| !reply.is_hearbeat);
-        // More than there is cannot be right: no number from a peer moves the commit index.
+        // Ignore a match index beyond the leader's log, so that a bad reply cannot move the commit
+        // index.
         if let Some(index) = matched.filter(|index| Some(*index) <= last).max(implied)
             && peer.confirm(index)
         {
@@ -559,7 +565,7 @@ impl Core {
         peer.in_flight.clear();
         peer.loading = None;
         peer.next = next;
-        // If it has the whole log after all, the reply to the next heartbeat shows that.
+        // If the follower has the whole log after all, the reply to the next heartbeat shows that.
         peer.commit_sent = peer.commit_sent.min(peer.matched);
     }
 
@@ -576,7 +582,7 @@ impl Core {
         self.advance_clock(now);
         let latest = self.now.saturating_add(self.settings.request_timeout);
         let Some(progress) = self.peer_mut(peer) else { return };
-        // A late report about a stream that was replaced already.
+        // Ignore a late failure of a stream that has already been replaced.
         let stale = call.is_some_and(|call| {
             progress.in_flight.iter().all(|request| request.call != call)
                 && progress.heartbeat.is_none_or(|heartbeat| heartbeat.call != call)
@@ -589,8 +595,8 @@ impl Core {
         self.transfer_saw_failure(peer);
     }
 
-    /// A follower's process is gone for certain, e.g. because its port refuses connections: until it answers again,
-    /// nobody waits for it.
+    /// Reports that a follower's process is down, e.g. because its port rejects connections. The
+    /// follower counts as unresponsive, without a timeout, until it replies again.
     pub fn follower_gone(&mut self, now: Millis, follower: &PeerId) {
         self.advance_clock(now);
         if let Some(progress) = self.peer_mut(follower) {

@@ -14,7 +14,8 @@ use crate::core::Core;
 use crate::progress::Progress;
 use crate::types::{Millis, PeerId};
 
-/// The leader gives up one part in so many of a grant, for clock drift and rounding.
+/// The leader shortens each granted lease by its length divided by this, for clock drift and
+/// rounding.
 const DRIFT_SHARE: Millis = 10;
 
 /// What a leader knows of the leases that one follower granted.
@@ -40,8 +41,8 @@ impl Progress {
 }
 
 impl Core {
-    /// Until when no other leader can be elected; 0 without a lease. Until then a read is linearizable once
-    /// everything up to the commit index is applied.
+    /// The time until which no other leader can be elected; 0 without a lease. Until then a read is
+    /// linearizable once everything up to the commit index is applied.
     pub fn lease(&self) -> Millis {
         let ready = self.leading().filter(|leading| leading.ready && self.settings.lease > 0);
         let Some(leading) = ready else { return 0 };
@@ -68,7 +69,8 @@ impl Core {
         peers.map(|peer| peer.grant.expired_at).max().unwrap_or(0)
     }
 
-    /// Grants the leader a lease and returns its length: at most what a restart waits for.
+    /// Grants the leader a lease and returns its length in milliseconds. The length is capped at
+    /// the configured lease, which is how long this node withholds its vote after a restart.
     pub(crate) fn grant_lease(&mut self, requested: u32) -> u32 {
         let length = requested.min(u32::try_from(self.settings.lease).unwrap_or(u32::MAX));
         self.granted_until = self.granted_until.max(self.now.saturating_add(length.into()));

@@ -29,7 +29,7 @@
 
 #[cfg(test)]
 mod bugs;
-/// A mistake planted on purpose, to see whether the simulator finds it; `false` outside of tests.
+/// Whether a test has injected the given bug to check the simulator; always `false` outside tests.
 macro_rules! planted {
     ($core:expr, $bug:ident) => {{
         #[cfg(test)]

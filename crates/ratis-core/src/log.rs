@@ -4,19 +4,20 @@ use std::collections::VecDeque;
 
 use crate::types::TermIndex;
 
-/// Entries from `first` up to the next run were written in `term`.
+/// Consecutive log entries of one term, from index `first` up to the next run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Run {
     first: u64,
     term: u64,
 }
 
-/// The map of a log. Indices `start..next` exist; `hot_from..next` are in the engine's memory.
+/// Metadata of the Raft log. Indexes `start..next` exist; `hot_from..next` are in the engine's
+/// memory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Log {
     start: u64,
     next: u64,
-    /// The entry just before `start`, where known: what a follower's previous entry is compared with.
+    /// The entry just before `start`, if known, for checking an append request's previous entry.
     before: Option<TermIndex>,
     runs: Vec<Run>,
     hot_from: u64,
@@ -24,7 +25,8 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// From the disk: `terms` are (term, number of entries) from `start` on.
+    /// Builds the log metadata after recovery; `terms` lists (term, number of entries) from `start`
+    /// on.
     pub(crate) fn recovered(start: u64, terms: &[(u64, u64)], before: Option<TermIndex>) -> Self {
         let mut log = Self { start, next: start, before, ..Self::default() };
         for &(term, entries) in terms {
@@ -44,7 +46,7 @@ impl Log {
         self.next = self.next.saturating_add(entries);
     }
 
-    /// First index on disk; the index that comes next where there is none.
+    /// Index of the first entry on disk, or of the next entry if the log is empty.
     pub(crate) fn start(&self) -> u64 {
         self.start
     }
@@ -54,12 +56,12 @@ impl Log {
         self.next
     }
 
-    /// Index of the last entry, also where only its place is remembered.
+    /// Index of the last entry, even if that entry was purged or replaced by a snapshot.
     pub(crate) fn last_index(&self) -> Option<u64> {
         self.next.checked_sub(1)
     }
 
-    /// The last entry, also where only its place is remembered.
+    /// Term and index of the last entry, even if that entry was purged or replaced by a snapshot.
     pub(crate) fn last(&self) -> Option<TermIndex> {
         let index = self.last_index()?;
         self.term_at(index).map(|term| TermIndex { term, index })
@@ -79,7 +81,7 @@ impl Log {
         self.term_at(at.index) == Some(at.term)
     }
 
-    /// Adds the entry that comes next.
+    /// Records a new entry with the given term and encoded size, and returns its index.
     pub(crate) fn append(&mut self, term: u64, bytes: usize) -> u64 {
         let index = self.next;
         self.extend(term, 1);
@@ -87,7 +89,7 @@ impl Log {
         index
     }
 
-    /// Drops everything from `from` on.
+    /// Removes the entries at index `from` and above.
     pub(crate) fn truncate(&mut self, from: u64) {
         let from = from.max(self.start);
         if from >= self.next {
@@ -103,7 +105,7 @@ impl Log {
         }
     }
 
-    /// The log now starts at `start`; entries before it are gone.
+    /// Removes the entries below index `start`.
     pub(crate) fn purge(&mut self, start: u64) {
         let start = start.min(self.next);
         if start <= self.start {
@@ -124,18 +126,18 @@ impl Log {
         self.set_hot_from(start.max(self.hot_from));
     }
 
-    /// The whole log is gone; it goes on after `at`.
+    /// Discards all entries, so that the log continues after the snapshot entry `at`.
     pub(crate) fn reset(&mut self, at: TermIndex) {
         let next = at.index.saturating_add(1);
         *self = Self { start: next, next, before: Some(at), hot_from: next, ..Self::default() };
     }
 
-    /// First entry in the engine's memory.
+    /// Index of the first entry that the engine holds in memory.
     pub(crate) fn hot_from(&self) -> u64 {
         self.hot_from
     }
 
-    /// Entries before `index` left the engine's memory.
+    /// Records that the engine has evicted the entries below `index` from memory.
     pub(crate) fn set_hot_from(&mut self, index: u64) {
         let index = index.min(self.next);
         while self.hot_from < index {
@@ -144,7 +146,8 @@ impl Log {
         }
     }
 
-    /// How many hot entries from `first` on fit into one request: at least one if there is any.
+    /// How many in-memory entries from `first` on fit into one append request; at least one if any
+    /// exists.
     pub(crate) fn fitting(&self, first: u64, entries_max: usize, bytes_max: usize) -> u64 {
         let Some(skip) = first.checked_sub(self.hot_from) else { return 0 };
         let mut bytes = 0_usize;

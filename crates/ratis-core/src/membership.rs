@@ -1,13 +1,14 @@
-//! Changing who is in the group (`LeaderStateImpl.startSetConfiguration`).
+//! Membership changes by joint consensus (`LeaderStateImpl.startSetConfiguration`).
 //!
 //! ```text
-//!   set_configuration ─► new peers are brought up (initializing) ─► all close: told so, and they say yes
-//!                         └ silent too long: given up                  │
+//!   set_configuration ─► new peers catch up (initializing) ─► all close: notified, and they acknowledge
+//!                         └ unresponsive: change times out             │
 //!      done ◄─ committed ◄─ new entry ◄─ committed by both majorities ◄─ joint entry
 //! ```
-//! A new peer votes only once it was told that it is brought up. That comes before the joint entry, so
-//! that every voter of that configuration does vote; and after it holds the present configuration, so
-//! that one that was wiped and taken in again cannot help those who lag behind its removal.
+//! A new peer votes only after the leader has notified it that it is caught up. The notification
+//! precedes the joint entry, so that every voter of that configuration does vote. It is sent only
+//! once the peer holds the current configuration, so that a wiped and re-added peer cannot help
+//! elect members that missed its removal.
 
 use ratis_proto::common::{RaftConfigurationProto, RaftPeerProto};
 
@@ -17,26 +18,28 @@ use crate::effect::{Outcome, RequestId};
 use crate::progress::Progress;
 use crate::types::{Millis, PeerId, after};
 
-/// A change of configuration whose new peers are brought up.
+/// A membership change in the phase in which its new peers catch up with the log.
 #[derive(Debug)]
 pub(crate) struct Staging {
     pub(crate) id: RequestId,
     target: RaftConfigurationProto,
     since: Millis,
     new: Vec<PeerId>,
-    /// All are close. The last call before: answers to later ones say that a peer knows.
+    /// The last call id issued before all new peers had caught up. A reply to a later call shows
+    /// that the peer knows it is caught up.
     pub(crate) announced_after: Option<u64>,
 }
 
 impl Staging {
-    /// Whether the peer was not told yet that it is brought up.
+    /// Whether the new peer has yet to be sent the notification that it is caught up.
     pub(crate) fn has_news_for(&self, id: &PeerId, sent_call: u64) -> bool {
         self.announced_after.is_some_and(|call| sent_call <= call) && self.new.contains(id)
     }
 }
 
 impl Core {
-    /// Replaces voters and listeners; new peers are brought up first. Ends with [`Effect::Finished`].
+    /// Replaces the voters and listeners, after new peers have caught up. Ends with
+    /// [`Effect::Finished`].
     ///
     /// # Errors
     /// See [`ProposeError`].
@@ -78,7 +81,7 @@ impl Core {
             .collect();
         let Some(leading) = self.leading_mut() else { return Err(ProposeError::NotLeader) };
         for peer in &new {
-            // From the first entry on; silence is counted from now.
+            // Replicate from index 0, and start the new peer's timeout now.
             leading.progress.insert(peer.clone(), Progress::new(0, false, now));
         }
         leading.staging = Some(Staging { id, target, since: now, new, announced_after: None });
@@ -93,7 +96,8 @@ impl Core {
         conf.is_joint() || !self.is_settled(conf) || busy
     }
 
-    /// Looks how far the new peers are: all close enough, or one silent for too long.
+    /// Advances a membership change once all new peers have caught up, or fails it if one has timed
+    /// out.
     pub(crate) fn check_staging(&mut self) {
         let settings = &self.settings;
         let conf_index = self.conf().at.map(|at| at.index);
@@ -159,7 +163,7 @@ impl Core {
         self.update_commit();
     }
 
-    /// The joint configuration is committed: the new one may stand alone.
+    /// Appends the new stable configuration after the joint one is committed.
     pub(crate) fn leave_joint_configuration(&mut self) {
         let stable = RaftConfigurationProto {
             old_peers: Vec::new(),

@@ -1,8 +1,11 @@
-//! What no client waits for goes to followers in larger batches.
+//! Pacing: entries and commit indexes that no client waits for are sent to followers in larger
+//! batches.
 //!
-//! A batch costs a follower two packets, a sync and a cold start of its state machine, whatever is in it. So a follower that the majority
-//! does not need gets entries only every [`Settings::pace`](crate::Settings::pace), and all hear of commits no more often. When a
-//! needed follower stalls, the other one overtakes it with its next batch, and is the needed one from then on.
+//! A batch of any size costs a follower two packets, a sync and a wake-up of its state machine. So
+//! a follower that the quorum does not need gets entries only every
+//! [`Settings::pace`](crate::Settings::pace), and no follower gets the commit index more often. If
+//! a follower in the quorum stalls, the paced one overtakes it with its next batch and takes its
+//! place.
 
 use std::cmp::Reverse;
 
@@ -11,17 +14,17 @@ use crate::leader::Leading;
 use crate::progress::Progress;
 use crate::types::{Millis, PeerId};
 
-/// So many entries are a batch that need not grow.
+/// Once this many entries are pending for a follower, they are sent without further delay.
 const BATCH_ENTRIES: u64 = 256;
-/// A follower that served a read gets everything at once for so long.
+/// How long pacing is suspended for a follower after it served a read, in milliseconds.
 const READ_MS: Millis = 1_000;
 
-/// Until when a follower waits.
+/// The times until which the leader holds back entries and commit indexes from one follower.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub(crate) struct Pacing {
     entries: Millis,
     commits: Millis,
-    /// Until then it waits for nothing.
+    /// Pacing is suspended until this time, because the follower serves reads.
     reads: Millis,
 }
 
@@ -47,7 +50,7 @@ impl Core {
 }
 
 impl Progress {
-    /// Entries go out: how much of `commit` they tell.
+    /// Records that entries are being sent, and returns the commit index to send with them.
     pub(crate) fn paced(&mut self, now: Millis, pace: Millis, commit: Option<u64>) -> Option<u64> {
         self.pacing.entries = now.saturating_add(pace);
         if (self.pacing.reads..self.pacing.commits).contains(&now) {
@@ -57,7 +60,7 @@ impl Progress {
         commit
     }
 
-    /// A client reads there.
+    /// Suspends pacing for this follower because a client reads from it.
     pub(crate) fn serves_read(&mut self, now: Millis) {
         self.pacing.reads = now.saturating_add(READ_MS);
     }

@@ -1,4 +1,4 @@
-//! What a leader knows of one follower.
+//! The leader's replication state for one follower.
 
 use std::collections::VecDeque;
 
@@ -10,9 +10,9 @@ use crate::types::{Millis, after};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct InFlight {
     pub(crate) call: u64,
-    /// First entry.
+    /// Index of the request's first entry.
     pub(crate) first: u64,
-    /// One past the last entry.
+    /// One past the index of the request's last entry.
     pub(crate) end: u64,
     pub(crate) sent_at: Millis,
 }
@@ -21,51 +21,53 @@ pub(crate) struct InFlight {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Heartbeat {
     pub(crate) call: u64,
-    /// Index after the previous entry it asked about.
+    /// The index that follows the heartbeat's previous entry.
     pub(crate) first: Option<u64>,
     pub(crate) sent_at: Millis,
 }
 
-/// One follower, seen from the leader.
+/// The leader's replication state for one follower.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Progress {
-    /// Sent next.
+    /// Index of the next entry to send to the follower.
     pub(crate) next: u64,
-    /// Durable there, confirmed in this term.
+    /// The highest index that the follower has confirmed as durable in this term.
     pub(crate) matched: Option<u64>,
-    /// Committed there, as it says.
+    /// The commit index that the follower has reported.
     pub(crate) commit: Option<u64>,
-    /// The commit index it was last told.
+    /// The commit index last sent to the follower.
     pub(crate) commit_sent: Option<u64>,
-    /// Where its snapshot stands, as it says.
+    /// The snapshot index that the follower has reported.
     pub(crate) snapshot: Option<u64>,
-    /// False while a new peer is brought up.
+    /// False while a newly added peer is still catching up with the log.
     pub(crate) caught_up: bool,
     pub(crate) in_flight: VecDeque<InFlight>,
     pub(crate) heartbeat: Option<Heartbeat>,
-    /// Entries were taken on the present stream: pipelining is allowed.
+    /// Whether the follower has accepted entries on the current stream, which enables pipelining.
     pub(crate) established: bool,
-    /// A read of cold entries is under way: its ticket and first entry.
+    /// Ticket and first index of the disk read in progress for this follower.
     pub(crate) loading: Option<(u64, u64)>,
-    /// A snapshot notification went out at this time.
+    /// When the last snapshot notification was sent to the follower.
     pub(crate) notified_at: Option<Millis>,
-    /// It may have installed a snapshot without being told the configuration afterwards, and then cannot campaign.
+    /// Whether the follower may have installed a snapshot without receiving the configuration
+    /// afterwards, which keeps it from campaigning.
     pub(crate) may_lack_members: bool,
-    /// When something was sent to it last.
+    /// When the last append request or heartbeat was sent to the follower.
     pub(crate) sent_at: Millis,
     pub(crate) last_reply: Millis,
     pub(crate) last_heartbeat: Option<Millis>,
     pub(crate) gossiped_at: Option<Millis>,
-    /// Newest call that was sent and newest that was answered by a follower of this leader.
+    /// The latest call id sent to the follower; `acked_call` is the latest it answered as a
+    /// follower of this leader.
     pub(crate) sent_call: u64,
     pub(crate) acked_call: u64,
     pub(crate) grant: Grant,
-    /// Nothing is sent before.
+    /// End of the back-off after a failure; nothing is sent to the follower before this time.
     pub(crate) retry_at: Millis,
     pub(crate) slow_reported: bool,
-    /// Something was asked at this time, and nothing was said since.
+    /// Since when the leader has been waiting for a reply from the follower.
     pub(crate) silent_since: Option<Millis>,
-    /// Its process is gone, as far as is known.
+    /// Whether the follower's process is believed to be down.
     pub(crate) gone: bool,
     pub(crate) pacing: Pacing,
 }
@@ -100,7 +102,7 @@ impl Progress {
         }
     }
 
-    /// The last entry that it is known to have. Less than `matched` after it has lost its log.
+    /// The last index that the follower is known to have; below `matched` if it has lost its log.
     pub(crate) fn held(&self) -> Option<u64> {
         self.matched.min(self.next.checked_sub(1))
     }
@@ -121,17 +123,17 @@ impl Progress {
         self.loading = None;
         self.notified_at = None;
         self.established = false;
-        // What was told may be lost, too.
+        // The commit index that was sent may have been lost too.
         self.commit_sent = self.commit;
     }
 
-    /// A request goes out.
+    /// Records that a request was sent to the follower.
     pub(crate) fn asked(&mut self, now: Millis) {
         self.sent_at = now;
         self.silent_since.get_or_insert(now);
     }
 
-    /// Some answer came; what is still in flight waits from now on.
+    /// Records a reply from the follower, and restarts the wait for requests still in flight.
     pub(crate) fn spoke(&mut self, now: Millis) {
         self.last_reply = now;
         self.slow_reported = false;
@@ -140,19 +142,21 @@ impl Progress {
         self.silent_since = waits.then_some(now);
     }
 
-    /// Whether it was asked something that long ago and has been silent since, or nobody is there who could answer.
+    /// Whether the follower is down, or has left a request unanswered for `silence_timeout`
+    /// milliseconds.
     pub(crate) fn is_silent(&self, now: Millis, silence_timeout: Millis) -> bool {
         self.gone
             || self.silent_since.is_some_and(|since| now.saturating_sub(since) >= silence_timeout)
     }
 
-    /// Takes the request with this call id out, if it is still waited for.
+    /// Removes and returns the in-flight request with this call id, if any.
     pub(crate) fn answered(&mut self, call: u64) -> Option<InFlight> {
         let at = self.in_flight.iter().position(|request| request.call == call)?;
         self.in_flight.remove(at)
     }
 
-    /// The follower has everything up to `index`. Returns whether that is news.
+    /// Records that the follower has all entries up to `index`. Returns whether its match index
+    /// advanced.
     pub(crate) fn confirm(&mut self, index: u64) -> bool {
         while self.in_flight.front().is_some_and(|request| request.end <= index.saturating_add(1)) {
             self.in_flight.pop_front();
@@ -165,7 +169,7 @@ impl Progress {
         news
     }
 
-    /// Where to go on after an INCONSISTENCY to a request that began at `first`.
+    /// The next index to send after an INCONSISTENCY reply to a request that began at `first`.
     pub(crate) fn next_after_inconsistency(
         &self,
         first: Option<u64>,
@@ -175,7 +179,8 @@ impl Progress {
     ) -> u64 {
         let mut next = wanted.min(log_next);
         let confirmed = after(self.matched);
-        // Not before what it confirmed, unless that is what it just refused: then its log is lost.
+        // Do not go back past the match index, unless the follower rejected the entry after it and
+        // so has lost its log.
         if confirmed > next && first != Some(confirmed) {
             next = confirmed;
         }

@@ -1,5 +1,5 @@
-//! Linearizable reads: where the leader stood when a read came in, confirmed by a majority that still
-//! follows it (`readIndex`).
+//! Linearizable reads (`readIndex`): the leader records its commit index when a read arrives, and
+//! confirms with a majority that it is still the leader.
 //!
 //! Under a leader lease (`lease.rs`) no confirmation is needed.
 
@@ -12,14 +12,14 @@ use crate::effect::{Effect, Message, Reply, ReplyTo, RequestId};
 use crate::progress::Progress;
 use crate::types::{Millis, PeerId, from_wire, to_wire};
 
-/// Whose read it is.
+/// The origin of a read that the leader must confirm.
 #[derive(Debug)]
 pub(crate) enum Reader {
-    /// A local request.
+    /// A read submitted on the leader itself.
     Here(RequestId),
-    /// A follower's.
+    /// A `readIndex` request from a follower.
     There(ReplyTo, Box<RaftRpcRequestProto>),
-    /// No read: only its round of heartbeats is wanted.
+    /// A lease renewal, which needs only the round of heartbeats.
     Renewal,
 }
 
@@ -39,19 +39,20 @@ impl WaitingRead {
     }
 }
 
-/// Reads of a follower that the leader is asked about: one question at a time, for all that came before it.
+/// Reads that a follower forwards to the leader. One `readIndex` request is in flight at a time,
+/// and covers all reads that arrived before it was sent.
 #[derive(Debug, Default)]
 pub(crate) struct ForwardedReads {
-    /// Call id of the question that is out.
+    /// Call id of the `readIndex` request in flight.
     question: Option<RequestId>,
-    /// For which it is, and when they came.
+    /// The reads that the request in flight covers, with their arrival times.
     asked: Vec<(RequestId, Millis)>,
-    /// Came after it was sent, so that its answer may be too old for them.
+    /// Reads that arrived after the request was sent, for which its read index may be stale.
     waiting: Vec<(RequestId, Millis)>,
 }
 
 impl ForwardedReads {
-    /// Each with the moment when it came.
+    /// All pending forwarded reads, with their arrival times.
     pub(crate) fn all(&self) -> impl Iterator<Item = &(RequestId, Millis)> {
         self.asked.iter().chain(&self.waiting)
     }
@@ -76,7 +77,7 @@ impl Core {
         }
     }
 
-    /// Asks the leader about the reads that wait, unless a question is out.
+    /// Sends the leader a `readIndex` request for the waiting reads, unless one is in flight.
     fn ask_for_reads(&mut self) {
         let forwarded = &mut self.forwarded_reads;
         let Some((first, _)) = forwarded.waiting.first().copied() else { return };
@@ -99,7 +100,7 @@ impl Core {
         }
     }
 
-    /// A follower asks for the read index.
+    /// Handles a follower's `readIndex` request.
     pub fn read_index_request(&mut self, now: Millis, to: ReplyTo, request: ReadIndexRequestProto) {
         self.advance_clock(now);
         let Some(header) = request.server_request else { return };
@@ -117,7 +118,7 @@ impl Core {
         }
     }
 
-    /// The leader's answer to a read that was passed on.
+    /// Handles the leader's reply to this follower's `readIndex` request.
     pub fn read_index_reply(&mut self, now: Millis, _from: &PeerId, reply: &ReadIndexReplyProto) {
         self.advance_clock(now);
         let Some(header) = &reply.server_reply else { return };
@@ -128,7 +129,7 @@ impl Core {
         self.end_forwarded_reads(RequestId(header.call_id), index);
     }
 
-    /// The question could not be brought to the leader.
+    /// Fails the reads covered by a `readIndex` request that did not reach the leader.
     pub fn read_index_failed(&mut self, now: Millis, id: RequestId) {
         self.advance_clock(now);
         self.end_forwarded_reads(id, None);
@@ -157,7 +158,7 @@ impl Core {
         let mut ended: Vec<_> = forwarded.asked.extract_if(.., late).collect();
         ended.extend(forwarded.waiting.extract_if(.., late));
         if forwarded.asked.is_empty() {
-            // Its answer was lost.
+            // The request has timed out, so allow a new one.
             forwarded.question = None;
         }
         ended.into_iter().for_each(|(id, _)| self.push(Effect::Read(id, None)));
@@ -181,7 +182,7 @@ impl Core {
         self.confirm_reads();
     }
 
-    /// The leader is ready: reads that came before take their place now.
+    /// Assigns a read index to the reads that arrived before the leader was ready.
     pub(crate) fn start_waiting_reads(&mut self) {
         let commit = self.commit;
         let Some(leading) = self.leading_mut() else { return };
@@ -192,7 +193,8 @@ impl Core {
         self.confirm_reads();
     }
 
-    /// Answers the reads for which a majority has answered a later call.
+    /// Completes each read for which a majority has replied to a request sent after the read
+    /// arrived.
     pub(crate) fn confirm_reads(&mut self) {
         let Some(leading) = self.leading() else { return };
         if leading.reads.is_empty() {

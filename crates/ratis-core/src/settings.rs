@@ -1,18 +1,18 @@
-//! What the engine decides once per group.
+//! The Raft settings that the engine fixes for each group, and the randomized election timeouts.
 
 use bytes::Bytes;
 
 use crate::types::{Millis, PeerId};
 
-/// Promised heartbeats that must fail to come before a leader is missed.
+/// How many promised heartbeats a follower must miss before it considers the leader failed.
 pub const HEARTBEATS_MISSED: Millis = 5;
 
 /// Settings of one member of one group. Times in milliseconds.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// This node.
+    /// The peer id of this node.
     pub id: PeerId,
-    /// The group's 16 bytes, for message headers.
+    /// The 16-byte Raft group id, for message headers.
     pub group: Bytes,
     /// Seed of the election jitter: different on every node and start.
     pub seed: u64,
@@ -20,20 +20,22 @@ pub struct Settings {
     pub election_timeout_min: Millis,
     /// Longest election timeout.
     pub election_timeout_max: Millis,
-    /// A leader lets its followers hear from it this often, and tells them so: a follower then misses it after
-    /// [`HEARTBEATS_MISSED`] of them, if that is sooner than its own election timeout. `None` promises nothing.
+    /// The heartbeat interval that a leader promises its followers. They time out after
+    /// [`HEARTBEATS_MISSED`] intervals, if that is sooner than their election timeout. `None`
+    /// promises nothing.
     pub promised_heartbeat: Option<Millis>,
     /// Length of the leader lease that this member requests as a leader and grants as a follower; 0 for none. An election
     /// after the leader's death, a leadership transfer and the first vote after a start wait for at most this long.
     pub lease: Millis,
-    /// A follower to which nothing else goes hears so late that entries are committed: each such message costs as much
-    /// as one with entries. A read there asks for it.
+    /// How long the leader delays a message that only carries a new commit index, which costs as
+    /// much as one with entries. A follower that serves a read requests the index itself.
     pub commit_news_delay: Millis,
-    /// Under load, what no client waits for goes to a follower only so often; 0: at once.
+    /// Under load, the minimum interval between batches that no client waits for; 0 disables
+    /// pacing.
     pub pace: Millis,
-    /// Before it ever heard of a leader, the peer that is meant to lead (highest priority, among
-    /// equals the first by id) campaigns after this long instead, again and again, so that a new or restarted group is ready
-    /// soon. Safe because it asks around first (pre-vote); `None` waits like everybody.
+    /// The election timeout of the preferred leader (highest priority, then lowest id) until it has
+    /// seen a leader, so that a new or restarted group is ready soon. Pre-vote makes the repeated
+    /// campaigns safe. `None` uses the normal timeout.
     pub first_election_delay: Option<Millis>,
     /// An append request without a reply for this long has failed: its streams are reset.
     pub request_timeout: Millis,
@@ -41,15 +43,15 @@ pub struct Settings {
     pub slowness_timeout: Millis,
     /// After losing touch with the majority a leader does not campaign for this long.
     pub step_down_wait: Millis,
-    /// Append requests in flight to one follower.
+    /// The maximum number of append requests in flight to one follower.
     pub append_outstanding_max: usize,
-    /// Entries in one append request.
+    /// The maximum number of entries in one append request.
     pub append_entries_max: usize,
-    /// Bytes of entries in one append request; a larger entry travels alone.
+    /// The maximum bytes of entries in one append request; a larger entry is sent alone.
     pub append_bytes_max: usize,
     /// A new peer votes once it is at most this many entries behind.
     pub staging_gap_max: u64,
-    /// Ask around before raising the term.
+    /// Whether a candidate runs a pre-vote before it raises its term.
     pub pre_vote: bool,
 }
 
@@ -78,18 +80,19 @@ impl Settings {
         }
     }
 
-    /// A heartbeat is due when a follower is silent for this long…
+    /// The time since a follower's last reply after which a heartbeat is due.
     pub(crate) fn heartbeat_after_reply(&self) -> Millis {
         let promised = self.promised_heartbeat.unwrap_or(Millis::MAX);
         (self.election_timeout_min / 2).min(promised).max(1)
     }
 
-    /// …and none was sent for this long.
+    /// The minimum time between two periodic heartbeats to one follower.
     pub(crate) fn heartbeat_interval(&self) -> Millis {
         (self.heartbeat_after_reply() / 2).max(1)
     }
 
-    /// The shortest silence after which a follower misses a leader that promised this heartbeat.
+    /// The shortest election timeout of a follower whose leader promised the given heartbeat
+    /// interval.
     pub(crate) fn shortest_timeout(&self, promised: Option<Millis>) -> Millis {
         let missed = promised.map_or(Millis::MAX, |each| each.saturating_mul(HEARTBEATS_MISSED));
         self.election_timeout_min.min(missed)
@@ -105,14 +108,16 @@ impl Settings {
 #[derive(Clone, Debug)]
 pub(crate) struct Jitter(pub(crate) u64);
 
-/// Part of the shortest election timeout after which, at the latest, a follower campaigns whose
-/// leader is known to be gone; at the earliest after half of that, so that the others know it, too.
+/// When the leader is known to be down, a follower campaigns within the shortest election timeout
+/// divided by this. It waits at least half that time, so that the other followers notice the
+/// failure too.
 const HURRIED_SHARE: Millis = 25;
-/// The same in milliseconds, for groups with long timeouts.
+/// The longest first wait, in milliseconds, before a follower campaigns when the leader is known to
+/// be down.
 const HURRIED_MAX: Millis = 100;
 
 impl Jitter {
-    /// A timeout between shortest and longest, for a leader that promised this heartbeat.
+    /// Draws a random election timeout, shortened if the leader promised a heartbeat interval.
     pub(crate) fn election_timeout(
         &mut self,
         settings: &Settings,

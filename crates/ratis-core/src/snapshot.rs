@@ -1,4 +1,5 @@
-//! Telling a follower that it needs the leader's snapshot (`notifyInstallSnapshot`).
+//! The leader's side of snapshot installation: notifies a lagging follower
+//! (`notifyInstallSnapshot`).
 
 use ratis_proto::common::install_snapshot_reply_proto::InstallSnapshotReplyBody;
 use ratis_proto::common::install_snapshot_request_proto::{
@@ -14,8 +15,8 @@ use crate::progress::Progress;
 use crate::types::{Millis, PeerId, TermIndex, after};
 
 impl Core {
-    /// Whether the follower needs entries that are purged here, or cannot be told what stands before
-    /// them.
+    /// Whether the follower needs a snapshot, because its next entry is purged or the term of the
+    /// entry before it is unknown.
     pub(crate) fn needs_snapshot(&self, peer: &Progress) -> bool {
         if peer.next >= self.log.next() && peer.next > self.log.start() {
             return false;
@@ -30,7 +31,7 @@ impl Core {
         !knows_previous && peer.next < self.log.next()
     }
 
-    /// Sends the notification, again and again while the follower works on it.
+    /// Sends a follower the snapshot notification, at most once per heartbeat interval.
     pub(crate) fn notify_snapshot(&mut self, id: &PeerId) {
         let (now, interval) = (self.now, self.settings.heartbeat_interval());
         let start = self.log.start();
@@ -56,8 +57,8 @@ impl Core {
         self.push(Effect::Send(id.clone(), Message::Snapshot(request)));
     }
 
-    /// Appends the configuration again, as a new leader does, for a follower that takes entries after an installation whose end
-    /// no notification has met. Until it gets one or the other, it does not know the members.
+    /// Appends the current configuration again for a follower that installed a snapshot and got no
+    /// notification afterwards. Without either, that follower does not know the members.
     pub(crate) fn restate_configuration(&mut self) {
         let (conf, Some(leading)) = (self.conf(), self.leading()) else { return };
         let is_busy = conf.is_joint()
@@ -78,7 +79,7 @@ impl Core {
         self.append_configuration(proto);
     }
 
-    /// A follower answered a notification.
+    /// Handles a follower's reply to a snapshot notification.
     pub fn snapshot_reply(
         &mut self,
         now: Millis,

@@ -20,7 +20,8 @@ use crate::types::{Millis, PeerId, TermIndex, after, last_from_wire};
 /// The target is unreachable after this many failed requests in a row. One is no proof: the first request
 /// after its restart can meet the old connection.
 const FAILURES_MAX: u32 = 10;
-/// The pause after such a failure, as a divisor of the election timeout.
+/// After a failed request to the transfer's target, the leader pauses for the election timeout
+/// divided by this.
 const RETRY_DIVISOR: Millis = 50;
 /// The target is close if a round of catching up took at most the election timeout divided by this.
 const ROUND_DIVISOR: Millis = 5;
@@ -28,7 +29,7 @@ const ROUND_DIVISOR: Millis = 5;
 /// A transfer in progress on the leader.
 #[derive(Debug)]
 pub(crate) struct Transfer {
-    /// `None` when the leader yields by itself.
+    /// The request that started the transfer; `None` when the leader yields to a higher priority.
     id: Option<RequestId>,
     to: PeerId,
     deadline: Millis,
@@ -55,9 +56,10 @@ enum Phase {
 #[derive(Clone, Copy, Debug)]
 struct CatchUp {
     since: Millis,
-    /// A reply to a later call than this one shows that the target is up.
+    /// A reply to a call id above this one shows that the target is up.
     probe_after: u64,
-    /// The round ends when the target has the log up to here, which was its end at `round_since`.
+    /// The leader's last log index at `round_since`. The catch-up round ends when the target
+    /// reaches it.
     round_end: Option<u64>,
     round_since: Millis,
     /// After the target has declined, writes are not paused again before this time.
@@ -78,7 +80,8 @@ impl Leading {
         self.transfer.as_ref().is_some_and(|it| !matches!(it.phase, Phase::CatchUp(_)))
     }
 
-    /// Whether a transfer waits for a sign of life from this follower, and no probe is on its way.
+    /// Whether the follower is a transfer's target that still needs a heartbeat to show that it is
+    /// up.
     pub(crate) fn must_probe(&self, id: &PeerId, peer: &Progress) -> bool {
         let Some(Transfer { to, phase: Phase::CatchUp(catch_up), .. }) = &self.transfer else {
             return false;
@@ -164,7 +167,7 @@ impl Core {
         self.leading_mut()?.transfer.as_mut().filter(|transfer| transfer.to == *peer)
     }
 
-    /// Takes every step of the transfer that is possible now.
+    /// Advances the leadership transfer in progress as far as possible, and reports a failure.
     pub(crate) fn advance_transfer(&mut self) {
         let Some(mut transfer) = self.leading_mut().and_then(|leading| leading.transfer.take())
         else {
@@ -259,7 +262,7 @@ impl Core {
         times.into_iter().filter(|at| self.now < *at).min().unwrap_or(Millis::MAX)
     }
 
-    /// A follower has replied to an append request.
+    /// Advances the leadership transfer if the follower that replied is its target.
     pub(crate) fn transfer_saw_reply(&mut self, from: &PeerId) {
         if let Some(transfer) = self.transfer_to(from) {
             transfer.failures = 0;
@@ -282,13 +285,14 @@ impl Core {
         self.advance_transfer();
     }
 
-    /// The leader stepped down during a transfer.
+    /// Keeps tracking a requested transfer after the leader stepped down, until a new leader is
+    /// known.
     pub(crate) fn hand_over(&mut self, transfer: Transfer, now: Millis) {
         let Transfer { id: Some(id), to, deadline, .. } = transfer else { return };
         self.handing_over = Some(HandingOver { id, to, deadline: deadline.max(now) });
     }
 
-    /// A leader was seen.
+    /// Completes a pending transfer when a new leader is known; it succeeded if that is the target.
     pub(crate) fn end_handing_over(&mut self) {
         let Some(it) = self.handing_over.take() else { return };
         let done = self.leader.as_ref() == Some(&it.to);
@@ -324,7 +328,8 @@ impl Core {
         }
     }
 
-    /// The leader wants this node to lead: campaigns at once, without asking around first.
+    /// Handles `startLeaderElection` from a leader that transfers leadership to this node:
+    /// campaigns at once, without a pre-vote.
     pub fn start_election_request(
         &mut self,
         now: Millis,
@@ -353,8 +358,8 @@ impl Core {
         }
     }
 
-    /// The target has answered; whether it wins will show by itself. If it declines, writes go on. A
-    /// requested transfer is tried again after a growing pause.
+    /// Handles the transfer target's reply to `startLeaderElection`. If the target declines, writes
+    /// resume, and a requested transfer is retried with exponential back-off.
     pub fn start_election_reply(
         &mut self,
         now: Millis,

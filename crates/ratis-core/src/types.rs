@@ -1,4 +1,4 @@
-//! The words that inputs and effects share.
+//! Basic types shared by the Raft core's inputs and effects.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,32 +12,32 @@ pub type Millis = u64;
 /// What Ratis writes for "no index" (-1) in an unsigned field.
 pub(crate) const INVALID_INDEX: u64 = u64::MAX;
 
-/// An index as the wire has it.
+/// Encodes an optional log index for the wire, with -1 for `None`.
 pub(crate) fn to_wire(index: Option<u64>) -> u64 {
     index.unwrap_or(INVALID_INDEX)
 }
 
-/// An index from the wire.
+/// Decodes a log index from the wire, where -1 means `None`.
 pub(crate) fn from_wire(index: u64) -> Option<u64> {
     (index != INVALID_INDEX).then_some(index)
 }
 
-/// The index that follows, from 0.
+/// The log index after `index`; 0 for `None`.
 pub(crate) fn after(index: Option<u64>) -> u64 {
     index.map_or(0, |index| index.saturating_add(1))
 }
 
-/// A place in a log.
+/// The term and index that identify a Raft log entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct TermIndex {
-    /// Term, from 1.
+    /// The term in which the entry was created; terms start at 1.
     pub term: u64,
-    /// Index, from 0.
+    /// The entry's position in the log; indexes start at 0.
     pub index: u64,
 }
 
 impl TermIndex {
-    /// The place of `index`, written in `term`.
+    /// Identifies the entry at `index` that was created in `term`.
     pub const fn new(term: u64, index: u64) -> Self {
         Self { term, index }
     }
@@ -55,7 +55,7 @@ impl From<TermIndex> for TermIndexProto {
     }
 }
 
-/// A last entry as the wire has it: `(0, -1)` for an empty log.
+/// Encodes a log's last entry for the wire, with `(0, -1)` for an empty log.
 pub(crate) fn last_to_wire(last: Option<TermIndex>) -> TermIndexProto {
     last.map_or(TermIndexProto { term: 0, index: INVALID_INDEX }, Into::into)
 }
@@ -66,17 +66,18 @@ pub(crate) fn last_from_wire(last: Option<&TermIndexProto>) -> Option<TermIndex>
     (last.term != 0 && last.index != INVALID_INDEX).then(|| TermIndex::new(last.term, last.index))
 }
 
-/// A peer: the text of its id (datanode UUID, OM node id, SCM UUID).
+/// The id of a Raft peer: a datanode UUID, an OM node id or an SCM UUID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct PeerId(pub Arc<str>);
 
 impl PeerId {
-    /// From the bytes of a message. Ids are text; what is not UTF-8 is replaced and so matches nobody.
+    /// Decodes a peer id from a message. Invalid UTF-8 is replaced, so such an id matches no
+    /// member.
     pub fn from_wire(id: &[u8]) -> Self {
         Self(String::from_utf8_lossy(id).as_ref().into())
     }
 
-    /// As a message carries it.
+    /// Encodes the peer id as UTF-8 bytes for a message.
     pub fn to_wire(&self) -> Bytes {
         Bytes::copy_from_slice(self.0.as_bytes())
     }
@@ -99,35 +100,35 @@ impl fmt::Display for PeerId {
 pub struct HardState {
     /// Latest term seen; 0 before the first election.
     pub term: u64,
-    /// Who got this node's vote in `term`.
+    /// The candidate that this node voted for in `term`.
     pub voted_for: Option<PeerId>,
-    /// This node is being taken into the group and must not vote yet. Ratis does not write this down; a
-    /// directory without it counts as a full member's.
+    /// Whether this node is still joining the group and must not vote yet. Ratis does not persist
+    /// this flag; a directory without it belongs to a full member.
     pub initializing: bool,
 }
 
-/// A node's part in a group.
+/// A node's role in a Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// Leads; `ready` once the first entry of the term is applied.
+    /// The node accepts writes and replicates them to the other members.
     Leader {
-        /// Answers clients.
+        /// Whether the leader has applied the first entry of its term, and so serves clients.
         ready: bool,
     },
-    /// Campaigns.
+    /// The node is requesting votes to become the leader.
     Candidate,
-    /// Follows.
+    /// The node replicates the leader's log and votes in elections.
     Follower,
-    /// Follows without a vote.
+    /// The node replicates the leader's log, but is not a voter.
     Listener,
 }
 
-/// Who leads, as this node sees it.
+/// One node's view of the leadership of its Raft group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leadership {
     /// Current term.
     pub term: u64,
-    /// This node's part.
+    /// This node's role in the group.
     pub role: Role,
     /// The leader, if known.
     pub leader: Option<PeerId>,

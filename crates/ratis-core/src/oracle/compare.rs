@@ -1,4 +1,4 @@
-//! Where the two must agree.
+//! Compares the state of a member with that of its twin from the `raft` crate.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::core::RoleState;
 use crate::election::Phase;
 
 impl Script {
-    /// Where the leader goes on after a rejection, against their progress of a follower.
+    /// Checks that the leader's next index after a rejected append matches the `raft` crate's.
     pub(super) fn next_after_rejection(
         &mut self,
         from: usize,
@@ -20,7 +20,8 @@ impl Script {
         wanted: u64,
     ) -> Result<(), String> {
         let Some(peer) = self.members[to].core.peer(&id(from)) else { return Ok(()) };
-        // What is in flight was given up; the first request since then begins where it goes on.
+        // The rejection cleared the requests in flight, so the first one since then starts at the
+        // next index.
         let ours = peer.in_flight.front().map_or(peer.next, |request| request.first);
         self.tally.compared += 1;
         let mut theirs = raft::Progress::new(first + 1, 8);

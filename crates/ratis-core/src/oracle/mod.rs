@@ -1,4 +1,4 @@
-//! Our members beside those of the `raft` crate, as an oracle.
+//! Differential test of this crate against the `raft` crate, which serves as the oracle.
 //!
 //! ```text
 //!   script (seed): deliver · drop · double · propose · let time pass · restart · transfer
@@ -6,31 +6,33 @@
 //!        └─► an input for one member ────────┤                      compare: term, vote, role, leader,
 //!                                            └─► its twin     ──►   log, commit, answers, progress
 //! ```
-//! The twin gets each input of our member in its own words; what it would send is compared and thrown
-//! away, so both see the same history. It has no clock: that our member campaigns or steps down by the
-//! clock is told to it.
+//! The twin receives a translation of each input. Its messages are compared and discarded, so both
+//! see the same history. It has no clock, so the script makes it campaign or step down with the
+//! member.
 //!
 //! # Differences that are allowed, each counted
-//! * [`Difference::PreVoteWhileLed`]: Ratis gives no pre-vote while a leader is heard.
-//! * [`Difference::PreVoteOfOldTerm`]: Ratis does not look at the term of a pre-vote.
-//! * [`Difference::VoteBesideSilentLeader`]: a voter that has not voted in the term helps another
-//!   candidate of it once the leader has fallen silent; the leader's majority cannot be had again.
-//! * [`Difference::VoteForLeader`]: who follows a leader still votes for it in its term.
-//! * [`Difference::EmptyVoter`]: with commits at hand, the vote of a member without a log does not count.
-//! * [`Difference::BeforeCommit`]: entries from before the commit index are answered with INCONSISTENCY
-//!   and where to go on; the oracle says that it has them.
-//! * [`Difference::GoOnAhead`]: Ratis' follower names the next index also when it lies ahead.
-//! * [`Difference::BehindConfirmed`]: whoever refuses what follows his confirmed entries may have lost
-//!   them, so Ratis goes back further; the oracle never does.
-//! * [`Difference::BackFromPreVote`]: whoever asks around and is asked for a real vote of the same term
-//!   stops asking.
+//! * [`Difference::PreVoteWhileLed`]: Ratis grants no pre-vote while it has a live leader.
+//! * [`Difference::PreVoteOfOldTerm`]: Ratis ignores the term of a pre-vote.
+//! * [`Difference::VoteBesideSilentLeader`]: once the leader is unresponsive, a voter that has not
+//!   voted in the term votes for another candidate of that term, which cannot win a majority.
+//! * [`Difference::VoteForLeader`]: a follower still votes for its leader in the leader's term.
+//! * [`Difference::EmptyVoter`]: once entries are committed, the vote of a member without a log
+//!   does not count.
+//! * [`Difference::BeforeCommit`]: entries below the commit index get INCONSISTENCY and the next
+//!   index; the oracle acknowledges them.
+//! * [`Difference::GoOnAhead`]: a Ratis follower returns its next index even if that is ahead of
+//!   the request.
+//! * [`Difference::BehindConfirmed`]: a follower that rejects the entry after its match index may
+//!   have lost its log, so Ratis goes back further; the oracle never does.
+//! * [`Difference::BackFromPreVote`]: a node abandons its pre-vote on a real vote request of its
+//!   term.
 //! * [`Difference::MatchedByCommit`]: a follower has the entries that it reports as committed.
-//! * [`Difference::SteppedDown`]: a leader without a majority steps down by the clock.
+//! * [`Difference::SteppedDown`]: a leader without a majority steps down after a timeout.
 //!
-//! Not compared: priorities (refused by other rules), changes of members (in force when appended, not
-//! when applied), snapshots (notified, not sent), reads.
+//! Not compared: priorities (different rejection rules), membership changes (effective when
+//! appended, not when applied), snapshots (notified, not sent) and reads.
 //!
-//! `RAFT_ORACLE_SEED=n` replays one script, `RAFT_ORACLE_STEPS=n` sets the number of steps in all.
+//! `RAFT_ORACLE_SEED=n` replays one script, `RAFT_ORACLE_STEPS=n` sets the total number of steps.
 
 mod compare;
 mod script;
@@ -42,12 +44,12 @@ use script::Script;
 
 use crate::bugs::Bug;
 
-/// Steps of the ordinary test.
+/// The default total number of steps, over all scripts.
 const STEPS: u64 = 40_000;
 /// Steps of one script.
 const STEPS_PER_SCRIPT: u64 = 2_000;
 
-/// Where the two may differ.
+/// The known ways in which this crate may differ from the `raft` crate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Difference {
     PreVoteWhileLed,
@@ -120,7 +122,7 @@ fn every_step_is_decided_as_the_oracle_decides_it() {
     assert!(tally.commits > 1_000 && tally.restarts > 20);
 }
 
-/// The oracle is checked, too: mistakes that are planted in our member are differences.
+/// Verifies the oracle itself: bugs injected into the member must show up as differences.
 #[test]
 fn planted_mistakes_differ_from_the_oracle() {
     const SCRIPTS: u64 = 400;

@@ -1,4 +1,4 @@
-//! A random script, stepped in both.
+//! A random sequence of inputs, applied to both this crate's members and their `raft` crate twins.
 
 use std::collections::VecDeque;
 
@@ -21,11 +21,11 @@ use crate::sim::rng::Rng;
 use crate::types::{HardState, TermIndex, from_wire, last_from_wire};
 use crate::{Core, Effect, Message, PeerId, Recovered, Reply, ReplyTo, RequestId, Settings};
 
-/// Messages on their way, at most.
+/// The maximum number of messages in flight; the oldest are dropped beyond it.
 const TRAVELLING_MAX: usize = 60;
-/// Entries of a log that is still proposed to.
+/// The log length at which the script stops proposing entries.
 const ENTRIES_MAX: u64 = 400;
-/// Lines of a failure's history.
+/// How many lines of history a failure prints.
 const HISTORY_LINES: usize = 60;
 
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ pub(super) struct Member {
 struct Travelling {
     from: usize,
     to: usize,
-    /// The life of the receiver of a reply.
+    /// For a reply, the receiver's restart count when it sent the request.
     life: Option<u64>,
     packet: Packet,
 }
@@ -63,7 +63,7 @@ pub(super) struct Script {
     travelling: Vec<Travelling>,
     history: VecDeque<String>,
     pub(super) tally: Tally,
-    /// A node that nobody reaches for a while.
+    /// A partitioned node, and the time at which the partition ends.
     cut_off: Option<(usize, u64)>,
 }
 
@@ -306,7 +306,7 @@ impl Script {
 
     // ---- inputs -------------------------------------------------------------------------------
 
-    /// Gives our member an input; its disk is quick.
+    /// Passes an input to a member and executes the effects, with appends durable at once.
     fn input(&mut self, node: usize, input: impl FnOnce(&mut Core, u64)) -> Result<Sent, String> {
         let now = self.now;
         let mut sent = Sent::default();
@@ -407,7 +407,7 @@ impl Script {
         placed(&mut message, last_from_wire(request.candidate_last_entry.as_ref()));
         let old_pre_vote = request.pre_vote && request.candidate_term < term_before;
         let twin = &mut self.members[to].twin;
-        // A vote that only our member gives is not to be given by its twin either.
+        // If only this crate's member grants the vote, the twin's vote is set to match below.
         let led = leader_before.is_some() && leader_before != Some(id(from));
         let beside_leader =
             !request.pre_vote && granted && led && request.candidate_term == term_before;
@@ -459,7 +459,8 @@ impl Script {
     ) -> Result<(), String> {
         let core = &self.members[to].core;
         let phase = if request.pre_vote { Phase::PreVote } else { Phase::Election };
-        // Theirs do not say which request they answer; what is for an earlier one is not told.
+        // The `raft` crate cannot match vote replies to requests, so its twin gets no reply from an
+        // earlier round.
         let current = matches!(&core.role, RoleState::Candidate(it)
             if it.phase == phase && request.candidate_term == core.hard.term);
         let own_term = core.hard.term;
@@ -468,7 +469,7 @@ impl Script {
         if current {
             let granted = reply.server_reply.as_ref().is_some_and(|header| header.success);
             let empty = reply.last_entry.is_some_and(|last| last.term == 0 && last.index != 0);
-            // A higher term comes first, also with a pre-vote that was given in spite of it.
+            // A higher term in the reply counts as a rejection, even if the pre-vote was granted.
             let reject = !granted || reply.term > own_term;
             let mut message = Theirs { reject, ..Theirs::default() };
             if granted && empty && has_commits {
@@ -535,8 +536,8 @@ impl Script {
                 } else if let Some(theirs) = theirs
                     && theirs.reject_hint > reply.next_index + 1
                 {
-                    // Theirs names the last place that may agree and passes over whole terms; ours the
-                    // entry to go on with, before the one that did not agree.
+                    // The `raft` crate hints the last index that may match and skips whole terms;
+                    // this crate returns the next index to send, at or before the mismatch.
                     return Err(format!(
                         "{to} wants {} next, its twin has {} for sure",
                         reply.next_index, theirs.reject_hint
@@ -587,10 +588,10 @@ impl Script {
     }
 }
 
-/// What an input led to.
+/// The messages that a member sent in response to one input.
 #[derive(Default)]
 struct Sent {
-    /// It asks for votes: whether by a pre-vote.
+    /// Set if the member started a campaign; true for a pre-vote.
     campaign: Option<bool>,
     replies: Vec<Reply>,
 }

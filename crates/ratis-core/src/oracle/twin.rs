@@ -1,6 +1,7 @@
-//! A member as the `raft` crate sees it: fed with what our member gets, in its own words.
+//! The twin of a member: a node of the `raft` crate that receives the translated inputs of that
+//! member.
 //!
-//! Indices differ by one: ours begin at 0, theirs at 1.
+//! Log indexes start at 0 in this crate and at 1 in the `raft` crate.
 
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use raft::storage::MemStorage;
@@ -15,7 +16,7 @@ pub(super) struct Twin {
     pre_vote: bool,
 }
 
-/// Their number of a node.
+/// The `raft` crate's id for a node; its ids start at 1.
 pub(super) fn number(node: usize) -> u64 {
     node as u64 + 1
 }
@@ -42,13 +43,13 @@ impl Twin {
         Self { node, storage, pre_vote }
     }
 
-    /// Only what was persisted is left. `commit` is what our member knows of it.
+    /// Restarts the twin from its persisted state, with the commit index that the member recovered.
     pub(super) fn restart(&mut self, node: usize, commit: Option<u64>) {
         self.storage.wl().mut_hard_state().commit = after(commit);
         self.node = start(&self.storage, number(node), self.pre_vote);
     }
 
-    /// Persists at once; what it would send comes back.
+    /// Persists the twin's pending state and returns the messages that it would send.
     pub(super) fn settle(&mut self) -> Vec<Message> {
         let mut sent = Vec::new();
         while self.node.has_ready() {
@@ -79,7 +80,8 @@ impl Twin {
         self.node.step(message).expect("a peer's message is taken");
     }
 
-    /// Leaders that lose touch step down by the clock; theirs has no clock here.
+    /// Makes the twin a follower. The twin has no clock, so it cannot step down on a timeout
+    /// itself.
     pub(super) fn step_down(&mut self) {
         let term = self.node.raft.term;
         self.node.raft.become_follower(term, INVALID_ID);
@@ -125,7 +127,7 @@ impl Twin {
     }
 }
 
-/// A place before entries.
+/// Sets the term and index that a `raft` crate message refers to, converting the index.
 pub(super) fn placed(message: &mut Message, at: Option<TermIndex>) {
     message.index = after(at.map(|at| at.index));
     message.log_term = at.map_or(0, |at| at.term);

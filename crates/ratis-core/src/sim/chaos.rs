@@ -1,4 +1,4 @@
-//! What happens to a group during a run: clients, operators, faults; and the end, when all is well again.
+//! The workload and faults of a simulation run, and the recovery checks after the faults end.
 
 use bytes::Bytes;
 use ratis_log::files::Change;
@@ -11,47 +11,47 @@ use crate::bugs::Bug;
 use crate::types::{HardState, TermIndex};
 use crate::{PeerId, RequestId, Role};
 
-/// Entries of a leader that are not committed, at most; an engine has such a bound, too.
+/// The maximum number of uncommitted entries on a leader; the real engine has such a limit too.
 const PENDING_MAX: u64 = 40;
 
-/// Entries of a log, so that everybody can catch up in the end.
+/// The log length at which proposals stop, so that all members can catch up at the end.
 const ENTRIES_MAX: u64 = 600;
 
-/// Calls that a client may repeat.
+/// The maximum number of unanswered calls that are kept for clients to retry.
 const REPEATED_CALLS_MAX: usize = 40;
 
-/// The kind of a run, drawn from its seed.
+/// The parameters of a simulation run, drawn from its seed.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) nodes: usize,
     members: usize,
     listener: bool,
     priorities: Vec<u32>,
-    /// Virtual milliseconds under faults.
+    /// Length of the fault injection phase, in virtual milliseconds.
     pub(crate) duration: u64,
-    /// Virtual milliseconds without faults after which a group that has not got on is stuck.
+    /// Virtual milliseconds without progress after which a healed group counts as stuck.
     pub(crate) recovery: u64,
     pub(crate) sync_max: u64,
     pub(crate) entries_max: usize,
     pub(crate) outstanding_max: usize,
     pub(crate) pre_vote: bool,
     pub(crate) first_election_delay: Option<u64>,
-    /// Of each node that is not of Java.
+    /// The heartbeat interval promised by each node that does not emulate Java Ratis.
     pub(crate) promised_heartbeat: Option<u64>,
     pub(crate) lease: u64,
-    /// The last node behaves as one of Java Ratis.
+    /// Whether the last node emulates Java Ratis.
     mixed: bool,
     client_interval: u64,
     crash: u64,
     partition: u64,
-    /// Of 1000 new leaders this many fall soon.
+    /// Probability, per mille, that a new leader soon crashes or is partitioned.
     pub(crate) topple: u64,
     membership: u64,
     transfer: u64,
     snapshot: u64,
-    /// Of 1000 crashes this many are power cuts; of the others the page cache survives.
+    /// Probability, per mille, that a crash is a power cut, which also loses the page cache.
     pub(crate) power_cuts: u64,
-    /// Of 1000 operations of a disk this many fail.
+    /// Probability, per mille, that a disk operation fails.
     pub(crate) disk_errors: u64,
     pub(crate) segment_bytes: u64,
     pub(crate) zeros_bytes: u64,
@@ -125,7 +125,7 @@ impl World {
         RequestId(self.next_request)
     }
 
-    /// Some node, and whether it believes to lead.
+    /// Picks a random running node; with `leading`, only one that considers itself the leader.
     pub(crate) fn random_node(&mut self, leading: bool) -> Option<usize> {
         let nodes: Vec<usize> = (0..self.nodes.len())
             .filter(|node| self.nodes[*node].core.is_some() && (!leading || self.leads(*node)))
@@ -180,7 +180,8 @@ impl World {
         }
     }
 
-    /// No leader of an earlier term counts on a grant of `node` when that votes. One that was wiped cannot know.
+    /// Checks that no earlier leader still relies on a lease from `node` when `node` votes. A wiped
+    /// node is exempt, because it cannot know its grants.
     pub(crate) fn check_grants(&self, node: usize, vote: &HardState) -> Result<(), String> {
         let counts_on_it = |other: &usize| {
             let core = self.nodes[*other].core.as_ref();
@@ -197,7 +198,7 @@ impl World {
         }
     }
 
-    /// Every member that the engine would let read locally does so.
+    /// Performs and checks a local read on every member whose lease allows one.
     pub(crate) fn read_under_leases(&mut self) -> Result<(), String> {
         for node in 0..self.nodes.len() {
             let it = &self.nodes[node];
@@ -212,7 +213,7 @@ impl World {
         Ok(())
     }
 
-    /// A new call, or one that was not answered yet.
+    /// Picks the call id of a client's next request: a new one, or a retry of an unanswered call.
     fn call(&mut self) -> u64 {
         if self.rng.chance(300) && !self.unanswered.is_empty() {
             self.summary.repetitions += 1;
@@ -227,8 +228,8 @@ impl World {
         call
     }
 
-    /// A client sends a call to a node, which does with it what an engine does: a call that was applied
-    /// is answered, one that is being worked on waits, any other is proposed.
+    /// Submits a client call as the engine does: an applied call is answered, a pending one waits,
+    /// and any other is proposed.
     fn submit(&mut self, node: usize, call: u64) -> Result<(), String> {
         let it = &self.nodes[node];
         let knows = self.bug != Some(Bug::RepetitionNotKnown);
@@ -258,7 +259,7 @@ impl World {
             call_id,
             ..StateMachineLogEntryProto::default()
         };
-        // Noted before the effects are carried out, as an engine does.
+        // Record the proposal before its effects are executed, as the engine does.
         let now = self.clock(node);
         let it = &mut self.nodes[node];
         let Some(core) = &mut it.core else { return Ok(()) };
@@ -312,7 +313,7 @@ impl World {
         Ok(())
     }
 
-    /// A leader crashes, or is cut off from some of the others.
+    /// Crashes a leader, or partitions it from some of the other nodes.
     pub(crate) fn topple(&mut self, node: usize) {
         if self.rng.chance(600) {
             self.crash(node);
@@ -342,7 +343,7 @@ impl World {
         if peers.is_empty() {
             return Ok(());
         }
-        // The operator brings up the group where it was closed.
+        // As an operator would, restart removed nodes that are being added back.
         for wanted in peers.iter().chain(&listeners) {
             let node = node_of(&PeerId::from_wire(&wanted.id));
             if self.nodes[node].removed && self.nodes[node].core.is_none() {
@@ -384,7 +385,7 @@ impl World {
         self.with_core(node, |core, _| core.snapshot_taken(at))
     }
 
-    /// The group was closed on this node; its directory goes with it, or stays.
+    /// Closes the group on a removed node, and wipes its directory in half of the cases.
     pub(crate) fn remove(&mut self, node: usize) {
         trace!(self, "n{node} is removed");
         let it = &mut self.nodes[node];
@@ -404,7 +405,7 @@ impl World {
 
     // ---- the end ------------------------------------------------------------------------------
 
-    /// All faults end and everybody who is in the group runs.
+    /// Ends all faults and restarts every node that was not removed.
     pub(crate) fn heal(&mut self) -> Result<(), String> {
         trace!(self, "healed");
         self.healed = true;
@@ -419,7 +420,8 @@ impl World {
         Ok(())
     }
 
-    /// A healed group has a leader that takes a write, and every member applies it.
+    /// Checks that the healed group has a ready leader, has lost no acknowledged call, and has
+    /// applied the whole log on every member.
     pub(crate) fn check_recovered(&mut self) -> Result<(), String> {
         let leaders: Vec<usize> = (0..self.nodes.len()).filter(|node| self.leads(*node)).collect();
         let best = leaders

@@ -1,4 +1,4 @@
-//! What must hold after every event.
+//! The Raft safety properties that the simulator checks after every event.
 
 use std::collections::BTreeMap;
 
@@ -9,24 +9,24 @@ use ratis_proto::common::log_entry_proto::LogEntryBody;
 use super::disk::Entries;
 use crate::types::TermIndex;
 
-/// An entry's content, short.
+/// A 64-bit hash of an encoded log entry.
 fn fingerprint(entry: &LogEntryProto) -> u64 {
     entry.encode_to_vec().iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
     })
 }
 
-/// Everything that was ever seen, to hold new things against.
+/// The history of a simulation run, against which new events are checked.
 #[derive(Default)]
 pub(crate) struct Checks {
     leaders: BTreeMap<u64, usize>,
-    /// (index, term) to (content, term of the entry before).
+    /// Maps each written (index, term) to the entry's fingerprint and the previous entry's term.
     written: BTreeMap<(u64, u64), (u64, Option<u64>)>,
-    /// What was applied at each index, by whomever first.
+    /// Maps each applied index to the entry's term and fingerprint.
     pub(crate) applied: BTreeMap<u64, (u64, u64)>,
-    /// Where each call was applied.
+    /// Maps each applied call id to its log index.
     calls: BTreeMap<u64, u64>,
-    /// Calls that were acknowledged, and where.
+    /// Maps each call id that was acknowledged to a client to its log index.
     pub(crate) acknowledged_calls: BTreeMap<u64, u64>,
     /// The highest index that a client has seen, by a write or by a read.
     pub(crate) observed: Option<u64>,
@@ -88,7 +88,8 @@ impl Checks {
         }
     }
 
-    /// What a disk gives back is what was written.
+    /// Checks that a recovered log holds only entries that were written, and the last one reported
+    /// durable.
     pub(crate) fn recovers(
         &self,
         node: usize,
@@ -116,7 +117,7 @@ impl Checks {
         ))
     }
 
-    /// Exactly once: a call has one place.
+    /// Checks exactly-once semantics: a call is applied at only one log index.
     fn applies_call(&mut self, entry: &LogEntryProto) -> Result<(), String> {
         let Some(LogEntryBody::StateMachineLogEntry(body)) = &entry.log_entry_body else {
             return Ok(());
@@ -130,7 +131,7 @@ impl Checks {
         }
     }
 
-    /// State machine safety: everybody applies the same at the same index.
+    /// Checks state machine safety: all nodes apply the same entry at a given index.
     pub(crate) fn applies(&mut self, node: usize, entry: &LogEntryProto) -> Result<(), String> {
         let new = (entry.term, fingerprint(entry));
         match self.applied.insert(entry.index, new) {
@@ -142,7 +143,7 @@ impl Checks {
         }
     }
 
-    /// A client has its answer.
+    /// Records that a client's call was acknowledged at log index `index`.
     pub(crate) fn acknowledges(&mut self, call: u64, index: u64) {
         self.acknowledged_calls.insert(call, index);
         self.observed = self.observed.max(Some(index));

@@ -1,11 +1,11 @@
-//! Lines of the trace.
+//! Formats effects and requests for the simulation trace.
 
 use prost::Message as _;
 
 use super::net::Request;
 use crate::{Effect, Message, Reply};
 
-/// What a node does.
+/// Formats an effect as one line of the trace.
 pub(crate) fn effect(effect: &Effect) -> String {
     match effect {
         Effect::Append(entries) => {
@@ -38,7 +38,7 @@ pub(crate) fn effect(effect: &Effect) -> String {
     }
 }
 
-/// What reaches a node.
+/// Formats an incoming request as one line of the trace.
 pub(crate) fn request(request: &Request) -> String {
     match request {
         Request::Vote(request) => {

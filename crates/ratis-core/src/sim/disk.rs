@@ -23,7 +23,7 @@ use super::rng::Rng;
 use crate::bugs::Bug;
 use crate::types::TermIndex;
 
-/// What a disk writes whole, in bytes.
+/// The unit, in bytes, that the simulated disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 const META: &str = "raft-meta";
 const CONFIGURATION: &str = "raft-meta.conf";
@@ -72,7 +72,7 @@ struct File {
     cache: Vec<u8>,
     /// Writes since the last sync, oldest first.
     writes: Vec<(usize, Vec<u8>)>,
-    /// It was cut since the last sync.
+    /// Whether the file was truncated since the last sync.
     cut: bool,
 }
 
@@ -97,7 +97,7 @@ impl File {
         self.cut = false;
     }
 
-    /// The first writes are there, the last of them up to some byte.
+    /// Simulates a torn write: persists a prefix of the unsynced writes, the last one only in part.
     fn tear(&mut self, rng: &mut Rng, garbled: bool) {
         let whole = rng.below(self.writes.len() + 1);
         for (at, (offset, bytes)) in self.writes.iter().enumerate().take(whole + 1) {
@@ -115,7 +115,7 @@ impl File {
         }
     }
 
-    /// Every sector is the old or the new one.
+    /// Simulates a power cut in which each sector independently keeps its old or new content.
     fn lose_sectors(&mut self, rng: &mut Rng) {
         if rng.chance(500) {
             grow(&mut self.platter, self.cache.len());
@@ -137,10 +137,10 @@ fn grow(bytes: &mut Vec<u8>, len: usize) {
     }
 }
 
-/// A change of names that is not synced.
+/// An unsynced change to the directory: a create, rename or remove.
 struct Renaming {
     after: BTreeMap<String, u64>,
-    /// A planted mistake: a sync passes it over.
+    /// Whether an injected bug makes directory syncs skip this change.
     forgotten: bool,
 }
 
@@ -151,15 +151,15 @@ struct State {
     renamings: Vec<Renaming>,
     last_file: u64,
     rng: Rng,
-    /// Operations until the power goes.
+    /// The number of operations left before a simulated power failure.
     fuse: Option<u64>,
-    /// Of 1000 operations that change something this many fail.
+    /// Probability, per mille, that a modifying operation fails.
     errors: u64,
     failed: bool,
     bug: Option<Bug>,
 }
 
-/// See the [module](self). Clones share it.
+/// A simulated disk that can lose unsynced data, see the [module](self). Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Disk(Arc<Mutex<State>>);
 
@@ -183,7 +183,7 @@ impl Disk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Empty but for the group's first members, all of it synced.
+    /// Resets the disk to a synced, empty log with the given initial configuration.
     pub(crate) fn format(&self, members: &LogEntryProto) {
         let mut state = self.state();
         state.files.clear();
@@ -194,7 +194,7 @@ impl Disk {
         state.synced_names = state.names.clone();
     }
 
-    /// The power goes after this many operations.
+    /// Schedules a power failure after the given number of disk operations.
     pub(crate) fn light_fuse(&self, operations: u64) {
         self.state().fuse = Some(operations);
     }
@@ -208,14 +208,14 @@ impl Disk {
         self.state().errors = 0;
     }
 
-    /// The process ended; what it wrote is in the cache.
+    /// Simulates the end of the process: unsynced writes survive in the page cache.
     pub(crate) fn killed(&self) {
         let mut state = self.state();
         state.fuse = None;
         state.failed = false;
     }
 
-    /// The machine ended.
+    /// Simulates a power cut: a random part of the unsynced changes is lost.
     pub(crate) fn power_cut(&self) {
         let mut state = self.state();
         let state = &mut *state;
@@ -224,7 +224,7 @@ impl Disk {
         for file in state.files.values_mut() {
             file.power_cut(&mut state.rng);
         }
-        // Names are journalled: they survive in order, up to somewhere.
+        // Directory changes are journaled, so a prefix of them survives.
         let survive = state.rng.below(state.renamings.len() + 1);
         let forgotten = state.renamings.iter().position(|it| it.forgotten);
         let survive = survive.min(forgotten.unwrap_or(survive));
@@ -235,7 +235,7 @@ impl Disk {
         state.names = state.synced_names.clone();
     }
 
-    /// All entries, as a reader finds them.
+    /// Decodes all log entries from the segment files, including unsynced ones.
     pub(crate) fn entries(&self, start: u64) -> Result<Entries, String> {
         let state = self.state();
         let mut found: BTreeMap<u64, LogEntryProto> = BTreeMap::new();
@@ -254,7 +254,7 @@ impl Disk {
         Ok(Entries { start: list.front().map_or(start, |entry| entry.index), list })
     }
 
-    /// A planted mistake: the torn entry at the end of the log counts.
+    /// Injects a bug: makes a torn entry at the end of the log pass the checksum.
     pub(crate) fn accept_torn_tail(&self) {
         let mut state = self.state();
         let state = &mut *state;
@@ -289,7 +289,7 @@ impl State {
         self.names.insert(name.to_owned(), self.last_file);
     }
 
-    /// Before anything changes: whether the power is still on and the disk willing.
+    /// Fails a modifying operation if the power is off or a random disk error is injected.
     fn operate(&mut self) -> io::Result<()> {
         if let Some(left) = &mut self.fuse {
             let Some(fewer) = left.checked_sub(1) else {

@@ -27,14 +27,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::bugs::Bug;
 use world::World;
 
-/// Runs of the ordinary test.
+/// The default number of simulation runs.
 const RUNS: u64 = 300;
-/// Runs within which a planted mistake must show.
+/// The number of runs within which an injected bug must be detected.
 const RUNS_PER_BUG: u64 = 10_000;
 /// Lines of the trace that a failure prints.
 const TRACE_LINES: usize = 120;
 
-/// How a run went.
+/// Event counts of one or more simulation runs.
 #[derive(Debug, Default, Clone, Copy)]
 struct Summary {
     events: u64,
@@ -76,7 +76,7 @@ fn env(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|value| value.parse().ok())
 }
 
-/// One run. The error says what was violated.
+/// Runs one simulation. An error describes the violated property.
 fn run(seed: u64, bug: Option<Bug>, trace: &mut Option<Vec<String>>) -> Result<Summary, String> {
     invariant::enable();
     let mut world = World::new(seed, bug);
@@ -142,14 +142,16 @@ fn the_same_seed_gives_the_same_run() {
     }
 }
 
-/// Looks for a planted mistake in `runs` runs: after how many it was found, and how it showed.
+/// Runs up to `runs` simulations with an injected bug. Returns the number needed to detect it, and
+/// the violation.
 fn hunt(bug: Bug, runs: u64) -> Option<(u64, String)> {
     (0..runs).find_map(|seed| {
         run(seed, Some(bug), &mut None).err().map(|violation| (seed + 1, violation))
     })
 }
 
-/// The mistakes that show soonest, so that the checks themselves are checked with every test run.
+/// Injects the bugs that are detected soonest, so that every test run verifies the checks
+/// themselves.
 #[test]
 fn coarse_planted_bugs_are_found_at_once() {
     for bug in [Bug::VoteNotSaved, Bug::VoteForOldLog, Bug::MinorityWins, Bug::PreviousNotChecked] {

@@ -1,4 +1,4 @@
-//! The network of a run: what travels, and who can reach whom.
+//! The simulated network: packets, loss, delay and partitions.
 
 use std::collections::BTreeSet;
 
@@ -20,27 +20,29 @@ pub(crate) enum Request {
     ReadIndex(ReadIndexRequestProto),
 }
 
-/// What arrives somewhere.
+/// A message or failure notification that the simulated network delivers to a node.
 #[derive(Clone, Debug)]
 pub(crate) enum Packet {
-    /// `life` is the sender's, for the reply; `to_life` the receiver's when it was sent.
+    /// A request. `life` and `to_life` are the incarnations of sender and receiver when it was
+    /// sent.
     Request { life: u64, to_life: u64, request: Request },
-    /// Reaches its receiver only in the life in which it asked.
+    /// A reply, delivered only if the requester is still in incarnation `life`.
     Reply { life: u64, asked: Option<RequestVoteRequestProto>, reply: Reply },
-    /// The request got lost and the sender notices.
+    /// Notifies the sender that its request was lost.
     Failed { life: u64, request: Request },
 }
 
-/// Who can reach whom, and how well.
+/// The fault rates (per mille), delays and partitions of the simulated network.
 #[derive(Clone, Debug)]
 pub(crate) struct Net {
     pub(crate) loss: u64,
     pub(crate) duplication: u64,
     pub(crate) stray: u64,
     pub(crate) delay_max: u64,
-    /// Of 1000 lost requests this many are noticed.
+    /// Probability, per mille, that the sender is notified of a lost request.
     pub(crate) noticed: u64,
-    /// A cut link refuses connections, as a firewall's REJECT does, although the node behind it is alive.
+    /// Whether a cut link rejects connections, as a firewall's REJECT does, although the node is
+    /// alive.
     pub(crate) refuses: bool,
     pub(crate) cut: BTreeSet<(usize, usize)>,
 }
@@ -71,7 +73,7 @@ impl Net {
         self.cut.clear();
     }
 
-    /// How long a message takes; a stray one comes when nobody expects it any more.
+    /// Draws a message's delay in virtual milliseconds; a stray message takes up to 1500.
     pub(crate) fn delay(&self, rng: &mut Rng) -> u64 {
         if rng.chance(self.stray) {
             return rng.range(self.delay_max, 1500);

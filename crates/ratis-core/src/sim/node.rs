@@ -9,7 +9,7 @@ use super::disk::{Disk, Entries};
 use crate::types::{HardState, TermIndex};
 use crate::{Core, Effect, ReplyTo};
 
-/// Who waits for a reply: node, its life, and its vote request.
+/// The sender of a pending request: its node, its incarnation, and the request if it is for a vote.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) node: usize,
@@ -20,11 +20,11 @@ pub(crate) struct Caller {
 /// A change on its way to the disk.
 pub(crate) struct Job {
     pub(crate) change: Change,
-    /// What is durable afterwards.
+    /// The last log entry that is durable once this change is synced.
     pub(crate) last: Option<TermIndex>,
 }
 
-/// What was written, and is told once it is synced.
+/// Changes that are written, and will be reported to the core after the next sync.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Written {
     pub(crate) last: Option<TermIndex>,
@@ -32,10 +32,10 @@ pub(crate) struct Written {
     pub(crate) purged: bool,
 }
 
-/// The state of a state machine: which call was applied where.
+/// The simulated state machine, which records the log index at which each call was applied.
 #[derive(Clone, Default)]
 pub(crate) struct Machine {
-    /// Where it stands on disk.
+    /// The last log entry included in the state machine's snapshot.
     pub(crate) snapshot: Option<TermIndex>,
     pub(crate) calls: BTreeMap<u64, u64>,
     /// The latest configuration that was applied.
@@ -45,7 +45,7 @@ pub(crate) struct Machine {
 /// A node. `core` is `None` while it is down.
 pub(crate) struct Node {
     pub(crate) core: Option<Core>,
-    /// Counts starts: events of earlier lives are void.
+    /// The node's incarnation number. Events from earlier incarnations are ignored.
     pub(crate) life: u64,
     pub(crate) disk: Disk,
     pub(crate) files: Option<LogFiles>,
@@ -54,11 +54,11 @@ pub(crate) struct Node {
     pub(crate) written: Written,
     /// Durable state of the state machine.
     pub(crate) saved: Machine,
-    /// Its state now.
+    /// The in-memory state of the state machine.
     pub(crate) machine: Machine,
     /// The last entry that was reported durable and is still in the log.
     pub(crate) promised: Option<TermIndex>,
-    /// The last vote that was reported durable, and one that may be.
+    /// The last vote reported durable; `coming_vote` is one that is still being written.
     pub(crate) promised_vote: HardState,
     pub(crate) coming_vote: Option<HardState>,
     /// The log as the engine sees it, synced or not.
@@ -71,26 +71,27 @@ pub(crate) struct Node {
     pub(crate) applied: Option<u64>,
     pub(crate) applying: bool,
     pub(crate) loaded: BTreeMap<usize, (u64, Vec<LogEntryProto>)>,
-    /// The log was cut since its configurations were last looked at.
+    /// Whether the log was truncated since the configuration was last checked.
     pub(crate) truncated: bool,
-    /// A leader's snapshot may have told of a configuration that is not in the log yet.
+    /// Whether a snapshot notification may have supplied a configuration that is not in the log
+    /// yet.
     pub(crate) has_snapshot_conf: bool,
     pub(crate) callers: BTreeMap<ReplyTo, Caller>,
     pub(crate) next_token: u64,
-    /// This node's clock against the others'.
+    /// The offset of this node's clock from simulation time, in milliseconds.
     pub(crate) clock_offset: u64,
     /// Entries proposed here: index to term.
     pub(crate) proposed: BTreeMap<u64, u64>,
-    /// Calls of these entries that are not applied yet.
+    /// Maps the call ids proposed on this node and not yet applied to their log indexes.
     pub(crate) pending_calls: BTreeMap<u64, u64>,
-    /// Reads started here: id to the index that was acknowledged before.
+    /// Maps each pending read's id to the highest index that clients had seen when it started.
     pub(crate) reads: BTreeMap<u64, Option<u64>>,
     /// The pending tick, so that there is one at a time.
     pub(crate) tick_at: Option<u64>,
-    /// The life that began with an empty directory. What was sent to earlier ones never arrives:
-    /// their connections are gone, and a member without its memory must not hear of its past.
+    /// The incarnation that began with a wiped directory. Requests to earlier incarnations are
+    /// dropped: their connections are gone, and a wiped member must not receive old messages.
     pub(crate) wiped_in: u64,
-    /// The group was closed here.
+    /// Whether the node was removed from the group and has closed it.
     pub(crate) removed: bool,
 }
 

@@ -1,5 +1,5 @@
-//! What an engine does with its log: changes are queued, written in rounds, synced, reported; after a
-//! crash the real recovery says what is left.
+//! The simulated engine's log I/O: changes are queued, written in rounds, synced and reported.
+//! After a crash, the real recovery code of `ratis-log` reads the log.
 
 use ratis_log::LogSettings;
 use ratis_log::Metadata;
@@ -12,7 +12,7 @@ use crate::bugs::Bug;
 use crate::types::{HardState, TermIndex};
 use crate::{PeerId, Recovered};
 
-/// Operations of a disk that a change takes, about.
+/// Roughly how many disk operations one change takes; bounds when a crash interrupts a change.
 const FUSE_MAX: u64 = 14;
 
 impl World {
@@ -93,7 +93,7 @@ impl World {
         self.at(delay, Event::Write { node, life });
     }
 
-    /// Some of what is queued is written.
+    /// Writes a random prefix of the node's queued changes and schedules their sync.
     pub(crate) fn write_round(&mut self, node: usize) -> Result<(), String> {
         let jobs = self.rng.range(1, self.nodes[node].jobs.len().max(1) as u64);
         for _ in 0..jobs {
@@ -112,7 +112,7 @@ impl World {
         Ok(())
     }
 
-    /// What was written is synced and reported.
+    /// Syncs the node's written changes and reports them to its core.
     pub(crate) fn end_round(&mut self, node: usize) -> Result<(), String> {
         let busy = self.rng.chance(300);
         let it = &mut self.nodes[node];
@@ -156,14 +156,14 @@ impl World {
         })
     }
 
-    /// The group stops where its disk fails.
+    /// Stops a node after an injected disk error. Any other error fails the run.
     fn disk_failed(&mut self, node: usize, error: &str) -> Result<(), String> {
         if !self.nodes[node].disk.has_failed() {
             return Err(format!("n{node} fails by itself: {error}"));
         }
         trace!(self, "n{node} stops: {error}");
         self.summary.disk_errors += 1;
-        // What a failed sync leaves in the cache is worth nothing.
+        // The page cache cannot be trusted after a failed sync.
         self.nodes[node].disk.power_cut();
         self.nodes[node].lose_memory();
         Ok(())
@@ -171,7 +171,7 @@ impl World {
 
     // ---- crash and recovery -------------------------------------------------------------------
 
-    /// The process or the machine ends, perhaps in the middle of a change.
+    /// Crashes a node by a process kill or a power cut, possibly in the middle of a change.
     pub(crate) fn crash(&mut self, node: usize) {
         if self.nodes[node].core.is_none() {
             return;
@@ -203,7 +203,8 @@ impl World {
         }
     }
 
-    /// What the disk gives back; `None` if it fails while it is read, which leaves the node down.
+    /// Recovers and checks a node's log. Returns `None`, leaving the node down, if the disk fails
+    /// meanwhile.
     pub(crate) fn recover(&mut self, node: usize) -> Result<Option<Recovered>, String> {
         let settings = LogSettings {
             segment_bytes_max: self.plan.segment_bytes,

@@ -55,13 +55,13 @@ impl World {
         Ok(())
     }
 
-    /// `node` soon finds that the port of `peer` refuses connections.
+    /// Schedules the event in which `node` finds that the port of `peer` rejects connections.
     pub(crate) fn refuse_connections(&mut self, node: usize, peer: usize) {
         let (delay, life) = (self.rng.range(0, 5), self.nodes[node].life);
         self.at(delay, Event::Refused { node, life, peer });
     }
 
-    /// As the engine does, it takes the peer's process for gone, whether it is or not.
+    /// Reports `peer` as down to the core of `node`, as the engine does, even if `peer` is alive.
     pub(crate) fn refused(&mut self, node: usize, life: u64, peer: usize) -> Result<(), String> {
         if !self.alive(node, life) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The world of a run: its events and what the engine does with effects.
+//! The simulator's event loop, and its execution of the core's effects.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -21,7 +21,7 @@ use crate::bugs::Bug;
 use crate::types::TermIndex;
 use crate::{Core, Effect, Outcome, PeerId, Role, Settings};
 
-/// Something that happens at a time. `life` voids events of a node's earlier life.
+/// A scheduled simulation event. It is ignored if `life` is not the node's current incarnation.
 #[expect(clippy::large_enum_variant, reason = "most events are deliveries")]
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
@@ -60,7 +60,7 @@ pub(crate) enum Event {
         leader: usize,
         first: u64,
     },
-    /// A connection from `node` to `peer` is refused.
+    /// A connection attempt from `node` to `peer` is rejected.
     Refused {
         node: usize,
         life: u64,
@@ -68,7 +68,7 @@ pub(crate) enum Event {
     },
     Client,
     Chaos,
-    /// A new leader is to fall.
+    /// Crashes or partitions a newly elected leader.
     Topple {
         node: usize,
         life: u64,
@@ -98,7 +98,7 @@ impl Ord for Scheduled {
     }
 }
 
-/// Everything of a run.
+/// The complete state of one simulation run.
 pub(crate) struct World {
     pub(crate) rng: Rng,
     pub(crate) now: u64,
@@ -119,22 +119,22 @@ pub(crate) struct World {
     pub(crate) last_outcome: Option<(crate::RequestId, Outcome)>,
 }
 
-/// Virtual milliseconds after which a healed group is looked at again.
+/// The interval between recovery checks of a healed group, in virtual milliseconds.
 const RECOVERY_STEP: u64 = 1_000;
 
-/// How often the patience with a standstill is the patience with all of the recovery.
+/// The total time allowed for recovery, as a multiple of the time allowed without progress.
 const RECOVERY_TOTAL_FACTOR: u64 = 10;
 
 fn is_liveness(violation: &str) -> bool {
     violation.starts_with("liveness")
 }
 
-/// The name of a node.
+/// The peer id of the node with this number.
 pub(crate) fn id(node: usize) -> PeerId {
     PeerId::from(format!("n{node}").as_str())
 }
 
-/// The node of a name.
+/// The number of the node with this peer id.
 pub(crate) fn node_of(id: &PeerId) -> usize {
     id.0.strip_prefix('n').and_then(|digits| digits.parse().ok()).unwrap_or(usize::MAX)
 }
@@ -212,8 +212,8 @@ impl World {
             return Ok(());
         }
         self.heal()?;
-        // As soon as all is well the run has shown what it can. A member that is far behind and gets one entry at a time may take
-        // long, as long as it gets on.
+        // The run ends once the group has recovered. A member that is far behind and gets one entry
+        // at a time may take long, provided that it makes progress.
         let (mut waited, mut stands_still, mut furthest) = (0, 0, 0);
         loop {
             waited += RECOVERY_STEP;
@@ -236,7 +236,7 @@ impl World {
         }
     }
 
-    /// Where everybody stands.
+    /// Describes the state of every node, for a failure message.
     fn overview(&self) -> String {
         let line = |(at, node): (usize, &Node)| match &node.core {
             None => format!("n{at} down, removed {}", node.removed),
@@ -380,7 +380,7 @@ impl World {
         self.with_core(node, |_, _| ())
     }
 
-    /// Gives the core an input and does what it asks.
+    /// Passes an input to a node's core and executes the resulting effects.
     pub(crate) fn with_core<T>(
         &mut self,
         node: usize,
@@ -430,8 +430,8 @@ impl World {
         Ok(())
     }
 
-    /// After its log was cut, a member goes by the last configuration that is left in it, unless a
-    /// snapshot told it of a later one.
+    /// Checks that after a truncation a member uses the last configuration left in its log, unless
+    /// a snapshot notification supplied a later one.
     fn check_configuration(&mut self, node: usize) -> Result<(), String> {
         let it = &mut self.nodes[node];
         if !std::mem::take(&mut it.truncated) || it.has_snapshot_conf {
