@@ -1,7 +1,8 @@
-//! Who may make which call of SCM: one table for each protocol.
+//! The authorization rules for SCM's calls, with one table per protocol.
 //!
-//! The tables have no catch-all arm, so a new command type does not compile until it has a rule. `docs/security.md` has the same
-//! tables, and `crates/ozone/tests/authorization.rs` holds a running cluster against them.
+//! The tables have no catch-all arm, so a new command type does not compile until it has a rule.
+//! `docs/security.md` lists the rules, and `crates/ozone/tests/authorization.rs` checks them
+//! against a running cluster.
 
 use hadoop_auth::ServicePrincipal;
 use hadoop_rpc::class;
@@ -60,7 +61,7 @@ pub const RULES: [Rule; 8] = [
     },
 ];
 
-/// Who may make a call.
+/// The set of callers who are authorized to make a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Callers {
     /// Every authenticated user.
@@ -69,18 +70,18 @@ pub enum Callers {
     ReadOnlyAdministrators,
     /// Administrators; SCM's own user is one.
     Administrators,
-    /// Administrators and these daemons.
+    /// Administrators and the principals of the listed daemons.
     AdministratorsOr(&'static [Daemon]),
-    /// These daemons only.
+    /// Only the principals of the listed daemons.
     Daemons(&'static [Daemon]),
     /// The protocol's client principal in [`RULES`]. It is verified once for each connection, because that may query DNS.
     ClientPrincipal(Daemon),
 }
 
-/// Port 9860, the method `listPendingDeletions`.
+/// The callers allowed to call `listPendingDeletions` on port 9860.
 pub const PENDING_DELETIONS: Callers = Callers::Administrators;
 
-/// Port 9860, the method `recovery`.
+/// Returns the callers allowed to send `command` to the `recovery` method on port 9860.
 pub fn recovery(command: Option<&hdds_proto::recovery::Command>) -> Callers {
     use hdds_proto::recovery::Command::*;
     match command {
@@ -92,7 +93,7 @@ pub fn recovery(command: Option<&hdds_proto::recovery::Command>) -> Callers {
     }
 }
 
-/// Port 9860.
+/// Returns the callers allowed to send a container location request (port 9860).
 pub fn location(kind: container::Type) -> Callers {
     use container::Type::*;
     match kind {
@@ -147,7 +148,8 @@ pub fn location(kind: container::Type) -> Callers {
     }
 }
 
-/// Port 9863. Java Ozone lets every user allocate and delete blocks.
+/// Returns the callers allowed to send a block request (port 9863). Java Ozone lets every user
+/// allocate and delete blocks.
 pub fn blocks(kind: block::Type) -> Callers {
     use block::Type::*;
     match kind {
@@ -159,7 +161,7 @@ pub fn blocks(kind: block::Type) -> Callers {
     }
 }
 
-/// Port 9861.
+/// Returns the callers allowed to send a datanode request (port 9861).
 pub fn datanodes(kind: hdds::Type) -> Callers {
     use hdds::Type::*;
     match kind {
@@ -167,7 +169,8 @@ pub fn datanodes(kind: hdds::Type) -> Callers {
     }
 }
 
-/// Port 9961, certificates. Java Ozone signs for every user.
+/// Returns the callers allowed to send a certificate request (port 9961). Java Ozone signs
+/// certificates for every user.
 pub fn certificates(kind: security::Type) -> Callers {
     use security::Type::*;
     match kind {
@@ -186,7 +189,7 @@ pub fn certificates(kind: security::Type) -> Callers {
     }
 }
 
-/// Port 9961, secret keys.
+/// Returns the callers allowed to send a secret key request (port 9961).
 pub fn secret_keys(kind: symmetric::Type) -> Callers {
     use symmetric::Type::*;
     match kind {

@@ -4,8 +4,8 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use scm_core::Millis;
 
-/// A steady clock that began with wall time: rules measure by it, so that nobody is taken for silent when the
-/// system's clock is set. Records and answers get wall time.
+/// A monotonic clock that starts at wall time. Timeouts use it, so that setting the system clock
+/// does not make datanodes stale. Stored records and responses use wall time.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     started_ms: Millis,
@@ -13,17 +13,17 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Starts now.
+    /// Creates a clock that starts at the current wall time.
     pub fn start() -> Self {
         Self { started_ms: wall_now(), started: Instant::now() }
     }
 
-    /// Steady milliseconds.
+    /// Returns the monotonic time in milliseconds.
     pub fn now(&self) -> Millis {
         self.started_ms + self.started.elapsed().as_millis() as Millis
     }
 
-    /// How far the wall clock is ahead of [`Self::now`].
+    /// Returns how far the wall clock is ahead of [`Self::now`], in milliseconds.
     pub fn wall_ahead_ms(&self) -> i64 {
         wall_now().cast_signed() - self.now().cast_signed()
     }

@@ -9,7 +9,7 @@ use ozone_db::{DbError, Store};
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use scm_core::tables;
 
-/// To read and write.
+/// Opens `scm.db` for reading and writing.
 pub fn open(path: &Path) -> Result<Arc<dyn Store>, DbError> {
     let settings = RocksSettings {
         progress: Some((tables::TRANSACTION_INFO.name, tables::TRANSACTION_INFO_KEY.as_bytes())),
@@ -25,7 +25,7 @@ pub fn recover(path: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// To read; nothing there changes.
+/// Opens `scm.db` read-only.
 pub fn look(path: &Path) -> Result<RocksStore, DbError> {
     RocksStore::open_read_only(path, &tables::ALL, &RocksSettings::default())
 }

@@ -14,7 +14,8 @@ use scm_core::{Core, Millis};
 use crate::clock::wall_now;
 use crate::http::About;
 
-/// `disks` are the directories of the database and of the Raft log.
+/// Returns the route of `/health/diagnosis`. `disks` are the directories of the database and the
+/// Raft log.
 pub fn routes(
     about: About,
     readiness: Probe,

@@ -30,21 +30,22 @@ pub const CONTAINER_STATES: [ContainerState; 6] = [
     ContainerState::Deleted,
 ];
 
-/// Where this SCM listens.
+/// The bound addresses that SCM's JMX bean reports.
 #[derive(Clone, Copy)]
 pub struct Ports {
-    /// Clients and admins.
+    /// The RPC address for clients and administrators.
     pub client: SocketAddr,
-    /// Datanodes.
+    /// The RPC address for datanodes.
     pub datanode: SocketAddr,
-    /// The ring.
+    /// The Raft address.
     pub ratis: SocketAddr,
 }
 
-/// The pages, for whoever asks by another way. They hold the tables: a stop empties this.
+/// The HTTP server's beans and metrics, shared with the `GetMetrics` RPC. They keep `scm.db` open,
+/// so a shutdown clears the value.
 pub type Pages = Arc<Mutex<Option<Daemon>>>;
 
-/// What the pages are made of.
+/// The server state from which the HTTP endpoints build their responses.
 #[derive(Clone)]
 pub struct About {
     host: String,
@@ -53,16 +54,17 @@ pub struct About {
     ratis_directory: PathBuf,
     started_ms: u64,
     pub suspension: Suspension,
-    /// The core.
+    /// SCM's in-memory state.
     pub shared: Arc<Shared>,
-    /// The engine.
+    /// The Raft engine.
     pub raft: MultiRaft,
-    /// The ring.
+    /// The id of SCM's Raft group.
     pub group: GroupId,
 }
 
 impl About {
-    /// About a server that has just started.
+    /// Collects the state of a newly started server, and records the current time as its start
+    /// time.
     pub fn new(
         settings: &ScmSettings,
         directory: PathBuf,
@@ -85,23 +87,23 @@ impl About {
     }
 }
 
-/// Where the metrics come from.
+/// The components from which SCM's metrics are collected.
 pub struct Sources {
-    /// Calls by type.
+    /// The RPC counters, by request type.
     pub calls: Arc<Calls>,
-    /// Told of the pages once they are made.
+    /// Receives the beans and metrics once the HTTP server has built them.
     pub pages: Pages,
-    /// Has `scm.db`.
+    /// The state machine, which owns `scm.db`.
     pub machine: Arc<Machine>,
     /// The audit log, if there is one.
     pub audit: Option<Arc<ozone_daemon::audit::AuditLog>>,
-    /// Its certificates, if it uses TLS.
+    /// SCM's certificates, if TLS is enabled.
     pub tls: Option<ozone_transport::Credentials>,
-    /// The three RPC servers.
+    /// The metric collectors of the client, datanode and block RPC servers.
     pub rpc: [Box<dyn Fn(&mut Records) + Send + Sync>; 3],
 }
 
-/// Opens and serves the port.
+/// Starts SCM's HTTP server.
 ///
 /// # Errors
 /// The port is taken.
@@ -264,8 +266,8 @@ fn nodes(about: &About) -> Bean {
     }
 }
 
-/// `NodeDecommissionMetrics`: how far datanodes are that leave. The Java command reads its figures from here, one key for
-/// each datanode and figure.
+/// Builds the `NodeDecommissionMetrics` bean, from which Java Ozone's command reads decommissioning
+/// progress. It has one key per datanode and count.
 fn decommission(about: &About) -> Bean {
     let rows = about.shared.read(|core| {
         let row =

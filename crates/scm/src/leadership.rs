@@ -1,4 +1,4 @@
-//! Tells the core whether this SCM leads its Raft group.
+//! Passes changes of Raft leadership to the core.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,12 @@ use tokio_util::task::TaskTracker;
 
 use crate::shared::Shared;
 
-/// Ports open at the latest after this, even when the ring has no leader yet; callers are then told so.
+/// The longest wait for a leader before the RPC ports open. Without one, callers get a not-leader
+/// error.
 const LEADER_WAIT: Duration = Duration::from_secs(10);
 
-/// Tells the core when this SCM leads. The result turns true once a ready leader is known.
+/// Spawns the task that passes leadership changes to the core. The returned value turns true once a
+/// ready leader is known.
 pub(crate) fn follow_leadership(
     raft: &MultiRaft,
     group: GroupId,
@@ -35,7 +37,7 @@ pub(crate) fn follow_leadership(
             take_role(&shared, &now, is_suspended, &mut leading);
             let follows = now.role == Role::Follower && now.leader.is_some();
             if follows {
-                // Each SCM counts for itself who is there, and leaves safe mode by itself.
+                // Each SCM evaluates the safe mode rules itself, so followers leave safe mode too.
                 shared.with(|core, now| core.machine_is_ready(now));
             }
             ready.send_replace(follows || leading.is_some());

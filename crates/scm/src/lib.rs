@@ -5,17 +5,19 @@
 //!  9863 OM ────────┼─► rpc ─► Shared ───┤
 //!  9860 admin ─────┘     (scm_core::Core│behind one lock, held for microseconds)
 //!  clock ─► services ──────────┘        └─► calls ─► driver ─► Raft log ─► machine: Ledger::apply
-//!                                                                   └─► batch ─► scm.db, now and then
+//!                                                                   └─► batch ─► scm.db, periodically
 //! ```
-//! Every change of the replicated state is a [`scm_core::ReplicatedCall`] in the Raft log of the group that is
-//! named after the cluster. Applied calls are in memory at once; their table rows collect in a batch
-//! that is written together with the log index it reaches. Reads never touch the disk.
+//! Every change of the replicated state is a [`scm_core::ReplicatedCall`] in the log of the Raft
+//! group that has the cluster's id. Applied calls take effect in memory at once. Their rows collect
+//! in a batch that is written together with its log index. Reads never touch the disk.
 //!
-//! Invariants: nobody waits for Raft or disk while holding the lock; a block is handed out without a
-//! log entry of its own; a restart replays the log from the index in the tables; nothing on the disk changes
-//! before it is sure that this version can go on with what is there (`log_check.rs`).
-//! Several SCMs are one ring (`ha/`), in which each hears all datanodes, and the leader alone orders them about.
-//! Start reading at [`Scm`], then `parts.rs`, `shared.rs`, `machine.rs`, `rpc/`.
+//! Invariants: no thread waits for Raft or the disk while holding the lock; a block is allocated
+//! without a log entry of its own; a restart replays the log from the index in the tables; nothing
+//! on disk changes until `log_check.rs` has confirmed that this version can apply the log.
+//!
+//! Several SCMs form one Raft group (`ha/`). Each receives the heartbeats of all datanodes, and
+//! only the leader sends commands. Start reading at [`Scm`], then `parts.rs`, `shared.rs`,
+//! `machine.rs`, `rpc/`.
 
 mod authorization;
 mod clock;

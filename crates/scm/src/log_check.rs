@@ -1,8 +1,8 @@
-//! Before anything is opened: does this version understand what the Raft log still has to bring?
+//! Checks at startup that this version can apply the rest of the Raft log.
 //!
-//! A killed SCM leaves entries that its tables do not hold yet. One that cannot be carried out must not be
-//! passed over, since later ones build on it; and it must be found before ports open and rows are written,
-//! so that another version can still take over.
+//! A killed SCM leaves log entries that its tables lack. An unsupported entry cannot be skipped,
+//! since later ones depend on it. It must be found before ports open and rows are written, so that
+//! another version can still use the directory.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -16,17 +16,17 @@ use ratis_proto::common::LogEntryProto;
 use ratis_proto::common::log_entry_proto::LogEntryBody;
 use scm_core::ReplicatedCall;
 
-/// An entry that stands in the way.
+/// A log entry that this version cannot apply, and the reason.
 struct Obstacle {
     index: u64,
     text: String,
 }
 
-/// Looks through the log of `group` below `ratis`, behind the entry `durable` that the tables end with, for a
-/// call that this version does not understand or that `obstacle` objects to. Changes nothing.
+/// Scans the log of `group` in `ratis`, after the last flushed index `durable`, for a call that
+/// cannot be decoded or that `obstacle` rejects. Changes nothing.
 ///
 /// # Errors
-/// There is one, or a file cannot be read. The message says what to do.
+/// There is such a call, or a file cannot be read. The message includes the remedy.
 pub fn check(
     ratis: &Path,
     group: GroupId,
@@ -52,7 +52,7 @@ fn first_obstacle(
         let bytes =
             fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
         let mut rest = bytes.strip_prefix(format::MAGIC).unwrap_or_default();
-        // A torn end is cut off when the log is opened; damage before it is refused there.
+        // Opening the log later truncates a torn tail and rejects corruption before it.
         while let Frame::Entry { body, length } = format::decode(rest) {
             rest = rest.get(length..).unwrap_or_default();
             let (_, index, kind) =
@@ -83,7 +83,7 @@ fn check_entry(
     }
 }
 
-/// Segments with entries from `from` on, in order.
+/// Returns the segment files that hold entries at or after index `from`, in log order.
 fn segments(directory: &Path, from: u64) -> anyhow::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,

@@ -1,8 +1,8 @@
 //! The state machine of SCM's Raft group (`SCMStateMachine`, `SCMHADBTransactionBuffer`).
 //!
-//! Applied calls are in the ledger at once. Their rows wait in one batch, which goes to the tables
-//! together with the log index it reaches: by count, by time, and at a stop. Until then the Raft log
-//! is what a restart replays.
+//! Applied calls change the in-memory ledger at once. Their rows collect in one batch, which is
+//! flushed with its log index after a number of entries, periodically, and at shutdown. A restart
+//! replays unflushed calls from the Raft log.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
@@ -30,43 +30,44 @@ use crate::settings::ScmSettings;
 use crate::shared::Shared;
 use crate::{database, storage};
 
-/// Applies calls and owns the tables.
+/// SCM's Raft state machine, which applies replicated calls and owns `scm.db`.
 pub struct Machine {
     shared: Arc<Shared>,
     store: RwLock<Arc<dyn Store>>,
-    /// For taking over the tables of the leader, while this SCM runs.
+    /// The handles needed to install the leader's checkpoint. Set while this SCM runs.
     ha: Mutex<Option<(HaManager, Weak<Self>)>>,
     pending: Mutex<Pending>,
     /// Held while a batch is written, so that batches go in order.
     writing: Mutex<()>,
     group: GroupId,
     version_file: PathBuf,
-    /// The keys of tokens.
+    /// The secret keys that sign tokens.
     secrets: Secrets,
-    /// How other SCMs are called.
+    /// Opens connections to other SCMs, with TLS if it is enabled.
     dialer: OnceLock<Dialer>,
     failure: watch::Sender<Option<String>>,
-    /// The others let this one go.
+    /// Set when this SCM is removed from the Raft group.
     left: watch::Sender<bool>,
 }
 
 #[derive(Default)]
 struct Pending {
     batch: Batch,
-    /// Where the ledger stands.
+    /// The last log position applied to the in-memory ledger.
     applied: Option<TermIndex>,
-    /// Where the tables stand.
+    /// The last log position flushed to `scm.db`.
     durable: Option<TermIndex>,
-    /// Sums over all changes, to compare with the other SCMs.
+    /// Digests of all applied changes, which are compared with the other SCMs to detect divergence.
     digests: Digests,
-    /// An entry that cannot be carried out was met: nothing may become durable after it.
+    /// The reason for a fatal error, such as an entry that cannot be applied. Once set, nothing
+    /// more is flushed.
     broken: Option<String>,
-    /// Why the tables could not be written the last time.
+    /// The error of the last flush, if it failed.
     trouble: Option<String>,
 }
 
 impl Machine {
-    /// Over tables that `shared`'s ledger was loaded from.
+    /// Creates the state machine over `store`, from which the ledger in `shared` was loaded.
     ///
     /// # Errors
     /// The tables cannot be read.
@@ -99,40 +100,41 @@ impl Machine {
         })
     }
 
-    /// The tables, as they are now: not to be kept.
+    /// Returns the current database. Callers must not keep it, because a snapshot installation
+    /// replaces it.
     pub fn store(&self) -> Arc<dyn Store> {
         Arc::clone(&self.store.read())
     }
 
-    /// Tells it how other SCMs are called; without TLS otherwise.
+    /// Sets the dialer for connections to other SCMs. The default uses no TLS.
     pub fn dial_by(&self, dialer: Dialer) {
         let _ = self.dialer.set(dialer);
     }
 
-    /// How other SCMs are called.
+    /// Returns the dialer for connections to other SCMs.
     pub fn dialer(&self) -> Dialer {
         self.dialer.get().cloned().unwrap_or_default()
     }
 
-    /// Tells it the ring that it takes part in.
+    /// Gives the state machine its Raft group handle, which snapshot installation needs.
     pub fn enter(self: &Arc<Self>, ha: HaManager) {
         *self.ha.lock() = Some((ha, Arc::downgrade(self)));
     }
 
-    /// It takes part in none any more: the two would hold each other for ever.
+    /// Drops the Raft group handle, to break the reference cycle with the state machine.
     pub fn leave(&self) {
         *self.ha.lock() = None;
     }
 
-    /// Ends when this SCM is no member any more.
+    /// Completes when this SCM has been removed from the Raft group.
     pub async fn removal(&self) {
-        // The sender lives as long as this does.
+        // The wait cannot fail, because `self` owns the sender.
         let _ = self.left.subscribe().wait_for(|left| *left).await;
     }
 
-    /// Holds `scm.db`.
+    /// Returns the directory that contains `scm.db`.
     pub fn directory(&self) -> &Path {
-        // The file is `scm/current/VERSION` there.
+        // The version file is `scm/current/VERSION` in that directory.
         self.version_file.ancestors().nth(3).unwrap_or(Path::new("."))
     }
 
@@ -141,10 +143,12 @@ impl Machine {
         ScmSettings::database(self.directory())
     }
 
-    /// Puts the tables in `new` in the place of the own ones, unless these are newer; says where it stands.
+    /// Replaces `scm.db` with the checkpoint at `new`, unless the local state is at least as new.
+    /// Returns the resulting log position.
     ///
     /// # Errors
-    /// They cannot be used here: everything is as it was. Or the disk refuses both, and this SCM stops.
+    /// The checkpoint is unusable, and nothing has changed. If neither database can be opened, this
+    /// SCM stops.
     pub fn exchange(&self, new: &Path) -> anyhow::Result<TermIndex> {
         let now = self.shared.with(|_, now| now);
         let (mut ledger, at) = install::inspect(new, now)?;
@@ -152,7 +156,8 @@ impl Machine {
         if let Some(own) = self.pending.lock().applied.filter(|own| *own >= at) {
             return Ok(own);
         }
-        // First: after a power cut, no log entry would raise the layout for tables that are installed already.
+        // Raise the layout version first: after a power failure, no log entry would raise it for an
+        // installed checkpoint.
         let layout =
             tables::META.get(&database::look(new)?, &tables::LAYOUT_VERSION_KEY.to_owned())?;
         let layout = layout.and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -186,19 +191,19 @@ impl Machine {
         Ok(at)
     }
 
-    /// Sums over the changes up to what is applied now.
+    /// Returns the digests of the changes applied so far.
     pub fn digests(&self) -> Digests {
         self.pending.lock().digests.clone()
     }
 
-    /// Nothing is applied or written any more.
+    /// Records a fatal error, after which nothing is applied or flushed.
     pub fn stop(&self, reason: String) {
         tracing::error!(reason, "fatal error; SCM is shutting down");
         self.pending.lock().broken.get_or_insert_with(|| reason.clone());
         self.failure.send_replace(Some(reason));
     }
 
-    /// Holds the reason once this SCM cannot go on.
+    /// Returns a receiver that gets the reason for a fatal error.
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.failure.subscribe()
     }
@@ -213,7 +218,7 @@ impl Machine {
                 return Err(failure("java.lang.IllegalStateException", text.clone()));
             }
             if pending.applied >= Some(at) {
-                // The tables of the leader have it already.
+                // An installed checkpoint already contains the entry.
                 return Ok(Answer::Void);
             }
             if let Some(text) = core.ledger.obstacle(&call) {
@@ -248,7 +253,8 @@ impl Machine {
         Ok(answer.encode())
     }
 
-    /// Later entries build on this one: nothing is applied or written after it.
+    /// Records a fatal error for the entry at `at`. Later entries depend on it, so nothing more is
+    /// applied or flushed.
     fn stop_at(&self, at: TermIndex, reason: &str) -> StateMachineError {
         let text = format!("log entry {at}: {reason}");
         tracing::error!(%at, reason, "failed to apply a Raft log entry; SCM is shutting down");
@@ -257,7 +263,8 @@ impl Machine {
         failure("java.lang.IllegalArgumentException", text)
     }
 
-    /// The `VERSION` file says which layout is in use; the table only tells other SCMs.
+    /// Records a finalized layout version in `VERSION`, which is authoritative. The table row only
+    /// informs other SCMs.
     fn note_layout(&self, at: TermIndex, version: i32) -> Result<(), StateMachineError> {
         let version = u32::try_from(version).unwrap_or_default();
         storage::raise_layout(&self.version_file, version)
@@ -319,7 +326,7 @@ impl Machine {
         }
     }
 
-    /// Whether the last try to write the tables failed.
+    /// Whether the last flush to `scm.db` failed.
     pub fn is_in_trouble(&self) -> bool {
         self.pending.lock().trouble.is_some()
     }
@@ -330,7 +337,7 @@ impl StateMachine for Machine {
         self.pending.lock().durable
     }
 
-    /// Refuses changes while the tables cannot be written: they would only pile up.
+    /// Rejects changes while `scm.db` cannot be written, because they would accumulate in memory.
     fn prepare(
         &self,
         message: Bytes,
@@ -393,9 +400,9 @@ impl StateMachine for Machine {
     }
 }
 
-/// The sums that go with tables which stand at `at`.
+/// Loads the stored digests of a database that is flushed up to `at`.
 fn counted(store: &dyn Store, at: Option<TermIndex>) -> Digests {
-    // Without them, counting begins anew.
+    // Without stored digests, counting restarts at `at`.
     let text = tables::META.get(store, &tables::DIGESTS_KEY.to_owned()).ok().flatten();
     Digests::restore(text.as_deref().map(str::as_bytes), at.map_or(0, |at| at.index))
 }
@@ -404,7 +411,7 @@ fn failure(class: &str, message: String) -> StateMachineError {
     StateMachineError { class: class.to_owned(), message }
 }
 
-/// The one group of an SCM.
+/// Provides the state machine of SCM's only Raft group to the Raft engine.
 pub struct Machines(pub Arc<Machine>);
 
 impl StateMachines for Machines {

@@ -1,4 +1,4 @@
-//! What SCM counts, under Ozone's names.
+//! SCM's metrics, under Java Ozone's names.
 
 mod decommission;
 mod deletion;
@@ -18,11 +18,11 @@ pub use self::deletion::KeyDeletions;
 use self::safe_mode::SafeMode;
 use crate::http::{About, CONTAINER_STATES, Sources};
 
-/// Every source of SCM.
+/// Registers all of SCM's metric collectors.
 pub fn register(registry: &Registry, about: &About, sources: Sources) {
     let shared = about.shared.clone();
     registry.register(move |records| {
-        // What the lock is held for is counting; writing comes after it.
+        // Hold the core lock only to copy the counts, and write the records afterwards.
         let seen = shared.read(Seen::new);
         seen.collect(records);
         recovery::collect(&shared.with(|core, now| core.recovery_response(None, now)), records);
@@ -68,7 +68,7 @@ pub fn register(registry: &Registry, about: &About, sources: Sources) {
     });
 }
 
-/// What one look at the core found.
+/// The metric values copied from the core under one acquisition of its lock.
 struct Seen {
     containers: [(&'static str, u64); CONTAINER_STATES.len()],
     containers_total: usize,
@@ -84,7 +84,7 @@ struct Seen {
     replication: Replication,
 }
 
-/// What the replication manager found and did.
+/// The replication manager's container counts, totals and queue sizes.
 struct Replication {
     health: [(Health, usize); Health::ALL.len()],
     totals: Totals,
@@ -164,7 +164,8 @@ impl Seen {
         self.replication.collect(&self.containers, records);
     }
 
-    /// `SCMNodeManager`'s names: `InServiceHealthyNodes`, …, and space.
+    /// Adds the `SCMNodeManager` record: datanode counts by state, such as `InServiceHealthyNodes`,
+    /// and capacity.
     fn nodes(&self, records: &mut Records) {
         let mut nodes = records.record("SCMNodeManager");
         nodes.context("ozone").gauge("AllNodes", self.nodes.len());

@@ -59,7 +59,7 @@ pub(crate) struct Parts<'a> {
     pub service: Service,
     tls: Option<Credentials>,
     raft: MultiRaft,
-    /// Shared by the service that logs and the reconfiguration that changes it.
+    /// The safe mode log interval, shared between the logging task and the reconfiguration handler.
     safe_mode_log_interval: Interval,
     pub tasks: TaskTracker,
     pub stop_services: CancellationToken,
@@ -72,7 +72,7 @@ pub(crate) struct Servers {
     pub client: RpcServer,
     pub datanode: RpcServer,
     pub block: RpcServer,
-    /// In a secure cluster.
+    /// The server of the security port, which exists only in a secure cluster.
     pub certificates: Option<RpcServer>,
     audit: Option<Arc<AuditLog>>,
 }
@@ -143,7 +143,8 @@ impl<'a> Parts<'a> {
         })
     }
 
-    /// Asks to be added to the group unless it founds it, and waits a limited time for a leader.
+    /// Asks to join the Raft group unless this SCM creates it, and waits a limited time for a
+    /// leader.
     pub async fn await_leader(&self) -> anyhow::Result<()> {
         let Self { settings, state, tasks, stop_services: stop, .. } = self;
         if !state.founds_group {
@@ -256,7 +257,8 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Starts the engine. The first SCM begins a ring alone; any other learns from the leader who is in it.
+/// Starts the Raft engine. The first SCM creates a group of one; the others learn the members from
+/// the leader.
 async fn join_raft_group(
     settings: &ScmSettings,
     identity: &Identity,

@@ -24,7 +24,7 @@ use crate::storage::{self, CLUSTER_ID, DB_DIRS, Initialized};
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What the command line asks for.
+/// How an SCM's directory is to be initialized, as requested at startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Preparation<'a> {
@@ -32,11 +32,11 @@ pub enum Preparation<'a> {
     Init(Option<&'a str>),
     /// `ENSURE_SCM_INITIALIZED`. No operator has stated that the cluster is new, so the other SCMs must confirm it.
     AutomaticInit,
-    /// `--bootstrap`.
+    /// `--bootstrap`: join the SCMs of an existing cluster.
     Bootstrap,
 }
 
-/// The other SCMs of the configuration.
+/// The probed status of each other configured SCM.
 struct Peers(Vec<(HostPort, ScmStatus)>);
 
 impl Peers {
@@ -56,8 +56,9 @@ impl Peers {
     }
 }
 
-/// Prepares the directory of this SCM. An empty one joins the others where they serve, whichever command asks. `None` if
-/// `ozone.scm.primordial.node.id` gives this SCM the other command: scripts run both on every node.
+/// Initializes this SCM's directory. An empty SCM joins running peers, whichever command was given.
+/// Returns `None` if `ozone.scm.primordial.node.id` assigns this SCM the other command, since
+/// scripts run both on every node.
 ///
 /// # Errors
 /// The cluster exists and cannot be joined, or the directory cannot be written.
@@ -92,7 +93,8 @@ pub fn prepare<'a>(
         }
         let initialized = storage::init_with(conf, cluster_id)?;
         if let Some(other) = cluster_id.filter(|id| !is_same_cluster(id, &initialized.cluster_id)) {
-            // No failure: start scripts repeat `--init`, some with a new id each time.
+            // This is only a warning, because start scripts repeat `--init`, some with a new id
+            // each time.
             tracing::warn!(
                 "this SCM already belongs to the cluster {}, not to {other}. If that was a mistake, move the directories whose \
                  names begin with `scm` out of its metadata directory, and repeat this command",
@@ -119,7 +121,7 @@ where
     loop {
         let peers = probe().await?;
         let unreachable = peers.unreachable();
-        // Any unreachable one may be the survivor of a cluster.
+        // An unreachable peer may be the survivor of an existing cluster.
         let is_new = !peers.have_cluster() && unreachable.is_empty();
         if is_new || peers.have_leader() {
             return Ok(peers);
@@ -161,7 +163,8 @@ async fn peers(conf: &Configuration) -> anyhow::Result<Peers> {
 pub struct Uninitialized(Option<RpcServer>);
 
 impl Uninitialized {
-    /// Listens, if this SCM has peers and an empty directory. Where that fails, its peers take it for unreachable.
+    /// Listens on the block port if this SCM has peers and an empty directory. If that fails, the
+    /// peers see it as unreachable.
     pub async fn announce(conf: &Configuration) -> Self {
         Self(Box::pin(Self::listen(conf)).await.unwrap_or_else(|error| {
             tracing::warn!("failed to announce that this SCM is not initialized: {error:#}");
@@ -184,7 +187,7 @@ impl Uninitialized {
         Ok(Some(server.await?))
     }
 
-    /// Frees the port.
+    /// Stops listening, so that the initialized SCM can bind the block port.
     pub async fn close(self) {
         if let Some(server) = self.0 {
             server.shutdown().await;

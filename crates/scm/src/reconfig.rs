@@ -19,7 +19,7 @@ pub struct Handler {
     pub safe_mode_log_interval: Interval,
 }
 
-/// What [`Handler`] has parsed.
+/// The parsed values of SCM's reconfigurable properties.
 pub struct Values {
     rules: Rules,
     samples_max: usize,

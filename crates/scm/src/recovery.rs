@@ -22,7 +22,8 @@ use crate::settings::ScmSettings;
 use crate::storage::{self, DB_DIRS, Initialized};
 use crate::{database, security};
 
-/// A rate of elections that no service keeps up.
+/// An upper bound on the election rate, used to skip past every term that the lost history may have
+/// used.
 const TERMS_PER_SECOND_MAX: u64 = 1;
 
 /// Replaces the state of this SCM by that of a backup, and makes it the only member of its service.
@@ -145,7 +146,7 @@ fn require_all_stopped(members: &[Member]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What belongs to one history of the tables.
+/// Returns the paths of the database, Raft log and markers, which a reset or restore moves aside.
 fn state(settings: &ScmSettings, base: &Path, group: Option<GroupId>) -> Vec<PathBuf> {
     let database = ScmSettings::database(base);
     let mut paths = vec![database.with_added_extension("replaced"), database];
@@ -192,7 +193,8 @@ fn replay(
     Ok(store.write(batch, Durability::Synced)?)
 }
 
-/// Also raises the term: datanodes ignore the commands of a lower one than they have seen.
+/// Skips the ids and Raft terms that the lost history may have used. Datanodes ignore commands from
+/// a lower term than they have seen.
 fn skip_lost_history(store: &dyn Store) -> anyhow::Result<TermIndex> {
     let (now, mut batch) = (wall_now(), Batch::default());
     let (term, index) =

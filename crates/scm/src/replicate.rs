@@ -1,4 +1,4 @@
-//! Getting a call into every SCM's ledger.
+//! Replicates calls to the ledger of every SCM through the Raft log.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,18 +11,18 @@ use thiserror::Error;
 /// Why a call was not applied.
 #[derive(Clone, Debug, Error)]
 pub enum SubmitError {
-    /// The state does not allow it; `class` is the Java exception.
+    /// The state machine rejected the call.
     #[error("{message}")]
     Rejected {
-        /// Java class.
+        /// The name of the Java exception class to report.
         class: String,
-        /// What is wrong.
+        /// The reason for the rejection.
         message: String,
     },
-    /// This SCM does not lead (any more): ask the leader.
+    /// This SCM is not the leader, so the caller must fail over.
     #[error("{0}")]
     NotLeader(String),
-    /// The ring is busy or going away: try again.
+    /// The Raft group is busy or shutting down, so the caller should retry.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -30,11 +30,11 @@ pub enum SubmitError {
 /// Replicates calls: through Raft in a server, directly in tests.
 #[async_trait]
 pub trait Replicator: Send + Sync + 'static {
-    /// Returns once the call is applied here.
+    /// Replicates `call`, and returns its result once this SCM has applied it.
     async fn submit(&self, call: &ReplicatedCall) -> Result<Answer, SubmitError>;
 }
 
-/// Through the Raft group of this SCM.
+/// The [`Replicator`] that writes calls to SCM's Raft log.
 pub struct RaftReplicator {
     raft: MultiRaft,
     group: GroupId,
@@ -43,7 +43,7 @@ pub struct RaftReplicator {
 }
 
 impl RaftReplicator {
-    /// For `group`, which this engine takes part in.
+    /// Creates a replicator for `group`, with a random Raft client id.
     pub fn new(raft: MultiRaft, group: GroupId) -> Self {
         let client = uuid::Uuid::new_v4().into_bytes();
         Self { raft, group, client, next: AtomicU64::new(1) }

@@ -1,6 +1,6 @@
-//! A `VERSION` file that a power cut left empty or torn: cluster and SCM are named elsewhere, too.
+//! Recovers the cluster id and SCM id of a `VERSION` file that a power failure left empty or torn.
 //!
-//! The Raft group of an SCM has the id of its cluster, and its member that of the SCM.
+//! SCM's Raft group id is the cluster id, and its Raft peer id is the SCM id.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,8 +13,8 @@ use uuid::Uuid;
 
 use crate::storage::{CLUSTER_ID, CLUSTER_PREFIX, SCM_ID};
 
-/// Fills in what `pairs` lacks from the one ring of a lone SCM below `ratis`. False when that says nothing, or
-/// not for sure.
+/// Fills in the ids that `pairs` lacks from a standalone SCM's Raft group in `ratis`. Returns false
+/// unless exactly one group matches.
 pub fn complete(pairs: &mut BTreeMap<String, String>, ratis: &Path) -> bool {
     let raft_groups: Vec<(Uuid, Uuid)> = raft_groups(ratis)
         .into_iter()
@@ -30,8 +30,9 @@ pub fn complete(pairs: &mut BTreeMap<String, String>, ratis: &Path) -> bool {
     true
 }
 
-/// Groups of one member whose id is a UUID. Older versions of Ozone keep those of other daemons there as well:
-/// Ozone Managers have names instead, but a datanode's cannot be told from an SCM's.
+/// Returns the group and peer ids of single-member Raft groups whose peer id is a UUID. Older Java
+/// Ozone versions keep other daemons' groups in this directory too: an OM's peer id is a name, but
+/// a datanode's looks like an SCM's.
 fn raft_groups(ratis: &Path) -> Vec<(Uuid, Uuid)> {
     let Ok(entries) = fs::read_dir(ratis) else { return Vec::new() };
     let groups = entries.flatten().filter_map(|entry| {

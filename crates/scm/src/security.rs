@@ -1,6 +1,7 @@
-//! What an SCM has in a secure cluster: it signs certificates, and makes the keys of tokens.
+//! SCM's role in a secure cluster: it signs certificates, and generates the secret keys that sign
+//! tokens.
 //!
-//! The secret keys in `scm/keys` are the same on all SCMs: the log brings them.
+//! The secret keys in `scm/keys` are replicated to all SCMs through the Raft log.
 
 mod root_origin;
 mod root_rotation;
@@ -30,23 +31,24 @@ use crate::settings::ScmSettings;
 pub use root_origin::RootOrigin;
 use signers::{Own, Signers, serial};
 
-/// Pause between tries while the root cannot be asked.
+/// The pause before a failed certificate or secret key operation is retried.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// The secret keys of the cluster, as the log brought them. Clones share them.
+/// The cluster's secret keys, as replicated through the Raft log. Clones share the keys.
 #[derive(Clone, Default)]
 pub struct Secrets {
     keys: SecretKeys,
     path: PathBuf,
-    /// Held while the file is written: the log and the leader both bring keys.
+    /// Serializes writes of the key file, since keys arrive both from the log and directly from the
+    /// leader.
     writing: Arc<Mutex<()>>,
 }
 
 impl Secrets {
-    /// Those of the file.
+    /// Loads the secret keys from their file.
     ///
     /// # Errors
-    /// It is damaged.
+    /// The file is corrupt.
     pub fn open(conf: &Configuration) -> anyhow::Result<Self> {
         let name = conf.string("hdds.secret.key.file.name", "secret_keys.json")?;
         let path = folder(conf)?.join(conf.string("hdds.key.dir.name", "keys")?).join(name);
@@ -55,12 +57,12 @@ impl Secrets {
         Ok(Self { keys, path, writing: Arc::default() })
     }
 
-    /// What is known.
+    /// Returns the current set of secret keys.
     pub fn known(&self) -> &SecretKeys {
         &self.keys
     }
 
-    /// Takes these for all there are, and keeps them.
+    /// Replaces all secret keys with `keys`, and persists them.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -69,7 +71,7 @@ impl Secrets {
         self.write(keys)
     }
 
-    /// Takes what the leader has, unless the log has brought newer ones meanwhile.
+    /// Stores keys fetched from the leader, unless the Raft log has delivered keys meanwhile.
     ///
     /// # Errors
     /// See [`Self::keep`].
@@ -91,25 +93,26 @@ impl Secrets {
     }
 }
 
-/// Where an SCM keeps what concerns security.
+/// Returns the directory of SCM's keys and certificates.
 pub(crate) fn folder(conf: &Configuration) -> anyhow::Result<PathBuf> {
     let metadata = directories::metadata_directory(conf, "ozone.metadata.dirs")?;
     Ok(directories::security_directory(conf, &metadata)?.join("scm"))
 }
 
-/// Of one SCM; there is none in an open cluster.
+/// An SCM's authorization and certificate authority state. It exists only in a secure cluster.
 pub struct Security {
     pub settings: SecuritySettings,
     pub principals: Principals,
     pub admins: Administrators,
-    /// Full name of the SCM.
+    /// SCM's full principal name, which is the owner of its container tokens.
     principal: String,
     pub signers: Signers,
     rotates_root: bool,
 }
 
 impl Security {
-    /// Gets keys and certificates if there are none yet: from the root, which a new cluster gets first.
+    /// Loads SCM's keys and certificates, or obtains them from the root CA, which a new cluster
+    /// creates first. Returns `None` if security is disabled.
     pub async fn open(
         conf: &Configuration,
         scm: &ScmSettings,
@@ -132,12 +135,13 @@ impl Security {
         })))
     }
 
-    /// Whether a user, by the short name, may change things.
+    /// Whether the user with this short name is an SCM administrator.
     pub async fn is_admin(&self, user: &str) -> bool {
         self.admins.is_admin(user).await
     }
 
-    /// A token with which a daemon or administrator reaches a container; empty where none are asked for.
+    /// Issues a container token for a daemon or administrator. The token is empty if container
+    /// tokens are disabled.
     pub fn container_token(&self, secrets: &Secrets, id: ContainerId) -> TokenProto {
         let key = secrets.known().current().filter(|_| self.settings.container_tokens);
         let Some(key) = key else { return TokenProto::default() };
@@ -145,19 +149,19 @@ impl Security {
         token::for_container(&key, &self.principal, id, until)
     }
 
-    /// TLS of the Raft ring; `None` where there is none.
+    /// Returns the TLS credentials for connections between SCMs, if TLS is enabled.
     pub fn tls(&self) -> Option<Credentials> {
         self.settings.tls.then(|| self.signers.credentials.clone())
     }
 }
 
-/// Gives the root certificate a successor in time, until `stop`.
+/// Rotates the root CA certificate before it expires, until `stop`.
 pub async fn renew(service: Service, security: Arc<Security>, stop: CancellationToken) {
     stop.run_until_cancelled(root_rotation::run(&service, &security)).await;
 }
 
-/// Makes keys while this SCM leads, and writes down the certificates that it began with; as a follower it asks for keys that an
-/// installed state did not bring.
+/// Maintains the secret keys until `stop`. The leader rotates them and stores its initial
+/// certificates. A follower that has no keys, as after a snapshot installation, fetches them.
 pub async fn run(
     service: Service,
     security: Arc<Security>,
@@ -185,7 +189,7 @@ pub async fn run(
                 PAUSE
             }
         };
-        // A new leader has to look at once.
+        // Wake up on a leadership change, so that a new leader checks the keys at once.
         let changed = async {
             while service.shared.read(|core| core.leader_term.is_some()) == leads {
                 tokio::time::sleep(PAUSE / 4).await;
@@ -213,7 +217,7 @@ async fn turn(service: &Service, security: &Security, missing: &Mutex<bool>) -> 
     rotate(service, security, false).await.map(drop)
 }
 
-/// Makes a new key if the newest is old, or anyway. Says whether it did.
+/// Generates a new secret key if rotation is due or `anyway` is set. Returns whether it did.
 pub async fn rotate(service: &Service, security: &Security, anyway: bool) -> anyhow::Result<bool> {
     let now = wall_now();
     let settings = &security.settings;
@@ -226,7 +230,7 @@ pub async fn rotate(service: &Service, security: &Security, anyway: bool) -> any
     let new = SecretKey::generate(&settings.secret_algorithm, now, life)?;
     let mut keys = vec![new.to_proto()];
     for key in known.iter().filter(|key| !key.is_expired(now)) {
-        // Every SCM signs with the key of the latest date, which a clock that was ahead must not decide.
+        // SCMs sign with the key created last, so backdate older keys from a clock that was ahead.
         let mut kept = SecretKey::clone(key);
         kept.created_ms = kept.created_ms.min(now.saturating_sub(1));
         keys.push(kept.to_proto());
@@ -246,7 +250,7 @@ async fn follow(service: &Service, conf: &Configuration) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// As Java writes a `BigInteger`: two's complement, no byte more than needed.
+/// Encodes a number as Java's `BigInteger` does: minimal big-endian two's complement.
 pub fn big_integer(number: u64) -> Vec<u8> {
     let bytes = number.to_be_bytes();
     let skip = bytes.iter().take(7).take_while(|byte| **byte == 0).count();

@@ -32,11 +32,11 @@ pub struct Scm {
     client: RpcServer,
     datanode: RpcServer,
     block: RpcServer,
-    /// In a secure cluster.
+    /// The server of the security port, which exists only in a secure cluster.
     certificates: Option<RpcServer>,
     http: HttpServer,
     pages: http::Pages,
-    /// Services first, the driver after them.
+    /// Stops the background services, which must end before the driver does.
     stop_services: CancellationToken,
     stop_driver: CancellationToken,
     tasks: TaskTracker,
@@ -49,7 +49,7 @@ impl Scm {
     /// # Errors
     /// Not initialized, a setting is malformed, the database or a port cannot be opened.
     pub fn start(conf: &Configuration) -> BoxFuture<'_, anyhow::Result<Self>> {
-        // Boxed: compiled here once, and not again in every crate that awaits it.
+        // Boxed so that the future is compiled here once, not in every crate that awaits it.
         Box::pin(Self::open(conf))
     }
 
@@ -99,17 +99,17 @@ impl Scm {
         })
     }
 
-    /// Port of clients and admins (9860).
+    /// Returns the bound RPC address for clients and administrators (default port 9860).
     pub fn rpc_address(&self) -> SocketAddr {
         self.client.address()
     }
 
-    /// Port of datanodes (9861).
+    /// Returns the bound RPC address for datanodes (default port 9861).
     pub fn datanode_address(&self) -> SocketAddr {
         self.datanode.address()
     }
 
-    /// Port of OMs (9863).
+    /// Returns the bound RPC address for OMs (default port 9863).
     pub fn block_address(&self) -> SocketAddr {
         self.block.address()
     }
@@ -119,12 +119,12 @@ impl Scm {
         self.http.address()
     }
 
-    /// Port of the Raft ring (9894).
+    /// Returns the bound Raft address (default port 9894).
     pub fn ratis_address(&self) -> SocketAddr {
         self.ha.raft().addresses().0
     }
 
-    /// `CID-<uuid>`.
+    /// Returns the cluster id, in the form `CID-<uuid>`.
     pub fn cluster_id(&self) -> &str {
         &self.identity.cluster_id
     }
@@ -134,40 +134,41 @@ impl Scm {
         &self.identity.scm_id
     }
 
-    /// What is still missing before keys can be written, in words; `None` when they can. Cheap.
+    /// Describes what the cluster still lacks before keys can be written, or returns `None` if it
+    /// is ready. The call is cheap.
     pub fn missing(&self) -> Option<String> {
         self.shared.read(Core::missing_for_writes)
     }
 
-    /// Ends when this SCM cannot go on (its log cannot be written, or holds what this software does not
-    /// understand), with the reason: shut it down then.
+    /// Completes with the reason when this SCM has a fatal error, such as an unwritable log or an
+    /// unsupported entry. The caller must then shut it down.
     pub async fn failed(&self) -> String {
         let mut failure = self.machine.failure();
         let reason = failure.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
         reason.unwrap_or_else(|| "the state machine has stopped".to_owned())
     }
 
-    /// Sums over the changes of its tables.
+    /// Returns the digests of the changes applied to `scm.db`.
     #[cfg(test)]
     pub(crate) fn digests(&self) -> ozone_db::digest::Digests {
         self.machine.digests()
     }
 
-    /// The ring that it takes part in.
+    /// Returns the handle to this SCM's Raft group.
     #[cfg(test)]
     pub(crate) fn ha(&self) -> &HaManager {
         &self.ha
     }
 
-    /// Ends when the others have let this SCM go: shut it down then.
+    /// Completes when this SCM is removed from its Raft group. The caller must then shut it down.
     pub async fn removed(&self) {
         self.machine.removal().await;
     }
 
-    /// Stops: takes no more calls, finishes those under way, writes the tables, closes the log.
+    /// Stops accepting calls, finishes those in flight, flushes `scm.db` and closes the Raft log.
     ///
     /// # Errors
-    /// The tables could not be written; the log still has everything.
+    /// The flush failed. The Raft log still has all changes.
     pub fn shutdown(self) -> BoxFuture<'static, anyhow::Result<()>> {
         Box::pin(self.close())
     }

@@ -1,4 +1,5 @@
-//! Work that comes with time. Each turn takes the lock once and is bounded by the core.
+//! SCM's periodic background tasks. Each step takes the core lock once and does a bounded amount of
+//! work.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,17 +14,17 @@ use crate::machine::Machine;
 use crate::settings::ScmSettings;
 use crate::shared::Shared;
 
-/// How often containers whose writers had their time are looked for.
+/// How often SCM checks for containers whose wait before closing has expired.
 const CLOSE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often pipelines that are late are looked after.
+/// How often SCM follows up on overdue pipelines.
 const PIPELINE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the replication manager has its turn.
+/// How often the replication manager, decommission monitor and balancer run.
 const REPLICATION_INTERVAL: Duration = Duration::from_secs(1);
-/// How soon tables that could not be written are tried again.
+/// The delay before a failed flush of `scm.db` is retried.
 const FLUSH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// A turn that comes later than this was not just busy.
+/// A health check that is at least this late indicates a pause of the process, not just load.
 const HELD_UP_MIN: Duration = Duration::from_secs(5);
-/// A wait of zero would spin.
+/// The lower bound on task intervals, because an interval of zero would spin.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// Starts all services; they end with `stop`.
@@ -67,7 +68,7 @@ async fn repeat(
     }
 }
 
-/// Turns that may be long: others get the lock between their steps.
+/// At each interval, repeats `step` while it has more work, releasing the core lock between steps.
 async fn repeat_in_steps(
     shared: Arc<Shared>,
     every: Duration,
@@ -82,7 +83,7 @@ async fn repeat_in_steps(
     }
 }
 
-/// Says what is missing, as long as SCM is in safe mode (`SCMSafeModeManager`).
+/// Periodically logs the unmet exit rules while SCM is in safe mode (`SCMSafeModeManager`).
 async fn log_safe_mode(shared: Arc<Shared>, interval: Interval, stop: CancellationToken) {
     while stop.run_until_cancelled(interval.sleep()).await.is_some() {
         if let Some(missing) = shared.read(missing_to_leave_safe_mode) {
@@ -94,7 +95,7 @@ async fn log_safe_mode(shared: Arc<Shared>, interval: Interval, stop: Cancellati
     }
 }
 
-/// The rules that do not hold, or `None` when safe mode is over.
+/// Describes the unmet safe mode exit rules, or returns `None` outside safe mode.
 pub(crate) fn missing_to_leave_safe_mode(core: &Core) -> Option<String> {
     core.safe_mode.is_active().then(|| {
         let open = core.safe_mode_rules().into_iter().filter(|rule| !rule.holds);
@@ -102,7 +103,7 @@ pub(crate) fn missing_to_leave_safe_mode(core: &Core) -> Option<String> {
     })
 }
 
-/// Writes the tables now and then, and quickly again after a failure.
+/// Flushes `scm.db` periodically, and retries sooner after a failure.
 async fn flush(machine: Arc<Machine>, every: Duration, stop: CancellationToken) {
     let (mut ticks, mut look) = (ticker(every), ticker(FLUSH_RETRY_INTERVAL));
     loop {
@@ -114,14 +115,15 @@ async fn flush(machine: Arc<Machine>, every: Duration, stop: CancellationToken) 
         let machine = Arc::clone(&machine);
         match tokio::task::spawn_blocking(move || machine.flush()).await {
             Ok(Ok(_)) => {}
-            // The machine has said so, once.
+            // `Machine::flush` has already logged the first failure as an error.
             Ok(Err(error)) => tracing::debug!(%error, "failed to flush scm.db"),
             Err(error) => tracing::error!(%error, "the task that flushes scm.db failed"),
         }
     }
 }
 
-/// Checks datanodes. If this process was held up, so were their heartbeats.
+/// Checks datanode health periodically. A pause of this process delays heartbeats too, so it does
+/// not count towards their timeouts.
 async fn check_nodes(shared: Arc<Shared>, every: Duration, stop: CancellationToken) {
     let mut ticks = ticker(every);
     let mut last = Instant::now();
@@ -154,7 +156,7 @@ fn ticker(every: Duration) -> tokio::time::Interval {
     ticks
 }
 
-/// Waits for the next turn; true when there is none.
+/// Waits for the next tick. Returns true if `stop` was cancelled instead.
 async fn stopped(stop: &CancellationToken, ticks: &mut tokio::time::Interval) -> bool {
     tokio::select! {
         () = stop.cancelled() => true,

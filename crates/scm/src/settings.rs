@@ -27,14 +27,14 @@ const GRPC_PORT: u16 = 9895;
 /// Default port of `ozone.scm.http-address`.
 const HTTP_PORT: u16 = 9876;
 
-/// Everything that SCM reads at start.
+/// The settings that SCM reads at startup.
 #[derive(Clone, Debug)]
 pub struct ScmSettings {
     /// `ozonide.ha.suspend.on.divergence`, and whether that has happened.
     pub suspension: Suspension,
-    /// How others reach this SCM.
+    /// The host name under which this SCM is reached.
     pub host: String,
-    /// This SCM as the configuration has it.
+    /// The configured addresses of this SCM.
     pub own: Member,
     /// All SCMs of the service, this one among them.
     pub members: Vec<Member>,
@@ -44,15 +44,15 @@ pub struct ScmSettings {
     pub datanode: SocketAddr,
     /// Listener of OMs (9863).
     pub block: SocketAddr,
-    /// Listener of all that want certificates and keys, in a secure cluster (9961).
+    /// The listen address for certificate and secret key requests in a secure cluster (9961).
     pub security: SocketAddr,
     /// HTTP port (`ozone.scm.http-address`, 9876).
     pub http: HttpSettings,
-    /// Listener of the Raft ring (`ozone.scm.ratis.port`, 9894).
+    /// The Raft listen address (`ozone.scm.ratis.port`, 9894).
     pub ratis: SocketAddr,
-    /// Listener of other SCMs that want the tables (`ozone.scm.grpc.port`, 9895).
+    /// The listen address for checkpoint downloads by other SCMs (`ozone.scm.grpc.port`, 9895).
     pub grpc: SocketAddr,
-    /// Where the Raft log lies (`ozone.scm.ha.ratis.storage.dir`).
+    /// The directory of the Raft log (`ozone.scm.ha.ratis.storage.dir`).
     pub ratis_directory: PathBuf,
     /// Applied calls after which the tables are written (`ozone.scm.ha.ratis.snapshot.threshold`).
     pub snapshot_after_entries: u64,
@@ -64,38 +64,40 @@ pub struct ScmSettings {
     pub segment_preallocated_bytes: u64,
     /// Shortest election timeout (`ozone.scm.ha.ratis.leader.election.timeout`).
     pub election_timeout: Duration,
-    /// Where that is not set: SCMs of ours need not wait so long.
+    /// The heartbeat interval that lets Ozonide members fail over sooner. `None` if the election
+    /// timeout is set explicitly.
     pub promised_heartbeat: Option<Duration>,
-    /// `ozone.scm.ha.ratis.request.timeout`.
+    /// The timeout of Raft requests (`ozone.scm.ha.ratis.request.timeout`).
     pub request_timeout: Duration,
-    /// `ozone.scm.ha.ratis.server.retry.cache.timeout`.
+    /// The lifetime of retry cache entries (`ozone.scm.ha.ratis.server.retry.cache.timeout`).
     pub retry_cache: Duration,
-    /// `ozone.scm.ha.ratis.server.failure.timeout.duration`.
+    /// The Raft slowness timeout (`ozone.scm.ha.ratis.server.failure.timeout.duration`).
     pub failure_timeout: Duration,
     /// Longest time rows wait in memory (`ozone.scm.ha.dbtransactionbuffer.flush.interval`).
     pub flush_interval: Duration,
-    /// Turn of the health checker (`ozone.scm.heartbeat.thread.interval`).
+    /// The interval of datanode health checks (`ozone.scm.heartbeat.thread.interval`).
     pub health_interval: Duration,
-    /// Turn of the pipeline creator (`ozone.scm.pipeline.creation.interval`).
+    /// The interval of the pipeline creator (`ozone.scm.pipeline.creation.interval`).
     pub creation_interval: Duration,
-    /// Turn of the pipeline scrubber (`ozone.scm.pipeline.scrub.interval`).
+    /// The interval of the pipeline scrubber (`ozone.scm.pipeline.scrub.interval`).
     pub scrub_interval: Duration,
-    /// How often the log says what is missing to leave safe mode (`hdds.scm.safemode.log.interval`).
+    /// How often unmet safe mode rules are logged (`hdds.scm.safemode.log.interval`).
     pub safe_mode_log_interval: Duration,
-    /// Turn of block deletion (`hdds.scm.block.deleting.service.interval`).
+    /// The interval of the block deleting service (`hdds.scm.block.deleting.service.interval`).
     pub deletion_interval: Duration,
     /// Longest wait of an allocation for a pipeline (`hdds.pipeline.report.interval`).
     pub pipeline_wait: Duration,
-    /// Who knows in which rack a datanode stands (`net.topology.*`).
+    /// The mapping from hosts to racks (`net.topology.*`).
     pub racks: Racks,
-    /// Containers named for each state of the report (`hdds.scm.replication.container.sample.limit`).
+    /// The number of sample containers per state in the replication manager's report
+    /// (`hdds.scm.replication.container.sample.limit`).
     pub samples_max: usize,
-    /// Limits and times of the rules.
+    /// The limits and timeouts that `scm-core` applies.
     pub rules: Rules,
 }
 
 impl ScmSettings {
-    /// Reads them.
+    /// Reads SCM's settings from the configuration.
     ///
     /// # Errors
     /// A value is malformed, or no address of this SCM is configured.
@@ -194,13 +196,13 @@ impl ScmSettings {
         }
     }
 
-    /// Where the database lies, under the directory of `VERSION`.
+    /// Returns the path of `scm.db` in the metadata directory `base`.
     pub fn database(base: &Path) -> PathBuf {
         base.join("scm.db")
     }
 }
 
-/// Where the Raft log lies, or will.
+/// Returns the directory of the Raft log, which may not exist yet.
 ///
 /// # Errors
 /// No directory is set, or one cannot be read.
@@ -223,7 +225,7 @@ pub(crate) fn samples_max(conf: &Configuration) -> anyhow::Result<usize> {
     Ok(conf.integer("hdds.scm.replication.container.sample.limit", 100)?)
 }
 
-/// All rules but the network topology.
+/// Reads all settings of `scm-core` except the network topology.
 pub(crate) fn rules(conf: &Configuration) -> anyhow::Result<Rules> {
     let mut rules = Rules::default();
     node_and_container_rules(conf, &mut rules)?;
@@ -234,7 +236,7 @@ pub(crate) fn rules(conf: &Configuration) -> anyhow::Result<Rules> {
     Ok(rules)
 }
 
-/// Reads a duration over its default, in milliseconds.
+/// Overwrites `value` with the duration at `key` in milliseconds, if the key is set.
 fn millis(conf: &Configuration, key: &str, value: &mut u64) -> anyhow::Result<()> {
     let default = Duration::from_millis(*value);
     *value = conf.duration(key, default, Unit::Milliseconds)?.as_millis() as u64;
@@ -261,7 +263,7 @@ fn node_and_container_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::
     }
     rules.command_deadline_ms = timeout - offset;
     rules.command_timeout_ms = timeout;
-    // Two windows of this length are remembered.
+    // Pending containers are tracked for two roll intervals.
     let mut window = rules.pending_container_ms / 2;
     millis(conf, "ozone.scm.pending.container.roll.interval", &mut window)?;
     rules.pending_container_ms = 2 * window;
@@ -327,7 +329,8 @@ fn replication_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::Result<
     Ok(())
 }
 
-/// `hdds.container.balancer.*`: what it may do unless the command says otherwise.
+/// Reads the container balancer's defaults (`hdds.container.balancer.*`), which a start request can
+/// override.
 fn balancing(conf: &Configuration) -> anyhow::Result<Balancing> {
     let usual = Balancing::default();
     let size = |key, usual| conf.size(key, usual);
@@ -459,7 +462,8 @@ fn members(conf: &Configuration) -> anyhow::Result<Vec<Member>> {
     addresses::scm_nodes(conf)?.into_iter().map(member).collect()
 }
 
-/// Where another SCM shows its pages: on the host of its other ports, unless they have one of their own.
+/// Reads an SCM's HTTP or HTTPS address. A missing or wildcard host defaults to the host of its RPC
+/// ports.
 fn pages(
     conf: &Configuration,
     node: &ScmNode,
@@ -501,7 +505,7 @@ fn own_member(conf: &Configuration, members: &[Member]) -> anyhow::Result<Member
     }
 }
 
-/// A key with the suffix of this SCM, where it is part of a service.
+/// Returns `key.<service>.<node>` for an SCM in an HA service, and `key` for a standalone SCM.
 fn own_key(node: &ScmNode, key: &str) -> String {
     if node.service == SCM_LONE_SERVICE {
         return key.to_owned();
@@ -509,7 +513,7 @@ fn own_key(node: &ScmNode, key: &str) -> String {
     addresses::suffixed(key, &node.service, &node.node)
 }
 
-/// `key.<service>.<node>` where that is written, else `key`.
+/// Reads the HTTP server's settings, preferring `key.<service>.<node>` over each plain key.
 fn http(conf: &Configuration, node: &ScmNode) -> anyhow::Result<HttpSettings> {
     let own = |key: &str| {
         let own = own_key(node, key);

@@ -1,4 +1,4 @@
-//! The core behind one lock, and the driver that replicates what it wishes.
+//! The core behind one lock, and the driver that replicates the calls that the core proposes.
 
 use std::sync::Arc;
 
@@ -12,10 +12,11 @@ use tokio_util::task::TaskTracker;
 use crate::clock::Clock;
 use crate::replicate::{Replicator, SubmitError};
 
-/// Calls replicated at a time. More wait in the queue, which holds each wish once.
+/// The maximum number of replicated calls in flight. Further calls wait in the queue, which holds
+/// each proposal once.
 const CALLS_UNDER_WAY_MAX: usize = 1_024;
 
-/// What everything in an SCM shares.
+/// SCM's in-memory state behind one lock, shared by RPC handlers, services and the state machine.
 pub struct Shared {
     core: Mutex<Core>,
     clock: Clock,
@@ -24,16 +25,17 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// The second part is for [`drive`].
+    /// Wraps `core`, and also returns the queue of its proposed calls, for [`drive`].
     pub fn new(core: Core, clock: Clock) -> (Arc<Self>, mpsc::UnboundedReceiver<ReplicatedCall>) {
-        // Unbounded in type only: the core proposes each wish once until it is settled.
+        // The channel is bounded in practice: the core does not repeat a proposal until it is
+        // settled.
         let (calls, queue) = mpsc::unbounded_channel();
         let shared = Self { core: Mutex::new(core), clock, changed: watch::Sender::new(0), calls };
         (Arc::new(shared), queue)
     }
 
-    /// One step of the core: nothing in `act` may wait. What it wishes is handed to the driver, and
-    /// waiters are woken if something changed.
+    /// Runs `act` under the core lock, so `act` must not block. Then queues the proposed calls for
+    /// the driver, and wakes waiters if the state changed.
     pub fn with<R>(&self, act: impl FnOnce(&mut Core, Millis) -> R) -> R {
         let now = self.clock.now();
         let mut core = self.core.lock();
@@ -45,7 +47,7 @@ impl Shared {
         let (notes, errors) = (core.take_notes(), core.take_errors());
         let mark = core.activity.wrapping_add(core.ledger.version);
         for call in calls {
-            // Fails only while stopping.
+            // Sending fails only during shutdown.
             let _ = self.calls.send(call);
         }
         drop(core);
@@ -67,17 +69,18 @@ impl Shared {
         self.with(act)
     }
 
-    /// Looks at the core.
+    /// Runs `look` with read-only access under the core lock.
     pub fn read<R>(&self, look: impl FnOnce(&Core) -> R) -> R {
         look(&self.core.lock())
     }
 
-    /// Follows changes: subscribe, look, then wait for the next change.
+    /// Subscribes to state changes. Subscribe before reading the state, so that no change is
+    /// missed.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// Replicates one call that somebody waits for.
+    /// Replicates one call, waits for its result, and reports the outcome to the core.
     ///
     /// # Errors
     /// See [`SubmitError`].
@@ -98,7 +101,7 @@ impl Shared {
     }
 }
 
-/// Replicates the core's wishes until `stop`; then those under way are waited for.
+/// Replicates the calls that the core proposes until `stop`, and then waits for those in flight.
 pub async fn drive(
     shared: Arc<Shared>,
     replicator: Arc<dyn Replicator>,
@@ -116,7 +119,7 @@ pub async fn drive(
         let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { break };
         let (shared, replicator) = (Arc::clone(&shared), Arc::clone(&replicator));
         tasks.spawn(async move {
-            // Whoever wished it learns from the state; errors are logged there.
+            // `submit` logs errors and reports the outcome to the core.
             let _ = shared.submit(&*replicator, call).await;
             drop(slot);
         });

@@ -30,7 +30,7 @@ pub(crate) struct State {
     /// The directory of `scm.db`.
     pub base: PathBuf,
     pub version_file: PathBuf,
-    /// Whether it creates the Raft group, instead of asking the leader to add it.
+    /// Whether this SCM creates the Raft group, instead of asking the leader to add it.
     pub founds_group: bool,
     pub shared: Arc<Shared>,
     pub machine: Arc<Machine>,
@@ -85,7 +85,7 @@ impl State {
     }
 }
 
-/// What is on the disk, before anything is changed there.
+/// The inputs for checking and opening `scm.db` at startup.
 struct Opening {
     database: PathBuf,
     ratis: PathBuf,
@@ -95,10 +95,11 @@ struct Opening {
 }
 
 impl Opening {
-    /// Of an SCM that has run before: whether it must get the log from its peers instead of founding the group again.
+    /// Whether an SCM that has run before must get the Raft log from its peers, instead of creating
+    /// the group again.
     ///
     /// # Errors
-    /// It has neither peers, nor a log, nor tables.
+    /// The SCM has no peers, no log and no database.
     fn has_lost_log(&self, settings: &ScmSettings) -> anyhow::Result<bool> {
         let is_lost = !self.ratis.join(self.group.to_string()).exists();
         let is_alone = settings.members.len() == 1;
@@ -111,7 +112,8 @@ impl Opening {
         Ok(is_lost && !is_alone)
     }
 
-    /// The database, and what it holds, once it is sure that this version can go on with it.
+    /// Loads the ledger, and opens `scm.db` for writing once this version is known to support its
+    /// contents.
     fn open(self) -> anyhow::Result<(Arc<dyn Store>, Ledger)> {
         let now = self.clock.now();
         let mut ledger = self.look(now)?;
@@ -120,7 +122,8 @@ impl Opening {
         Ok((store, ledger))
     }
 
-    /// What the tables hold. Nothing is changed, so that another version can still go on here.
+    /// Loads the ledger and checks the Raft log read-only, so that another version can still use
+    /// the directory.
     fn look(&self, now: Millis) -> anyhow::Result<Ledger> {
         let (mut ledger, mut durable) = (Ledger::default(), None);
         if self.database.join("CURRENT").exists() {
@@ -135,7 +138,7 @@ impl Opening {
     }
 }
 
-/// Names the rows that are left as they are.
+/// Logs the unsupported container and pipeline rows, which are kept unchanged.
 fn log_kept_rows(ledger: &Ledger) {
     for id in &ledger.kept.containers {
         tracing::warn!(container = %id, "unsupported container record; the container cannot be read, and its record and replicas are kept");

@@ -1,4 +1,5 @@
-//! The `VERSION` file: which cluster, which SCM (`SCMStorageConfig`).
+//! SCM's `VERSION` file, which holds the cluster id, SCM id and layout version
+//! (`SCMStorageConfig`).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,36 +17,36 @@ use crate::clock::wall_now;
 use crate::restore;
 use crate::settings::{ScmSettings, raft_directory};
 
-/// Directory of `scm.db` and of the `VERSION` file.
+/// The setting that names the directory of `scm.db` and of the `VERSION` file.
 pub(crate) const DB_DIRS: &str = "ozone.scm.db.dirs";
 pub(crate) const CLUSTER_PREFIX: &str = "CID-";
-/// Key of the cluster's id.
+/// The `VERSION` key of the cluster id.
 pub(crate) const CLUSTER_ID: &str = "clusterID";
-/// Key of this SCM's id.
+/// The `VERSION` key of this SCM's UUID.
 pub(crate) const SCM_ID: &str = "scmUuid";
 const NODE_TYPE: &str = "nodeType";
 const LAYOUT: &str = "layoutVersion";
 const SCM_HA: &str = "scmHA";
 const FIRST_SCM: &str = "primaryScmNodeId";
-/// This SCM has had a Raft log. Java Ozone passes over the key.
+/// The `VERSION` key which records that this SCM has had a Raft log. Java Ozone ignores it.
 const HAS_RUN: &str = "ozonideHasRun";
 
-/// What `scm --init` left, or found.
+/// The contents of the `VERSION` file that `scm --init` created or found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Initialized {
-    /// `CID-<uuid>`.
+    /// The cluster id, in the form `CID-<uuid>`.
     pub cluster_id: String,
     /// UUID of this SCM.
     pub scm_id: String,
     /// Layout of the data, [`LAYOUT_VERSION`] when new.
     pub layout_version: u32,
-    /// The SCM that began the ring: this one, or the one that it joins.
+    /// The UUID of the SCM that created the Raft group: this SCM, or the one that it joins.
     pub first_scm: String,
-    /// Where the `VERSION` file lies.
+    /// The path of the `VERSION` file.
     pub directory: PathBuf,
-    /// False when it was there before; nothing was changed then.
+    /// Whether the `VERSION` file was newly created. If not, nothing was changed.
     pub created: bool,
-    /// It has been started before.
+    /// Whether this SCM has been started before.
     pub has_run: bool,
 }
 
@@ -57,10 +58,10 @@ pub fn init(conf: &Configuration) -> anyhow::Result<Initialized> {
     init_with(conf, None)
 }
 
-/// The same with a given cluster id (with or without `CID-`).
+/// Like [`init`], with an optional cluster id, which may omit the `CID-` prefix.
 ///
 /// # Errors
-/// See [`init`]; or the id is no UUID.
+/// See [`init`]; or the id is not a UUID.
 pub fn init_with(conf: &Configuration, cluster_id: Option<&str>) -> anyhow::Result<Initialized> {
     let base = directories::metadata_directory(conf, DB_DIRS)?;
     if let Some(found) = read(conf, &base)? {
@@ -76,10 +77,11 @@ pub fn init_with(conf: &Configuration, cluster_id: Option<&str>) -> anyhow::Resu
     create(&base, format!("{CLUSTER_PREFIX}{cluster}"), None)
 }
 
-/// Prepares the directory of an SCM that joins those that run. Does nothing when that was done before.
+/// Initializes the directory of an SCM that joins a running service. An initialized directory is
+/// left unchanged.
 ///
 /// # Errors
-/// No other SCM answers, the directory belongs to another cluster, or it cannot be written.
+/// No other SCM responds, or the directory belongs to another cluster or cannot be written.
 pub async fn bootstrap(conf: &Configuration) -> anyhow::Result<Initialized> {
     let settings = ScmSettings::read(conf)?;
     let others: Vec<HostPort> = settings
@@ -132,12 +134,13 @@ pub fn begins_service(conf: &Configuration) -> anyhow::Result<Option<bool>> {
     Ok((settings.members.len() > 1).then(|| names.into_iter().any(|name| *name == *first)))
 }
 
-/// Who the others are told that this is.
+/// Returns the user name that this SCM presents in RPC calls to other SCMs.
 pub(crate) fn process_user() -> String {
     std::env::var("USER").unwrap_or_else(|_| "scm".to_owned())
 }
 
-/// Writes the file of a new SCM; `first` is the one that began the ring, if that is another.
+/// Writes the `VERSION` file of a new SCM. `first` is the SCM that created the Raft group, if it is
+/// another.
 fn create(base: &Path, cluster_id: String, first: Option<String>) -> anyhow::Result<Initialized> {
     let scm_id = Uuid::new_v4().to_string();
     let first_scm = first.unwrap_or_else(|| scm_id.clone());
@@ -215,7 +218,7 @@ fn version_file(base: &Path) -> PathBuf {
     base.join("scm/current/VERSION")
 }
 
-/// Notes that a layout is in use; never takes one back.
+/// Raises the layout version in the `VERSION` file to `version`. It is never lowered.
 ///
 /// # Errors
 /// The file cannot be read or written.
@@ -228,8 +231,8 @@ pub fn raise_layout(path: &Path, version: u32) -> anyhow::Result<()> {
     })
 }
 
-/// Notes that this SCM has a Raft log, as clusters get one that are older than that: without this note a Java
-/// SCM would want to begin another (`StorageContainerManager.initializeRatis`).
+/// Records in `VERSION` that this SCM has a Raft log, also for a cluster that predates SCM HA.
+/// Otherwise a Java SCM would create another log (`StorageContainerManager.initializeRatis`).
 ///
 /// # Errors
 /// The file cannot be read or written.
@@ -256,7 +259,8 @@ fn update(path: &Path, change: impl FnOnce(&mut BTreeMap<String, String>)) -> an
     Ok(())
 }
 
-/// The pairs of a `VERSION` file that is there. One that a power cut tore is completed and written anew.
+/// Reads the `VERSION` file, if it exists. A file torn by a power failure is completed and
+/// rewritten.
 fn read_whole(
     conf: &Configuration,
     path: &Path,
@@ -264,7 +268,7 @@ fn read_whole(
     let found = properties::read_torn(path)
         .with_context(|| format!("failed to read {}", path.display()))?;
     let Some(mut pairs) = found else { return Ok(None) };
-    // What was cut off in the middle of a line is no id; NULs are what some file systems leave.
+    // Discard ids that were truncated mid-line, and the NUL bytes that some file systems leave.
     let is_id = |key: &str, text: &str| {
         let text = if key == CLUSTER_ID { text.strip_prefix(CLUSTER_PREFIX) } else { Some(text) };
         text.is_some_and(|text| text.parse::<Uuid>().is_ok())

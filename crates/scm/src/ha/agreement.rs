@@ -1,4 +1,4 @@
-//! Whether the other SCMs hold the same rows.
+//! Detects divergence between the databases of the SCMs.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use tokio_util::sync::CancellationToken;
 use super::Member;
 use crate::machine::Machine;
 
-/// Compares while this SCM runs, and stops it when a majority holds other rows.
+/// Keeps comparing database digests with the other SCMs, and stops this SCM if it diverges from the
+/// majority.
 pub async fn watch(
     machine: Arc<Machine>,
     pages: PageClient,

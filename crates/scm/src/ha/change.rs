@@ -1,4 +1,4 @@
-//! Taking members in, letting them go, and handing leadership over.
+//! Adds SCMs to the Raft group, removes them, and transfers leadership.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +11,15 @@ use tokio_util::sync::CancellationToken;
 use super::{HaManager, Member};
 use crate::machine::Machine;
 
-/// Between two attempts to be taken in.
+/// The pause between attempts to join the Raft group.
 const JOIN_PAUSE: Duration = Duration::from_secs(1);
 
 impl HaManager {
-    /// Adds an SCM, which must have been started. It replaces a member at the same address: that one has lost its disk.
+    /// Adds a running SCM to the Raft group. A member at the same address has lost its disk, and is
+    /// replaced.
     ///
     /// # Errors
-    /// Not the leader, or the new one does not answer.
+    /// This SCM is not the leader, or the new member does not respond.
     pub async fn add_member(&self, id: &str, address: &str) -> Result<(), String> {
         let _changing = self.changing.lock().await;
         let mut peers = self.peers();
@@ -34,10 +35,10 @@ impl HaManager {
         self.set(peers).await
     }
 
-    /// Lets a member go for good.
+    /// Removes an SCM from the Raft group permanently.
     ///
     /// # Errors
-    /// It leads, or is none; or the others are no majority.
+    /// `id` is the leader or no member, or the remaining members lack a quorum.
     pub async fn remove_member(&self, id: &str) -> Result<(), String> {
         if id == self.own_id() {
             return Err("Cannot remove current leader.".to_owned());
@@ -60,21 +61,22 @@ impl HaManager {
         done.map_err(|error| error.to_string())
     }
 
-    /// Hands leadership to this member, or to any other if the name is empty.
+    /// Transfers leadership to the member `to`, or to any other member if `to` is empty.
     ///
     /// # Errors
-    /// There is no such member, or it did not take over.
+    /// There is no such member, or it did not become the leader.
     pub async fn transfer_leadership(&self, to: &str) -> Result<(), String> {
         self.raft().hand_over(self.group(), to).await
     }
 
-    /// Lets another member lead as long as scm.db takes no rows: this one would refuse every change.
+    /// Transfers leadership away while `scm.db` cannot be written, since this SCM would reject
+    /// every change.
     pub async fn give_way_without_disk(self, machine: Arc<Machine>, stop: CancellationToken) {
         let is_unfit = || machine.is_in_trouble();
         stop.run_until_cancelled(self.raft().give_way_while(self.group(), is_unfit)).await;
     }
 
-    /// Asks the others to take this SCM in, until they did.
+    /// Asks the leader to add this SCM to the Raft group, and retries until it is a member.
     pub async fn join(
         self,
         own: Member,
@@ -106,7 +108,7 @@ impl HaManager {
     }
 }
 
-/// As the Raft group knows an SCM.
+/// Returns the Raft peer of the SCM with this id and Raft address.
 pub fn peer(id: &str, address: &str) -> RaftPeerProto {
     RaftPeerProto {
         id: id.as_bytes().to_vec().into(),

@@ -1,4 +1,4 @@
-//! Hands out the tables of this SCM (`InterSCMGrpcService`).
+//! Serves checkpoints of `scm.db` (`InterSCMGrpcService`).
 
 use std::fs::{self, File};
 use std::io;
@@ -28,7 +28,7 @@ use tonic::{Request, Response, Status};
 use crate::machine::Machine;
 use crate::shared::Shared;
 
-/// Answers other SCMs.
+/// The gRPC service that streams a checkpoint of `scm.db` to another SCM.
 pub struct Checkpoints {
     pub machine: Arc<Machine>,
     pub cluster_id: String,
@@ -83,7 +83,7 @@ fn checkpoint(machine: &Machine) -> anyhow::Result<Copy> {
     Copy::make(&machine.database(), |path| Ok(machine.store().checkpoint(path)?))
 }
 
-/// Serves the tables over HTTP, to backups. They hold no private key.
+/// Serves checkpoints of `scm.db` over HTTP, for backups. The database holds no private key.
 pub struct HttpCheckpoints {
     pub machine: Arc<Machine>,
     pub shared: Arc<Shared>,
@@ -115,10 +115,11 @@ fn send(copy: &Path, mut archive: Outgoing) -> io::Result<()> {
     archive.finish()
 }
 
-/// Serves them until `stop`. For an SCM that is alone nobody needs the port: there it may be taken.
+/// Binds the checkpoint port and returns the server, which runs until `stop`. A standalone SCM does
+/// not need the port, and only warns if it is taken.
 ///
 /// # Errors
-/// The port is taken.
+/// The port is taken and this SCM has peers.
 pub async fn serve(
     checkpoints: Checkpoints,
     address: SocketAddr,

@@ -1,7 +1,7 @@
-//! Fetches the tables of the leader, and puts them in the place of the own ones while everything runs.
+//! Installs a Raft snapshot: replaces `scm.db` with the leader's checkpoint while SCM runs.
 //!
-//! What this SCM has observed of datanodes stays. Those that told of containers which it did not know are asked to
-//! register again, and bring everything at once.
+//! The in-memory state of datanodes is kept. Datanodes that had reported containers unknown to this
+//! SCM are asked to register again, which brings a full report.
 
 use std::io;
 use std::path::Path;
@@ -27,21 +27,23 @@ use super::HaManager;
 use crate::database;
 use crate::machine::Machine;
 
-/// Beside `scm.db`.
+/// The download directory for the leader's checkpoint, beside `scm.db`.
 const FOLDER: &str = "scm.db.fetched";
-/// How long the leader may be silent.
+/// The timeout for each step of a checkpoint download: connecting, and each message.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The configuration that names the leader comes with its first message.
+/// How long to wait for the Raft configuration that names the leader. It comes with the leader's
+/// first message.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two attempts: the leader asks again at once.
+/// The pause after a failed installation, because the leader repeats its request at once.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Java sends parts of 1 MiB, ours are a little longer.
+/// The largest checkpoint message accepted, in bytes. Java Ozone sends parts of 1 MiB; Ozonide's
+/// are a little longer.
 const MESSAGE_BYTES_MAX: usize = 33 << 20;
 
-/// Takes over the state of `leader`; says where it stands.
+/// Downloads and installs the checkpoint of `leader`, and returns its log position.
 ///
 /// # Errors
-/// It cannot be had, or not be used here; the own state is as it was.
+/// The checkpoint cannot be downloaded or loaded. The local state is then unchanged.
 pub async fn install(
     machine: Arc<Machine>,
     ha: HaManager,
@@ -74,7 +76,7 @@ async fn try_install(
     Ok(at)
 }
 
-/// Where the leader hands out its tables.
+/// Returns the gRPC address at which the leader serves checkpoints.
 async fn source(ha: &HaManager, leader: &str) -> anyhow::Result<HostPort> {
     let end = Instant::now() + LEADER_TIMEOUT;
     loop {
@@ -139,10 +141,10 @@ fn unpack(archive: Pieces, folder: &Path) -> anyhow::Result<()> {
     Ok(sync_directory(folder)?)
 }
 
-/// Reads every table; says where they stand.
+/// Loads the ledger from a downloaded checkpoint, and returns it with its log position.
 ///
 /// # Errors
-/// They are damaged, or hold what is not understood.
+/// The tables are corrupt, or hold unsupported rows.
 pub fn inspect(path: &Path, now: Millis) -> anyhow::Result<(Ledger, TermIndex)> {
     let store = database::look(path)?;
     let ledger = Ledger::load(&store, now)?;

@@ -1,4 +1,4 @@
-//! Who belongs to a ring of SCMs.
+//! The members of SCM's Raft group.
 
 use std::sync::Arc;
 
@@ -6,22 +6,22 @@ use hdds_client::addresses::{HostPort, ScmNode, ScmPort};
 use multiraft::{GroupId, GroupInfo, MultiRaft, Role};
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 
-/// An SCM of the configuration.
+/// The configured addresses of one SCM.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// Its ports for clients, Ozone Managers and datanodes.
+    /// The SCM's RPC addresses for clients, Ozone Managers and datanodes.
     pub node: ScmNode,
-    /// `ozone.scm.ratis.port`: where the others replicate to.
+    /// The SCM's Raft address (`ozone.scm.ratis.port`).
     pub ratis: HostPort,
-    /// `ozone.scm.grpc.port`: where it hands out its tables.
+    /// The address at which the SCM serves checkpoints (`ozone.scm.grpc.port`).
     pub grpc: HostPort,
-    /// `ozone.scm.http-address`: its pages.
+    /// The SCM's HTTP address (`ozone.scm.http-address`).
     pub http: HostPort,
-    /// `ozone.scm.https-address`: its pages by HTTPS.
+    /// The SCM's HTTPS address (`ozone.scm.https-address`).
     pub https: HostPort,
 }
 
-/// The ring, as this SCM takes part in it.
+/// This SCM's handle to its Raft group, for membership and leadership.
 #[derive(Clone)]
 pub struct HaManager {
     raft: MultiRaft,
@@ -30,12 +30,12 @@ pub struct HaManager {
     own_id: Arc<str>,
     own: Arc<Member>,
     members: Arc<[Member]>,
-    /// Held during a change of the members: each starts from the result of the last.
+    /// Serializes membership changes, so that each starts from the result of the previous one.
     pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl HaManager {
-    /// Of the SCM `own_id`, which is `own` among `members`.
+    /// Creates the handle for the SCM with the UUID `own_id`, whose entry in `members` is `own`.
     pub fn new(
         raft: MultiRaft,
         group: GroupId,
@@ -47,17 +47,17 @@ impl HaManager {
         Self { raft, group, own_id, own, members, changing: Arc::default() }
     }
 
-    /// The engine.
+    /// Returns the Raft engine.
     pub fn raft(&self) -> &MultiRaft {
         &self.raft
     }
 
-    /// The group.
+    /// Returns the id of SCM's Raft group.
     pub fn group(&self) -> GroupId {
         self.group
     }
 
-    /// Its name in the Raft group: the id of this SCM.
+    /// Returns this SCM's UUID, which is also its Raft peer id.
     pub fn own_id(&self) -> &str {
         &self.own_id
     }
@@ -66,8 +66,8 @@ impl HaManager {
         self.raft.info(self.group)
     }
 
-    /// Who is in the ring, each with the address that the configuration has: an SCM that was alone may have
-    /// had one that nobody else can reach.
+    /// Returns the members of the Raft group. This SCM's own address comes from the configuration,
+    /// because a formerly standalone SCM may have recorded an unreachable one.
     pub fn peers(&self) -> Vec<RaftPeerProto> {
         let mut peers = self.info().map(|info| info.peers).unwrap_or_default();
         for peer in &mut peers {
@@ -78,7 +78,7 @@ impl HaManager {
         peers
     }
 
-    /// Whether this SCM has been taken in.
+    /// Whether this SCM is in the Raft configuration.
     pub fn is_member(&self) -> bool {
         self.peers().iter().any(|peer| peer.id == self.own_id.as_bytes())
     }
@@ -98,12 +98,12 @@ impl HaManager {
         self.raft.has_other_voters(self.group)
     }
 
-    /// The member at an address of the Raft group.
+    /// Returns the configured member that has the Raft address `ratis`.
     pub fn at(&self, ratis: &str) -> Option<&Member> {
         self.members.iter().find(|member| member.ratis.to_string() == ratis)
     }
 
-    /// Where the leader listens on this port, if it is known.
+    /// Returns the leader's address for `port`, if the leader is known.
     pub fn leader(&self, port: ScmPort) -> Option<HostPort> {
         let info = self.info()?;
         let leader = info.leadership.leader?.to_string();

@@ -1,11 +1,11 @@
-//! The SCMs of a service, as one replicated service.
+//! High availability: the SCMs of a service as one Raft group.
 //!
 //! ```text
-//!  member      who belongs to it, by the configuration and by the Raft group
-//!  checkpoint  the tables of this one, for others: InterSCMProtocolService, port 9895
-//!  install     fetches those of the leader, and puts them in the place of its own while everything runs
-//!  agreement   whether all hold the same rows
-//!  change      taking members in, letting them go, handing leadership over
+//!  member      the members, by the configuration and by the Raft group
+//!  checkpoint  serves scm.db to other SCMs: InterSCMProtocolService, port 9895
+//!  install     replaces scm.db with the leader's checkpoint while SCM runs
+//!  agreement   detects divergence between members
+//!  change      adds and removes members, and transfers leadership
 //! ```
 
 pub mod agreement;

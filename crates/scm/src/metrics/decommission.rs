@@ -19,7 +19,7 @@ pub struct Decommission {
     tracked: usize,
     /// Datanodes that are back in service and have not confirmed it yet.
     recommissioning: usize,
-    /// Datanodes on the same host are added up, since the host name is the label.
+    /// Progress counts by host name, which is the metric label. Datanodes on one host are summed.
     hosts: BTreeMap<String, [usize; NAMES.len()]>,
 }
 

@@ -35,7 +35,7 @@ pub fn collect(stats: &DeletionStats, records: &mut Records) {
     }
 }
 
-/// `DeleteScmKeyBlocks` requests with one outcome.
+/// The metrics of either the successful or the failed `DeleteScmKeyBlocks` requests.
 #[derive(Debug, Default)]
 pub struct KeyDeletions {
     keys: Counter,
@@ -44,7 +44,7 @@ pub struct KeyDeletions {
 }
 
 impl KeyDeletions {
-    /// Counts a request.
+    /// Records one deletion request with its number of keys and blocks, and its latency.
     pub fn add(&self, keys: usize, blocks: usize, took: Duration) {
         self.keys.add(keys as u64);
         self.blocks.add(blocks as u64);

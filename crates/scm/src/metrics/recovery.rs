@@ -1,4 +1,4 @@
-//! Backups, and the deletions that wait for a hold or a protection.
+//! Metrics of backups, and of block deletions deferred by a hold or a protected backup.
 
 use hdds_proto::recovery::Response;
 use ozone_metrics::{Kind, Records};

@@ -1,4 +1,4 @@
-//! Port 9860: nodes, safe mode and the state of SCM itself, for admins.
+//! Port 9860: administrative requests about datanodes, safe mode and SCM itself.
 
 use hadoop_rpc::server::RpcError;
 use hdds_proto::container::*;
@@ -11,11 +11,12 @@ use serde_json::json;
 use super::location::no_container;
 use super::{LocationProtocol, finalize, need, permanent_error, view};
 
-/// What this SCM can tell about its decisions, beside the beans that Java has.
+/// The query prefix of Ozonide's extra beans, which explain SCM's decisions about a container, a
+/// datanode or the pipelines.
 const EXPLAIN: &str = "Ozonide:explain=";
 
 impl LocationProtocol {
-    /// Beans whose names match, as `/jmx` shows them.
+    /// Returns the beans that match `query` as JSON, in the format of `/jmx`.
     pub(super) async fn metrics(&self, query: String) -> Result<String, RpcError> {
         if let Some(what) = query.strip_prefix(EXPLAIN) {
             let lines = self.explain(what)?;
@@ -50,7 +51,7 @@ impl LocationProtocol {
         }
     }
 
-    /// Commands that concern neither containers nor pipelines.
+    /// Serves the requests that concern neither containers nor pipelines.
     pub(super) fn serve_admin(
         &self,
         kind: Type,
@@ -98,7 +99,8 @@ impl LocationProtocol {
         Ok(())
     }
 
-    /// Safe mode and the replication manager's switch.
+    /// Serves the requests that query or exit safe mode, and query, start or stop the replication
+    /// manager.
     fn serve_switches(
         &self,
         kind: Type,
@@ -161,7 +163,8 @@ impl LocationProtocol {
                     Some(Box::new(QueryUpgradeFinalizationProgressResponseProto { status }));
             }
             Type::GetContainerToken => {
-                // Without security tokens are empty, as the genuine disabled generator makes them.
+                // Without security the token is empty, as from Java Ozone's disabled token
+                // generator.
                 let id = need(request.container_token_request)?.container_id.id;
                 let token = match &self.0.security {
                     Some(security) => security.container_token(&self.0.secrets, ContainerId(id)),

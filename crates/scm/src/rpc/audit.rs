@@ -1,6 +1,6 @@
-//! The audit log of SCM: one line for each call of OM, clients and admins (`SCMAction`).
+//! SCM's audit log, with one line for each call of an OM, client or administrator (`SCMAction`).
 //!
-//! A wrapper around a protocol, so that calls cost nothing where no audit log is wanted.
+//! Auditing wraps a protocol, so it costs nothing when the audit log is disabled.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use hdds_proto::{block, container};
 use ozone_daemon::audit::{self, AuditLog, Entry};
 use prost::Message;
 
-/// Keys of one deletion that its line names.
+/// The maximum number of keys listed in the audit line of a deletion.
 const KEYS_SHOWN_MAX: usize = 10;
 
-/// What a request asks for: the operation, and its parameters.
+/// The operation name and the parameters of a request, for its audit line.
 type Described = (String, String);
 
-/// A protocol whose calls are noted.
+/// A wrapper that writes each call of a protocol to the audit log.
 pub struct Audited<P> {
     inner: P,
     log: Arc<AuditLog>,
@@ -25,12 +25,12 @@ pub struct Audited<P> {
     error_of: fn(&Bytes) -> Option<String>,
 }
 
-/// The protocol of port 9863, noted where there is a log.
+/// Wraps the block protocol (port 9863) with auditing, if there is an audit log.
 pub fn of_blocks(inner: impl Protocol, log: Option<&Arc<AuditLog>>) -> Arc<dyn Protocol> {
     wrap(inner, log, describe_block, error_of_block)
 }
 
-/// The protocol of port 9860, noted where there is a log.
+/// Wraps the container location protocol (port 9860) with auditing, if there is an audit log.
 pub fn of_locations(inner: impl Protocol, log: Option<&Arc<AuditLog>>) -> Arc<dyn Protocol> {
     wrap(inner, log, describe_location, |_| None)
 }
@@ -135,7 +135,7 @@ fn describe_location(request: &Bytes) -> Described {
     (action(kind), container.map_or_else(String::new, |id| format!("containerID={id}")))
 }
 
-/// Operations that `SCMAction` calls otherwise than their request.
+/// Request types whose `SCMAction` name differs from the type's name.
 const ACTIONS: [(&str, &str); 8] = [
     ("AllocateScmBlock", "ALLOCATE_BLOCK"),
     ("DeleteScmKeyBlocks", "DELETE_KEY_BLOCK"),
@@ -147,7 +147,8 @@ const ACTIONS: [(&str, &str); 8] = [
     ("GetDeletedBlocksTransactionSummary", "GET_DELETED_BLOCK_SUMMARY"),
 ];
 
-/// `CloseContainer` → `CLOSE_CONTAINER`, with the exceptions above.
+/// Returns the audit action of a request type, such as `CLOSE_CONTAINER`, unless [`ACTIONS`]
+/// overrides it.
 fn action(kind: &str) -> String {
     if let Some((_, action)) = ACTIONS.iter().find(|(other, _)| *other == kind) {
         return (*action).to_owned();

@@ -14,7 +14,7 @@ const MINUTE_MS: u64 = 60_000;
 const GB: u64 = 1 << 30;
 
 impl LocationProtocol {
-    /// Starts and stops it, and says how far it is.
+    /// Serves the requests that start or stop the container balancer, or return its status.
     pub(super) fn serve_balancer(
         &self,
         kind: Type,
@@ -58,7 +58,8 @@ impl LocationProtocol {
     }
 }
 
-/// What is asked for; the rest as it is configured.
+/// Builds the balancer's settings from a start request, with the configured values in `usual` as
+/// defaults.
 fn rules(
     usual: &Balancing,
     asked: &StartContainerBalancerRequestProto,
@@ -129,7 +130,7 @@ fn info(core: &Core, run: &Run, now: Millis) -> ContainerBalancerStatusInfoProto
     ContainerBalancerStatusInfoProto {
         started_at: Some(run.started_ms / 1000),
         configuration: Some(run.rules.to_proto(true, next)),
-        // The oldest first.
+        // Iterations are stored newest first, and reported oldest first.
         iterations_status_info: run
             .iterations
             .iter()

@@ -26,16 +26,17 @@ use tokio::time::{Instant, timeout_at};
 use super::{Service, class, command_type, decode, need, permanent_error};
 use crate::authorization;
 
-/// Blocks in one request; OM asks for a few.
+/// The maximum number of blocks in one allocation request.
 const BLOCKS_PER_REQUEST_MAX: u32 = 10_000;
 
-/// An allocation waits at most so long for a pipeline. Then the client learns why, and retries.
+/// The longest time an allocation waits for a pipeline. The client then gets the cause, and
+/// retries.
 const ALLOCATION_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Serves OM.
+/// The RPC handler through which OMs allocate and delete blocks.
 pub struct BlockProtocol(pub Service);
 
-/// How a request fails: at RPC level, or inside the envelope.
+/// A failed block request: either an RPC exception, or an error status inside the response.
 enum Failure {
     Rpc(RpcError),
     Scm(ScmError),
@@ -167,7 +168,8 @@ impl BlockProtocol {
         Ok(())
     }
 
-    /// Tries, waits for what is missing, tries again: usually the first try succeeds.
+    /// Allocates blocks, waiting and retrying if a pipeline or another resource is missing. The
+    /// first attempt usually succeeds.
     async fn allocate(
         &self,
         request: AllocateScmBlockRequestProto,
@@ -204,7 +206,8 @@ impl BlockProtocol {
         Ok(AllocateScmBlockResponseProto { blocks: blocks.collect() })
     }
 
-    /// All blocks of the request become transactions in one call: together or not at all.
+    /// Logs the deletion transactions for all blocks of the request atomically, in one replicated
+    /// call.
     async fn delete(
         &self,
         request: DeleteScmKeyBlocksRequestProto,

@@ -1,4 +1,4 @@
-//! Port 9861: datanodes introduce themselves and report (`StorageContainerDatanodeProtocol`).
+//! Port 9861: datanode registration and heartbeats (`StorageContainerDatanodeProtocol`).
 
 use std::time::Duration;
 
@@ -18,16 +18,16 @@ use scm_core::{Core, convert};
 
 use super::{Service, decode, need, permanent_error};
 
-/// Version of the answer to GetVersion.
+/// The software version in the `GetVersion` response.
 const SOFTWARE_VERSION: u32 = 1;
-/// A datanode that waits for a pipeline is answered at the latest after this; well below the
-/// 5 s that datanodes wait for an answer.
+/// The longest time a heartbeat response is delayed for a new pipeline. It is well below the
+/// datanodes' 5 s timeout.
 const PIPELINE_WAIT: Duration = Duration::from_secs(1);
 
-/// Reports beyond this size are worked off in a task of their own.
+/// Requests larger than this many bytes are handled in a separate task, off the connection.
 const LONG_REPORT_BYTES: usize = 64 << 10;
 
-/// Serves datanodes.
+/// The RPC handler for datanode registration and heartbeats.
 pub struct DatanodeProtocol(pub Service);
 
 #[async_trait]
@@ -143,7 +143,8 @@ impl DatanodeProtocol {
         self.wait_for_pipeline(id).await;
         let mut answer = self.0.shared.with(|core, _| core.take_commands(id));
         if let Some(security) = &self.0.security {
-            // A Java datanode shows it to the leader of the pipeline.
+            // A Java datanode presents the container token to the pipeline leader when it closes
+            // the container.
             for command in &mut answer.commands {
                 if let Some(close) = &command.close_container_command_proto {
                     let container = ContainerId(close.container_id.max(0).cast_unsigned());
@@ -179,7 +180,7 @@ impl DatanodeProtocol {
                 }
             }
         };
-        // Out of time is as good an end as any: the next heartbeat brings the commands.
+        // A timeout is harmless: the next heartbeat returns the commands.
         let _ = tokio::time::timeout(PIPELINE_WAIT, wait).await;
     }
 }

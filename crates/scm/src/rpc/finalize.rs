@@ -1,9 +1,9 @@
-//! Making an upgrade final (`SCMUpgradeFinalizer`). Until an operator asks for it, data keeps the layout that it
-//! had, so that the older software could still take over.
+//! Finalizes an upgrade (`SCMUpgradeFinalizer`). Until an operator requests it, data keeps its old
+//! layout, so that a rollback is possible.
 //!
 //! ```text
 //!  mark ─► pipelines close ─► one step for each newer layout ─► mark removed
-//!                                       └─► datanodes with an older layout are told with their heartbeats
+//!                                       └─► heartbeat responses finalize datanodes with an older layout
 //! ```
 
 use hadoop_rpc::server::RpcError;
@@ -14,7 +14,7 @@ use scm_core::{Core, ReplicatedCall};
 
 use super::Service;
 
-/// Where the upgrade stands.
+/// Returns whether finalization is required, in progress or done.
 pub fn status(core: &Core) -> UpgradeFinalizationStatus {
     let status = if core.ledger.finalizing {
         Status::FinalizationInProgress
@@ -26,10 +26,10 @@ pub fn status(core: &Core) -> UpgradeFinalizationStatus {
     UpgradeFinalizationStatus { status: status.into(), messages: Vec::new() }
 }
 
-/// Goes through all steps that are left; one that was cut short is taken up again.
+/// Runs the remaining finalization steps, resuming an interrupted finalization.
 ///
 /// # Errors
-/// This SCM does not lead any more, or cannot write.
+/// This SCM is no longer the leader, or cannot write.
 pub async fn run(service: &Service) -> Result<UpgradeFinalizationStatus, RpcError> {
     let (layout, begun) =
         service.shared.read(|core| (core.ledger.layout_version(), core.ledger.finalizing));

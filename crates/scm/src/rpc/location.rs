@@ -22,13 +22,13 @@ use super::{
 };
 use crate::authorization;
 
-/// Containers or ids in one answer; callers page on.
+/// The maximum number of containers or ids in one response. Callers page through the rest.
 const LIST_MAX: usize = 100_000;
 
-/// Serves OM, clients and admins.
+/// The RPC handler for container, pipeline and administrative requests.
 pub struct LocationProtocol(pub Service);
 
-/// Commands that any SCM answers.
+/// The request types that followers serve too.
 const WITHOUT_LEADER: [Type; 5] = [
     Type::StartReplicationManager,
     Type::StopReplicationManager,
@@ -280,7 +280,8 @@ impl LocationProtocol {
         if self.0.shared.with(change) { Ok(()) } else { Err(no_pipeline(id)) }
     }
 
-    /// A container and where to read or write it.
+    /// Returns a container with its write pipeline if it is open, or else a read pipeline of its
+    /// replicas.
     fn with_pipeline(&self, id: i64) -> Result<ContainerWithPipeline, RpcError> {
         let id = container_id(id);
         self.0.shared.with(|core, now| {
@@ -340,7 +341,8 @@ impl LocationProtocol {
         ScmListContainerIDsResponseProto { container_i_ds: ids }
     }
 
-    /// Keeps containers out of the report, or takes them back in. Returns those that are not there.
+    /// Hides containers from the replication manager's report, or shows them again. Returns the
+    /// unknown ids.
     async fn suppress(&self, part: &SuppressContainerRequestProto) -> Result<Vec<i64>, RpcError> {
         let (mut failed, suppressed) = (Vec::new(), part.suppress.unwrap_or(true));
         for id in &part.container_i_ds {

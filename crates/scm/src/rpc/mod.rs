@@ -1,4 +1,5 @@
-//! The three protocols of SCM, each one method over one envelope.
+//! SCM's RPC protocols. The container, block and datanode protocols each have one method, whose
+//! request names a command type.
 
 mod admin;
 pub mod audit;
@@ -38,50 +39,50 @@ pub use datanode::DatanodeProtocol;
 pub use location::LocationProtocol;
 pub use own_methods::WithOwnMethods;
 
-/// What every protocol needs.
+/// The components that all of SCM's RPC handlers share.
 #[derive(Clone)]
 pub struct Service {
-    /// The core.
+    /// SCM's in-memory state.
     pub shared: Arc<Shared>,
-    /// The way into the log.
+    /// Submits calls to the Raft log.
     pub replicator: Arc<dyn Replicator>,
-    /// How others reach this SCM.
+    /// The host name under which this SCM is reached.
     pub host: String,
-    /// Who else is there.
+    /// The handle to the Raft group, for membership and leadership.
     pub ha: HaManager,
-    /// Calls by type.
+    /// The RPC counters, by request type.
     pub calls: Arc<Calls>,
     /// Longest wait of an allocation for a pipeline.
     pub pipeline_wait: std::time::Duration,
-    /// Who knows in which rack a datanode stands.
+    /// Resolves the address of a datanode or client to its rack.
     pub racks: Arc<ClientRacks>,
-    /// Containers named for each state of the report.
+    /// The maximum number of sample containers per state in the replication manager's report.
     pub samples_max: Arc<AtomicUsize>,
-    /// The pages of this SCM while they are there.
+    /// The HTTP server's beans, for `GetMetrics`. Empty during startup and shutdown.
     pub pages: Pages,
-    /// The keys of tokens.
+    /// The secret keys that sign tokens.
     pub secrets: Secrets,
-    /// In a secure cluster.
+    /// The authorization and certificate state, which exists only in a secure cluster.
     pub security: Option<Arc<Security>>,
     /// Held exclusively by a recovery command, and shared by deletions: none is committed after its epoch was fenced.
     pub recovery: Arc<tokio::sync::RwLock<()>>,
 }
 
-/// Calls of the three protocols by type.
+/// The request counters of SCM's RPC protocols.
 pub struct Calls {
-    /// Port 9860.
+    /// Calls of the container location protocol (port 9860).
     pub location: Arc<CallTable>,
-    /// Port 9863.
+    /// Calls of the block protocol (port 9863).
     pub block: Arc<CallTable>,
-    /// Port 9861.
+    /// Calls of the datanode protocol (port 9861).
     pub datanode: Arc<CallTable>,
     /// Blocks given to OMs.
     pub blocks_allocated: Counter,
     /// Deletion requests of OMs that were committed.
     pub deletions_succeeded: KeyDeletions,
-    /// Those that were not.
+    /// Deletion requests of OMs that failed.
     pub deletions_failed: KeyDeletions,
-    /// Full reports of datanodes that were taken in.
+    /// Full container reports that were processed.
     pub container_reports: Counter,
 }
 
@@ -119,8 +120,8 @@ impl Service {
         security.authorize(callers, context).await
     }
 
-    /// Rejects a request unless this SCM is the leader and has applied everything that is committed: it may have been
-    /// replaced without noticing. `port` is that of the protocol.
+    /// Rejects a request unless this SCM is the leader and has applied all committed entries, since
+    /// a leader may be deposed without noticing. `port` selects the leader address to suggest.
     async fn require_leader(&self, port: ScmPort) -> Result<(), RpcError> {
         let (raft, group) = (self.ha.raft(), self.ha.group());
         let is_leader = self.shared.read(|core| core.leader_term.is_some())
@@ -128,7 +129,7 @@ impl Service {
         if is_leader { Ok(()) } else { Err(self.not_leader(port)) }
     }
 
-    /// In the words of Java Ozone, which its clients parse.
+    /// Returns the not-leader exception in Java Ozone's wording, which its clients parse.
     fn not_leader(&self, port: ScmPort) -> RpcError {
         let id = self.shared.read(|core| core.identity.scm_id.clone());
         let leader = match self.ha.leader(port).filter(|_| !self.ha.is_leader()) {
@@ -139,7 +140,7 @@ impl Service {
         RpcError::new(class::NOT_LEADER, text)
     }
 
-    /// Replicates a call for a caller.
+    /// Replicates a call on behalf of an RPC request, and maps failures to RPC errors.
     pub(crate) async fn submit(&self, call: ReplicatedCall) -> Result<Answer, RpcError> {
         self.shared.submit(&*self.replicator, call).await.map_err(|error| match error {
             // The database has failed, and leadership is being transferred.
@@ -155,8 +156,8 @@ impl Service {
     }
 }
 
-/// Java classes of failures. Java clients give up at these; at any other class they go round all SCMs
-/// for ten minutes, so nothing that a retry cannot heal may be of another class.
+/// The Java exception classes that SCM reports. On an unknown class, Java clients retry on all SCMs
+/// for ten minutes, so a permanent error must use a class from this list.
 pub mod class {
     pub const NOT_LEADER: &str = "org.apache.hadoop.hdds.ratis.ServerNotLeaderException";
     pub const RETRY_HERE: &str = "org.apache.hadoop.hdds.scm.ha.RetriableWithNoFailoverException";
@@ -176,13 +177,13 @@ fn command_type<T: TryFrom<i32>>(number: i32) -> Result<T, RpcError> {
     T::try_from(number).map_err(|_| permanent_error(format!("unknown command type {number}")))
 }
 
-/// A sub-request that the command type promises.
+/// Unwraps the request body that the command type requires, or fails if it is missing.
 fn need<T>(part: Option<Box<T>>) -> Result<T, RpcError> {
     let part = part.map(|part| *part);
     part.ok_or_else(|| RpcError::missing_fields("the request body for cmdType"))
 }
 
-/// A request that no retry can heal.
+/// Returns an `SCMException`, which clients do not retry.
 fn permanent_error(message: impl Into<String>) -> RpcError {
     RpcError::new(class::SCM, message)
 }

@@ -1,4 +1,4 @@
-//! Port 9860: datanodes that leave, or are away for a while.
+//! Port 9860: decommissioning, maintenance and recommissioning of datanodes.
 
 use std::net::IpAddr;
 
@@ -13,13 +13,14 @@ use tokio::net::lookup_host;
 use super::{LocationProtocol, need, permanent_error};
 
 const SECONDS_PER_HOUR: i64 = 3600;
-/// Further than anybody plans; beyond, the end would not fit its field.
+/// The longest maintenance window in hours, which keeps the end time within its field.
 const HOURS_MAX: i64 = 1_000_000;
-/// Ids in the answer for one datanode.
+/// The maximum number of container ids in each list for one datanode.
 const IDS_MAX: usize = 100_000;
 
 impl LocationProtocol {
-    /// Gives datanodes another task, and says how far they are with it.
+    /// Serves the requests that change the operational state of datanodes, or report their
+    /// progress.
     pub(super) async fn serve_decommission(
         &self,
         kind: Type,
@@ -77,7 +78,8 @@ impl LocationProtocol {
         Ok(())
     }
 
-    /// Containers that keep a datanode from leaving; nothing before they were looked at.
+    /// Returns the containers that block a datanode's decommissioning. The list is empty before the
+    /// first check.
     fn held_up(&self, id: Option<DatanodeId>) -> Vec<ContainersOnDecomNodeProto> {
         let named = |name: &str, ids: &mut dyn Iterator<Item = &hdds_types::ContainerId>| {
             ContainersOnDecomNodeProto {
@@ -103,7 +105,8 @@ fn to_failed_hosts(failures: Vec<HostFailure>) -> Vec<DatanodeAdminErrorResponse
     failures.into_iter().map(to_failed_hosts).collect()
 }
 
-/// `host`, `host:port`, or an address of either kind; names are looked up here, since a datanode is known by its address.
+/// Parses `host[:port]` entries and resolves the host names, since SCM knows datanodes by IP
+/// address.
 async fn resolve(texts: &[String]) -> Vec<HostName> {
     let mut hosts = Vec::with_capacity(texts.len());
     for text in texts {

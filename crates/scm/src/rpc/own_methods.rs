@@ -21,7 +21,8 @@ use crate::authorization;
 /// A page ends with the transaction that reaches this many blocks.
 const PAGE_BLOCKS_MAX: usize = 20_000;
 
-/// The location protocol with these methods.
+/// Wraps the container location protocol, and adds Ozonide's pending deletions and recovery
+/// methods.
 pub struct WithOwnMethods(pub Arc<dyn Protocol>, pub Service);
 
 #[async_trait]

@@ -21,7 +21,7 @@ pub(super) async fn serve(
         service.require_leader(ScmPort::Client).await?;
         return Ok(service.shared.with(|core, now| core.recovery_response(None, now)));
     };
-    // A plan must be carried out even if the caller is gone.
+    // Run the command in its own task, so that it completes even if the caller disconnects.
     let done = tokio::spawn(execute(service.clone(), context.user.to_string(), command)).await;
     done.map_err(|error| RpcError::new(class::RETRY_HERE, error.to_string()))?
 }

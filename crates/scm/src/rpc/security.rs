@@ -35,20 +35,22 @@ use crate::authorization::{self, Callers};
 use crate::machine::Machine;
 use crate::security::{self, Security, big_integer};
 
-/// Certificates.
+/// The RPC name of the certificate protocol.
 pub const CERTIFICATES: &str = "org.apache.hadoop.hdds.protocol.SCMSecurityProtocol";
-/// Secret keys, by who may ask.
+/// The RPC name of the secret key protocol for OMs. Datanodes and SCMs have their own names.
 pub const SECRETS_OF_OM: &str = "org.apache.hadoop.hdds.protocol.SecretKeyProtocolOm";
 pub const SECRETS_OF_DATANODE: &str = "org.apache.hadoop.hdds.protocol.SecretKeyProtocolDatanode";
 pub const SECRETS_OF_SCM: &str = "org.apache.hadoop.hdds.protocol.SecretKeyProtocolScm";
 
-/// How often a number of a certificate is tried for, while others take some.
+/// The maximum number of attempts to allocate a certificate serial number against concurrent
+/// requests.
 const TRIES_MAX: usize = 100;
-/// Far beyond the sequence, and still a Java `long`.
+/// Serial numbers for certificates signed without a leader: far above the sequence, but within a
+/// Java `long`.
 const UNLOGGED_SERIALS: std::ops::Range<u64> = 1 << 61..1 << 62;
 
 impl Service {
-    /// The next number of a certificate.
+    /// Allocates the next certificate serial number through the Raft log.
     pub(crate) async fn next_serial(&self) -> Result<u64, RpcError> {
         for _ in 0..TRIES_MAX {
             let expected = self.shared.read(|core| core.ledger.last_id(sequence::CERTIFICATE_ID));
@@ -61,7 +63,7 @@ impl Service {
         Err(RpcError::io("failed to allocate a certificate serial number; retry"))
     }
 
-    /// Has every SCM write a certificate down.
+    /// Stores a certificate on all SCMs through the Raft log.
     pub(crate) async fn note_certificate(
         &self,
         serial: u64,
@@ -76,14 +78,14 @@ impl Service {
     }
 }
 
-/// Signs certificates and hands them out.
+/// The RPC handler that signs and returns certificates.
 pub struct CertificateProtocol {
     pub service: Service,
     pub security: Arc<Security>,
     pub machine: Arc<Machine>,
 }
 
-/// Why not, in the envelope.
+/// The status and message of an error that is returned inside the response.
 type ErrorStatus = (Status, String);
 
 #[async_trait]
@@ -123,7 +125,8 @@ impl Protocol for CertificateProtocol {
 }
 
 impl CertificateProtocol {
-    /// When a cluster becomes secure, its SCMs need their certificates to elect a leader.
+    /// Whether to sign an SCM's certificate without a leader. When a cluster becomes secure, its
+    /// SCMs need certificates to elect one.
     fn signs_without_leader(&self, kind: Type) -> bool {
         kind == Type::GetScmCertificate
             && self.security.signers.keys().root.is_some()
@@ -289,7 +292,7 @@ impl CertificateProtocol {
         Ok(expired.into_values().collect())
     }
 
-    /// Certificates are read from the tables, which lag behind the log.
+    /// Flushes applied entries to `scm.db`, because certificates are read from the tables.
     async fn flush(&self) -> Result<(), RpcError> {
         let machine = self.machine.clone();
         let flushed = tokio::task::spawn_blocking(move || machine.flush()).await;
@@ -311,7 +314,7 @@ fn missing<T>(part: Option<T>) -> Result<T, RpcError> {
     need(part.map(Box::new))
 }
 
-/// Hands out the keys of tokens.
+/// The RPC handler that returns and rotates the secret keys that sign tokens.
 pub struct SecretKeyProtocol {
     pub service: Service,
     pub security: Arc<Security>,
@@ -387,7 +390,7 @@ impl Protocol for SecretKeyProtocol {
     }
 }
 
-/// What the port speaks.
+/// Returns the protocols of the security port, by RPC name.
 pub fn protocols(
     service: &Service,
     security: &Arc<Security>,

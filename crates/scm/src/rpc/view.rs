@@ -1,4 +1,4 @@
-//! State as answers show it.
+//! Converts SCM's state to the messages of RPC responses.
 
 use hdds_proto::container::{DatanodeUsageInfoRequestProto, ScmListContainerRequestProto};
 use hdds_proto::hdds;
@@ -8,10 +8,10 @@ use scm_core::node::Node;
 use scm_core::replication::Health;
 use scm_core::{Core, Millis, convert};
 
-/// Datanodes in one answer about the most or least used.
+/// The maximum number of datanodes in a most-used or least-used listing.
 const USAGE_MAX: usize = 10_000;
 
-/// A datanode with its state.
+/// Converts a datanode, with its health and volume status, to its protobuf message.
 pub fn node(node: &Node, now: Millis) -> hdds::Node {
     let is_full = |volume: &&hdds::StorageReportProto| {
         !volume.failed() && volume.remaining() <= volume.free_space_to_spare()
@@ -38,7 +38,7 @@ pub fn node(node: &Node, now: Millis) -> hdds::Node {
     }
 }
 
-/// Datanodes in these states; `None` means any.
+/// Returns the datanodes in the given health and operational states. `None` matches any state.
 pub fn nodes(
     core: &Core,
     health: Option<i32>,
@@ -53,7 +53,7 @@ pub fn nodes(
         .collect()
 }
 
-/// Copies of a container; `None` where there is no such container.
+/// Returns the replicas of a container, or `None` if the container is unknown.
 pub fn replicas(core: &Core, id: ContainerId) -> Option<Vec<hdds::ScmContainerReplicaProto>> {
     let container = core.ledger.container(id)?;
     let replicas = container.replicas.iter().filter_map(|replica| {
@@ -74,7 +74,7 @@ pub fn replicas(core: &Core, id: ContainerId) -> Option<Vec<hdds::ScmContainerRe
     Some(replicas.collect())
 }
 
-/// Whether a container is among those that are asked for.
+/// Whether a container matches the filter of a list request.
 pub fn matches(container: &Container, filter: &ScmListContainerRequestProto) -> bool {
     let (kind, factor, ec) = convert::replication_proto(container.replication);
     let state = i32::from(convert::container_state_proto(container.state));
@@ -85,7 +85,7 @@ pub fn matches(container: &Container, filter: &ScmListContainerRequestProto) -> 
         && filter.suppressed.is_none_or(|wanted| wanted == container.suppressed)
 }
 
-/// Use of one datanode, or of the most or least used.
+/// Returns the disk usage of the requested datanode, or of the most or least used datanodes.
 pub fn usage(
     core: &Core,
     request: &DatanodeUsageInfoRequestProto,
@@ -109,8 +109,9 @@ pub fn usage(
     all
 }
 
-/// Containers by state and by health, with the first of each; time 0 says that nobody looked yet. As in Java, healthy ones
-/// are not counted, nor are those that an operator does not want to see.
+/// Builds the replication manager's report: container counts by state and health, with samples. A
+/// timestamp of 0 means that no pass has completed. As in Java Ozone, the health counts omit
+/// healthy and suppressed containers.
 pub fn replication_report(core: &Core, samples_max: usize) -> hdds::ReplicationManagerReportProto {
     use ContainerState::{Closed, Closing, Deleted, Deleting, Open, QuasiClosed};
     let line = |key: &str, value: u64| hdds::KeyIntValue {

@@ -1,4 +1,4 @@
-//! Which SCM creates a root certificate where none has one to sign with.
+//! Decides which SCM creates the root CA certificate when no SCM has one.
 
 use hdds_security::certificate::{about, from_pem};
 use ozone_db::{DbError, Range, Store};
@@ -9,16 +9,18 @@ use super::signers::Chain;
 
 const FIRST_ROOT_SERIAL: u64 = 1;
 
-/// What an SCM knows about that at its start.
+/// The facts at startup that decide whether this SCM creates a root CA.
 pub struct RootOrigin {
-    /// It began the cluster.
+    /// Whether this SCM created the cluster.
     pub(super) is_first: bool,
-    /// The first SCM is no member any more, and this one takes its part: as the only member, or, in a cluster that
-    /// becomes secure, as the one with the lowest id.
+    /// Whether this SCM replaces the first SCM, which has left the group. It does so as the only
+    /// member or, in a cluster that becomes secure, as the member with the lowest id.
     pub(super) stands_in: bool,
-    /// The roots on record. They stay trusted if a restored SCM has to create a new one.
+    /// The root certificates in `scm.db`. They stay trusted if a restored SCM has to create a new
+    /// root.
     pub(super) roots: Chain,
-    /// For a new root; the next number is for this SCM. A restore has skipped both.
+    /// The serial number for a new root. The next number is for this SCM's certificate, and a
+    /// restore has skipped both.
     pub(super) root_serial: u64,
 }
 

@@ -1,8 +1,10 @@
-//! A new root certificate for a cluster in use; [`RootRotation`](hdds_security::rotation::RootRotation) has the times.
+//! Rotates the root CA of a running cluster.
+//! [`RootRotation`](hdds_security::rotation::RootRotation) defines the schedule.
 //!
-//! The leader makes a root, waits until the others trust it, and has it sign a new key of its own. A follower whose
-//! certificates are due has the leader sign. There is no step that all take together, and nothing to undo: after a crash
-//! or an election, the leader begins with another root. The key of such a root is never on a disk.
+//! The leader creates a root, waits until the other SCMs trust it, and uses it to sign its own new
+//! key. A follower whose certificates are due asks the leader to sign. No step is coordinated or
+//! needs a rollback: after a crash or an election, the leader starts over with another root. The
+//! private key of a rotated root is never written to disk.
 
 use std::sync::Arc;
 
@@ -22,7 +24,8 @@ use crate::rpc::Service;
 const ENABLED: &str = "hdds.x509.ca.rotation.enabled";
 const DAY_MS: u64 = 86_400_000;
 
-/// Whether roots are replaced. Without Kerberos no SCM is of Java Ozone, which could not follow.
+/// Whether root CA rotation is enabled. By default it is enabled only without Kerberos, where no
+/// member can be a Java SCM, which could not follow the rotation.
 pub(super) fn is_enabled(conf: &Configuration) -> anyhow::Result<bool> {
     Ok(conf.boolean(ENABLED, hadoop_auth::method(conf)? == hadoop_auth::Method::Keys)?)
 }
@@ -34,7 +37,8 @@ struct Rotation<'a> {
     announced: Option<(Arc<Authority>, u64)>,
 }
 
-/// Never ends.
+/// Periodically checks whether this SCM's certificates are due, and advances the rotation. Never
+/// returns.
 pub(super) async fn run(service: &Service, security: &Arc<Security>) {
     let mut rotation = Rotation { service, security, announced: None };
     let look = security.settings.root_rotation().look();

@@ -1,7 +1,7 @@
-//! The keys by which an SCM signs certificates, and the roots that it trusts: made, found on its disk, replaced.
+//! Creates, loads and replaces SCM's CA keys and trusted root certificates.
 //!
 //! ```text
-//!  scm/ca       the key of the first root, on the SCM that began the cluster
+//!  scm/ca       the key of the first root, on the SCM that created the cluster
 //!  scm/sub-ca   the key with which this SCM signs for Ozone Managers and datanodes
 //! ```
 
@@ -28,38 +28,40 @@ use super::{PAUSE, RootOrigin, folder};
 use crate::clock::wall_now;
 use crate::settings::ScmSettings;
 
-/// Number of the certificate in `VERSION`.
+/// The `VERSION` key that holds the serial number of this SCM's certificate.
 const SERIAL: &str = "scmCertSerialId";
 const ROOT: &str = "ca";
-/// Java looks for the own certificate under this name, too.
+/// A second file name for SCM's own certificate, under which Java Ozone also looks for it.
 const CERTIFICATE: &str = "certificate";
 const IN_USE: &str = "sub-ca";
-/// Java, too, takes a folder of this name for one that was not finished.
+/// The directory of the next sub-CA key during a rotation. Java Ozone also treats this name as
+/// incomplete.
 const NEXT: &str = "sub-ca-next-progress";
 
-/// A certificate first, those that signed it behind it.
+/// A certificate chain: the leaf first, followed by its issuers.
 pub type Chain = Vec<CertificateDer<'static>>;
 
-/// The number of a certificate; 0 for one from elsewhere that has a longer one.
+/// Returns a certificate's serial number, or 0 if it does not fit a `u64`, as with an external
+/// issuer.
 pub fn serial(certificate: &CertificateDer<'_>) -> u64 {
     about(certificate).ok().and_then(|about| about.serial.parse().ok()).unwrap_or(0)
 }
 
-/// The keys of the moment.
+/// The certificate authorities with which this SCM currently signs.
 pub struct Keys {
-    /// Signs for others.
+    /// This SCM's sub-CA, which signs the certificates of other daemons.
     pub own: Authority,
-    /// Signs for SCMs, on the one that made it.
+    /// The root CA, which signs for SCMs. Only the SCM that created it has it.
     pub root: Option<Arc<Authority>>,
 }
 
-/// What this SCM is, for its certificates.
+/// This SCM's identity, key directories and peers, as needed to obtain certificates.
 pub(super) struct Own {
     pub settings: SecuritySettings,
     pub details: ScmNodeDetailsProto,
     /// The other SCMs, each with its address.
     pub others: Vec<(String, ScmSecurityClient)>,
-    /// Whichever SCM leads.
+    /// A client that fails over to the current SCM leader.
     pub leader: ScmSecurityClient,
     folder: PathBuf,
     files: Files,
@@ -68,17 +70,18 @@ pub(super) struct Own {
     external_root: Option<String>,
 }
 
-/// Of one SCM.
+/// One SCM's signing keys, trusted roots and TLS credentials.
 pub struct Signers {
     pub(super) own: Own,
-    /// TLS of the ports for other SCMs.
+    /// The TLS credentials for connections between SCMs.
     pub credentials: Credentials,
     keys: RwLock<Arc<Keys>>,
     roots: RwLock<Chain>,
 }
 
 impl Signers {
-    /// Gets keys and certificates if there are none yet: from the root, which a new cluster gets first.
+    /// Loads SCM's keys and certificates, or obtains them from the root CA, which a new cluster
+    /// creates first.
     pub(super) async fn open(own: Own, origin: &RootOrigin) -> anyhow::Result<Self> {
         recover(&own.folder.join(IN_USE), || {
             own.store(IN_USE).key()?.context("the private key is missing")
@@ -100,12 +103,13 @@ impl Signers {
         Ok(signers)
     }
 
-    /// The keys of the moment.
+    /// Returns the current signing keys, which a rotation replaces.
     pub fn keys(&self) -> Arc<Keys> {
         self.keys.read().clone()
     }
 
-    /// The roots that have not run out; with `announced`, also those that are newer than the one in use.
+    /// Returns the root in use and the older unexpired roots. With `announced`, newer roots are
+    /// included too.
     pub fn roots(&self, announced: bool) -> Chain {
         let keys = self.keys();
         let in_use = keys.own.chain().last();
@@ -118,7 +122,7 @@ impl Signers {
         roots
     }
 
-    /// Trusts these roots, too, from now on.
+    /// Adds `more` to the trusted roots on disk, and updates the TLS credentials.
     pub(super) fn trust(&self, more: &[CertificateDer<'static>]) -> anyhow::Result<()> {
         for root in more {
             if !self.roots.read().contains(root) {
@@ -130,14 +134,14 @@ impl Signers {
         Ok(Store::show(&self.credentials, keys.own.key(), keys.own.chain(), &self.roots(true))?)
     }
 
-    /// A new key beside the one in use. Computes.
+    /// Generates the next sub-CA key beside the current one. This is CPU-intensive.
     pub(super) fn next_key(&self) -> anyhow::Result<KeyPair> {
         let folder = &self.own.folder;
         discard(&folder.join(NEXT), Reason::Draft, &folder.join(IN_USE))?;
         Ok(self.own.store(NEXT).key_or_new(self.own.settings.key_bits)?)
     }
 
-    /// Signs by [`Self::next_key`] from now on, which has this certificate.
+    /// Switches to signing with the key from [`Self::next_key`], certified by `chain`.
     pub(super) fn replace(
         &self,
         key: KeyPair,
@@ -219,7 +223,7 @@ impl Own {
         Authority::new(key, chain, &self.details.scm_node_id, &self.details.cluster_id)
     }
 
-    /// Makes a root of a key.
+    /// Creates a self-signed root CA from `key`. Fails if an external root CA is configured.
     pub fn root(&self, key: KeyPair, serial: u64) -> anyhow::Result<Authority> {
         if let Some(setting) = &self.external_root {
             anyhow::bail!(
@@ -233,7 +237,7 @@ impl Own {
         Ok(Authority::root((key, serial), &host, &names, scm_node_id, cluster_id, life)?)
     }
 
-    /// Asks for a certificate with which this key may sign.
+    /// Builds the certificate signing request for a sub-CA with `key`.
     pub fn request(&self, key: &KeyPair) -> anyhow::Result<String> {
         let ScmNodeDetailsProto { scm_node_id, cluster_id, host_name } = self.details.clone();
         let subject = Subject {
@@ -244,7 +248,7 @@ impl Own {
         Ok(request(key, &subject, &own_names(&host_name), true)?)
     }
 
-    /// Has a root that is here sign a key.
+    /// Signs a sub-CA certificate for `key` with the local `root`.
     pub fn sign(&self, root: &Authority, key: &KeyPair, serial: u64) -> anyhow::Result<Chain> {
         let SecuritySettings { key_bits, authority_life, .. } = self.settings;
         Ok(root.sign(&self.request(key)?, serial, Role::Scm, key_bits, authority_life)?)
@@ -256,9 +260,10 @@ impl Own {
         let is_unused = self.store(IN_USE).key()?.is_none();
         match (store.key()?, store.chain(CERTIFICATE)?) {
             (Some(key), Some(chain)) => Ok(self.authority(key, chain)),
-            // A key alone is what a power cut during the first start leaves.
+            // A key without a certificate remains after a power failure during the first start.
             (key, None) if key.is_none() || is_unused => {
-                // Their keys are lost, but the daemons have certificates from them.
+                // Keep trusting earlier roots: their keys are lost, but daemons still have
+                // certificates from them.
                 origin.roots.iter().try_for_each(|root| self.store(IN_USE).keep_root(root))?;
                 let root =
                     self.root(store.key_or_new(self.settings.key_bits)?, origin.root_serial)?;
@@ -274,7 +279,7 @@ impl Own {
         }
     }
 
-    /// The key with which this SCM signs.
+    /// Loads this SCM's sub-CA, or has a new one signed by the local root or the leader.
     async fn sub(&self, root: Option<&Authority>, serial: u64) -> anyhow::Result<Authority> {
         let store = self.store(IN_USE);
         let key = store.key_or_new(self.settings.key_bits)?;
