@@ -25,9 +25,10 @@ use crate::rows::{Database, Rows, decode};
 use crate::tables::{self, BLOCK_DATA, FINALIZE_BLOCKS, LAST_CHUNK_INFO};
 use crate::{ChunkLayout, Code, Container, ContainerStore, Schema, StoreError, is_shared};
 
-/// Blocks in one answer at most (`OZONE_SCM_CONTAINER_LIST_MAX_COUNT` times ten).
+/// Maximum number of blocks in a ListBlock response (ten times
+/// `OZONE_SCM_CONTAINER_LIST_MAX_COUNT`).
 const LIST_BLOCKS_MAX: usize = 10_000;
-/// Metadata key: the chunk list is only what is new.
+/// Block metadata key that marks a chunk list as containing only the new chunks.
 const INCREMENTAL: &str = "incremental";
 /// Chunk metadata key: this chunk is full and will not be written again.
 const FULL_CHUNK: &str = "full";
@@ -46,19 +47,19 @@ pub struct PutBlock {
     pub index: u64,
 }
 
-/// What a PutBlock answers.
+/// The result of a successful PutBlock.
 #[derive(Clone, PartialEq, Debug)]
 pub struct CommittedBlock {
-    /// With the BCSID.
+    /// The block's id, including its BCSID.
     pub block_id: DatanodeBlockId,
-    /// Bytes in all its chunks.
+    /// Total length of the block's chunks, in bytes.
     pub length: i64,
 }
 
-/// A PutBlock with its place in the answer.
+/// A PutBlock with its container and its position in the list of results.
 type Placed = (usize, Arc<Container>, PutBlock);
 
-/// One database's batch in the making.
+/// Collects the PutBlocks of one database into a single write.
 struct PutBatch<'a> {
     store: &'a ContainerStore,
     database: Database<'a>,
@@ -66,7 +67,8 @@ struct PutBatch<'a> {
     /// Blocks that are new in this batch.
     fresh: FxHashSet<(ContainerId, i64)>,
     effects: FxHashMap<ContainerId, Effect>,
-    /// Containers of which a put failed here alone: a later one would raise the BCSID past the gap.
+    /// Containers with a PutBlock that failed only on this datanode. Later PutBlocks must fail too,
+    /// or they would raise the BCSID past the gap.
     failed: FxHashMap<ContainerId, StoreError>,
 }
 
@@ -79,7 +81,7 @@ struct Effect {
     packed: i64,
 }
 
-/// Where the data of a block are packed: by its row, and from now on.
+/// A block's pack location before and after a PutBlock; `None` means not packed.
 #[derive(Clone, Copy, Default)]
 struct Packed {
     before: Option<PackLocation>,
@@ -94,7 +96,7 @@ impl Packed {
 }
 
 impl ContainerStore {
-    /// Commits blocks, as few database writes as there are databases. Returns one result per put, in
+    /// Commits blocks, batching the writes for each database. Returns one result per PutBlock, in
     /// order.
     pub fn put_blocks(
         &self,
@@ -123,7 +125,7 @@ impl ContainerStore {
         results.into_iter().map(|result| result.unwrap_or_else(|| Err(lost()))).collect()
     }
 
-    /// Puts that one database write can hold.
+    /// Commits PutBlocks whose containers share a database.
     fn put_together(&self, puts: Vec<Placed>) -> Vec<(usize, Result<CommittedBlock, StoreError>)> {
         let Some((_, first, _)) = puts.first() else { return Vec::new() };
         let first = first.clone();
@@ -140,7 +142,8 @@ impl ContainerStore {
         let mut batch_begins = 0;
         for ((at, container, put), location) in puts.into_iter().zip(locations) {
             if is_incremental(&put.data) {
-                // Reads what earlier puts of this batch may have written.
+                // An incremental PutBlock reads rows that this batch may hold, so write the batch
+                // first.
                 commit(&mut batch, &mut results, batch_begins);
                 batch_begins = results.len();
             }
@@ -156,7 +159,8 @@ impl ContainerStore {
         results
     }
 
-    /// A database of the container's own is there only once the container is.
+    /// Returns the container's database. A container with its own database is first created on
+    /// disk.
     fn database_for_puts<'a>(&self, container: &'a Container) -> Result<Database<'a>, StoreError> {
         if container.own_database().is_some() {
             container.check_writable()?;
@@ -184,11 +188,11 @@ impl ContainerStore {
         Ok(block)
     }
 
-    /// A committed block, checked against the id that is asked for.
+    /// Returns a committed block, checked against the requested BCSID and replica index.
     ///
     /// # Errors
-    /// `UNKNOWN_BCSID` when the container is not as far as the id; `BCSID_MISMATCH` when the block
-    /// is not; `NO_SUCH_BLOCK`; `CONTAINER_NOT_FOUND` for another replica index.
+    /// `UNKNOWN_BCSID` if the container's BCSID is below the requested one; `BCSID_MISMATCH` if the
+    /// block's is; `NO_SUCH_BLOCK`; `CONTAINER_NOT_FOUND` for another replica index.
     pub fn get_block(
         &self,
         container: &Container,
@@ -199,7 +203,8 @@ impl ContainerStore {
         })
     }
 
-    /// The same with only the chunks that overlap a range of the block.
+    /// Like [`Self::get_block`], but returns only the chunks that overlap a byte range of the
+    /// block.
     ///
     /// # Errors
     /// See [`Self::get_block`].
@@ -299,10 +304,10 @@ impl ContainerStore {
         blocks.into_iter().map(complete).collect()
     }
 
-    /// No further writes to a block (`FinalizeBlock`).
+    /// Finalizes a block, so that further writes to it are rejected (`FinalizeBlock`).
     ///
     /// # Errors
-    /// `NO_SUCH_BLOCK`; the disk's.
+    /// `NO_SUCH_BLOCK`; I/O failed.
     pub fn finalize_block(
         &self,
         container: &Container,
@@ -319,7 +324,7 @@ impl ContainerStore {
         Ok(block)
     }
 
-    /// Refuses writes to a finalized block.
+    /// Rejects a write to a finalized block.
     ///
     /// # Errors
     /// `BLOCK_ALREADY_FINALIZED`.
@@ -411,7 +416,7 @@ impl<'a> PutBatch<'a> {
                 append(&mut chunks, std::mem::take(&mut data.chunks))?;
                 (data.size, data.chunks) = (Some(sum(&chunks)), chunks);
             }
-            // Chunks that were written since it was packed are in its file.
+            // Chunks written after the block was packed are in the block's own file.
             let has_file = |location: &PackLocation| {
                 let file = container.host().metadata(&container.block_path(local_id));
                 file.is_ok_and(|file| file.len >= location.size.unsigned_abs())
@@ -428,7 +433,7 @@ impl<'a> PutBatch<'a> {
         Ok(CommittedBlock { block_id, length })
     }
 
-    /// Rows of the block itself; whether they are its first in this batch.
+    /// Adds a block's rows to the batch. Returns whether the block is new to this batch.
     fn put_rows(
         &mut self,
         rows: &Rows<'_>,
@@ -439,7 +444,8 @@ impl<'a> PutBatch<'a> {
     ) -> Result<bool, StoreError> {
         let local_id = data.block_id.local_id;
         let in_batch = !self.fresh.insert((rows.keys.container, local_id));
-        // The list of a block that is or was packed is whole, in whichever way it came.
+        // A block that is or was packed has a complete chunk list here, even if the PutBlock was
+        // incremental.
         let is_whole = packed.now.or(packed.before).is_some();
         if is_incremental(data) && !is_whole {
             let stored = stored.map(|row| decode(BLOCK_DATA, row)).transpose()?;
@@ -502,7 +508,8 @@ impl<'a> PutBatch<'a> {
         effect.packed += packed;
     }
 
-    /// Adds the counters of every touched container and writes all of it.
+    /// Adds the counters of every affected container to the batch, writes it, and updates the
+    /// counters in memory.
     fn write(&mut self, effects: &FxHashMap<ContainerId, Effect>) -> Result<(), StoreError> {
         self.fresh.clear();
         let mut batch = std::mem::take(&mut self.batch);

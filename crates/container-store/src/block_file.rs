@@ -20,7 +20,7 @@ use ozone_host::{Host, OpenMode};
 
 use crate::shared_sync::{Epoch, SharedSync};
 
-/// Unaligned data is copied in pieces of this size to where the disk can take it from, in bytes.
+/// Size of the aligned buffer through which unaligned data is copied for direct I/O, in bytes.
 const COPY_BYTES: usize = 4 << 20;
 /// `cachestat(2)`, the same number on every architecture; Linux 6.5.
 const SYS_CACHESTAT: libc::c_long = 451;
@@ -28,9 +28,9 @@ const SYS_CACHESTAT: libc::c_long = 451;
 /// How one disk reads and writes block files.
 pub(crate) struct BlockIo {
     host: Host,
-    /// Pieces of at least this many bytes pass the page cache by; `None`: none do.
+    /// Minimum size for direct I/O, in bytes; `None` disables direct I/O.
     direct_bytes_min: Option<usize>,
-    /// The file system knows no other way than the page cache.
+    /// Set once the file system has rejected direct I/O.
     unsupported: AtomicBool,
     buffers: Buffers,
 }
@@ -39,10 +39,11 @@ pub(crate) struct BlockIo {
 pub(crate) struct BlockFile {
     path: PathBuf,
     cached: ozone_host::File,
-    /// When it was opened, by the syncs of its directory.
+    /// The directory's sync epoch when the file was opened. A later sync makes the file's name
+    /// durable.
     opened: Epoch,
     name_is_durable: AtomicBool,
-    /// The same file past the page cache, once needed; `None` where that is refused.
+    /// An `O_DIRECT` handle, opened on first use; `None` if that failed.
     direct: OnceLock<Option<File>>,
 }
 
@@ -54,17 +55,17 @@ impl BlockFile {
         Ok(Self { path, cached, opened, name_is_durable, direct: OnceLock::new() })
     }
 
-    /// Bytes in the file.
+    /// Returns the file size in bytes.
     pub fn len(&self) -> io::Result<u64> {
         self.cached.size()
     }
 
-    /// Cuts the file.
+    /// Sets the file size to `len` bytes.
     pub fn truncate(&self, len: u64) -> io::Result<()> {
         self.cached.set_len(len)
     }
 
-    /// Makes all that was written durable, whichever way it went, and the name of the file.
+    /// Makes the file's name and all its buffered and direct writes durable.
     pub fn sync(&self, host: &Host, directory: &SharedSync) -> io::Result<()> {
         if planted!(ChunksAreNotSynced) {
             return Ok(());
@@ -85,7 +86,7 @@ impl BlockFile {
 }
 
 impl BlockIo {
-    /// With the threshold of the settings (0: everything through the page cache).
+    /// Uses direct I/O from `direct_bytes_min` bytes on; 0 disables it.
     pub fn new(host: Host, direct_bytes_min: u64, buffers: Buffers) -> Self {
         let threshold = usize::try_from(direct_bytes_min).ok().filter(|bytes| *bytes > 0);
         Self {
@@ -134,8 +135,8 @@ impl BlockIo {
         Ok(done)
     }
 
-    /// Reads exactly `len` bytes at `offset`: from the page cache what is there already, a large piece
-    /// that is not there past it.
+    /// Reads exactly `len` bytes at `offset`. A large range that is not in the page cache is read
+    /// with direct I/O.
     pub fn read(&self, path: &Path, offset: u64, len: usize) -> io::Result<Bytes> {
         let file = self.host.open(path, OpenMode::Read)?;
         if offset.checked_add(len as u64).is_none_or(|end| i64::try_from(end).is_err()) {
@@ -158,7 +159,7 @@ impl BlockIo {
         Ok(buffer.freeze())
     }
 
-    /// `None` where the file system refuses.
+    /// Reads with direct I/O. Returns `None` if the file system does not support it.
     fn read_direct(&self, path: &Path, offset: u64, len: usize) -> io::Result<Option<Bytes>> {
         let skip = (offset % PAGE_BYTES as u64) as usize;
         let span = (skip + len).next_multiple_of(PAGE_BYTES);
@@ -178,7 +179,7 @@ impl BlockIo {
             && !self.unsupported.load(Ordering::Relaxed)
     }
 
-    /// Whether the file system cannot do this at all; then it is not asked again.
+    /// Whether `error` means that direct I/O is unsupported. If so, it is disabled for this volume.
     fn is_unsupported(&self, error: &io::Error, path: &Path) -> bool {
         let unsupported = matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP));
         if unsupported && !self.unsupported.swap(true, Ordering::Relaxed) {
@@ -214,7 +215,7 @@ fn read_aligned(file: &File, pages: &mut [u8], offset: u64) -> io::Result<usize>
         match file.read_at(rest, offset + done as u64) {
             Ok(read) => {
                 done += read;
-                // Nothing, or a part of a page: the end of the file.
+                // An empty or partial page marks the end of the file.
                 if read == 0 || read % PAGE_BYTES != 0 {
                     break;
                 }
@@ -252,18 +253,19 @@ fn is_cached(file: &File, offset: u64, len: usize) -> bool {
     let pages = (offset + range.len).div_ceil(page) - offset / page;
     match answer {
         0 => stat.cached >= pages,
-        // An older kernel, or one that is told to refuse the call.
+        // The kernel is too old for `cachestat`, or is configured to deny it.
         _ => is_resident(file, offset, len),
     }
 }
 
-/// The same by way of a mapping, which every kernel knows and which costs more.
+/// Whether the page cache holds a whole range, according to `mincore`. Slower than `cachestat`, but
+/// available on every kernel.
 fn is_resident(file: &File, offset: u64, len: usize) -> bool {
     let skip = (offset % PAGE_BYTES as u64) as usize;
     let Ok(start) = libc::off_t::try_from(offset - skip as u64) else { return false };
     let span = skip + len;
     let mut pages = vec![0_u8; span.div_ceil(PAGE_BYTES)];
-    // SAFETY: a new mapping, which nobody reads; it is gone before this returns.
+    // SAFETY: the mapping is new, is never read, and is unmapped before this returns.
     unsafe {
         let descriptor = file.as_raw_fd();
         let null = std::ptr::null_mut();

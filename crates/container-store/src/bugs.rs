@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-/// One bug.
+/// A bug that a simulation can enable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bug {
     /// A Raft log is deleted without being replayed.

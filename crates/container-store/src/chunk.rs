@@ -20,30 +20,31 @@ pub const CHUNK_BYTES_MAX: u64 = 32 << 20;
 /// A chunk to be written.
 #[derive(Clone, Debug)]
 pub struct ChunkWrite {
-    /// The block.
+    /// The local id of the chunk's block.
     pub local_id: i64,
-    /// Offset, length, checksums.
+    /// The chunk's offset, length and checksums.
     pub info: ChunkInfo,
-    /// The bytes.
+    /// The chunk's data.
     pub data: Bytes,
 }
 
 /// When a write becomes durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SyncPoint {
-    /// Before it returns.
+    /// The data is synced before the write returns.
     Now,
-    /// With the next snapshot of the pipeline, or when the container closes.
+    /// The data is synced at the pipeline's next Raft snapshot, or when the container closes.
     Snapshot,
 }
 
 impl Container {
-    /// Opens a file of its data for writing.
+    /// Opens a block or chunk file of this container for writing.
     pub(crate) fn open_file(&self, path: PathBuf) -> io::Result<BlockFile> {
         BlockFile::open(self.host(), path, &self.unsynced.directory)
     }
 
-    /// Writes to a file of its data. A retry must repeat this whole call: a failed sync may have dropped the bytes.
+    /// Writes to a block or chunk file. A retry must repeat this whole call, because a failed sync
+    /// may have dropped the data.
     pub(crate) fn write_file(
         &self,
         file: &BlockFile,
@@ -60,7 +61,8 @@ impl Container {
         }
     }
 
-    /// Times and counts a write of so many bytes, which says by how much the container grew.
+    /// Runs a write of `bytes` bytes and updates metrics and used space. `write` returns the
+    /// container's growth in bytes.
     pub(crate) fn count_write(
         &self,
         bytes: u64,
@@ -108,7 +110,7 @@ impl ContainerStore {
         }
     }
 
-    /// Writes a chunk by way of `put`, which says by how much the container grew.
+    /// Validates a chunk and writes it with `put`, which returns the container's growth in bytes.
     pub(crate) fn write_with(
         &self,
         container: &Container,
@@ -142,7 +144,7 @@ impl ContainerStore {
         container.count_write(info.len, || put(data))
     }
 
-    /// Returns by how much the file grew.
+    /// Writes a chunk's data to its file. Returns the file's growth in bytes.
     pub(crate) fn put_bytes(
         &self,
         container: &Container,
@@ -182,7 +184,7 @@ impl ContainerStore {
         Ok(end.saturating_sub(before).cast_signed())
     }
 
-    /// A failed write makes the disk be checked, unless it is only full.
+    /// Converts a write error, and checks the volume unless it is merely full.
     pub(crate) fn write_failed(
         &self,
         container: &Container,
@@ -259,13 +261,13 @@ impl ContainerStore {
             && container.layout() == ChunkLayout::Packed
             && container.rows_without_waiting()?.location(local_id)?.is_some()
         {
-            // A sweep has packed it meanwhile.
+            // A sweep has packed the block in the meantime.
             return self.read_packed(container, local_id, offset, len);
         }
         read.map_err(|error| self.read_failed(container, &path, offset, len, &error))
     }
 
-    /// Reads a chunk back and holds it against its checksums, so that damage is not passed on.
+    /// Reads a chunk and verifies its checksums, so that corrupt data is not passed on.
     ///
     /// # Errors
     /// As [`Self::read_chunk`]; `CHECKSUM_MISMATCH`.
@@ -295,9 +297,10 @@ impl ContainerStore {
         Ok(data)
     }
 
-    /// Before a block is committed: its file must hold all its chunks. A crash can leave a Raft entry
-    /// on disk whose chunk was not written; committing such a block would hide the loss. A block that
-    /// goes on (no `eof`) may have no file yet, as in Ozone, and an empty one needs none. With `eof` the open file is let go (`FilePerBlockStrategy.finishWriteChunks`).
+    /// Checks before a commit that the block file holds all chunks. A crash can leave a Raft entry
+    /// whose chunk was not written, and committing the block would hide the loss. An unfinished
+    /// block (no `eof`) may have no file yet, as in Java Ozone, and an empty block needs none. With
+    /// `eof`, the file is closed (`FilePerBlockStrategy.finishWriteChunks`).
     pub(crate) fn finish_block(
         &self,
         container: &Container,
@@ -338,7 +341,7 @@ impl ContainerStore {
     }
 }
 
-/// Refuses to read more at once than a chunk may have.
+/// Rejects a read that is larger than the maximum chunk size.
 pub(crate) fn check_size(len: u64) -> Result<(), StoreError> {
     if len <= CHUNK_BYTES_MAX {
         return Ok(());

@@ -19,7 +19,7 @@ use crate::chunk::{SyncPoint, check_size};
 use crate::destroy::{self, BlockFileRemoval};
 use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError};
 
-/// Between a chunk's name and term and index of the entry that wrote it.
+/// Separates the chunk name from the Raft term and index in Java Ozone's temporary chunk files.
 const TEMPORARY: &str = ".tmp.";
 
 impl Container {
@@ -57,7 +57,8 @@ impl ContainerStore {
         written.map_err(|error: io::Error| self.write_failed(container, &path, &error))
     }
 
-    /// Reads a stretch of a block out of the files of its chunks, which only the block table puts in order.
+    /// Reads a byte range of a block from its chunk files, whose order is known only from the block
+    /// table.
     pub(crate) fn read_chunk_files(
         &self,
         container: &Container,
@@ -128,8 +129,8 @@ impl ContainerStore {
         read.map_err(|error| self.read_failed(container, &path, offset, len, &error))
     }
 
-    /// Before a block is committed: the file of each chunk is there. One that Java had written but not applied yet gets
-    /// its name now.
+    /// Checks before a commit that every chunk file is complete. A temporary file that Java Ozone
+    /// left for an unapplied entry is renamed.
     pub(crate) fn finish_chunk_files(
         &self,
         container: &Container,
@@ -211,8 +212,8 @@ fn files(container: &Container) -> impl Iterator<Item = (String, PathBuf)> {
     entries.into_iter().map(|entry| (entry.name().to_owned(), entry.path))
 }
 
-/// The file that an entry of Java's log left for this chunk. The same chunk may have been written for several entries, of
-/// which some were given up: only bytes that fit the checksums count.
+/// Finds the temporary file that Java Ozone wrote for a chunk. Discarded Raft entries may have left
+/// several, so only a file that matches the checksums is accepted.
 fn find_temporary(
     container: &Container,
     path: &Path,

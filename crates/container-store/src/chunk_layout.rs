@@ -1,6 +1,6 @@
 //! The layout version of a container, which says how its blocks map to files. `chunk_files` describes the layouts.
 
-/// Far from the numbers that Java may come to use.
+/// The layout version of packed containers, chosen far from any that Java Ozone may add.
 const PACKED_VERSION: u32 = 1001;
 
 /// Layout version of a container.
@@ -15,7 +15,7 @@ pub enum ChunkLayout {
 }
 
 impl ChunkLayout {
-    /// From the descriptor; `None` for one that is not known.
+    /// Parses a descriptor's layout version; `None` if it is unknown.
     pub fn from_version(version: u32) -> Option<Self> {
         match version {
             1 => Some(Self::FilePerChunk),
@@ -25,7 +25,7 @@ impl ChunkLayout {
         }
     }
 
-    /// As the descriptor says it.
+    /// Returns the layout version as stored in the descriptor.
     pub fn version(self) -> u32 {
         match self {
             Self::FilePerChunk => 1,

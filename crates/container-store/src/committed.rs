@@ -1,29 +1,30 @@
-//! Which blocks an open container certainly has no row of, so that a new one costs no look into the database.
+//! Tracks which blocks of an open container certainly have no row, so that committing a new block
+//! needs no database lookup.
 //!
-//! SCM hands ids out in rising order, and writers come back with them in almost that order.
+//! SCM allocates local ids in ascending order, and clients commit them in almost that order.
 
 use std::collections::BTreeSet;
 
 use invariant::invariant;
 
-/// Ids that are known one by one.
+/// Maximum number of local ids that are tracked individually.
 const HIGHEST_MAX: usize = 4096;
 
 /// The highest ids that were committed to a container.
 pub(crate) struct Committed {
     /// Any id up to this one may have a row.
     floor: i64,
-    /// All above it that may.
+    /// The local ids above `floor` that may have a row.
     highest: BTreeSet<i64>,
 }
 
 impl Committed {
-    /// Of a container that this process makes.
+    /// The state of a container that this process creates: no block has a row.
     pub const NONE: Self = Self { floor: i64::MIN, highest: BTreeSet::new() };
-    /// Of any other, and of one that is closed.
+    /// The state of a loaded, imported or closed container: any block may have a row.
     pub const UNKNOWN: Self = Self { floor: i64::MAX, highest: BTreeSet::new() };
 
-    /// A block gets a row. Whether that is certainly its first.
+    /// Records the commit of a block. Returns `true` if the block certainly had no row before.
     pub fn insert(&mut self, local_id: i64) -> bool {
         let is_first = local_id > self.floor && self.highest.insert(local_id);
         if self.highest.len() > HIGHEST_MAX

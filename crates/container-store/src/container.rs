@@ -20,8 +20,8 @@ use crate::schema::Keys;
 use crate::shared_sync::Unsynced;
 use crate::{ChunkLayout, Code, ReplicaState, Schema, StoreError, Volume};
 
-/// Figures of a container. Those with a row in the block table are kept equal to it by `block` and
-/// `delete`; the others live as long as the process.
+/// Statistics of a replica. `block` and `delete` keep the persisted ones equal to their rows; the
+/// others reset on restart.
 #[derive(Default, Debug)]
 pub struct Counters {
     /// Bytes in chunks, written or committed.
@@ -34,7 +34,7 @@ pub struct Counters {
     pub delete_transaction: AtomicI64,
     /// Blocks waiting for removal.
     pub pending_deletes: AtomicI64,
-    /// Their bytes.
+    /// Total size of the blocks pending deletion, in bytes.
     pub pending_delete_bytes: AtomicI64,
     /// Bytes of the records in packs that belong to blocks.
     pub packed_bytes: AtomicI64,
@@ -46,7 +46,7 @@ pub struct Counters {
     pub writes: AtomicU64,
     /// Bytes written since the start.
     pub write_bytes: AtomicU64,
-    /// One more than the checksum over all blocks; 0 while that is not known.
+    /// The replica's data checksum plus one; 0 while it is unknown.
     data_checksum: AtomicI64,
     /// Blocks that the last reconstruction or repair could not decode, as in the descriptor.
     pub undecodable_blocks: AtomicU64,
@@ -57,15 +57,16 @@ pub struct Counters {
 /// Whether the container's directory is there.
 #[derive(Clone, Debug)]
 pub(crate) enum Presence {
-    /// Chosen a volume; nothing written.
+    /// A volume is chosen, but nothing is written yet.
     Reserved,
-    /// On disk.
+    /// The directory and descriptor exist.
     OnDisk,
     /// Creation failed, or it was removed: this object is of no more use.
     Gone(StoreError),
 }
 
-/// Which of the forms that versions of Ozone gave their containers.
+/// The on-disk format of a container: chunk layout, schema and, in schemas 1 and 2, its own
+/// database.
 pub(crate) struct Form {
     pub(crate) layout: ChunkLayout,
     pub(crate) schema: Schema,
@@ -79,23 +80,23 @@ pub(crate) struct LogEnd {
     pub last_term: Option<u64>,
 }
 
-/// A container.
+/// This datanode's replica of a container.
 pub struct Container {
     id: ContainerId,
     volume: Arc<Volume>,
     dir: PathBuf,
     bytes_max: u64,
     replica_index: u32,
-    /// As in `descriptor`, whose lock may be held while the disk does not respond.
+    /// Copied from `descriptor`, whose lock may be held while the disk does not respond.
     origin_node: Box<str>,
     origin_pipeline: Box<str>,
     layout: ChunkLayout,
-    /// It has packs, whatever it began as.
+    /// Whether the container now has packs, regardless of its initial layout.
     packed: AtomicBool,
     schema: Schema,
-    /// Its own database, in the schemas that have one.
+    /// The container's own database, in schemas 1 and 2.
     own: Option<Arc<OwnDatabase>>,
-    /// Why its rows cannot be believed, since the start.
+    /// The reason why the block metadata is untrustworthy, if any. Kept until restart.
     doubt: OnceLock<String>,
     /// What the `.container` file says; held while it is rewritten.
     pub(crate) descriptor: Mutex<Descriptor>,
@@ -106,11 +107,11 @@ pub struct Container {
     close_asked: AtomicBool,
     /// This process has looked for small blocks with files of their own.
     pub(crate) swept: AtomicBool,
-    /// Its packs may hold deleted blocks that no pending deletion accounts for.
+    /// The container's packs may hold deleted blocks that no pending deletion accounts for.
     pub(crate) repack_due: AtomicBool,
-    /// An earlier process left it open, and it has not been verified since.
+    /// The replica was open at startup and has not been verified since.
     pub(crate) was_open_at_start: AtomicBool,
-    /// It takes entries of its Raft log although it is UNHEALTHY.
+    /// The replica accepts entries of its Raft log although it is UNHEALTHY.
     pub(crate) salvaging: AtomicBool,
     /// Held from reading its checksum tree until the changed one is written.
     pub(crate) tree_update: Mutex<()>,
@@ -118,9 +119,9 @@ pub struct Container {
     pub(crate) unsynced: Unsynced,
     pub(crate) finalized: RwLock<FxHashSet<i64>>,
     pub(crate) committed: Mutex<Committed>,
-    /// Held to read while it is packed, and to write while blocks are removed from it.
+    /// Locked for reading during an export, and for writing while blocks are removed.
     pub(crate) content: RwLock<()>,
-    /// Figures.
+    /// Block, byte and I/O statistics of the replica.
     pub counters: Counters,
 }
 
@@ -179,12 +180,12 @@ impl Container {
         }
     }
 
-    /// Its id.
+    /// Returns the container id.
     pub fn id(&self) -> ContainerId {
         self.id
     }
 
-    /// The disk it lives on.
+    /// Returns the volume that stores the replica.
     pub fn volume(&self) -> &Arc<Volume> {
         &self.volume
     }
@@ -193,32 +194,32 @@ impl Container {
         &self.volume.host
     }
 
-    /// Its directory.
+    /// Returns the replica's directory, which contains `metadata` and `chunks`.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Size at which it is full, in bytes.
+    /// Returns the size at which the container is full, in bytes.
     pub fn bytes_max(&self) -> u64 {
         self.bytes_max
     }
 
-    /// Position in an erasure coded group, from 1; 0 for full copies.
+    /// Returns the EC replica index, from 1; 0 if the container is not erasure-coded.
     pub fn replica_index(&self) -> u32 {
         self.replica_index
     }
 
-    /// Its state.
+    /// Returns the replica's state without waiting for the disk.
     pub fn state(&self) -> ReplicaState {
         *self.state.read()
     }
 
-    /// Pipeline through which it was created.
+    /// Returns the id of the pipeline through which the container was created.
     pub fn origin_pipeline(&self) -> &str {
         &self.origin_pipeline
     }
 
-    /// Datanode that created it.
+    /// Returns the UUID of the datanode on which the replica was first written.
     pub fn origin_node(&self) -> &str {
         &self.origin_node
     }
@@ -228,17 +229,17 @@ impl Container {
         self.descriptor.lock().clone()
     }
 
-    /// Highest BCSID.
+    /// Returns the highest BCSID of the replica's blocks.
     pub fn bcsid(&self) -> u64 {
         self.counters.bcsid.load(Ordering::Acquire)
     }
 
-    /// Bytes in chunks.
+    /// Returns the size of the replica's chunks in bytes, including uncommitted ones.
     pub fn bytes_used(&self) -> u64 {
         self.counters.bytes_used.load(Ordering::Relaxed)
     }
 
-    /// Committed blocks.
+    /// Returns the number of committed blocks.
     pub fn blocks(&self) -> i64 {
         self.counters.blocks.load(Ordering::Relaxed)
     }
@@ -256,7 +257,7 @@ impl Container {
         self.counters.data_checksum.store(0, Ordering::Release);
     }
 
-    /// When its data were last read whole, in milliseconds since 1970.
+    /// Returns the time of the last data scan, in milliseconds since 1970; 0 if never scanned.
     pub fn last_scan(&self) -> u64 {
         self.descriptor.lock().data_scan_timestamp.unwrap_or(0)
     }
@@ -266,12 +267,12 @@ impl Container {
         self.bytes_used() as f64 >= self.bytes_max as f64 * fraction
     }
 
-    /// `true` the first time only: whoever gets it asks SCM to close the container.
+    /// Returns `true` only on the first call, whose caller then asks SCM to close the container.
     pub fn ask_for_close_once(&self) -> bool {
         !self.close_asked.swap(true, Ordering::AcqRel)
     }
 
-    /// Whether its directory is there.
+    /// Whether the replica's directory exists.
     pub fn is_on_disk(&self) -> bool {
         self.on_disk.load(Ordering::Acquire)
     }
@@ -286,10 +287,10 @@ impl Container {
         self.state().takes_writes() || self.salvaging.load(Ordering::Acquire)
     }
 
-    /// Refuses unless blocks may be written (`KeyValueHandler.checkContainerOpen`).
+    /// Checks that the replica accepts writes (`KeyValueHandler.checkContainerOpen`).
     ///
     /// # Errors
-    /// The genuine code of its state.
+    /// The result code that Java Ozone returns for the replica's state.
     pub fn check_writable(&self) -> Result<(), StoreError> {
         let state = self.state();
         let code = match state {
@@ -306,11 +307,11 @@ impl Container {
         ))
     }
 
-    /// Refuses reads of a container that is not usable (`KeyValueHandler.checkContainerIsHealthy`
-    /// and `BlockUtils.verifyReplicaIdx`).
+    /// Rejects a read for another EC replica index (`KeyValueHandler.checkContainerIsHealthy` and
+    /// `BlockUtils.verifyReplicaIdx`).
     ///
     /// # Errors
-    /// `CONTAINER_NOT_FOUND` when another replica index is asked for.
+    /// `CONTAINER_NOT_FOUND` if the requested replica index differs.
     pub fn check_replica_index(&self, asked: Option<i32>) -> Result<(), StoreError> {
         let asked = asked.unwrap_or(0);
         if self.replica_index == 0
@@ -333,15 +334,16 @@ impl Container {
         self.check_replica_index(stored.replica_index).err().and(stored.replica_index)
     }
 
-    /// Whether its blocks or its chunks have a file each.
+    /// Returns how the container's blocks map to files.
     pub fn layout(&self) -> ChunkLayout {
         if self.packed.load(Ordering::Acquire) { ChunkLayout::Packed } else { self.layout }
     }
 
-    /// Has its descriptor say that there are packs, or none any more: Java Ozone must not take such a container for whole.
+    /// Records in the descriptor whether the container has packs, so that Java Ozone does not load
+    /// a container that it cannot fully read.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Writing the descriptor failed.
     pub(crate) fn set_packed(&self, packed: bool) -> std::io::Result<()> {
         let mut descriptor = self.descriptor.lock();
         if self.packed.load(Ordering::Acquire) == packed {
@@ -355,22 +357,22 @@ impl Container {
         Ok(())
     }
 
-    /// How its rows are kept.
+    /// Returns the schema of the container's block metadata.
     pub fn schema(&self) -> Schema {
         self.schema
     }
 
-    /// Directory of the data.
+    /// Returns the directory of the block files and packs.
     pub(crate) fn chunks_dir(&self) -> PathBuf {
         self.dir.join("chunks")
     }
 
-    /// Where its packs are.
+    /// Returns the location of the container's packs.
     pub(crate) fn pack_dir(&self) -> PackDir<'_> {
         PackDir { container: self.id, host: self.host(), chunks: self.chunks_dir() }
     }
 
-    /// Whether there are data.
+    /// Whether the `chunks` directory has any entry.
     pub(crate) fn has_files(&self) -> bool {
         !self.host().entries(&self.chunks_dir()).is_empty()
     }
@@ -388,17 +390,18 @@ impl Container {
         self.dir.join(format!("chunks/{local_id}.block"))
     }
 
-    /// Where the database with its rows is.
+    /// Returns the path of the database that holds the container's rows.
     pub fn database_path(&self) -> &Path {
         self.own.as_ref().map_or(self.volume.database_path(), |own| own.path())
     }
 
-    /// Its own database; `None` where the disk has one for all.
+    /// Returns the container's own database; `None` if it uses the volume's shared one.
     pub(crate) fn own_database(&self) -> Option<&Arc<OwnDatabase>> {
         self.own.as_ref()
     }
 
-    /// Its rows. Opens its database if it has one of its own: not for the async runtime.
+    /// Returns the container's rows. May open its own database, so do not call it on the async
+    /// runtime.
     ///
     /// # Errors
     /// The database is missing or does not open.
@@ -406,7 +409,8 @@ impl Container {
         self.rows_in(self.volume.database())
     }
 
-    /// As [`Self::rows`], for a reader, who has other replicas: it fails at once while the disk does.
+    /// Like [`Self::rows`], but fails at once during a disk fault, because a reader can use another
+    /// replica.
     pub(crate) fn rows_without_waiting(&self) -> Result<Rows<'_>, StoreError> {
         self.rows_in(self.volume.database_without_waiting())
     }
@@ -420,13 +424,14 @@ impl Container {
         Ok(Rows { database, keys })
     }
 
-    /// Whether one write to a database can hold rows of both.
+    /// Whether both containers use one database, so that a single batch can update both.
     pub(crate) fn shares_rows_with(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.volume, &other.volume)
             && (self.id == other.id || (self.own.is_none() && other.own.is_none()))
     }
 
-    /// Why its rows cannot be believed: there are data without them.
+    /// Returns why the block metadata is untrustworthy, for example because block files exist
+    /// without rows.
     pub fn doubt(&self) -> Option<&str> {
         self.doubt.get().map(String::as_str)
     }
@@ -454,8 +459,8 @@ impl Container {
         StoreError::io(format!("failed to write {}", self.descriptor_path().display()), error)
     }
 
-    /// Bytes that were written to its files (positive) or removed from them; keeps the promises and
-    /// the use of the disk in step.
+    /// Accounts for bytes written (positive) or removed, and updates the volume's used and
+    /// committed space.
     pub(crate) fn add_bytes(&self, delta: i64) {
         let before = self
             .counters
@@ -471,18 +476,18 @@ impl Container {
         }
     }
 
-    /// Corrects the count of its bytes.
+    /// Corrects the replica's used bytes, and the volume's accounting with them.
     pub(crate) fn set_bytes_used(&self, bytes: u64) {
         self.add_bytes(bytes.cast_signed() - self.bytes_used().cast_signed());
     }
 
-    /// What an open container of `used` bytes is promised.
+    /// Returns the bytes that stay reserved for an open container that has used `used` bytes.
     pub(crate) fn promise(&self, used: u64) -> i64 {
         i64::try_from(self.bytes_max.saturating_sub(used)).unwrap_or(i64::MAX)
     }
 }
 
-/// The place of a container's own database.
+/// Returns the path of a container's own database (schemas 1 and 2).
 pub fn database_path(dir: &Path, id: ContainerId) -> PathBuf {
     dir.join(format!("metadata/{id}-dn-container.db"))
 }
@@ -492,7 +497,8 @@ pub fn descriptor_path(dir: &Path, id: ContainerId) -> PathBuf {
     dir.join(format!("metadata/{id}.container"))
 }
 
-/// An open replica has space reserved on its volume while it is served.
+/// Reserves (`sign` 1) or releases (-1) the space that an open replica may still fill on its
+/// volume.
 pub(crate) fn reserve_space(container: &Container, sign: i64) {
     if container.state() == ReplicaState::Open {
         let bytes = container.promise(container.bytes_used());

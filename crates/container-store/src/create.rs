@@ -21,16 +21,16 @@ use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume, volume,
 };
 
-/// What a new container is to be.
+/// The parameters of a new container.
 #[derive(Clone, Debug)]
 pub struct NewContainer {
     /// `Open`, or `Recovering` while it is rebuilt.
     pub state: ReplicaState,
     /// Pipeline through which it is created; may be empty.
     pub pipeline: String,
-    /// Position in an erasure coded group, from 1; 0 for full copies.
+    /// The EC replica index, from 1; 0 if the container is not erasure-coded.
     pub replica_index: u32,
-    /// Free text.
+    /// Arbitrary key-value pairs for the descriptor.
     pub metadata: BTreeMap<String, String>,
 }
 
@@ -47,10 +47,11 @@ impl NewContainer {
 }
 
 impl ContainerStore {
-    /// The container, reserved on a disk if it is not here yet; `true` if it was reserved now.
+    /// Returns a container, first reserving it on a volume if it does not exist. The flag is `true`
+    /// if this call reserved it.
     ///
     /// # Errors
-    /// `CONTAINER_MISSING` if it was here once and is gone; `DISK_OUT_OF_SPACE`.
+    /// `CONTAINER_MISSING` if the replica was created here and lost; `DISK_OUT_OF_SPACE`.
     pub fn reserve(
         &self,
         id: ContainerId,
@@ -77,7 +78,7 @@ impl ContainerStore {
         Ok((container, true))
     }
 
-    /// Takes a reservation back that nothing was written to and that no request holds.
+    /// Cancels the reservation of a container that was never written and that no request holds.
     pub fn release(&self, id: ContainerId) {
         let mut containers = self.containers.write();
         let is_unused = |it: &Arc<Container>| {
@@ -118,7 +119,8 @@ impl ContainerStore {
         fits && self.packs.load(Ordering::Relaxed)
     }
 
-    /// What belongs to a container of this form in `dir`.
+    /// Builds the format of a container in `dir`, with a handle to its own database if the schema
+    /// has one.
     pub(crate) fn form(
         &self,
         volume: &Volume,
@@ -139,13 +141,13 @@ impl ContainerStore {
     /// Creates a reserved container's files, once. Blocks on the disk.
     ///
     /// # Errors
-    /// The disk refuses; then the reservation is taken back, and the next [`Self::reserve`] may
-    /// choose another disk.
+    /// I/O failed. The reservation is cancelled, and the next [`Self::reserve`] may choose another
+    /// volume.
     pub fn ensure_on_disk(&self, container: &Container) -> Result<(), StoreError> {
         if container.is_on_disk() {
             return Ok(());
         }
-        // Whoever holds the descriptor creates; the others wait here.
+        // The thread that holds the descriptor lock creates the container; the others wait here.
         let descriptor = container.descriptor.lock();
         let presence = container.presence.lock().clone();
         match presence {
@@ -153,7 +155,8 @@ impl ContainerStore {
             Presence::Gone(error) => return Err(error),
             Presence::Reserved => {}
         }
-        // Listed only when it is there: what a crash leaves of it before may be made again.
+        // Record the container only after its files exist, so that it can be created again after a
+        // crash in between.
         let create = || {
             self.create_files(container, &descriptor).and_then(|()| {
                 let (state, replica_index) = (descriptor.state, descriptor.replica_index);
@@ -166,7 +169,7 @@ impl ContainerStore {
                 listed.inspect_err(|_| self.discard_unfinished(container))
             })
         };
-        // Once more after a fault of the disk that has passed.
+        // Retry once if the disk fault was transient.
         let created = create().or_else(|error| match error.code {
             Code::DiskOutOfSpace => Err(error),
             _ if container.volume().check() => create(),

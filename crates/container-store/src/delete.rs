@@ -26,40 +26,44 @@ use crate::{
 
 /// Transactions of one container (in schema 1: blocks) that one round takes on, unless it has a large tree.
 const TRANSACTIONS_PER_ROUND_MAX: usize = 1000;
-/// A round rewrites the checksum tree of a container. If that is larger than this, in bytes, deletions are gathered...
+/// Size in bytes above which a checksum tree is large. Each round rewrites the tree, so deletions
+/// are then batched.
 const LARGE_TREE_BYTES: u64 = 1 << 20;
-/// ...until there is one for so many bytes of it, which is about every eighth block...
+/// A batch is due at one pending deletion per this many bytes of the tree, which is about every
+/// eighth block.
 const TREE_BYTES_PER_DELETION: u64 = 256;
-/// ...or until it is so old, which keeps the rewriting below a hundredth of a core.
+/// A batch is also due once the tree is this old per megabyte, which keeps rewriting below 1% of a
+/// core.
 const TREE_AGE_PER_MEGABYTE: Duration = Duration::from_secs(10);
 const TREE_AGE_MAX: Duration = Duration::from_secs(30 * 60);
 
-/// What became of a transaction.
+/// The result of accepting a delete transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DeleteOutcome {
-    /// Noted now, or before.
+    /// The transaction is recorded, by this call or an earlier one.
     Accepted,
     /// The container is not here.
     NoContainer,
 }
 
-/// What a round of removals did.
+/// The totals of one round of block deletion.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct DeletionRound {
     /// Blocks removed.
     pub blocks: usize,
-    /// Those of them that had files, and count towards the limit of a round: a packed one costs only its row.
+    /// Deleted blocks that had their own files. Only these count towards the round's limit, since a
+    /// packed block costs only a row.
     pub files: usize,
-    /// Bytes given back.
+    /// Space freed, in bytes.
     pub bytes: u64,
 }
 
 /// Blocks whose deletion is recorded but not done.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct DeletionBacklog {
-    /// Their number.
+    /// The number of blocks pending deletion.
     pub blocks: u64,
-    /// Their size, where SCM has sent it.
+    /// The size of the pending blocks in bytes, as far as SCM has sent it.
     pub bytes: u64,
 }
 
@@ -80,7 +84,8 @@ impl AddAssign for DeletionRound {
     }
 }
 
-/// An UNHEALTHY replica stays as long as there is no healthy one, and must not keep deleted blocks meanwhile.
+/// Whether blocks may be deleted from a replica. An UNHEALTHY one qualifies, since it is kept as
+/// long as there is no healthy one.
 fn takes_deletions(container: &Container) -> bool {
     let state = container.state();
     let is_readable = state == ReplicaState::Unhealthy && container.doubt().is_none();
@@ -124,7 +129,7 @@ impl ContainerStore {
         let mut batch = Batch::default();
         let mut unreferenced = Vec::new();
         let noted = rows.note_deletion(&mut batch, transaction, |id| unreferenced.push(id))?;
-        // What was written but never committed.
+        // Remove blocks that were written but never committed.
         for local_id in unreferenced {
             self.remove_block_files(&container, local_id, None)?;
         }
@@ -149,8 +154,8 @@ impl ContainerStore {
         Ok(DeleteOutcome::Accepted)
     }
 
-    /// A replica is closed for good: chunks that no commit followed belong to no block. SCM may have sent their deletion while
-    /// this datanode was away.
+    /// Queues the uncommitted block files of a replica for deletion when it becomes CLOSED. SCM may
+    /// have sent their deletion while this datanode was down.
     pub(crate) fn delete_uncommitted(&self, container: &Container) -> Result<(), StoreError> {
         if container.schema() == Schema::One {
             return Ok(());
@@ -182,8 +187,8 @@ impl ContainerStore {
         backlog
     }
 
-    /// Removes what was noted, in closed containers that `may_delete` allows, up to the round's
-    /// limit. Blocks on the disks; run it on a thread of its own.
+    /// Carries out pending deletions in closed containers that `may_delete` allows, up to the
+    /// round's limit. Blocks on the disks; run it on its own thread.
     pub fn delete_blocks(&self, may_delete: &dyn Fn(&Container) -> bool) -> DeletionRound {
         self.delete_blocks_up_to(self.settings.deletions_per_round_max, may_delete)
     }
@@ -230,7 +235,7 @@ impl ContainerStore {
         blocks_max: usize,
     ) -> Result<DeletionRound, StoreError> {
         let mut round = DeletionRound::default();
-        // Somebody copies it: the next round.
+        // The replica is in use, for example by an export; retry in the next round.
         let Some(_content) = container.content.try_write() else { return Ok(round) };
         if !takes_deletions(container) {
             return Ok(round);
@@ -243,7 +248,7 @@ impl ContainerStore {
         let rows = container.rows()?;
         let deletions = rows.deletions(count)?;
         if deletions.is_empty() {
-            // Nothing waits after all: the counters were wrong.
+            // No deletion is pending, so the counters were wrong.
             container.counters.pending_deletes.store(0, Ordering::Release);
             container.counters.pending_delete_bytes.store(0, Ordering::Release);
         }
@@ -263,7 +268,8 @@ impl ContainerStore {
         if round.blocks > 0 && container.host().is_dir(&container.chunks_dir()) {
             container.sync_chunks_dir()?;
         }
-        // Without that record, a replica that was away would bring the blocks back. On a full disk, the files have made space for it.
+        // Mark the blocks as deleted in the checksum tree, or a replica that was offline would
+        // bring them back. On a full disk, removing the files has freed space for this.
         if !buried.is_empty() {
             self.bury(container, &buried.into_iter().collect::<Vec<_>>())?;
         }
@@ -292,7 +298,7 @@ impl ContainerStore {
             }
             let block = rows.doomed_block(*local_id)?;
             if block.is_some() && deletion.is_of_uncommitted() {
-                // A reconciliation has brought its commit.
+                // Reconciliation has committed the block in the meantime.
                 continue;
             }
             let location =
@@ -329,7 +335,7 @@ impl ContainerStore {
         let pending_bytes =
             (counters.pending_delete_bytes.load(Ordering::Acquire) - listed_bytes).max(0);
         let used = match blocks {
-            // Whatever was counted for writes that failed or were repeated.
+            // Recount, to drop bytes that were counted for failed or repeated writes.
             0 if container.layout() != ChunkLayout::FilePerChunk => container.block_file_bytes()?,
             _ => container.bytes_used().saturating_sub(bytes.cast_unsigned()),
         };

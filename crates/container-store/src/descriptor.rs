@@ -28,7 +28,7 @@ const NULL_CHECKSUM: &str = "checksum: !!binary |-\n  \
 /// The only engine and kind there have been since Ozone 1.0.
 const DB_TYPE: &str = "RocksDB";
 const CONTAINER_TYPE: &str = "KeyValueContainer";
-/// Fields of this version.
+/// The descriptor fields that this version understands.
 const KNOWN: [&str; 15] = [
     "checksum",
     "chunksPath",
@@ -46,15 +46,15 @@ const KNOWN: [&str; 15] = [
     "schemaVersion",
     "state",
 ];
-/// Larger files are no descriptors, in bytes.
+/// Maximum size of a descriptor file, in bytes.
 const DESCRIPTOR_BYTES_MAX: u64 = 1 << 20;
 
-/// What a `.container` file says.
+/// The contents of a `.container` file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Descriptor {
     /// Directory of the block files.
     pub chunks_path: String,
-    /// The container.
+    /// The container id.
     pub id: ContainerId,
     /// When the data was last scanned, in milliseconds since 1970.
     pub data_scan_timestamp: Option<u64>,
@@ -62,7 +62,7 @@ pub struct Descriptor {
     pub layout_version: u32,
     /// Size at which the container is full, in bytes.
     pub bytes_max: u64,
-    /// Free text.
+    /// Arbitrary key-value pairs.
     pub metadata: BTreeMap<String, String>,
     /// Directory of this file.
     pub metadata_path: String,
@@ -70,43 +70,44 @@ pub struct Descriptor {
     pub origin_node: String,
     /// Pipeline through which it was created.
     pub origin_pipeline: String,
-    /// Position in an erasure coded group, from 1; 0 for full copies.
+    /// The EC replica index, from 1; 0 if the container is not erasure-coded.
     pub replica_index: u32,
     /// Schema of the block table; the oldest files do not say it.
     pub schema_version: String,
     /// State when last written.
     pub state: ReplicaState,
-    /// Fields of other versions with their lines, which stay as they are.
+    /// Unknown fields from other versions, with their original lines, which are written back
+    /// unchanged.
     pub other: BTreeMap<String, String>,
 }
 
 /// A descriptor that cannot be used.
 #[derive(Debug, Error)]
 pub enum DescriptorError {
-    /// Not readable.
+    /// The descriptor file cannot be read.
     #[error("failed to read {path}: {source}")]
     Io {
-        /// The file.
+        /// The path of the descriptor.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// Not a descriptor.
+    /// The file is not a valid descriptor.
     #[error("{path} is not a container descriptor: {message}")]
     Malformed {
-        /// The file.
+        /// The path of the descriptor.
         path: PathBuf,
         /// What is missing or wrong.
         message: String,
     },
-    /// Changed after it was written.
+    /// The descriptor does not match its own checksum.
     #[error("{path} is corrupt: checksum mismatch, stored {stored}, computed {computed}")]
     Checksum {
-        /// The file.
+        /// The path of the descriptor.
         path: PathBuf,
-        /// In the file.
+        /// The checksum stored in the file.
         stored: String,
-        /// Of its text.
+        /// The checksum computed from the file's text.
         computed: String,
     },
 }
@@ -159,10 +160,10 @@ impl Descriptor {
         format!("{TAG}\n{}\n", lines.join("\n"))
     }
 
-    /// Replaces the file: written beside it, synced, renamed.
+    /// Replaces the descriptor file atomically: writes a temporary file, syncs it and renames it.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     pub fn write(&self, host: &Host, path: &Path) -> std::io::Result<()> {
         host.replace(path, &path.with_extension("container.tmp"), self.to_text().as_bytes())
     }

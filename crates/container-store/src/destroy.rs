@@ -37,7 +37,7 @@ use crate::{
 /// Why SCM or a client wants a replica deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplicaDeletion {
-    /// It holds nothing.
+    /// The replica has no blocks.
     Empty,
     /// Other replicas hold its blocks.
     Redundant {
@@ -46,7 +46,7 @@ pub enum ReplicaDeletion {
     },
 }
 
-/// Why a block file may go.
+/// The reason for removing a block file, which is verified first.
 #[derive(Clone, Copy)]
 pub(crate) enum BlockFileRemoval<'a> {
     /// A deletion transaction names the block.
@@ -65,7 +65,7 @@ impl ContainerStore {
         container: &Arc<Container>,
         reason: ReplicaDeletion,
     ) -> Result<(), StoreError> {
-        // A sweep must write no rows behind this.
+        // The lock keeps a sweep from writing rows after the deletion.
         let _content = container.content.read_recursive();
         let id = container.id();
         let is_shadowed = self.shadowed.lock().iter().any(|it| Arc::ptr_eq(it, container));
@@ -82,7 +82,8 @@ impl ContainerStore {
         self.changed(container);
         let forgotten = self.witness.removed(id);
         if container.replica_index() > 0 {
-            // No pipeline keeps a late writer from creating it again, with one block in place of all.
+            // EC has no Raft group to stop a late writer from recreating the replica with a single
+            // block.
             self.witness.add_missing([id]);
         }
         self.serve_shadowed(id);
@@ -131,7 +132,7 @@ impl ContainerStore {
         let served = self.get(id);
         let is_superseded = match &served {
             Some(new) => !Arc::ptr_eq(new.volume(), old.volume()) && new.bcsid() >= old.bcsid(),
-            // Deleted since, or lost with its new volume.
+            // The moved replica was deleted since, or was lost with its new volume.
             None => !self.is_missing(id),
         };
         ensure(is_superseded && old.state() == ReplicaState::Deleted, id, "it has not moved")?;
@@ -151,7 +152,7 @@ impl ContainerStore {
         check_no_foreign_file(second)?;
         let mut shadowed = self.shadowed.lock();
         let Some(at) = shadowed.iter().position(|it| Arc::ptr_eq(it, second)) else {
-            // It is served by now.
+            // The duplicate has become the served replica in the meantime.
             return Ok(());
         };
         let trash = move_to_trash(second)?;
@@ -218,7 +219,7 @@ fn check_no_foreign_file(container: &Container) -> Result<(), StoreError> {
     Err(StoreError::new(Code::ContainerInternalError, message))
 }
 
-/// What speaks against SCM's claim that other replicas hold everything.
+/// Returns evidence against SCM's claim that the other replicas hold all blocks of this one.
 fn objection(container: &Container, kept_bcsid: Option<u64>) -> Option<String> {
     if container.blocks() == 0 {
         return None;
@@ -267,7 +268,7 @@ pub(crate) fn uncommitted_cells(container: &Container, local_id: i64) -> Result<
     container.sync_chunks_dir()
 }
 
-/// Removes packs whose blocks are elsewhere by durable rows.
+/// Removes packs after verifying that no row references them.
 pub(crate) fn packs(
     container: &Container,
     rows: &Rows<'_>,
@@ -371,7 +372,8 @@ fn empty_trash_of(container: &Container, trash: &Path) -> Result<(), StoreError>
     empty_trash(container.volume(), container.id(), container.schema() == Schema::Three, trash)
 }
 
-/// Rows first: the directory is what reminds the next start of them. Data go before them only where the disk is too full for that.
+/// Removes a deleted replica's rows, then its directory, which makes the next start retry. Data is
+/// removed first only if deleting the rows fails, as on a full disk.
 fn empty_trash(
     volume: &Volume,
     id: ContainerId,

@@ -74,7 +74,7 @@ impl Queue {
     }
 }
 
-/// Write lanes and read threads of a disk.
+/// The I/O threads of a volume: ordered write lanes and a pool of readers.
 pub struct DiskThreads {
     host: Host,
     lanes: Vec<Queue>,
@@ -110,8 +110,8 @@ impl DiskThreads {
         record.summary("ReadQueueSeconds", &self.waits.reads);
     }
 
-    /// Hands in a write; jobs with the same `key` run in the order of the calls. The receiver gets
-    /// the result; it need not be awaited.
+    /// Submits a write. Jobs with the same `key` run in submission order. The result need not be
+    /// awaited.
     pub fn write<T: Send + 'static>(
         &self,
         key: u64,
@@ -125,7 +125,7 @@ impl DiskThreads {
         }
     }
 
-    /// Hands in a read.
+    /// Submits a read to the volume's pool of read threads.
     pub fn read<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
@@ -143,7 +143,7 @@ impl DiskThreads {
         let (waits, asked) = (self.waits.clone(), Instant::now());
         let job = Box::new(move || {
             wait(&waits).took(asked.elapsed());
-            // Nobody waiting any more is fine.
+            // The caller may have dropped the receiver.
             let _ = sender.send(job());
         });
         if let Some(scheduler) = self.host.scheduler() {
@@ -158,7 +158,7 @@ impl DiskThreads {
 }
 
 impl Drop for DiskThreads {
-    /// Runs what was handed in, then ends the threads.
+    /// Finishes the queued jobs, then joins the threads.
     fn drop(&mut self) {
         let (closed, _) = bounded(0);
         for queue in self.lanes.iter_mut().chain([&mut self.reads]) {

@@ -1,4 +1,4 @@
-//! Why a container operation was refused.
+//! The errors of container operations.
 
 use std::fmt::Display;
 use std::io;
@@ -6,21 +6,22 @@ use std::io;
 use ozone_db::DbError;
 use thiserror::Error;
 
-/// The genuine result codes; as a number they are what goes over the wire.
+/// Java Ozone's result codes, whose numbers are sent on the wire.
 pub use hdds_proto::datanode::Result as Code;
 
-/// A refusal: the code tells a client what to do next (`StorageContainerException`).
+/// A failed container operation. Its code determines how the client reacts
+/// (`StorageContainerException`).
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{message}")]
 pub struct StoreError {
-    /// Genuine result code.
+    /// The result code that is returned to the client.
     pub code: Code,
     /// What happened, with the ids.
     pub message: String,
 }
 
 impl StoreError {
-    /// A refusal.
+    /// Creates an error with a result code and a message for the client.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
@@ -34,7 +35,7 @@ impl StoreError {
         Self::new(code, format!("{doing}: {error}"))
     }
 
-    /// The message does not carry what its command needs.
+    /// Creates a `MALFORMED_REQUEST` error, for a request with missing or invalid fields.
     pub fn malformed(message: impl Into<String>) -> Self {
         Self::new(Code::MalformedRequest, message)
     }
@@ -54,8 +55,8 @@ impl From<DbError> for StoreError {
     }
 }
 
-/// Results that come out the same on every replica, or that the next append repairs
-/// (`ContainerStateMachine`: they are answers, not failures).
+/// Whether a result is the same on every replica, or is repaired by the next append. As in
+/// `ContainerStateMachine`, such a result is not a failure of the replica.
 pub fn is_shared(code: Code) -> bool {
     matches!(
         code,

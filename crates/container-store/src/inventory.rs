@@ -23,11 +23,11 @@ const UNLISTED_MAX: usize = 100_000;
 #[derive(Clone, Copy, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct InventoryBlock {
-    /// With its BCSID and replica index.
+    /// The block's id, with its BCSID and replica index.
     pub id: DatanodeBlockId,
     /// Bytes that are committed.
     pub committed: u64,
-    /// How many of them its files hold.
+    /// How many of the committed bytes the block's files hold.
     pub stored: u64,
     /// Time since its files last changed; `None` without a file.
     pub age: Option<Duration>,
@@ -44,7 +44,7 @@ struct FileFacts {
     age: Option<Duration>,
 }
 
-/// One page in the making.
+/// The state for building one page of an inventory.
 struct Inventory<'a> {
     container: &'a Container,
     rows: Rows<'a>,

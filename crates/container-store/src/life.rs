@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl ContainerStore {
-    /// No new blocks; what is under way may be finished.
+    /// Moves a replica to CLOSING, in which writes in progress may still finish.
     ///
     /// # Errors
     /// See [`Self::step`].
@@ -80,7 +80,8 @@ impl ContainerStore {
         if to == from {
             return Ok(());
         }
-        // These two hold whether or not the file says so: nothing may follow a gap, and a deletion takes effect by a rename.
+        // These two states apply even if the descriptor write fails: no write may follow a gap, and
+        // a deletion takes effect by a rename.
         let is_unconditional = matches!(to, ReplicaState::Unhealthy | ReplicaState::Deleted);
         if is_unconditional {
             self.enter_state(container, from, to, reason);
@@ -222,7 +223,7 @@ impl ContainerStore {
         own
     }
 
-    /// The same with their BCSIDs, for the pipeline's snapshot.
+    /// Returns the BCSID of each on-disk container of a pipeline, for the pipeline's Raft snapshot.
     pub fn bcsids_of(&self, pipeline: &str) -> BTreeMap<i64, i64> {
         let containers = self.containers_of(pipeline).into_iter().filter(|it| it.is_on_disk());
         containers.map(|it| (it.id().0.cast_signed(), it.bcsid().cast_signed())).collect()

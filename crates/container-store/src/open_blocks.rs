@@ -51,7 +51,7 @@ impl OpenBlocks {
         Ok(file)
     }
 
-    /// The open file of a block; with `close` it is let go.
+    /// Returns a block's file if it is open. With `close`, also removes it from the cache.
     pub(crate) fn find(
         &self,
         container: ContainerId,
@@ -66,12 +66,12 @@ impl OpenBlocks {
         }
     }
 
-    /// The block is complete or removed.
+    /// Removes the file of a completed or deleted block from the cache.
     pub(crate) fn close(&self, container: ContainerId, local_id: i64) -> Option<Arc<BlockFile>> {
         self.files.lock().1.remove(&(container, local_id)).map(|(_, file)| file)
     }
 
-    /// The container is closed or removed.
+    /// Removes all files of a closed or deleted container from the cache.
     pub(crate) fn close_all(&self, container: ContainerId) {
         self.files.lock().1.retain(|(id, _), _| *id != container);
     }

@@ -1,11 +1,11 @@
-//! Databases of single containers (schemas 1 and 2): opened when rows are needed, few at a time, closed again.
+//! A cache of open per-container databases (schemas 1 and 2).
 //!
 //! ```text
-//!  OwnDatabase::open ─► open already? ─► else opened; beyond the limit the one not used for longest is closed
+//!  OwnDatabase::open ─► open already? ─► else opened; beyond the limit the least recently used is closed
 //! ```
-//! A database is locked while it is open: it is opened and closed under the lock of its `OwnDatabase`, and closed
-//! only when nobody holds it (`ContainerCache`). One whose rows cannot be made durable stays open, so that no flush
-//! passes over it.
+//! RocksDB locks an open database, so each is opened and closed under the lock of its
+//! `OwnDatabase`, and closed only when it is unused (`ContainerCache`). A database that fails to
+//! sync stays open, so that no flush skips it.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,7 +29,8 @@ pub(crate) struct OwnDatabases {
     recent: Mutex<Recent>,
 }
 
-/// By path, with the time of the last use. Containers own their databases.
+/// The open databases by path, with their last use. References are weak, because containers own
+/// their databases.
 #[derive(Default)]
 struct Recent {
     clock: u64,
@@ -45,7 +46,7 @@ pub(crate) struct OwnDatabase {
     store: Mutex<Option<Arc<dyn Store>>>,
     /// Something was written that may not be on the disk yet.
     unsynced: AtomicBool,
-    /// Of its disk.
+    /// The health of the volume that stores the database.
     health: Health,
 }
 
@@ -101,14 +102,14 @@ impl OwnDatabases {
         self.all_open().iter().try_for_each(|database| database.flush())
     }
 
-    /// Before a stop.
+    /// Closes all unused databases at shutdown.
     pub(crate) fn close_all(&self) {
         for database in self.all_open() {
             self.close(&database);
         }
     }
 
-    /// How many are open.
+    /// Returns the number of open databases.
     #[cfg(test)]
     pub(crate) fn count(&self) -> usize {
         self.recent.lock().open.len()
@@ -118,7 +119,7 @@ impl OwnDatabases {
         self.recent.lock().living().into_iter().map(|(_, database)| database).collect()
     }
 
-    /// Returns whether it was open and is closed now.
+    /// Syncs and closes a database unless it is in use. Returns whether this call closed it.
     fn close(&self, database: &OwnDatabase) -> bool {
         let mut store = database.store.lock();
         match &*store {
@@ -138,7 +139,7 @@ impl OwnDatabases {
 }
 
 impl Recent {
-    /// Those whose containers are still there.
+    /// Returns the open databases whose containers still exist, and forgets the others.
     fn living(&mut self) -> Vec<(u64, Arc<OwnDatabase>)> {
         let mut living = Vec::with_capacity(self.open.len());
         self.open.retain(|_, (used, database)| {
@@ -198,17 +199,17 @@ impl OwnDatabase {
         self.health.host().exists(&self.path.join("CURRENT"))
     }
 
-    /// Where it lives.
+    /// Returns the database's directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Closes it, if nobody uses it.
+    /// Closes the database unless it is in use.
     pub(crate) fn close(&self) {
         self.all.close(self);
     }
 
-    /// Lets go of it, since its files are about to be removed.
+    /// Closes the database without syncing, since its files are about to be removed.
     pub(crate) fn discard(&self) {
         self.unsynced.store(false, Ordering::Release);
         self.all.close(self);

@@ -1,11 +1,13 @@
-//! Small blocks of a container together in one file: a file of its own costs a small block more than it holds.
+//! Packs: files that hold many small blocks of a container, to avoid the overhead of a file per
+//! block.
 //!
 //! ```text
 //!  chunks/<n>.pack   records, one after another │ "OZP1" │ length, 4 bytes │ localID, 8 bytes │ the data      (big-endian)
-//!  row of the block  BlockData, and in two fields that Java passes over where the data begin, and n
+//!  row of the block  BlockData, plus the data offset and n in two fields that Java Ozone ignores
 //! ```
-//! Only rows say which records count: what a crash, a repetition or a deletion leaves between them is dead, and goes when the
-//! pack is written anew (`repack`). Checksums are those of the row. New blocks go to the pack with the highest number.
+//! A record is live only if a row references it. Dead records from crashes, retries and deletions
+//! are dropped by compaction (`repack`). Checksums are in the row. New blocks go to the pack with
+//! the highest number.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -23,7 +25,8 @@ use rustc_hash::FxHashMap;
 const MAGIC: &[u8; 4] = b"OZP1";
 /// Bytes before the data of a record.
 const HEADER_BYTES: u64 = 16;
-/// Bytes that are written at once: a sync of a log on the same disk waits for them.
+/// Bytes after which write-back of a pack is started. A Raft log sync on the same disk waits for
+/// them.
 const HURRIED_BYTES: u64 = 512 << 10;
 const EXTENSION: &str = "pack";
 
@@ -33,7 +36,7 @@ pub struct PackLocation {
     /// Bytes of the block: a field of `BlockData`.
     #[prost(int64, tag = "5")]
     pub size: i64,
-    /// Where its data begin; 0 where the block has a file.
+    /// Offset of the block's data in the pack; 0 if the block has its own file.
     #[prost(uint64, tag = "1001")]
     pub offset: u64,
     /// Number of the pack.
@@ -42,28 +45,28 @@ pub struct PackLocation {
 }
 
 impl PackLocation {
-    /// From a row; `None` where the block has a file.
+    /// Extracts the pack location from a block's row; `None` if the block has its own file.
     pub fn of_row(row: &[u8]) -> Option<Self> {
-        // A row that does not decode is told of by whoever needs the rest of it.
+        // A malformed row is reported by the caller that decodes the rest of it.
         Self::decode(row).ok().filter(|location| location.offset > 0)
     }
 
-    /// Puts it behind an encoded `BlockData`, which may not tell its size.
+    /// Appends the location to an encoded `BlockData`, which may lack the size field.
     pub fn append_to(self, row: &mut Vec<u8>) {
         row.extend(self.encode_to_vec());
     }
 
-    /// Where its record begins.
+    /// Returns the offset of the block's record in the pack, including its header.
     pub fn record_offset(self) -> u64 {
         self.offset.saturating_sub(HEADER_BYTES)
     }
 
-    /// Where its record ends.
+    /// Returns the offset just past the block's record in the pack.
     pub fn end(self) -> u64 {
         self.offset.saturating_add(self.size.unsigned_abs())
     }
 
-    /// Bytes of its record.
+    /// Returns the size of the block's record in bytes, including its header.
     pub fn record_bytes(self) -> i64 {
         self.size.saturating_add(HEADER_BYTES.cast_signed())
     }
@@ -82,7 +85,7 @@ pub(crate) struct Pack {
     number: u32,
     end: u64,
     is_synced: bool,
-    /// Up to here the system was asked to write.
+    /// The offset up to which write-back has been started.
     hurried: u64,
 }
 
@@ -92,7 +95,7 @@ impl Pack {
         let file = host.open(&path(chunks, number), OpenMode::Create)?;
         let end = file.size()?;
         if end == 0 {
-            // Rows will name it.
+            // The file name must be durable before rows reference the pack.
             host.sync_dir(chunks)?;
         }
         Ok(Self { file, number, end, is_synced: false, hurried: end })
@@ -104,7 +107,7 @@ impl Pack {
         self.write(&record(local_id, data)).map(|()| location)
     }
 
-    /// Adds several with one write.
+    /// Appends several blocks with one write.
     fn append_all(&mut self, blocks: &[(i64, Bytes)]) -> io::Result<Vec<PackLocation>> {
         let bytes = blocks.iter().map(|(_, data)| HEADER_BYTES as usize + data.len()).sum();
         let (mut records, mut locations) =
@@ -121,7 +124,8 @@ impl Pack {
         self.write(&records).map(|()| locations)
     }
 
-    /// Where a block comes to lie behind so many bytes that are not written yet.
+    /// Returns the location that `data` gets if it is appended after `bytes` bytes that are still
+    /// buffered.
     fn location_after(&self, bytes: usize, data: &[u8]) -> PackLocation {
         let size = i64::try_from(data.len()).unwrap_or(i64::MAX);
         PackLocation { size, offset: self.end + bytes as u64 + HEADER_BYTES, pack: self.number }
@@ -145,13 +149,14 @@ impl Pack {
         Ok(())
     }
 
-    /// Has the system begin to write, so that a sync finds little to do and holds up nobody else's.
+    /// Starts write-back, so that a later sync is short and does not delay other syncs on the disk.
     fn hurry(&mut self) {
         let begin = libc::off64_t::try_from(self.hurried).unwrap_or(0);
         let count = libc::off64_t::try_from(self.end - self.hurried).unwrap_or(0);
         self.hurried = self.end;
         let Some(file) = self.file.descriptor() else { return };
-        // SAFETY: the file is open as long as this lives. Where the call is refused, the sync does it all.
+        // SAFETY: the file is open as long as `self` lives. If the call fails, the sync writes
+        // everything.
         unsafe {
             libc::sync_file_range(file.as_raw_fd(), begin, count, libc::SYNC_FILE_RANGE_WRITE);
         }
@@ -214,7 +219,7 @@ impl OpenPacks {
         self.fresh.lock().insert((container, local_id), data);
     }
 
-    /// Hands them out for the commit.
+    /// Takes the data that `keep_fresh` stored for a block, to write it at commit.
     pub fn take_fresh(&self, container: ContainerId, local_id: i64) -> Option<Bytes> {
         self.fresh.lock().remove(&(container, local_id))
     }
@@ -225,14 +230,14 @@ impl OpenPacks {
         pack.map_or(Ok(()), |pack| pack.lock().sync())
     }
 
-    /// The container is closed or gone.
+    /// Drops the open pack and buffered blocks of a closed or deleted container.
     pub fn forget(&self, container: ContainerId) {
         self.packs.lock().remove(&container);
         self.fresh.lock().retain(|(id, _), _| *id != container);
     }
 }
 
-/// A block as a pack has it.
+/// Encodes a block as a pack record: header, then data.
 pub(crate) fn record(local_id: i64, data: &[u8]) -> Vec<u8> {
     let mut record = Vec::with_capacity(HEADER_BYTES as usize + data.len());
     put_record(&mut record, local_id, data);

@@ -18,9 +18,9 @@ use crate::rows::{Rows, decode};
 use crate::tables::{self, BLOCK_DATA};
 use crate::{ChunkLayout, ChunkWrite, Container, ContainerStore, PutBlock, StoreError, destroy};
 
-/// Dead bytes that are worth no new pack.
+/// Minimum dead bytes for which packs with live blocks are compacted.
 const DEAD_BYTES_MIN: i64 = 1 << 20;
-/// Bytes that are copied before their rows follow.
+/// Bytes of packed blocks that are copied before their rows are updated.
 const STEP_BYTES: i64 = 8 << 20;
 
 /// A packed block on its way to another place.
@@ -118,7 +118,8 @@ impl ContainerStore {
         container.check_writable()?;
         let Some(location) = container.rows()?.location(local_id)? else { return Ok(()) };
         let (volume, path) = (container.volume(), container.block_path(local_id));
-        // By a rename, since nothing would tell a torn copy from a whole one.
+        // Copy through a rename, because a torn file could not be distinguished from a complete
+        // one.
         let temporary = volume.scratch_dir().join(format!("{}-{local_id}.block", container.id()));
         let copy = || {
             container.host().create_dir_all(&volume.scratch_dir())?;
@@ -127,7 +128,8 @@ impl ContainerStore {
         volume.persist(copy).map_err(|error| self.write_failed(container, &path, &error))
     }
 
-    /// Writes those of these blocks that wait for their commit, one write for each container. Says for each block where it is.
+    /// Appends the blocks buffered by `write_small` to their packs, with one write per container.
+    /// Returns each block's location, or `None` if it was not buffered.
     pub(crate) fn pack_fresh<'a>(
         &self,
         blocks: impl ExactSizeIterator<Item = (&'a Container, i64)>,
@@ -189,8 +191,9 @@ impl ContainerStore {
         }
     }
 
-    /// The same for a first chunk at `index`, whose PutBlock came later. Returns whether its block has been packed since and
-    /// has no file, so that the chunk needs no other place.
+    /// Like [`Self::restore_small`], for a first chunk at `index` whose PutBlock came later.
+    /// Returns whether the block has since been packed and has no file, so that the chunk need not
+    /// be written elsewhere.
     ///
     /// # Errors
     /// I/O failed.
@@ -243,7 +246,7 @@ impl ContainerStore {
             };
             match read {
                 Ok(data) => return Ok(data),
-                // The pack was written anew since its row was read.
+                // The pack was compacted after the row was read; look the block up again.
                 Err(error)
                     if error.kind() == io::ErrorKind::NotFound && before != Some(location) =>
                 {
@@ -256,7 +259,8 @@ impl ContainerStore {
         }
     }
 
-    /// Gives back what removed blocks leave in the packs of a closed container. Its content is held.
+    /// Compacts the packs of a closed container to free the space of deleted blocks. The caller
+    /// holds the `content` lock.
     pub(crate) fn repack(&self, container: &Container, rows: &Rows<'_>) -> Result<(), StoreError> {
         if container.layout() != ChunkLayout::Packed {
             return Ok(());
@@ -273,7 +277,7 @@ impl ContainerStore {
         if live > 0 && container.blocks() > 0 && dead < DEAD_BYTES_MIN.max(live / 4) {
             return Ok(());
         }
-        // Whatever is counted, a block that has a row is copied.
+        // Every packed block that has a row is copied, even if the counters are wrong.
         let (next, mut left) = (old.iter().max().map_or(0, |newest| newest + 1), 0);
         self.each_packed(container, rows, |moving| {
             let mut pack = Pack::open(host, &chunks, next).map_err(fail)?;
@@ -287,7 +291,7 @@ impl ContainerStore {
             pack.sync().map_err(fail)?;
             rows.database.write(batch, Durability::Logged)
         })?;
-        // The rows must not come back without the packs that they name.
+        // The new rows must be durable before the old packs are removed.
         let mut batch = Batch::default();
         rows.put_counter(&mut batch, tables::PACKED_BYTES, left);
         rows.database.write(batch, Durability::Synced)?;
@@ -352,7 +356,8 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Shows the data of all packed blocks of a container, whose content is held; of an UNHEALTHY one, those that are left.
+    /// Calls `show` with the data of each packed block, skipping lost blocks of an UNHEALTHY
+    /// replica. The caller holds the `content` lock.
     pub(crate) fn each_packed_data(
         &self,
         container: &Container,
@@ -381,7 +386,7 @@ impl ContainerStore {
         shown.map_err(|error| failure.unwrap_or_else(|| io::Error::other(error)))
     }
 
-    /// Shows all packed blocks of a container, some megabytes at a time.
+    /// Calls `step` with all packed blocks of a container, in batches of about `STEP_BYTES`.
     fn each_packed(
         &self,
         container: &Container,

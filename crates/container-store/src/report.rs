@@ -1,4 +1,4 @@
-//! A container as reports to SCM carry it.
+//! Builds the entries of container reports to SCM.
 
 use std::sync::atomic::Ordering;
 
@@ -6,13 +6,13 @@ use hdds_proto::hdds::{ContainerReplicaProto, container_replica_proto::State};
 
 use crate::{Container, ReplicaState};
 
-/// The line of a report; `None` for replicas that are not reported in their state.
+/// Returns a replica's container report entry; `None` while it is RECOVERING.
 pub fn replica(container: &Container) -> Option<ContainerReplicaProto> {
     let state = container.state();
     state.reported().map(|state| line(container, state))
 }
 
-/// The line that takes a replica off SCM's books.
+/// Returns a report entry in state DELETED, which makes SCM forget the replica.
 pub fn deleted(container: &Container) -> ContainerReplicaProto {
     line(container, State::Deleted)
 }
@@ -47,7 +47,7 @@ fn line(container: &Container, state: State) -> ContainerReplicaProto {
             .filter(|_| matches!(state, State::QuasiClosed | State::Unhealthy)),
         origin_node_id: Some(container.origin_node().to_owned()),
         replica_index: Some(container.replica_index().cast_signed()),
-        // What only seems empty, for want of its rows, is not.
+        // A replica whose rows are missing only looks empty, and must not be reported as empty.
         is_empty: Some(
             closed && blocks == 0 && container.bytes_used() == 0 && container.doubt().is_none(),
         ),

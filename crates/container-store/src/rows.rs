@@ -26,9 +26,9 @@ pub(crate) struct Rows<'a> {
 /// An open database.
 #[derive(Clone)]
 pub(crate) enum Database<'a> {
-    /// Of all containers of a disk.
+    /// The volume's database, shared by all its containers (schema 3).
     Shared(&'a dyn Store),
-    /// Of this container alone.
+    /// The container's own database (schemas 1 and 2).
     Own(Arc<dyn Store>, &'a OwnDatabase),
 }
 
@@ -37,9 +37,9 @@ pub(crate) enum Database<'a> {
 pub(crate) struct Deletion {
     /// The transaction; schema 1 notes blocks one by one.
     pub transaction: Option<i64>,
-    /// What it lists.
+    /// The local ids of the blocks to delete.
     pub blocks: Vec<i64>,
-    /// Bytes that were counted as waiting; `None`: those of the blocks.
+    /// The bytes that were counted as pending deletion; `None` means the actual size of the blocks.
     pub bytes: Option<i64>,
 }
 
@@ -47,7 +47,8 @@ pub(crate) struct Deletion {
 pub(crate) const UNCOMMITTED_TRANSACTION: i64 = i64::MIN;
 
 impl Deletion {
-    /// It is for files alone: a block that has a row by now stays.
+    /// Whether this deletion removes only uncommitted files. A block that has been committed since
+    /// is kept.
     pub fn is_of_uncommitted(&self) -> bool {
         self.transaction == Some(UNCOMMITTED_TRANSACTION)
     }
@@ -101,7 +102,7 @@ impl Rows<'_> {
         Ok(self.database.store().get(at, &self.keys.number(table, number))?.is_some())
     }
 
-    /// A counter.
+    /// Reads one of the container's counters from the metadata table.
     pub(crate) fn counter(&self, name: &'static str) -> Result<Option<i64>, StoreError> {
         let Some(at) = self.keys.table(METADATA) else { return Ok(None) };
         let value = self.database.store().get(at, &self.keys.counter(name))?;
@@ -135,7 +136,7 @@ impl Rows<'_> {
         }
     }
 
-    /// Shows blocks in the order of their keys, from `start` on.
+    /// Visits the decoded blocks in key order, from `start` on.
     pub(crate) fn visit_blocks(
         &self,
         start: Option<i64>,
@@ -144,7 +145,7 @@ impl Rows<'_> {
         self.visit_rows(start, |local_id, row| visit(local_id, decode(BLOCK_DATA, row)))
     }
 
-    /// The same, as they are stored.
+    /// Visits the encoded block rows in key order, from `start` on.
     pub(crate) fn visit_rows(
         &self,
         start: Option<i64>,
@@ -157,7 +158,8 @@ impl Rows<'_> {
         })
     }
 
-    /// Blocks that take no more writes. For schemas 1 and 2: those of 3 are read for a whole disk.
+    /// Returns the finalized blocks in schemas 1 and 2. In schema 3 they are read once for the
+    /// whole volume.
     pub(crate) fn finalized(&self) -> Result<Vec<i64>, StoreError> {
         let mut blocks = Vec::new();
         self.visit(FINALIZE_BLOCKS, None, &mut |key, _| {

@@ -99,7 +99,8 @@ fn container_dirs(volume: &Volume) -> Vec<(ContainerId, PathBuf)> {
     dirs.filter_map(|dir| Some((ContainerId(dir.name().parse().ok()?), dir.path))).collect()
 }
 
-/// `None` for what is no container: leftovers, which are removed.
+/// Loads the container in `dir`. Returns `None` for the remains of an interrupted creation, import
+/// or deletion.
 fn load_container(
     store: &ContainerStore,
     volume: &Arc<Volume>,
@@ -128,7 +129,7 @@ fn load_container(
         return Ok(None);
     }
     if is_copy {
-        // Nobody goes on rebuilding it, but its blocks may be the only ones left.
+        // The reconstruction is not resumed, but its blocks may be the only ones left.
         descriptor.state = ReplicaState::Unhealthy;
         descriptor.write(host, &path)?;
     }
@@ -168,8 +169,8 @@ pub(crate) fn load_rows(container: &Container) -> Result<(), StoreError> {
     let nothing_counted =
         container.bcsid() == 0 && container.blocks() == 0 && container.bytes_used() == 0;
     if nothing_counted && container.has_files() && !rows.any()? {
-        // A replica that never closed may have data that nobody committed yet, unless its table was made after them.
-        // Whether an erasure-coded one is needed cannot be judged by this version.
+        // A replica that never closed may have uncommitted data, unless its database is newer than
+        // the data. This version cannot determine whether an erasure-coded replica is needed.
         let is_coded = container.replica_index() > 0 && !container.state().takes_writes();
         if container.state().is_closed() || is_coded || is_younger_than_data(container) {
             let reason = "its block table has no row of it, but there are block files: is the database a new one?";
@@ -242,7 +243,8 @@ fn count_deletions(rows: &Rows<'_>) -> Result<(i64, i64), StoreError> {
     Ok((blocks, bytes))
 }
 
-/// Rows are missing: counts the blocks and writes what was found.
+/// Recounts a container's blocks and bytes when its counters are missing or invalid, and stores the
+/// result.
 fn recount(container: &Container, rows: &Rows<'_>) -> Result<(), StoreError> {
     let (mut blocks, mut used) = (0_i64, 0_i64);
     rows.visit_blocks(None, |_, data| {
@@ -253,7 +255,7 @@ fn recount(container: &Container, rows: &Rows<'_>) -> Result<(), StoreError> {
         ControlFlow::Continue(())
     })?;
     if rows.keys.schema == Schema::One {
-        // Those that wait for their removal stand beside the others, and count.
+        // Schema 1 stores blocks pending deletion under separate keys, and they still count.
         for local_id in rows.deletions(usize::MAX)?.into_iter().flat_map(|d| d.blocks) {
             if let Some(data) = rows.doomed_block(local_id)? {
                 blocks += 1;

@@ -19,7 +19,7 @@ use crate::tables::{self, ALL, DELETE_TXNS, PREFIX_BYTES};
 
 /// The one table of schema 1.
 const DEFAULT: &str = "default";
-/// Before the id of a block that waits for its removal (schema 1).
+/// Key prefix of a block pending deletion in schema 1.
 const DELETING: &str = "#deleting#";
 /// Layout versions of a datanode from which new containers have schema 2 and 3 (`HDDSLayoutFeature`).
 const LAYOUT_OF_TWO: u32 = 1;
@@ -37,7 +37,8 @@ pub enum Schema {
 }
 
 impl Schema {
-    /// From the descriptor, where the oldest say nothing; `None` for one that is not known.
+    /// Parses a descriptor's schema version, where an empty one means schema 1; `None` if it is
+    /// unknown.
     pub fn from_version(version: &str) -> Option<Self> {
         match version {
             "" | "1" => Some(Self::One),
@@ -47,7 +48,7 @@ impl Schema {
         }
     }
 
-    /// As the descriptor says it.
+    /// Returns the schema version as stored in the descriptor.
     pub fn version(self) -> &'static str {
         match self {
             Self::One => "1",
@@ -56,7 +57,8 @@ impl Schema {
         }
     }
 
-    /// Of new containers on a datanode with this layout version (`VersionedDatanodeFeatures`).
+    /// Returns the schema of new containers at a datanode layout version
+    /// (`VersionedDatanodeFeatures`).
     pub fn of_layout(layout: u32) -> Self {
         match layout {
             LAYOUT_OF_THREE.. => Self::Three,
@@ -127,7 +129,7 @@ impl Keys {
         Bytes::from(format!("{DELETING}{local_id}"))
     }
 
-    /// The block of such a key.
+    /// Parses the local id from a `#deleting#` key of schema 1.
     pub(crate) fn deleting_block_of(key: &[u8]) -> Option<i64> {
         std::str::from_utf8(key).ok()?.strip_prefix(DELETING)?.parse().ok()
     }

@@ -45,7 +45,8 @@ impl Container {
         Ok(())
     }
 
-    /// The replica is CLOSED. Rows that outlive this are ignored in that state.
+    /// Clears the record of the Raft log's end when the replica becomes CLOSED. Rows that remain
+    /// are ignored in that state.
     pub(crate) fn clear_log_end(&self) {
         let LogEnd { committed_bcsid, last_term } = std::mem::take(&mut *self.log_end.lock());
         if committed_bcsid.or(last_term).is_some()
@@ -87,7 +88,7 @@ impl ContainerStore {
         let is_sealed = container.last_log_term().is_some();
         match container.state() {
             ReplicaState::QuasiClosed if !is_sealed => {
-                // An export or a deletion of blocks ends first.
+                // Wait for a running export or block deletion.
                 let _content = container.content.write();
                 container.discard_data_checksum()?;
                 self.step(container, ReplicaEvent::Reopen, Some("Reopened to replay the Raft log"))
@@ -119,7 +120,8 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Comes before an entry is applied that is not known to be committed.
+    /// Records the committed BCSID. Call it before applying a Raft entry that is not known to be
+    /// committed.
     ///
     /// # Errors
     /// I/O failed.

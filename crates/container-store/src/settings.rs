@@ -18,7 +18,7 @@ const DIRECTORIES: &str = "a comma separated list of directories, e.g. [SSD]/dat
 pub const LAYOUT_VERSION: u32 = 10;
 /// The key of [`StoreSettings::deletions_per_round_max`].
 pub const DELETING_LIMIT: &str = "hdds.datanode.block.deleting.limit.per.interval";
-/// Its default.
+/// The default maximum of blocks deleted per round.
 pub const DELETING_LIMIT_DEFAULT: usize = 20_000;
 const RESERVED: &str = "hdds.datanode.dir.du.reserved";
 const RESERVED_PERCENT: &str = "hdds.datanode.dir.du.reserved.percent";
@@ -33,7 +33,7 @@ pub type OpenDatabase =
 /// One entry of `hdds.datanode.dir`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VolumeSettings {
-    /// The directory.
+    /// The volume's root directory.
     pub root: PathBuf,
     /// Kind of disk, from the `[SSD]` prefix.
     pub storage_type: StorageType,
@@ -41,10 +41,10 @@ pub struct VolumeSettings {
     pub reserved_bytes: Option<u64>,
 }
 
-/// What the store is told. Keys and defaults are those of the genuine datanode.
+/// The settings of the container store. Keys and defaults are Java Ozone's unless noted.
 #[derive(Clone, Debug)]
 pub struct StoreSettings {
-    /// The machine with the disks.
+    /// The source of files, clocks and randomness, which may be simulated.
     pub host: Host,
     /// `hdds.datanode.dir`: where data goes, one entry per disk, a path or a `file:` URI with an optional
     /// `[SSD]`, `[DISK]`, `[ARCHIVE]` or `[RAM_DISK]` before it.
@@ -53,8 +53,8 @@ pub struct StoreSettings {
     pub database_dirs: Vec<PathBuf>,
     /// Directories of both kinds that were volumes and are empty now. They count as failed, and nothing is written to them.
     pub absent_dirs: Vec<PathBuf>,
-    /// `ozonide.datanode.disk.fault.patience`, 20 s: how long writes wait for a disk that refuses before it
-    /// is given up.
+    /// `ozonide.datanode.disk.fault.patience`, 20 s: how long writes are retried on a failing disk
+    /// before the volume is marked failed.
     pub fault_timeout: Duration,
     /// Layout of the datanode's metadata: nothing is written that a datanode of that layout does not know.
     pub layout: u32,
@@ -78,8 +78,8 @@ pub struct StoreSettings {
     pub min_free_bytes: u64,
     /// `hdds.datanode.volume.min.free.space.percent`, 0.02: as a part of the disk; the larger counts.
     pub min_free_fraction: f64,
-    /// `hdds.datanode.volume.min.free.space.hard.limit.percent`, 0.015: below this, writes are
-    /// refused.
+    /// `hdds.datanode.volume.min.free.space.hard.limit.percent`, 0.015: the fraction of free space
+    /// below which writes are rejected.
     pub min_free_hard_fraction: f64,
     /// `hdds.container.ratis.num.write.chunk.threads.per.volume`, 10: write lanes of a disk.
     pub write_threads_per_volume: usize,
@@ -187,7 +187,7 @@ impl StoreSettings {
     }
 }
 
-/// The entries of a list of disks, as written and as meant.
+/// Parses a list of directories, returning each entry's text with its parsed location.
 fn locations(conf: &Configuration, key: &str) -> Result<Vec<(String, Location)>, ConfigError> {
     let entries = conf.list(key)?.into_iter().map(|entry| match Location::parse(&entry) {
         Some(location) => Ok((entry, location)),

@@ -13,7 +13,7 @@ pub(crate) struct SharedSync {
     outcomes: Mutex<Outcomes>,
 }
 
-/// Numbers of the last syncs of each outcome.
+/// The sequence numbers of the last successful and the last failed sync.
 #[derive(Default)]
 struct Outcomes {
     succeeded: u64,
@@ -45,7 +45,7 @@ impl SharedSync {
             outcomes.succeeded = number;
         } else {
             outcomes.failed = Some(number);
-            // Writes from here on are not concerned.
+            // Start a new epoch, so that the failure does not affect later writes.
             self.started.fetch_add(1, Ordering::SeqCst);
         }
         synced

@@ -1,4 +1,4 @@
-//! The life of one replica.
+//! The states of a replica and the transitions between them.
 
 use std::fmt;
 
@@ -9,15 +9,15 @@ use thiserror::Error;
 /// State of a container on this datanode (`ContainerDataProto.State`).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ReplicaState {
-    /// Takes blocks.
+    /// The replica accepts new blocks.
     Open,
-    /// Takes what is under way.
+    /// The replica is about to close, and writes in progress may finish.
     Closing,
-    /// Closed without a quorum's word.
+    /// The replica was closed without a Raft quorum.
     QuasiClosed,
-    /// Immutable.
+    /// The replica is closed and accepts no more writes.
     Closed,
-    /// Damaged.
+    /// The replica is corrupt or incomplete.
     Unhealthy,
     /// Unknown to SCM; a relic.
     Invalid,
@@ -27,10 +27,10 @@ pub enum ReplicaState {
     Recovering,
 }
 
-/// What moves a replica on.
+/// An event that changes the state of a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplicaEvent {
-    /// No new blocks.
+    /// Start closing the replica.
     MarkClosing,
     /// Close without a quorum.
     QuasiClose,
@@ -38,21 +38,21 @@ pub enum ReplicaEvent {
     Close,
     /// Take the rest of the Raft log, which was not readable at the quasi-close.
     Reopen,
-    /// Found damaged.
+    /// The replica was found corrupt or incomplete.
     MarkUnhealthy,
     /// All cells of an erasure-coded replica were verified or rebuilt.
     Repaired,
-    /// Remove.
+    /// Delete the replica.
     Delete,
 }
 
-/// A step that the life cycle does not have.
+/// An event that is not allowed in the replica's state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error("invalid event {event:?} for a replica in state {from}")]
 pub struct InvalidStep {
-    /// The state it is in.
+    /// The replica's current state.
     pub from: ReplicaState,
-    /// What was asked.
+    /// The rejected event.
     pub event: ReplicaEvent,
 }
 

@@ -2,24 +2,24 @@
 
 use hdds_proto::hdds::StorageTypeProto;
 
-/// Kind of disk.
+/// The storage medium of a volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum StorageType {
-    /// Spinning, or unknown.
+    /// A hard disk, or a volume without a configured type.
     #[default]
     Disk,
-    /// Flash.
+    /// A solid-state drive.
     Ssd,
-    /// Cold.
+    /// Archival storage for cold data.
     Archive,
-    /// Memory.
+    /// A file system in memory.
     RamDisk,
-    /// Elsewhere.
+    /// Storage provided by an external system.
     Provided,
 }
 
 impl StorageType {
-    /// From the word in brackets before a path, in capitals; nothing is a disk like any other.
+    /// Parses the upper-case name in brackets before a path. An empty name means DISK.
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "" | "DISK" => Some(Self::Disk),

@@ -22,7 +22,7 @@ use crate::{Code, Container, StoreError, Volume};
 /// Receives the level and the fields of each event; must not block.
 pub type ContainerLog = Box<dyn Fn(Level, Vec<String>) + Send + Sync>;
 
-/// Told about every replica that was created, changed its state or was removed; must not block.
+/// A callback for every replica that was created, changed state or was removed. It must not block.
 pub type StateChanges = Arc<dyn Fn(ContainerReplicaProto) + Send + Sync>;
 
 /// Containers by id, on their disks.
@@ -41,7 +41,7 @@ pub struct ContainerStore {
     pub(crate) open_database: OpenDatabase,
     /// Second replicas of a container, on a volume that was away while the first was imported. Each is served once the first is deleted.
     pub(crate) shadowed: Mutex<Vec<Arc<Container>>>,
-    /// Containers whose copies are arriving.
+    /// Containers that are being imported or moved.
     pub(crate) arriving: Mutex<FxHashSet<ContainerId>>,
     layout: AtomicU32,
     /// New containers have their small blocks in packs.
@@ -61,8 +61,8 @@ impl ContainerStore {
         self.layout.store(layout, Ordering::Release);
     }
 
-    /// Whether containers that are created or copied from now on have their small blocks in packs, which Java Ozone cannot
-    /// read ([`Self::unpack`]).
+    /// Sets whether containers created or imported from now on store small blocks in packs, which
+    /// Java Ozone cannot read ([`Self::unpack`]).
     pub fn pack_small_blocks(&self, packs: bool) {
         self.packs.store(packs, Ordering::Relaxed);
     }
@@ -87,12 +87,12 @@ impl ContainerStore {
         self.witness.is_missing(id)
     }
 
-    /// The container, if here.
+    /// Returns this datanode's replica of a container, if it has one.
     pub fn get(&self, id: ContainerId) -> Option<Arc<Container>> {
         self.containers.read().get(&id).cloned()
     }
 
-    /// The container.
+    /// Returns this datanode's replica of a container, which must exist.
     ///
     /// # Errors
     /// `CONTAINER_NOT_FOUND`.
@@ -123,7 +123,7 @@ impl ContainerStore {
         self.logs.read().contains(pipeline)
     }
 
-    /// The machine with the disks.
+    /// Returns the source of files, clocks and randomness.
     pub fn host(&self) -> &Host {
         &self.settings.host
     }
@@ -138,7 +138,7 @@ impl ContainerStore {
         &self.datanode
     }
 
-    /// Usable disks.
+    /// Returns the volumes that were opened at startup, including any that failed since.
     pub fn volumes(&self) -> &[Arc<Volume>] {
         &self.volumes
     }
@@ -162,19 +162,19 @@ impl ContainerStore {
         here.filter_map(|container| report::replica(container)).collect()
     }
 
-    /// Tells about a change, unless the container is not reported in its state.
+    /// Passes a changed replica to the `changes` callback, unless it is RECOVERING.
     pub(crate) fn changed(&self, container: &Container) {
         if let Some(replica) = report::replica(container) {
             (self.changes)(replica);
         }
     }
 
-    /// Somebody could not read what should be there.
+    /// Marks a replica for an on-demand scan, for example after a failed read.
     pub fn suspect(&self, container: &Container) {
         self.suspects.lock().insert(container.id());
     }
 
-    /// Containers to be looked at since the last call.
+    /// Returns the replicas that were marked for a scan since the last call.
     pub fn take_suspects(&self) -> Vec<Arc<Container>> {
         let suspects = std::mem::take(&mut *self.suspects.lock());
         suspects.into_iter().filter_map(|id| self.get(id)).collect()
@@ -195,8 +195,8 @@ impl ContainerStore {
         }
     }
 
-    /// Containers of disks that were given up since the last call are dropped and reported as deleted. Returns
-    /// them; `None` if no disk was given up.
+    /// Drops the replicas on volumes that failed since the last call, reports them as deleted, and
+    /// returns them. Returns `None` if no volume failed.
     pub fn drop_lost(&self) -> Option<Vec<Arc<Container>>> {
         let lost: Vec<_> = self.volumes.iter().filter(|volume| volume.take_loss()).collect();
         if lost.is_empty() {
@@ -218,15 +218,15 @@ impl ContainerStore {
         Some(containers)
     }
 
-    /// The datanode is stopping: nothing waits for a disk that refuses any more.
+    /// Stops retries on failing disks, because the datanode is shutting down.
     pub fn hurry(&self) {
         self.volumes.iter().for_each(|volume| volume.hurry());
     }
 
-    /// Before a stop: everything durable, use of the disks noted.
+    /// Prepares for shutdown: saves each volume's used space and makes everything durable.
     ///
     /// # Errors
-    /// A disk refuses.
+    /// I/O failed.
     pub fn close(&self) -> Result<(), StoreError> {
         for volume in &self.volumes {
             volume.save_used();

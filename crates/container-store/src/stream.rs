@@ -1,4 +1,5 @@
-//! A block that arrives as a stream of bytes: its chunks and their checksums are told later, by its PutBlock.
+//! Streaming writes: a block arrives as raw bytes, and its PutBlock supplies the chunks and
+//! checksums later.
 
 use std::io;
 

@@ -21,7 +21,7 @@ use crate::pack_verify::verify_record;
 use crate::rows::Rows;
 use crate::{ChunkLayout, Container, ContainerStore, ReplicaState, StoreError, tables};
 
-/// Files that share a sync; deletions and copies of the container wait so long.
+/// Files packed per sync. Deletions and exports of the container wait for one such step.
 const STEP_FILES: usize = 1024;
 /// Containers that a round looks at.
 const ROUND_CONTAINERS_MAX: usize = 16;
@@ -65,7 +65,7 @@ impl ContainerStore {
         let mut gone = 0;
         for step in small.chunks(STEP_FILES).take_while(|_| goes_on()) {
             let Some(_content) = container.content.try_write() else {
-                // Somebody copies or scans it: the next round.
+                // An export or a scan is using the replica; retry in the next round.
                 container.swept.store(false, Ordering::Relaxed);
                 break;
             };
@@ -125,7 +125,7 @@ impl ContainerStore {
     }
 }
 
-/// Blocks with small files, in the order in which they were handed out.
+/// Returns the local ids of the blocks with small files, in ascending order.
 fn small_files(container: &Container) -> io::Result<Vec<i64>> {
     let mut blocks = Vec::new();
     let host = container.host();

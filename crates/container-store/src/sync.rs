@@ -26,7 +26,7 @@ impl Container {
         written
     }
 
-    /// All that a failed sync concerned is about to be written again from the Raft log.
+    /// Clears a sync failure, because the affected data is about to be rewritten from the Raft log.
     pub(crate) fn forget_failed_sync(&self) {
         *self.unsynced.failed.lock() = false;
         *self.unsynced.files.lock() = None;

@@ -17,11 +17,11 @@ use hdds_proto::datanode::ContainerCreateInfo;
 use hdds_types::ContainerId;
 use ozone_db::{TableDef, codec};
 
-/// Blocks.
+/// The table of committed blocks and their chunk lists.
 pub const BLOCK_DATA: &str = "block_data";
-/// Counters.
+/// The table of per-container counters.
 pub const METADATA: &str = "metadata";
-/// Deletions to carry out.
+/// The table of pending delete transactions.
 pub const DELETE_TXNS: &str = "delete_txns";
 /// Blocks that take no more writes.
 pub const FINALIZE_BLOCKS: &str = "finalize_blocks";
@@ -33,13 +33,13 @@ pub const ALL: [&str; 5] = [BLOCK_DATA, METADATA, DELETE_TXNS, FINALIZE_BLOCKS, 
 
 /// Highest BCSID of the container.
 pub const BCSID: &str = "#BCSID";
-/// Blocks.
+/// Counter key: the number of committed blocks.
 pub const BLOCK_COUNT: &str = "#BLOCKCOUNT";
-/// Bytes in chunks.
+/// Counter key: the bytes in the container's chunks.
 pub const BYTES_USED: &str = "#BYTESUSED";
 /// Blocks waiting for removal.
 pub const PENDING_DELETE_COUNT: &str = "#PENDINGDELETEBLOCKCOUNT";
-/// Their bytes.
+/// Counter key: the bytes of the blocks pending deletion.
 pub const PENDING_DELETE_BYTES: &str = "#PENDINGDELETEBLOCKBYTES";
 /// Newest deletion transaction.
 pub const DELETE_TRANSACTION: &str = "#delTX";
@@ -51,7 +51,7 @@ pub const COMMITTED_BCSID: &str = "#COMMITTEDBCSID";
 pub const LAST_LOG_TERM: &str = "#LASTLOGTERM";
 /// Checksum over all blocks.
 pub const DATA_CHECKSUM: &str = "#DATACHECKSUM";
-/// Ours: checksum over the ids of the deleted blocks.
+/// Counter key: the checksum over the ids of the deleted blocks. Java Ozone has no such row.
 pub const DELETED_CHECKSUM: &str = "#DELETEDCHECKSUM";
 
 /// Rows of `witnessed_container.db`: containers ever created here.
@@ -61,7 +61,7 @@ pub const CONTAINER_CREATE_INFO: TableDef<u64, ContainerCreateInfo> =
 /// Tables of `witnessed_container.db`.
 pub const WITNESS: &[&str] = &["ContainerCreateInfoTable"];
 
-/// Between container id and suffix.
+/// Separates the container id from the suffix in a key.
 const SEPARATOR: u8 = b'|';
 /// Length of what all keys of a container begin with.
 pub const PREFIX_BYTES: usize = 9;
@@ -109,7 +109,7 @@ pub fn container_of(key: &[u8]) -> Option<ContainerId> {
     key.first_chunk::<8>().map(|id| ContainerId(u64::from_be_bytes(*id)))
 }
 
-/// A counter's value.
+/// Encodes a counter's value as 8 big-endian bytes.
 pub fn counter(value: i64) -> Bytes {
     Bytes::copy_from_slice(&value.to_be_bytes())
 }

@@ -1,7 +1,8 @@
-//! Containers ever created here: `witnessed_container.db` in the metadata directory.
+//! Records the containers created on this datanode, in `witnessed_container.db` in the metadata
+//! directory.
 //!
-//! A container that is listed but not on any disk is missing (its disk was lost). Creating it anew
-//! would answer reads with less than was acknowledged, so writes to it are refused.
+//! A container that is listed but on no volume is missing, for example after a disk failure. A
+//! recreated replica would lack acknowledged blocks, so writes to it are rejected.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::{ReplicaState, StoreError};
 /// Containers ever created here, up to layout version 8.
 const CONTAINER_IDS: &str = "containerIds";
 
-/// The witness.
+/// The persistent list of containers created on this datanode, and the set of those that are
+/// missing.
 pub(crate) struct Witness {
     database: Arc<dyn Store>,
     missing: RwLock<FxHashSet<ContainerId>>,
@@ -47,7 +49,7 @@ impl Witness {
         Ok(listed)
     }
 
-    /// Durable before the container's first byte is acknowledged.
+    /// Records a new container. The record must be durable before its first write is acknowledged.
     pub(crate) fn created(
         &self,
         id: ContainerId,

@@ -1,4 +1,4 @@
-//! Packs a container.
+//! Exports a replica as a tar archive.
 
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -18,10 +18,10 @@ use crate::{
     destroy, pack,
 };
 
-/// Tables that go with a container, in the order of Java's archives.
+/// The tables that an archive contains, in Java Ozone's order.
 const TABLES: [&str; 4] = [BLOCK_DATA, DELETE_TXNS, LAST_CHUNK_INFO, METADATA];
 
-/// Files that are made for an archive only; removed when dropped.
+/// A temporary directory of an export, removed on drop.
 struct Scratch<'a>(PathBuf, &'a Volume);
 
 impl Drop for Scratch<'_> {
@@ -33,10 +33,11 @@ impl Drop for Scratch<'_> {
 }
 
 impl ContainerStore {
-    /// Whether a container can be packed: it takes no writes any more, and its rows can be believed.
+    /// Checks that a replica can be exported: it accepts no writes and its block metadata is
+    /// trustworthy.
     ///
     /// # Errors
-    /// Why not.
+    /// `INVALID_CONTAINER_STATE` or `CONTAINER_UNHEALTHY`.
     pub fn check_export(&self, container: &Container) -> Result<Archived, StoreError> {
         let state = container.state();
         let can = matches!(
@@ -56,12 +57,12 @@ impl ContainerStore {
         }
     }
 
-    /// Packs a container. Blocks on the disk, and on `out`.
+    /// Writes a replica to `out` as a tar archive. Blocks on the disk and on `out`.
     ///
     /// # Errors
-    /// See [`Self::check_export`]; the disk, or `out`, refuses.
+    /// See [`Self::check_export`]; reading the replica or writing to `out` failed.
     pub fn export(&self, container: &Container, out: impl Write) -> Result<(), StoreError> {
-        // A move holds it already.
+        // The lock is taken recursively because a move between volumes already holds it.
         let _content = container.content.read_recursive();
         self.check_export(container)?;
         let (id, host, volume) = (container.id(), container.host(), container.volume());
@@ -81,7 +82,7 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Its rows in a folder of their own.
+    /// Dumps the container's rows into a directory below `scratch` and returns its path.
     fn dump(&self, container: &Container, scratch: &Path) -> Result<PathBuf, StoreError> {
         let rows = container.rows()?;
         let folder = scratch.join(DATABASE);
@@ -170,7 +171,8 @@ impl<W: Write> ArchiveWriter<W> {
         self.add(name, file.size()?, Reader::new(file))
     }
 
-    /// A folder of files, in the order of their names. Java wants the folder itself, too.
+    /// Adds the files of a directory in name order, except packs. Java Ozone also requires an entry
+    /// for the directory.
     fn add_folder(&mut self, name: &str, path: &Path) -> io::Result<()> {
         let mut header = Header::new_gnu();
         header.set_entry_type(EntryType::Directory);

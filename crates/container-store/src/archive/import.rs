@@ -1,10 +1,11 @@
-//! Takes in a container that another datanode packed.
+//! Imports a replica from an archive that another datanode exported.
 //!
 //! ```text
-//!  archive ─► tmp/container-copy/in-<id> ─► descriptor says RECOVERING ─► in its place ─► rows ─► every chunk checked
-//!          ─► descriptor says what the sender's says ─► reported
+//!  archive ─► tmp/container-copy/in-<id> ─► descriptor RECOVERING ─► moved into place ─► rows ─► every chunk verified
+//!          ─► descriptor gets the sender's state ─► reported
 //! ```
-//! A crash at any point leaves something that the next start removes: nobody counts on the copy yet.
+//! After a crash at any point, the next start removes the partial replica, which was not reported
+//! yet.
 
 use std::cell::Cell;
 use std::io::{self, Read};
@@ -30,26 +31,26 @@ use crate::{
     destroy, scan, tables, volume,
 };
 
-/// Larger descriptors are none, in bytes.
+/// Maximum size of a descriptor in an archive, in bytes.
 const DESCRIPTOR_BYTES_MAX: u64 = 1 << 20;
 /// Bytes of a file that are copied at once.
 const COPY_BYTES: u64 = 256 << 10;
 
-/// A copy that is arriving; what there is of it goes when this is dropped.
+/// An import in progress. Dropping it removes its temporary files and releases its reserved space.
 pub(super) struct IncomingReplica<'a> {
     store: &'a ContainerStore,
     id: ContainerId,
     volume: Arc<Volume>,
     dir: PathBuf,
-    /// Kept free for it, in bytes.
+    /// Space reserved on the volume for the import, in bytes.
     promised: i64,
-    /// Small blocks among what has come, in a pack already.
+    /// Pack locations of the small blocks received so far, by local id.
     packed: FxHashMap<i64, PackLocation>,
-    /// Bytes of those records that rows name; the others are chunks that were never committed.
+    /// Bytes of the pack records that rows reference. The other records are uncommitted chunks.
     packed_bytes: Cell<i64>,
-    /// When it began, by the syncs of the file system.
+    /// The volume's sync epoch when the import began, to detect a sync failure during the import.
     began: Epoch,
-    /// That pack.
+    /// The pack that receives small blocks, if packing is enabled.
     pack: Option<Pack>,
 }
 
@@ -64,11 +65,12 @@ impl Drop for IncomingReplica<'_> {
 }
 
 impl ContainerStore {
-    /// Takes in a copy of about so many bytes. Blocks on the disk, and on `archive`.
+    /// Imports a replica from `archive`; `bytes` is its estimated size. Blocks on the disk and on
+    /// `archive`.
     ///
     /// # Errors
-    /// `CONTAINER_EXISTS` if it is here or arriving; `DISK_OUT_OF_SPACE`; the archive is not that of this container, is
-    /// cut short, or its data do not fit their checksums.
+    /// `CONTAINER_EXISTS` if the replica exists or is being imported; `DISK_OUT_OF_SPACE`; the
+    /// archive belongs to another container, is truncated, or has a checksum mismatch.
     pub fn import(
         &self,
         id: ContainerId,
@@ -104,7 +106,7 @@ impl ContainerStore {
         Ok(self.incoming(id, bytes, volume))
     }
 
-    /// For a container that is here, on another disk.
+    /// Reserves space on `volume` for a replica that is moved there from another volume.
     pub(super) fn expect_on(
         &self,
         id: ContainerId,
@@ -143,7 +145,7 @@ impl ContainerStore {
         }
     }
 
-    /// Its rows are loaded, and everything fits its checksums.
+    /// Loads the rows of an imported replica and verifies its checksums, unless it is UNHEALTHY.
     pub(super) fn check_arrived(
         &self,
         incoming: &IncomingReplica<'_>,
@@ -162,7 +164,7 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// It gets the state that it is to have, and counts.
+    /// Writes the final descriptor of an imported replica and starts serving it.
     pub(super) fn enter_copy(&self, container: &Arc<Container>) -> Result<(), StoreError> {
         let descriptor = container.descriptor.lock();
         descriptor.write(container.host(), &container.descriptor_path()).map_err(|error| {
@@ -180,7 +182,8 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Only rows of this container come into the database that it shares with others, whatever the sender has packed.
+    /// Loads the archive's rows into the volume's shared database, rejecting rows of other
+    /// containers.
     fn load_copied_rows(&self, incoming: &IncomingReplica<'_>) -> Result<(), StoreError> {
         destroy::rows(&incoming.volume, incoming.id)?;
         for table in tables::ALL {
@@ -209,7 +212,7 @@ impl ContainerStore {
             let key = tables::key(incoming.id, tables::PACKED_BYTES);
             last.put(tables::METADATA, key, tables::counter(packed));
         }
-        // Carries the log of all writes before it to the disk.
+        // A synced write also makes all earlier writes to the database durable.
         Ok(incoming.volume.database().write(last, Durability::Synced)?)
     }
 }
@@ -230,7 +233,7 @@ impl IncomingReplica<'_> {
             let mut entry = entry.map_err(fail)?;
             match entry.header().entry_type() {
                 EntryType::Regular | EntryType::Continuous => {}
-                // Pax headers of the whole archive, and folders, say nothing of use.
+                // Global pax headers and directory entries carry no data.
                 EntryType::Directory | EntryType::XGlobalHeader => continue,
                 other => {
                     return Err(self.strange(&format!("an unexpected entry of type {other:?}")));
@@ -267,7 +270,7 @@ impl IncomingReplica<'_> {
         descriptor.ok_or_else(|| self.strange(&format!("no {DESCRIPTOR}")))
     }
 
-    /// Small blocks that follow the descriptor go into a pack, if new containers have them.
+    /// Opens a pack for the small blocks that follow the descriptor, if packing is enabled.
     fn open_pack(&mut self, sent: &Descriptor) -> io::Result<()> {
         let schema = Schema::from_version(&sent.schema_version);
         let layout = ChunkLayout::from_version(sent.layout_version);
@@ -280,7 +283,8 @@ impl IncomingReplica<'_> {
         Ok(())
     }
 
-    /// False for what is no small block.
+    /// Appends an archive entry to the pack. Returns `false` if there is no pack or the entry is
+    /// not a small block.
     fn put_into_pack(&mut self, name: &str, entry: &mut Entry<'_, impl Read>) -> io::Result<bool> {
         let local_id = name
             .strip_prefix("chunks/")
@@ -297,7 +301,8 @@ impl IncomingReplica<'_> {
         Ok(true)
     }
 
-    /// A row as it is to be here, where its data may be packed or not, whatever they were at the sender.
+    /// Converts a row from the archive: the sender's pack location is replaced by the local one.
+    /// `None` drops the row.
     fn row_of_copy(
         &self,
         table: &str,
@@ -331,7 +336,7 @@ impl IncomingReplica<'_> {
         check_length(&path.display().to_string(), saved, entry.size())
     }
 
-    /// Where a file of the archive goes; `None` for what does not belong there.
+    /// Returns the local path for an archive entry, or `None` for an unexpected name.
     fn path_of(&self, name: &str) -> Option<PathBuf> {
         let folder = |name: &str| is_file_name(name).then(|| name.to_owned());
         if let Some(file) = name.strip_prefix("chunks/").and_then(folder) {
@@ -376,7 +381,8 @@ impl IncomingReplica<'_> {
         StoreError::new(Code::ContainerMetadataError, message)
     }
 
-    /// Moves what arrived to where containers live, marked as not finished.
+    /// Moves the unpacked files to the container's final directory, with the descriptor still
+    /// RECOVERING.
     pub(super) fn put_in_place(&self, sent: Descriptor) -> Result<Arc<Container>, StoreError> {
         let fail = |error: io::Error| {
             failed(self.id, "failed to move the imported replica into place", &error)
@@ -401,7 +407,7 @@ impl IncomingReplica<'_> {
         };
         let unfinished = Descriptor { state: ReplicaState::Recovering, ..descriptor.clone() };
         unfinished.write(host, &descriptor_path(&from, self.id)).map_err(fail)?;
-        // All files of the replica at once, however many there are.
+        // One file system sync covers all files of the replica.
         self.volume.sync_file_system(self.volume.file_system_sync.epoch()).map_err(fail)?;
         if self.volume.file_system_sync.has_failed_since(self.began) {
             return Err(fail(io::Error::other("a sync of the volume failed meanwhile")));

@@ -1,14 +1,14 @@
-//! Containers as archives: how datanodes hand copies to each other (`TarContainerPacker`).
+//! The tar archive in which datanodes transfer replicas (`TarContainerPacker`).
 //!
 //! ```text
-//!  container.yaml       its descriptor, with the paths of the sender
-//!  <id>.tree            checksums of its blocks, where somebody made them
-//!  db/<table>.data      schema 3: its rows of each table, in a file of RocksDB; empty where there are none
-//!  db/…                 schemas 1 and 2: the files of its database
-//!  chunks/<file>        its data
+//!  container.yaml       the descriptor, with the paths of the sender
+//!  <id>.tree            the checksum tree, if one was built
+//!  db/<table>.data      schema 3: the rows of each table, as a RocksDB file; empty if there are none
+//!  db/…                 schemas 1 and 2: the files of the container's database
+//!  chunks/<file>        the block data
 //! ```
-//! An archive is sent while it is packed and unpacked while it arrives: nothing is written twice. A copy counts, and is
-//! reported, once everything is on the disk and fits its checksums.
+//! Export and import are streamed, so no data is written twice. An imported replica is served and
+//! reported only once it is durable and its checksums are verified.
 
 mod export;
 mod import;
@@ -28,10 +28,10 @@ const DATABASE: &str = "db";
 const CHUNKS: &str = "chunks";
 /// The table of a scratch database, which converts between rows and a file of them.
 const ROWS: &str = "rows";
-/// Rows that are written at once, in bytes.
+/// Size of a write batch when rows are copied, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// What is in an archive.
+/// The size of a replica that can be exported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Archived {
     /// Bytes in chunks.

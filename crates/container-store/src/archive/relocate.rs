@@ -1,10 +1,11 @@
-//! Moves a container to another disk of this datanode.
+//! Moves a replica to another volume of this datanode.
 //!
 //! ```text
-//!  old disk ─ packed ─► pipe ─► unpacked on the new disk, every chunk checked ─► its descriptor written: it counts
-//!     └─ descriptor says DELETED ─► removed once nobody reads it any more
+//!  old volume ─ export ─► pipe ─► import on the new volume, every chunk verified ─► descriptor written: served
+//!     └─ descriptor DELETED ─► removed later, when reads have finished
 //! ```
-//! A crash before the new copy counts leaves the old one; after it, the next start removes the old one.
+//! A crash before the switch leaves the old replica. After the switch, the next start removes the
+//! old one.
 
 use std::io::{self, PipeReader, PipeWriter, Read};
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use super::import::IncomingReplica;
 
 use crate::{Code, Container, ContainerStore, ReplicaState, StoreError, Volume};
 
-/// Bytes on their way to the new disk; `pace` is told of each piece, and ends the move with `false`.
+/// Passes the size of each read to `pace`, which throttles the move or cancels it by returning
+/// `false`.
 struct ProgressReader<'a> {
     pipe: PipeReader,
     pace: &'a (dyn Fn(u64) -> bool + Sync),
@@ -32,11 +34,13 @@ impl Read for ProgressReader<'_> {
 }
 
 impl ContainerStore {
-    /// Moves a container that takes no writes to `volume`. What is left on the old disk goes with [`Self::remove_moved`],
-    /// some time later: somebody may be reading it. Blocks on the disks, and on `pace`.
+    /// Moves a replica that accepts no writes to `volume`. Reads may still use the old files, so
+    /// the caller removes them later with [`Self::remove_moved`]. Blocks on the disks and on
+    /// `pace`.
     ///
     /// # Errors
-    /// It takes writes, has changed meanwhile, or a disk refuses: it stays where it was.
+    /// The replica accepts writes, changed during the move, or I/O failed. It stays on the old
+    /// volume.
     pub fn relocate(
         &self,
         container: &Arc<Container>,
@@ -46,7 +50,7 @@ impl ContainerStore {
         let id = container.id();
         let bytes = self.check_export(container)?.bytes;
         let mut incoming = self.expect_on(id, bytes, volume)?;
-        // No block is removed from it until it has moved.
+        // The lock prevents block deletion during the move.
         let _content = container.content.read();
         let (pipe, out) =
             io::pipe().map_err(|error| failed(id, "failed to start the move", &error))?;
@@ -76,16 +80,18 @@ impl ContainerStore {
                 let message = format!("failed to export container {}", container.id());
                 Err(StoreError::new(Code::ContainerInternalError, message))
             });
-            // Where nothing arrives any more, packing fails, too: the first reason counts.
+            // A failed import also breaks the export's pipe, so the import's error takes
+            // precedence.
             let descriptor = arrived?;
             packed.map(|()| descriptor)
         })
     }
 
-    /// The new copy counts from now on.
+    /// Serves the moved replica in place of the old one, unless the old one changed during the
+    /// move.
     fn switch(&self, old: &Arc<Container>, new: &Arc<Container>) -> Result<(), StoreError> {
         let id = old.id();
-        // Deletions are noted, and states change, under these.
+        // These locks exclude new delete transactions and state changes.
         let _commit = old.volume().commit.lock();
         let mut of_old = old.descriptor.lock();
         let figures = |container: &Container| {

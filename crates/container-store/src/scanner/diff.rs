@@ -8,18 +8,18 @@ use crate::{Container, ContainerStore, StoreError};
 /// What a replica lacks of a block.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Missing {
-    /// All of it.
+    /// The whole block is missing.
     Block,
     /// The chunks at these offsets.
     Chunks(Vec<i64>),
-    /// The other has removed it; this is the sum it keeps.
+    /// The peer has deleted the block; the value is the checksum that its tree keeps for it.
     Removal(i64),
 }
 
-/// A block that is not as the other has it.
+/// A block in which this replica differs from a peer's.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BlockDiff {
-    /// The block.
+    /// The block's local id.
     pub local_id: i64,
     /// What is missing.
     pub missing: Missing,
@@ -101,7 +101,7 @@ impl ContainerStore {
     }
 }
 
-/// Chunks that are not here, or damaged here and sound there.
+/// Returns the chunks that are intact in `other` but missing or corrupt in `own`.
 fn chunks(own: &BlockMerkleTree, other: &BlockMerkleTree) -> Option<Missing> {
     if own.data_checksum == other.data_checksum {
         return None;

@@ -1,8 +1,9 @@
-//! Care for data that nobody reads: every closed container is read whole from time to time, and held against its checksums.
+//! The scanner and the repair of replicas. Every closed container is periodically read in full and
+//! its checksums are verified.
 //!
 //! ```text
-//!  scan ─► each block, each chunk ─► sound ─► the tree of its checksums, by which replicas are compared
-//!                                └─► damaged ─► UNHEALTHY ─► SCM replaces the replica
+//!  scan ─► each block, each chunk ─► intact ─► checksum tree, by which replicas are compared
+//!                                └─► corrupt ─► UNHEALTHY ─► SCM replaces the replica
 //! ```
 
 mod cells;

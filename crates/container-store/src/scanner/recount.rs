@@ -12,7 +12,7 @@ use crate::rows::decode;
 use crate::tables::{BLOCK_DATA, LAST_CHUNK_INFO};
 use crate::{ChunkLayout, ChunkWrite, Container, ContainerStore, StoreError};
 
-/// The result of the comparison.
+/// The result of comparing a container's rows with its file sizes.
 pub(crate) struct Recount {
     /// Bytes in block files and in packed blocks.
     pub bytes: u64,
@@ -27,7 +27,7 @@ struct Sizes {
     packs: FxHashMap<u32, u64>,
 }
 
-/// The block whose file this is.
+/// Parses the local id from the name of a block file.
 pub(crate) fn block_of(entry: &Entry) -> Option<i64> {
     entry.name().strip_suffix(".block")?.parse().ok()
 }
@@ -74,7 +74,7 @@ impl Container {
         Ok(is_packed && self.file_sizes()?.packs.values().sum::<u64>() < counted)
     }
 
-    /// `None` for a container with a file for each chunk.
+    /// Compares the rows with the file sizes. Returns `None` for the FILE_PER_CHUNK layout.
     pub(crate) fn recount(&self) -> Result<Option<Recount>, StoreError> {
         if self.layout() == ChunkLayout::FilePerChunk {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! Takes over from a sound replica what this one lacks.
+//! Reconciliation: repairs a replica with blocks and chunks from a peer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,10 +33,11 @@ impl ContainerStore {
         }
     }
 
-    /// The same as other datanodes get it.
+    /// Returns the serialized checksum tree that is sent to other datanodes.
     ///
     /// # Errors
-    /// As [`Self::tree`]; the same for a replica in doubt, whose blocks a peer would take for committed.
+    /// As [`Self::tree`]; `UNCLOSED_CONTAINER_IO` also for a replica in doubt, whose blocks a peer
+    /// would treat as committed.
     pub fn tree_file(&self, container: &Arc<Container>) -> Result<Bytes, StoreError> {
         if container.tail_bcsid().is_some() {
             let message =
@@ -77,7 +78,8 @@ impl ContainerStore {
             ChunkLayout::Packed => container.rows()?.location(local_id)?,
             _ => None,
         };
-        // It gets a file: what follows is put in the place of bytes there.
+        // Copy a packed block to its own file first, so that the repaired chunks can overwrite it
+        // there.
         if let Some(location) = location {
             let data = read_location(container, location).unwrap_or_default();
             let whole = ChunkInfo { len: data.len() as u64, ..ChunkInfo::default() };
@@ -90,7 +92,7 @@ impl ContainerStore {
             })?;
             self.put_bytes(container, local_id, info, data, SyncPoint::Now)?;
         }
-        // Its file is there for the length of this only: nobody writes to a closed container.
+        // Close the file at once, since a closed container gets no further writes.
         volume.open_blocks.close(id, local_id);
         let commit = volume.commit.lock();
         let rows = container.rows()?;
@@ -109,7 +111,7 @@ impl ContainerStore {
         }
         whole.chunks.sort_by_key(|chunk| chunk.offset);
         whole.size = Some(block::sum(&whole.chunks));
-        // A reader takes a block with its BCSID for complete.
+        // Readers treat a block with the full BCSID as complete, so adopt the peer's only then.
         let is_complete = whole.size >= Some(block::sum(&block.chunks));
         let theirs = block.block_id.block_commit_sequence_id.filter(|_| is_complete);
         let bcsid = whole.block_id.block_commit_sequence_id.max(theirs);
@@ -137,7 +139,8 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// The replica lacks nothing of a peer's, whose committed BCSID is `bcsid`: it has every block up to there, too.
+    /// Raises the replica's committed BCSID to a peer's, `bcsid`, once it has every block of that
+    /// peer.
     ///
     /// # Errors
     /// I/O failed.

@@ -1,4 +1,4 @@
-//! Reads containers whole.
+//! Data and metadata scans of a replica, and updates of its checksum tree.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -17,17 +17,17 @@ use crate::{ChunkWrite, Code, Container, ContainerStore, StoreError, tables};
 
 /// Blocks whose rows are fetched at once.
 const BLOCKS_PER_PAGE: usize = 500;
-/// Faults that are named.
+/// Maximum number of faults listed in a scan's result.
 const FAULTS_NAMED_MAX: usize = 5;
 
 /// How a scan ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Scanned {
-    /// Everything is there, and is what it was.
+    /// The scan found no missing or corrupt data.
     Sound,
-    /// What is not.
+    /// Data is missing or corrupt; the text describes the faults.
     Corrupt(String),
-    /// It was told to stop.
+    /// The scan was cancelled before it finished.
     Stopped,
 }
 
@@ -51,11 +51,12 @@ fn tree_of_rows(container: &Container) -> Result<Tree, StoreError> {
 }
 
 impl ContainerStore {
-    /// Reads every block of a container and holds it against its checksums. `pace` is told of the bytes to come, may
-    /// wait, and says whether to go on. A damaged container becomes UNHEALTHY. Blocks on the disk.
+    /// Reads every block of a replica and verifies its checksums; a corrupt replica becomes
+    /// UNHEALTHY. `pace` gets the size of each chunk, may sleep, and returns whether to continue.
+    /// Blocks on the disk.
     ///
     /// # Errors
-    /// The disk refuses; what lies on it may be sound.
+    /// I/O failed; the data may still be intact.
     pub fn scan_data(
         &self,
         container: &Arc<Container>,
@@ -87,7 +88,7 @@ impl ContainerStore {
         self.conclude(container, finds)
     }
 
-    /// False when told to stop.
+    /// Verifies one block and adds it to the tree. Returns `false` if `pace` cancelled the scan.
     fn scan_block(
         &self,
         container: &Container,
@@ -104,7 +105,7 @@ impl ContainerStore {
             }
             let _content = container.content.read();
             if !container.rows()?.has(tables::BLOCK_DATA, local_id)? {
-                // Removed meanwhile.
+                // The block was deleted during the scan.
                 return Ok(true);
             }
             let chunk = ChunkWrite { local_id, info: info.clone(), data: Bytes::new() };
@@ -126,8 +127,8 @@ impl ContainerStore {
         Ok(true)
     }
 
-    /// A damaged chunk with the checksums of the bytes that are there. One without any stays in the tree too: a peer that
-    /// reconciles must see that it exists.
+    /// Builds the tree node of a corrupt chunk from its actual bytes. A missing chunk gets a node
+    /// too, so that a reconciling peer sees that it exists.
     fn as_it_is(&self, container: &Container, local_id: i64, info: &ChunkInfo) -> ChunkMerkleTree {
         let data = self.read_chunk(container, local_id, info.offset, info.len).unwrap_or_default();
         let stored = &info.checksum_data;
@@ -168,10 +169,11 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Compares replicas by what is written of them, without a look at the data: right after a container was closed.
+    /// Builds and saves the checksum tree from the rows, without reading data, so that replicas can
+    /// be compared right after closing.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     pub fn plant_tree(
         &self,
         container: &Arc<Container>,
@@ -196,7 +198,8 @@ impl ContainerStore {
         Ok(tree)
     }
 
-    /// The caller holds `tree_update`.
+    /// Writes the checksum tree and stores its checksums in the counters. The caller holds
+    /// `tree_update`.
     pub(crate) fn save_tree(
         &self,
         container: &Container,
@@ -220,7 +223,8 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Blocks were removed, each with its sum: it stays in the tree.
+    /// Marks blocks as deleted in the checksum tree. Each pair is a local id and the checksum that
+    /// the tree keeps.
     pub(crate) fn bury(
         &self,
         container: &Container,
@@ -236,7 +240,7 @@ impl ContainerStore {
             }
         };
         for (local_id, sum) in blocks {
-            // What a scan found in it counts, not what its row said.
+            // Prefer the checksum that a scan computed to the one from the row.
             let sum = tree.sum_of(*local_id).unwrap_or(*sum);
             tree.bury(*local_id, sum);
         }
@@ -249,11 +253,11 @@ impl ContainerStore {
         container.write_descriptor(&descriptor)
     }
 
-    /// Looks whether a container can be loaded again, without reading its data. A descriptor that was damaged on the disk
-    /// is written anew from what is known of it.
+    /// Checks that a replica could be loaded again, without reading its data. A corrupt descriptor
+    /// is rewritten from memory.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     pub fn scan_metadata(&self, container: &Arc<Container>) -> Result<Scanned, StoreError> {
         let path = container.descriptor_path();
         let descriptor = container.descriptor.lock();

@@ -23,18 +23,18 @@ use prost::Message;
 
 use crate::Container;
 
-/// A tree that grows.
+/// A builder for a container's checksum tree, with its blocks by local id.
 #[derive(Default)]
 pub(crate) struct Tree(BTreeMap<i64, BlockMerkleTree>);
 
 impl Tree {
-    /// One with these blocks.
+    /// Starts from the blocks of an existing tree.
     pub fn of(tree: &ContainerMerkleTree) -> Self {
         let blocks = tree.block_merkle_tree.iter();
         Self(blocks.map(|block| (block.block_id.unwrap_or(0), block.clone())).collect())
     }
 
-    /// Takes a block in, or puts it in the place of what was there.
+    /// Inserts or replaces a block and computes its checksum.
     pub fn put(&mut self, local_id: i64, mut chunks: Vec<ChunkMerkleTree>) {
         chunks.sort_by_key(|chunk| chunk.offset);
         let sums = chunks.iter().map(|chunk| chunk.data_checksum.unwrap_or(0));
@@ -59,7 +59,7 @@ impl Tree {
         self.0.insert(local_id, block);
     }
 
-    /// What was removed before stays removed.
+    /// Copies the deleted blocks of an earlier tree into this one.
     pub fn keep_buried(&mut self, before: &ContainerMerkleTree) {
         for block in before.block_merkle_tree.iter().filter(|block| block.deleted()) {
             self.bury(block.block_id(), block.data_checksum());
@@ -97,7 +97,7 @@ pub(crate) fn stored(block: &BlockData) -> Vec<ChunkMerkleTree> {
     block.chunks.iter().map(|info| chunk(info, None)).collect()
 }
 
-/// The sum of a block whose rows say the truth.
+/// Computes a block's tree checksum from the chunk checksums in its row, without reading data.
 pub(crate) fn sum_of(block: &BlockData) -> i64 {
     let (mut tree, id) = (Tree::default(), block.block_id.local_id);
     tree.put(id, stored(block));
@@ -140,12 +140,12 @@ pub(crate) fn size_and_age(container: &Container) -> (u64, Duration) {
     (file.len, file.modified.and_then(|at| now.duration_since(at).ok()).unwrap_or(Duration::MAX))
 }
 
-/// The file as other datanodes get it.
+/// Reads the serialized checksum tree, to send it to another datanode.
 pub(crate) fn read_file(container: &Container) -> io::Result<Bytes> {
     container.host().read(&path(container)).map(Bytes::from)
 }
 
-/// Puts a tree beside a container, whole or not at all.
+/// Replaces the container's checksum tree file atomically.
 pub(crate) fn write(container: &Container, tree: ContainerMerkleTree) -> io::Result<()> {
     let ContainerId(id) = container.id();
     let info = ContainerChecksumInfo {

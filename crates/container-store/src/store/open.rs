@@ -25,7 +25,7 @@ pub enum OpenError {
     /// Not one disk is usable.
     #[error("no usable directory in hdds.datanode.dir; the last error: {0}")]
     NoVolume(FormatError),
-    /// The witness does not open.
+    /// `witnessed_container.db` failed to open.
     #[error("witnessed_container.db: {0}")]
     Witness(DbError),
 }
@@ -93,7 +93,8 @@ impl ContainerStore {
         Ok(store)
     }
 
-    /// A process that was killed leaves data and names in the page cache, and no record of which.
+    /// Syncs the open containers at startup, because a killed process may have left any of their
+    /// files unsynced in the page cache.
     fn sync_open_containers(&self) {
         let open = self.writable_containers();
         open.iter().for_each(|container| container.write_unsynced(|| ()));

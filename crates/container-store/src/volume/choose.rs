@@ -6,11 +6,12 @@ use super::Volume;
 use super::space::Usage;
 use crate::{Code, StoreError};
 
-/// A disk with the fewest open containers, so that all are written to alike; of those, the emptiest. One that has less than half of
-/// the usual room, or holds a container more than its share, counts as if one more were open on it.
+/// Chooses the volume with the fewest open containers, to spread writes, and among those the
+/// emptiest. A volume with less than half the average free space, or a container more than its
+/// share, counts as having one more open container.
 ///
 /// # Errors
-/// `DISK_OUT_OF_SPACE` when no disk has room.
+/// `DISK_OUT_OF_SPACE` if no volume has enough free space.
 pub fn choose(volumes: &[Arc<Volume>], bytes: u64) -> Result<Arc<Volume>, StoreError> {
     let working = volumes.iter().filter(|volume| !volume.is_failed());
     let mut disks: Vec<(Usage, &Arc<Volume>)> =

@@ -1,10 +1,10 @@
-//! The database of a disk, opened anew after a fault.
+//! A volume's database, which is reopened after a disk fault.
 //!
-//! After a failed write RocksDB takes no further one until it is opened again. Whoever writes therefore
-//! waits here until the database is open and has the rows, or the disk is given up ([`Health`]).
+//! After a failed write, RocksDB rejects writes until it is reopened. Writers therefore wait here
+//! until the database is open and has their rows, or the volume fails ([`Health`]).
 //!
-//! The fault may have taken unsynced writes from the database's log, while the counters in memory include them. So these writes are
-//! kept until the next sync, and repeated after the database was opened again.
+//! The fault may have dropped unsynced writes from the database's log, while the counters in memory
+//! include them. These writes are kept until the next sync, and replayed after reopening.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use super::health::{FailureTracker, Health};
 use crate::settings::OpenDatabase;
 
-/// Between two attempts to open it.
+/// Minimum pause between attempts to reopen the database.
 const OPEN_PAUSE: Duration = Duration::from_millis(50);
 /// A file that every RocksDB database has.
 const MARK: &str = "CURRENT";
@@ -88,9 +88,9 @@ pub(crate) struct Shared {
 }
 
 struct Now {
-    /// `None` while it cannot be opened.
+    /// The open database; `None` while it cannot be opened.
     store: Option<Arc<dyn Store>>,
-    /// Counts how often it was opened.
+    /// Incremented each time the database is opened again.
     generation: u64,
     tried: Instant,
 }
@@ -112,7 +112,7 @@ impl Database {
         Ok(Self::with(path, tables, open, health, store))
     }
 
-    /// One that is not there yet: it has no rows, and [`Self::create`] makes it.
+    /// Returns an empty placeholder for a database that [`Self::create`] creates later.
     pub fn absent(
         path: PathBuf,
         tables: &'static [&'static str],
@@ -143,7 +143,7 @@ impl Database {
         Self { shared: self.shared.clone(), waits: false }
     }
 
-    /// Makes one that was [`Self::absent`].
+    /// Creates the database on disk in place of a [`Self::absent`] placeholder.
     pub fn create(&self) -> Result<(), DbError> {
         let mut now = self.now.write();
         now.store = Some((self.open)(&self.path, self.tables)?);
@@ -155,13 +155,13 @@ impl Database {
         &self.path
     }
 
-    /// Lets go of its files; nothing can be read or written any more.
+    /// Closes the database's files. Further reads and writes fail.
     pub fn close(&self) {
         self.now.write().store = None;
     }
 
-    /// Runs `call` on the open database. With `again`, an I/O error has it opened anew and the call
-    /// repeated: right for writes, which say the same a second time.
+    /// Runs `call` on the open database. With `again`, an I/O error reopens the database and
+    /// retries the call, which is safe for idempotent writes.
     fn run<T>(
         &self,
         again: bool,
@@ -205,7 +205,8 @@ impl Database {
         }
     }
 
-    /// Opens it again, unless somebody has done so since `generation` or tried just now.
+    /// Reopens the database, unless another thread has done so since `generation` or has just
+    /// tried.
     fn reopen(&self, generation: u64) {
         let (mut now, host) = (self.now.write(), self.tracker.health().host());
         if now.generation != generation
@@ -215,12 +216,12 @@ impl Database {
             return;
         }
         now.tried = host.now();
-        // Where its disk is no longer mounted there is an empty folder, and no database to be made.
+        // An unmounted disk leaves an empty directory, in which no database must be created.
         if !exists(host, &self.path) {
             tracing::debug!(path = %self.path.display(), "the database is missing");
             return;
         }
-        // Its lock must be free.
+        // Close the old handle first, to release the database's file lock.
         now.store = None;
         let opened = (self.open)(&self.path, self.tables).and_then(|store| {
             let unsynced = self.unsynced.lock();
@@ -248,7 +249,7 @@ fn is_shortage(text: &str) -> bool {
     text.contains("Too many open files") || text.contains("Cannot allocate memory")
 }
 
-/// RocksDB goes on by itself once there is room.
+/// Whether the error means a full disk, from which RocksDB recovers by itself once space is free.
 fn is_full(text: &str) -> bool {
     text.contains("No space left")
 }
@@ -264,7 +265,7 @@ impl Store for Database {
         range: Range<'_>,
         visitor: Visitor<'_>,
     ) -> Result<(), DbError> {
-        // Once only: rows may have been shown before it failed.
+        // Never retried, because the visitor may have seen rows before the failure.
         self.run(false, |store| Ok(store.visit(table, range.clone(), visitor)))?
     }
 
@@ -326,7 +327,7 @@ impl Store for Database {
     }
 
     fn gauges(&self) -> Vec<(String, u64)> {
-        // Whoever measures does not wait for a disk.
+        // Metrics collection must not wait for a disk.
         let Some(now) = self.now.try_read() else { return Vec::new() };
         now.store.as_ref().map_or_else(Vec::new, |store| store.gauges())
     }

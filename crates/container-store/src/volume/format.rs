@@ -15,55 +15,55 @@ const DATA_LAYOUT_VERSION: &str = "1";
 /// `HDDSLayoutFeature.SCM_HA`: folders on disks are named after the cluster.
 const LAYOUT_SCM_HA: u32 = 2;
 
-/// What `VERSION` says.
+/// The identity of a volume, from its `VERSION` file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Version {
     /// `DS-<uuid>`.
     pub storage_id: String,
     /// `CID-<uuid>`.
     pub cluster_id: String,
-    /// The datanode.
+    /// The UUID of the datanode that owns the volume.
     pub datanode: String,
 }
 
 /// A disk that cannot be used.
 #[derive(Debug, Error)]
 pub enum FormatError {
-    /// Not readable or writable.
+    /// A file or directory of the volume cannot be read or written.
     #[error("{path}: {source}")]
     Io {
-        /// Where.
+        /// The path on which I/O failed.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The disk is not ours.
+    /// The volume belongs to another cluster or datanode.
     #[error(
         "{path} has {key}={found} but {expected} is expected; check whether it is another node's disk"
     )]
     Foreign {
         /// The `VERSION` file.
         path: PathBuf,
-        /// Which property.
+        /// The name of the mismatched property.
         key: &'static str,
-        /// In the file.
+        /// The value in the `VERSION` file.
         found: String,
-        /// What it should be.
+        /// The value that this datanode expects.
         expected: String,
     },
-    /// It was a volume, and is empty now.
+    /// The directory was a volume and is now empty, so its disk may not be mounted.
     #[error("{path} was a volume of this datanode and is empty; its disk may not be mounted")]
     Absent {
-        /// The directory.
+        /// The empty directory.
         path: PathBuf,
     },
     /// Data without `VERSION`.
     #[error("{path} holds data but no VERSION file; move it away or restore the file")]
     Inconsistent {
-        /// The directory.
+        /// The directory that lacks `VERSION`.
         path: PathBuf,
     },
-    /// `VERSION` lacks what is known nowhere else.
+    /// `VERSION` is corrupt and the storage id cannot be recovered.
     #[error(
         "{path} is corrupt and the volume's storageID cannot be recovered; write it into the file: it is the name (DS-...) of the directory that holds container.db"
     )]
@@ -71,12 +71,12 @@ pub enum FormatError {
         /// The `VERSION` file.
         path: PathBuf,
     },
-    /// Folders, but none of this cluster.
+    /// The volume has several directories, but none for this cluster.
     #[error(
         "{path} is missing, but other directories exist; check whether it is another cluster's disk"
     )]
     NoClusterDir {
-        /// Where it should be.
+        /// The expected path of the cluster's directory.
         path: PathBuf,
     },
     /// Containers without their block table.
@@ -84,23 +84,23 @@ pub enum FormatError {
         "{root} holds containers, but their database is at none of {searched:?}; restore it, or add its disk to hdds.datanode.container.db.dir"
     )]
     NoDatabase {
-        /// The disk.
+        /// The volume's root directory.
         root: PathBuf,
-        /// Where it was looked for.
+        /// The paths that were searched for the database.
         searched: Vec<PathBuf>,
     },
     /// The block table does not open.
     #[error("{path}: {source}")]
     Database {
-        /// Its directory.
+        /// The directory in which the database failed to open.
         path: PathBuf,
-        /// Why.
+        /// The underlying database error.
         source: DbError,
     },
 }
 
-/// Reads `VERSION` of `hdds`, or formats an empty disk. What a crash tore from the file is written anew
-/// where it is known: cluster and datanode from the caller, the storage id from the folder named after it.
+/// Reads `VERSION` in `hdds`, or formats an empty volume. A torn file is rebuilt: cluster and
+/// datanode come from the caller, and the storage id from the directory named after it.
 pub fn open_or_format(
     host: &Host,
     hdds: &Path,
@@ -184,8 +184,8 @@ fn is_storage_id(text: &str) -> bool {
     text.strip_prefix("DS-").is_some_and(|id| Uuid::try_parse(id).is_ok())
 }
 
-/// The storage id of a disk whose `VERSION` does not say it: the name of the folder with its database, or
-/// a new one where nothing can be named after the old. `None` when it cannot be told.
+/// Recovers a lost storage id from the name of the database's directory, or generates one if the
+/// volume has no containers. Returns `None` if the id cannot be determined.
 fn known_storage_id(host: &Host, hdds: &Path, cluster_id: &str) -> Option<String> {
     let names = |folder: &Path| -> Vec<String> {
         host.entries(folder).iter().map(|entry| entry.name().to_owned()).collect()

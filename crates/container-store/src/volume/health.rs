@@ -1,12 +1,12 @@
-//! Whether a disk is still used: a passing fault is waited out, a lasting one gives the disk up.
+//! Volume health: I/O is retried through a transient fault, and a lasting fault fails the volume.
 //!
 //! ```text
-//!  a step fails ─► bear: pause, try again ─┬─► it works: over, as if nothing had been
-//!                                          └─► still failing after the patience: given up, once
+//!  a step fails ─► bear: pause, retry ─┬─► success: over, the fault is forgotten
+//!                                      └─► still failing after the timeout: the volume fails, once
 //! ```
-//! After that every step on the disk fails at once. So nothing that follows a failed step is written as
-//! if that step had been done: a replica may be lost, but it has no holes.
-//! What only the process lacks (descriptors, memory) says nothing about the disk and is waited for.
+//! On a failed volume every step fails at once, so no write follows a failed one: a replica may be
+//! lost, but it has no gaps. A shortage of file descriptors or memory is not a disk fault, and is
+//! waited out.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(crate) struct Health {
     disk: Arc<Inner>,
-    /// After the patience a step fails, but the next one may try again.
+    /// If set, the fault timeout fails only the current step and not the volume.
     forgives: bool,
 }
 
@@ -33,17 +33,18 @@ struct Inner {
     root: PathBuf,
     fault_timeout: Duration,
     failed: AtomicBool,
-    /// The datanode is stopping: nobody waits any more.
+    /// Set at shutdown, when failed steps are no longer retried.
     hurried: AtomicBool,
 }
 
 impl Health {
-    /// A disk that is well.
+    /// Creates the state of a healthy volume, which fails once a fault outlasts `fault_timeout`.
     pub fn new(host: &Host, root: &Path, fault_timeout: Duration) -> Self {
         Self::with(host, root, fault_timeout, false)
     }
 
-    /// Of a disk that the datanode cannot do without: it is never given up.
+    /// Creates the state of a disk that the datanode cannot do without. A timeout never marks it
+    /// failed.
     pub fn forgiving(host: &Host, root: &Path, fault_timeout: Duration) -> Self {
         Self::with(host, root, fault_timeout, true)
     }
@@ -60,7 +61,7 @@ impl Health {
         Self { disk, forgives }
     }
 
-    /// For something on the disk that may fail by itself: it does not take the disk with it.
+    /// Returns a handle for a component whose timeouts do not fail the whole volume.
     pub fn of_part(&self) -> Self {
         Self { disk: self.disk.clone(), forgives: true }
     }
@@ -73,7 +74,7 @@ impl Health {
         self.disk.failed.load(Ordering::Acquire)
     }
 
-    /// Nothing on this disk is used any more. Said once.
+    /// Marks the volume failed, and logs the reason the first time.
     pub fn give_up(&self, reason: &dyn Display) {
         if !self.disk.failed.swap(true, Ordering::AcqRel) {
             tracing::error!(
@@ -89,7 +90,7 @@ impl Health {
     }
 }
 
-/// One kind of steps that may fail, from the first failure on.
+/// Tracks how long one kind of I/O step on a volume has been failing.
 pub(crate) struct FailureTracker {
     health: Health,
     /// What fails, for the log.
@@ -103,7 +104,8 @@ impl FailureTracker {
         Self { health, what, present: AtomicBool::new(false), since: Mutex::new(None) }
     }
 
-    /// A step failed: pauses, and tells whether to try it again. `passes` for a shortage of the process.
+    /// Records a failed step, pauses, and returns whether to retry. `passes` marks a shortage of
+    /// process resources, which restarts the timeout.
     pub fn bear(&self, error: &dyn Display, passes: bool) -> bool {
         if self.health.has_failed() {
             return false;
@@ -142,7 +144,7 @@ impl FailureTracker {
         !self.health.has_failed()
     }
 
-    /// The disk does what it failed to do. Costs nothing while there is no trouble.
+    /// Records that the volume has recovered. Cheap when no fault is recorded.
     pub fn over(&self) {
         if self.present.load(Ordering::Acquire) {
             self.present.store(false, Ordering::Release);

@@ -22,7 +22,7 @@ pub(super) struct Disk<'a> {
     /// Where its containers and, without database disks, its database are.
     pub cluster_dir: &'a Path,
     pub storage_id: &'a str,
-    /// It was formatted just now.
+    /// Whether the volume was formatted during this start.
     pub is_new: bool,
     /// Disks for databases that must not be formatted.
     pub absent_dirs: &'a [PathBuf],
@@ -66,7 +66,7 @@ pub(super) fn find(
         return Err(FormatError::NoDatabase { root: disk.root.to_owned(), searched });
     }
     match (unusable, usable.iter().min_by_key(|folder| databases_in(disk.host, folder))) {
-        // It may lie on the disk that does not answer.
+        // The database may be on the database volume that failed to open.
         (Some(error), _) if !disk.is_new => Err(error),
         (_, Some(folder)) => Ok(at(folder)),
         (Some(error), None) => Err(error),

@@ -47,13 +47,13 @@ use crate::settings::{OpenDatabase, VolumeSettings};
 use crate::shared_sync::{Epoch, SharedSync};
 use crate::{DiskThreads, tables};
 
-/// Checks in a row that must fail before a disk is given up (`hdds.datanode.disk.check.*`: a window
-/// of three with one failure tolerated).
+/// Consecutive failed checks after which a volume is marked failed (`hdds.datanode.disk.check.*`: a
+/// window of three with one failure tolerated).
 const FAILED_CHECKS_MAX: u32 = 2;
 
 /// Empty files that hold inodes back, below the cluster's directory: see `inodes`.
 pub(crate) const INODE_RESERVE: &str = "tmp/inodes";
-/// Copies that arrive or are sent; whatever a crash leaves there is of no use.
+/// The temporary directory of imports and exports. Its contents are useless after a crash.
 const COPIES: &str = "tmp/container-copy";
 /// Containers per directory, as a power of two.
 const CONTAINERS_PER_DIR_BITS: u32 = 9;
@@ -75,7 +75,7 @@ pub struct IoStats {
     pub write_bytes: Counter,
 }
 
-/// An open disk.
+/// An open data volume, with its database, space accounting and I/O threads.
 pub struct Volume {
     pub(crate) host: Host,
     root: PathBuf,
@@ -84,7 +84,7 @@ pub struct Volume {
     storage_id: String,
     /// `<root>/hdds/<cluster>`.
     cluster_dir: PathBuf,
-    /// What may be written: `HDDSLayoutFeature`.
+    /// The layout version (`HDDSLayoutFeature`), which limits the formats that may be written.
     layout: AtomicU32,
     database: Database,
     database_without_waiting: Database,
@@ -93,9 +93,9 @@ pub struct Volume {
     pub(crate) file_system_sync: SharedSync,
     /// Held while a batch of edits is put together and written: see `block`.
     pub(crate) commit: Mutex<()>,
-    /// Accounting.
+    /// The accounting of used, reserved and free space.
     pub space: Space,
-    /// Its threads.
+    /// The volume's read and write threads.
     pub threads: DiskThreads,
     /// Bytes and times of its block files.
     pub io: IoStats,
@@ -103,9 +103,9 @@ pub struct Volume {
     pub(crate) open_packs: OpenPacks,
     pub(crate) block_io: BlockIo,
     health: Health,
-    /// Steps on files.
+    /// Tracks failures of file I/O on the volume.
     tracker: FailureTracker,
-    /// Its loss was told.
+    /// Whether `take_loss` has already returned the volume's failure.
     settled: AtomicBool,
     failed_checks: AtomicU32,
     check_requested: AtomicBool,
@@ -124,7 +124,7 @@ impl Volume {
         self.threads.collect(record);
     }
 
-    /// The directory of the setting.
+    /// Returns the volume's directory, as configured in `hdds.datanode.dir`.
     pub fn root(&self) -> &Path {
         &self.root
     }
@@ -153,11 +153,11 @@ impl Volume {
         self.layout.load(Ordering::Acquire)
     }
 
-    /// Brings the disk up to a newer layout: the cluster's folder, and the database that its containers
-    /// share.
+    /// Upgrades the volume to a newer layout version: links the cluster's directory and creates the
+    /// shared database.
     ///
     /// # Errors
-    /// The disk refuses; a repetition goes on where it ended.
+    /// I/O failed; a retry resumes the upgrade.
     pub fn finalize(&self, cluster_id: &str, layout: u32) -> Result<(), FormatError> {
         let before = self.layout();
         if before >= layout {
@@ -184,7 +184,7 @@ impl Volume {
         self.cluster_dir.join(format!("current/containerDir{subdir}/{id}"))
     }
 
-    /// Where copies are put together that arrive or are sent.
+    /// Returns the temporary directory of imports and exports.
     pub(crate) fn copies_dir(&self) -> PathBuf {
         self.cluster_dir.join(COPIES)
     }
@@ -194,43 +194,43 @@ impl Volume {
         self.cluster_dir.join("tmp/deleted-containers")
     }
 
-    /// Nothing below it outlives the process.
+    /// Returns the volume's directory for temporary files, which no later process needs.
     pub(crate) fn scratch_dir(&self) -> PathBuf {
         self.cluster_dir.join("tmp")
     }
 
-    /// Whether the disk was given up.
+    /// Whether the volume has failed and is out of use.
     pub fn is_failed(&self) -> bool {
         self.health.has_failed()
     }
 
-    /// For what may fail by itself while the disk is well.
+    /// Returns a health handle for a component that may fail without failing the volume.
     pub(crate) fn health_of_part(&self) -> Health {
         self.health.of_part()
     }
 
-    /// The datanode stops: nobody waits for this disk any more.
+    /// Stops retries on this volume, because the datanode is shutting down.
     pub(crate) fn hurry(&self) {
         self.health.hurry();
     }
 
-    /// `true` once after the disk was given up.
+    /// Returns `true` on the first call after the volume has failed.
     pub(crate) fn take_loss(&self) -> bool {
         self.is_failed() && !self.settled.swap(true, Ordering::AcqRel)
     }
 
-    /// Lets go of what is open on a disk that was given up.
+    /// Closes the database and file system handle of a failed volume.
     pub(crate) fn close(&self) {
         self.database.close();
         *self.file_system.lock() = None;
     }
 
-    /// Takes a step on files of this disk, one that may be repeated. While the disk as a whole refuses, or
-    /// the process has no descriptors left, it is tried again; an error of a disk that is well otherwise
-    /// belongs to the file. Blocks.
+    /// Runs an idempotent file operation, and retries it while the whole disk fails or the process
+    /// is out of file descriptors. If the disk passes its probe, the error is attributed to the
+    /// file. Blocks.
     ///
     /// # Errors
-    /// That of the step.
+    /// The last error of `step`.
     pub(crate) fn persist<T>(&self, mut step: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let (mut has_failed, mut was_well) = (false, false);
         loop {
@@ -270,13 +270,13 @@ impl Volume {
         }
     }
 
-    /// Whether somebody waits for it to answer again.
+    /// Whether file I/O is being retried after a fault.
     #[cfg(test)]
     pub(crate) fn is_in_trouble(&self) -> bool {
         self.tracker.is_present()
     }
 
-    /// The figures of now; a disk that does not answer has none.
+    /// Returns the current space usage; `None` if the file system cannot be queried.
     pub fn usage(&self) -> Option<Usage> {
         self.space.usage(&self.host, &self.root).ok()
     }
@@ -290,17 +290,17 @@ impl Volume {
         self.check_requested.swap(false, Ordering::AcqRel)
     }
 
-    /// After an error on a file: waits while the disk as a whole refuses. Returns whether it is still in use.
-    /// Blocks.
+    /// Probes the disk after a file error, and waits while it fails. Returns whether the volume is
+    /// still in use. Blocks.
     pub fn check(&self) -> bool {
         // The error of the step is the caller's.
         let _ = self.persist(|| self.probe());
         !self.is_failed()
     }
 
-    /// By the clock: writes, reads back and removes a small file, and makes the database write. Two failures
-    /// in a row give the disk up; what only the process lacks is no failure, nor is a full disk. Returns
-    /// whether it is still in use. Blocks.
+    /// The periodic volume check: writes, reads back and removes a small file, and syncs the
+    /// database. Two consecutive failures fail the volume; a full disk or a shortage of process
+    /// resources does not count. Returns whether the volume is still in use. Blocks.
     pub fn inspect(&self) -> bool {
         if self.is_failed() {
             return false;
@@ -330,7 +330,7 @@ impl Volume {
         self.cluster_dir.join("tmp/disk-check")
     }
 
-    /// The line of the node report.
+    /// Returns the volume's storage report, for the node report.
     pub fn report(&self) -> StorageReportProto {
         let mut report = StorageReportProto {
             storage_uuid: self.storage_id.clone(),
@@ -370,7 +370,7 @@ impl Volume {
         }
     }
 
-    /// `None` where the file was cut: its number would be a part of one.
+    /// Reads the used bytes from `scmUsed`; `None` if the file is missing or truncated.
     fn saved_used(&self) -> Option<u64> {
         let text = String::from_utf8(self.host.read(&self.root.join("scmUsed")).ok()?).ok()?;
         let (used, time) = text.trim().split_once(' ')?;

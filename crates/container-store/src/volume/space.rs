@@ -20,24 +20,24 @@ const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// With fewer spare inodes, small blocks could take them all between two measurements.
 const INODES_PLENTY: u64 = 20_000;
 
-/// One moment's figures, in bytes. The names are those of `StorageReportProto`.
+/// The space usage of a volume, in bytes. The names are those of `StorageReportProto`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Usage {
-    /// Without what is reserved.
+    /// The file system's size minus the reserved space.
     pub capacity: u64,
     /// Used by containers and their tables.
     pub used: u64,
     /// Free and not reserved; 0 without spare inodes.
     pub available: u64,
-    /// Promised to open containers.
+    /// Space set aside for open containers and imports to fill.
     pub committed: u64,
     /// The number of open containers.
     pub open_containers: u64,
     /// No container is created that would leave less than this.
     pub free_to_spare: u64,
-    /// Below this, writes are refused.
+    /// The free space at or below which writes are rejected.
     pub free_hard: u64,
-    /// Kept for others.
+    /// Space reserved for other applications.
     pub reserved: u64,
     /// The file system's own size.
     pub fs_capacity: u64,
@@ -46,12 +46,13 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// What a new container may count on.
+    /// Returns the bytes available for new containers.
     pub fn usable(&self) -> u64 {
         self.available.saturating_sub(self.committed).saturating_sub(self.free_to_spare)
     }
 
-    /// Whether even writes to containers that exist are refused.
+    /// Whether free space is at the hard limit, where even writes to existing containers are
+    /// rejected.
     pub fn is_full(&self) -> bool {
         self.available <= self.free_hard
     }
@@ -60,15 +61,16 @@ impl Usage {
 /// Limits of a disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SpaceLimits {
-    /// Bytes for others; `None` takes the fraction.
+    /// Bytes reserved for other applications; `None` uses `reserved_fraction`.
     pub reserved_bytes: Option<u64>,
-    /// Fraction for others.
+    /// The fraction of the capacity that is reserved for other applications.
     pub reserved_fraction: f64,
-    /// Spare bytes.
+    /// The minimum free space, in bytes.
     pub min_free_bytes: u64,
-    /// Spare fraction; the larger counts.
+    /// The minimum free space as a fraction of the capacity. The larger of this and
+    /// `min_free_bytes` applies.
     pub min_free_fraction: f64,
-    /// Hard fraction.
+    /// The fraction of the capacity below which free space causes writes to be rejected.
     pub min_free_hard_fraction: f64,
 }
 
@@ -76,7 +78,7 @@ pub struct SpaceLimits {
 pub struct Space {
     limits: SpaceLimits,
     measured: Mutex<(Option<Instant>, Capacity)>,
-    /// As of the last measurement.
+    /// The number of spare inodes at the last measurement.
     spare_inodes: AtomicU64,
     used: AtomicU64,
     committed: AtomicI64,
@@ -84,7 +86,7 @@ pub struct Space {
 }
 
 impl Space {
-    /// Nothing used, nothing promised.
+    /// Creates the accounting of a volume with no used or committed space.
     pub fn new(limits: SpaceLimits) -> Self {
         let measured = Mutex::new((None, Capacity::default()));
         Self {
@@ -160,17 +162,17 @@ impl Space {
         measured.1.available = available.min(measured.1.capacity);
     }
 
-    /// The result of a walk over the disk.
+    /// Replaces the used bytes with a measured or estimated value.
     pub fn set_used(&self, bytes: u64) {
         self.used.store(bytes, Ordering::Relaxed);
     }
 
-    /// Used by us.
+    /// Returns the bytes that this datanode uses on the volume.
     pub fn used(&self) -> u64 {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// Promises to an open container (positive), or takes back.
+    /// Reserves (positive) or releases bytes for an open container or an import.
     pub fn add_committed(&self, delta: i64) {
         self.committed.fetch_add(delta, Ordering::Relaxed);
     }
@@ -181,7 +183,7 @@ impl Space {
         self.add_committed(sign * promised);
     }
 
-    /// Measures anew at the next question.
+    /// Discards the cached measurement, so that the next call queries the file system.
     pub fn forget_measurement(&self) {
         self.measured.lock().0 = None;
     }
