@@ -54,7 +54,8 @@ impl BlockAllocator {
     }
 }
 
-/// The location of a reserved block, if it is all that a request needs.
+/// Returns the location of a reserved block if the request needs exactly one block of its
+/// replication config.
 pub(crate) fn reserved_location(
     reserved: &Reserved,
     wanted: Option<&BlocksWanted>,

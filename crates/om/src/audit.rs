@@ -142,7 +142,8 @@ fn snapshot_parameters(r: &OmRequest) -> Option<String> {
         .or(of!(list_snapshot_request))
 }
 
-/// Whose secret, policy, group or tenant a request concerns. Secrets and policy documents stay out of the log.
+/// Formats the audit parameters of a request about an S3 secret, policy, group or tenant. Secrets
+/// and policy documents are omitted.
 fn identity_parameters(r: &OmRequest) -> Option<String> {
     if let Some(q) = &r.set_user_policy_request {
         let (whose, name) = (&q.access_id, &q.name);

@@ -47,7 +47,7 @@ impl SizeClass {
 pub(crate) struct Accounts<K>(HashMap<(K, SizeClass), Account>);
 
 struct Account {
-    /// Blocks that are being written.
+    /// The number of blocks that are being written.
     open: usize,
     /// Blocks handed out since one was last finished.
     unconfirmed: usize,
@@ -98,7 +98,7 @@ impl<K: Copy + Eq + Hash> Accounts<K> {
         }
     }
 
-    /// Blocks that are being written.
+    /// Returns the number of blocks of `class` that are being written to `key`.
     pub fn writers(&self, key: K, class: SizeClass) -> usize {
         self.0.get(&(key, class)).map_or(0, |account| account.open)
     }

@@ -186,7 +186,7 @@ impl BlockPool {
         }
     }
 
-    /// These blocks no longer count as load of their pipelines.
+    /// Stops counting `blocks` as load on their pipelines.
     pub(crate) fn release(&self, blocks: &[KeyLocation]) {
         let mut outstanding = self.outstanding.lock();
         let ids = blocks.iter().map(|block| block.block_id.container_block_id.local_id);
@@ -316,7 +316,7 @@ impl BlockPool {
             ec_replication_config: ec,
             client: None,
         };
-        // Boxed: writes that find their block at hand do not pay for its size.
+        // Boxed, to keep the future small for writes that find a pooled block.
         let blocks = Box::pin(self.scm.allocate_sharing(request, Known::new)).await?.into_iter();
         Ok(blocks
             .map(|(container_block_id, pipeline)| Allocated { container_block_id, pipeline })
@@ -401,7 +401,7 @@ impl Pool {
         }
     }
 
-    /// How many blocks to keep: as many as were taken lately, and enough for a choice of containers.
+    /// Returns the target pool size: the recent demand, and enough for a choice of containers.
     fn ahead(&self) -> usize {
         let now = Instant::now();
         let mut state = self.state.lock();

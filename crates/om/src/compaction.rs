@@ -30,7 +30,7 @@ impl Compactions {
         let table = table.with_context(|| format!("om.db has no column family {name}"))?;
         let mut queued = self.queued.lock();
         if !queued.contains(table) {
-            // A thread of its own: a shutdown does not wait for it.
+            // Use a detached thread, so that a shutdown does not wait for the compaction.
             let this = self.clone();
             std::thread::Builder::new()
                 .name("compaction".to_owned())

@@ -29,7 +29,7 @@ use crate::kept_replies::KeptReplies;
 /// How long rows gather before they are written: long enough that most keys are opened and committed
 /// meanwhile, whose open rows the database then never sees; a crash replays no more than that.
 const GATHER: Duration = Duration::from_millis(100);
-/// Unflushed rows above which they are written at once.
+/// The number of unflushed rows above which a flush starts without delay.
 const ROWS_GATHERED_MAX: usize = 20_000;
 /// The delay before a failed batch is retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -60,11 +60,11 @@ struct Shared {
     metrics: BufferMetrics,
 }
 
-/// Counts of the flusher.
+/// The metrics of the flush thread.
 #[derive(Default)]
 struct BufferMetrics {
     flush: Timer,
-    /// Entries of the log in a batch.
+    /// The number of log entries per flushed batch.
     transactions: Rate,
     transactions_max: Gauge,
     rows: Rate,
@@ -72,7 +72,7 @@ struct BufferMetrics {
     waits: Timer,
 }
 
-/// The flusher and its thread.
+/// Flushes applied rows from the table cache to RocksDB on a background thread.
 pub struct DoubleBuffer {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -103,7 +103,7 @@ impl DoubleBuffer {
         Ok(Self { shared, thread: Mutex::new(Some(thread)) })
     }
 
-    /// `ozone_manager_double_buffer_metrics_*`.
+    /// Adds the flush metrics, exported as `ozone_manager_double_buffer_metrics_*`.
     pub fn collect(&self, records: &mut Records) {
         let metrics = &self.shared.metrics;
         let mut record = records.record("OzoneManagerDoubleBufferMetrics");
@@ -205,7 +205,7 @@ impl DoubleBuffer {
         Ok(at)
     }
 
-    /// Writes the rest and ends the thread.
+    /// Stops the flush thread, and flushes the remaining rows.
     ///
     /// # Errors
     /// RocksDB failed.

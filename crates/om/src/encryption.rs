@@ -86,7 +86,7 @@ pub(crate) struct KeyProvider {
 }
 
 impl KeyProvider {
-    /// `None` if the settings name none, or one that cannot be used.
+    /// Creates the KMS client. Returns `None` if no usable KMS is configured.
     pub fn new(conf: &Configuration, settings: &Settings) -> Option<Self> {
         let address = settings.address.clone()?;
         let client = KmsClient::new(conf, address, &users::process_user(), settings.kms.clone())

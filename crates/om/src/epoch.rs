@@ -5,10 +5,11 @@ use om_core::tables;
 use ozone_db::{Batch, CodecError, DbError, Store};
 
 const TABLE: &str = tables::ALL[tables::META_SLOT];
-/// Its value is `NUMBER CAUSE SERVICE`. The service keeps its name here even if it is restored under another id.
+/// The key of the epoch row, whose value is `NUMBER CAUSE SERVICE`. The service name stays the same
+/// after a restore under another id.
 const KEY: &[u8] = b"#EPOCH";
 
-/// A database without the row is in the original history of `service`.
+/// Reads the epoch from `om.db`. A database without the row is in epoch 0 of `service`.
 pub(crate) fn read(store: &dyn Store, service: &str) -> Result<Epoch, DbError> {
     let Some(row) = store.get(TABLE, KEY)? else {
         return Ok(Epoch { service: service.to_owned(), number: 0, cause: Cause::Creation.into() });

@@ -32,7 +32,7 @@ const PORT: u16 = 8981;
 const PORT_KEY: &str = "ozone.om.grpc.port";
 const ENABLED_KEY: &str = "ozone.om.s3.grpc.server_enabled";
 const SUBMIT_PATH: &str = "/hadoop.ozone.OzoneManagerService/submitRequest";
-/// Calls at the same time on one connection.
+/// The maximum number of concurrent calls on one connection.
 const CALLS_PER_CONNECTION_MAX: u32 = 1_000;
 /// The metadata header in which an S3 gateway passes its client's IP address.
 const CLIENT_ADDRESS: &str = "client_ip_address";
@@ -49,7 +49,8 @@ pub struct GrpcSettings {
 }
 
 impl GrpcSettings {
-    /// Reads them; `None` where `ozone.om.s3.grpc.server_enabled` is false. `own` gives the key for this node.
+    /// Reads the gRPC settings, or returns `None` if `ozone.om.s3.grpc.server_enabled` is false.
+    /// `own` maps a key to this node's variant.
     ///
     /// # Errors
     /// A value is malformed.

@@ -25,15 +25,17 @@ use crate::settings::Settings;
 use crate::{epoch, users};
 
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
-/// How soon a new leader, or one that SCM has not responded to, announces.
+/// The delay before the epoch is announced again after a failure, or while this OM is not the
+/// leader.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
-/// An SCM without the method logs every call, so it is asked this rarely.
+/// The retry interval for an SCM that lacks the recovery method, since it logs every such call.
 const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(600);
-/// Holds the number of the epoch that was released under an SCM without the method.
+/// The file that records the epoch whose deletion hold was released locally, for an SCM without the
+/// recovery method.
 const RELEASED_FILE: &str = "om-released-epoch";
 
-/// SCM's last response.
+/// SCM's last response to the announcement of this OM's epoch.
 #[derive(Clone, Default)]
 pub(crate) struct Announced {
     epoch: u64,
@@ -42,7 +44,7 @@ pub(crate) struct Announced {
     pub backup_index: Option<u64>,
     /// Containers whose replication config SCM needs.
     pub undescribed: Vec<u64>,
-    /// When SCM last turned out to lack the method.
+    /// When SCM was last found to lack the recovery method.
     unsupported: Option<Instant>,
 }
 
@@ -51,10 +53,10 @@ pub(crate) struct Announced {
 pub(crate) struct History {
     settings: Arc<Settings>,
     tables: CurrentTables,
-    /// Tries each SCM once.
+    /// An SCM client that tries each SCM once, without retries.
     scm: ScmClient,
     announced: Mutex<Option<Announced>>,
-    /// Restored with `--inspect`.
+    /// Whether this OM was restored with `--inspect`, and so rejects writes.
     pub is_read_only: bool,
     /// Cancelled when another epoch has replaced this one.
     pub superseded: CancellationToken,
@@ -106,7 +108,8 @@ impl History {
         self.announced.lock().as_ref().is_some_and(|it| !it.undescribed.is_empty())
     }
 
-    /// A hold that SCM does not report.
+    /// Returns the diagnosis finding for read-only mode, or for a deletion hold that SCM does not
+    /// know.
     pub fn finding(&self) -> Option<Finding> {
         let is_unknown_to_scm = self
             .announced
@@ -122,7 +125,7 @@ impl History {
         self.scm.call_extension(METHOD, &Request::from(command)).await
     }
 
-    /// Asks SCM for the standing of this epoch.
+    /// Announces this OM's epoch to SCM, and records whether it is current, on hold or superseded.
     pub async fn announce(&self) -> Result<Announced, Stopped> {
         let epoch = self.epoch()?;
         let mut announced =
@@ -169,7 +172,8 @@ impl History {
         Ok(announced)
     }
 
-    /// Asks SCM again even if it lacked the method: it may have been replaced since.
+    /// Announces the epoch even to an SCM that lacked the recovery method, since it may have been
+    /// replaced.
     pub async fn announce_now(&self) -> Result<Announced, Stopped> {
         self.announced.lock().iter_mut().for_each(|it| it.unsupported = None);
         self.announce().await
@@ -220,7 +224,7 @@ impl History {
         removed::check(&self.settings.directory, "om")
     }
 
-    /// Announces while this member leads, until stopped.
+    /// Announces the epoch to SCM periodically while this OM leads, until `stop` is cancelled.
     pub async fn watch(self: Arc<Self>, raft: Arc<RaftHandle>, stop: CancellationToken) {
         let watching = async {
             loop {

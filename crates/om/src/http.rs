@@ -22,7 +22,7 @@ use crate::service_list::ServiceList;
 
 const RECHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Serves the port until it is shut down.
+/// Starts the OM's HTTP server, with its metrics, health checks and checkpoint endpoint.
 pub(crate) fn serve(
     ports: Ports,
     service: &Service,
@@ -70,7 +70,7 @@ fn diagnosis(service: &Service) -> Router {
         findings.extend(history.finding());
         let mismatches = [scm.cluster_mismatches(), scm_blocks.cluster_mismatches()].concat();
         if !mismatches.is_empty() {
-            // Only a call shows that the cause is gone, and an idle Ozone Manager makes none.
+            // Only a call to SCM clears a cluster id mismatch, and an idle OM makes none.
             let (scm, scm_blocks) = (scm.clone(), scm_blocks.clone());
             let calls = async move { tokio::join!(scm.get_scm_info(), scm_blocks.get_scm_info()) };
             tokio::spawn(tokio::time::timeout(RECHECK_TIMEOUT, calls));

@@ -27,7 +27,7 @@ pub struct Initialized {
     pub cluster_id: String,
     /// The UUID of this OM.
     pub om_id: String,
-    /// The directory was new.
+    /// Whether the `VERSION` file was newly created.
     pub is_new: bool,
 }
 
@@ -38,7 +38,7 @@ pub struct Version {
     pub cluster_id: String,
     /// The UUID of this OM.
     pub om_id: String,
-    /// The layout of the directory.
+    /// The layout version of the OM's directory.
     pub layout: u32,
 }
 

@@ -17,7 +17,7 @@ use prost::Message;
 
 /// `metaTable`, whose values are strings for the Java OM: hence base64.
 const TABLE: &str = "metaTable";
-/// Flushes whose replies are kept: some seconds under load, since rows gather for a while.
+/// The number of flushes whose replies are kept, which covers some seconds under load.
 const SLOTS: u64 = 128;
 /// The largest reply that is persisted. Replies to commits, renames and deletions are short, and
 /// opening a key twice is harmless.
@@ -29,7 +29,7 @@ const OVERHEAD_BYTES: usize = 40;
 
 #[derive(Clone, PartialEq, Message)]
 struct Row {
-    /// Counts flushes.
+    /// The sequence number of the flush that wrote this row.
     #[prost(uint64, tag = "1")]
     number: u64,
     #[prost(message, repeated, tag = "2")]
@@ -67,7 +67,7 @@ struct Unflushed {
 pub struct KeptReplies(Mutex<Unflushed>);
 
 impl KeptReplies {
-    /// The reply to the entry at `index`. To be called before the entry's rows can be flushed.
+    /// Queues the reply to the entry at `index`. Call this before the entry's rows can be flushed.
     pub fn add(&self, client: &Bytes, call: u64, index: u64, reply: &Bytes) {
         if reply.len() > REPLY_BYTES_MAX || client.is_empty() {
             return;
@@ -96,7 +96,7 @@ impl KeptReplies {
         }
     }
 
-    /// The batch with the replies up to `index` was written.
+    /// Drops the queued replies up to `index` after their batch was written.
     pub fn written(&self, index: u64) {
         let mut unflushed = self.0.lock();
         let before = unflushed.replies.len();

@@ -211,7 +211,8 @@ impl Locations {
             let answers = self.scm.get_existing_containers_with_pipeline(ids).await?;
             let unplaced = wanted.iter().find(|id| !answers.iter().any(|a| is_placed(a, **id)));
             let Some(unplaced) = unplaced else { return Ok(answers) };
-            // From the first response on: the call may have waited for SCM to restart.
+            // The wait starts at the first response, because the call may have waited for SCM to
+            // restart.
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + SAFE_MODE_WAIT);
             if is_last_word || Instant::now() > deadline {
                 let is_known = answers.iter().any(|answer| is_of(answer, *unplaced));

@@ -14,11 +14,11 @@ use crate::service::conversion::ConversionMetrics;
 use crate::service::deleting_metrics::DeletingMetrics;
 use crate::write_metrics::WriteMetrics;
 
-/// Counts of one OM.
+/// The metrics of one OM.
 pub(crate) struct OmMetrics {
     /// Requests by type.
     pub calls: Arc<CallTable>,
-    /// Prepare of writes (`PreExecuteLatencyNs`).
+    /// The time to prepare a write on the leader (`PreExecuteLatencyNs`).
     pub prepare: Rate,
     /// The time from proposing a write to its response (`SubmitToRatisLatencyNs`).
     pub submit: Rate,
@@ -124,7 +124,7 @@ impl Default for OmMetrics {
     }
 }
 
-/// Every source of the OM but those that need its RPC server or its buffer.
+/// Registers the OM's metric collectors, except those of the RPC server and the double buffer.
 pub(crate) fn register(registry: &Registry, context: &Context, audit: Option<Arc<AuditLog>>) {
     let seen = context.clone();
     registry.register(move |records| seen.collect(records));
@@ -200,7 +200,8 @@ const LATENCIES: [(&str, &[Type]); 6] = [
 /// The maximum number of buckets with per-bucket metrics.
 const BUCKETS_SHOWN_MAX: usize = 1_000;
 
-/// `Num…Ops` counts every operation whose name begins so; the rest is the file system's.
+/// Each `Num…Ops` metric with the name prefix of the operations it sums. The other operations
+/// belong to the file system.
 const GROUPS: [(&str, &str); 3] =
     [("NumVolumeOps", "Volume"), ("NumBucketOps", "Bucket"), ("NumKeyOps", "Key")];
 
@@ -231,7 +232,7 @@ impl Context {
         self.metrics.deleting.collect(records);
     }
 
-    /// Use and quota of buckets, of the first [`BUCKETS_SHOWN_MAX`].
+    /// Adds the usage and quota metrics of the first [`BUCKETS_SHOWN_MAX`] buckets.
     fn buckets(&self, records: &mut Records) {
         let mut left = BUCKETS_SHOWN_MAX;
         let mut visit = |row: &[u8], value: &[u8]| {

@@ -26,7 +26,7 @@ pub(crate) const LATE: Duration = Duration::from_millis(500);
 const LATE_FACTOR: u32 = 4;
 /// The approximate number of blocks in the moving average of write times.
 const DURATION_SAMPLES: u32 = 16;
-/// Blocks that a pipeline makes up for after it was slow or unavailable.
+/// The maximum number of blocks that a pipeline catches up on after it was slow or unavailable.
 const PIPELINE_LAG_BLOCKS_MAX: u64 = 8;
 /// The maximum number of blocks that a container catches up on within its pipeline.
 const CONTAINER_LAG_BLOCKS_MAX: u64 = 3;
@@ -192,12 +192,12 @@ impl Outstanding {
         }
     }
 
-    /// All open blocks.
+    /// Returns the number of uncommitted blocks.
     pub fn count(&self) -> usize {
         self.blocks.len()
     }
 
-    /// Open small blocks of a pipeline.
+    /// Returns the number of uncommitted small blocks on a pipeline.
     pub fn load(&self, pipeline: Option<PipelineId>) -> usize {
         pipeline.map_or(0, |id| self.pipeline_accounts.writers(id, SizeClass::Small))
     }
@@ -209,7 +209,7 @@ impl Outstanding {
         id.map_or(0, |id| self.container_accounts.writers(id, SizeClass::Small))
     }
 
-    /// The pipeline for a block that is not small.
+    /// Chooses the pipeline for a medium or large block, balancing bytes.
     pub fn choose_pipeline(
         &mut self,
         candidates: &[PipelineId],

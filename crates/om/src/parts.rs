@@ -49,7 +49,7 @@ pub(crate) struct Service {
     pub upgrade: Arc<Upgrade>,
     pub service_list: Arc<ServiceList>,
     pub quota_repair: Arc<QuotaRepair>,
-    /// A conversion job was started or cancelled.
+    /// Notified when a conversion job is started or cancelled.
     pub conversions_changed: Arc<tokio::sync::Notify>,
     pub snapshot_signals: Arc<crate::service::snapshots::Signals>,
     pub diff_jobs: DiffJobs,

@@ -18,9 +18,9 @@ use serde_json::json;
 use crate::database;
 use crate::service::Context;
 
-/// The copy that is counted, beside the database.
+/// The directory of the checkpoint that a quota repair scans, beside `om.db`.
 const COPY: &str = "temp-repair-quota";
-/// As `java.util.Date` is written.
+/// The format of `java.util.Date`, used in the repair status.
 const DATE: &str = "%a %b %d %H:%M:%S UTC %Y";
 
 /// Runs repairs, and knows how the last one went.
@@ -67,10 +67,10 @@ impl QuotaRepair {
         .to_string()
     }
 
-    /// Starts a run in the background, over `buckets` or all.
+    /// Starts a quota repair in the background, for `buckets` or, if empty, for all.
     ///
     /// # Errors
-    /// One is running.
+    /// A repair is already running.
     pub(crate) fn start(self: &Arc<Self>, buckets: Vec<String>) -> Result<(), OmError> {
         {
             let mut state = self.state.lock();
@@ -130,7 +130,8 @@ impl QuotaRepair {
     }
 }
 
-/// Counts a copy of the database, which does not change meanwhile.
+/// Computes the usage corrections from a checkpoint, so that concurrent writes do not affect the
+/// counts.
 fn count(
     store: &Arc<dyn Store>,
     agreed: &Agreed,

@@ -25,7 +25,8 @@ pub use crate::snapshots::export::export as export_snapshots;
 use crate::storage::{Storage, group_id};
 use crate::{database, epoch, identity, init, takeover};
 
-/// Object ids, update ids and upload ids derive from the log index.
+/// An upper bound on the rate of log entries, used to skip past lost indexes. Object ids, update
+/// ids and upload ids derive from the log index.
 const ENTRIES_PER_SECOND_MAX: u64 = 1_000_000;
 const TERMS_PER_SECOND_MAX: u64 = 1;
 const HOLD: &str = "Nothing is deleted until `ozone admin recovery release`.";

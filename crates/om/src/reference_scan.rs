@@ -28,7 +28,7 @@ use crate::security::AccessControl;
 use crate::service::{Context, Stopped};
 use crate::snapshots::SnapshotCheckpoints;
 
-/// Scans that run at once at most.
+/// The maximum number of concurrent reference scans.
 const SCANS_MAX: usize = 8;
 /// The time without a client request after which a scan is abandoned.
 const IDLE_MAX: Duration = Duration::from_secs(30);
@@ -40,7 +40,7 @@ const PAGE_BYTES: usize = 512 << 10;
 const PROBLEMS_MAX: usize = 100;
 /// Memory for the block cache of a checkpoint, in bytes.
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
-/// Files of a checkpoint that are open at most.
+/// The maximum number of open files of a scanned checkpoint.
 const OPEN_FILES_MAX: i32 = 128;
 
 /// The scans under way.
@@ -143,7 +143,8 @@ fn spawn(
         epoch: context.history.epoch()?.number,
         is_on_hold: context.history.is_on_hold(),
     };
-    // Before the checkpoint: a reserved block moves on into the tables, never back.
+    // Read reserved blocks before the checkpoint: they move into the key tables, never back, so
+    // none is missed.
     let reserved =
         context.tables.look(|ns| om_core::reserved::abandoned(ns, |_| false, usize::MAX))?;
     let blocks = reserved.into_iter().map(|reserved| om_proto::fsck::BlockReference {

@@ -8,7 +8,7 @@ use hdds_types::ReplicationConfig;
 use om_proto::{KeyArgs, KeyLocation};
 use parking_lot::Mutex;
 
-/// Blocks that clients hold, at most.
+/// The maximum number of reserved blocks that clients hold at a time.
 const BLOCKS_MAX: usize = 100_000;
 
 /// A block that a client got before its key.
@@ -33,7 +33,8 @@ impl Reserved {
 #[derive(Clone, Default)]
 pub(crate) struct ReservedBlocks(Arc<Mutex<HashMap<i64, Option<Reserved>>>>);
 
-/// A block that a commit uses. It is not deleted before this is dropped.
+/// A guard for a reserved block that a commit is using. The block is not deleted until the guard is
+/// dropped.
 pub(crate) struct Taken<'a> {
     pub block: Reserved,
     of: &'a ReservedBlocks,

@@ -1,4 +1,4 @@
-//! `OzoneManagerProtocol`: one method, every request.
+//! Handles `OzoneManagerProtocol`, whose `submitRequest` method carries all client requests.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub const PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProt
 /// A method that Java Ozone lacks. The response is the cluster id as text.
 const GET_CLUSTER_ID: &str = "getClusterId";
 
-/// Serves clients.
+/// The RPC handler for the requests of Ozone clients.
 pub struct OzoneManagerProtocol(pub Arc<Service>);
 
 impl OzoneManagerProtocol {
@@ -165,7 +165,7 @@ impl Protocol for OzoneManagerProtocol {
                 self.0.read(&context, &request).await
             } else {
                 let has_secret = vault::has_secret(&request);
-                // Boxed: reads, which nearly never wait, do not pay for its size.
+                // Boxed, to keep the future small for reads, which rarely wait.
                 let reply = Box::pin(self.0.write(&context, request)).await;
                 reply.map(|reply| {
                     if has_secret { vault::open(&self.0.settings.rules, reply) } else { reply }
@@ -244,7 +244,7 @@ impl Service {
 
     async fn read(&self, context: &CallContext, request: &OmRequest) -> Result<Bytes, RpcError> {
         if request.cmd_type == i32::from(Type::PrepareStatus) {
-            // Answered by any node, whatever its role.
+            // Every OM serves `PrepareStatus`, whatever its Raft role.
             let mut reply = command::reply_to(request);
             reply.prepare_status_response = Some(Box::new(self.upgrade.prepared.status()));
             return Ok(encode(&reply));
@@ -378,7 +378,7 @@ impl Service {
     }
 }
 
-/// Rows with the pipelines of their blocks.
+/// Encodes a response from stored rows, adding the pipelines of their blocks.
 fn encode_stored(
     rows: &dyn Unlocated,
     known: &HashMap<i64, Bytes>,

@@ -30,7 +30,7 @@ use crate::{admin, rpc};
 pub(crate) use access_control::{AccessControl, Secured};
 pub(crate) use delegation::Tokens;
 
-/// Number of the certificate in `VERSION`.
+/// The `VERSION` key that holds the serial number of the OM's certificate.
 const SERIAL: &str = "omCertSerialId";
 /// Folder of keys and certificates in the metadata directory.
 const FOLDER: &str = "om";

@@ -39,10 +39,10 @@ use crate::{cluster, encryption, http, init, reconfig, users};
 /// How long a shutdown waits for the background services to finish their round.
 const SERVICES_STOP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// How an Ozone Manager begins.
+/// The mode in which an Ozone Manager starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Start {
-    /// As a member of its service.
+    /// Start as an existing member of the service.
     #[default]
     Member,
     /// As a new member that asks to join a running service.
@@ -175,7 +175,7 @@ impl Om {
             grpc.ended().await;
         }
         self.http.shutdown().await;
-        // A service may be waiting for an SCM that is away.
+        // A background service may be blocked on an unreachable SCM.
         let deadline = tokio::time::Instant::now() + SERVICES_STOP_TIMEOUT;
         for mut task in self.background {
             if tokio::time::timeout_at(deadline, &mut task).await.is_err() {

@@ -25,14 +25,14 @@ pub(crate) struct ServiceList {
     pub settings: Arc<Settings>,
     pub raft: Arc<RaftHandle>,
     pub scm_addresses: Vec<HostPort>,
-    /// Known once the RPC server listens.
+    /// The bound RPC port, which is set once the RPC server listens.
     pub rpc_port: OnceLock<u16>,
     pub http_port: u16,
     pub https_port: u16,
 }
 
 impl ServiceList {
-    /// The port of clients.
+    /// Returns the bound client RPC port, or the configured one before the server listens.
     pub(crate) fn rpc_port(&self) -> u16 {
         self.rpc_port.get().copied().unwrap_or(self.settings.rpc.port)
     }

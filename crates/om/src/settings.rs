@@ -29,7 +29,7 @@ use crate::users::Groups;
 /// What an Ozone Manager needs to know before it starts.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The service this one belongs to (`identity::find`).
+    /// The id of this OM's service (`identity::find`).
     pub service: String,
     /// This OM's node id within its service.
     pub node: String,
@@ -37,11 +37,11 @@ pub struct Settings {
     pub(crate) members: Vec<Member>,
     /// `ozone.om.address[.<service>.<node>]`, default port 9862: where clients call.
     pub rpc: HostPort,
-    /// The port for gRPC, if it is wanted.
+    /// The settings of the gRPC port, or `None` if it is disabled.
     pub grpc: Option<GrpcSettings>,
     /// `ozonide.ha.suspend.on.divergence`, and whether that has happened.
     pub suspension: Suspension,
-    /// The groups of users.
+    /// The mapping from users to groups.
     pub groups: Arc<Groups>,
     /// `ozone.om.http-address[.<service>.<node>]`, default port 9874.
     pub http: HostPort,
@@ -59,7 +59,7 @@ pub struct Settings {
     pub ratis_directory: PathBuf,
     /// The permissions of the Raft directory, from `ozone.om.db.dirs.permissions`.
     pub directory_mode: u32,
-    /// The log and its elections.
+    /// The settings of the Raft log and of elections.
     pub(crate) raft: Tuning,
     /// The KMS settings for encrypted buckets.
     pub encryption: encryption::Settings,
@@ -97,7 +97,7 @@ pub struct Settings {
     pub conversion_grace_period: Duration,
     /// `ozone.snapshot.deleting.service.interval`, 30 s: failed work on snapshots is retried, and their sizes are updated.
     pub snapshot_deleting_interval: Duration,
-    /// The jobs that compare snapshots.
+    /// The settings of snapshot diff jobs.
     pub(crate) snapshot_diff: DiffSettings,
     /// When checkpoints of the trash are made and deleted; `None` where there is no trash.
     pub trash: Option<Schedule>,
@@ -293,7 +293,7 @@ fn native_authorizer(conf: &Configuration) -> anyhow::Result<bool> {
 fn admins(conf: &Configuration, users: &str, groups: &str) -> anyhow::Result<Admins> {
     let Admins { mut users, groups } = named(conf, users, groups)?;
     users.push(crate::users::process_user());
-    // In a secure cluster the others know it by its principal.
+    // In a secure cluster, the OM calls its peers under the short name of its principal.
     if let Some(own) = ServicePrincipal::exact(conf, Daemon::OzoneManager.keys().0)?
         && hadoop_auth::is_proven(conf)?
     {
@@ -315,12 +315,12 @@ fn s3_admins(conf: &Configuration) -> anyhow::Result<Admins> {
     admins(conf, users, groups)
 }
 
-/// Users and groups under two keys.
+/// Reads a list of users and a list of groups from the keys `users` and `groups`.
 fn named(conf: &Configuration, users: &str, groups: &str) -> anyhow::Result<Admins> {
     Ok(Admins { users: conf.list(users)?, groups: conf.list(groups)? })
 }
 
-/// A duration that the namespace compares with its own times.
+/// Reads the duration at `key`, in milliseconds.
 fn milliseconds(conf: &Configuration, key: &str, default_seconds: u64) -> anyhow::Result<u64> {
     let default = Duration::from_secs(default_seconds);
     let duration = conf.duration(key, default, Unit::Milliseconds)?;
@@ -384,7 +384,7 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
     with_reconfigurable_rules(conf, rules)
 }
 
-/// `rules` with the reconfigurable ones as `conf` has them.
+/// Returns `rules` with the reconfigurable properties read from `conf`.
 pub(crate) fn with_reconfigurable_rules(
     conf: &Configuration,
     rules: Rules,

@@ -44,7 +44,7 @@ pub(crate) fn is_more(request: &OmRequest) -> bool {
 }
 
 impl Service {
-    /// A commit that also opens its key, or wants a block for the next.
+    /// Handles a commit that also creates its key, or reserves a block for the client's next key.
     pub(crate) async fn commit_more(
         &self,
         context: &CallContext,

@@ -28,7 +28,7 @@ use crate::users::{Groups, RetryingGroups};
 /// Applies the log to the table cache.
 pub struct OmStateMachine {
     tables: CurrentTables,
-    /// What this replica is configured for.
+    /// This OM's configured settings, used for log entries that carry none.
     agreed: Agreed,
     groups: RetryingGroups,
     buffer: Arc<DoubleBuffer>,
@@ -62,9 +62,9 @@ impl OmStateMachine {
         }
     }
 
-    /// Ends when this node is no member any more.
+    /// Completes when this OM has been removed from the Raft group.
     pub async fn removal(&self) {
-        // The sender lives as long as this does.
+        // The wait cannot fail, because `self` owns the sender.
         let _ = self.left.subscribe().wait_for(|left| *left).await;
     }
 
@@ -73,7 +73,7 @@ impl OmStateMachine {
         let (client, call) = (committed.entry.client_id.clone(), committed.entry.call_id);
         let parsed = committed.context.and_then(|context| context.downcast::<OmRequest>().ok());
         let (request, agreed) = match parsed {
-            // Logged by this process.
+            // This process proposed the entry, so the request is already decoded.
             Some(request) => {
                 let stamped = request.agreed.as_deref().and_then(Agreed::from_stamp);
                 (request, stamped.unwrap_or(self.agreed))
@@ -82,7 +82,8 @@ impl OmStateMachine {
                 Ok((request, Some(agreed))) => (request, agreed),
                 Ok((mut request, None)) => {
                     command::adopt(&mut request, &self.groups);
-                    // Java keeps no versions, and all members do the same.
+                    // A Java leader keeps no object versions, so all members apply its entries
+                    // without them.
                     (request, Agreed { versions: false, level: FeatureLevel::BASE, ..self.agreed })
                 }
                 Err(what) => self.stop_before(committed.at, &what),

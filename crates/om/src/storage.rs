@@ -184,7 +184,7 @@ async fn await_leader(mut leadership: watch::Receiver<Leadership>) -> anyhow::Re
     }
 }
 
-/// The volume of S3 buckets is made outside the log, equal on all OMs.
+/// Creates the S3 volume if it is missing. Each OM writes it directly, outside the Raft log.
 fn create_s3_volume(cache: &TableCache, settings: &Settings) -> anyhow::Result<()> {
     let user: Arc<str> = users::process_user().into();
     let group = users::primary_group(&user);

@@ -1,4 +1,4 @@
-//! Writes: prepared on the leader, through the log, answered when applied.
+//! The write path: the leader prepares a request, logs it, and responds once it is applied.
 
 use std::time::Instant;
 
@@ -21,10 +21,10 @@ use crate::small_keys;
 use crate::write_metrics::Counted;
 
 impl Service {
-    /// A client's write.
+    /// Handles a client's write request, and returns the encoded response.
     ///
     /// # Errors
-    /// Not the ready leader; everything else is in the reply.
+    /// This OM is not the ready leader. Other failures are in the response.
     pub(crate) async fn write(
         &self,
         context: &CallContext,
@@ -56,7 +56,7 @@ impl Service {
         }));
         let client = name_uuid_of_client(context.client_id);
         let call = u64::from(context.call_id.cast_unsigned());
-        // A repetition must not be prepared again: what it asks for may be done already.
+        // A retry must not be prepared again, because the first attempt may already be applied.
         if context.retry_count > 0
             && let Some(Ok(reply)) = self.raft.server.repeated(self.raft.group, client, call).await
         {
@@ -64,7 +64,7 @@ impl Service {
         }
         let counted = Counted::of(&request, &self.tables);
         let reply = if small_keys::is_more(&request) {
-            // Boxed, as all that few writes do: the others do not pay for its size.
+            // Boxed, like other rare paths, to keep the future of ordinary writes small.
             Box::pin(self.commit_more(context, (client, call), request)).await
         } else {
             self.prepare_and_propose(context, (client, call), request).await

@@ -21,7 +21,7 @@ pub(crate) struct Tables {
     pub buffer: Arc<DoubleBuffer>,
     pub checkpoints: Arc<SnapshotCheckpoints>,
     pub levels: Arc<FeatureLevels>,
-    /// Holds `om.db`.
+    /// The directory that contains `om.db`.
     pub directory: PathBuf,
 }
 

@@ -18,10 +18,10 @@ use crate::settings::Settings;
 pub(crate) const WAY_OUT: &str = "Start the Java Ozone Manager once on this directory, wait until it serves \
                                   and stop it; then start this one again";
 
-/// Looks at the log behind what `om.db` holds.
+/// Checks that every Raft log entry not yet flushed to `om.db` is supported.
 ///
 /// # Errors
-/// An entry cannot be carried out, or the disk cannot be read.
+/// An entry is unsupported, or the disk cannot be read.
 pub(crate) fn check(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
     let flushed = database::applied(&settings.directory)?;
     let mut unserved = None;

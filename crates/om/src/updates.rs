@@ -10,7 +10,7 @@ use crate::tables::Tables;
 /// The soft limit on the batches in one response, in bytes, which must fit a Hadoop RPC message.
 /// Java Ozone's `ozone.om.delta.update.data.size.max.limit` is 1 GB.
 const ANSWER_BYTES_MAX: u64 = 32 << 20;
-/// What Java writes where there is no number: -1.
+/// Java Ozone's value for a missing sequence number: -1.
 const NO_SEQUENCE: u64 = u64::MAX;
 
 /// Returns the error message for a `DBUpdates` request whose limit is not positive.

@@ -38,7 +38,7 @@ impl Service {
             (self.clone(), context.user.clone(), context.principal.clone());
         let answered = tokio::task::spawn_blocking(move || {
             let Service { tables, access, raft, .. } = &*service;
-            // Sums exist only for flushed rows.
+            // Flush first, because usage totals cover only flushed rows.
             let flushed = tables.buffer.write_for_usage();
             let cache = tables.current.open().ok_or_else(|| raft.installing())?;
             let (agreed, caller) = (tables.agreed(), access.sender(&request, &user, &principal));

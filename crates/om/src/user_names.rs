@@ -15,7 +15,8 @@ impl UserNames for AuthToLocal {
     }
 }
 
-/// The rules of a secure cluster. Elsewhere every name is a user of its own.
+/// Loads the rules that map principals to short names. Returns `None` without security, where names
+/// are used as they are.
 pub(crate) fn load(conf: &Configuration) -> anyhow::Result<Option<Arc<dyn UserNames>>> {
     if !hadoop_auth::is_proven(conf)? {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! Users of this host.
+//! Looks up users and their groups.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -20,7 +20,7 @@ use crate::submit::encode;
 
 struct FileVault(MasterKeys);
 
-/// The vault that the configuration names.
+/// Loads the master keys that encrypt S3 secrets, if `ozonide.om.s3.secret.keys.file` is set.
 pub(crate) fn load(conf: &Configuration) -> anyhow::Result<Option<Arc<dyn Vault>>> {
     Ok(MasterKeys::load(conf, "ozonide.om.s3.secret.keys.file")?
         .map(|keys| Arc::new(FileVault(keys)) as _))

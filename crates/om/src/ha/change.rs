@@ -31,14 +31,14 @@ const JOIN_PAUSE: Duration = Duration::from_secs(1);
 /// The members of the HA service, and the changes to them.
 pub(crate) struct Membership {
     pub settings: Arc<Settings>,
-    /// Where the settings come from.
+    /// The configuration, which is reloaded to find new members.
     pub conf: Configuration,
     pub raft: Arc<RaftHandle>,
     /// Calls the HTTP endpoints of the other members.
     pub pages: PageClient,
     /// The members that are known to run Ozonide.
     pub ours: digests::OzonideMembers,
-    /// Held during a change of the members: each starts from the result of the last.
+    /// Serializes membership changes, so that each starts from the result of the previous one.
     pub changing: tokio::sync::Mutex<()>,
 }
 
@@ -131,10 +131,10 @@ impl Membership {
         })
     }
 
-    /// Hands leadership to this member, or to any other if the name is empty.
+    /// Transfers leadership to the member `to`, or to any other member if `to` is empty.
     ///
     /// # Errors
-    /// There is no such member, or it did not take over.
+    /// There is no such member, or it did not become the leader.
     pub(crate) async fn transfer_leadership(&self, to: &str) -> Result<(), OmError> {
         let done = self.raft.server.hand_over(self.raft.group, to).await;
         done.map_err(|message| OmError::new(Status::InternalError, message))

@@ -26,7 +26,7 @@ use crate::storage::group_id;
 use crate::{database, identity, init, users};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
-/// A leader that has this member in its configuration calls within this time.
+/// The time within which a leader contacts this OM if it is already in the Raft configuration.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 const CONTAINERS_PER_PAGE: u32 = 1_000;
 const ADVICE: &str = "Bring a majority of the Ozone Managers back; or run `ozone repair recover --om` on the one that \

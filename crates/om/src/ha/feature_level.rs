@@ -33,7 +33,7 @@ const RELEASE_LEVEL: &str = "x-ozonide-release-level";
 /// The last reports as JSON, beside `om.db`.
 const FILE: &str = "om.feature-levels";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Time for the other members to start before they are named in the log.
+/// The grace period after startup before members with a lower feature level are logged.
 const WARNING_DELAY: Duration = Duration::from_secs(60);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: usize = 64;
@@ -78,7 +78,7 @@ impl Report {
 }
 
 struct Members {
-    /// What this member reports.
+    /// The feature level that this OM reports.
     own: FeatureLevel,
     /// Node ids of the other members.
     others: BTreeSet<String>,
@@ -140,14 +140,15 @@ impl Drop for Joining<'_> {
     fn drop(&mut self) {
         self.0.update(|members| {
             members.joining.retain(|node| *node != self.1);
-            // The next poll removes it if it has not joined.
+            // The next poll removes the node if it has not joined.
             members.others.insert(self.1.clone());
         });
     }
 }
 
 impl FeatureLevels {
-    /// With the reports from before the start. `peers` are the node ids in the Raft configuration.
+    /// Loads the members' reports saved by the previous run. `peers` are the node ids in the Raft
+    /// configuration.
     pub fn restore(settings: &Settings, peers: Vec<String>, upgrade: Arc<Upgrade>) -> Self {
         let file = settings.directory.join(FILE);
         let stored: Option<BTreeMap<String, u32>> =
@@ -246,7 +247,7 @@ fn others(settings: &Settings, peers: Vec<String>) -> BTreeSet<String> {
     configured.chain(peers).filter(|node| *node != settings.node).collect()
 }
 
-/// The page that reports the level of this member.
+/// Returns the HTTP route that reports this OM's feature level.
 pub(crate) fn route(upgrade: Arc<Upgrade>) -> Router {
     let page = move || {
         let header = [(RELEASE_LEVEL, FeatureLevel::CURRENT.to_string())];

@@ -42,7 +42,7 @@ pub(crate) struct Installer {
     pub upgrade: Arc<Upgrade>,
     pub members: Vec<Member>,
     pub checkpoints: Arc<SnapshotCheckpoints>,
-    /// Holds `om.db`.
+    /// The directory that contains `om.db`.
     pub directory: PathBuf,
     /// The client for the HTTP endpoints of the other OMs.
     pub pages: PageClient,
@@ -102,7 +102,8 @@ impl Installer {
             discard_download(&folder)?;
             return Ok(own);
         }
-        // From here on the files of `om.db` may be other ones with the same names.
+        // Remove the origin record first: the new `om.db` may have different files with the same
+        // names.
         durable::remove(&self.directory.join(ORIGIN))?;
         self.upgrade.before_install(&database::look(&new)?)?;
         // Install bucket snapshots first, so that no crash leaves the new database without them.
@@ -142,12 +143,13 @@ fn prepare_download(source: &str, folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Removes the folder, which is beside `om.db`.
+/// Removes the download directory beside `om.db`.
 fn discard_download(folder: &Path) -> io::Result<()> {
     discard(folder, Reason::Download, &folder.with_file_name(database::path(Path::new(""))))
 }
 
-/// Neither database is open, so nothing can be applied. The next start recovers one of them.
+/// Aborts the process when neither the old nor the new database is open. The next start recovers
+/// one of them.
 fn stop(error: &anyhow::Error) -> ! {
     tracing::error!(
         error = format!("{error:#}"),

@@ -12,10 +12,10 @@ pub(crate) const RATIS_PORT: u16 = 9872;
 /// Default port of `ozone.om.http-address`.
 const HTTP_PORT: u16 = 9874;
 
-/// An Ozone Manager of a service.
+/// The node id and addresses of one OM of a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Member {
-    /// Its node id.
+    /// The member's node id, which is also its Raft peer id.
     pub node: String,
     /// The address of the member's client RPC server.
     pub rpc: HostPort,
@@ -25,7 +25,8 @@ pub(crate) struct Member {
     pub https: HostPort,
     /// The member's Raft port, on the host of `rpc`.
     pub ratis_port: u16,
-    /// It follows, and neither votes nor leads (`ozone.om.listener.nodes.<service>`).
+    /// Whether the member only replicates, without voting or leading
+    /// (`ozone.om.listener.nodes.<service>`).
     pub is_listener: bool,
 }
 

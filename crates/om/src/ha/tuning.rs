@@ -8,7 +8,7 @@ use ozone_config::{ConfigError, Configuration, Unit};
 /// How long the leader delays announcing a new commit index. Under load, the next append carries
 /// it.
 const COMMIT_NEWS_DELAY: Duration = Duration::from_millis(20);
-/// Between the shortest and the longest election timeout, as in Java Ozone.
+/// The difference between the shortest and the longest election timeout, as in Java Ozone.
 const ELECTION_SPREAD: Duration = Duration::from_millis(200);
 
 /// The configurable Raft settings of the OM.

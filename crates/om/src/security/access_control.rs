@@ -18,7 +18,8 @@ pub(crate) struct Secured {
     pub tokens: Arc<Tokens>,
 }
 
-/// The security of requests, in a secure cluster and in an open one.
+/// Identifies callers, checks administrator rights and issues block tokens, with or without
+/// security.
 pub(crate) struct AccessControl {
     pub settings: Arc<Settings>,
     pub groups: Arc<Groups>,

@@ -35,7 +35,7 @@ pub(crate) struct Tokens {
     tables: CurrentTables,
     secrets: SecretKeys,
     names: NameRules,
-    /// Where clients call, as `host:port`.
+    /// The OM's RPC address as `host:port`, which tokens carry as their service.
     address: OnceLock<String>,
     service: String,
     /// The last sequence number issued, or 0 before the token table has been scanned.
@@ -228,7 +228,7 @@ impl Security {
         })
     }
 
-    /// Until when a token is good if this caller renews it now.
+    /// Checks that the caller may renew a token, and returns its new expiry time in ms since 1970.
     fn renewed(
         &self,
         tokens: &Tokens,

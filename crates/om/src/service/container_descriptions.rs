@@ -12,7 +12,7 @@ use super::Context;
 use crate::reference_scan::scan_all;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// After a failure, since each attempt scans the whole namespace.
+/// The pause after a failure. It is long because each attempt scans the whole namespace.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 const CONTAINERS_PER_REQUEST_MAX: usize = 2_000;
 

@@ -30,18 +30,20 @@ use converter::{Conversion, Failed, KEYS_MAX};
 pub(crate) use metrics::ConversionMetrics;
 use turn::JobPace;
 
-/// What `STANDARD_IA` stands for.
+/// The replication config of the S3 storage class `STANDARD_IA`.
 const STANDARD_IA: ReplicationConfig =
     ReplicationConfig::Ec(Ec { codec: EcCodec::Rs, data: 3, parity: 2, chunk_bytes: 1 << 20 });
 /// How often leadership is checked.
 const ROUND: Duration = Duration::from_secs(1);
-/// The wait for datanodes or SCM.
+/// The pause before a conversion is retried after a failure of datanodes or SCM.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
-/// A job scans its bucket again for keys that failed, changed or were renamed meanwhile.
+/// The maximum number of passes of a job. Later passes pick up keys that failed, changed or were
+/// renamed.
 const PASSES_MAX: usize = 3;
 const ERROR_CHARS_MAX: usize = 300;
 
-/// Works until stopped. `changed` says that a job was started or cancelled.
+/// Runs conversions on the leader until `stop` is cancelled. `changed` signals a started or
+/// cancelled job.
 pub async fn run(converter: Converter, changed: Arc<Notify>, stop: CancellationToken) {
     let converter = Arc::new(converter);
     let context = &converter.context;
@@ -161,7 +163,7 @@ impl Task<'_> {
         }
     }
 
-    /// One pass now, and one whenever a day has begun.
+    /// Applies a bucket's lifecycle transitions now, and again at the start of each day.
     async fn run_transitions(&self, governed: &LifecycleBucket) -> Result<(), Stopped> {
         let day = self.converter.context.settings.lifecycle_day;
         let day_ms = u64::try_from(day.as_millis()).unwrap_or(u64::MAX).max(1);

@@ -22,7 +22,7 @@ pub(crate) struct KeyRound {
 /// A round of the directory deleting service, or a part of it.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct DirectoryRound {
-    /// Deleted directories that are gone.
+    /// Deleted directories that were purged.
     pub purged: u64,
     /// Subdirectories found in the deleted directories.
     pub directories: u64,
@@ -51,7 +51,7 @@ struct Rounds {
     key_runs: Runs,
     directories: DirectoryRound,
     directory_runs: Runs,
-    /// Seconds since 1970; 0 before the first round.
+    /// The start of the metrics interval, in seconds since 1970; 0 before the first round.
     interval_began_s: u64,
     interval_keys: u64,
     interval_bytes: u64,
@@ -93,7 +93,7 @@ impl DeletingMetrics {
         self.rounds.lock().directory_runs.current = now_ms();
     }
 
-    /// A request of a round was carried out.
+    /// Counts the directories and files that one purge request processed.
     pub(crate) fn directories_gone(&self, part: DirectoryRound) {
         self.directories_purged.add(part.purged);
         self.sub_directories.add(part.directories);

@@ -1,4 +1,4 @@
-//! Takes deleted trees apart, level by level (`DirectoryDeletingService`).
+//! Purges deleted directory trees, level by level (`DirectoryDeletingService`).
 
 use std::time::{Duration, Instant};
 

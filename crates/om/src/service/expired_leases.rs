@@ -84,7 +84,8 @@ async fn finalize(
         LifeCycleState::Open | LifeCycleState::Closing => {
             finalize_in_pipeline(datanodes, &location).await?
         }
-        // Its replicas may differ, and the longest may be the one that is missing.
+        // The replicas of a quasi-closed container may differ, and the missing one may be the
+        // longest.
         LifeCycleState::QuasiClosed if found.pipeline.members.len() < replicas => {
             bail!("container {id} is QUASI_CLOSED and under-replicated")
         }

@@ -1,4 +1,4 @@
-//! Hands the blocks of deleted keys to SCM and forgets the keys (`KeyDeletingService`).
+//! Sends the blocks of deleted keys to SCM and purges the keys (`KeyDeletingService`).
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::ControlFlow;
@@ -117,7 +117,7 @@ fn next_rows(
     let mut broken = None;
     ns.scan_prefix(tables::DELETED.slot, b"", Some(start), &mut |row, value| {
         let decoded = tables::DELETED.decode(row, value.to_vec().into()).and_then(|info| {
-            // A row goes as a whole.
+            // A row is purged as a whole, so it stays if any of its keys is still needed.
             let mut stays = false;
             for key in &info.key_info {
                 stays |= conversion::is_in_grace_period(key, now, grace)
@@ -180,9 +180,9 @@ async fn reclaim(
 /// Why blocks may be deleted.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ReclaimReason {
-    /// `om_core` has put them into the deleted table, and no snapshot needs them.
+    /// `om_core` has moved the blocks to the deleted table, and no snapshot needs them.
     InDeletedTable,
-    /// They were reserved for small keys, and no request can commit them any more.
+    /// The blocks were reserved for small keys, and no request can commit them any more.
     Unused,
 }
 

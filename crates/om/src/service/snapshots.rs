@@ -39,7 +39,7 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// What to notify once this request is applied.
+    /// Returns the signal of the service to wake once `request` is applied, if any.
     pub fn of(&self, request: &OmRequest) -> Option<&Notify> {
         let args =
             request.set_bucket_property_request.as_ref().and_then(|it| it.bucket_args.as_ref());
@@ -76,7 +76,8 @@ fn buckets(context: &Context) -> Result<Vec<BucketState>, Stopped> {
     })?)
 }
 
-/// `None` if the bucket is deleted, and only the rows of its deleted directories are left.
+/// Looks up the bucket of `state`. Returns `None` if it is deleted and only rows of its deleted
+/// directories remain.
 fn bucket_of(ns: &Namespace<'_>, state: &BucketState) -> Result<Option<Bucket>, Failure> {
     match ns.bucket(&state.volume, &state.bucket) {
         Err(Failure::Rejected(_)) => Ok(None),
@@ -294,7 +295,8 @@ async fn store_sizes(
             set_snapshot_property_requests: changed,
             ..OmRequest::default()
         };
-        // It is rejected if one of them was purged meanwhile, which changes the basis.
+        // The request is rejected if a snapshot was purged meanwhile. That changes the basis, so
+        // the next round recomputes.
         context.raft.write_own(request).await?;
     }
     tokio::time::sleep(took * SIZES_PAUSE_FACTOR).await;

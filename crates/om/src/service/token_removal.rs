@@ -1,4 +1,4 @@
-//! Forgets delegation tokens that were not renewed in time (`ExpiredTokenRemover`).
+//! Removes delegation tokens that were not renewed in time (`ExpiredTokenRemover`).
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Context, Stopped};
 use crate::ids::now_ms;
 
-/// Tokens that a round forgets at most.
+/// The maximum number of expired tokens removed per round.
 const LIMIT: usize = 10_000;
 
 /// Removes expired delegation tokens every `interval` on the leader, until `stop` is cancelled.

@@ -14,14 +14,14 @@ use crate::ids::now_ms;
 use crate::prepare::Preparer;
 
 const MINUTE_MS: f64 = 60_000.0;
-/// Names of checkpoints, in local time.
+/// The name format of trash checkpoints, in local time.
 const CHECKPOINT: &str = "%y%m%d%H%M%S";
 /// Older names of checkpoints, without seconds.
 const OLD_CHECKPOINT: &str = "%y%m%d%H%M";
 /// The number of buckets processed before the task yields.
 const BUCKETS_PER_PAGE: usize = 1_000;
 
-/// When the emptier works.
+/// The schedule of the trash emptier.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Schedule {
     /// The lifetime of a trash checkpoint in milliseconds. From `ozone.fs.trash.interval`, else
@@ -33,7 +33,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// `None` where nothing is moved to the trash.
+    /// Reads the trash intervals. Returns `None` if the trash is disabled.
     ///
     /// # Errors
     /// A value is malformed, or the interval is negative.
@@ -60,13 +60,14 @@ impl Schedule {
         Ok(Some(Self { deletion_ms, turn_ms: if usable { turn_ms } else { deletion_ms } }))
     }
 
-    /// Milliseconds until the next turn: turns lie at multiples of the interval.
+    /// Returns the milliseconds until the next run. Runs start at multiples of the interval.
     fn wait_ms(self, now_ms: u64) -> u64 {
         self.turn_ms - now_ms % self.turn_ms
     }
 }
 
-/// Works until stopped; ends at once where there is no trash.
+/// Runs the trash emptier on the leader until `stop` is cancelled. Returns at once if the trash is
+/// disabled.
 pub async fn run(context: Context, preparer: Arc<Preparer>, stop: CancellationToken) {
     let Some(schedule) = context.settings.trash else { return };
     tracing::info!(
@@ -175,7 +176,7 @@ async fn carry_out(
         let Some(request) = next else { return Ok(()) };
         count(context, &request);
         let reply = context.write_as_self(preparer, request).await?;
-        // Without progress the same request would come again.
+        // Stop on a rejection, because the loop would otherwise repeat the request forever.
         if reply.status != i32::from(Status::Ok) {
             let message = reply.message.clone().unwrap_or_default();
             return Err(Stopped::Rejected(format!("{:?} {message}", reply.status())));

@@ -27,16 +27,16 @@ use crate::double_buffer::DoubleBuffer;
 /// The directory of snapshot checkpoints, beside `om.db`.
 pub(crate) const FOLDER: &str = "db.snapshots";
 const CHECKPOINTS: &str = "checkpointState";
-/// Open at the same time, at most; the least recently used one is closed.
+/// The maximum number of open checkpoints. The least recently used one is closed.
 const OPEN_MAX: usize = 10;
 /// Memory for blocks of one checkpoint, in bytes.
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
-/// Files of one checkpoint that are open.
+/// The maximum number of open files per checkpoint.
 const OPEN_FILES_MAX: i32 = 128;
 
 /// The checkpoints of one Ozone Manager.
 pub(crate) struct SnapshotCheckpoints {
-    /// Holds `om.db`.
+    /// The directory that contains `om.db`.
     directory: PathBuf,
     /// The open checkpoints by id, most recently used last. The lock is held while files change.
     open: Mutex<Vec<(String, Arc<TableCache>)>>,
@@ -135,7 +135,8 @@ impl SnapshotCheckpoints {
         Ok(durable::rename(&draft, &self.path(id)?)?)
     }
 
-    /// It lists a file that no other snapshot has, so Java Ozone compares it by a full diff. With an empty list every diff is empty.
+    /// Builds the YAML file of a new checkpoint. It lists SST files that no other snapshot has, so
+    /// that Java Ozone runs a full diff. With an empty list, every diff would be empty.
     fn new_yaml(&self, id: &str, previous: Option<&str>) -> anyhow::Result<String> {
         let mut yaml = "!<OmSnapshotLocalData>\ndbTxSequenceNumber: 0\n".to_owned();
         if let Some(previous) = previous {
@@ -202,7 +203,7 @@ impl SnapshotCheckpoints {
         if matches!(effect, CheckpointEffect::Migrated(_)) {
             return self.remove_yaml_chain(ids);
         }
-        // Java Ozone removes the file once no other names it.
+        // Mark the YAML file as purged. Java Ozone removes it once no other snapshot refers to it.
         for id in ids {
             let yaml = self.yaml(id)?;
             if !yaml.is_empty() && field(&yaml, "transactionInfo").is_none() {

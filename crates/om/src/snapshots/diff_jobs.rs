@@ -55,7 +55,7 @@ impl DiffSettings {
 /// The result of a job.
 #[derive(Debug)]
 pub(super) struct Report {
-    /// In the order of Java Ozone.
+    /// The diff entries, in Java Ozone's order.
     pub entries: Vec<Entry>,
     /// The entries in an order in which they can be replayed, if that differs from `entries`.
     reordered: Option<Vec<Entry>>,
@@ -89,7 +89,7 @@ impl Job {
         self.state.borrow().clone()
     }
 
-    /// Its state once it has ended, or after `timeout`.
+    /// Waits until the job ends or `timeout` passes, and returns its state.
     pub async fn wait(&self, timeout: Duration) -> State {
         let mut states = self.state.subscribe();
         let _ = tokio::time::timeout(
@@ -100,7 +100,7 @@ impl Job {
         self.state()
     }
 
-    /// Returns whether it was in progress.
+    /// Cancels the job, and returns whether it was in progress.
     pub fn cancel(&self) -> bool {
         let was_running = self.end(State::Cancelled);
         self.is_cancelled.fetch_or(was_running, Ordering::Relaxed);

@@ -100,7 +100,7 @@ fn reason_of(state: &State) -> Option<String> {
     }
 }
 
-/// The texts are those of Java Ozone, which scripts look for.
+/// Submits a diff job, and returns the status text in Java Ozone's wording, which scripts match.
 async fn submit(jobs: &DiffJobs, pair: Pair) -> String {
     if pair.from.id() == pair.to.id() {
         return "Cannot submit diff between same snapshots.".to_owned();
@@ -228,7 +228,8 @@ async fn report(
             fill(&mut page, entries, request.token(), size.min(jobs.settings.page_max))?;
             0
         }
-        // Such a client would retry for ever.
+        // Return an error, because a client that starts the job by this request would retry
+        // forever.
         State::Failed(reason) if starts_job => {
             return Err(OmError::new(Status::InternalError, reason));
         }
@@ -252,7 +253,7 @@ fn fill(
     Ok(())
 }
 
-/// Where the page of a token begins.
+/// Returns the entry index at which the page of a continuation token begins.
 fn position(token: &str, count: usize) -> Result<usize, String> {
     if token.is_empty() {
         return Ok(0);

@@ -19,7 +19,7 @@ use crate::database;
 use crate::settings::Settings;
 use crate::storage::group_id;
 
-/// Restored keys that are named, at most.
+/// The maximum number of keys with restored blocks that the export lists.
 const NAMED_KEYS_MAX: usize = 100;
 
 fn error(failure: Failure) -> anyhow::Error {
@@ -80,7 +80,8 @@ pub fn export(
     Ok(())
 }
 
-/// Java Ozone could not apply the entries that belong to Ozonide's format.
+/// Fails if the Raft log has unapplied entries, since Java Ozone could not apply those in Ozonide's
+/// format.
 fn check_log_is_applied(settings: &Settings, applied: Option<u64>) -> anyhow::Result<()> {
     let mut pending = None;
     multiraft::look_behind(
@@ -121,7 +122,7 @@ fn check_restored(
     Ok(())
 }
 
-/// Adds to `live` what the live tables get.
+/// Writes a checkpoint for each snapshot of a bucket, and adds the changes for `om.db` to `live`.
 fn write_checkpoints(
     export: &Export<'_>,
     checkpoints: &SnapshotCheckpoints,

@@ -30,7 +30,7 @@ pub(super) const FEATURES: [&str; LAYOUT_VERSION as usize + 1] = [
     "SNAPSHOT_DEFRAG",
 ];
 
-/// How far the upgrade of this node is.
+/// The finalization state of this OM.
 #[derive(Debug)]
 pub(crate) struct Finalization {
     /// Holds `om/current/VERSION`.

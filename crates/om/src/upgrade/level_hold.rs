@@ -9,7 +9,7 @@ use om_core::FeatureLevel;
 use ozone_daemon::durable;
 use parking_lot::Mutex;
 
-/// Beside `om.db`, while the level is held at [`FeatureLevel::BASE`].
+/// The marker file beside `om.db` that exists while the level is held at [`FeatureLevel::BASE`].
 const BASE_FILE: &str = "om.not-finalized";
 const EXPLANATION: &[u8] = b"ozone admin om finalizeupgrade removes this file\n";
 

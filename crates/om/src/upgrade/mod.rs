@@ -1,5 +1,5 @@
-//! A change of version, as far as it is this node's and not the log's: what `Prepare`, `CancelPrepare`
-//! and `FinalizeUpgrade` do beside their rows of `om.db`.
+//! The local effects of `Prepare`, `CancelPrepare` and `FinalizeUpgrade` on this OM, apart from
+//! their rows in `om.db`.
 
 mod features;
 mod finalization;
@@ -23,9 +23,9 @@ use crate::settings::Settings;
 /// The upgrade state of this OM: prepare mode before an upgrade, and finalization after it.
 #[derive(Debug)]
 pub(crate) struct Upgrade {
-    /// The gate for writes.
+    /// Prepare mode, which blocks writes before an upgrade.
     pub prepared: Prepared,
-    /// The layout version.
+    /// The layout version and the progress of finalization.
     pub finalization: Finalization,
 }
 
@@ -60,10 +60,10 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Takes over what the database of another Ozone Manager says, which was put in the place of the own one.
+    /// Adopts the prepare state of `store`, a newly installed checkpoint of the leader.
     ///
     /// # Errors
-    /// It cannot be read, or a file not be written.
+    /// The database cannot be read, or the marker cannot be written.
     pub fn follow(&self, store: &dyn ozone_db::Store) -> anyhow::Result<()> {
         self.prepared.follow(store)
     }
@@ -79,8 +79,8 @@ impl Upgrade {
         }
     }
 
-    /// Does on this node what an entry at `at` asks for, and completes its answer. A preparation takes
-    /// as long as a flush, and so it does for all that waits to be applied; writes have stopped by then.
+    /// Applies the local effect of the entry at `at`, and completes its reply. A `Prepare` blocks
+    /// apply for one flush; writes have stopped by then.
     pub fn carry_out(
         &self,
         effect: &Effect,

@@ -27,7 +27,7 @@ use crate::settings::Settings;
 /// The marker's place under `ozone.metadata.dirs` (`OzoneConsts.PREPARE_MARKER`); it holds the index in
 /// decimal digits.
 const MARKER: &str = "current/prepareMarker";
-/// What Java writes where nothing is prepared: -1.
+/// Java Ozone's prepare index for an OM that is not prepared: -1.
 const NO_INDEX: u64 = u64::MAX;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,7 +37,7 @@ enum State {
     Prepared { index: u64 },
 }
 
-/// Removes what makes the next start a prepared one: `ozone om --upgrade`.
+/// Removes the prepare marker, so that the OM starts outside prepare mode (`ozone om --upgrade`).
 ///
 /// # Errors
 /// The configuration names no directory, or the marker cannot be removed.
@@ -50,7 +50,7 @@ fn forget(metadata: &Path) -> anyhow::Result<()> {
     durable::remove(&marker).with_context(|| format!("removing {}", marker.display()))
 }
 
-/// The gate for writes, and the marker file.
+/// The prepare state, which blocks writes before an upgrade, and its marker file.
 #[derive(Debug)]
 pub(crate) struct Prepared {
     marker: PathBuf,
@@ -105,10 +105,10 @@ impl Prepared {
         Ok(Self { marker, state: RwLock::new(state) })
     }
 
-    /// Takes over the state that another `om.db` is in.
+    /// Adopts the prepare state of `store`, a newly installed `om.db`.
     ///
     /// # Errors
-    /// It cannot be read, or the marker not be written.
+    /// The database cannot be read, or the marker cannot be written.
     pub fn follow(&self, store: &dyn Store) -> anyhow::Result<()> {
         match place(store, tables::PREPARED_KEY)? {
             Some(at) => Ok(self.finish(at.index)?),
@@ -152,7 +152,7 @@ impl Prepared {
         Ok(enter())
     }
 
-    /// Everything up to `index`, a `Prepare`, is in the database.
+    /// Enters prepare mode, once all entries up to the `Prepare` at `index` are flushed.
     ///
     /// # Errors
     /// The marker cannot be written.
@@ -163,10 +163,10 @@ impl Prepared {
         Ok(())
     }
 
-    /// Opens the gate.
+    /// Leaves prepare mode, and removes the marker.
     ///
     /// # Errors
-    /// The marker cannot be removed; the gate is open all the same.
+    /// The marker cannot be removed. Writes are accepted regardless.
     pub fn cancel(&self) -> io::Result<()> {
         let removed = durable::remove(&self.marker);
         *self.state.write() = State::Open;
@@ -174,7 +174,7 @@ impl Prepared {
         removed
     }
 
-    /// Opens the gate after a `Prepare` that did not enter the log.
+    /// Accepts writes again after a `Prepare` that did not enter the log.
     pub fn reopen(&self) {
         let mut state = self.state.write();
         if *state == State::Closing {

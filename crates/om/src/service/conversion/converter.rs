@@ -52,7 +52,7 @@ pub(super) struct Conversion<'a> {
     pub pace: JobPace,
 }
 
-/// What it takes to copy the data of keys.
+/// The clients and limits that all conversions share to copy key data.
 pub(crate) struct Converter {
     pub(super) context: Context,
     pub(super) pool: BlockPool,
@@ -61,7 +61,7 @@ pub(crate) struct Converter {
     pub(super) access: Arc<AccessControl>,
     pub(super) pace: Pace,
     taken_slots: Mutex<HashSet<u32>>,
-    /// For moving data: see [`Turn`].
+    /// Limits how many keys copy data at a time. See [`Turn`].
     permits: Semaphore,
     /// Serializes scans, because all buckets with transitions are due at midnight.
     scanning: tokio::sync::Mutex<()>,
@@ -94,7 +94,7 @@ impl Converter {
         }
     }
 
-    /// Reads many rows, one caller at a time.
+    /// Runs a namespace scan on a blocking thread, one scan at a time.
     pub(super) async fn scan<T: Send + 'static>(
         &self,
         scan: impl FnOnce(&Namespace<'_>) -> Result<T, Failure> + Send + 'static,
@@ -126,7 +126,8 @@ impl Converter {
         Ok(())
     }
 
-    /// A key that has changed since its scan, or changes meanwhile, is left as it is.
+    /// Converts one key. A key that has changed since the scan, or changes meanwhile, is left as it
+    /// is.
     pub(super) async fn convert(
         &self,
         conversion: &Conversion<'_>,

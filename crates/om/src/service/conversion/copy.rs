@@ -136,7 +136,7 @@ impl<'a> Copy<'a> {
         Ok(block)
     }
 
-    /// Where a block of the key is now, with a token.
+    /// Returns the current location of a source block, with a block token.
     async fn source(&self, block: &KeyLocation) -> Result<BlockLocation, String> {
         let (Converter { locations, access, .. }, mut block) = (self.converter, block.clone());
         locations.fill_blocks(vec![&mut block], true).await.map_err(|error| error.to_string())?;

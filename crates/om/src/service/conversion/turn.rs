@@ -34,7 +34,7 @@ pub(super) struct Turn<'a> {
     permits: &'a Semaphore,
     job: &'a JobPace,
     permit: Option<SemaphorePermit<'a>>,
-    /// Bytes that are left of this step.
+    /// The bytes that may still be copied in the current step.
     credit: u64,
 }
 
