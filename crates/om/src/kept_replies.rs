@@ -186,7 +186,7 @@ mod tests {
         for index in 0..10_000 {
             replies.add(&client(), index, index, &Bytes::from_static(&[1; 100]));
         }
-        // As when the disk refused the batch.
+        // As after a failed write of the batch.
         replies.put(&mut Batch::default(), 9_999);
         flush(&replies, &store, 9_999);
         let known = KeptReplies::default().load(&store).unwrap();

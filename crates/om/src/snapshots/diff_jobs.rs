@@ -57,7 +57,7 @@ impl DiffSettings {
 pub(super) struct Report {
     /// The diff entries, in Java Ozone's order.
     pub entries: Vec<Entry>,
-    /// The entries in an order in which they can be replayed, if that differs from `entries`.
+    /// The entries sorted so that they can be replayed, if that differs from `entries`.
     reordered: Option<Vec<Entry>>,
 }
 

@@ -321,7 +321,7 @@ mod tests {
         assert!(rejected("7", database(Some(9), None)).contains("never prepared"));
         assert!(rejected("10", database(Some(9), Some(7))).contains("om.db is at index 9"));
         assert!(rejected("seven", database(Some(9), Some(7))).contains("contains no index"));
-        // As in Java, nobody asks for a marker before anything was written.
+        // As in Java Ozone, the marker is ignored before the first write.
         let directory = with_marker("7");
         let fresh = Prepared::restore(directory.path(), &database(None, None)).unwrap();
         fresh.check(Type::CreateVolume).unwrap();
