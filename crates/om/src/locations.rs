@@ -264,8 +264,8 @@ pub struct ClientLocation {
     pub network: Arc<Schema>,
 }
 
-/// Orders the members of every pipeline from near to far as seen from a client, by `memberOrders`
-/// (`KeyManagerImpl.sortDatanodes`); equal distances in an order that `draw` decides.
+/// Sorts the members of every pipeline by distance from the client, in `memberOrders`
+/// (`KeyManagerImpl.sortDatanodes`). The random bytes in `draw` break ties.
 pub fn nearest_first(keys: Vec<&mut KeyInfo>, client: &ClientLocation, draw: [u8; 32]) {
     let latest = keys.into_iter().filter_map(|key| key.key_location_list.last_mut());
     for block in latest.flat_map(|list| list.key_locations.iter_mut()) {
