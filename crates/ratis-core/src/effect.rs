@@ -3,7 +3,7 @@
 //! # Rules for the engine
 //! 1. Execute effects **in list order**. Only [`Effect::SaveVote`] is a barrier: no later effect
 //!    may run before it is synced. It is rare (a term change or a vote), so it may block the group.
-//! 2. Queue [`Effect::Truncate`] and [`Effect::Append`] to the log writer, which keeps their order,
+//! 2. Queue [`Effect::Truncate`] and [`Effect::Append`] to the log writer, which runs them FIFO,
 //!    and do not wait. When entries are synced **and** their state machine data are written, call
 //!    `Core::durable` with the last one. Reports may be merged and must not go backwards; a report
 //!    for an entry that was truncated meanwhile is recognized by its term and ignored.

@@ -4,7 +4,7 @@
 //!  leader    ── append, asks for a lease ──┐        valid: from sending, for 9/10 of the grant
 //!  follower                                └─► grants it: no vote, no campaign from receipt until it expires
 //! ```
-//! A grant has no exceptions. It holds when the leader's port refuses connections (a firewall can do that for a live
+//! A grant has no exceptions. It holds when the leader's port rejects connections (a firewall can do that for a live
 //! leader), against a candidate of a higher term, when the leader asks for a campaign (the request may be an old one), and
 //! across a restart. Peers that grant nothing, such as those of Java Ratis, do not count for the lease.
 //!
