@@ -1,8 +1,10 @@
-//! A group's loop: events in, steps of the Raft core, effects out.
+//! The event loop of one Raft group: passes events to the Raft core and executes the core's
+//! effects.
 //!
-//! The loop never blocks: disks, peers and the state machine work elsewhere and report back through
-//! the mailbox. (With `RaftSettings::own_thread` it has a thread, on which it also writes the log and
-//! applies; the reports come through the mailbox all the same.) It takes many events at once, so that proposals share an append, a sync and a reply.
+//! The loop never blocks: disk, network and state machine work runs elsewhere and reports back
+//! through the mailbox. With `RaftSettings::own_thread` the loop has its own thread, on which it
+//! also writes the log and applies entries; those results still arrive through the mailbox. The
+//! loop takes events in batches, so that proposals share an append, a sync and a reply.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -29,18 +31,18 @@ use crate::settings::RaftSettings;
 use crate::state_machine::StateMachineError;
 use crate::watches::Watches;
 
-/// Events taken from the mailbox at once.
+/// The maximum number of events that the loop takes from its mailbox at once.
 const EVENTS_MAX: usize = 1_024;
 
-/// A bulk write that is under way.
+/// A write of one entry's state machine data that is in progress.
 type BulkWrite = BoxFuture<'static, (TermIndex, Result<(), StateMachineError>)>;
 
-/// Passes the disk's reports into the mailbox.
+/// Forwards the log writer's sync and failure reports to the group's mailbox.
 pub(crate) struct DiskReports(pub mpsc::UnboundedSender<Event>);
 
 impl LogListener for DiskReports {
     fn durable(&self, ticket: Ticket) {
-        // A closed group does not care any more.
+        // The send fails only if the group is closed and no longer needs the report.
         let _ = self.0.send(Event::Durable(ticket));
     }
 
@@ -49,7 +51,7 @@ impl LogListener for DiskReports {
     }
 }
 
-/// A reply owed to a peer.
+/// The channel on which a peer's pending RPC awaits its reply.
 pub(crate) enum PendingReply {
     Vote(Sink<ratis_proto::common::RequestVoteReplyProto>),
     Append(Sink<ratis_proto::common::AppendEntriesReplyProto>),
@@ -58,7 +60,7 @@ pub(crate) enum PendingReply {
     ReadIndex(Sink<ratis_proto::common::ReadIndexReplyProto>),
 }
 
-/// The loop's state.
+/// The state owned by the event loop of one Raft group.
 pub(crate) struct Actor {
     pub group: Arc<Group>,
     pub settings: Arc<RaftSettings>,
@@ -69,12 +71,13 @@ pub(crate) struct Actor {
     mailbox: mpsc::UnboundedReceiver<Event>,
     clock: Arc<Clock>,
 
-    /// Effects behind a vote that is not on disk yet, and the ticket of its write.
+    /// Effects that wait until a vote is synced; `barrier` is the ticket of that write.
     pub deferred: VecDeque<Effect>,
     pub barrier: Option<Ticket>,
 
     pub durability: Durability,
-    /// Since when appends wait for their bulk bytes, as far as that is not in the metrics yet.
+    /// Start of the time, not yet added to the metrics, that appends have waited for their state
+    /// machine data.
     pub held_since: Option<Instant>,
     pub bulk_writes: FuturesUnordered<BulkWrite>,
     pub applied: Option<u64>,
@@ -84,13 +87,14 @@ pub(crate) struct Actor {
     pub reads: FxHashMap<RequestId, oneshot::Sender<Result<u64, RaftError>>>,
     pub read_waits: BTreeMap<(u64, u64), oneshot::Sender<Result<u64, RaftError>>>,
     pub changes: FxHashMap<RequestId, ChangeWaiter>,
-    /// Members of the change of configuration under way: new ones are not in the configuration yet.
+    /// The members of the configuration change in progress, including new ones not yet in the
+    /// configuration.
     pub staged: Vec<ratis_proto::common::RaftPeerProto>,
     pub owed: FxHashMap<u64, PendingReply>,
     pub serial: u64,
-    /// First index of the log as the core knows it.
+    /// The first log index that was last reported to the core.
     pub log_start: u64,
-    /// Why the group cannot go on.
+    /// The reason why the group has stopped on this node; `None` while it runs.
     pub broken: Option<String>,
     pub changed: bool,
 }
@@ -143,7 +147,7 @@ impl Actor {
         self.clock.now()
     }
 
-    /// Works until the group is closed.
+    /// Runs the event loop until the group is closed.
     pub async fn run(mut self) {
         let mut events = Vec::with_capacity(64);
         let mut gathering = Gathering::new(self.settings.gather_max);
@@ -185,12 +189,13 @@ impl Actor {
         self.close(closing).await;
     }
 
-    /// Handles what must not wait, then leaves the writes, and those that join them.
+    /// Waits briefly for more writes to join the batch in `events`, and handles all other events
+    /// meanwhile.
     fn gather(&mut self, events: &mut Vec<Event>, gathering: &mut Gathering) {
         if !events.iter().any(|event| matches!(event, Event::Propose(_))) {
             return;
         }
-        // What was synced is applied and answered before the wait.
+        // Entries that are already synced are applied and answered before the wait.
         let is_urgent =
             |event: &mut Event| !matches!(event, Event::Propose(_) | Event::Close { .. });
         let mut is_over = false;
@@ -210,7 +215,7 @@ impl Actor {
         gathering.begin(events.iter().filter(|event| matches!(event, Event::Propose(_))).count());
     }
 
-    /// Carries out what the core asks for, and says when it wants to be woken.
+    /// Executes the core's effects, evicts cached entries and schedules the next tick.
     fn settle(&mut self) {
         if self.broken.is_some() {
             self.group.deadline.store(Millis::MAX, Ordering::Relaxed);
@@ -218,7 +223,8 @@ impl Actor {
         }
         self.carry_out();
         self.look_at_applied();
-        // After commits and replies too: the entries of the last burst would stay while the group rests.
+        // Evict after commits and replies too, or an idle group would keep its last burst in
+        // memory.
         self.evict();
         self.log.work();
         let deadline = self.core.deadline().min(self.watches_deadline().unwrap_or(Millis::MAX));
@@ -264,7 +270,7 @@ impl Actor {
             }
             Event::PauseElections(paused) => self.core.pause_elections(now, paused),
             Event::Info(waiter) => {
-                // Whoever asked may have gone.
+                // The caller may have stopped waiting.
                 let _ = waiter.send(crate::info::describe(self));
             }
             Event::PeersWithoutGroup(waiter) => {
@@ -304,7 +310,8 @@ impl Actor {
         }
     }
 
-    /// Whether the state machine went on. Readers, and a leader that is not ready, wait for that.
+    /// Passes the latest applied index to the core. Pending reads and a leader that is not ready
+    /// wait for it.
     fn look_at_applied(&mut self) {
         let is_unready = self.group.leadership.borrow().role == Role::Leader { ready: false };
         let wake = is_unready || !self.read_waits.is_empty();
@@ -369,7 +376,7 @@ impl Actor {
                 }
             }
             PeerAnswer::StreamFailed(number, call, reason) => {
-                // Number 0 is our own: entries were not at hand.
+                // Stream number 0 marks a local failure: the entries to send were not in memory.
                 if number == 0 || self.links.is_current(&peer, number) {
                     tracing::debug!(group = %self.group.id, %peer, reason, "AppendEntries stream failed");
                     let pause = self.links.broken(&peer, &reason);
@@ -395,7 +402,7 @@ impl Actor {
         }
     }
 
-    /// The group stops here; its other members elect somebody else.
+    /// Stops the group on this node after a fatal error. The other members can elect a new leader.
     pub fn break_down(&mut self, reason: String) {
         if self.broken.is_some() {
             return;
@@ -406,7 +413,7 @@ impl Actor {
         self.fail_all_waiters();
     }
 
-    /// The other members go on without this one.
+    /// Stops the group on this node because this node was removed from its configuration.
     pub fn leave(&mut self) {
         if self.broken.is_some() {
             return;
@@ -433,7 +440,7 @@ impl Actor {
 
     async fn close(mut self, done: Option<oneshot::Sender<()>>) {
         self.links.keep(&[]);
-        // What is committed is still applied, and its clients answered.
+        // Committed entries are still applied, and their clients get replies.
         let (drained, wait) = oneshot::channel();
         let snapshot = done.is_some() && self.broken.is_none();
         self.applier.push(Job::Stop { snapshot, done: drained });

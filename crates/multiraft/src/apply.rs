@@ -1,9 +1,9 @@
-//! Applying committed entries, in order, beside the group's loop.
+//! Applies committed entries to the state machine, in log order, outside the group's event loop.
 //!
-//! A group has no thread of its own for this: while there is work, one blocking task works the queue
-//! off, and ends when the queue is empty. A loop that has its own thread works off new entries itself,
-//! and leaves what may take long to a blocking task. So at most one call into the state machine's
-//! `apply` and `advance` is under way; snapshots have rules of their own (`snapshots.rs`).
+//! There is no dedicated thread: one blocking task drains the queue and ends when it is empty. A
+//! loop that has its own thread applies new entries itself, and leaves slow jobs to a blocking
+//! task. So at most one call to the state machine's `apply` or `advance` runs at a time; snapshots
+//! have their own rules (`snapshots.rs`).
 
 use std::cell::LazyCell;
 use std::collections::VecDeque;
@@ -29,29 +29,30 @@ use crate::snapshots::{Begin, SnapshotResult, SnapshotWaiter, Snapshots};
 use crate::state_machine::{Committed, StateMachineError};
 use crate::types::Reply;
 
-/// Entries handed to the state machine at once.
+/// The maximum number of entries passed to the state machine in one `apply` call.
 const BATCH_ENTRIES_MAX: usize = 1_024;
 
-/// Bytes read from the log at once for replay.
+/// The maximum bytes read from the log at once for replay.
 const REPLAY_BYTES_MAX: usize = 4 << 20;
 
-/// No log keeps more bulk bytes of an entry than this.
+/// The largest state machine data, in bytes, that the log keeps for one entry.
 const KEPT_BYTES_MAX: usize = 64 << 10;
 
-/// Entries that wait in memory; what comes on top is read from the log when its turn comes.
+/// The maximum number of entries queued in memory for applying. Further entries are read from the
+/// log when needed.
 const QUEUED_ENTRIES_MAX: usize = 16_384;
 
-/// Something to do in order.
+/// A unit of work in the apply queue. Jobs run in order.
 pub(crate) enum Job {
-    /// Committed entries at hand, with what their proposers left.
+    /// Apply these committed entries; the pending writes are those proposed on this node.
     Entries(Vec<LogEntryProto>, Vec<PendingWrite>),
-    /// Committed entries from the first to before the second index, to be read from the log.
+    /// Read the committed entries in this half-open index range from the log, and apply them.
     Stored(u64, u64, Vec<PendingWrite>),
-    /// A snapshot if that many entries were applied since the last one.
+    /// Take a snapshot if at least this many entries were applied since the last one.
     Snapshot(u64, Option<SnapshotWaiter>),
-    /// An installed snapshot put the state there.
+    /// Continue after this entry, up to which an installed snapshot holds the state.
     Reset(TermIndex),
-    /// The last job.
+    /// Stop applying, after a final snapshot if `snapshot` is set.
     Stop { snapshot: bool, done: oneshot::Sender<()> },
 }
 
@@ -60,21 +61,21 @@ struct Queue {
     jobs: VecDeque<Job>,
     entries: usize,
     running: bool,
-    /// The state machine panicked: nothing is applied any more.
+    /// Set after the state machine panicked; no further job runs.
     dead: bool,
 }
 
-/// What only the running task touches.
+/// The apply progress, which only the task that drains the queue accesses.
 struct Worker {
     applied: Option<TermIndex>,
-    /// Bytes of entries since a snapshot was due last.
+    /// Bytes of entries applied since a snapshot was last due.
     bytes: u64,
-    /// Committed entries could not be read. Those queued behind them must not be applied.
+    /// Set if committed entries could not be read. Later entries must then not be applied.
     has_gap: bool,
 }
 
 impl Worker {
-    /// How many entries make a snapshot due, if one is due now.
+    /// If a snapshot is due, returns its minimum gap in entries and resets the byte count.
     fn due(&mut self, snapshots: &Snapshots) -> Option<u64> {
         let due = snapshots.due(self.applied, self.bytes)?;
         self.bytes = 0;
@@ -87,7 +88,7 @@ pub(crate) struct Applier {
     group: Weak<Group>,
     reader: LogReader,
     snapshots: Snapshots,
-    /// Whoever pushes entries works them off.
+    /// Whether short jobs run on the thread that queues them, instead of in a blocking task.
     here: bool,
     queue: Mutex<Queue>,
     worker: Mutex<Worker>,
@@ -106,16 +107,16 @@ impl Applier {
         Self { group, reader, snapshots, here, queue, worker }
     }
 
-    /// Too much waits already: leave the entries in the log.
+    /// Whether the queue holds so many entries that further ones should be read from the log later.
     pub fn is_full(&self) -> bool {
         self.queue.lock().entries >= QUEUED_ENTRIES_MAX
     }
 
-    /// Queues a job and sees that somebody works.
+    /// Queues a job, and starts draining the queue unless that is already in progress.
     pub fn push(self: &Arc<Self>, job: Job) {
         let mut queue = self.queue.lock();
         if queue.dead {
-            // Dropping the job tells whoever waits for it.
+            // Dropping the job closes its reply channel, which wakes any waiter.
             return;
         }
         if let Job::Entries(entries, _) = &job {
@@ -126,7 +127,8 @@ impl Applier {
             return;
         }
         drop(queue);
-        // A panic is noted by its guard; the loop must live to tell everybody.
+        // `PanicGuard` reports a panic; the event loop must survive it to fail the pending
+        // requests.
         let here = self.here && catch_unwind(AssertUnwindSafe(|| self.work(true))).unwrap_or(true);
         if !here {
             let applier = self.clone();
@@ -134,7 +136,7 @@ impl Applier {
         }
     }
 
-    /// Works the queue off; false if it stopped `briefly` before a job that may take long.
+    /// Runs the queued jobs. With `briefly`, stops before a job that may be slow and returns false.
     fn work(self: &Arc<Self>, briefly: bool) -> bool {
         let Some(group) = self.group.upgrade() else { return true };
         let panicking = PanicGuard { group: &group, queue: &self.queue, armed: true };
@@ -163,7 +165,7 @@ impl Applier {
         done
     }
 
-    /// Whether a job may be worked off on a thread that others wait for.
+    /// Whether a job is quick enough to run on the thread of the group's event loop.
     fn is_brief(&self, group: &Group, job: &Job) -> bool {
         match job {
             Job::Entries(entries, _) => entries.iter().all(|entry| match &entry.log_entry_body {
@@ -217,7 +219,7 @@ impl Applier {
                 self.snapshots.await_end();
                 worker.applied = Some(at);
                 self.snapshots.reset(at);
-                // Who was answered by the old leader may ask this one again.
+                // Clients may retry requests that the snapshot covers, so load their replies.
                 group.retry.lock().restore(group.machine.known_replies(), Instant::now());
             }
             Job::Stop { snapshot, done } => {
@@ -235,7 +237,8 @@ impl Applier {
         }
     }
 
-    /// Takes a snapshot, or begins it, if `gap` entries were applied since the last.
+    /// Takes a snapshot, or starts one in the background, if `gap` entries were applied since the
+    /// last one.
     fn snapshot(
         self: &Arc<Self>,
         group: &Arc<Group>,
@@ -259,14 +262,15 @@ impl Applier {
         }
     }
 
-    /// The snapshot that was begun when `applied` was applied.
+    /// Has the state machine take a snapshot and reports the result. `applied` is the last entry
+    /// applied when it was started.
     fn take_snapshot(
         self: &Arc<Self>,
         group: &Group,
         applied: Option<TermIndex>,
         waiter: Option<SnapshotWaiter>,
     ) {
-        // Whoever waits for its end must not wait for ever, whatever becomes of it.
+        // Catch a panic, so that threads waiting for the snapshot to end are still woken.
         let taken = catch_unwind(AssertUnwindSafe(|| group.machine.take_snapshot()));
         let (result, panic) = match taken {
             Ok(result) => (result, None),
@@ -275,7 +279,7 @@ impl Applier {
         match &result {
             Ok(Some(at)) => group.send(Event::SnapshotTaken(*at)),
             Ok(None) => {}
-            // The log is kept, and the next batch asks again.
+            // The log is not purged, and the next batch retries the snapshot.
             Err(error) => {
                 tracing::warn!(group = %group.id, %error, "failed to take a Raft snapshot")
             }
@@ -290,7 +294,7 @@ impl Applier {
     }
 }
 
-/// Whoever asked may have gone.
+/// Sends a snapshot's result to its requester, if there is one that still waits.
 fn answer(waiter: Option<SnapshotWaiter>, result: SnapshotResult) {
     let _ = waiter.map(|waiter| waiter.send(result));
 }
@@ -353,7 +357,7 @@ impl Worker {
     }
 }
 
-/// What the proposer of the entry at `at` left.
+/// Removes and returns the pending client write for entry `at`, and drops earlier ones.
 fn take_write(writes: &mut VecDeque<PendingWrite>, at: TermIndex) -> Option<PendingWrite> {
     while writes.front().is_some_and(|w| w.at.index < at.index) {
         writes.pop_front();
@@ -361,16 +365,17 @@ fn take_write(writes: &mut VecDeque<PendingWrite>, at: TermIndex) -> Option<Pend
     writes.pop_front_if(|w| w.at == at)
 }
 
-/// A committed entry with what its proposer left.
+/// A committed transaction, with its pending client write if it was proposed on this node.
 type Entry = (TermIndex, StateMachineLogEntryProto, Option<PendingWrite>);
 
-/// Applies, notes the replies for repetitions, and answers.
+/// Applies a batch of transactions, stores the results in the retry cache and replies to the
+/// clients.
 fn apply_batch(group: &Group, batch: &mut Vec<Entry>) {
     if batch.is_empty() {
         return;
     }
     let mut keys = Vec::with_capacity(batch.len());
-    // Freed only after the replies, so that what is pending stays counted.
+    // Release the permits only after the replies, so that the writes count as pending until then.
     let mut permits = Vec::new();
     let committed = batch
         .drain(..)
@@ -418,20 +423,22 @@ fn apply_batch(group: &Group, batch: &mut Vec<Entry>) {
                 }),
                 Err(error) => Err(error.clone().into()),
             };
-            // A client that has gone will ask again.
+            // The client may have disconnected; it will retry.
             let _ = waiter.send(reply);
         }
     }
     drop(permits);
 }
 
-/// Without the member's addresses, which would be most of a reply: writers look at ids alone (`XceiverClientRatis.updateCommitInfosMap`).
+/// Copies a commit info without the peer's addresses, which would make up most of a reply. Clients
+/// use only the id (`XceiverClientRatis.updateCommitInfosMap`).
 fn by_id(info: &CommitInfoProto) -> CommitInfoProto {
     let bare = |peer: &RaftPeerProto| RaftPeerProto { id: peer.id.clone(), ..Default::default() };
     CommitInfoProto { server: info.server.as_ref().map(bare), commit_index: info.commit_index }
 }
 
-/// A state machine that panics has lost its invariants: the group stops rather than diverge.
+/// Stops the group if the state machine panics, because its state could then diverge from other
+/// replicas.
 struct PanicGuard<'a> {
     group: &'a Group,
     queue: &'a Mutex<Queue>,

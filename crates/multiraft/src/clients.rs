@@ -1,4 +1,4 @@
-//! What clients of a group wait for: writes, watches, reads, changes.
+//! Handles client requests in a group's event loop: writes, watches, reads and membership changes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -64,7 +64,7 @@ impl Actor {
                 self.changes.insert(id, waiter);
             }
             Err(rejection) => {
-                // Whoever asked may have gone.
+                // The caller may have stopped waiting.
                 let _ = waiter.send(Err(self.rejection(&rejection)));
             }
         }
@@ -87,7 +87,7 @@ impl Actor {
                 return;
             }
         };
-        // A client that has gone will ask again.
+        // The client may have disconnected; it will retry.
         let _ = waiter.send(answer);
     }
 
@@ -96,7 +96,7 @@ impl Actor {
         Reply { index, message: Bytes::new(), commits }
     }
 
-    /// Matched or committed indices moved.
+    /// Completes the watches whose index has reached the requested replication level.
     pub fn serve_watches(&mut self) {
         if self.watches.is_empty() {
             return;
@@ -110,9 +110,9 @@ impl Actor {
         self.serve_hopeless_watches();
     }
 
-    /// Who waits for every member while one does not answer is told so as soon as all others have the
-    /// entry. A genuine server says the same when its watch timeout is over; so long the client stands
-    /// still, for every key.
+    /// Fails a watch for all members with NotReplicated as soon as only unresponsive members lack
+    /// the entry. Java Ratis returns that only after its watch timeout, which stalls the client for
+    /// every key.
     pub fn serve_hopeless_watches(&mut self) {
         let Some(timeout) = self.silence_timeout() else { return };
         if !self.watches.any_for_all() {
@@ -133,7 +133,7 @@ impl Actor {
         self.settings.watch_silence_timeout.map(|timeout| timeout.as_millis() as Millis)
     }
 
-    /// When watches are to be looked at again.
+    /// The next time at which a watch expires or a member it waits for counts as unresponsive.
     pub fn watches_deadline(&self) -> Option<Millis> {
         let expiry = self.watches.deadline();
         let silence = self
@@ -150,7 +150,7 @@ impl Actor {
         }
     }
 
-    /// A read may be served once this index is applied.
+    /// Queues read `id` until `index` is applied, or fails the read if `index` is `None`.
     pub fn read_at(&mut self, id: RequestId, index: Option<u64>) {
         let Some(waiter) = self.reads.remove(&id) else { return };
         match index {
@@ -173,12 +173,12 @@ impl Actor {
             && self.applied.is_some_and(|applied| first.key().0 <= applied)
         {
             let ((index, _), waiter) = first.remove_entry();
-            // A reader that has gone needs nothing.
+            // The reader may have stopped waiting.
             let _ = waiter.send(Ok(index));
         }
     }
 
-    /// Leadership is lost or changed hands: nobody here may promise anything.
+    /// Fails all pending writes and watches with NotLeader, because this node is not the leader.
     pub fn fail_clients(&mut self) {
         let error = self.group.not_leader();
         for write in std::mem::take(&mut self.writes) {
@@ -210,12 +210,13 @@ impl Actor {
         for (_, waiter) in self.changes.drain() {
             let _ = waiter.send(Err(error.clone()));
         }
-        // Dropping a sink tells the peer that the stream is of no use.
+        // Dropping the reply channels fails the peers' pending requests.
         self.owed.clear();
         self.deferred.clear();
     }
 
-    /// Answers an event of a group that cannot go on. Sinks that are dropped answer for themselves.
+    /// Fails the request in an event of a stopped group. Other requests fail when their reply
+    /// channel is dropped.
     pub fn reject(&mut self, event: Event) {
         match event {
             Event::Propose(proposal) => {

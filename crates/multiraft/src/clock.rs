@@ -1,4 +1,4 @@
-//! The one clock of all groups.
+//! The clock and timer that all Raft groups of a process share.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -6,17 +6,19 @@ use std::time::{Duration, Instant};
 use ratis_core::Millis;
 use tokio::sync::Notify;
 
-/// The shortest sleep between two looks at the groups.
+/// The ticker's shortest sleep between two scans of the groups' deadlines.
 const SLEEP_MIN: Duration = Duration::from_millis(5);
-/// The longest. Every wake-up of a process at rest costs some 50 µs, so that it is long.
+/// The ticker's longest sleep. It is long because each wake-up of an idle process costs about 50
+/// µs.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
-/// While the groups are looked at, every wish is an earlier one.
+/// The value of `wake_at` while the ticker scans the groups, so that any new deadline notifies it.
 const LOOKING: Millis = Millis::MAX;
 
-/// Milliseconds since the start, and a sleeper that looks at what is due.
+/// A monotonic clock in milliseconds, and the wake-up time of the ticker task that serves all
+/// groups.
 pub(crate) struct Clock {
     start: Instant,
-    /// When the sleeper wakes.
+    /// When the ticker will next wake, in milliseconds since the clock was created.
     wake_at: AtomicU64,
     earlier: Notify,
 }
@@ -27,32 +29,33 @@ impl Clock {
         Self { start: Instant::now(), wake_at, earlier }
     }
 
-    /// Milliseconds since the start.
+    /// Milliseconds since the clock was created.
     pub fn now(&self) -> Millis {
         self.start.elapsed().as_millis() as Millis
     }
 
-    /// Notes in `group` that it has something to do at `deadline`, and wakes the sleeper if that is
-    /// earlier than what it knows of.
+    /// Stores a group's next deadline in `group`, and wakes the ticker if it would sleep past that
+    /// time.
     pub fn wish(&self, group: &AtomicU64, deadline: Millis) {
-        // In one order with the sleeper's: it sees the deadline, or this its `LOOKING`.
+        // `SeqCst` ensures that either the ticker sees this deadline or this thread sees `LOOKING`.
         group.store(deadline, Ordering::SeqCst);
         if deadline < self.wake_at.load(Ordering::SeqCst) {
             self.earlier.notify_one();
         }
     }
 
-    /// Wakes the sleeper: there is a new group, whose wish may have come before it could be seen.
+    /// Wakes the ticker for a new group, which may have set its deadline before it was registered.
     pub fn nudge(&self) {
         self.earlier.notify_one();
     }
 
-    /// The deadlines are looked at from now on; a wish that comes meanwhile cuts the next sleep short.
+    /// Marks the start of a scan of the deadlines. A deadline set during the scan shortens the next
+    /// sleep.
     pub fn look(&self) {
         self.wake_at.store(LOOKING, Ordering::SeqCst);
     }
 
-    /// Sleeps until `deadline`, or less if somebody wishes so.
+    /// Sleeps until `deadline`, within the sleep limits, or until a group sets an earlier one.
     pub async fn sleep_until(&self, deadline: Millis) {
         let now = self.now();
         let pause = Duration::from_millis(deadline.saturating_sub(now)).clamp(SLEEP_MIN, SLEEP_MAX);

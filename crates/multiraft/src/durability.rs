@@ -16,15 +16,15 @@ use ratis_proto::common::{CommitInfoProto, LogEntryProto};
 /// The progress of one member's entries, from being appended to being applied.
 #[derive(Debug)]
 pub struct Durability {
-    /// Appends that wait for their bulk bytes.
+    /// Appends that wait until their state machine data are written.
     held: VecDeque<Vec<LogEntryProto>>,
-    /// Entries whose bulk bytes are being written: index to term.
+    /// Maps index to term for the entries whose state machine data are being written.
     bulk_open: BTreeMap<u64, u64>,
-    /// Held entries whose bulk bytes go into the log.
+    /// Indexes of the held entries whose state machine data are stored in the log itself.
     bulk_kept: BTreeSet<u64>,
     /// The last entry of each append that is not synced yet.
     appends: VecDeque<(Ticket, TermIndex)>,
-    /// The last entry synced.
+    /// The last entry that the log has synced.
     synced: Option<TermIndex>,
     /// The last entry reported durable to the core.
     durable: Option<TermIndex>,
@@ -47,12 +47,12 @@ impl Durability {
         }
     }
 
-    /// The last entry that is on disk, bulk bytes included.
+    /// The last entry that is on disk together with its state machine data.
     pub fn durable(&self) -> Option<TermIndex> {
         self.durable
     }
 
-    /// The first entry that was not taken for applying.
+    /// Index of the next entry to pass to the state machine.
     pub fn apply_next(&self) -> u64 {
         self.apply_next
     }
@@ -62,37 +62,40 @@ impl Durability {
         !self.held.is_empty()
     }
 
-    /// The bulk bytes of this entry go into the log with it.
+    /// Records that the state machine data of the entry at `index` are to be stored in the log.
     pub fn keep_bulk(&mut self, index: u64) {
         self.bulk_kept.insert(index);
     }
 
-    /// The state machine has started to write the bulk bytes of this entry.
+    /// Records that the state machine has started to write the data of entry `at`.
     pub fn bulk_started(&mut self, at: TermIndex) {
         self.bulk_open.insert(at.index, at.term);
     }
 
-    /// Whether this entry waits for its bulk bytes. If it was truncated, the result of their write does not matter.
+    /// Whether entry `at` still waits for its state machine data. False after a truncation, when
+    /// the result of the write is irrelevant.
     pub fn awaits_bulk(&self, at: TermIndex) -> bool {
         self.bulk_open.get(&at.index) == Some(&at.term)
     }
 
-    /// The bulk bytes of this entry are written.
+    /// Records that the state machine data of entry `at` are written.
     pub fn bulk_written(&mut self, at: TermIndex) {
         if self.awaits_bulk(at) {
             self.bulk_open.remove(&at.index);
         }
     }
 
-    /// Queues appended entries, after [`Self::keep_bulk`] or [`Self::bulk_started`] for those with bulk bytes.
+    /// Queues appended entries. Call [`Self::keep_bulk`] or [`Self::bulk_started`] first for each
+    /// one with state machine data.
     pub fn hold(&mut self, entries: Vec<LogEntryProto>) {
         self.held.push_back(entries);
     }
 
-    /// Passes the appends whose bulk bytes are written to `write`, in order, with the indexes whose bulk bytes the log keeps.
+    /// Passes the appends whose state machine data are written to `write`, in order, with the
+    /// indexes whose data the log stores itself.
     ///
-    /// An entry must not be in the log without its bulk bytes: after a crash nothing shows that they are missing, and the entry
-    /// would count as replicated here.
+    /// An entry must not reach the log before its data: after a crash nothing would show that the
+    /// data are missing, and the entry would count as replicated here.
     pub fn release(&mut self, mut write: impl FnMut(&[LogEntryProto], &BTreeSet<u64>) -> Ticket) {
         let open = self.first_open_bulk().unwrap_or(u64::MAX);
         while let Some(entries) =
@@ -112,7 +115,7 @@ impl Durability {
         }
     }
 
-    /// The log has synced every operation up to this one.
+    /// Records that the log has synced every operation up to and including `ticket`.
     pub fn synced(&mut self, ticket: Ticket) {
         while let Some((_, at)) = self.appends.pop_front_if(|(t, _)| *t <= ticket) {
             self.synced = Some(at);
@@ -136,7 +139,7 @@ impl Durability {
         self.durable
     }
 
-    /// The core has committed the entries up to this one.
+    /// Records that the core has committed the entries up to and including `index`.
     pub fn committed(&mut self, index: u64) {
         invariant!(
             Some(index) >= self.commit,
@@ -152,14 +155,15 @@ impl Durability {
         (self.apply_next < end).then_some(self.apply_next..end)
     }
 
-    /// [`Self::applicable`]; the caller must apply them.
+    /// Returns [`Self::applicable`] and marks the range as taken; the caller must apply it.
     pub fn take_applicable(&mut self) -> Option<Range<u64>> {
         let range = self.applicable()?;
         self.apply_next = range.end;
         Some(range)
     }
 
-    /// The entries from `index` on are replaced. `term_at` looks up the core's log.
+    /// Discards the state of the entries from `index` on, which are truncated. `term_at` looks up
+    /// the core's log.
     pub fn truncate(&mut self, index: u64, term_at: impl FnOnce(u64) -> Option<u64>) {
         invariant!(
             Some(index) > self.commit && index >= self.apply_next,
@@ -202,7 +206,7 @@ impl Durability {
 
     /// The last index that may be purged: the snapshot covers it, and each of `members` has committed it.
     pub fn purge_limit(snapshot: TermIndex, members: &[CommitInfoProto]) -> u64 {
-        // -1 on the wire: nothing is known of the member.
+        // A commit index of -1 on the wire means that it is unknown.
         let commit = |it: &CommitInfoProto| match it.commit_index {
             u64::MAX => 0,
             index => index,

@@ -1,4 +1,4 @@
-//! Carrying out what the Raft core asks for, in order.
+//! Executes the Raft core's effects, in order.
 
 use ratis_core::{Effect, Message, PeerId, Reply as PeerReply, ReplyTo, TermIndex};
 use ratis_log::Metadata;
@@ -51,7 +51,8 @@ impl Actor {
                 self.durability.committed(index);
                 self.changed = true;
                 self.hand_to_applier();
-                // After the applier: where that works on this thread, readers never find it behind.
+                // Publish the commit index after applying, so that lease reads never find an inline
+                // applier behind it.
                 self.group.lease.committed(index);
                 self.serve_watches();
             }
@@ -66,7 +67,7 @@ impl Actor {
             Effect::Read(id, index) => self.read_at(id, index),
             Effect::Finished(id, outcome) => {
                 if let Some(waiter) = self.changes.remove(&id) {
-                    // Whoever asked may have gone.
+                    // The caller may have stopped waiting.
                     let _ = waiter.send(Ok(outcome));
                 }
             }
@@ -126,7 +127,8 @@ impl Actor {
         self.log.reset(at.index + 1);
         self.durability.reset(at);
         self.applier.push(Job::Reset(at));
-        // The state machine stands there already: nothing else may come for a while that tells the readers.
+        // The snapshot is already applied. Wake the readers now, since no further entry may arrive
+        // soon.
         self.applied = self.applied.max(Some(at.index));
         self.group.show_applied(at.index);
         self.serve_reads();
@@ -144,7 +146,7 @@ impl Actor {
 
     fn reply(&mut self, to: ReplyTo, reply: PeerReply) {
         let Some(owed) = self.owed.remove(&to.0) else { return };
-        // A peer that has gone will ask again.
+        // The peer may have disconnected; it will retry.
         match (owed, reply) {
             (PendingReply::Vote(sink), PeerReply::Vote(reply)) => drop(sink.send(Ok(reply))),
             (PendingReply::Append(sink), PeerReply::Append(reply)) => drop(sink.send(Ok(reply))),
@@ -165,7 +167,8 @@ impl Actor {
         let new =
             Leadership { group: self.group.id, term: new.term, role: new.role, leader: new.leader };
         let had_leader = self.group.leadership.borrow().leader.is_some();
-        // A member without a quorum campaigns many times a second.
+        // Log only changes that involve a leader: a member without a quorum campaigns many times a
+        // second.
         if had_leader || new.leader.is_some() {
             let leader = new.leader.as_ref().map(|leader| &*leader.0);
             tracing::info!(group = %new.group, term = new.term, role = ?new.role, leader, "raft leadership changed");

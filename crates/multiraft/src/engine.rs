@@ -1,4 +1,5 @@
-//! The engine's interface, and what its groups share: disks, connections, listeners, the clock.
+//! The engine's public interface, and the disks, connections, listeners and clock that its groups
+//! share.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -28,28 +29,29 @@ use crate::settings::RaftSettings;
 use crate::state_machine::StateMachines;
 use crate::types::{ClientRequest, GroupId, GroupInfo, Leadership, Reply};
 
-/// How long a change of members or leadership waits for the one before it.
+/// How long a membership change or leadership transfer waits for the previous one to end.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Between two looks whether it has ended.
+/// The pause between attempts to start a membership change or leadership transfer while another
+/// runs.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A disk on which a write waits for so long gets no new group while there is another.
+/// A disk whose write latency reaches this value is the last choice for a new group's log.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// A running group.
+/// A running Raft group, with the disk of its log and the task of its event loop.
 struct Running {
     group: Arc<Group>,
     disk: Disk,
     task: JoinHandle<()>,
 }
 
-/// What all groups share.
+/// The running Raft groups of a process, and the resources that they share.
 pub(crate) struct Engine {
     pub settings: Arc<RaftSettings>,
     pub machines: Arc<dyn StateMachines>,
     pub channels: Channels,
-    /// Itself, for work that outlives a call.
+    /// A weak reference to this engine, for tasks that outlive the call that spawns them.
     this: Weak<Engine>,
     pub clock: Arc<Clock>,
     disks: Vec<Disk>,
@@ -71,18 +73,18 @@ pub struct MultiRaft {
 }
 
 impl MultiRaft {
-    /// Opens every group found in the storage directories and starts the services.
+    /// Opens every group found in the storage directories and starts the gRPC services.
     ///
-    /// A group whose log cannot be used is left out with an error in the log; adding it again says
-    /// why. So is a directory, as long as there is another.
+    /// A group whose log cannot be opened is logged and skipped; adding it again returns the cause.
+    /// An unusable directory is skipped too, if another one works.
     ///
     /// # Errors
-    /// A port is taken, or no directory can be used.
+    /// A port is in use, or no directory can be used.
     pub fn start(
         settings: RaftSettings,
         machines: Arc<dyn StateMachines>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        // Boxed: compiled here once, and not again in every crate that awaits it.
+        // The future is boxed so that it is compiled once here, not in every crate that awaits it.
         Box::pin(Self::open(settings, machines))
     }
 
@@ -165,7 +167,7 @@ impl MultiRaft {
         Ok(Self { engine, addresses })
     }
 
-    /// The addresses in use: server, client, admin.
+    /// The bound addresses of the server, client and admin services, in that order.
     pub fn addresses(&self) -> (SocketAddr, SocketAddr, SocketAddr) {
         self.addresses
     }
@@ -192,10 +194,10 @@ impl MultiRaft {
         self.engine.resume_removals().await;
     }
 
-    /// Asks another node's admin service to add or remove the group. Errors are for the log only.
+    /// Asks another node's admin service to add the group. Errors are meant only for logging.
     ///
     /// # Errors
-    /// The peer does not answer or refuses.
+    /// The peer is unreachable or rejects the request.
     pub async fn add_group_on_peer(
         &self,
         peer: &RaftPeerProto,
@@ -208,10 +210,10 @@ impl MultiRaft {
         request.await.map_err(|e| crate::handlers::from_exception(id, e))
     }
 
-    /// See [`Self::add_group_on_peer`].
+    /// Asks another node's admin service to remove the group, like [`Self::add_group_on_peer`].
     ///
     /// # Errors
-    /// The peer does not answer or refuses.
+    /// The peer is unreachable or rejects the request.
     pub async fn remove_group_on_peer(
         &self,
         peer: &RaftPeerProto,
@@ -249,8 +251,9 @@ impl MultiRaft {
         })
     }
 
-    /// The reply to a write that came in before, once there is one; `None` if it is new. For users
-    /// that prepare requests before [`Self::write`]: a repetition must not be prepared again.
+    /// Looks up a write in the retry cache and waits for its reply; `None` if the request is new.
+    /// Callers that prepare requests before [`Self::write`] use this to avoid preparing a retry
+    /// again.
     pub async fn repeated(
         &self,
         id: GroupId,
@@ -274,21 +277,23 @@ impl MultiRaft {
         self.engine.group(id)?.ask(|waiter| Event::Watch(index, level, waiter)).await?
     }
 
-    /// Returns once everything that was committed at the call is applied here, on the leader. The
-    /// result is the index that was waited for.
+    /// On the leader, waits until everything that was committed at the time of the call is applied,
+    /// and returns that index.
     ///
     /// # Errors
-    /// [`RaftError::NotLeader`] and its kin.
+    /// [`RaftError::NotLeader`], or another error if the leader is not ready or the group has
+    /// stopped.
     pub async fn read_barrier(&self, id: GroupId) -> Result<u64, RaftError> {
         let group = self.engine.group(id)?;
         group.check_leader()?;
         group.ask(Event::Read).await?
     }
 
-    /// As [`Self::read_barrier`] on any member: a follower asks the leader how far to wait.
+    /// Like [`Self::read_barrier`], but on any member: a follower gets the read index from the
+    /// leader.
     ///
     /// # Errors
-    /// There is no leader, or it does not answer.
+    /// There is no leader, or it does not reply.
     pub async fn read_barrier_anywhere(&self, id: GroupId) -> Result<u64, RaftError> {
         self.engine.group(id)?.ask(Event::Read).await?
     }
@@ -316,11 +321,11 @@ impl MultiRaft {
         once_free(|| group.transfer(to.clone(), timeout.as_millis() as Millis)).await
     }
 
-    /// Replaces voters and listeners. New members are brought up first; they must have been started
-    /// with the group. Waits for a change that is under way.
+    /// Replaces the voters and listeners, after any change in progress has ended. New members must
+    /// already run the group, and catch up with the log first.
     ///
     /// # Errors
-    /// Not the leader, or a new member did not catch up.
+    /// This node is not the leader, or a new member did not catch up.
     pub async fn set_configuration(
         &self,
         id: GroupId,
@@ -331,50 +336,50 @@ impl MultiRaft {
         once_free(|| group.set_configuration(peers.clone(), listeners.clone())).await
     }
 
-    /// A group at a glance.
+    /// The role, members and log indexes of a group; `None` if it does not run on this node.
     pub fn info(&self, id: GroupId) -> Option<GroupInfo> {
         self.engine.group(id).ok().map(|group| group.info())
     }
 
-    /// Every group here.
+    /// The ids of all groups that run on this node, sorted.
     pub fn groups(&self) -> Vec<GroupId> {
         self.engine.group_ids()
     }
 
-    /// This node.
+    /// The peer id of this node.
     pub(crate) fn id(&self) -> &PeerId {
         &self.engine.settings.id
     }
 
-    /// How busy the writer of a storage directory is; `None` if it is not in use.
+    /// The load on the log writer of a storage directory; `None` if the directory is not in use.
     pub fn workload_of(&self, path: &Path) -> Option<Workload> {
         self.engine.disks.iter().find(|disk| disk.path() == path).map(Disk::workload)
     }
 
-    /// The same of the one that writes a group's log.
+    /// The load on the log writer of the disk that holds a group's log.
     pub fn workload(&self, id: GroupId) -> Option<Workload> {
         self.engine.groups.read().get(&id).map(|running| running.disk.workload())
     }
 
-    /// The log's disks.
+    /// The storage directories that hold the Raft logs.
     pub(crate) fn disks(&self) -> &[Disk] {
         &self.engine.disks
     }
 
-    /// A group.
+    /// Looks up a running group.
     ///
     /// # Errors
-    /// Not here.
+    /// The group does not run on this node.
     pub(crate) fn group(&self, id: GroupId) -> Result<Arc<Group>, RaftError> {
         self.engine.group(id)
     }
 
-    /// Follows role, term and leader of a group.
+    /// Subscribes to changes of a group's role, term and leader.
     pub fn leadership(&self, id: GroupId) -> Option<watch::Receiver<Leadership>> {
         self.engine.group(id).ok().map(|group| group.leadership.subscribe())
     }
 
-    /// Stops all groups: snapshots where cheap, closes logs, releases ports.
+    /// Stops all groups with a final snapshot, closes their logs and releases the ports.
     pub async fn shutdown(&self) {
         self.engine.stop().await;
     }
@@ -386,20 +391,20 @@ impl Engine {
         let groups = self.groups.read();
         match groups.get(&id) {
             Some(running) => Ok(running.group.clone()),
-            // A client must not take a stop for the end of the group.
+            // A client must not mistake a shutdown for the removal of the group.
             None if self.stopping.load(Ordering::Relaxed) => Err(RaftError::AlreadyClosed(id)),
             None => Err(RaftError::GroupMismatch(id)),
         }
     }
 
-    /// Every group here.
+    /// The ids of all running groups, sorted.
     pub fn group_ids(&self) -> Vec<GroupId> {
         let mut ids: Vec<_> = self.groups.read().keys().copied().collect();
         ids.sort_unstable();
         ids
     }
 
-    /// Opens the groups that were here before, several at a time.
+    /// Opens the groups found on disk at startup, concurrently.
     async fn open_found(self: &Arc<Self>, found: Vec<(GroupId, Disk)>) {
         self.stopped.lock().extend(found.iter().cloned());
         let opening: Vec<_> = found
@@ -447,7 +452,8 @@ impl Engine {
             let is_slow = |disk: &Disk| disk.workload().delay >= SLOW;
             let mut disks = self.disks.clone();
             disks.sort_by_cached_key(|disk| (is_slow(disk), used(disk)));
-            // A directory that could not be opened at the start is tried again, not doubled.
+            // If the group has a directory that failed to open at startup, retry it instead of
+            // creating a second one.
             match self.disks.iter().find(has) {
                 Some(disk) => vec![disk.clone()],
                 None if self.machines.may_create(id) => disks,
@@ -532,7 +538,7 @@ impl Engine {
         }
     }
 
-    /// Stops everything.
+    /// Stops all groups, the gRPC services, the ticker and the log writers.
     async fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
         let _changing = self.changing.lock().await;
@@ -554,7 +560,8 @@ impl Engine {
         }
     }
 
-    /// Itself, for work that outlives a call; `None` while it is dropped.
+    /// A strong reference to this engine, for tasks that outlive a call; `None` while it is being
+    /// dropped.
     pub fn shared(&self) -> Option<Arc<Self>> {
         self.this.upgrade()
     }
@@ -587,12 +594,12 @@ fn run_on_thread(id: GroupId, actor: Actor) -> Result<JoinHandle<()>, RaftError>
             message: format!("failed to start a thread: {e}"),
         })?;
     Ok(tokio::spawn(async move {
-        // Nothing is ever sent: the error is the end of the thread.
+        // Nothing is ever sent: the channel closes when the thread ends.
         let _ = ended.await;
     }))
 }
 
-/// Wakes the groups that have something to do.
+/// The ticker task: sends a tick to each group whose deadline has passed.
 async fn tick(engine: Weak<Engine>, clock: Arc<Clock>) {
     loop {
         let mut next = Millis::MAX;
@@ -614,7 +621,7 @@ async fn tick(engine: Weak<Engine>, clock: Arc<Clock>) {
     }
 }
 
-/// Tries a change until no other is under way.
+/// Runs `change`, retrying for up to [`CHANGE_TIMEOUT`] while another change is in progress.
 async fn once_free<F>(change: impl Fn() -> F) -> Result<(), RaftError>
 where
     F: Future<Output = Result<(), RaftError>>,

@@ -1,4 +1,4 @@
-//! Why the engine refuses.
+//! The errors of the Raft engine.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,88 +10,88 @@ use thiserror::Error;
 use crate::state_machine::StateMachineError;
 use crate::types::GroupId;
 
-/// Why a request was not served. Each variant is one exception of Ratis.
+/// The reason why a Raft request failed. Each variant maps to a Ratis exception.
 #[derive(Clone, Debug, Error)]
 pub enum RaftError {
-    /// Go to the suggested leader, or try the others.
+    /// This node is not the leader. Retry on the suggested leader, or on the other peers.
     #[error("not the leader of {group}; {}", leader.as_ref().map_or("no leader is known".to_owned(), |l| format!("try {}", l.address)))]
     NotLeader {
-        /// The group.
+        /// The Raft group that the request addressed.
         group: GroupId,
-        /// Who leads, if known.
+        /// The current leader, if this node knows it.
         leader: Option<Box<RaftPeerProto>>,
-        /// Everyone in the configuration.
+        /// All members of the group's current configuration.
         peers: Vec<RaftPeerProto>,
     },
-    /// Elected, but the first entry of the term is not applied yet: try again shortly.
+    /// The leader has not yet applied the first entry of its term. Retry shortly.
     #[error("leader of {0} but not ready yet")]
     LeaderNotReady(GroupId),
-    /// Leadership is being handed over: try again shortly.
+    /// A leadership transfer has paused writes. Retry shortly.
     #[error("stepping down as leader of {0}")]
     SteppingDown(GroupId),
-    /// Another change of members or leadership is under way: try again shortly.
+    /// Another membership change or leadership transfer is in progress. Retry shortly.
     #[error("{0}")]
     Busy(String),
     /// The target of a leadership transfer did not become the leader.
     #[error("failed to transfer leadership to {to}: {cause}")]
     TransferFailed {
-        /// The target.
+        /// The peer that was to become the leader.
         to: PeerId,
-        /// Why.
+        /// The reason why the peer did not become the leader.
         cause: TransferFailure,
     },
-    /// The state machine refused.
+    /// The state machine rejected the request or failed to apply it.
     #[error(transparent)]
     StateMachine(#[from] StateMachineError),
-    /// A watch was not reached in time.
+    /// A watched index did not reach the requested replication level in time.
     #[error("timed out waiting for index {index} to reach replication level {level:?}")]
     NotReplicated {
         /// The index that was waited for.
         index: u64,
-        /// The level that was asked.
+        /// The replication level that the watch requested.
         level: ReplicationLevel,
-        /// How far everyone got.
+        /// The known commit index of each member.
         commits: Vec<CommitInfoProto>,
     },
-    /// No such group here.
+    /// The group does not exist on this node.
     #[error("group {0} not found")]
     GroupMismatch(GroupId),
-    /// The group is there already.
+    /// The group to be added already exists on this node.
     #[error("group {0} exists already")]
     AlreadyExists(GroupId),
-    /// The server or group is going away.
+    /// The server or the group is closed or shutting down.
     #[error("group {0} is closed")]
     AlreadyClosed(GroupId),
-    /// Too much is pending: wait, then try again.
+    /// The group has too many pending requests. Retry after a back-off.
     #[error("too many requests are pending for {0}")]
     ResourceUnavailable(GroupId),
-    /// The log cannot be written.
+    /// The group's log failed, or another error occurred that Ratis reports as an I/O exception.
     #[error("raft log of {group}: {message}")]
     Log {
-        /// The group.
+        /// The Raft group that failed.
         group: GroupId,
-        /// What happened.
+        /// A description of the failure.
         message: String,
     },
 }
 
-/// The engine cannot start.
+/// The reason why the Raft engine failed to start.
 #[derive(Debug, Error)]
 pub enum StartError {
     /// A listener could not be opened.
     #[error("cannot listen on {address}: {source}; another process may use the port")]
     Listen {
-        /// The address.
+        /// The address that the service tried to listen on.
         address: SocketAddr,
-        /// Why.
+        /// The underlying socket or TLS error.
         source: std::io::Error,
     },
     /// A storage directory cannot be used.
     #[error("raft storage {path}: {message}")]
     Storage {
-        /// The directory.
+        /// The Raft storage directory that failed.
         path: PathBuf,
-        /// What is wrong and what to do.
+        /// A description of the failure, for the operator.
         message: String,
     },
 }

@@ -12,10 +12,11 @@ use crate::error::RaftError;
 use crate::open::first_configuration;
 use crate::types::GroupId;
 
-/// So that a former leader that comes back is rejected, and steps down.
+/// How far a forced membership change raises the term, so that a returning former leader is
+/// rejected and steps down.
 const TERMS_SKIPPED: u64 = 1_000;
 
-/// Keeps the first failure of the disk.
+/// A log listener that records the first disk error.
 #[derive(Default)]
 struct Failure(Mutex<Option<Arc<LogError>>>);
 
@@ -27,13 +28,15 @@ impl LogListener for Failure {
     }
 }
 
-/// Makes `own` the only member of `group`, whose log is below `directory` or is created there. At its next start it
-/// leads, and commits its whole log. `applied` is where its state machine stands. Returns the last entry that it had.
+/// Makes `own` the only member of `group`, whose log is under `directory` or is created there. At
+/// its next start the member becomes the leader and commits its whole log. `applied` is the last
+/// entry that its state machine applied. Returns the last log index before the change.
 ///
-/// Entries that only other members have are lost, and those members must never return with their state.
+/// Entries that only other members have are lost, and those members must never return with their
+/// state.
 ///
 /// # Errors
-/// The log is corrupt, in use, or begins behind `applied`; or the disk failed.
+/// The log is corrupt, in use, or leaves a gap after `applied`; or the disk failed.
 pub fn force_sole_member(
     directory: &Path,
     group: GroupId,

@@ -1,12 +1,13 @@
-//! Lets writes of several clients gather, so that they share a sync, an apply and a packet.
+//! Group commit: batches the writes of several clients, so that they share a sync, an apply and a
+//! packet.
 //!
-//! A group whose loop has a thread of its own syncs at most once per [`RaftSettings::gather_max`]
-//! while several clients write: one that comes within that time of the last sync waits for company.
-//! It waits no longer than until as many are there as lately came together, for then all clients
-//! are likely to be waiting. A client that writes alone never waits.
+//! While several clients write, a group whose loop has its own thread syncs at most once per
+//! [`RaftSettings::gather_max`]: a write that arrives within that time of the last batch waits for
+//! more. The wait ends early once the batch is as large as recent ones, because all clients are
+//! then likely to be waiting. A single client never waits.
 //!
-//! Every batch costs each member a sync and two packets. So writes also wait while the batch before them is with the followers,
-//! unless these are far away.
+//! Every batch costs each member a sync and two packets. So writes also wait, for a limited time,
+//! while the previous batch is being replicated.
 //!
 //! [`RaftSettings::gather_max`]: crate::RaftSettings::gather_max
 
@@ -15,15 +16,17 @@ use std::sync::atomic::{AtomicBool, AtomicIsize, Ordering};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
 
-/// Nobody is to be woken.
+/// The value of `Gate::wanted` while the event loop is not waiting for writes.
 const CLOSED: isize = isize::MAX;
 
-/// What the writers of a group see: how many wait, and whom to wake.
+/// Counts the writes in a group's mailbox, and wakes the parked event loop when a batch is large
+/// enough.
 pub(crate) struct Gate {
-    /// May be below zero for a moment: writes are counted after they are sent.
+    /// The number of writes in the mailbox. It can be briefly negative, because writes are counted
+    /// after they are sent.
     waiting: AtomicIsize,
     wanted: AtomicIsize,
-    /// Something else than a write has come.
+    /// Set when an event other than a write has arrived.
     knocked: AtomicBool,
     thread: OnceLock<Thread>,
 }
@@ -40,7 +43,7 @@ impl Default for Gate {
 }
 
 impl Gate {
-    /// A write is in the mailbox.
+    /// Counts a write that was put into the mailbox, and wakes the loop if the batch is complete.
     pub fn arrived(&self) {
         let waiting = self.waiting.fetch_add(1, Ordering::SeqCst) + 1;
         if waiting >= self.wanted.load(Ordering::SeqCst) {
@@ -48,7 +51,7 @@ impl Gate {
         }
     }
 
-    /// Something is in the mailbox that must not wait.
+    /// Wakes the event loop for an event that must not be delayed.
     pub fn knock(&self) {
         self.knocked.store(true, Ordering::SeqCst);
         self.wake();
@@ -62,12 +65,13 @@ impl Gate {
         }
     }
 
-    /// A write was taken out of the mailbox.
+    /// Records that the event loop has taken a write out of the mailbox.
     pub fn taken(&self) {
         self.waiting.fetch_sub(1, Ordering::SeqCst);
     }
 
-    /// Blocks this thread until so many writes wait, or until then. False if somebody knocks before.
+    /// Blocks until `wanted` writes are queued or `until` has passed. Returns false if another kind
+    /// of event arrives first.
     fn wait(&self, wanted: usize, until: Instant) -> bool {
         let wanted = isize::try_from(wanted).unwrap_or(CLOSED - 1);
         self.thread.get_or_init(std::thread::current);
@@ -87,21 +91,23 @@ impl Gate {
     }
 }
 
-/// What the loop knows of the writes that came together.
+/// Statistics of recent write batches, from which the event loop decides how long to wait for more
+/// writes.
 pub(crate) struct Gathering {
     gather_max: Duration,
     last: Option<Instant>,
-    /// Writes per batch lately, in eighths.
+    /// Moving average of the batch size, in eighths of a write.
     usual: usize,
-    /// Largest batch lately, in eighths.
+    /// Decaying maximum of the batch size, in eighths of a write.
     largest: usize,
 }
 
-/// Weight of what was before: seven of eight parts.
+/// The fixed-point scale of the batch statistics. Each update keeps seven eighths of the old value.
 const SHARE: usize = 8;
-/// From so many writes per batch on (in eighths), several clients are at work.
+/// The average batch size, in eighths of a write, from which several clients are assumed to be
+/// writing.
 const COMPANY_MIN: usize = 11;
-/// Writes wait so many times as long for the batch before them as for company.
+/// While the previous batch is pending, writes wait up to this multiple of `gather_max`.
 const BEHIND: u32 = 4;
 
 impl Gathering {
@@ -109,8 +115,8 @@ impl Gathering {
         Self { gather_max, last: None, usual: SHARE, largest: SHARE }
     }
 
-    /// Waits for company if that is likely to come. `is_behind`: the last batch is not committed yet. False if something else
-    /// is to be done first.
+    /// Waits for more writes if they are likely to arrive. `is_behind` means that the last batch is
+    /// not committed yet. Returns false if another event must be handled first.
     pub fn wait(&self, gate: &Gate, is_behind: bool) -> bool {
         match self.last.filter(|_| self.usual >= COMPANY_MIN) {
             None => true,
@@ -119,7 +125,7 @@ impl Gathering {
         }
     }
 
-    /// So many writes go to the log now.
+    /// Updates the statistics for a batch of `writes` writes that is about to be appended.
     pub fn begin(&mut self, writes: usize) {
         self.last = Some(Instant::now());
         let eighths = writes.saturating_mul(SHARE);

@@ -1,4 +1,5 @@
-//! A leader hands the group to another member: when an operator asks, or when it cannot do its work although its log is sound.
+//! Transfers leadership to another member, on an operator's request or when the leader cannot serve
+//! although its log is healthy.
 
 use std::time::Duration;
 
@@ -6,17 +7,19 @@ use ratis_proto::common::RaftPeerRole;
 
 use crate::{GroupId, MultiRaft, PeerId, RaftError, Role};
 
-/// How often a member is asked whether it can do its work.
+/// The interval between checks whether this member is fit to be the leader.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// How long another member may take to take over.
+/// The timeout of a leadership transfer that an unfit leader starts by itself.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same when an operator waits for it.
+/// The timeout of a leadership transfer that an operator requested.
 const ASKED_TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two attempts, at first and at most: where no member is better off, leadership comes to rest.
+/// The initial and maximum back-off between transfers, so that leadership settles if all members
+/// are unfit.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 
 impl MultiRaft {
-    /// Transfers leadership to the voter of this name; if it is empty, to any other that is up.
+    /// Transfers leadership to the voter with id `to`, or to any other reachable voter if `to` is
+    /// empty.
     ///
     /// # Errors
     /// A message for an operator, with the target and the cause.
@@ -31,7 +34,8 @@ impl MultiRaft {
         self.transfer_to_any(id, targets, ASKED_TIMEOUT).await
     }
 
-    /// Tries the targets in turn, as long as this member leads.
+    /// Tries to transfer leadership to each target in turn, until one succeeds or this member stops
+    /// leading.
     async fn transfer_to_any(
         &self,
         id: GroupId,
@@ -55,7 +59,8 @@ impl MultiRaft {
         Err(failures.join("; "))
     }
 
-    /// Hands leadership on whenever this member has it while `is_unfit` holds. Never ends.
+    /// Transfers leadership away whenever this member is the leader and `is_unfit` returns true.
+    /// Never returns.
     pub async fn give_way_while(&self, id: GroupId, is_unfit: impl Fn() -> bool) {
         let (mut attempts, mut pause) = (0, PAUSE.0);
         loop {
@@ -75,7 +80,7 @@ impl MultiRaft {
         }
     }
 
-    /// Whether leadership could go to another member.
+    /// Whether the group has another voter that could become the leader.
     pub fn has_other_voters(&self, id: GroupId) -> bool {
         self.voters(id).iter().any(|voter| voter != self.id())
     }

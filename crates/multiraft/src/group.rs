@@ -1,4 +1,5 @@
-//! A group as everybody but its own loop sees it: the way in, and what may be looked at.
+//! The shared handle of a Raft group: the mailbox of its event loop, and the state that other
+//! threads read.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,64 +29,65 @@ use crate::snapshots::SnapshotWaiter;
 use crate::state_machine::{Context, StateMachine, StateMachineError};
 use crate::types::{ClientRequest, GroupId, GroupInfo, Leadership, Reply};
 
-/// "No index" in an atomic.
+/// Represents an absent log index in an `AtomicU64`.
 const NONE: u64 = u64::MAX;
 
-/// What comes into a group's loop.
+/// A message to a Raft group's event loop.
 pub(crate) enum Event {
-    /// A client's write.
+    /// A client's write to append to the log.
     Propose(Proposal),
     /// A client waits for an index to be replicated.
     Watch(u64, ReplicationLevel, Waiter),
     /// A reader waits for what is committed to be applied.
     Read(oneshot::Sender<Result<u64, RaftError>>),
-    /// A reader that may ask any member waits for an index to be applied.
+    /// A stale read, which any member may serve, waits for this index to be applied.
     ReadAt(u64, oneshot::Sender<Result<u64, RaftError>>),
     /// Readers want the leader lease extended.
     RenewLease,
-    /// Take a snapshot if that much was applied since the last.
+    /// Take a snapshot if at least this many entries were applied since the last one.
     Snapshot(u64, SnapshotWaiter),
-    /// Change the peers.
+    /// Replace the group's voters and listeners.
     SetConfiguration(Vec<RaftPeerProto>, Vec<RaftPeerProto>, ChangeWaiter),
-    /// Hand leadership over.
+    /// Transfer leadership to the peer within the timeout; `None` only steps down.
     Transfer(Option<PeerId>, Millis, ChangeWaiter),
     /// Stop or resume campaigning.
     PauseElections(bool),
-    /// Describe the group.
+    /// Build the reply to a `groupInfo` request.
     Info(oneshot::Sender<GroupInfoReplyProto>),
     /// List the peers that respond that they do not have the group.
     PeersWithoutGroup(oneshot::Sender<Vec<PeerId>>),
-    /// A peer asks.
+    /// A Raft RPC request from a peer.
     Request(Box<PeerRequest>),
-    /// A peer answered.
+    /// The result of a request to a peer, or of loading entries for it.
     Answer(PeerId, PeerAnswer),
-    /// The log is on disk up to there.
+    /// The log writer has synced all operations up to this ticket.
     Durable(Ticket),
-    /// Applied up to there; the last configuration entry among what was applied.
+    /// The state machine has applied the log up to this index, including the given configuration
+    /// entry, if any.
     Applied(u64, Option<Box<LogEntryProto>>),
-    /// The state machine's state is durable up to there.
+    /// The state machine's state is durable up to and including this entry.
     SnapshotTaken(TermIndex),
-    /// The leader's state was fetched, or not.
+    /// The leader's snapshot was installed up to this entry; `None` if the installation failed.
     Installed(Option<TermIndex>),
     /// A stream of append requests ended, which this peer had opened.
     LeaderStreamEnded(PeerId),
-    /// Nothing listens at this peer's address any more.
+    /// This peer's port rejects connections, so its process is assumed to be down.
     PeerGone(PeerId),
-    /// Something is due.
+    /// The group's timer deadline has passed.
     Tick,
-    /// The group cannot go on.
+    /// A fatal error, with its description, stops the group on this node.
     Broken(String),
-    /// Stop, with a snapshot.
+    /// Take a final snapshot, close the log and end the event loop.
     Close { done: oneshot::Sender<()> },
 }
 
-/// Where the end of a change of configuration or leadership is reported.
+/// The channel that receives the outcome of a membership change or leadership transfer.
 pub(crate) type ChangeWaiter = oneshot::Sender<Result<CoreOutcome, RaftError>>;
 
-/// Where the reply to a peer goes.
+/// The channel that carries the reply to a peer's RPC.
 pub(crate) type Sink<T> = oneshot::Sender<Result<T, Exception>>;
 
-/// A peer's request.
+/// A Raft RPC request from a peer, with the channel for its reply.
 pub(crate) enum PeerRequest {
     Vote(RequestVoteRequestProto, Sink<RequestVoteReplyProto>),
     Append(AppendEntriesRequestProto, Sink<AppendEntriesReplyProto>),
@@ -94,18 +96,18 @@ pub(crate) enum PeerRequest {
     ReadIndex(ReadIndexRequestProto, Sink<ReadIndexReplyProto>),
 }
 
-/// What came back from a peer.
+/// The result of a request to a peer, or of loading entries for it.
 pub(crate) enum PeerAnswer {
-    /// The request and its reply, if one came.
+    /// A vote request and its reply; `None` if the request failed.
     Vote(Box<RequestVoteRequestProto>, Option<RequestVoteReplyProto>),
-    /// From the stream opened as the given number.
+    /// An append reply, with the number of the stream on which it arrived.
     Append(u64, Box<AppendEntriesReplyProto>),
-    /// The stream opened as the given number broke; the call that failed if known.
+    /// An append stream failed: its number, the failed call id if known, and the reason.
     StreamFailed(u64, Option<u64>, String),
     Snapshot(Option<InstallSnapshotReplyProto>),
     StartElection(StartLeaderElectionReplyProto),
     ReadIndex(ReadIndexReplyProto),
-    /// Cold entries for the peer, by the ticket of the request.
+    /// Entries read from disk for the peer, with the ticket of the load.
     Loaded(u64, Vec<LogEntryProto>),
 }
 
@@ -116,7 +118,7 @@ pub(crate) struct Permit {
     begun: Instant,
 }
 
-/// Pending writes of a group.
+/// The number and total bytes of a group's pending client writes.
 #[derive(Default)]
 pub(crate) struct Pending {
     requests: AtomicUsize,
@@ -147,7 +149,8 @@ impl Drop for Permit {
     }
 }
 
-/// A client's write on its way to the core. Whoever waits for the reply waits in the retry cache.
+/// A client's write on its way to the core. The channels that await its reply are in the retry
+/// cache.
 pub(crate) struct Proposal {
     pub key: Key,
     pub kind: EntryKind,
@@ -158,7 +161,7 @@ pub(crate) struct Proposal {
     pub is_followed: bool,
 }
 
-/// A client's write that has a place in the log.
+/// A client's write that is appended to the log but not yet applied.
 pub(crate) struct PendingWrite {
     pub at: TermIndex,
     pub key: Key,
@@ -166,21 +169,21 @@ pub(crate) struct PendingWrite {
     pub permit: Permit,
 }
 
-/// What anybody may look at.
+/// A copy of the group's commit indexes and members, for other threads to read.
 #[derive(Default)]
 struct View {
     commits: Arc<Vec<CommitInfoProto>>,
     peers: Arc<Vec<RaftPeerProto>>,
 }
 
-/// Bounds of a group.
+/// The limits on a group's pending client writes.
 #[derive(Clone, Copy)]
 pub(crate) struct Bounds {
     pub pending_requests_max: usize,
     pub pending_bytes_max: usize,
 }
 
-/// See the [module](self).
+/// The shared handle of a Raft group, through which other threads send events and read its status.
 pub(crate) struct Group {
     pub id: GroupId,
     pub machine: Arc<dyn StateMachine>,
@@ -188,12 +191,12 @@ pub(crate) struct Group {
     pub retry: Mutex<RetryCache>,
     pub leadership: watch::Sender<Leadership>,
     pub leaderless_since: Mutex<Option<std::time::Instant>>,
-    /// When the loop wants a tick, in the engine's milliseconds.
+    /// When the event loop needs its next tick, in milliseconds of the engine's clock.
     pub deadline: AtomicU64,
-    /// A tick is in the mailbox.
+    /// Whether a tick is already queued in the mailbox.
     pub ticking: AtomicBool,
     pub metrics: Arc<GroupMetrics>,
-    /// Where writes gather.
+    /// Counts queued writes, so that the event loop can wait for a larger batch.
     pub gate: Gate,
     mailbox: mpsc::UnboundedSender<Event>,
     pending: Arc<Pending>,
@@ -201,7 +204,7 @@ pub(crate) struct Group {
     view: Mutex<View>,
     commit: AtomicU64,
     applied: AtomicU64,
-    /// The loop waits for entries to be applied.
+    /// Whether the event loop must be woken when the applied index advances.
     awaits_applied: AtomicBool,
     pub lease: Lease,
 }
@@ -240,7 +243,8 @@ impl Group {
         }
     }
 
-    /// Puts something into the mailbox. What comes after the end is dropped, which tells its senders.
+    /// Sends an event to the group's loop. If the group is closed, the event is dropped, which
+    /// fails its reply channel.
     pub fn send(&self, event: Event) {
         if self.mailbox.send(event).is_err() {
             tracing::trace!(group = %self.id, "event for a closed group");
@@ -248,17 +252,17 @@ impl Group {
         self.gate.knock();
     }
 
-    /// Commit index of every peer as far as known, this node first.
+    /// The known commit index of each member, this node first.
     pub fn commits(&self) -> Arc<Vec<CommitInfoProto>> {
         self.view.lock().commits.clone()
     }
 
-    /// Everyone in the configuration.
+    /// The voters and listeners of the current configuration.
     pub fn peers(&self) -> Arc<Vec<RaftPeerProto>> {
         self.view.lock().peers.clone()
     }
 
-    /// Notes where the group stands, for onlookers.
+    /// Publishes the core's commit indexes and members for other threads.
     pub fn show(&self, core: &Core) {
         let commits = Arc::new(core.commit_infos());
         let configuration = core.configuration();
@@ -274,18 +278,19 @@ impl Group {
         self.commit.store(core.status().commit.unwrap_or(NONE), Ordering::Relaxed);
     }
 
-    /// Requests and bytes of client writes under way.
+    /// The number and total bytes of pending client writes.
     pub fn pending(&self) -> (usize, usize) {
         let read = |atomic: &AtomicUsize| atomic.load(Ordering::Relaxed);
         (read(&self.pending.requests), read(&self.pending.bytes))
     }
 
-    /// Notes how far the state machine is.
+    /// Publishes the state machine's applied index for other threads.
     pub fn show_applied(&self, index: u64) {
         self.applied.store(index, Ordering::SeqCst);
     }
 
-    /// The same, by whoever applies. The loop is only woken if it waits for that: else it looks when it wakes next.
+    /// Publishes the applied index from the applier. Wakes the event loop only if it waits for that
+    /// or a configuration entry was applied.
     pub fn applied_to(&self, index: u64, configuration: Option<Box<LogEntryProto>>) {
         self.show_applied(index);
         if configuration.is_some() || self.awaits_applied.load(Ordering::SeqCst) {
@@ -293,18 +298,18 @@ impl Group {
         }
     }
 
-    /// How far the state machine is; with `wake`, the loop is woken when it goes on.
+    /// Returns the applied index, and sets whether the event loop is woken when it advances.
     pub fn look_at_applied(&self, wake: bool) -> Option<u64> {
         self.awaits_applied.store(wake, Ordering::SeqCst);
         self.applied()
     }
 
-    /// How far the state machine is.
+    /// Index of the last entry that the state machine has applied.
     pub fn applied(&self) -> Option<u64> {
         Some(self.applied.load(Ordering::SeqCst)).filter(|index| *index != NONE)
     }
 
-    /// The group at a glance.
+    /// The group's current role, members and log indexes.
     pub fn info(&self) -> GroupInfo {
         let index =
             |atomic: &AtomicU64| Some(atomic.load(Ordering::Relaxed)).filter(|i| *i != NONE);
@@ -319,7 +324,7 @@ impl Group {
         }
     }
 
-    /// The refusal of a member that does not lead.
+    /// Builds the NotLeader error, with the known leader and the members.
     pub fn not_leader(&self) -> RaftError {
         let peers = self.peers();
         let leader = self.leadership.borrow().leader.clone();
@@ -332,7 +337,7 @@ impl Group {
         }
     }
 
-    /// Refuses unless this member leads and is ready.
+    /// Returns an error unless this member is the leader and is ready to serve.
     pub fn check_leader(&self) -> Result<(), RaftError> {
         let role = self.leadership.borrow().role;
         match role {
@@ -342,7 +347,8 @@ impl Group {
         }
     }
 
-    /// Queues a write. The order of calls is the order of entries.
+    /// Queues a client's write and returns the channel for its reply. Entries are appended in call
+    /// order.
     pub fn write(
         &self,
         request: ClientRequest,
@@ -350,7 +356,7 @@ impl Group {
         self.write_as(EntryKind::Write, request)
     }
 
-    /// The same for an entry of any kind.
+    /// Like [`Self::write`], for a log entry of the given kind.
     pub fn write_as(
         &self,
         kind: EntryKind,
@@ -402,7 +408,8 @@ impl Group {
         Ok(reply)
     }
 
-    /// The reply to a request that came in before, or will have; `None` if it is new.
+    /// Returns a channel for the reply to a request that is in the retry cache; `None` if the
+    /// request is new.
     pub fn repeated(
         &self,
         client: [u8; 16],
@@ -420,15 +427,15 @@ impl Group {
     fn answer_again(&self, outcome: Outcome, waiter: Waiter) {
         let commits = self.commits();
         let known = outcome.result.map_err(RaftError::from);
-        // Who asked may have gone.
+        // The client may have stopped waiting.
         let _ = waiter.send(known.map(|message| Reply { index: outcome.index, message, commits }));
     }
 
-    /// Answers everybody who waits for a request that has no place in the log.
+    /// Fails all waiters of a request that was not appended or will not be applied here.
     pub fn abort(&self, key: Key, error: &RaftError) {
         let waiters = self.retry.lock().abort(key);
         for waiter in waiters {
-            // A client that has gone will ask again.
+            // The client may have disconnected; it will retry.
             let _ = waiter.send(Err(error.clone()));
         }
     }
@@ -456,7 +463,7 @@ impl Group {
         self.ended(outcome)
     }
 
-    /// How a change of configuration or leadership ended.
+    /// Converts the outcome of a membership change or leadership transfer to a result.
     fn ended(&self, outcome: CoreOutcome) -> Result<(), RaftError> {
         match outcome {
             CoreOutcome::Done => Ok(()),
@@ -470,7 +477,7 @@ impl Group {
         }
     }
 
-    /// Puts a question into the mailbox and waits for its answer.
+    /// Sends the event loop an event with a reply channel, and waits for the reply.
     pub async fn ask<T>(
         &self,
         event: impl FnOnce(oneshot::Sender<T>) -> Event,

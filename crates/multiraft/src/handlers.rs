@@ -1,4 +1,4 @@
-//! The engine behind the gRPC services.
+//! Implements the Ratis client, peer and admin gRPC services on top of the engine.
 
 use std::sync::Arc;
 
@@ -29,16 +29,17 @@ use crate::error::RaftError;
 use crate::group::{Event, Group, PeerRequest, Sink};
 use crate::types::{ClientRequest, GroupId, Reply};
 
-/// A transfer of leadership without a time of its own may take this long, in milliseconds.
+/// The timeout, in milliseconds, of a leadership transfer whose request specifies none.
 const TRANSFER_TIMEOUT_MS: u64 = 60_000;
 
-/// A member is not as far as a read asks.
+/// The Java exception for a stale read whose minimum index this member has not committed yet.
 const STALE_READ: &str = "org.apache.ratis.protocol.exceptions.StaleReadException";
 
-/// Members or leadership are changing already.
+/// The Java exception for a membership change or transfer that is requested while another is in
+/// progress.
 const IN_PROGRESS: &str = "org.apache.ratis.protocol.exceptions.ReconfigurationInProgressException";
 
-/// An error as a Ratis server tells it.
+/// Converts an engine error to the exception that a Ratis server would return.
 fn to_exception(server: &Bytes, call: u64, error: RaftError) -> Exception {
     let message = error.to_string();
     match error {
@@ -64,7 +65,7 @@ fn to_exception(server: &Bytes, call: u64, error: RaftError) -> Exception {
     }
 }
 
-/// What another server said.
+/// Converts an exception from another Ratis server to an engine error.
 pub(crate) fn from_exception(group: GroupId, exception: Exception) -> RaftError {
     match exception {
         Exception::AlreadyExists(_) => RaftError::AlreadyExists(group),
@@ -74,7 +75,7 @@ pub(crate) fn from_exception(group: GroupId, exception: Exception) -> RaftError 
 }
 
 impl Group {
-    /// A written entry once `level` has it, where its client wants more than a majority.
+    /// Waits until a written entry reaches `level`, for clients that require more than a majority.
     async fn replicated(
         &self,
         written: Reply,
@@ -90,7 +91,8 @@ fn answer(reply: Reply) -> Answer {
     Answer { index: reply.index, message: Some(reply.message), commits: reply.commits }
 }
 
-/// Logs the end of a stream. The entry has client and call of the stream's header, by which Java members find their part of it.
+/// Appends the log entry that ends a Ratis data stream. The entry has the client id and call id of
+/// the stream's header, by which Java members find the streamed data.
 fn forward(group: &Group, server: Bytes, header: Bytes) -> Result<Submitted, Exception> {
     let malformed = || Exception::illegal_argument("only the header of a stream can be forwarded");
     let header = RaftClientRequestProto::decode(header).map_err(|_| malformed())?;
@@ -124,7 +126,7 @@ impl Engine {
         self.settings.id.to_wire()
     }
 
-    /// Queues a peer's request at once.
+    /// Queues a peer's request for its group before returning, and returns a future for the reply.
     fn peer_request<T: Send + 'static>(
         &self,
         header: Option<&RaftRpcRequestProto>,
@@ -171,7 +173,7 @@ impl Engine {
     }
 }
 
-/// Work on a group that ends with an answer.
+/// An asynchronous admin operation on one Raft group.
 trait AsyncAdmin<T>: Send + 'static {
     fn run(self, group: Arc<Group>) -> BoxFuture<'static, Result<T, RaftError>>;
 }
@@ -205,7 +207,8 @@ impl ClientHandler for Engine {
         match request.r#type {
             Some(Type::Write(write)) => {
                 let level = write.replication();
-                // Queued here, not in the future: the stream's order is the log's order.
+                // Queue the write here, not in the future, so that the log order matches the stream
+                // order.
                 let reply = group
                     .write(ClientRequest { client, call, message, context: None })
                     .map_err(|e| to_exception(&server, call, e))?;
@@ -412,7 +415,8 @@ fn same_ids(a: &[RaftPeerProto], b: &[RaftPeerProto]) -> bool {
     a.len() == b.len() && a.iter().all(|p| b.iter().any(|q| q.id == p.id))
 }
 
-/// The configuration with more peers; those that are in it already are replaced.
+/// Merges the request's peers and listeners into the current configuration, replacing those with
+/// equal ids.
 fn add_to(
     info: GroupInfoReplyProto,
     request: SetConfigurationRequestProto,

@@ -1,4 +1,4 @@
-//! A group described for `ratis-shell` and `ozone admin`.
+//! Builds the `groupInfo` reply that `ratis-shell` and `ozone admin` display.
 
 use ratis_core::{Role, TermIndex};
 use ratis_proto::common::role_info_proto::PeerInfo;

@@ -7,10 +7,10 @@ use ratis_core::Millis;
 use crate::group::Event;
 use crate::{GroupId, MultiRaft};
 
-/// Published by the group's loop.
+/// The leader lease and commit index that a group's event loop publishes for readers.
 #[derive(Default)]
 pub(crate) struct Lease {
-    /// When it expires, in the engine's milliseconds.
+    /// When the lease expires, in milliseconds of the engine's clock.
     until: AtomicU64,
     /// The commit index. A follower may have served it, so a read here must not return anything older.
     commit: AtomicU64,
@@ -19,12 +19,13 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Must precede every effect that follows from the same input: a vote ends the lease before it is sent.
+    /// Publishes the lease's expiry. Call this before executing an input's effects, so that the
+    /// lease ends before a vote is sent.
     pub fn publish(&self, until: Millis) {
         self.until.store(until, Ordering::SeqCst);
     }
 
-    /// Must precede every message that carries this commit index.
+    /// Publishes the commit index. Call this before sending any message that carries it.
     pub fn committed(&self, index: u64) {
         self.commit.store(index, Ordering::SeqCst);
     }

@@ -9,22 +9,24 @@
 //!                                                                    └── committed, durable ┘
 //! ```
 //!
-//! One task owns a group and steps its [`ratis_core::Core`]; it takes everything that waits in its
-//! mailbox at once, so that many writes share an append, a sync, a batch of `apply` and a wake-up.
+//! One task owns a group and steps its [`ratis_core::Core`]. It drains its mailbox in batches, so
+//! that many writes share an append, a sync, an `apply` call and a wake-up. "Bulk" in identifiers
+//! means an entry's state machine data (`stateMachineData`), such as the bytes of a chunk.
 //!
 //! Invariants:
-//! - The loop never blocks and never awaits anything but its mailbox and bulk writes.
-//! - `apply` sees only entries that are committed **and** on this node's disk, bulk bytes included.
-//! - An entry goes to the log after its bulk bytes were written, or together with them, so that what is
-//!   found in the log after a crash is whole; peers get it meanwhile.
-//! - A (client, call) is applied at most once per retry-cache lifetime, whoever leads.
-//! - A log is deleted only after its state machine has taken all of it, the uncommitted tail included ([`removal`]).
-//! - What a vote allows happens after the vote is on disk.
-//! - A group that cannot go on (disk error, failed bulk write, panicking state machine) stops, says
-//!   so to everybody who waits, and leaves the other groups alone.
+//! - The loop never blocks and never awaits anything but its mailbox and state machine data writes.
+//! - `apply` sees only entries that are committed **and** on this node's disk with their data.
+//! - An entry is written to the log after or with its state machine data, so that every entry found
+//!   after a crash is complete. Replication to peers does not wait for that.
+//! - A (client, call) is applied at most once per retry-cache lifetime, across leader changes.
+//! - A log is deleted only after its state machine has taken all of it, the uncommitted tail
+//!   included ([`removal`]).
+//! - A vote is synced before any action that depends on it.
+//! - A fatal error (disk error, failed data write, state machine panic) stops its group and fails
+//!   that group's pending requests. Other groups are unaffected.
 //!
-//! Start reading at [`MultiRaft`], then `group.rs` (the way in), `actor.rs` (the loop), `effects.rs`,
-//! `apply.rs`; [`state_machine`] is the contract with users.
+//! Start reading at [`MultiRaft`], then `group.rs` (the shared handle), `actor.rs` (the event
+//! loop), `effects.rs` and `apply.rs`; [`state_machine`] is the contract with users.
 
 mod actor;
 mod apply;

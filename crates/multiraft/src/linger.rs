@@ -4,23 +4,23 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// How long a write waits for the next.
+/// The longest time that a write is held back for the client's next write.
 const LINGER_MAX: Duration = Duration::from_millis(2);
 
-/// What a [`Linger`] knows of an event.
+/// The classification of an event, by which [`Linger`] decides whether to hold it back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
-    /// A write that another is about to follow.
+    /// A write whose client is about to send another write.
     Followed,
-    /// Any other write.
+    /// A write that is not expected to be followed by another.
     Write,
-    /// The last event: nothing may stay behind.
+    /// The event that closes the group; it releases all held writes.
     Close,
-    /// It passes writes that wait.
+    /// An event that is never held back and may overtake held writes.
     Other,
 }
 
-/// Writes that wait, in their order.
+/// The writes that are held back for a following write, in arrival order.
 pub(crate) struct Linger<E> {
     writes: Vec<E>,
     until: Option<Instant>,
@@ -32,7 +32,7 @@ impl<E> Linger<E> {
         Self { writes: Vec::new(), until: None, kind }
     }
 
-    /// Ends when the writes have waited long enough; never if there are none.
+    /// Completes when the held writes have waited long enough; never completes if none are held.
     pub fn expired(&self) -> impl Future<Output = ()> + use<E> {
         let until = self.until;
         async move {
@@ -43,7 +43,8 @@ impl<E> Linger<E> {
         }
     }
 
-    /// Takes the writes out of `events` if the newest is followed; else puts those that have waited in front.
+    /// Moves the writes out of `events` if the newest one expects a successor. Otherwise puts the
+    /// held writes back at the front.
     pub fn sort(&mut self, events: &mut Vec<E>) {
         let kind = self.kind;
         let mut kinds = self.writes.iter().chain(events.iter()).map(kind);

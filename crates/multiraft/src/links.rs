@@ -1,4 +1,5 @@
-//! A group's ways to its peers: append streams, votes, entries read back for slow ones.
+//! A group's connections to its peers: append streams, vote requests, and log reads for lagging
+//! followers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,26 +18,30 @@ use rustc_hash::FxHashMap;
 use crate::error::RaftError;
 use crate::group::{Event, Group, PeerAnswer};
 
-/// The first pause after a broken stream, in milliseconds; it doubles from there.
+/// The initial back-off after an append stream fails, in milliseconds; it doubles with each
+/// failure.
 const BACKOFF_MIN_MS: Millis = 10;
-/// The longest pause, in milliseconds.
+/// The maximum back-off after an append stream fails, in milliseconds.
 const BACKOFF_MAX_MS: Millis = 1_000;
-/// Every so many failures in a row the log says why: about every half minute at the longest pause.
+/// One in this many consecutive stream failures is logged: about every half minute at the maximum
+/// back-off.
 const FAILURES_PER_LOG_LINE: u32 = 32;
 
-/// Pauses before the first questions whether a peer is gone, in milliseconds.
+/// The pauses, in milliseconds, before the first TCP probes that check whether a peer's process is
+/// down.
 const GONE_PAUSES_MS: [u64; 5] = [0, 50, 100, 200, 500];
-/// Before each later one.
+/// The pause, in milliseconds, before each later TCP probe of a peer.
 const GONE_PAUSE_MS: u64 = 1_000;
 const GONE_QUESTIONS: usize = 16;
-/// A connection that is neither taken nor refused for this long says nothing about the process.
+/// The connect timeout of a TCP probe. A probe that times out does not show that the peer's process
+/// is down.
 const GONE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The way to one peer.
+/// The client and append streams for one peer.
 struct Link {
     address: String,
     client: PeerClient,
-    /// Streams with the numbers under which they were opened.
+    /// The stream for entries and its number, by which replies from closed streams are recognized.
     data: Option<(u64, AppendLane)>,
     heartbeat: Option<(u64, AppendLane)>,
     failures: u32,
@@ -44,13 +49,14 @@ struct Link {
     lacks_group: bool,
 }
 
-/// The ways to all peers.
+/// A Raft group's connections to all its peers.
 pub(crate) struct Links {
     group: Arc<Group>,
     channels: Channels,
     vote_timeout: Duration,
     links: FxHashMap<PeerId, Link>,
-    /// Cold entries that the core will send next, by peer: to one that is new before anything else.
+    /// Entries read from disk for each peer's next append request. They are kept outside `links`,
+    /// because a new peer has no link yet.
     loaded: FxHashMap<PeerId, Vec<LogEntryProto>>,
     opened: u64,
 }
@@ -67,7 +73,7 @@ impl Links {
         }
     }
 
-    /// The configuration changed: peers may have gone or moved.
+    /// Drops the connections to peers that are not in `peers` or whose address has changed.
     pub fn keep(&mut self, peers: &[RaftPeerProto]) {
         self.links.retain(|id, link| {
             peers.iter().any(|p| *p.id == *id.0.as_bytes() && p.address == link.address)
@@ -104,8 +110,8 @@ impl Links {
         self.links.get_mut(peer)
     }
 
-    /// Sends a request; `address` is where the peer's server listens. What cannot be sent counts as lost: its answer says so, or the core's own
-    /// timeout does.
+    /// Sends a request to the peer at `address`. A request that cannot be sent counts as lost,
+    /// which the core learns from a failure event or its own timeout.
     pub fn send(
         &mut self,
         peer: &PeerId,
@@ -204,13 +210,15 @@ impl Links {
         stream.send(request);
     }
 
-    /// A stream from the leader ended, or one to a follower: when its process died, its port refuses connections. One
-    /// that stops in order closes its port a little later than its streams, so this is asked a few times.
+    /// After an append stream to or from a peer ended, probes its port and reports the peer as down
+    /// if connections are rejected. The probe is repeated, because a graceful shutdown closes the
+    /// port slightly after the streams.
     pub fn ask_whether_gone(&self, peer: PeerId, core: &Core) {
         let before = core.leadership().leader;
         let peers = &core.configuration().peers;
         let Some(address) = peers.iter().find(|p| *p.id == *peer.0.as_bytes()) else { return };
-        // A group that is closed meanwhile must not stay open for this, nor its state machine.
+        // Hold a weak reference, so that the probe does not keep a closed group or its state
+        // machine alive.
         let (address, group) = (address.address.clone(), Arc::downgrade(&self.group));
         tokio::spawn(async move {
             let later = std::iter::repeat(GONE_PAUSE_MS);
@@ -234,7 +242,7 @@ impl Links {
         });
     }
 
-    /// An answer came on this stream. False if it was closed meanwhile.
+    /// Whether the append stream with this number is still open to the peer.
     pub fn is_current(&mut self, peer: &PeerId, number: u64) -> bool {
         let Some(link) = self.links.get_mut(peer) else { return false };
         let is =
@@ -242,7 +250,7 @@ impl Links {
         is(&link.data) || is(&link.heartbeat)
     }
 
-    /// The peer answers: the next failure starts with the shortest pause.
+    /// Records a reply from the peer, which resets the back-off.
     pub fn answered(&mut self, peer: &PeerId) {
         if let Some(link) = self.links.get_mut(peer) {
             link.failures = 0;
@@ -250,7 +258,8 @@ impl Links {
         }
     }
 
-    /// A stream broke, for this reason: closes both and says how long to pause.
+    /// Closes both append streams to a peer after a failure, and returns the back-off in
+    /// milliseconds.
     pub fn broken(&mut self, peer: &PeerId, reason: &str) -> Millis {
         self.loaded.remove(peer);
         let Some(link) = self.links.get_mut(peer) else { return BACKOFF_MAX_MS };
@@ -273,7 +282,7 @@ impl Links {
         self.links.iter().filter(|(_, link)| link.lacks_group).map(|(id, _)| id.clone()).collect()
     }
 
-    /// Whether the peer has answered since the failure before the last one.
+    /// Whether the peer has had exactly one stream failure since its last reply.
     pub fn is_first_failure(&self, peer: &PeerId) -> bool {
         self.links.get(peer).is_some_and(|link| link.failures == 1)
     }
@@ -287,12 +296,12 @@ impl Links {
         }
     }
 
-    /// Keeps cold entries until the core sends them.
+    /// Stores entries read from disk until the core sends them to the peer.
     pub fn keep_loaded(&mut self, peer: &PeerId, entries: Vec<LogEntryProto>) {
         self.loaded.insert(peer.clone(), entries);
     }
 
-    /// Reads cold entries, with their bulk bytes, in the background.
+    /// Reads entries and their state machine data from disk for a lagging peer, in the background.
     pub fn load(
         &mut self,
         peer: PeerId,
@@ -322,8 +331,8 @@ impl Links {
     }
 }
 
-/// Puts bulk bytes back into entries; cuts the list where they cannot be read, and before it becomes larger than a follower
-/// takes in one message. At least one entry stays.
+/// Reads the state machine data back into entries. Truncates the list at the first failed read, or
+/// before it exceeds `bytes_max`; the size limit never removes the first entry.
 async fn fill_bulk(group: &Group, entries: &mut Vec<LogEntryProto>, bytes_max: usize) {
     let mut bytes = 0_usize;
     let mut count = 0;

@@ -1,4 +1,5 @@
-//! A look into a log that is not open: what a daemon would have to carry out if it started.
+//! Read-only inspection of a Raft log that is not open, to see what a daemon would replay at
+//! startup.
 
 use std::fs;
 use std::io;
@@ -14,9 +15,9 @@ use ratis_proto::common::{
 
 use crate::types::GroupId;
 
-/// Shows the transactions behind the index `after` in the log of `group` below `directory`, oldest first,
-/// until `visit` breaks. Nothing on the disk is changed. What is damaged ends the look: opening the log
-/// decides about that.
+/// Passes the transactions after index `after` in the log of `group` under `directory` to `visit`,
+/// oldest first, until it breaks. Nothing on disk is changed. Corruption is not reported here, but
+/// when the log is opened.
 ///
 /// # Errors
 /// The disk cannot be read. A log that does not exist has no entries.

@@ -1,4 +1,4 @@
-//! What the engine tells, under Ratis' names: one set per group, one per disk of the log.
+//! The engine's metrics, under Ratis' names: one set per Raft group and one per log disk.
 
 use ozone_metrics::{Records, Timer};
 use ratis_core::Role;
@@ -6,23 +6,23 @@ use ratis_core::Role;
 use crate::engine::MultiRaft;
 use crate::types::GroupInfo;
 
-/// What a group counts.
+/// The latency timers of one Raft group.
 #[derive(Debug, Default)]
 pub(crate) struct GroupMetrics {
-    /// From the request to the end of the reply.
+    /// The time from the admission of a client's write until its reply is sent.
     pub writes: Timer,
-    /// A batch in the state machine.
+    /// The time that the state machine takes to apply one batch.
     pub apply: Timer,
 }
 
-/// `group-` and the last part of the id, as Ratis shortens it.
+/// The short group name that Ratis uses: `group-` and the last part of the UUID.
 fn short(info: &GroupInfo) -> String {
     let id = info.leadership.group.to_string().to_uppercase();
     format!("group-{}", id.rsplit('-').next().unwrap_or_default())
 }
 
 impl MultiRaft {
-    /// Groups and disks, at one look.
+    /// Adds the metrics of all log disks and Raft groups to `records`.
     pub fn collect(&self, records: &mut Records) {
         let instance = self.id().to_string();
         for disk in self.disks() {
@@ -56,7 +56,7 @@ impl MultiRaft {
 
             let mut election = records.plain("ratis_leader_election", bean("leader_election"));
             election.tag("instance", &instance).tag("group", &name);
-            // Every election begins a term.
+            // Every election starts a new term, so the term serves as the election count.
             election.gauge("electionCount", info.leadership.term);
 
             let bean = format!("Ratis:service=RaftServer,group={name},id={instance}");
@@ -75,12 +75,12 @@ impl MultiRaft {
     }
 }
 
-/// Commit index of each peer, and how far it is behind this one.
+/// Adds each peer's commit index, and its lag in entries behind this node's.
 fn followers(info: &GroupInfo, server: &mut ozone_metrics::Record<'_>) {
     for commit in &info.commits {
         let Some(peer) = &commit.server else { continue };
         let id = String::from_utf8_lossy(&peer.id).into_owned();
-        // -1 on the wire: nothing is known.
+        // A commit index of -1 on the wire means that it is unknown.
         let index = if commit.commit_index == u64::MAX { -1.0 } else { commit.commit_index as f64 };
         let label = ("follower", id.as_str());
         server.labelled("peerCommitIndex", ozone_metrics::Kind::Gauge, label, index);

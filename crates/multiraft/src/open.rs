@@ -1,4 +1,4 @@
-//! Opening a group: log, state machine, core and loop find each other.
+//! Opens a Raft group: recovers its log and state machine, and builds its core and event loop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,20 +24,21 @@ use crate::snapshots::Snapshots;
 use crate::state_machine::{StateMachine, StateMachines};
 use crate::types::GroupId;
 
-/// A vote that is not answered within this share of the election timeout is lost.
+/// The lower bound of the timeout of a vote request, which is otherwise the shortest election
+/// timeout.
 const VOTE_TIMEOUT_MIN: Duration = Duration::from_millis(200);
 
 fn millis(duration: Duration) -> Millis {
     duration.as_millis() as Millis
 }
 
-/// What a member finds on its disk.
+/// The log and state machine of a Raft group member, as recovered from disk.
 pub struct Stored {
-    /// Its log.
+    /// The member's open Raft log.
     pub log: GroupLog,
-    /// Its state machine.
+    /// The member's open state machine.
     pub machine: Arc<dyn StateMachine>,
-    /// What its Raft core starts from.
+    /// The persistent state from which the member's Raft core starts.
     pub recovered: ratis_core::Recovered,
     /// The last entry of the log.
     pub last: Option<TermIndex>,
@@ -76,7 +77,8 @@ pub fn open_stored(
     let (mut first, mut next) = (found.first, found.next);
     let wanted = durable.map_or(0, |d| d.index + 1);
     if wanted > next {
-        // A snapshot was installed, and the log did not get to know.
+        // The state machine is ahead of the log, as when a snapshot was installed but the log not
+        // reset.
         log.reset(wanted);
         terms.clear();
         (first, next) = (wanted, wanted);
@@ -99,8 +101,8 @@ pub fn open_stored(
     let last = terms.last().and_then(|(_, term)| Some(TermIndex::new(*term, next.checked_sub(1)?)));
     let configuration =
         found.stored_configuration.clone().unwrap_or_else(|| first_configuration(peers));
-    // Where the log is lost or older than the tables, the new one goes on from their term: a log whose terms
-    // fall behind what was applied is refused by Java, and an old leader could come back.
+    // If the log is lost or older than the state machine, continue from the applied term. Java
+    // Ratis rejects a log whose term is below the applied one, and an old leader could return.
     let applied_term = durable.map_or(0, |at| at.term);
     let is_behind = found.metadata.term < applied_term;
     let recovered = ratis_core::Recovered {
@@ -165,13 +167,15 @@ pub(crate) fn open(
     Ok(Actor::new(group, settings, core, log, applier, links, events, clock, durable, last))
 }
 
-/// `(term, entries)` from `(first index, term)`.
+/// Converts (first index, term) pairs to (term, number of entries) runs, for a log that ends before
+/// `next`.
 fn runs(terms: &[(u64, u64)], next: u64) -> Vec<(u64, u64)> {
     let ends = terms.iter().skip(1).map(|(first, _)| *first).chain([next]);
     terms.iter().zip(ends).map(|((first, term), end)| (*term, end.saturating_sub(*first))).collect()
 }
 
-/// A configuration with the peers that a new group was created with; it never was in a log.
+/// Builds a new group's initial configuration entry. It has index -1, because it is not part of the
+/// log.
 pub(crate) fn first_configuration(peers: &[RaftPeerProto]) -> LogEntryProto {
     let is_listener =
         |p: &&RaftPeerProto| p.startup_role() == RaftPeerRole::Listener && p.startup_role.is_some();

@@ -12,8 +12,8 @@ use crate::apply::Job;
 use crate::durability::Durability;
 use crate::state_machine::StateMachineError;
 
-/// Bytes of entries kept although everybody has and has applied them: a repetition after a broken
-/// stream is served from them. An idle daemon holds this for each of its groups.
+/// Bytes of entries that stay cached after they are replicated and applied, for resending after a
+/// stream failure. An idle daemon holds this much for each group.
 const CACHE_SPARE_BYTES: usize = 512 << 10;
 
 impl Actor {
@@ -30,7 +30,7 @@ impl Actor {
         self.report_durable(now);
     }
 
-    /// Writes the entries whose bulk bytes are written.
+    /// Writes the held entries to the log once their state machine data are written.
     pub fn release_held(&mut self) {
         self.durability
             .release(|entries, kept| self.log.write(entries, |entry| kept.contains(&entry.index)));
@@ -40,11 +40,11 @@ impl Actor {
         self.held_since = self.durability.has_held().then(Instant::now);
     }
 
-    /// Drops from memory what can be read back from disk.
+    /// Evicts cached entries that can be read back from disk.
     pub fn evict(&mut self) {
         let keep_from = self.durability.keep_from(self.log.reader().next());
         let apply_next = self.durability.apply_next();
-        // What nobody is known to need any more may go earlier.
+        // Entries that neither the applier nor a follower still needs are evicted first.
         let leads = self.group.leadership.borrow().role != ratis_core::Role::Follower;
         let needed_from = match self.core.level(ReplicationLevel::All) {
             Some(all) if leads => apply_next.min(all.saturating_add(1)),
@@ -72,7 +72,7 @@ impl Actor {
         }
     }
 
-    /// Tells the core how far log and bulk bytes are on disk.
+    /// Reports to the core the last entry that is on disk together with its state machine data.
     pub fn report_durable(&mut self, now: Millis) {
         if let Some(durable) = self.durability.advance(|index| self.core.term_at(index)) {
             self.core.durable(now, durable);
@@ -80,7 +80,7 @@ impl Actor {
         }
     }
 
-    /// Hands over what is committed and durable here.
+    /// Queues the entries that are committed and locally durable for applying.
     pub fn hand_to_applier(&mut self) {
         let Some(Range { start, end }) = self.durability.take_applicable() else { return };
         let mut writes = Vec::new();
@@ -98,7 +98,7 @@ impl Actor {
             _ => Job::Stored(start, end, writes),
         };
         if self.changed {
-            // Replies carry the commit index of their own entry at least.
+            // Publish first, so that a reply's commit index is at least the index of its own entry.
             self.changed = false;
             self.group.show(&self.core);
         }

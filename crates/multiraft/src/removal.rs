@@ -16,14 +16,14 @@ use ratis_proto::common::log_entry_proto::LogEntryBody;
 
 use crate::{Committed, GroupId, RaftError, StateMachines};
 
-/// Folder beside a storage directory's groups for those that were removed but not deleted.
+/// The subdirectory of a storage directory that holds groups that were removed but not deleted.
 const REMOVED_GROUPS: &str = "removed-groups";
-/// Entries that are read at once.
+/// The maximum number of entries read from the log in one replay batch.
 const BATCH_ENTRIES_MAX: usize = 1_024;
-/// Bytes that are read at once.
+/// The maximum bytes read from the log in one replay batch.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
-/// The log of a group that has stopped for good.
+/// Read access to the log of a group that is being removed.
 pub struct FinalLog {
     reader: LogReader,
     term: u64,
@@ -85,7 +85,7 @@ pub(crate) fn read_transactions(
     Ok(())
 }
 
-/// Nothing is written to a final log.
+/// A log listener that ignores all reports, since nothing is written to the log of a removed group.
 struct NoListener;
 
 impl LogListener for NoListener {
@@ -118,7 +118,8 @@ pub fn remove(
     removed
 }
 
-/// `Ok(false)` where the log is corrupt, so that no retry can succeed.
+/// Marks the group as removed and passes its log to the state machine. Returns `Ok(false)` if the
+/// log is corrupt, so that no retry can succeed.
 fn drain(disk: &Disk, group: GroupId, machines: &dyn StateMachines) -> Result<bool, RaftError> {
     let directory = disk.state_machine_directory(group);
     let opened = disk

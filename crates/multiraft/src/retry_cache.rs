@@ -1,8 +1,8 @@
-//! Replies by (client, call): a repeated request is answered with the first one's reply, also after a
-//! change of leader (`RetryCacheImpl`).
+//! The retry cache: a retried request, identified by client id and call id, gets the reply of the
+//! original one, also after a leader change (`RetryCacheImpl`).
 //!
-//! Every member fills its cache with the entries it applies. On the leader a request is in the cache
-//! from the moment it comes in, and whoever waits for its reply waits here.
+//! Every member fills its cache as it applies entries. On the leader a request enters the cache on
+//! arrival, and the cache holds the channels that await its reply.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -16,22 +16,22 @@ use crate::error::RaftError;
 use crate::state_machine::{KnownReply, StateMachineError};
 use crate::types::Reply;
 
-/// Bytes counted for a reply besides its message.
+/// The bytes charged for each cached reply in addition to its message.
 const REPLY_OVERHEAD_BYTES: usize = 160;
 
-/// A client's request.
+/// The client id and call id that identify a request across retries.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Key {
     pub client: u128,
     pub call: u64,
 }
 
-/// Waits for a reply.
+/// The channel on which a client awaits its reply.
 pub(crate) type Waiter = oneshot::Sender<Result<Reply, RaftError>>;
 
 type Waiters = SmallVec<[Waiter; 1]>;
 
-/// What was applied for a request.
+/// The log index and state machine result of an applied request.
 #[derive(Clone, Debug)]
 pub(crate) struct Outcome {
     pub index: u64,
@@ -43,17 +43,17 @@ enum Slot {
     Done { outcome: Outcome, generation: u64, bytes: usize },
 }
 
-/// What is known of a request that comes in.
+/// The result of looking up an incoming request in the retry cache.
 pub(crate) enum Known {
-    /// Nothing: it is to be proposed. The waiter is in the cache.
+    /// The request is new and must be proposed. The cache now holds the waiter.
     New,
-    /// It is being worked on; the waiter gets the same reply.
+    /// The original request is in progress; the waiter will get its reply too.
     Pending,
-    /// It was applied. The waiter is handed back.
+    /// The request was already applied. The waiter is returned with the cached outcome.
     Done(Outcome, Waiter),
 }
 
-/// See the [module](self).
+/// A group's pending requests and recent replies, limited by total bytes and by age.
 pub(crate) struct RetryCache {
     slots: FxHashMap<Key, Slot>,
     /// Applied requests, oldest first: key, time, generation.
@@ -76,7 +76,8 @@ impl RetryCache {
         }
     }
 
-    /// Remembers what was answered before this process began.
+    /// Loads the replies that the state machine has persisted, after a restart or a snapshot
+    /// installation.
     pub fn restore(&mut self, replies: Vec<KnownReply>, now: Instant) {
         for KnownReply { client, call, index, message } in replies {
             let key = Key { client: u128::from_be_bytes(client), call };
@@ -84,12 +85,13 @@ impl RetryCache {
         }
     }
 
-    /// Requests that it knows.
+    /// The number of pending and completed requests in the cache.
     pub fn len(&self) -> usize {
         self.slots.len()
     }
 
-    /// A request came in.
+    /// Looks up an incoming request, and registers the waiter unless the request was already
+    /// applied.
     pub fn begin(&mut self, key: Key, waiter: Waiter) -> Known {
         match self.slots.entry(key) {
             std::collections::hash_map::Entry::Vacant(vacant) => {
@@ -108,12 +110,13 @@ impl RetryCache {
         }
     }
 
-    /// Waits with a request that is known already; `None` if it is new.
+    /// Like [`Self::begin`], but returns `None` for a new request instead of adding it.
     pub fn join(&mut self, key: Key, waiter: Waiter) -> Option<Known> {
         self.slots.contains_key(&key).then(|| self.begin(key, waiter))
     }
 
-    /// The request got no place in the log, or lost it: a repetition may try again.
+    /// Removes a pending request that failed, so that a retry is proposed again, and returns its
+    /// waiters.
     pub fn abort(&mut self, key: Key) -> Waiters {
         match self.slots.remove(&key) {
             Some(Slot::Pending(waiters)) => waiters,
@@ -125,7 +128,7 @@ impl RetryCache {
         }
     }
 
-    /// Nothing that is pending will be applied here.
+    /// Removes all pending requests and returns their waiters.
     pub fn abort_all(&mut self) -> Vec<Waiter> {
         let mut aborted = Vec::new();
         self.slots.retain(|_, slot| match slot {
@@ -138,7 +141,7 @@ impl RetryCache {
         aborted
     }
 
-    /// The request was applied. Returns who waits for it.
+    /// Caches the outcome of an applied request and returns its waiters.
     pub fn finish(&mut self, key: Key, outcome: Outcome, now: Instant) -> Waiters {
         let message_bytes = match &outcome.result {
             Ok(message) => message.len(),
@@ -161,7 +164,7 @@ impl RetryCache {
         waiters
     }
 
-    /// The client has these replies.
+    /// Removes the cached replies that the client has acknowledged.
     pub fn forget(&mut self, client: u128, calls: &[u64]) {
         for call in calls {
             let key = Key { client, call: *call };

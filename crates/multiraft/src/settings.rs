@@ -1,4 +1,4 @@
-//! What a user of the engine decides.
+//! The configuration of the Raft engine.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -10,18 +10,20 @@ use ratis_core::PeerId;
 /// Settings of the engine, filled from the `*.ratis.*` keys of its user.
 #[derive(Clone, Debug)]
 pub struct RaftSettings {
-    /// This node.
+    /// The Raft peer id of this node.
     pub id: PeerId,
     /// Where server, client and admin services listen (`port 0` picks one). Client and admin share
     /// the server's listener when `None`.
     pub server_address: SocketAddr,
-    /// With it all services speak TLS; who calls server and admin services must show a certificate, too.
+    /// TLS credentials for all services. If set, callers of the server and admin services need a
+    /// certificate too.
     pub tls: Option<Credentials>,
-    /// With it, peers of another cluster are rejected. The Ozone Managers of two clusters may have the same group and peer ids.
+    /// If set, peers of another cluster are rejected. The OMs of two clusters may have equal group
+    /// and peer ids.
     pub cluster_id: Option<String>,
-    /// Client service.
+    /// The listen address of the client service; `None` shares the server's listener.
     pub client_address: Option<SocketAddr>,
-    /// Admin service.
+    /// The listen address of the admin service; `None` shares the server's listener.
     pub admin_address: Option<SocketAddr>,
     /// Log directories; new groups go to the one with the fewest. Each has one writer thread.
     pub storage: Vec<PathBuf>,
@@ -29,23 +31,25 @@ pub struct RaftSettings {
     pub election_timeout_min: Duration,
     /// Longest election timeout.
     pub election_timeout_max: Duration,
-    /// As leader, this member lets the others hear from it this often, and tells them so: they miss it after five of
-    /// them, if that is sooner than their election timeout. Members of Java Ratis wait for that.
+    /// The heartbeat interval that this member promises its followers as leader. They time out
+    /// after five intervals, if that is sooner than their election timeout. Java Ratis members
+    /// ignore the promise.
     pub promised_heartbeat: Option<Duration>,
     /// Length of the leader lease, under which reads need no round of heartbeats; zero for none. Elections wait for it.
     pub lease: Duration,
-    /// A follower to which nothing else goes hears so late that entries are committed. Zero where clients wait until
-    /// all replicas have committed.
+    /// How long the leader delays a message that only carries a new commit index. Use zero if
+    /// clients wait until all replicas have committed.
     pub commit_news_delay: Duration,
-    /// Under load, what no majority waits for goes to a follower only so often. Zero where clients wait for all replicas.
+    /// Under load, the minimum interval between batches to a follower that the quorum does not
+    /// need. Use zero if clients wait for all replicas.
     pub pace: Duration,
     /// A request to a peer without an answer for this long has failed.
     pub request_timeout: Duration,
-    /// A `watch` is answered with NotReplicated after this.
+    /// How long a `watch` may wait before it fails with NotReplicated.
     pub watch_timeout: Duration,
-    /// A member that was asked something and has been silent for this long is not waited for by a
-    /// `watch` for all members: it is answered with NotReplicated as soon as the others have the
-    /// entry. `None` lets it wait for [`Self::watch_timeout`].
+    /// Once a member has not replied for this long, a `watch` for all members fails with
+    /// NotReplicated as soon as the others have the entry. With `None` it waits for
+    /// [`Self::watch_timeout`].
     pub watch_silence_timeout: Option<Duration>,
     /// How long a reply is kept for a client's retry.
     pub retry_cache_expiry: Duration,
@@ -55,53 +59,53 @@ pub struct RaftSettings {
     pub segment_bytes_max: u64,
     /// A segment is filled with zeros this far ahead of use, in bytes.
     pub segment_preallocated_bytes: u64,
-    /// Bytes of entries in one append request.
+    /// The maximum bytes of entries in one append request.
     pub append_bytes_max: usize,
-    /// Entries in one append request.
+    /// The maximum number of entries in one append request.
     pub append_entries_max: usize,
-    /// Recent entries (with their bulk bytes) kept in memory per group, in bytes.
+    /// The size, in bytes, of each group's cache of recent entries and their state machine data.
     pub cache_bytes_max: usize,
-    /// Replies kept for retries per group, in bytes.
+    /// The maximum size of each group's retry cache, in bytes.
     pub retry_cache_bytes_max: usize,
-    /// Append requests in flight to one peer.
+    /// The maximum number of append requests in flight to one peer.
     pub append_outstanding_max: usize,
-    /// Pending client writes per group, in requests.
+    /// The maximum number of pending client writes per group.
     pub pending_requests_max: usize,
-    /// Pending client writes per group, in bytes.
+    /// The maximum total bytes of pending client writes per group.
     pub pending_bytes_max: usize,
     /// Applied entries after which a snapshot is taken; `None` takes none by count.
     pub snapshot_after_entries: Option<u64>,
-    /// Bytes of applied entries after which a snapshot is taken, too, and what lies before it purged: the log keeps about
-    /// as much. `None` goes by count only.
+    /// Bytes of applied entries that also trigger a snapshot and a purge, so that the log stays at
+    /// about this size. With `None` only the entry count triggers snapshots.
     pub log_bytes_max: Option<u64>,
-    /// Entries that must lie before the snapshot before the log is purged; `None` never purges.
+    /// The minimum number of purgeable entries for which the log is purged; `None` never purges.
     pub purge_gap: Option<u64>,
     /// Purge up to the snapshot even if a peer still needs the entries (`raft.server.log.purge.upto.snapshot.index`);
     /// it then installs a snapshot. `false` keeps what a peer has not committed.
     pub purge_up_to_snapshot: bool,
     /// Largest gRPC message, in bytes.
     pub message_bytes_max: usize,
-    /// Each group's loop has a thread of its own, and writes the log and applies on it: the fewest
-    /// changes of thread per write, right for a process with one group. Otherwise the loops are tasks,
-    /// each disk has a writer thread, and state machines apply on the blocking pool.
+    /// Whether each group's loop has its own thread, on which it also writes the log and applies
+    /// entries. This minimizes thread switches and suits a process with one group. Otherwise loops
+    /// are tasks, each disk has a writer thread, and entries are applied on the blocking pool.
     pub own_thread: bool,
     /// With [`Self::own_thread`]: how long writes may wait for others to share their sync, while
     /// several clients write. Zero never waits.
     pub gather_max: Duration,
-    /// Delete (else rename away) a group's directory when it is removed.
+    /// Whether a removed group's directory is deleted, instead of moved to `removed-groups`.
     pub delete_removed_groups: bool,
 }
 
 impl RaftSettings {
-    /// What a service with one group may promise ([`Self::promised_heartbeat`]): a leader that hangs is missed after
-    /// 1.5 s. Many groups on one machine would cost it too much.
+    /// The [`Self::promised_heartbeat`] for a service with one group: a hung leader is detected
+    /// after 1.5 s. It would be too costly with many groups on one machine.
     pub const HEARTBEAT: Duration = Duration::from_millis(300);
 
     /// The [`Self::lease`] of a service with linearizable reads. It is as long as the shortest wait before an election
     /// whose leader was killed, and therefore does not delay that.
     pub const LEASE: Duration = Duration::from_millis(50);
 
-    /// What Ozone sets for datanodes, on ports that the system picks.
+    /// Ozone's defaults for datanodes, with a port that the operating system picks.
     pub fn new(id: PeerId, storage: Vec<PathBuf>) -> Self {
         Self {
             id,

@@ -8,24 +8,25 @@ use ratis_proto::common::role_info_proto::PeerInfo;
 use crate::group::Event;
 use crate::{GroupId, MultiRaft};
 
-/// A busy group is left out after this time.
+/// How long to wait for a group's status; a busier group is omitted from the report.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(200);
-/// Shorter pauses occur under load.
+/// The minimum time without a reply for which a follower is reported. Shorter pauses occur under
+/// load.
 const SILENCE_MIN: Duration = Duration::from_secs(3);
 
 /// A follower that has missed at least two heartbeats of its leader.
 #[derive(Clone, Debug)]
 pub struct SilentFollower {
-    /// Its peer id.
+    /// The follower's Raft peer id.
     pub id: String,
-    /// Its Raft address.
+    /// The address of the follower's Raft server.
     pub address: String,
-    /// Since its last response, or since the election.
+    /// The time since the follower's last reply, or since the leader was elected.
     pub silence: Duration,
 }
 
 impl MultiRaft {
-    /// Those of all groups that this node leads.
+    /// Lists the unresponsive followers of all groups that this node leads.
     pub async fn silent_followers(&self) -> Vec<SilentFollower> {
         let groups = self.groups().into_iter().map(|id| self.silent_followers_of(id));
         join_all(groups).await.into_iter().flatten().flatten().collect()

@@ -1,8 +1,8 @@
-//! When snapshots are taken, and the ones that run beside `apply`.
+//! Decides when a group takes a Raft snapshot, and tracks the one in progress.
 //!
-//! A state machine that says so (`StateMachine::snapshots_beside_apply`) is asked for a snapshot on a
-//! thread of its own while entries go on being applied: nobody who writes waits for its disk. Any
-//! other is asked between two batches. At most one snapshot is under way.
+//! If the state machine allows it (`StateMachine::snapshots_beside_apply`), the snapshot runs on
+//! another thread while entries are applied, so that writes do not wait for it. Otherwise it runs
+//! between two batches. At most one snapshot is in progress.
 
 use parking_lot::{Condvar, Mutex};
 use ratis_core::TermIndex;
@@ -10,43 +10,43 @@ use tokio::sync::oneshot;
 
 use crate::state_machine::StateMachineError;
 
-/// What a request for a snapshot is answered with.
+/// The result of a snapshot request: the last entry that the snapshot includes, if any.
 pub(crate) type SnapshotResult = Result<Option<TermIndex>, StateMachineError>;
 
-/// Where the answer to a request for a snapshot goes.
+/// The channel that receives the result of a snapshot request.
 pub(crate) type SnapshotWaiter = oneshot::Sender<SnapshotResult>;
 
-/// A request that came while a snapshot was under way: how many entries must lie behind the last one.
+/// A snapshot request that arrived during another snapshot, with its minimum gap in entries.
 pub(crate) type Postponed = (u64, SnapshotWaiter);
 
-/// Snapshots of one group.
+/// The snapshot thresholds and snapshot state of one Raft group.
 pub(crate) struct Snapshots {
-    /// Applied entries after which one is taken.
+    /// The number of applied entries that triggers a snapshot.
     after: Option<u64>,
-    /// Their bytes after which one is taken, too.
+    /// The bytes of applied entries that trigger a snapshot.
     after_bytes: Option<u64>,
-    /// They run beside `apply`.
+    /// Whether snapshots run concurrently with `apply`.
     pub beside: bool,
     state: Mutex<State>,
     ended: Condvar,
 }
 
 struct State {
-    /// What was applied when the last one began.
+    /// The last entry that was applied when the latest successful snapshot began.
     last: Option<TermIndex>,
     running: bool,
-    /// None is taken any more.
+    /// Set when the group closes; no further snapshot is taken.
     closed: bool,
     postponed: Vec<Postponed>,
 }
 
-/// What is to be done about a request.
+/// The decision on a snapshot request.
 pub(crate) enum Begin {
-    /// Take one, then call [`Snapshots::end`].
+    /// The caller must take a snapshot, then call [`Snapshots::end`].
     Take,
-    /// So little was applied since the last one that it will do.
+    /// The previous snapshot, which ends at this entry, is recent enough.
     Known(Option<TermIndex>),
-    /// One is under way, and the request was noted; or the group is closed.
+    /// The request is queued behind a running snapshot, or dropped because the group is closed.
     Later,
 }
 
@@ -61,7 +61,8 @@ impl Snapshots {
         Self { after, after_bytes, beside, state: Mutex::new(state), ended: Condvar::new() }
     }
 
-    /// How many entries make one due, if one is due now; `bytes`: of those applied since the last.
+    /// If a snapshot is due, returns its minimum gap in entries. `bytes` is the size of the entries
+    /// applied since the last one.
     pub fn due(&self, applied: Option<TermIndex>, bytes: u64) -> Option<u64> {
         let state = self.state.lock();
         if state.running {
@@ -73,7 +74,8 @@ impl Snapshots {
         self.after.filter(|after| state.since(applied) >= (*after).max(1))
     }
 
-    /// Begins one if `gap` entries were applied since the last.
+    /// Marks a snapshot as started if none is running and at least `gap` entries were applied since
+    /// the last one.
     pub fn begin(
         &self,
         applied: Option<TermIndex>,
@@ -82,7 +84,7 @@ impl Snapshots {
     ) -> Begin {
         let mut state = self.state.lock();
         if state.closed {
-            // Dropping the waiter tells it.
+            // Dropping the waiter fails its request.
             *waiter = None;
             return Begin::Later;
         }
@@ -97,13 +99,13 @@ impl Snapshots {
         Begin::Take
     }
 
-    /// The one under way ended; `applied` is what had been applied when it began. Hands out the requests
-    /// that came meanwhile.
+    /// Records the end of the running snapshot, which began when `applied` was the last applied
+    /// entry. Returns the requests that arrived meanwhile.
     pub fn end(&self, applied: Option<TermIndex>, result: &SnapshotResult) -> Vec<Postponed> {
         let mut state = self.state.lock();
         if result.is_ok() {
-            // Counted from the place that was reached, so that a machine which is behind with its flushes
-            // is not asked again at once.
+            // Count from the applied entry, not the flushed one, so that a state machine whose
+            // flushes lag is not asked again at once.
             state.last = state.last.max(applied);
         }
         state.running = false;
@@ -111,19 +113,19 @@ impl Snapshots {
         std::mem::take(&mut state.postponed)
     }
 
-    /// An installed snapshot put the state there.
+    /// Records that a snapshot up to entry `at` was installed from the leader.
     pub fn reset(&self, at: TermIndex) {
         self.state.lock().last = Some(at);
     }
 
-    /// The group is closed.
+    /// Drops the queued snapshot requests and rejects further ones.
     pub fn close(&self) {
         let mut state = self.state.lock();
         state.closed = true;
         state.postponed.clear();
     }
 
-    /// Waits for the one under way. Blocks.
+    /// Blocks until no snapshot is in progress.
     pub fn await_end(&self) {
         let mut state = self.state.lock();
         while state.running {

@@ -1,4 +1,4 @@
-//! What a Raft group is replicated for: the contract between the engine and its users.
+//! The state machine traits: the contract between the Raft engine and its users.
 
 use std::any::Any;
 use std::path::Path;
@@ -11,35 +11,35 @@ use thiserror::Error;
 
 use crate::{FinalLog, GroupId, Leadership, PeerId, TermIndex};
 
-/// Something the leader has at hand when it proposes an entry and wants back when it applies it, so
-/// that it need not parse its own entry again. Followers, replay and resent entries have none.
+/// Data that the leader attaches to a proposal and gets back when it applies the entry, so that it
+/// need not parse its own entry again. Followers, replay and resent entries have none.
 pub type Context = Box<dyn Any + Send>;
 
-/// What a client's message becomes in the log.
+/// A client's request as prepared for the Raft log.
 pub struct Transaction {
-    /// Goes into the log and to every peer.
+    /// The log data, which are stored in the Raft log and sent to every peer.
     pub log: Bytes,
-    /// Bulk bytes: sent to every peer with the entry, kept out of the log, handed to
-    /// [`StateMachine::write_bulk`] everywhere.
+    /// The state machine data, which are sent to every peer with the entry and passed to
+    /// [`StateMachine::write_bulk`] instead of being stored in the log.
     pub bulk: Option<Bytes>,
-    /// For [`Committed::context`] of this entry on this node.
+    /// Data returned as [`Committed::context`] when this node applies the entry.
     pub context: Option<Context>,
 }
 
-/// A refusal by the state machine. Travels to Ratis clients as `StateMachineException`.
+/// An error from the state machine. Ratis clients receive it as a `StateMachineException`.
 #[derive(Clone, Debug, Error)]
 #[error("{message}")]
 pub struct StateMachineError {
     /// Java class of the cause; a class with a constructor of one string, e.g.
     /// `org.apache.hadoop.hdds.scm.container.common.helpers.ContainerNotOpenException`.
     pub class: String,
-    /// What went wrong and what to do.
+    /// The exception message for the client.
     pub message: String,
 }
 
 /// A committed entry that carries a transaction.
 pub struct Committed {
-    /// Its place in the log.
+    /// The term and index of the log entry.
     pub at: TermIndex,
     /// The log data, client id and call id as written.
     pub entry: StateMachineLogEntryProto,
@@ -50,13 +50,13 @@ pub struct Committed {
 /// The reply to a request that was applied before this process began.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownReply {
-    /// The client that asked.
+    /// The Ratis client id of the request.
     pub client: [u8; 16],
-    /// Its call.
+    /// The call id of the request.
     pub call: u64,
-    /// The entry's place in the log.
+    /// The index of the request's log entry.
     pub index: u64,
-    /// What the client was, or should have been, told.
+    /// The reply message, whether or not the client received it.
     pub message: Bytes,
 }
 
@@ -64,22 +64,22 @@ pub struct KnownReply {
 /// `advance` never overlap, nor does `take_snapshot` unless [`StateMachine::snapshots_beside_apply`]
 /// allows it.
 pub trait StateMachine: Send + Sync + 'static {
-    /// The last entry whose effect is durable here: a restart replays what follows it. `None` when
-    /// nothing is.
+    /// The last entry whose effect is durable in the state machine, if any. A restart replays the
+    /// entries after it.
     fn durable(&self) -> Option<TermIndex>;
 
-    /// Replies to entries up to [`Self::durable`], oldest first, which no replay will bring back. A
-    /// repeated request among them is answered, not carried out again. Asked when the group is opened, and
-    /// when a snapshot was installed.
+    /// The replies to entries up to [`Self::durable`], oldest first, which replay does not
+    /// reproduce. They fill the retry cache, so that retries are not executed again. Called when
+    /// the group is opened and after a snapshot is installed.
     fn known_replies(&self) -> Vec<KnownReply> {
         Vec::new()
     }
 
-    /// On the leader, before an entry exists: checks `message` and turns it into log data and bulk
-    /// bytes. Must be quick and must not block. `context` is what the submitter attached.
+    /// Validates a client's `message` on the leader, and converts it to log data and state machine
+    /// data. Must be quick and must not block. `context` is what the submitter attached.
     ///
     /// # Errors
-    /// Refuses the request; nothing is logged.
+    /// The request is rejected, and nothing is appended to the log.
     fn prepare(
         &self,
         message: Bytes,
@@ -101,10 +101,11 @@ pub trait StateMachine: Send + Sync + 'static {
         None
     }
 
-    /// On every peer, when an entry with bulk bytes is appended: starts writing them. The entry
-    /// goes to the log when the returned future is done, and counts as appended once that is synced. Calls come in
-    /// log order; the work happens elsewhere (disk threads), the future only reports. An error stops
-    /// the group on this node; what every member refuses alike must succeed here and fail in `apply`.
+    /// Starts writing an appended entry's state machine data. Called on every peer, in log order;
+    /// the I/O must run on other threads, and the future only reports its result. The entry is
+    /// written to the log when the future completes, and is durable once that is synced. An error
+    /// stops the group on this node, so a request that all members would reject must succeed here
+    /// and fail in `apply`.
     fn write_bulk(
         &self,
         at: TermIndex,
@@ -115,7 +116,7 @@ pub trait StateMachine: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// Reads bulk bytes back, to send an old entry to a slow follower.
+    /// Reads an entry's state machine data back, to send the entry to a lagging follower.
     fn read_bulk(
         &self,
         at: TermIndex,
@@ -128,11 +129,11 @@ pub trait StateMachine: Send + Sync + 'static {
         })))
     }
 
-    /// Answers a read request of a Ratis client, on the leader. Reads of Ozone do not come this way
-    /// (they go to the datanode's own port), those of a few tools do.
+    /// Serves a Ratis client's read request, on the leader. Only a few tools use this; Ozone
+    /// clients read from the datanode's own port.
     ///
     /// # Errors
-    /// Reaches the client as `StateMachineException`.
+    /// The client receives the error as a `StateMachineException`.
     fn query(&self, message: Bytes) -> BoxFuture<'static, Result<Bytes, StateMachineError>> {
         let _ = message;
         Box::pin(std::future::ready(Err(StateMachineError {
@@ -141,7 +142,7 @@ pub trait StateMachine: Send + Sync + 'static {
         })))
     }
 
-    /// Entries from `index` on were replaced by those of another leader.
+    /// Called when the log is truncated from `index` on, to make way for another leader's entries.
     fn truncate(&self, index: u64) {
         let _ = index;
     }
@@ -150,13 +151,14 @@ pub trait StateMachine: Send + Sync + 'static {
     /// the message for the client, or an error that reaches the client as `StateMachineException`.
     fn apply(&self, entries: Vec<Committed>) -> Vec<Result<Bytes, StateMachineError>>;
 
-    /// A committed entry without a transaction (configuration, metadata) was passed.
+    /// Called instead of `apply` for a committed configuration or metadata entry.
     fn advance(&self, at: TermIndex) {
         let _ = at;
     }
 
-    /// Whether the log is to keep the bulk bytes of an entry that is appended, 64 KB at most: they come with the entry to
-    /// [`Self::apply`] instead of to [`Self::write_bulk`]. Each member decides for itself, once for each entry and in log order.
+    /// Whether the log should store an appended entry's state machine data, at most 64 KB. The data
+    /// then reach [`Self::apply`] with the entry, instead of [`Self::write_bulk`]. Each member
+    /// decides for itself, once per entry and in log order.
     fn keeps_bulk(&self, at: TermIndex, entry: &StateMachineLogEntryProto) -> bool {
         let _ = (at, entry);
         false
@@ -167,20 +169,22 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
-    /// Shows each entry after [`Self::durable`], committed or not, with the bulk bytes that the log has kept. Calls come in log
-    /// order, before anything is appended or applied.
+    /// Called at startup for each entry after [`Self::durable`], committed or not, with the state
+    /// machine data that the log stored. Calls come in log order, before anything is appended or
+    /// applied.
     fn recover(&self, at: TermIndex, entry: &StateMachineLogEntryProto) {
         let _ = (at, entry);
     }
 
-    /// The group stops and will be opened again, perhaps by another version. Comes before the last snapshot; may block.
+    /// Called before the final snapshot when the group stops; it may be reopened by another
+    /// software version. May block.
     fn stopping(&self) {}
 
-    /// Makes everything applied so far durable and says up to where; the log before it may then be
-    /// purged. Called by entry count, before a stop, and on request. Blocks on the disk.
+    /// Makes everything applied so far durable and returns the last durable entry, up to which the
+    /// log may be purged. Called by entry count, before a stop, and on request. Blocks on the disk.
     ///
     /// # Errors
-    /// The log is kept.
+    /// The state could not be made durable; the log is kept.
     fn take_snapshot(&self) -> Result<Option<TermIndex>, StateMachineError>;
 
     /// Whether applying this entry may wait for another service. It is then never applied on the thread of the group's loop.
@@ -188,14 +192,15 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
-    /// Whether [`Self::take_snapshot`] may run while entries are applied, so that nobody who writes
-    /// waits for it. Otherwise entries wait until it has ended.
+    /// Whether [`Self::take_snapshot`] may run concurrently with `apply`, so that writes do not
+    /// wait for it. Otherwise applying pauses during a snapshot.
     fn snapshots_beside_apply(&self) -> bool {
         false
     }
 
-    /// This follower is so far behind that the leader purged what it needs: fetch the leader's state
-    /// (notification mode of `installSnapshot`). The result is where the installed state stands.
+    /// Fetches and installs the leader's state, because the leader has purged entries that this
+    /// follower needs (notification mode of `installSnapshot`). Returns the last entry that the
+    /// state includes.
     fn install_snapshot(
         &self,
         leader: PeerId,
@@ -207,29 +212,31 @@ pub trait StateMachine: Send + Sync + 'static {
         })))
     }
 
-    /// Role, term or leader changed.
+    /// Called when this member's role, its term or the known leader has changed.
     fn leadership_changed(&self, leadership: &Leadership) {
         let _ = leadership;
     }
 
-    /// The group has stopped on this node: its disk failed, [`Self::write_bulk`] failed, or this
-    /// machine panicked. The other members go on without it.
+    /// Called when the group has stopped on this node because its disk failed, [`Self::write_bulk`]
+    /// failed or this state machine panicked. The other members continue without it.
     fn failed(&self, reason: &str) {
         let _ = reason;
     }
 
-    /// The other members have removed this one from the group.
+    /// Called when this node has been removed from the group's configuration.
     fn left(&self) {
         self.failed("this node was removed from the group");
     }
 
-    /// A peer has not answered for the slowness timeout; `None` means there is no leader for as long.
+    /// Called when a follower, or with `None` the leader, has been unresponsive for the slowness
+    /// timeout.
     fn peer_is_slow(&self, peer: Option<&PeerId>) {
         let _ = peer;
     }
 }
 
-/// Opens state machines: groups also come into being by a peer's admin call or at start-up.
+/// The factory for each group's state machine. The engine needs it because groups are also created
+/// by admin calls and found at startup.
 pub trait StateMachines: Send + Sync + 'static {
     /// Whether a group that was found in `directory` at the start belongs to this daemon. Older
     /// versions of Ozone keep the logs of all daemons of a machine in one place: what is another
@@ -244,17 +251,18 @@ pub trait StateMachines: Send + Sync + 'static {
         let _ = (group, directory);
     }
 
-    /// The state machine of `group`; `directory` is the group's `sm` folder, for its snapshots.
+    /// Opens the state machine of `group`; `directory` is the group's `sm` folder, for its
+    /// snapshots.
     ///
     /// # Errors
-    /// The group is not started.
+    /// The state machine failed to open, and the group is not started.
     fn open(
         &self,
         group: GroupId,
         directory: &Path,
     ) -> Result<Arc<dyn StateMachine>, StateMachineError>;
 
-    /// The group is running: it was created, or found at the start.
+    /// Called once a group runs, after it was created or found at startup.
     fn added(&self, group: GroupId) {
         let _ = group;
     }
@@ -281,7 +289,7 @@ pub trait StateMachines: Send + Sync + 'static {
         Ok(())
     }
 
-    /// The group and its directory are gone.
+    /// Called after a group and its directory have been removed.
     fn removed(&self, group: GroupId) {
         let _ = group;
     }

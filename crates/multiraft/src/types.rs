@@ -1,4 +1,4 @@
-//! The words of the engine's interface.
+//! The request, reply and status types of the engine's interface.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use uuid::Uuid;
 
 use crate::state_machine::Context;
 
-/// A Raft group; for pipelines the pipeline's UUID.
+/// The id of a Raft group; for a pipeline, the pipeline's UUID.
 pub type GroupId = Uuid;
 
-/// A client's write.
+/// A client's write request to a Raft group.
 pub struct ClientRequest {
-    /// Who asks: 16 bytes.
+    /// The Ratis client id of the sender.
     pub client: [u8; 16],
-    /// The request; a repetition of (client, call) gets the first one's reply.
+    /// The call id. A retry with an equal client id and call id gets the original request's reply.
     pub call: u64,
     /// The message, for [`StateMachine::prepare`].
     pub message: Bytes,
@@ -33,16 +33,16 @@ pub struct Reply {
     pub index: u64,
     /// The state machine's message; empty for a watch.
     pub message: Bytes,
-    /// Commit index of every peer as far as known, this node first.
+    /// The known commit index of each member, this node first.
     pub commits: Arc<Vec<CommitInfoProto>>,
 }
 
-/// Who leads a group, as this node sees it.
+/// This node's view of the leadership of a Raft group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leadership {
-    /// The group.
+    /// The Raft group that this view describes.
     pub group: GroupId,
-    /// Term.
+    /// This node's current Raft term.
     pub term: u64,
     /// This node's role.
     pub role: Role,
@@ -50,33 +50,34 @@ pub struct Leadership {
     pub leader: Option<PeerId>,
 }
 
-/// A group at a glance.
+/// The role, members and log indexes of a Raft group on this node.
 #[derive(Clone, Debug)]
 pub struct GroupInfo {
-    /// Term, role, leader.
+    /// The current term, this node's role and the known leader.
     pub leadership: Leadership,
-    /// The current configuration.
+    /// The voters and listeners of the current configuration.
     pub peers: Vec<RaftPeerProto>,
-    /// Committed up to here; `None` when nothing is.
+    /// Index of the last committed entry, if any.
     pub commit: Option<u64>,
-    /// Applied up to here.
+    /// Index of the last applied entry, if any.
     pub applied: Option<u64>,
-    /// Commit index of every peer as far as known, this node first.
+    /// The known commit index of each member, this node first.
     pub commits: Vec<CommitInfoProto>,
-    /// Where the group's log lives.
+    /// The directory that holds the group's log.
     pub directory: PathBuf,
     /// For how long this member has known no leader.
     pub without_leader: Option<Duration>,
 }
 
 impl GroupInfo {
-    /// A follower that is further behind the highest commit index is catching up.
+    /// A follower whose applied index trails the highest commit index by more entries than this is
+    /// not ready.
     const LAG_ENTRIES_MAX: u64 = 10_000;
 
-    /// The role of the member `own`.
+    /// Describes the role of the member with id `own`, if it is ready to serve.
     ///
     /// # Errors
-    /// Why it does not take part in the group.
+    /// The reason why the member is not ready.
     pub fn readiness(&self, own: &str) -> Result<String, String> {
         let Leadership { term, role, leader, .. } = &self.leadership;
         let is_member = self.peers.iter().any(|peer| peer.id == own.as_bytes());

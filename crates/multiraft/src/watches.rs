@@ -7,10 +7,10 @@ use ratis_proto::common::ReplicationLevel;
 
 use crate::retry_cache::Waiter;
 
-/// Watches that may wait in a group; further ones are refused.
+/// The maximum number of pending watches per group; further ones are rejected.
 const WATCHES_MAX: usize = 65_536;
 
-/// A level's place in the array of queues.
+/// The position of a replication level's queue in `Watches::levels`.
 fn slot(level: ReplicationLevel) -> usize {
     level as usize
 }
@@ -19,13 +19,13 @@ fn slot(level: ReplicationLevel) -> usize {
 #[derive(Default)]
 pub(crate) struct Watches {
     levels: [BTreeMap<(u64, u64), Waiter>; 4],
-    /// All watches wait equally long, so they expire in the order they came.
+    /// The watches in order of expiry, which is their arrival order because all have one timeout.
     expiry: VecDeque<(Millis, ReplicationLevel, (u64, u64))>,
     count: usize,
     serial: u64,
 }
 
-/// All levels.
+/// All replication levels that a watch can request.
 pub(crate) const LEVELS: [ReplicationLevel; 4] = [
     ReplicationLevel::Majority,
     ReplicationLevel::All,
@@ -33,7 +33,7 @@ pub(crate) const LEVELS: [ReplicationLevel; 4] = [
     ReplicationLevel::AllCommitted,
 ];
 
-/// Levels that ask for every member.
+/// The replication levels that require every member.
 pub(crate) const LEVELS_OF_ALL: [ReplicationLevel; 2] =
     [ReplicationLevel::All, ReplicationLevel::AllCommitted];
 
@@ -59,12 +59,12 @@ impl Watches {
         Ok(())
     }
 
-    /// Nobody waits.
+    /// Whether no watch is pending.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The next watch that is reached when `level` stands at `reached`.
+    /// Removes and returns the next watch for `level` whose index is at most `reached`.
     pub fn pop_reached(&mut self, level: ReplicationLevel, reached: u64) -> Option<(u64, Waiter)> {
         let queue = self.levels.get_mut(slot(level))?;
         let first = queue.first_entry()?;
@@ -76,14 +76,14 @@ impl Watches {
         Some((index, first.remove()))
     }
 
-    /// Whether somebody waits for every member.
+    /// Whether a watch is pending for a level that requires every member.
     pub fn any_for_all(&self) -> bool {
         LEVELS_OF_ALL
             .iter()
             .any(|level| self.levels.get(slot(*level)).is_some_and(|q| !q.is_empty()))
     }
 
-    /// The next watch that has waited too long.
+    /// Removes and returns the next watch that has timed out.
     pub fn pop_expired(&mut self, now: Millis) -> Option<(u64, ReplicationLevel, Waiter)> {
         while let Some((until, level, key)) = self.expiry.front().copied() {
             let waiter = self.levels.get_mut(slot(level)).and_then(|q| {
@@ -99,7 +99,7 @@ impl Watches {
         None
     }
 
-    /// Everybody who waits.
+    /// Removes all pending watches and returns their waiters.
     pub fn drain(&mut self) -> Vec<Waiter> {
         self.expiry.clear();
         self.count = 0;
