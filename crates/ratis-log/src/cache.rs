@@ -1,11 +1,12 @@
-//! Recent entries in memory, for peers that keep up.
+//! An in-memory cache of recent log entries, which serves followers that are not lagging.
 
 use std::collections::VecDeque;
 
 use prost::Message;
 use ratis_proto::common::LogEntryProto;
 
-/// Consecutive entries up to the last one appended, bulk bytes included. Its user bounds it.
+/// The most recent consecutive log entries, with their state machine data. The caller limits the
+/// size with [`Self::evict`].
 #[derive(Debug, Default)]
 pub struct EntryCache {
     entries: VecDeque<(LogEntryProto, usize)>,
@@ -13,7 +14,7 @@ pub struct EntryCache {
 }
 
 impl EntryCache {
-    /// Adds the next entry.
+    /// Adds an entry, after clearing the cache if the entry does not follow the last one.
     pub fn push(&mut self, entry: LogEntryProto) {
         let follows = self.entries.back().is_none_or(|(last, _)| last.index + 1 == entry.index);
         if !follows {
@@ -24,7 +25,7 @@ impl EntryCache {
         self.entries.push_back((entry, bytes));
     }
 
-    /// Forgets the entries from `index` on.
+    /// Removes the cached entries from `index` on.
     pub fn truncate(&mut self, index: u64) {
         while let Some((last, bytes)) = self.entries.back() {
             if last.index < index {
@@ -35,7 +36,8 @@ impl EntryCache {
         }
     }
 
-    /// Forgets the oldest entries until they take `bytes_max`, but none at or after `keep_from`.
+    /// Evicts the oldest entries until the cache holds at most `bytes_max` bytes, but none at or
+    /// after index `keep_from`.
     pub fn evict(&mut self, bytes_max: usize, keep_from: u64) {
         while self.bytes > bytes_max
             && let Some((first, bytes)) = self.entries.front()
@@ -46,7 +48,7 @@ impl EntryCache {
         }
     }
 
-    /// Forgets everything.
+    /// Removes all cached entries.
     pub fn clear(&mut self) {
         self.entries.clear();
         self.bytes = 0;
@@ -59,8 +61,8 @@ impl EntryCache {
         self.entries.get(at).map(|(entry, bytes)| (entry, *bytes))
     }
 
-    /// Entries from `from` up to before `to`, at most `entries_max` and about `bytes_max` bytes but
-    /// at least one. `None` if `from` is not here.
+    /// Copies the entries in `from..to`: at most `entries_max` and about `bytes_max` bytes, but at
+    /// least one. Returns `None` if `from` is not cached.
     pub fn range(
         &self,
         from: u64,
@@ -84,12 +86,12 @@ impl EntryCache {
         Some(out)
     }
 
-    /// Index of the oldest entry held.
+    /// Index of the oldest cached entry.
     pub fn first(&self) -> Option<u64> {
         self.entries.front().map(|(entry, _)| entry.index)
     }
 
-    /// Bytes held.
+    /// The total encoded size of the cached entries, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,4 +1,4 @@
-//! One storage directory and its writer.
+//! A Raft storage directory, and the writer that all its groups' logs share.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,17 +20,17 @@ use crate::recovery::Recovered;
 use crate::storage::{self, GroupPaths};
 use crate::writer::{GroupFiles, Operation, Writer};
 
-/// Sizes of a group's log.
+/// The segment size and preallocation of a group's log.
 #[derive(Clone, Copy, Debug)]
 pub struct LogSettings {
-    /// A segment is closed when it has grown to this, in bytes.
+    /// The size, in bytes, at which a segment is closed and a new one started.
     pub segment_bytes_max: u64,
-    /// Zeros are written this far ahead of use, in bytes.
+    /// How many bytes beyond its last entry the open segment is preallocated with zeros.
     pub preallocated_bytes: u64,
 }
 
 impl Default for LogSettings {
-    /// As Ozone sets them for datanodes.
+    /// Ozone's defaults for datanodes.
     fn default() -> Self {
         Self { segment_bytes_max: 64 << 20, preallocated_bytes: 4 << 20 }
     }
@@ -43,11 +43,12 @@ struct Inner {
     next_slot: AtomicU64,
     metrics: Arc<DiskMetrics>,
     thread: Mutex<Option<JoinHandle<()>>>,
-    /// Where there is no thread.
+    /// The writer that callers run themselves; `None` if the disk has a writer thread.
     writer: Option<Mutex<Writer>>,
 }
 
-/// A storage directory. Clones share it.
+/// A directory that holds the logs of several Raft groups, with one writer. Clones share the
+/// writer.
 #[derive(Clone)]
 pub struct Disk {
     inner: Arc<Inner>,
@@ -80,9 +81,9 @@ impl Disk {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Opens a storage directory without a thread: what is queued is written, synced and reported by
-    /// whoever calls [`GroupLog::work`]. For a process with one group, whose loop may block: it saves
-    /// two changes of thread for each round.
+    /// Opens a storage directory without a writer thread: the caller of [`GroupLog::work`] writes,
+    /// syncs and reports the queued operations. This saves two thread switches per round for a
+    /// process with one group, whose loop may block.
     ///
     /// # Errors
     /// The directory cannot be created.
@@ -90,7 +91,7 @@ impl Disk {
         Self::open_on(Host::default(), path)
     }
 
-    /// As [`Self::open_without_thread`], on any host.
+    /// Like [`Self::open_without_thread`], but on the file system of the given host.
     ///
     /// # Errors
     /// The directory cannot be created.
@@ -111,17 +112,18 @@ impl Disk {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// The storage directory.
+    /// The path of the storage directory.
     pub fn path(&self) -> &Path {
         &self.inner.path
     }
 
-    /// What the writer counted: `syncTime`, `flushTime`, `syncBatchSize`, `workerQueueSize`, ….
+    /// Adds the writer's metrics to `record`, such as `syncTime`, `flushTime` and
+    /// `workerQueueSize`.
     pub fn collect(&self, record: &mut ozone_metrics::Record<'_>) {
         self.inner.metrics.collect(record, self.inner.queue.len());
     }
 
-    /// How busy its writer is.
+    /// The busy time and write latency of this disk's log writer.
     pub fn workload(&self) -> Workload {
         self.inner.metrics.workload()
     }
@@ -147,11 +149,11 @@ impl Disk {
         self.paths(group).state_machine
     }
 
-    /// Opens a group's log, creating it if need be: with `members`, a configuration entry, as
+    /// Opens a group's log, or creates it with the configuration entry `members` as
     /// `raft-meta.conf`. Blocks while the log is read.
     ///
     /// # Errors
-    /// The log is damaged, in use, or cannot be read or written.
+    /// The log is corrupt, in use, or cannot be read or written.
     pub fn open_group(
         &self,
         group: Uuid,
@@ -208,7 +210,7 @@ impl Disk {
         }
     }
 
-    /// Queues an operation. After a shutdown there is nobody to do it and nobody who waits for it.
+    /// Queues an operation for the writer. After a shutdown the operation is dropped.
     pub(crate) fn send(&self, operation: Operation) {
         let is_change = matches!(operation, Operation::Change(..));
         if !self.inner.queue.push(operation) {
@@ -219,7 +221,7 @@ impl Disk {
         }
     }
 
-    /// Does what is queued, if no thread does.
+    /// Executes the queued operations on this thread, unless the disk has a writer thread.
     pub(crate) fn work(&self) {
         if let Some(writer) = &self.inner.writer {
             writer.lock().work_off();
@@ -229,7 +231,7 @@ impl Disk {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // Unless it has ended already.
+        // The push fails harmlessly if the writer has already stopped.
         let _ = self.queue.push(Operation::Stop);
     }
 }

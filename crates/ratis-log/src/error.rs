@@ -1,4 +1,4 @@
-//! What can go wrong with a log.
+//! The errors of the Raft log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,50 +8,50 @@ use thiserror::Error;
 /// A log cannot be opened, written or read.
 #[derive(Debug, Error)]
 pub enum LogError {
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("failed to {action} {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed, as a verb for the message.
         action: &'static str,
-        /// On what.
+        /// The file or directory on which the operation failed.
         path: PathBuf,
-        /// Why not.
+        /// The error that the operating system returned.
         source: io::Error,
     },
-    /// The bytes are not what was written.
+    /// A log segment or metadata file is corrupt.
     #[error(
         "{path} is corrupt at byte {offset}: {reason}; restore the file, or remove this member from the group, delete its directory and add it again so that it copies the log from its peers"
     )]
     Corrupt {
-        /// The file.
+        /// The corrupt file.
         path: PathBuf,
-        /// Where the damage starts.
+        /// The byte offset at which the corruption starts.
         offset: u64,
-        /// What is wrong.
+        /// A description of the corruption.
         reason: String,
     },
     /// Another process has the group open.
     #[error("{path} is locked: another process uses this raft storage; stop it first")]
     InUse {
-        /// The lock file.
+        /// The path of the group's `in_use.lock` file.
         path: PathBuf,
     },
-    /// Entries do not follow the last one.
+    /// An appended entry does not directly follow the last entry of the log.
     #[error("entry {got} does not follow the log, which continues at {want}")]
     Gap {
         /// The next index of the log.
         want: u64,
-        /// The index of the entry.
+        /// The index of the rejected entry.
         got: u64,
     },
     /// The entry was purged or is not written yet.
     #[error("entry {index} is not in the log, which holds {first}..{next}")]
     NotFound {
-        /// The index that was asked.
+        /// The index of the requested entry.
         index: u64,
-        /// First index held.
+        /// Index of the first entry in the log.
         first: u64,
-        /// Index after the last held.
+        /// The index after the last entry in the log.
         next: u64,
     },
     /// The disk's writer has stopped.
@@ -60,7 +60,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// For `map_err` on file operations.
+    /// Returns a `map_err` closure that adds the action and path to an I/O error.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::Io { action, path, source }

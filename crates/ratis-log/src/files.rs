@@ -1,5 +1,5 @@
-//! The files of one group: entries, term and vote, the configuration. Plain calls, no thread; what is
-//! written survives a crash after [`LogFiles::sync`].
+//! Synchronous operations on one group's log files: segments, term and vote, and configuration.
+//! Written entries survive a crash after [`LogFiles::sync`].
 
 use std::sync::Arc;
 
@@ -15,15 +15,16 @@ use crate::meta::{self, Metadata};
 use crate::recovery::{self, Recovered};
 use crate::segment::{Segment, Segments};
 
-/// The first stretch of zeros ahead of a segment's use, in bytes; it doubles from there.
+/// The initial preallocation of a segment, in bytes; it grows with the segment's size.
 const ZEROS_BYTES_MIN: u64 = 64 << 10;
-/// Where rounds write so much, as many zeros cost more than they spare a sync.
+/// Segments are not preallocated while write rounds average this many bytes, because writing the
+/// zeros then costs more than it saves in syncs.
 const LARGE_ROUND_BYTES: u64 = 96 << 10;
 
-/// What zeros are written from.
+/// The source buffer for preallocating segments with zeros.
 static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
 
-/// Consecutive entries, encoded.
+/// Consecutive log entries, encoded in the segment file format.
 #[derive(Debug)]
 pub struct Frames {
     first: u64,
@@ -37,7 +38,8 @@ impl Frames {
         Self::encode_with(entries, next, |_| false)
     }
 
-    /// The same; `keeps` says of which entries the log keeps the bulk bytes.
+    /// Like [`Self::encode`], but stores the state machine data of the entries for which `keeps` is
+    /// true.
     pub fn encode_with(
         entries: &[LogEntryProto],
         next: u64,
@@ -56,47 +58,48 @@ impl Frames {
         frames
     }
 
-    /// Bytes in all.
+    /// The total size of the encoded frames, in bytes.
     pub fn bytes_len(&self) -> usize {
         self.bytes.len()
     }
 }
 
-/// What happens to a group's log.
+/// A modification of a group's log files.
 #[derive(Debug)]
 pub enum Change {
-    /// Entries that follow the last one.
+    /// Append entries that directly follow the last one.
     Append(Frames),
-    /// Entries from the index on are replaced.
+    /// Remove the entries from this index on.
     Truncate(u64),
-    /// Everything goes; the next entry has this index.
+    /// Remove all entries; the next entry will have this index.
     Reset(u64),
-    /// Closed segments up to the index may go.
+    /// Delete the closed segments that hold no entry after this index.
     Purge(u64),
-    /// Term and vote.
+    /// Replace the term and vote in `raft-meta`.
     Metadata(Metadata),
-    /// The latest applied configuration entry, serialized.
+    /// Replace `raft-meta.conf` with this serialized configuration entry, the latest one applied.
     Configuration(Vec<u8>),
 }
 
-/// See the [module](self).
+/// The segment and metadata files of one group's log, open for writing.
 pub struct LogFiles {
     dir: LogDir,
     settings: LogSettings,
     segments: Arc<Mutex<Segments>>,
     open: Option<OpenFile>,
     unsynced: bool,
-    /// Bytes of the open segment after the last round, and how many a round added lately.
+    /// Bytes used in the open segment after the last write round; `round_bytes` is the average
+    /// growth per round.
     used: u64,
     round_bytes: u64,
 }
 
 impl LogFiles {
-    /// Reads what a stop, a crash or a Java server left in the folder; cuts off a torn tail and makes the
-    /// rest durable.
+    /// Recovers the log that a clean stop, a crash or a Java server left in the folder. Truncates a
+    /// torn tail and syncs the rest.
     ///
     /// # Errors
-    /// The log is damaged, or the disk refuses.
+    /// The log is corrupt, or I/O failed.
     pub fn open(
         folder: Box<dyn Folder>,
         settings: LogSettings,
@@ -108,8 +111,8 @@ impl LogFiles {
             ..Default::default()
         };
         let mut segments = recovery::recover(&dir, &mut recovered)?;
-        // A process that was killed leaves entries and names in the page cache. Whoever opens the log
-        // counts on them, so they have to be on the disk first.
+        // A killed process can leave entries and file names only in the page cache. The caller
+        // treats the recovered log as durable, so sync them first.
         if let Some(open) = segments.open() {
             dir.open(&open.name())?.sync()?;
         }
@@ -125,22 +128,22 @@ impl LogFiles {
         self.segments.clone()
     }
 
-    /// First index held; equals [`Self::next`] if there is none.
+    /// Index of the first entry in the log; equals [`Self::next`] if the log is empty.
     pub fn first(&self) -> u64 {
         self.segments.lock().first()
     }
 
-    /// Index after the last one written.
+    /// The index after the last entry written.
     pub fn next(&self) -> u64 {
         self.segments.lock().next
     }
 
-    /// Carries a change out. Term, vote and configuration are durable at once, entries after a
+    /// Executes a change. Term, vote and configuration are durable on return, entries only after
     /// [`Self::sync`].
     ///
     /// # Errors
-    /// The entries do not follow the last one, or the disk refuses. The files are not to be used any
-    /// more then.
+    /// The entries do not follow the last one, or I/O failed. The files must not be used
+    /// afterwards.
     pub fn change(&mut self, change: Change) -> Result<(), LogError> {
         match change {
             Change::Append(frames) => self.append(&frames),
@@ -190,7 +193,8 @@ impl LogFiles {
         Ok(())
     }
 
-    /// Opens a segment with room for the entry at `index`; says where it goes.
+    /// Ensures that a segment with free space is open for the entry at `index`, and returns the
+    /// entry's byte offset.
     fn segment_offset_for(&mut self, index: u64) -> Result<u64, LogError> {
         let next = self.segments.lock().next;
         if index != next {
@@ -215,7 +219,7 @@ impl LogFiles {
         }
     }
 
-    /// Continues a segment found at the start.
+    /// Opens the file of an existing segment for writing.
     fn reopen(&mut self, segment: &Segment) -> Result<(), LogError> {
         self.open = Some(self.dir.open(&segment.name())?);
         Ok(())
@@ -232,7 +236,7 @@ impl LogFiles {
         Ok(bytes)
     }
 
-    /// Cuts the padding off, syncs, and gives the open segment its final name.
+    /// Closes the open segment: removes its padding, syncs it and renames it to its final name.
     fn close_segment(&mut self) -> Result<(), LogError> {
         let Some(segment) = self.segments.lock().open().cloned() else { return Ok(()) };
         let old = segment.name();
@@ -256,7 +260,8 @@ impl LogFiles {
         self.dir.sync()
     }
 
-    /// Each step leaves a log that opens: later segments go first, newest before older.
+    /// Removes the entries from `index` on. Segments are deleted newest first, so that a crash at
+    /// any step leaves a valid log.
     fn truncate(&mut self, index: u64) -> Result<(), LogError> {
         let mut folder_changed = false;
         loop {
@@ -295,7 +300,7 @@ impl LogFiles {
         self.close_segment()
     }
 
-    /// Where the entry at `index` starts.
+    /// The byte offset in `segment` at which the entry at `index` starts.
     fn offset_of(&self, segment: &Segment, index: u64) -> Result<u64, LogError> {
         use crate::format::{self, Frame};
         let name = segment.name();
@@ -315,7 +320,8 @@ impl LogFiles {
     fn reset(&mut self, next: u64) -> Result<(), LogError> {
         self.open = None;
         self.unsynced = false;
-        // In one step: a reader would take the old end of an emptied log for its start.
+        // Replace the list atomically, or a reader could take the old end of the emptied log for
+        // its start.
         let old =
             std::mem::replace(&mut *self.segments.lock(), Segments { next, ..Segments::default() });
         for segment in old.list.iter().rev() {
@@ -342,10 +348,10 @@ impl LogFiles {
         }
     }
 
-    /// What was written becomes durable.
+    /// Syncs the entries written since the last sync.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     pub fn sync(&mut self) -> Result<(), LogError> {
         if std::mem::take(&mut self.unsynced)
             && let Some(open) = &self.open
@@ -355,11 +361,11 @@ impl LogFiles {
         Ok(())
     }
 
-    /// Writes zeros ahead when little is left. A sync need not change the file's size then. True if
-    /// there is something to sync.
+    /// Preallocates the open segment with zeros when little padding is left, so that later syncs
+    /// need not update the file size. Returns true if there is something to sync.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Currently never: a failed preallocation is only logged.
     pub fn fill_ahead(&mut self) -> Result<bool, LogError> {
         let Some(used) = self.segments.lock().open().map(|s| s.bytes) else { return Ok(false) };
         let Some(open) = &mut self.open else { return Ok(false) };
@@ -374,7 +380,7 @@ impl LogFiles {
             let count = (end - open.size).min(ZEROS.len() as u64);
             let zeros = ZEROS.get(..count as usize).unwrap_or_default();
             if let Err(error) = open.write(zeros, open.size) {
-                // The disk may be almost full. What is to be kept is tried all the same.
+                // The disk may be almost full. Entries may still fit, so this is not fatal.
                 tracing::warn!(%error, path = %open.path.display(), "failed to preallocate the raft log segment");
                 break;
             }
@@ -383,12 +389,12 @@ impl LogFiles {
         Ok(self.unsynced)
     }
 
-    /// After an error: nothing is written any more.
+    /// Closes the open segment's file after an error, without syncing or trimming it.
     pub(crate) fn abandon(&mut self) {
         self.open = None;
     }
 
-    /// Leaves the open segment without padding.
+    /// Removes the preallocated padding from the open segment and closes its file.
     pub(crate) fn trim(&mut self) -> Result<(), LogError> {
         let used = self.segments.lock().open().map(|s| s.bytes);
         match (self.open.take(), used) {

@@ -1,5 +1,5 @@
-//! The folder with a group's log, as the log needs it: a handful of operations, so that a test can put
-//! a simulated disk beneath the very code that runs on a real one.
+//! The file system operations that the Raft log needs, as traits, so that tests can run the
+//! production code on a simulated disk.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,60 +10,60 @@ use crate::error::LogError;
 
 /// A file that is open for writing.
 pub trait WritableFile: Send {
-    /// Writes all bytes at an offset; the file grows with zeros if need be.
+    /// Writes all bytes at an offset, extending the file with zeros if necessary.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Cuts or extends the file.
+    /// Truncates or extends the file to the given size.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
 
-    /// Size in bytes.
+    /// The size of the file in bytes.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether it has no bytes.
+    /// Whether the file's size is zero.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// What was written survives a crash.
+    /// Makes the data written so far durable.
     ///
     /// # Errors
-    /// The disk refuses; nothing is known about earlier writes then.
+    /// I/O failed; earlier writes may or may not be on disk.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// As [`Self::sync_data`], and a new size does, too.
+    /// Like [`Self::sync_data`], but also makes a change of the file's size durable.
     ///
     /// # Errors
     /// See [`Self::sync_data`].
     fn sync_all(&self) -> io::Result<()>;
 }
 
-/// A folder of files. Names are plain file names.
+/// The directory that holds one group's log files. Names are plain file names, not paths.
 pub trait Folder: Send {
-    /// Where it is, for messages.
+    /// The directory's path, for error messages.
     fn path(&self) -> &Path;
 
-    /// Names of all files.
+    /// Lists the names of all files in the directory.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// The content of a file.
+    /// Reads a whole file.
     ///
     /// # Errors
-    /// The file is not there, or the disk refuses.
+    /// The file does not exist, or I/O failed.
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
 
     /// Syncs a file and returns what the disk holds of it. After a failed sync, also one of an earlier process, the page
@@ -75,34 +75,34 @@ pub trait Folder: Send {
         self.read(name)
     }
 
-    /// Opens an empty file, in place of one that may be there.
+    /// Creates an empty file, replacing any file of that name.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     fn create(&self, name: &str) -> io::Result<Box<dyn WritableFile>>;
 
-    /// Opens a file.
+    /// Opens an existing file for writing.
     ///
     /// # Errors
-    /// The file is not there, or the disk refuses.
+    /// The file does not exist, or I/O failed.
     fn open(&self, name: &str) -> io::Result<Box<dyn WritableFile>>;
 
-    /// Renames a file, in place of one that may have the name.
+    /// Renames a file, replacing any file named `to`.
     ///
     /// # Errors
-    /// The file is not there, or the disk refuses.
+    /// The file does not exist, or I/O failed.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Removes a file.
+    /// Deletes a file from the directory.
     ///
     /// # Errors
-    /// The file is not there, or the disk refuses.
+    /// The file does not exist, or I/O failed.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Names that were given and taken survive a crash.
+    /// Syncs the directory, so that earlier creates, renames and deletes survive a crash.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     fn sync(&self) -> io::Result<()>;
 }
 
@@ -128,7 +128,7 @@ impl WritableFile for File {
     }
 }
 
-/// A directory of a host.
+/// The [`Folder`] implementation for a directory in a host's file system.
 #[derive(Clone, Debug)]
 pub(crate) struct HostFolder {
     pub host: Host,
@@ -176,7 +176,7 @@ impl Folder for HostFolder {
     }
 }
 
-/// A folder whose errors say what was tried on which file.
+/// Wraps a [`Folder`] and adds the operation and file path to its errors.
 pub(crate) struct LogDir(Box<dyn Folder>);
 
 impl LogDir {
@@ -209,7 +209,7 @@ impl LogDir {
         self.tried("read", name, self.0.read_durable(name))
     }
 
-    /// `None` if there is no such file.
+    /// Reads a whole file; `None` if it does not exist.
     pub fn read_if_there(&self, name: &str) -> Result<Option<Vec<u8>>, LogError> {
         match self.0.read(name) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -251,11 +251,11 @@ impl LogDir {
     }
 }
 
-/// An open file that knows its size and its name.
+/// A file open for writing, with its path for error messages and its current size.
 pub(crate) struct OpenFile {
     file: Box<dyn WritableFile>,
     pub path: PathBuf,
-    /// Bytes in use and the zeros ahead of them.
+    /// The file size in bytes, including preallocated zeros.
     pub size: u64,
 }
 
@@ -270,7 +270,7 @@ impl OpenFile {
         self.file.sync_data().map_err(LogError::io("sync", &self.path))
     }
 
-    /// Cuts the file and makes that survive a crash.
+    /// Truncates the file to `bytes` and syncs it.
     pub fn cut(&mut self, bytes: u64) -> Result<(), LogError> {
         self.file.set_len(bytes).map_err(LogError::io("truncate", &self.path))?;
         self.size = bytes;

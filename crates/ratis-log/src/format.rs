@@ -1,4 +1,4 @@
-//! Bytes of a segment: frames of varint length, entry and CRC32C (`SegmentedRaftLogFormat`).
+//! The segment file format: frames of varint length, entry and CRC32C (`SegmentedRaftLogFormat`).
 
 use bytes::Buf;
 use prost::Message;
@@ -7,10 +7,11 @@ use ratis_proto::common::{LogEntryProto, StateMachineLogEntryProto, log_entry_pr
 /// First bytes of every segment.
 pub const MAGIC: &[u8; 8] = b"RaftLog1";
 
-/// A length prefix above this is damage: no entry grows so large (the wire limit is 33 MiB).
+/// A length prefix above this many bytes indicates corruption, since the wire limit of an entry is
+/// 33 MiB.
 pub const ENTRY_BYTES_MAX: usize = 128 << 20;
 
-/// Bytes of the checksum behind an entry.
+/// The size in bytes of the checksum that follows each entry.
 const CRC_BYTES: usize = 4;
 
 /// CRC32C as Java's `PureJavaCrc32C` computes it.
@@ -18,7 +19,7 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32
 }
 
-/// Bytes that an entry takes in a message.
+/// The protobuf-encoded size of an entry, in bytes.
 pub fn size(entry: &LogEntryProto) -> usize {
     entry.encoded_len()
 }
@@ -28,7 +29,7 @@ pub fn encode(entry: &LogEntryProto, out: &mut Vec<u8>) -> usize {
     encode_with(entry, false, out)
 }
 
-/// The same; its bulk bytes come with it if they are `kept`.
+/// Like [`encode`], but also stores the entry's state machine data if `kept` is true.
 pub fn encode_with(entry: &LogEntryProto, kept: bool, out: &mut Vec<u8>) -> usize {
     let start = out.len();
     let stripped = without_bulk(entry, kept);
@@ -36,16 +37,17 @@ pub fn encode_with(entry: &LogEntryProto, kept: bool, out: &mut Vec<u8>) -> usiz
     let length = entry.encoded_len();
     out.reserve(length + 5 + CRC_BYTES);
     prost::encoding::encode_varint(length as u64, out);
-    // A Vec grows, so encoding cannot run out of room.
+    // Encoding cannot fail, because the `Vec` grows as needed.
     entry.encode_raw(out);
     let crc = crc32c(&out[start..]);
     out.extend_from_slice(&crc.to_be_bytes());
     out.len() - start
 }
 
-/// Bytes that are enough to encode an entry of a state machine, without going through its fields.
+/// Estimates the frame size of a state machine entry in bytes, for sizing buffers without visiting
+/// every field.
 pub(crate) fn usual_bytes(entry: &LogEntryProto, kept: bool) -> usize {
-    /// Length, place, client and checksum.
+    /// The allowance for the length prefix, term, index, client id, call id and checksum.
     const FRAME_BYTES: usize = 96;
     let Some(log_entry_proto::LogEntryBody::StateMachineLogEntry(body)) = &entry.log_entry_body
     else {
@@ -55,9 +57,10 @@ pub(crate) fn usual_bytes(entry: &LogEntryProto, kept: bool) -> usize {
     FRAME_BYTES + body.log_data.len() + bulk.map_or(0, |bulk| bulk.state_machine_data.len())
 }
 
-/// The entry as it goes to disk if it carries bulk bytes: without them, but with the size of the
-/// full entry (`LogProtoUtils.removeStateMachineData`). `None` if it can be written as it is. Java refuses a log with bulk
-/// bytes in their place: those that are `kept` are in a field that it does not know.
+/// The on-disk form of an entry with state machine data: without the data, but with the size of the
+/// full entry (`LogProtoUtils.removeStateMachineData`). `None` if the entry can be written
+/// unchanged. Java Ratis rejects a log with data in the regular field, so `kept` data go into a
+/// field that it does not know.
 pub fn without_bulk(entry: &LogEntryProto, kept: bool) -> Option<LogEntryProto> {
     let Some(log_entry_proto::LogEntryBody::StateMachineLogEntry(body)) = &entry.log_entry_body
     else {
@@ -81,7 +84,8 @@ pub fn without_bulk(entry: &LogEntryProto, kept: bool) -> Option<LogEntryProto> 
     Some(stripped)
 }
 
-/// An entry that was read: bulk bytes that were kept are where they were.
+/// Moves the state machine data that the log kept back to their regular field, after an entry is
+/// read.
 pub fn restore(mut entry: LogEntryProto) -> LogEntryProto {
     if let Some(body) = state_machine_entry_mut(&mut entry)
         && !body.kept_data.is_empty()
@@ -100,24 +104,24 @@ fn state_machine_entry_mut(entry: &mut LogEntryProto) -> Option<&mut StateMachin
     }
 }
 
-/// What lies at a place in a segment.
+/// The result of decoding the bytes at one offset of a segment.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame<'a> {
-    /// An intact entry.
+    /// A complete entry with a valid checksum.
     Entry {
         /// The serialized `LogEntryProto`.
         body: &'a [u8],
-        /// Bytes of the whole frame.
+        /// The size of the whole frame in bytes, including length prefix and checksum.
         length: usize,
     },
-    /// Padding or the end of the buffer: nothing follows.
+    /// Zero padding or the end of the buffer; no further entry follows.
     End,
     /// The buffer ends before the frame does.
     Short {
-        /// Bytes the frame needs in all, if its length could be read.
+        /// The frame's total size in bytes, or a lower bound if its length prefix is incomplete.
         needed: usize,
     },
-    /// Not a frame.
+    /// The bytes are not a valid frame, for the given reason.
     Bad(&'static str),
 }
 
@@ -149,14 +153,14 @@ pub fn decode(buffer: &[u8]) -> Frame<'_> {
     Frame::Entry { body: &buffer[head..body_end], length: end }
 }
 
-/// What kind of entry it is.
+/// The type of a Raft log entry's body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// A transaction of the state machine.
     StateMachine,
-    /// A configuration.
+    /// A configuration entry, which lists the group's members.
     Configuration,
-    /// A commit index noted by a Java leader.
+    /// A metadata entry, in which a Java leader records its commit index.
     Metadata,
 }
 

@@ -1,4 +1,4 @@
-//! The handle a group's loop holds on its log.
+//! The handle through which a group's event loop uses its Raft log.
 
 use std::sync::Arc;
 
@@ -15,17 +15,18 @@ use crate::reader::LogReader;
 use crate::storage::GroupPaths;
 use crate::writer::Operation;
 
-/// Names an operation; operations of a group are done in the order of their tickets.
+/// The sequence number of a log operation. A group's operations are executed in ticket order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Ticket(pub u64);
 
-/// Learns how far the disk has come. Called on the writer thread: hand over, do not work.
+/// Receives the results of a group's log operations. Calls run on the writer thread, so they must
+/// only forward the result.
 pub trait LogListener: Send + Sync + 'static {
-    /// Every operation up to this one survives a crash.
+    /// Reports that every operation up to and including `ticket` is durable.
     fn durable(&self, ticket: Ticket);
 
-    /// The disk failed; neither this operation nor any later one will succeed, and what was reported
-    /// durable before stays so.
+    /// Reports a disk failure: this operation and all later ones fail. Operations already reported
+    /// as durable remain so.
     fn failed(&self, ticket: Ticket, error: Arc<LogError>);
 }
 
@@ -41,7 +42,8 @@ pub struct GroupLog {
 }
 
 impl GroupLog {
-    /// Notes that entries could not be written for so long, since they waited for their bulk bytes.
+    /// Adds to the disk's metrics the time that entries waited for their state machine data before
+    /// being written.
     pub fn was_held(&self, time: std::time::Duration) {
         self.disk.metrics().held(time);
     }
@@ -63,7 +65,8 @@ impl GroupLog {
         self.ticket
     }
 
-    /// Appends entries that follow the last one. Bulk bytes stay in the cache only.
+    /// Queues entries that follow the last one for writing. Their state machine data are only
+    /// cached.
     ///
     /// # Errors
     /// [`LogError::Gap`]; nothing is written then.
@@ -72,8 +75,8 @@ impl GroupLog {
         Ok(self.write(entries, |_| false))
     }
 
-    /// The first half of [`Self::append`]: the entries are in the cache and count, but do not go to
-    /// the disk yet.
+    /// The first half of [`Self::append`]: caches the entries and advances the next index, without
+    /// writing them.
     ///
     /// # Errors
     /// [`LogError::Gap`]; nothing has changed then.
@@ -92,8 +95,9 @@ impl GroupLog {
         Ok(())
     }
 
-    /// The second half of [`Self::append`], in the order of staging: the entries go to the disk. What
-    /// was truncated in between must be left out. `keeps` says of which entries the log keeps the bulk bytes.
+    /// The second half of [`Self::append`]: queues staged entries for writing, in staging order.
+    /// The caller must omit entries truncated meanwhile. `keeps` selects the entries whose state
+    /// machine data the log stores.
     pub fn write(
         &mut self,
         entries: &[LogEntryProto],
@@ -108,26 +112,27 @@ impl GroupLog {
         self.submit(Change::Append(frames))
     }
 
-    /// Does what is queued, where the disk has no thread ([`Disk::open_without_thread`]). Blocks until
-    /// it is on disk; the listener is told before this returns.
+    /// Executes and syncs the queued operations if the disk has no writer thread
+    /// ([`Disk::open_without_thread`]). The listener is called before this returns.
     pub fn work(&self) {
         self.disk.work();
     }
 
-    /// Drops the oldest entries from memory until they take `bytes_max`, but none at or after
-    /// `keep_from`, which must not lie behind [`LogReader::next`]: what is dropped can be read back.
+    /// Evicts the oldest cached entries until at most `bytes_max` bytes remain, but none at or
+    /// after `keep_from`. That index must not exceed [`LogReader::next`], so that evicted entries
+    /// can be read back.
     pub fn evict(&mut self, bytes_max: usize, keep_from: u64) {
         self.cache.evict(bytes_max, keep_from);
     }
 
-    /// Forgets the entries from `index` on; those of another leader follow.
+    /// Removes the entries from `index` on, so that another leader's entries can replace them.
     pub fn truncate(&mut self, index: u64) -> Ticket {
         self.cache.truncate(index);
         self.next = self.next.min(index);
         self.submit(Change::Truncate(index))
     }
 
-    /// Forgets everything: an installed snapshot reaches up to before `next`.
+    /// Removes all entries after a snapshot was installed; the log continues at index `next`.
     pub fn reset(&mut self, next: u64) -> Ticket {
         self.cache.clear();
         self.next = next;
@@ -139,22 +144,22 @@ impl GroupLog {
         self.submit(Change::Purge(index))
     }
 
-    /// Notes term and vote.
+    /// Queues a write of the term and vote to `raft-meta`.
     pub fn save_metadata(&mut self, metadata: Metadata) -> Ticket {
         self.submit(Change::Metadata(metadata))
     }
 
-    /// Notes the latest applied configuration entry.
+    /// Queues a write of the latest applied configuration entry to `raft-meta.conf`.
     pub fn save_configuration(&mut self, entry: &LogEntryProto) -> Ticket {
         self.submit(Change::Configuration(entry.encode_to_vec()))
     }
 
-    /// Recent entries.
+    /// The in-memory cache of the most recent entries.
     pub fn cache(&self) -> &EntryCache {
         &self.cache
     }
 
-    /// Reads entries that the cache has dropped.
+    /// The reader for entries on disk, including those evicted from the cache.
     pub fn reader(&self) -> &LogReader {
         &self.reader
     }
@@ -174,7 +179,7 @@ impl GroupLog {
         &self.paths.state_machine
     }
 
-    /// Finishes what is queued and closes the files. Blocks for a round.
+    /// Closes the log's files, blocking until the writer has executed the queued operations.
     pub fn close(self) {
         let (done, closed) = crossbeam_channel::bounded(1);
         self.disk.send(Operation::Close(self.slot, done));

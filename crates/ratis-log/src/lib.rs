@@ -8,8 +8,9 @@
 //!      └──────────────── LogListener::durable(ticket) ◄──────────────────────────┘
 //! ```
 //!
-//! The writer takes everything that is queued (all groups of the disk), writes it, syncs each
-//! touched file once and reports once per group: callers wait for a round, never for a lock.
+//! In each round the writer takes the queued operations of all groups on the disk, writes them,
+//! syncs each modified file once and reports once per group. Callers wait for a round, never for a
+//! lock.
 //!
 //! On disk, as Ratis lays it out (`RaftStorageDirectoryImpl`, `SegmentedRaftLogFormat`):
 //! ```text
@@ -24,14 +25,15 @@
 //! ```
 //!
 //! Invariants:
-//! - What was reported durable survives: it is read back, or opening the group fails.
-//! - A damaged tail that was never reported durable is cut off when the group is opened, with a
-//!   log line; damage in the middle is refused.
-//! - Bulk bytes (`stateMachineData`) never reach the log; the size of the full entry does.
-//! - A disk error fails the operations of its group from then on. It never panics.
+//! - An entry that was reported durable is read back after a restart, or opening the group fails.
+//! - A torn tail that was never reported durable is truncated, with a warning, when the group is
+//!   opened. A log that is corrupt elsewhere is rejected.
+//! - State machine data (`stateMachineData`, "bulk" in identifiers) are not stored in the log
+//!   unless the caller asks to keep them; the size of the full entry is stored.
+//! - A disk error fails all later operations of its group. It never causes a panic.
 //!
-//! Start reading at [`Disk`], then [`GroupLog`]; what happens to files is in [`files`], above the few
-//! operations of [`folder`]; the bytes are in [`format`].
+//! Start reading at [`Disk`], then [`GroupLog`]. [`files`] modifies the files through the traits of
+//! [`folder`], and [`format`] defines the encoding.
 
 mod cache;
 mod disk;

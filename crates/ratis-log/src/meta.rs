@@ -11,20 +11,20 @@ pub(crate) const META: &str = "raft-meta";
 /// Name of the file with the latest applied configuration entry.
 pub(crate) const CONFIGURATION: &str = "raft-meta.conf";
 
-/// What a member must remember before it answers.
+/// The term and vote, which a member must persist in `raft-meta` before it replies to a peer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Metadata {
     /// Current term, 0 before the first.
     pub term: u64,
     /// Peer that got this member's vote in the term.
     pub voted_for: Option<String>,
-    /// The member is being taken into the group and does not vote yet. Ours alone: Java passes over the
-    /// key, and where it is missing the member is a full one.
+    /// Whether the member is still joining the group and does not vote yet. Only Ozonide writes
+    /// this key; Java Ratis ignores it, and without it the member is a full one.
     pub initializing: bool,
 }
 
 impl Metadata {
-    /// As Java's `Properties.store` writes it.
+    /// Formats the content of `raft-meta` as Java's `Properties.store` does.
     pub(crate) fn to_properties(&self) -> String {
         let date = chrono::Utc::now().format("%a %b %d %H:%M:%S UTC %Y");
         let vote = escape(self.voted_for.as_deref().unwrap_or_default());
@@ -32,7 +32,7 @@ impl Metadata {
         format!("#\n#{date}\nterm={}\nvotedFor={vote}\n{initializing}", self.term)
     }
 
-    /// Reads what `Properties.load` would.
+    /// Parses the content of `raft-meta`, which is in Java properties format.
     pub(crate) fn from_properties(text: &str) -> Result<Self, String> {
         let mut metadata = Self::default();
         let mut has_term = false;
@@ -83,7 +83,7 @@ fn unescape(value: &str) -> String {
     out
 }
 
-/// Reads term and vote.
+/// Reads the term and vote from `raft-meta`; `None` if the file does not exist.
 pub(crate) fn read_metadata(dir: &LogDir) -> Result<Option<Metadata>, LogError> {
     let Some(bytes) = dir.read_if_there(META)? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);

@@ -1,37 +1,41 @@
-//! What the writer of a disk counts.
+//! The metrics of a disk's log writer.
 
 use std::time::{Duration, Instant};
 
 use ozone_metrics::{Counter, Rate, Record, Timer};
 use parking_lot::Mutex;
 
-/// Counts of one disk; all its groups share them, as they share its rounds and syncs.
+/// The metrics of one disk's log writer. They cover all groups on the disk, which share its write
+/// rounds.
 #[derive(Debug, Default)]
 pub struct DiskMetrics {
-    /// One sync of one file.
+    /// The duration of one sync of one file.
     sync: Timer,
-    /// A round: writes, syncs, reports.
+    /// The duration of a write round, including its writes, syncs and reports.
     round: Timer,
-    /// Operations of a round.
+    /// The number of operations per write round.
     operations: Rate,
-    /// Bytes of entries of a round.
+    /// The bytes of entries per write round.
     bytes: Rate,
     appends: Counter,
     failures: Counter,
-    /// For how long entries were held back until their bulk bytes were written, in microseconds.
+    /// The total time that entries waited for their state machine data to be written, in
+    /// microseconds.
     held: Counter,
-    /// When the round under way began.
+    /// When the current write round began; `None` between rounds.
     begun: Mutex<Option<Instant>>,
 }
 
-/// How busy the writer of a disk is.
+/// The busy time and write latency of a disk's log writer.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Workload {
-    /// For how long it has worked since its start, or could not because entries waited for their bulk bytes.
+    /// The total time that the writer has been busy, plus the time that entries waited for their
+    /// state machine data.
     pub worked: Duration,
-    /// How long a write waits: as long as rounds took lately, or longer if the one under way does.
+    /// The estimated write latency: the average duration of recent rounds, or of the current round
+    /// if longer.
     pub delay: Duration,
-    /// Since when the round under way goes on; zero without one.
+    /// How long the current write round has been running; zero between rounds.
     pub under_way: Duration,
 }
 
@@ -52,7 +56,7 @@ impl DiskMetrics {
         *self.begun.lock() = Some(Instant::now());
     }
 
-    /// Ends the round that was begun.
+    /// Records the duration and counts of the write round that has just ended.
     pub(crate) fn round(&self, operations: usize, appends: usize, bytes: usize) {
         let begun = self.begun.lock().take();
         self.round.took(begun.map_or(Duration::ZERO, |begun| begun.elapsed()));
@@ -70,7 +74,7 @@ impl DiskMetrics {
         Workload { worked: rounds.sum + under_way + held, delay, under_way }
     }
 
-    /// Ratis' names where it has them.
+    /// Adds the metrics to `worker`, under Ratis' names where Ratis has them.
     pub(crate) fn collect(&self, worker: &mut Record<'_>, queued: usize) {
         worker.summary("syncTime", &self.sync).summary("flushTime", &self.round);
         worker.gauge("flushCount", self.operations.count());

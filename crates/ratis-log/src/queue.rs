@@ -1,12 +1,13 @@
-//! The queue of a disk's writer. It sleeps at once when there is nothing to do: one that looks again a few times first costs
-//! more than it saves where a sync follows each wake-up.
+//! The operation queue of a disk's writer. The writer sleeps as soon as the queue is empty:
+//! spinning first costs more than it saves, because a sync follows each wake-up.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
-/// Both ends. Bounded by the callers: a group limits what its clients and its leader have in flight.
+/// A blocking queue whose clones share the items. It has no limit of its own: each group limits the
+/// requests that its clients and its leader have in flight.
 pub(crate) struct Queue<T>(Arc<Shared<T>>);
 
 struct Shared<T> {
@@ -33,7 +34,8 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// False after the end: the item is dropped, which tells whoever waits for it.
+    /// Adds an item. If the queue is closed, returns false and drops the item, which wakes any
+    /// waiter on it.
     pub fn push(&self, item: T) -> bool {
         let mut items = self.0.items.lock();
         if items.closed {
@@ -45,7 +47,7 @@ impl<T> Queue<T> {
         true
     }
 
-    /// The next, as soon as there is one.
+    /// Removes and returns the next item, blocking until there is one.
     pub fn wait(&self) -> T {
         let mut items = self.0.items.lock();
         loop {
@@ -56,7 +58,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// The next, if there is one.
+    /// Removes and returns the next item, if any, without blocking.
     pub fn pop(&self) -> Option<T> {
         self.0.items.lock().waiting.pop_front()
     }
@@ -65,7 +67,7 @@ impl<T> Queue<T> {
         self.0.items.lock().waiting.len()
     }
 
-    /// Nobody takes anything any more.
+    /// Closes the queue: drops the remaining items and rejects further ones.
     pub fn close(&self) {
         let mut items = self.0.items.lock();
         items.closed = true;

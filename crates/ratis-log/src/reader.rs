@@ -1,4 +1,4 @@
-//! Reading entries back from disk, beside the writer.
+//! Reads log entries from the segment files, concurrently with the writer.
 
 use std::io;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use crate::folder::HostFolder;
 use crate::format::{self, Frame};
 use crate::segment::Segments;
 
-/// Bytes read from a segment at a time, at least.
+/// The minimum size of a read from a segment, in bytes.
 const READ_BYTES: usize = 256 << 10;
 
-/// How often a file that was renamed or purged meanwhile is looked up again.
+/// How often a read is retried if its segment file was renamed or purged concurrently.
 const LOOKUPS_MAX: usize = 5;
 
 /// Reads entries that are on disk. Blocks: not for the async runtime's threads.
@@ -27,23 +27,24 @@ pub struct LogReader {
 }
 
 impl LogReader {
-    /// First index on disk; equals the next one if there is none.
+    /// Index of the first entry on disk; equals [`Self::next`] if the log is empty.
     pub fn first(&self) -> u64 {
         self.segments.lock().first()
     }
 
-    /// Index after the last one written.
+    /// The index after the last entry written.
     pub fn next(&self) -> u64 {
         self.segments.lock().next
     }
 
-    /// Bytes of the log.
+    /// The total size of the log's segments in bytes, without padding.
     pub fn bytes(&self) -> u64 {
         self.segments.lock().list.iter().map(|segment| segment.bytes).sum()
     }
 
-    /// Entries from `from` up to before `to`, at most `entries_max` and about `bytes_max` bytes, but
-    /// at least one. Bulk bytes that are not kept in the log are missing; `stateMachineEntry` shows where they belong.
+    /// Reads the entries in `from..to`: at most `entries_max` and about `bytes_max` bytes, but at
+    /// least one. State machine data that the log did not keep are missing; `stateMachineEntry`
+    /// marks such entries.
     ///
     /// # Errors
     /// `from` is not in the log, or the disk cannot be read.
@@ -73,7 +74,8 @@ impl LogReader {
         Ok(out)
     }
 
-    /// Reads on from `index` within its segment.
+    /// Appends the entries from `index` on to `out`, up to the end of that segment or one of the
+    /// limits.
     fn read_segment(
         &self,
         index: u64,

@@ -1,9 +1,9 @@
-//! Opening a log that was left by a stop, a crash or a Java server.
+//! Recovers a log that a clean stop, a crash or a Java server left behind.
 //!
-//! A crash may leave the last round of writes in any state: pages that were never written are zeros
-//! (the file was filled with zeros ahead). So damage in the open segment is a torn tail if no intact
-//! entry follows it, or if a sector of zeros lies in it (or the rest of the sector in which it begins). Anything else was written and has changed
-//! since, and is refused.
+//! A crash may leave the last write round in any state. Sectors that were not written read as
+//! zeros, because the file was preallocated. So an invalid range in the open segment is a torn tail
+//! if no intact entry follows it, or if it contains a zeroed sector (or the rest of its first
+//! sector is zeroed). Anything else is corruption of written data, and the log is rejected.
 
 use prost::Message;
 use ratis_proto::common::{LogEntryProto, MetadataProto, log_entry_proto::LogEntryBody};
@@ -14,15 +14,15 @@ use crate::format::{self, Frame, Kind, MAGIC};
 use crate::meta::Metadata;
 use crate::segment::{self, Segment, Segments};
 
-/// Smallest unit that a disk writes whole, in bytes.
+/// The smallest unit that a disk writes atomically, in bytes.
 const SECTOR_BYTES: usize = 512;
 
-/// What was found in a group's directory.
+/// The state of a Raft log as read from its group's directory.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
-    /// The directory did not exist before.
+    /// Whether the group was created by this open, because it had no `raft-meta`.
     pub is_new: bool,
-    /// Term and vote.
+    /// The term and vote from `raft-meta`.
     pub metadata: Metadata,
     /// The latest applied configuration entry (`raft-meta.conf`).
     pub stored_configuration: Option<LogEntryProto>,
@@ -32,7 +32,7 @@ pub struct Recovered {
     pub terms: Vec<(u64, u64)>,
     /// Largest commit index noted in a metadata entry.
     pub noted_commit: Option<u64>,
-    /// First index held; equals `next` if the log is empty.
+    /// Index of the first entry; equals `next` if the log is empty.
     pub first: u64,
     /// Index of the next entry.
     pub next: u64,
@@ -64,13 +64,13 @@ impl Recovered {
     }
 }
 
-/// Where and why a scan ended.
+/// The byte offset at which the scan of a segment ended, and the corruption found there, if any.
 struct Stop {
     offset: usize,
     corruption: Option<String>,
 }
 
-/// Reads all segments; cuts off a torn tail.
+/// Reads and validates all segments, and truncates a torn tail.
 pub(crate) fn recover(dir: &LogDir, found: &mut Recovered) -> Result<Segments, LogError> {
     let mut segments = Segments::default();
     let mut names: Vec<_> =
@@ -79,7 +79,8 @@ pub(crate) fn recover(dir: &LogDir, found: &mut Recovered) -> Result<Segments, L
     let count = names.len();
     for (position, (first, last)) in names.into_iter().enumerate() {
         let mut segment = Segment { closed: last.is_some(), ..Segment::new(first) };
-        // The name of a closed segment contains its last index, so set it before asking.
+        // The name of a closed segment contains its last index, so set that before building the
+        // name.
         segment.next = last.map_or(first, |last| last.saturating_add(1));
         let name = segment.name();
         let corrupt = |offset: usize, reason: String| LogError::Corrupt {
@@ -116,7 +117,7 @@ pub(crate) fn recover(dir: &LogDir, found: &mut Recovered) -> Result<Segments, L
             }
             cut_tail(dir, &segment, &bytes, reason)?;
             if stop.offset < MAGIC.len() {
-                // Not even the header was written: all is as if there had never been such a file.
+                // Not even the header was written, so treat the segment as if it had never existed.
                 if segments.list.is_empty() {
                     segments.next = 0;
                 }
@@ -131,7 +132,8 @@ pub(crate) fn recover(dir: &LogDir, found: &mut Recovered) -> Result<Segments, L
     Ok(segments)
 }
 
-/// Walks the entries of a segment.
+/// Validates a segment's entries and records them in `segment` and `found`, up to the first invalid
+/// one.
 fn scan(bytes: &[u8], segment: &mut Segment, found: &mut Recovered) -> Stop {
     let stop = |offset, corruption: &str| Stop { offset, corruption: Some(corruption.to_owned()) };
     if !bytes.starts_with(MAGIC) {
@@ -163,12 +165,12 @@ fn scan(bytes: &[u8], segment: &mut Segment, found: &mut Recovered) -> Stop {
     }
 }
 
-/// Why damage in the open segment is not a torn tail; `None` if it is one.
+/// Explains why an invalid range in the open segment is corruption; `None` if it is a torn tail.
 fn why_not_torn(bytes: &[u8], stop: &Stop, next: u64) -> Option<String> {
     let follows = intact_entry_after(bytes, stop.offset, next)?;
     let gap = bytes.get(stop.offset..follows)?;
     let to_sector = stop.offset.next_multiple_of(SECTOR_BYTES) - stop.offset;
-    // A sector that holds synced entries in front keeps them and has zeros behind.
+    // An unwritten sector that starts with synced entries still has them, followed by zeros.
     let half = gap.get(..to_sector).is_some_and(|g| !g.is_empty() && g.iter().all(|b| *b == 0));
     let whole = gap
         .get(to_sector..)
@@ -180,11 +182,12 @@ fn why_not_torn(bytes: &[u8], stop: &Stop, next: u64) -> Option<String> {
     Some(format!("{reason} at entry {next}, yet an intact entry follows at byte {follows}"))
 }
 
-/// Offset of an intact entry with an index after `next`.
+/// The byte offset of the first intact entry after `offset` whose index is above `next`.
 fn intact_entry_after(bytes: &[u8], offset: usize, next: u64) -> Option<usize> {
     let mut at = offset + 1;
     while at < bytes.len() {
-        // A frame is a length without zeros in front of an entry that begins with its term.
+        // Pre-filter: a frame starts with a nonzero length, followed by the protobuf tag of the
+        // term.
         let head = bytes.get(at..bytes.len().min(at + 6))?;
         let plausible = head[0] != 0 && head[1..].contains(&0x08);
         if plausible

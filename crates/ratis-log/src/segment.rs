@@ -1,11 +1,11 @@
-//! Which entries lie in which file, and roughly where.
+//! The in-memory index of a log: which segment file holds which entries, with sparse byte offsets.
 
 use std::collections::VecDeque;
 
-/// One place is remembered for this many entries; a reader walks the rest.
+/// The index stores the byte offset of one in this many entries; a reader scans from there.
 const MARK_STRIDE: u64 = 64;
 
-/// A segment file.
+/// The index range, size and sparse entry offsets of one segment file.
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
     /// Index of the first entry.
@@ -27,7 +27,7 @@ impl Segment {
         Self { first, next: first, closed: false, bytes, marks: Vec::new() }
     }
 
-    /// Notes the next entry, `length` bytes long.
+    /// Records an appended entry whose frame is `length` bytes long.
     pub fn push(&mut self, length: usize) {
         if (self.next - self.first).is_multiple_of(MARK_STRIDE) {
             self.marks.push((self.next, self.bytes));
@@ -36,14 +36,14 @@ impl Segment {
         self.bytes += length as u64;
     }
 
-    /// Forgets the entries from `index` on, which starts at `offset`.
+    /// Removes the entries from `index` on; `offset` is the byte offset of that entry.
     pub fn cut(&mut self, index: u64, offset: u64) {
         self.next = index;
         self.bytes = offset;
         self.marks.retain(|(at, _)| *at < index);
     }
 
-    /// The last known place at or before `index`.
+    /// The nearest indexed (entry index, byte offset) at or before `index`.
     pub fn mark(&self, index: u64) -> (u64, u64) {
         let after = self.marks.partition_point(|(at, _)| *at <= index);
         after
@@ -52,7 +52,7 @@ impl Segment {
             .unwrap_or((self.first, crate::format::MAGIC.len() as u64))
     }
 
-    /// The file's name.
+    /// The segment's file name, which differs between open and closed segments.
     pub fn name(&self) -> String {
         if self.closed {
             format!("log_{}-{}", self.first, self.next.saturating_sub(1))
@@ -61,13 +61,13 @@ impl Segment {
         }
     }
 
-    /// No entry is in it.
+    /// Whether the segment holds no entry.
     pub fn is_empty(&self) -> bool {
         self.next == self.first
     }
 }
 
-/// `(first, last if closed)` of a segment's file name.
+/// Parses a segment's file name into its first index and, if it is closed, its last index.
 pub fn parse_name(name: &str) -> Option<(u64, Option<u64>)> {
     let rest = name.strip_prefix("log_")?;
     if let Some(first) = rest.strip_prefix("inprogress_") {
@@ -86,7 +86,7 @@ pub(crate) struct Segments {
 }
 
 impl Segments {
-    /// First index held; the next index if nothing is.
+    /// Index of the first entry in the log, or of the next entry if the log is empty.
     pub fn first(&self) -> u64 {
         self.list.iter().find(|s| !s.is_empty()).map_or(self.next, |s| s.first)
     }

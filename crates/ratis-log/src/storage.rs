@@ -16,7 +16,7 @@ const REMOVAL_MARKER: &str = "removing";
 /// Extension of a group's directory while it is deleted.
 const DELETED_EXTENSION: &str = "deleted";
 
-/// Paths of a group.
+/// The paths of one Raft group's directory and its subdirectories.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupPaths {
     host: Host,
@@ -36,8 +36,9 @@ impl GroupPaths {
         HostFolder { host: self.host.clone(), path: self.current.clone() }
     }
 
-    /// Makes the folders, `raft-meta.conf` with the first members if they are given, and last an
-    /// initial `raft-meta`: a group that has one knows its members. True if the group is new.
+    /// Creates the directories, then `raft-meta.conf` if `members` is given, and last an initial
+    /// `raft-meta`, so that a group with that file knows its members. Returns true if the group is
+    /// new.
     pub fn create(&self, members: Option<&LogEntryProto>) -> Result<bool, LogError> {
         for folder in [&self.current, &self.state_machine] {
             self.host.create_dir_all(folder).map_err(LogError::io("create", folder))?;
@@ -51,7 +52,8 @@ impl GroupPaths {
             }
             current.replace(meta::META, Metadata::default().to_properties().as_bytes())?;
         }
-        // Also for an existing group: the process that created it may have been killed before this.
+        // Sync for an existing group too: the process that created it may have been killed before
+        // syncing.
         self.sync(&self.root)?;
         self.sync(ozone_host::parent(&self.root))?;
         Ok(is_new)
@@ -116,8 +118,8 @@ fn finish_deletion(host: &Host, directory: &Path) {
     }
 }
 
-/// A record lock of the whole file. It collides with Java's `FileChannel.tryLock` (a POSIX record
-/// lock) and, being bound to the open file, with another user in this process as well.
+/// Tries to take a record lock on the whole file. It conflicts with Java's `FileChannel.tryLock` (a
+/// POSIX record lock) and, being bound to the open file, also with other users in this process.
 fn try_lock(file: &std::fs::File) -> std::io::Result<bool> {
     use std::os::fd::AsRawFd;
     // SAFETY: flock is plain data for which all zeros is a valid value.

@@ -1,4 +1,5 @@
-//! What writes the logs of all groups on one disk, in rounds: a thread, or the loop of a group.
+//! Writes the logs of all groups on one disk in rounds, each a batch of writes followed by syncs.
+//! The writer runs on its own thread or in a group's event loop.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,22 +15,22 @@ use crate::group::{LogListener, Ticket};
 use crate::metrics::DiskMetrics;
 use crate::queue::Queue;
 
-/// Operations taken into one round at most; the rest waits for the next.
+/// The maximum number of operations in one write round; the rest wait for the next round.
 const ROUND_OPERATIONS_MAX: usize = 4096;
 
-/// Bytes of entries taken into one round at most.
+/// A write round takes no further operations once it has this many bytes of entries.
 const ROUND_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) enum Operation {
     Open(u64, Box<GroupFiles>),
     Change(u64, Ticket, Change),
-    /// Closes the files; the sender learns when.
+    /// Closes a group's files, and signals completion on the channel.
     Close(u64, Sender<()>),
-    /// Ends the thread once everything before is done.
+    /// Stops the writer after all earlier operations are done.
     Stop,
 }
 
-/// What the writer keeps of a group.
+/// The writer's state for one group: its open files, its listener and any failure.
 pub(crate) struct GroupFiles {
     /// The group's directory, for messages.
     pub root: PathBuf,
@@ -38,7 +39,7 @@ pub(crate) struct GroupFiles {
     ticket: Ticket,
     touched: bool,
     failure: Option<Arc<LogError>>,
-    /// Held until the group is closed.
+    /// The group's `in_use.lock`, held until the group is closed.
     _lock: File,
 }
 
@@ -61,7 +62,7 @@ impl GroupFiles {
         self.failure = Some(Arc::new(error));
     }
 
-    /// Leaves the open segment without padding.
+    /// Closes the group's files, removing the open segment's padding unless the log has failed.
     fn close(mut self) {
         if self.failure.is_none()
             && let Err(error) = self.files.trim()
@@ -71,13 +72,13 @@ impl GroupFiles {
     }
 }
 
-/// The writer's state.
+/// Executes the queued log operations of all groups on one disk.
 pub(crate) struct Writer {
     pub queue: Queue<Operation>,
     groups: FxHashMap<u64, GroupFiles>,
     touched: Vec<u64>,
     metrics: Arc<DiskMetrics>,
-    /// Of this round: operations, appends and their bytes.
+    /// The current round's number of operations, number of appends and appended bytes.
     counts: [usize; 3],
 }
 
@@ -87,7 +88,7 @@ impl Writer {
         Self { queue, groups, touched, metrics, counts: [0; 3] }
     }
 
-    /// Works until told to stop.
+    /// The writer thread's loop: executes rounds until [`Operation::Stop`].
     pub fn run(mut self) {
         loop {
             let first = self.queue.wait();
@@ -103,7 +104,7 @@ impl Writer {
         self.end();
     }
 
-    /// Works off what is queued now.
+    /// Executes the queued operations on the calling thread until the queue is empty.
     pub fn work_off(&mut self) {
         while let Some(first) = self.queue.pop() {
             let go_on = self.round(first);
@@ -121,7 +122,8 @@ impl Writer {
         }
     }
 
-    /// Takes what is queued. False if the thread shall end.
+    /// Executes queued operations up to the limits of one round. Returns false if the writer must
+    /// stop.
     fn round(&mut self, first: Operation) -> bool {
         let mut bytes = 0;
         let mut next = Some(first);
@@ -151,7 +153,7 @@ impl Writer {
                     if let Some(files) = self.groups.remove(&slot) {
                         files.close();
                     }
-                    // Whoever asked may have gone.
+                    // The caller may have stopped waiting.
                     let _ = done.send(());
                 }
                 Operation::Stop => return false,
@@ -176,7 +178,7 @@ impl Writer {
         }
     }
 
-    /// Syncs, reports, then prepares the files for the next round.
+    /// Syncs the modified logs, reports to their listeners, then preallocates for the next round.
     fn finish_round(&mut self) {
         let touched = std::mem::take(&mut self.touched);
         for slot in &touched {
