@@ -16,9 +16,9 @@ use crate::progress::Progress;
 use crate::report::{self, Report};
 use crate::{Context, FreonError};
 
-/// Failures that are told one by one; the rest is only counted.
+/// Maximum number of failures reported individually. Further failures are only counted.
 const FAILURES_SHOWN_MAX: u64 = 10;
-/// How often progress is told.
+/// Interval between progress reports.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// Threads of the runtime at most: what one client can use before servers are the limit.
 const THREADS_MAX: usize = 4;
@@ -192,7 +192,7 @@ pub fn block_on<T>(work: impl Future<Output = Result<T, FreonError>>) -> Result<
     // Boxed: the runtime is compiled once for all generators.
     let work: LocalBoxFuture<'_, _> = Box::pin(work);
     let outcome = runtime.block_on(work);
-    // Name lookups may hang; nobody waits for them.
+    // DNS lookups can hang, so shut down without waiting for them.
     runtime.shutdown_background();
     outcome
 }

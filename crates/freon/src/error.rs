@@ -45,7 +45,7 @@ pub enum FreonError {
     /// What was found is not what was expected.
     #[error("{0}")]
     Wrong(String),
-    /// The run is over, and the report tells what failed.
+    /// The run finished with failures, which are listed in the printed report.
     #[error("One or more freon test is failed.")]
     TestsFailed,
     /// Ctrl-C; the report was printed.

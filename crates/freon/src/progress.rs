@@ -41,7 +41,7 @@ impl Progress {
         let bar = "█".repeat(filled) + &" ".repeat(BAR_CHARS - filled);
         let seconds = state.elapsed().as_secs();
         let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-        // Nobody may be there to read it; the run goes on.
+        // Ignore write errors: a closed stdout must not stop the run.
         let mut out = std::io::stdout().lock();
         let _ = write!(
             out,

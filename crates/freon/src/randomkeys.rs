@@ -37,7 +37,7 @@ const NAME_DIGITS: u32 = 5;
 const VALIDATION_QUEUE_MAX: usize = 10_000;
 /// Keys that one request deletes.
 const DELETE_BATCH: u32 = 1000;
-/// How often progress is told.
+/// Interval between progress reports.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// Options of `randomkeys`.

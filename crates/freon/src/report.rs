@@ -12,7 +12,7 @@ use crate::meters::TimerReport;
 const CONSOLE_CHARS: usize = 80;
 const NANOS_PER_MILLI: f64 = 1e6;
 
-/// Everything that is told at the end.
+/// The results printed at the end of a Freon run.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The timers.
@@ -40,7 +40,7 @@ impl Report {
     /// Prints it on stdout.
     pub fn print(&self, interactive: bool) {
         let now = chrono::Local::now().format("%-m/%-d/%y, %-I:%M:%S %p").to_string();
-        // Nobody may be there to read it; there is nothing left to do then.
+        // Ignore write errors: if stdout is closed, the report cannot be delivered.
         let _ = std::io::Write::write_all(
             &mut std::io::stdout().lock(),
             self.text(interactive.then_some(&now)).as_bytes(),

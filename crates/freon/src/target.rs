@@ -66,7 +66,8 @@ pub(crate) async fn ensure_bucket(
     }
 }
 
-/// Somebody else may have made it meanwhile.
+/// Treats the status `exists` as success, because another client may have created the object
+/// concurrently.
 fn unless_exists(made: Result<(), ClientError>, exists: Status) -> Result<(), FreonError> {
     match made {
         Err(error) if error.status() == Some(exists) => Ok(()),
