@@ -26,10 +26,10 @@ pub enum Target {
     Fish,
 }
 
-/// Prints the script.
+/// Prints the shell completion script.
 ///
 /// # Errors
-/// Nobody reads it.
+/// Stdout cannot be written.
 pub fn run(args: &CompletionArgs) -> Result<(), Failure> {
     let shell = match args.shell {
         Target::Bash => Shell::Bash,

@@ -1,4 +1,5 @@
-//! `ozone scm|om|datanode|s3g|nbd|hdfs|httpfs|recon`: prepare a directory, or run one daemon until it is told to stop.
+//! `ozone scm|om|datanode|s3g|nbd|hdfs|httpfs|recon`: initializes a daemon's directory, or runs one
+//! daemon until it is asked to stop.
 
 use std::process::ExitCode;
 use std::time::Duration;

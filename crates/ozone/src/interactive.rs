@@ -7,7 +7,7 @@
 //! ```
 //! On a terminal lines can be edited, are remembered, and commands and options completed; otherwise they
 //! are read from stdin as they come. A batch (`--execute`) ends at the first command that fails; a line
-//! that is no command is told, and the next one runs.
+//! that is not a valid command is reported, and the next one runs.
 
 use std::ffi::OsString;
 use std::io::{self, BufRead, IsTerminal};

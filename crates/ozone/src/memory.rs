@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn the_option_is_the_one_whose_default_is_a_second() {
-        // SAFETY: nobody sets options in this process.
+        // SAFETY: no code in this process sets mimalloc options.
         assert_eq!(unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) }, 1000);
     }
 

@@ -6,10 +6,10 @@ use ozone_cli::output;
 /// Version of this program, and of the system it stands in for.
 pub const SHORT: &str = concat!(env!("CARGO_PKG_VERSION"), " (compatible with Apache Ozone 2.2.0)");
 
-/// Prints it.
+/// Prints the Ozonide version and the compatible Apache Ozone version.
 ///
 /// # Errors
-/// Nobody reads it.
+/// Stdout cannot be written.
 pub fn run() -> Result<(), Failure> {
     output::line(&format!("Ozonide {}", env!("CARGO_PKG_VERSION")))?;
     output::line("Compatible with Apache Ozone 2.2.0")?;

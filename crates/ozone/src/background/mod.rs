@@ -180,7 +180,7 @@ impl Daemon {
         let written =
             File::create_new(&self.pid_file).and_then(|mut file| writeln!(file, "{}", child.id()));
         if let Err(error) = written {
-            // Nobody could stop it otherwise.
+            // Without a pid file the daemon could not be stopped later, so kill it now.
             let _ = child.kill().and_then(|()| child.wait());
             return Err(error).context(failed("write", &self.pid_file));
         }

@@ -1,5 +1,5 @@
-//! The command line: options for all commands, the tree of commands, and what is said about a wrong
-//! one. First lines of errors and exit codes are those of the genuine tools; the help is ours.
+//! The command line: global options, the command tree, and messages for invalid commands. The first
+//! lines of errors and the exit codes match the Java Ozone tools; the help text is Ozonide's own.
 
 mod missing;
 mod spellings;

@@ -242,7 +242,7 @@ impl LocalCluster {
         self.datanodes.iter().filter_map(|datanode| datanode.addresses.1)
     }
 
-    /// The file with the key of the cluster, if nobody gets in without one.
+    /// Returns the path of the cluster key file, if the cluster requires key authentication.
     pub fn keys(&self) -> Option<PathBuf> {
         Some(self.directory.path().join(CLUSTER_KEYS)).filter(|keys| keys.exists())
     }

@@ -14,7 +14,7 @@ use crate::local::directory;
 
 /// In the data directory.
 pub const SOCKET: &str = "control";
-/// How long whoever connects may take to say what it wants.
+/// Timeout for a control client to send its request line.
 const LINE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest line.
 const LINE_BYTES_MAX: usize = 256;

@@ -25,7 +25,7 @@ const OWN: [&str; 8] = [
 ];
 /// The key of a secure cluster, for its daemons.
 pub const CLUSTER_KEYS: &str = "cluster.keys";
-/// The key of whoever made the cluster.
+/// Path of the key file of the user who created the cluster, relative to the data directory.
 pub const USER_KEYS: &str = "conf/user.keys";
 
 /// The data directory, held by this process until the value is dropped.
@@ -161,7 +161,8 @@ fn own(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths.filter(|path| path.exists()).collect())
 }
 
-/// Deletes what a cluster makes, and nothing else: the directory may be somebody's home.
+/// Deletes only the files that a local cluster creates, because the directory may be a user's home
+/// directory.
 fn clear(directory: &Path) -> anyhow::Result<()> {
     for path in own(directory)? {
         if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }

@@ -1,4 +1,5 @@
-//! Whether the disk has room for a cluster: said before anything is written, instead of a start that never ends.
+//! Checks that the disk has enough free space for a local cluster before anything is written.
+//! Otherwise startup would never finish.
 
 use anyhow::{Context, bail};
 use ozone_config::Configuration;

@@ -1,4 +1,5 @@
-//! `ozone local run --secure`: keys for the daemons and for whoever runs them, and the settings that make a cluster closed.
+//! `ozone local run --secure`: creates keys for the daemons and for the user who runs them, and the
+//! settings that make the cluster require authentication.
 
 use anyhow::Context;
 use hadoop_auth::keys::{KEY_FILE, Keys};
@@ -9,9 +10,9 @@ use crate::local::listeners::Pairs;
 
 /// What a secure local cluster is configured with.
 pub struct Secure {
-    /// For everybody.
+    /// Settings for both clients and daemons.
     pub common: Pairs,
-    /// For daemons alone, after it.
+    /// Settings for daemons only, applied after the common settings.
     pub daemons: Pairs,
 }
 

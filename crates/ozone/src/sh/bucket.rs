@@ -208,7 +208,8 @@ fn open(session: &Session, at: &AddressArg) -> Result<(OzoneClient, Address), Fa
     Ok((session.client(&address)?, address))
 }
 
-/// The bucket of an address; asks for its volume first, so that a missing one is told as such.
+/// Looks up the bucket of an address. The volume is looked up first, so that a missing volume is
+/// reported as such.
 pub(super) async fn find(client: &OzoneClient, address: &Address) -> Result<Bucket, Failure> {
     client.volume(&address.volume).await?;
     Ok(client.bucket(&address.volume, &address.bucket).await?)

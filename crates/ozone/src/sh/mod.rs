@@ -3,7 +3,7 @@
 //! ```text
 //!  arguments (clap) ─► address ─► Session: client, runtime, output ─► one file per command
 //! ```
-//! Output, order of JSON fields, messages and exit codes are those of the genuine shell, held by the
+//! Output, order of JSON fields, messages and exit codes match the Java Ozone shell, as checked by the
 //! recorded transcripts in `golden/transcripts`.
 
 pub mod acl;

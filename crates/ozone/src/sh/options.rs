@@ -173,7 +173,8 @@ fn space_quota(text: &str) -> Result<i64, Failure> {
     if number <= 0 {
         return Err(Failure::new(format!("Invalid value for space quota: {number}")));
     }
-    // Java wraps around, and may get a positive number by that; nobody means such a limit.
+    // Java wraps on overflow and may get a positive quota. No user intends such a limit, so reject
+    // it.
     number.checked_mul(1 << shift).ok_or_else(|| {
         let wrapped = number.wrapping_mul(1 << shift);
         Failure::new(format!("Invalid values for quota : space quota is :{wrapped}."))

@@ -122,7 +122,8 @@ fn held(session: &Session, verb: &str, path: &Path) -> Result<Option<Token>, Fai
     if is_secure(session, verb)? { load(path) } else { Ok(None) }
 }
 
-/// The first token of Ozone's in a file. A file that is not there is told, but no failure.
+/// Returns the first Ozone token in a token file. A missing file is reported on stderr but is not
+/// an error.
 fn load(path: &Path) -> Result<Option<Token>, Failure> {
     if !path.exists() {
         stderr_line!(

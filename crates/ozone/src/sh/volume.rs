@@ -177,7 +177,7 @@ fn create(session: &Session, args: CreateArgs) -> Result<(), Failure> {
 
 fn list(session: &Session, args: ListArgs) -> Result<(), Failure> {
     let address = session.address(&args.address, Kind::Root, 0).map_err(|error| match error {
-        // The genuine shell reads this parameter itself, so it is no mistake of the command line.
+        // The Java Ozone shell parses this parameter itself, so a bad value is not a usage error.
         Failure::Usage { .. } => {
             Failure::new("Invalid URI. Volume/bucket/key elements should not been used")
         }
