@@ -13,9 +13,9 @@ pub enum CommandError {
     NotFound(String),
     /// Something else is where this should be.
     AlreadyExists(String),
-    /// To be told; the command goes on with the next path.
+    /// An error to report, after which the command continues with the next path.
     Message(String),
-    /// The arguments are wrong: told with the usage, and the command ends.
+    /// Invalid arguments. The error is reported with the usage text, and the command ends.
     Illegal(String),
     /// Not possible at all: told, and the command ends.
     Fatal(String),

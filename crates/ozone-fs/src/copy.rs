@@ -1,7 +1,8 @@
 //! Commands with a destination: `-put`, `-get`, `-cp`, `-mv`, `-moveFromLocal`.
 //!
-//! A new file is written beside its name (`NAME._COPYING_`) and then renamed, so that nobody sees half of it,
-//! unless `-d` says that it is not needed, or it goes the way of small files (`many.rs`). One that is there stays until the new one is whole.
+//! A new file is written as `NAME._COPYING_` and then renamed, so that readers never see a partial
+//! file. The rename is skipped with `-d` and on the small-file path (`many.rs`). An existing file
+//! is kept until its replacement is complete.
 
 use std::collections::HashSet;
 
@@ -174,7 +175,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// A trouble is told after those of the files before it.
+    /// Keeps errors in file order: an error is reported only after the errors of earlier files.
     fn in_turn<T>(
         &mut self,
         shell: &mut Shell,
@@ -260,7 +261,8 @@ impl Transfer {
         let aside = target.with_suffix(COPYING);
         let mut writer = self.create(&aside, size)?;
         pour(&mut reader, &mut writer, verb)?;
-        // From here on there is something on the cluster: whoever stops us gets it under its name, or not at all.
+        // From here on the file exists on the cluster. An interrupt must leave it either under its
+        // final name or absent.
         let _step = Step::begin();
         let written = writer.close().and_then(|()| {
             if target.system.rename(&aside.path, &target.path)? {

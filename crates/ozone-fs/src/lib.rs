@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  words ─► generic options ─► table: name ─► Command ─► walk: options, globbing, paths, recursion
-//!                                                            │ one trouble is told, the walk goes on
+//!                                                            │ errors are reported; the walk continues
 //!                                                            ▼
 //!                                              system: Ozone or local, called from plain code
 //! ```
@@ -94,10 +94,10 @@ pub fn run(global: &GlobalArgs, args: FsArgs) -> ExitCode {
     }
 }
 
-/// Closes a file whose writer is gone.
+/// Recovers the lease of a file whose writer is gone, and closes the file.
 ///
 /// # Errors
-/// There is no such file, or somebody may be writing it.
+/// The file does not exist, or a client may still be writing it.
 pub fn recover_lease(conf: &Configuration, path: &str) -> Result<(), Failure> {
     let recover = || {
         let mut shell = Shell::new(conf.clone(), "recover")?;

@@ -114,8 +114,8 @@ pub fn list(path: &str) -> Result<Vec<FileStatus>, FsError> {
             Ok(found) if is_text => entries.push(from_metadata(full, &found)),
             // A link without a target, or a file that has just gone, is not listed.
             Err(error) if is_text && error.kind() == io::ErrorKind::NotFound => {}
-            // What cannot be looked at, a link to itself and a name that is no text are listed, so that who
-            // copies them is told.
+            // Entries that cannot be inspected, symlink loops and non-UTF-8 names are still listed,
+            // so that copying them reports an error.
             _ => entries.push(FileStatus { path: full, replication: 1, ..FileStatus::default() }),
         }
     }

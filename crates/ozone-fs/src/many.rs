@@ -47,7 +47,8 @@ enum Carried {
 pub enum Arrived {
     /// A file and its copy.
     Copied(Item, Item),
-    /// A file and its place: the usual way copies it, or tells why not.
+    /// A source file and its destination, left to the regular copy path, which copies the file or
+    /// reports the error.
     Left(Item, Item),
     /// A directory.
     Made,

@@ -1,6 +1,6 @@
-//! Owners, permissions and replication. Ozone keeps no owners and permissions of files: as with the Java
-//! client, changes are accepted and have no effect there; native ACLs are what `ozone sh` edits. The number of
-//! copies belongs to the data, which is stored anew with another one.
+//! Commands that change owners, permissions and replication. Ozone stores no POSIX owners or
+//! permissions for files: as with the Java client, changes are accepted and have no effect. Native
+//! ACLs are edited with `ozone sh`. Changing the replication factor rewrites the file's data.
 
 use super::command_error::CommandError;
 use super::options::{Format, MANY};

@@ -23,10 +23,11 @@ const PIECE_BYTES_MAX: usize = 256 << 20;
 /// Entries of the metadata, and records of a block.
 const COUNT_MAX: usize = 16 << 20;
 
-/// Prints the records.
+/// Prints the records of a Hadoop `SequenceFile`.
 ///
 /// # Errors
-/// The file is none, is damaged, or holds classes or is packed in a way that is not known here.
+/// The input is not a `SequenceFile`, is corrupt, or uses an unsupported class or compression
+/// codec.
 pub fn print(file: &mut impl Read, out: &mut impl Write) -> io::Result<()> {
     let header = Header::read(file)?;
     while let Some(length) = length_or_end(file)? {

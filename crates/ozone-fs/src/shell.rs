@@ -76,11 +76,12 @@ impl Item {
         }
     }
 
-    /// The entries that a listing told of. A flat layout holds names that no path can have, such as `a/../b`:
-    /// taken for a path, they would lead out of the directory, and are told instead.
+    /// Converts the entries of a directory listing to items. A flat bucket layout can hold names
+    /// that are not valid paths, such as `a/../b`. Such names would escape the directory, so they
+    /// are reported as errors instead.
     ///
     /// # Errors
-    /// Nobody reads what is told.
+    /// The output cannot be written.
     pub fn entries(
         &self,
         shell: &mut Shell,
@@ -117,7 +118,8 @@ impl Item {
         Self { text, system: self.system.clone(), path, status: None }
     }
 
-    /// The same name with something behind it; nobody looks what is there.
+    /// Returns this item with `suffix` appended to its name, without checking whether that path
+    /// exists.
     pub fn with_suffix(&self, suffix: &str) -> Self {
         let trimmed = self.path.path.trim_end_matches('/');
         Self {
@@ -163,9 +165,9 @@ pub struct Shell {
     pub out: BufWriter<Stdout>,
     /// The command's name without its dash.
     pub name: String,
-    /// Exit code if no error was told.
+    /// The exit code to use if no error was reported.
     pub exit_code: u8,
-    /// Errors that were told.
+    /// Number of errors reported so far.
     pub errors: u32,
     /// Directories between the argument and where the walk is.
     pub depth: usize,
@@ -204,10 +206,10 @@ impl Shell {
         })
     }
 
-    /// Prints a line.
+    /// Prints one line of command output.
     ///
     /// # Errors
-    /// Nobody reads it.
+    /// The output cannot be written.
     pub fn line(&mut self, text: &str) -> Result<(), CommandError> {
         self.out.write_all(text.as_bytes())?;
         Ok(self.out.write_all(b"\n")?)
@@ -271,10 +273,10 @@ impl Shell {
         Ok(system)
     }
 
-    /// A path as given, without globbing.
+    /// Looks up a path literally, without glob expansion.
     ///
     /// # Errors
-    /// The file system cannot tell what is there.
+    /// The file system cannot return the status of the path.
     pub fn item(&mut self, text: &str) -> Result<Item, CommandError> {
         let system = self.system(&given(text)?)?;
         let path = qualified(&system, text);
@@ -282,10 +284,10 @@ impl Shell {
         Ok(Item { text: text.to_owned(), system, path, status })
     }
 
-    /// A local path as given; `file:` before it is allowed.
+    /// Looks up a local path literally. A `file:` prefix is allowed.
     ///
     /// # Errors
-    /// The system cannot tell what is there.
+    /// The file system cannot return the status of the path.
     pub fn local_item(&mut self, text: &str) -> Result<Item, CommandError> {
         let mut parsed = given(text)?;
         parsed.scheme = Some("file".to_owned());

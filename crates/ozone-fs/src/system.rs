@@ -120,7 +120,8 @@ impl System {
         }
     }
 
-    /// Without a trailing slash, as a URI of a file system is told.
+    /// Returns the URI of this file system as it is displayed, without a trailing slash (except for
+    /// `file:///`).
     pub fn uri(&self) -> String {
         match self.kind {
             Kind::Local => "file:///".to_owned(),
@@ -471,7 +472,7 @@ impl Reader {
         Self { length: 0, name: "standard input".to_owned(), source }
     }
 
-    /// Bytes in all; 0 if nobody knows.
+    /// Returns the total length in bytes, or 0 if it is unknown.
     pub fn length(&self) -> u64 {
         self.length
     }

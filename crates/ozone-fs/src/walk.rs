@@ -4,8 +4,8 @@
 //!  arguments ─ expand ─► items ─► argument ─┬ exists ─► path_argument ─► path, enter … leave, after
 //!                                           └ not ────► missing
 //! ```
-//! Each step can be replaced; the functions of this file are what a step does otherwise. A trouble
-//! with one path is told, and the walk goes on with the next. How deep a tree is costs memory, not stack:
+//! Each step can be replaced; the functions in this file are the defaults. An error
+//! on one path is reported, and the walk continues. Deep trees use heap memory, not stack:
 //! [`Walk`] keeps the directories that it is in.
 
 use std::fs;
@@ -295,7 +295,7 @@ impl Walk {
         let Some(directory) = level.directory else { return listed };
         shell.depth -= 1;
         let listed = match listed {
-            // Somebody deleted it since it was listed.
+            // Another client deleted the directory after it was listed.
             Err(CommandError::NotFound(text)) => {
                 tracing::debug!(text, "a directory was deleted during the listing");
                 Ok(())
