@@ -66,10 +66,11 @@ impl Address {
         })
     }
 
-    /// Refuses what does not name what a command needs, in the words of the genuine shell.
+    /// Checks that the address has the parts that a command of this `kind` needs, with the error
+    /// messages of the Java Ozone shell.
     ///
     /// # Errors
-    /// What is missing or too much.
+    /// A message that names the missing or extra part.
     pub fn require(self, kind: Kind) -> Result<Self, String> {
         let (volume, bucket, key) =
             (!self.volume.is_empty(), !self.bucket.is_empty(), !self.key.is_empty());
@@ -97,10 +98,11 @@ impl Address {
         Err(wrong.to_owned())
     }
 
-    /// Refuses another scheme than `o3`; the genuine shell does so only when it connects.
+    /// Rejects any scheme other than `o3`. The Java Ozone shell checks the scheme only when it
+    /// connects.
     ///
     /// # Errors
-    /// What to use instead.
+    /// A message that names the scheme to use.
     pub fn require_scheme(&self) -> Result<(), String> {
         match self.foreign_scheme.as_deref() {
             None => Ok(()),

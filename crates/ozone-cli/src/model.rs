@@ -1,4 +1,5 @@
-//! Volumes, buckets and keys as JSON, with the fields and their order of the genuine shell.
+//! JSON output for volumes, buckets and keys, with the same fields and field order as the Java
+//! Ozone shell.
 
 use std::collections::BTreeMap;
 

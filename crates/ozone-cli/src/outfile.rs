@@ -123,7 +123,8 @@ impl Destination {
     /// Makes the whole file at `path` the one in this place.
     fn take(&self, path: &Path) -> io::Result<()> {
         if self.existing == Existing::Keep {
-            // Unlike a rename, a link leaves what somebody else has put there meanwhile.
+            // Unlike a rename, a hard link does not overwrite a file that another process created
+            // in the meantime.
             match fs::hard_link(path, &self.target) {
                 Ok(()) => return fs::remove_file(path),
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Err(error),
@@ -182,7 +183,8 @@ fn follow(path: &Path) -> io::Result<Found> {
 }
 
 fn open_stream(path: &Path) -> io::Result<File> {
-    // Our own output goes on where it is: opened anew, a file behind it would be written from its beginning.
+    // Duplicate this process's own output descriptor to keep its offset. Reopening the path would
+    // write a redirected file from its start.
     let own = match path.file_name().and_then(OsStr::to_str) {
         Some("1") if path.parent().is_some_and(|parent| parent.ends_with("fd")) => {
             Some(io::stdout().as_fd().try_clone_to_owned()?)
@@ -229,7 +231,8 @@ fn beside(target: &Path, old: Option<&Metadata>) -> io::Result<(File, Temporary)
     Ok((file, temporary))
 }
 
-/// A new file that nobody else can read, for where `target`'s directory takes none.
+/// Creates an owner-only file in the temp directory, for when no file can be created in the
+/// target's directory.
 fn elsewhere() -> io::Result<(File, Temporary)> {
     make(&std::env::temp_dir().join(own_name()), 0o600)
 }

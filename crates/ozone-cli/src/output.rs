@@ -20,15 +20,15 @@ macro_rules! stderr_text {
 }
 pub use stderr_text;
 
-/// Writes to stderr, as [`stderr_line`] does; unlike `eprint!` it does not panic when nobody reads it.
+/// Writes to stderr for [`stderr_line`]. Unlike `eprint!`, it does not panic if stderr is closed.
 pub fn to_stderr(text: std::fmt::Arguments<'_>) {
     let _ = io::stderr().lock().write_fmt(text);
 }
 
-/// Prints one line.
+/// Prints one line on stdout.
 ///
 /// # Errors
-/// Nobody reads it.
+/// Stdout cannot be written.
 pub fn line(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes())?;

@@ -14,10 +14,10 @@ pub fn checks_keys(conf: &Configuration) -> Result<bool, Failure> {
         || conf.boolean("ozonide.s3.access.control", false)?)
 }
 
-/// Shows a secret, which is given out this once.
+/// Prints an S3 access id and its secret. The secret is returned only once.
 ///
 /// # Errors
-/// Nobody reads it.
+/// Stdout cannot be written.
 pub fn show(session: &Session, secret: &S3Secret, export: bool) -> Result<(), Failure> {
     let S3Secret { access_id, secret } = secret;
     if export {

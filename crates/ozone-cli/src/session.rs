@@ -28,7 +28,7 @@ pub struct Session {
 const TRACE_VARIABLE: &str = "OZONE_TRACE_ID";
 
 impl Session {
-    /// A session with a trace id of its own; with `verbose` it is told on stderr.
+    /// Creates a session with its own trace id. With `verbose`, the trace id is printed on stderr.
     pub fn new(conf: Configuration, verbose: bool) -> Self {
         let trace = match std::env::var(TRACE_VARIABLE) {
             Ok(given) if !given.is_empty() => given,
@@ -91,7 +91,7 @@ impl Session {
     ) -> Result<T, Failure> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let outcome = runtime.block_on(self.traced(work));
-        // Name lookups may hang; nobody waits for them.
+        // DNS lookups can hang, so shut down without waiting for them.
         runtime.shutdown_background();
         outcome
     }
@@ -126,15 +126,15 @@ impl Session {
     /// Prints one line on stdout.
     ///
     /// # Errors
-    /// Nobody reads it.
+    /// Stdout cannot be written.
     pub fn print(&self, line: &str) -> Result<(), Failure> {
         output::line(line)
     }
 
-    /// Prints JSON on stdout.
+    /// Pretty-prints JSON on stdout.
     ///
     /// # Errors
-    /// Nobody reads it.
+    /// Stdout cannot be written.
     pub fn print_json(&self, value: &Value) -> Result<(), Failure> {
         self.print(&json::pretty(value))
     }

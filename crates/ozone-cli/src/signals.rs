@@ -70,7 +70,8 @@ impl Temporary {
 impl Drop for Temporary {
     fn drop(&mut self) {
         if FILES.lock().remove(&self.0) {
-            // What failed before has been told; a file that is left harms nobody.
+            // Ignore the error: any earlier failure has been reported, and a leftover file is
+            // harmless.
             let _ = fs::remove_file(&self.0);
         }
     }
@@ -87,7 +88,7 @@ impl Step {
     }
 }
 
-/// While this lives, somebody else acts upon signals.
+/// A guard that marks signals as handled by other code until it is dropped.
 pub struct Elsewhere;
 
 impl Elsewhere {
