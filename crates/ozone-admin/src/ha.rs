@@ -89,10 +89,10 @@ pub struct NewLeader {
 }
 
 impl NewLeader {
-    /// Says that it leads.
+    /// Prints that the leadership transfer succeeded.
     ///
     /// # Errors
-    /// Nobody reads the output any more.
+    /// Stdout is closed.
     pub fn confirm(&self, session: &Session) -> Result<(), Failure> {
         let to = self.to.as_deref().unwrap_or("random node");
         session.print(&format!("Transfer leadership successfully to {to}."))

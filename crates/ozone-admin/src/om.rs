@@ -245,7 +245,8 @@ fn members(session: &Session, args: &PrepareArgs) -> Result<Vec<Member>, Failure
     let failed = |error: addresses::AddressError| Failure::new(error.to_string());
     let only = addresses::om_services(&session.conf).map_err(failed)?.into_iter().next();
     let service = args.service.id.clone().or(only);
-    // One that is down is told at once; there is a next look.
+    // Use a single attempt, so that an OM that is down is reported at once. The next poll tries
+    // again.
     let mut conf: Configuration = session.conf.clone();
     conf.set("ozone.client.failover.max.attempts", "1");
     let nodes = addresses::om_nodes(&conf, service.as_deref()).map_err(failed)?;

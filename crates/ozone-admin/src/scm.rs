@@ -16,7 +16,8 @@ use ozone_config::Configuration;
 use super::scm_ha::{self, DecommissionArgs, RolesArgs, TransferArgs};
 use super::{cert, upgrade};
 
-/// How long an SCM that does not answer is tried, unless the configuration says it: somebody waits for the answer.
+/// Retry limits for an unresponsive SCM, unless the configuration sets them. They are short because
+/// a user is waiting for the command.
 const RETRY_DEFAULTS: [(&str, &str); 2] =
     [("hdds.scmclient.max.retry.timeout", "6s"), ("hdds.scmclient.failover.max.retry", "3")];
 
