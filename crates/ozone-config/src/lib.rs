@@ -7,7 +7,7 @@
 //! ```
 //! Every site file that Java Ozone reads gives the same values here: `golden/settings` holds what it
 //! reads from some hundred.
-//! Keys, defaults and units are those of the genuine system. A value that is not understood is an
+//! Keys, defaults and units are those of Java Ozone. A value that is not understood is an
 //! error that names file, key, value and what is accepted; nothing falls back silently. Servers read
 //! their keys into typed `settings.rs` structs at start. Start reading at [`Configuration`].
 
@@ -288,7 +288,7 @@ impl Configuration {
     /// # Errors
     /// The file cannot be read, or the value refers to itself.
     pub fn service_list(&self, key: &str) -> Result<Option<String>, ConfigError> {
-        // An empty list is one, too: it lets nobody in.
+        // An empty value counts as set: an empty list admits no user.
         if self.is_set(key) {
             return Ok(Some(self.get(key)?.unwrap_or_default()));
         }

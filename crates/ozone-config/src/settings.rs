@@ -184,7 +184,8 @@ fn every_setting_of_our_own_is_described() {
     );
 }
 
-/// Read, but no setting of ours: Java has them for its own tests.
+/// Keys that are read but are not documented Ozonide settings. Java Ozone uses them in its own
+/// tests.
 const UNDOCUMENTED: [&str; 1] = ["ozone.test.authorization.enabled"];
 
 #[test]

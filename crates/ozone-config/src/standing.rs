@@ -37,7 +37,8 @@ static OTHERS: LazyLock<HashMap<&'static str, (&'static str, &'static str)>> =
         rows.filter_map(|(key, rest)| Some((key, rest.split_once('\t')?))).collect()
     });
 
-/// What a key of Ozone does here; `None` for what is no key of Ozone's, nor of ours.
+/// Returns how Ozonide treats a configuration key, or `None` if neither Java Ozone nor Ozonide
+/// defines the key.
 pub fn standing(key: &str) -> Option<Standing> {
     let key = known(key)?;
     if READ.contains(key) {

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-/// Every tag, as a genuine server lists them.
+/// All configuration tags, as a Java Ozone server lists them.
 pub const NAMES: [&str; 33] = [
     "ACL",
     "BALANCER",

@@ -5,7 +5,8 @@ use std::fmt;
 use crate::standing::{READ, WITHOUT_DEFAULT, known};
 use crate::{Configuration, DEFAULTS};
 
-/// Prefixes of keys that are Ozone's or our own; others (`fs.`, `hadoop.`, `ipc.`, …) are somebody else's.
+/// Prefixes of the configuration keys of Java Ozone and Ozonide. Other keys (`fs.`, `hadoop.`,
+/// `ipc.`, …) belong to other projects.
 const OURS: [&str; 4] = ["ozone.", "ozonide.", "hdds.", "dfs.container."];
 /// Edits up to which a key counts as a misspelling.
 const EDITS_MAX: usize = 3;
