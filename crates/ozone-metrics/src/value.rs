@@ -161,7 +161,7 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Which quantiles there are, as the genuine servers tell (Dropwizard's).
+    /// The quantiles that Java Ozone servers report (those of Dropwizard Metrics).
     pub const QUANTILES: [f64; 6] = [0.5, 0.75, 0.95, 0.98, 0.99, 0.999];
     /// The percentiles of Hadoop's `MutableQuantiles`.
     pub const PERCENTILES: [u8; 5] = [50, 75, 90, 95, 99];
