@@ -1,9 +1,9 @@
-//! What goes wrong while somebody proves who they are.
+//! The error type for authentication failures.
 
 use thiserror::Error;
 
-/// A proof that failed, or could not be tried. The text is for the one who has to do something about it; a server tells
-/// strangers less.
+/// Authentication failed or could not be attempted. The message is meant for the person who must
+/// fix the problem; servers return less detail to unauthenticated clients.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{0}")]
 pub struct AuthError(String);

@@ -19,10 +19,10 @@ pub struct Negotiated {
 }
 
 impl Acceptor {
-    /// Checks what follows `Negotiate ` in a request.
+    /// Verifies the SPNEGO token that follows `Negotiate ` in an HTTP request.
     ///
     /// # Errors
-    /// It proves nobody.
+    /// The token does not authenticate a user.
     pub fn negotiate(&self, token: &str) -> Result<Negotiated, AuthError> {
         let token = STANDARD.decode(token.trim());
         let token =
@@ -119,7 +119,8 @@ impl CookieSigner {
         Some(format!("{text}&s={signature}"))
     }
 
-    /// Short and full name in a cookie that we, or somebody with our secret, signed and that has not expired.
+    /// Returns the short and full user name from an authentication cookie, if the cookie is signed
+    /// with this signer's secret and has not expired.
     pub fn read(&self, value: &str, now_ms: u64) -> Option<(String, String)> {
         let (text, signature) = value.trim_matches('"').rsplit_once("&s=")?;
         let expected = self.signature(text);

@@ -143,7 +143,8 @@ impl Keys {
         Ok(Self { path: Some(path.to_owned()), ..keys })
     }
 
-    /// Those of the file that a configuration names. Everybody in this process shares them.
+    /// Returns the keys from the key file named in the configuration. All callers in this process
+    /// share one instance per file.
     ///
     /// # Errors
     /// See [`Self::read`].
@@ -164,7 +165,8 @@ impl Keys {
         Ok(Some(known.entry(path).or_insert(Arc::new(keys)).clone()))
     }
 
-    /// The line for somebody's own file; `None` without the key of the cluster.
+    /// Returns the line to put in the key file of user `name`, or `None` if the cluster key is
+    /// missing or the name is invalid.
     pub fn give(&self, name: &str) -> Option<String> {
         let is_name = !name.is_empty() && !name.contains(['/', '@', '*', '#']);
         let key = self.cluster.first().filter(|_| is_name && !name.contains(char::is_whitespace));

@@ -1,14 +1,14 @@
-//! Who somebody is, and the proof: Kerberos, Hadoop's names for it, and the mechanisms of SASL.
+//! Authentication: Kerberos, Hadoop's principal-to-user mapping, and SASL mechanisms.
 //!
 //! ```text
 //!  keytab or ticket cache ─► Login ─► GssapiClient ◄── tokens ──► GssapiServer ◄─ Acceptor ◄─ keytab
 //!  delegation token ───────────────► DigestClient ◄── tokens ──► DigestServer ◄─ password of the token
 //!                                         │                          │
-//!                                         └──────── Seal ────────────┘  what both protect later bytes with
+//!                                         └──────── Seal ────────────┘  protects subsequent messages
 //!  alice@EXAMPLE.COM ─► NameRules ─► alice
 //! ```
-//! Nothing here has a socket but the Kerberos client inside [`Login`], which blocks: ask it on a thread that may wait.
-//! Frames and their order are the business of `hadoop-rpc` and `ozone-http`.
+//! Only the Kerberos client in [`Login`] uses the network; call it on a thread that may block.
+//! Message framing and sequencing are handled by `hadoop-rpc` and `ozone-http`.
 //!
 //! Start reading at [`Login`] for clients, at [`Acceptor`] for servers.
 
@@ -35,9 +35,9 @@ pub use seal::{Protection, Seal};
 /// How callers prove who they are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Method {
-    /// Not at all: the cluster believes what it is told.
+    /// No authentication: the cluster trusts the user name that the client sends.
     Claim,
-    /// With tickets (`hadoop.security.authentication`).
+    /// Kerberos authentication (`hadoop.security.authentication`).
     Kerberos,
     /// With keys of their names (`ozonide.security.key.file`).
     Keys,

@@ -20,7 +20,7 @@ pub const LOGIN_KEYTAB: &str = "ozonide.login.keytab";
 /// A new ticket is asked for after this share of the old one's life, as Hadoop does.
 const RENEW_AFTER_PERCENT: i64 = 80;
 
-/// Somebody who can prove who they are. Asking for tickets blocks on the network.
+/// The Kerberos credentials of a client. Requesting tickets blocks on the network.
 pub struct Login {
     source: Source,
     tickets: Mutex<Tickets>,
@@ -40,10 +40,10 @@ struct Tickets {
 }
 
 impl Login {
-    /// Logs in with a key. Nobody is asked yet.
+    /// Creates a login from a keytab. The KDC is not contacted yet.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// The keytab cannot be read.
     pub fn from_keytab(principal: &str, path: &Path) -> Result<Self, AuthError> {
         crate::acceptor::load(path)?;
         let source = Source::Keytab { principal: principal.to_owned(), path: path.to_owned() };
@@ -60,10 +60,11 @@ impl Login {
         Self { source: Source::Cache(Some(path.to_owned())), tickets: Mutex::default() }
     }
 
-    /// The login that a configuration asks for. Everybody in this process who asks for the same one shares its tickets.
+    /// Returns the login that the configuration specifies. All callers in this process that use the
+    /// same login share its tickets.
     ///
     /// # Errors
-    /// Only one of the two settings is there.
+    /// Only one of the principal and keytab settings is set.
     pub fn shared(conf: &Configuration) -> Result<Arc<Self>, ConfigError> {
         static KNOWN: OnceLock<Mutex<HashMap<Option<(String, PathBuf)>, Arc<Login>>>> =
             OnceLock::new();

@@ -41,11 +41,12 @@ impl ServicePrincipal {
         Ok(Some(Self { text, pattern, is_set: conf.is_set(key) }))
     }
 
-    /// From the setting `key` alone. What servers know their callers by: the pattern is for clients, and lets everybody pass by
-    /// default.
+    /// Reads the expected principal from the setting `key`, ignoring the pattern setting. Servers
+    /// use this to identify callers, because the pattern is meant for clients and matches every
+    /// principal by default.
     ///
     /// # Errors
-    /// A value that refers to itself.
+    /// A configuration value refers to itself.
     pub fn exact(conf: &Configuration, key: &str) -> Result<Option<Self>, ConfigError> {
         let text = match crate::method(conf)? {
             Method::Keys => keys::daemon(key),

@@ -13,9 +13,9 @@ const KEY: &str = "hadoop.rpc.protection";
 pub enum Protection {
     /// Nothing more.
     Authentication,
-    /// Nobody can change a byte.
+    /// Messages are signed, so tampering is detected.
     Integrity,
-    /// Nor read one.
+    /// Messages are signed and encrypted.
     Privacy,
 }
 
