@@ -1,5 +1,5 @@
-//! Data keys that are ready before somebody asks (`ValueQueue`), so that making a file waits for no
-//! server.
+//! A cache of prefetched encrypted data keys (Hadoop's `ValueQueue`), so that creating a file does
+//! not wait for the KMS.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -33,9 +33,10 @@ struct KeyQueue {
     used: Mutex<Instant>,
     /// More are on their way, without anybody waiting.
     refilling: AtomicBool,
-    /// Fetches that somebody waited for and that have ended.
+    /// Number of completed fetches that a caller waited for.
     fetches: AtomicU64,
-    /// Held by the one who fetches for all who wait; why the last fetch failed.
+    /// Locked by the caller that fetches on behalf of all waiters. Holds the error of the last
+    /// fetch, if it failed.
     fetching: AsyncMutex<Option<KmsError>>,
 }
 
@@ -46,7 +47,7 @@ impl KeyCache {
         Self { inner: Arc::new(Inner { client, queues: Mutex::default(), refills }) }
     }
 
-    /// A data key that nobody had before. Waits for the server only if none is ready.
+    /// Returns an unused encrypted data key. Waits for the KMS only if none is cached.
     ///
     /// # Errors
     /// See [`KmsError`].
@@ -81,8 +82,9 @@ impl KeyCache {
         Ok(())
     }
 
-    /// Fetches for everybody who waits, unless another did since `seen` fetches; its failure counts
-    /// for all who waited, so that a server that is down keeps nobody longer than one fetch.
+    /// Fetches data keys for all waiters, unless another fetch has completed since the counter was
+    /// `seen`. All waiters share a failure, so an unavailable KMS delays each caller by at most one
+    /// fetch.
     async fn fetch(&self, key_name: &str, queue: &KeyQueue, seen: u64) -> Result<(), KmsError> {
         let mut failure = queue.fetching.lock().await;
         if queue.fetches.load(Ordering::Acquire) != seen {
@@ -96,8 +98,8 @@ impl KeyCache {
         outcome
     }
 
-    /// Fetches what is missing, while nobody waits. A failure is told in the log; whoever finds none
-    /// ready learns of it anew.
+    /// Refills the queue in the background. A failure is only logged; a caller that later finds the
+    /// queue empty fetches again and receives that error.
     fn refill(&self, key_name: &str, queue: &Arc<KeyQueue>) {
         if queue.refilling.swap(true, Ordering::AcqRel) {
             return;

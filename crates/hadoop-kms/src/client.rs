@@ -26,9 +26,9 @@ use crate::{DataKey, EncryptedKey, KeyMetadata, KmsAddress, KmsError, KmsSetting
 
 /// Longest answer, in bytes: some thousand data keys.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// Connections that are kept open to one server when nobody calls.
+/// Maximum number of idle connections kept open to one KMS server.
 const IDLE_CONNECTIONS_MAX: usize = 8;
-/// How long one is kept.
+/// How long an idle connection is kept open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Letters that a part of a path, or a value after `?`, may hold as they are.
 const ESCAPED: &AsciiSet =

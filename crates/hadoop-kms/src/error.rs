@@ -1,4 +1,4 @@
-//! What can go wrong, told to whoever waits for a key.
+//! Errors returned by the KMS client.
 
 use thiserror::Error;
 

@@ -23,8 +23,8 @@ pub struct KmsSettings {
     /// `hadoop.security.kms.client.encrypted.key.cache.low-watermark`, 0.3 of these: below it more are
     /// fetched.
     pub low_watermark: f64,
-    /// `hadoop.security.kms.client.encrypted.key.cache.expiry`, 12 h: data keys that nobody asks for
-    /// are dropped.
+    /// Cached data keys are dropped after being unused for this long
+    /// (`hadoop.security.kms.client.encrypted.key.cache.expiry`, default 12 h).
     pub expiry: Duration,
     /// `hadoop.security.kms.client.encrypted.key.cache.num.refill.threads`, 2: fetches at a time.
     pub refills_max: usize,
