@@ -16,10 +16,10 @@ pub fn is_store(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
 
-/// Reads a store, with its first key.
+/// Parses a JKS keystore, including its first private key.
 ///
 /// # Errors
-/// It is damaged, or has another password.
+/// The keystore is corrupt, or the password is wrong.
 pub fn read(bytes: &[u8], password: &str, key_password: &str) -> anyhow::Result<Contents> {
     let mut rest = Rest(verified(bytes, password)?);
     rest.take(MAGIC.len())?;
