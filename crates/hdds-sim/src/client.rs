@@ -31,7 +31,8 @@ struct Step {
     commits: Option<usize>,
 }
 
-/// A block that is being written, through one leader in one term: the requests of a client keep their order.
+/// A block being written through one Raft leader in one term, so that the client's requests stay
+/// ordered.
 struct Writing {
     block: BlockKey,
     group: GroupId,

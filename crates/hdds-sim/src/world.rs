@@ -140,7 +140,7 @@ pub struct World {
     clock: Arc<AtomicU64>,
     events: BTreeMap<(Millis, u64), Event>,
     serial: u64,
-    /// When the last packet of a connection arrives: packets keep their order.
+    /// Arrival time of the last packet on each connection, used to deliver packets in FIFO order.
     connections: BTreeMap<(usize, usize), Millis>,
     is_commit_queued: bool,
 }
