@@ -3,7 +3,7 @@
 //! ```text
 //!  "OZD" | version: u8 | length: u32 | CRC32: u32 | a protobuf message of that length     (big-endian)
 //! ```
-//! In a log key, the data of the record's written extents follow in their order.
+//! In a log key, the frame is followed by the data of each written extent, in record order.
 
 use bytes::{BufMut, Bytes};
 use prost::Message;
