@@ -1,7 +1,7 @@
-//! The small files of a tree, hundreds at once, however few of them share a directory.
+//! Copies the small files of a tree concurrently, hundreds at a time and across directories.
 //!
-//! The thread of the command walks the tree, and reads and writes local files; whatever waits for a cluster is a task.
-//! A file of Ozone appears when it is whole, so these need no other name meanwhile.
+//! The command's thread walks the tree and does local file I/O; each cluster operation is an async
+//! task. An Ozone file becomes visible only when complete, so these files need no temporary name.
 
 use std::collections::VecDeque;
 
@@ -17,56 +17,58 @@ use super::shell::Item;
 use super::system::about;
 use super::walk::Outcome;
 
-/// Larger files go one after the other: each fills the network.
+/// Maximum size of a file that is copied concurrently. Larger files are copied one at a time,
+/// because each saturates the network.
 const FILE_BYTES_MAX: u64 = 4 << 20;
-/// Bytes of all files that are on their way.
+/// Limit on the total bytes of all files in flight.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// How a file is copied.
 #[derive(Clone, Copy)]
 pub struct CopyOptions {
-    /// Files that are there are replaced.
+    /// Whether existing destination files are replaced.
     pub overwrite: bool,
-    /// The directory is new: nothing can be in the way.
+    /// Whether the destination directory is new, so that checks for existing files can be skipped.
     pub is_new: bool,
-    /// A cluster keeps one copy.
+    /// Whether files written to a cluster get a single replica.
     pub single: bool,
 }
 
-/// How far a task got with a file.
+/// The result of the async part of copying one file.
 enum Carried {
-    /// It is on the cluster.
+    /// The file was written to the cluster.
     Stored,
-    /// It is to be written on this machine.
+    /// The file's data was downloaded and must still be written locally.
     Fetched(Bytes),
-    /// It has grown, or cannot be read.
+    /// The file was not copied, because it has grown or cannot be read.
     Left,
 }
 
-/// What has come to the end of its way.
+/// The result of a completed copy or directory creation task.
 pub enum Arrived {
-    /// A file and its copy.
+    /// The file was copied; holds the source and the destination.
     Copied(Item, Item),
     /// A source file and its destination, left to the regular copy path, which copies the file or
     /// reports the error.
     Left(Item, Item),
-    /// A directory.
+    /// A directory was created.
     Made,
 }
 
-/// The end of a task, and what is left to do then on the thread of the command.
+/// A future that awaits a task and then does the remaining local work on the command's thread.
 type Arrival = BoxFuture<'static, Result<Arrived, CommandError>>;
 
-/// What is on its way. It arrives in the order in which it was sent.
+/// The copy and directory creation tasks in flight. Results are returned in submission order.
 #[derive(Default)]
 pub struct UnderWay {
-    /// With the bytes of each.
+    /// The pending tasks, each with its file size in bytes and its runtime.
     arrivals: VecDeque<(u64, Handle, Arrival)>,
     bytes: u64,
 }
 
 impl UnderWay {
-    /// Sends a file off into a directory; `false` if it is none for this way.
+    /// Starts copying a file into `directory`. Returns `false` if the source is not a small file or
+    /// neither side is a cluster.
     pub fn copy(&mut self, source: &Item, directory: &Item, copy_options: CopyOptions) -> bool {
         let length = source.length();
         let runtime = directory.system.runtime().or_else(|| source.system.runtime());
@@ -96,7 +98,8 @@ impl UnderWay {
         true
     }
 
-    /// Has a directory of a cluster made; `false` for a local one. Its entries need not wait: each makes the parents that it lacks.
+    /// Starts creating a directory on a cluster; returns `false` for a local directory. Its entries
+    /// need not wait, because each creates its missing parents.
     pub fn make(&mut self, directory: &Item) -> bool {
         let Some(runtime) = directory.system.runtime() else { return false };
         let (directory, _within) = (directory.clone(), runtime.enter());
@@ -110,7 +113,8 @@ impl UnderWay {
         true
     }
 
-    /// Waits for the oldest if more than `count`, or too many bytes, are on their way.
+    /// Waits for the oldest task and returns its result, if more than `count` tasks or too many
+    /// bytes are in flight.
     pub fn next_beyond(&mut self, count: usize) -> Option<Result<Arrived, CommandError>> {
         if self.arrivals.len() <= count && self.bytes <= BYTES_MAX {
             return None;

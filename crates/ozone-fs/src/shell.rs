@@ -17,46 +17,46 @@ use super::local::LocalTree;
 use super::path::{self, FsPath};
 use super::system::{SharedSystem, System};
 
-/// One path of the command line, or below one.
+/// A path given on the command line or found while walking a directory, with its status.
 #[derive(Clone)]
 pub struct Item {
-    /// As it is shown.
+    /// The path as it is displayed to the user.
     pub text: String,
-    /// The file system it is in.
+    /// The file system that contains the path.
     pub system: SharedSystem,
-    /// Absolute, with scheme and authority.
+    /// The absolute path, with scheme and authority.
     pub path: FsPath,
-    /// What it is; `None` if it is not there.
+    /// The file status, or `None` if the path does not exist.
     pub status: Option<FileStatus>,
 }
 
 impl Item {
-    /// Whether something is there.
+    /// Whether the path exists.
     pub fn exists(&self) -> bool {
         self.status.is_some()
     }
 
-    /// Whether a directory is there.
+    /// Whether the path is an existing directory.
     pub fn is_directory(&self) -> bool {
         self.status.as_ref().is_some_and(|status| status.is_directory)
     }
 
-    /// Whether a file is there.
+    /// Whether the path is an existing file.
     pub fn is_file(&self) -> bool {
         self.status.as_ref().is_some_and(|status| !status.is_directory)
     }
 
-    /// Bytes of what is there.
+    /// Returns the length in bytes, or 0 if the path does not exist.
     pub fn length(&self) -> u64 {
         self.status.as_ref().map_or(0, |status| status.length)
     }
 
-    /// Whether the text says that a directory is meant: it ends with a slash or dots.
+    /// Whether the path is written as a directory: it ends with a slash, `.` or `..`.
     pub fn looks_like_directory(&self) -> bool {
         matches!(self.text.rsplit('/').next(), Some("" | "." | ".."))
     }
 
-    /// What a child of this is shown as.
+    /// Returns the display path of the child `name`.
     fn text_of(&self, name: &str) -> String {
         match &self.text[..] {
             "." => name.to_owned(),
@@ -65,7 +65,7 @@ impl Item {
         }
     }
 
-    /// A child that a listing told of.
+    /// Returns the item for a child that a directory listing returned.
     pub fn listed(&self, status: FileStatus) -> Self {
         let name = status.path.rsplit('/').next().unwrap_or_default().to_owned();
         Self {
@@ -102,17 +102,17 @@ impl Item {
         Ok(entries)
     }
 
-    /// A child that may be there.
+    /// Looks up the child `name`, which need not exist.
     ///
     /// # Errors
-    /// The file system cannot tell.
+    /// The file system cannot return the status of the path.
     pub fn child(&self, name: &str) -> Result<Self, CommandError> {
         let path = self.path.child(name);
         let status = status(&self.system, &path)?;
         Ok(Self { text: self.text_of(name), system: self.system.clone(), path, status })
     }
 
-    /// A child that is not there yet.
+    /// Returns an item for a child that is assumed not to exist yet.
     pub fn new_child(&self, name: &str) -> Self {
         let (text, path) = (self.text_of(name), self.path.child(name));
         Self { text, system: self.system.clone(), path, status: None }
@@ -130,19 +130,20 @@ impl Item {
         }
     }
 
-    /// Asks again what is there.
+    /// Reloads the status from the file system.
     ///
     /// # Errors
-    /// The file system cannot tell.
+    /// The file system cannot return the status of the path.
     pub fn refresh(&mut self) -> Result<(), CommandError> {
         self.status = status(&self.system, &self.path)?;
         Ok(())
     }
 
-    /// Whether the directory that it is to be in exists; itself, if it is meant to be one.
+    /// Whether the parent directory exists. If the path is written as a directory, checks the path
+    /// itself.
     ///
     /// # Errors
-    /// The file system cannot tell.
+    /// The file system cannot return the status of the path.
     pub fn parent_exists(&self) -> Result<bool, CommandError> {
         let parent = if self.looks_like_directory() { None } else { self.path.parent() };
         Ok(self.system.exists(parent.as_ref().unwrap_or(&self.path))?)
@@ -157,9 +158,9 @@ fn status(system: &System, path: &FsPath) -> Result<Option<FileStatus>, CommandE
     }
 }
 
-/// One run of one command.
+/// The state of one `ozone fs` command invocation: file systems, output and error count.
 pub struct Shell {
-    /// Settings.
+    /// The configuration of this invocation.
     pub conf: Configuration,
     /// Standard output.
     pub out: BufWriter<Stdout>,
@@ -169,7 +170,7 @@ pub struct Shell {
     pub exit_code: u8,
     /// Number of errors reported so far.
     pub errors: u32,
-    /// Directories between the argument and where the walk is.
+    /// The current depth of the walk, in directories below the command-line argument.
     pub depth: usize,
     runtime: Runtime,
     systems: HashMap<String, SharedSystem>,
@@ -185,10 +186,10 @@ impl Drop for Shell {
 }
 
 impl Shell {
-    /// A shell that has done nothing yet.
+    /// Creates the shell for the command `name`, with no file system open yet.
     ///
     /// # Errors
-    /// The system gives no threads.
+    /// The runtime's threads cannot be started.
     pub fn new(conf: Configuration, name: &str) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(ozone_cli::transfer_threads())
@@ -215,10 +216,10 @@ impl Shell {
         Ok(self.out.write_all(b"\n")?)
     }
 
-    /// Tells of a trouble that is no reason to end, and counts it.
+    /// Prints and counts a non-fatal error, so that the command can continue.
     ///
     /// # Errors
-    /// One that is.
+    /// Returns the given error unchanged if it is fatal.
     pub fn report(&mut self, command_error: CommandError) -> Result<(), CommandError> {
         match command_error {
             CommandError::NotFound(text)
@@ -232,23 +233,23 @@ impl Shell {
         }
     }
 
-    /// A line on standard error that begins with the command's name.
+    /// Prints a line on stderr, prefixed with the command name.
     pub fn warn(&mut self, text: &str) {
-        // What was printed before comes before.
+        // Flush stdout first, so that earlier output appears before the warning.
         let _ = self.out.flush();
         stderr_line!("{}: {text}", self.name);
     }
 
-    /// Where relative paths lead to (`fs.defaultFS`).
+    /// Returns the default file system URI (`fs.defaultFS`), used for paths without a scheme.
     fn default_path(&self) -> Result<FsPath, CommandError> {
         let text = self.conf.string("fs.defaultFS", "file:///")?;
         Ok(FsPath::parse(&text))
     }
 
-    /// The file system of a path.
+    /// Returns the file system of a path, opening it on first use.
     ///
     /// # Errors
-    /// There is none, or it cannot be reached.
+    /// No file system matches the path, or it cannot be reached.
     pub fn system(&mut self, path: &FsPath) -> Result<SharedSystem, CommandError> {
         let mut wanted = path.clone();
         if path.scheme.is_none() || path.authority.is_none() {
@@ -300,11 +301,11 @@ impl Shell {
         Ok(Item { text: shown, system, path, status })
     }
 
-    /// The paths that match a pattern, in order. One without wildcards that matches nothing is
-    /// itself, not there.
+    /// Returns the paths that match a glob pattern, sorted. A pattern without wildcards that
+    /// matches nothing yields one item with no status.
     ///
     /// # Errors
-    /// The pattern is none, or the file system cannot tell.
+    /// The pattern is invalid, or a file system lookup fails.
     pub fn glob(&mut self, text: &str) -> Result<Vec<Item>, CommandError> {
         let parsed = given(text)?;
         let system = self.system(&parsed)?;
@@ -330,7 +331,8 @@ impl Shell {
         Ok(items)
     }
 
-    /// What matches a pattern; `None` if it has no wildcard and nothing is there.
+    /// Returns the statuses of the paths that match a pattern, or `None` if the pattern has no
+    /// wildcard and the path does not exist.
     fn matching(
         &self,
         system: &System,
@@ -352,12 +354,12 @@ impl Shell {
     }
 }
 
-/// A path of the command line.
+/// Parses a path from the command line. An invalid path is a usage error.
 fn given(text: &str) -> Result<FsPath, CommandError> {
     FsPath::given(text).map_err(CommandError::Illegal)
 }
 
-/// An absolute path in a file system.
+/// Resolves `text` to an absolute path in `system`.
 fn qualified(system: &System, text: &str) -> FsPath {
     let parsed = FsPath::parse(text);
     if parsed.path.is_empty() && system.ozone().is_some_and(|fs| !fs.is_rooted()) {
@@ -369,7 +371,7 @@ fn qualified(system: &System, text: &str) -> FsPath {
     system.root.with_path(&path::resolve(&system.working_directory, &parsed.path))
 }
 
-/// Says on standard error, once for each reason, that a call has to wait.
+/// Makes the client print the reason for an OM retry on stderr whenever the reason changes.
 pub fn report_waits(client: &OzoneClient) {
     let last_reason = parking_lot::Mutex::new(String::new());
     client.om().observe(Arc::new(move |reason| {
@@ -381,7 +383,7 @@ pub fn report_waits(client: &OzoneClient) {
     }));
 }
 
-/// A line on standard error that looks as one of Hadoop's log.
+/// Prints a line on stderr in the format of Hadoop's log.
 pub fn log(level: &str, text: &str) {
     stderr_line!("{} {level} fs: {text}", Local::now().format("%Y-%m-%d %H:%M:%S,%3f"));
 }

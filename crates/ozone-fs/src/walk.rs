@@ -16,76 +16,78 @@ use super::command_error::CommandError;
 use super::local;
 use super::shell::{Item, Shell};
 
-/// What every step gives.
+/// The result of one step of a command.
 pub type Outcome = Result<(), CommandError>;
 
 /// One command of the shell.
 pub trait Command {
-    /// Takes its options from the arguments, and leaves those that are paths.
+    /// Parses and removes the options from `arguments`, leaving the paths.
     ///
     /// # Errors
-    /// [`CommandError::Illegal`] for a wrong command line.
+    /// [`CommandError::Illegal`] for an invalid command line.
     fn options(&mut self, shell: &mut Shell, arguments: &mut Vec<String>) -> Outcome;
 
-    /// The items that an argument stands for.
+    /// Expands one argument to the items that it matches.
     fn expand(&mut self, shell: &mut Shell, argument: &str) -> Result<Vec<Item>, CommandError> {
         expand(shell, argument)
     }
 
-    /// Works on all of them.
+    /// Processes the items of all expanded arguments.
     fn arguments(&mut self, shell: &mut Shell, items: Vec<Item>) -> Outcome {
         arguments(self, shell, items)
     }
 
-    /// Works on what an argument names.
+    /// Processes an argument whose path exists.
     fn path_argument(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
         path_argument(self, shell, item)
     }
 
-    /// An argument that names nothing.
+    /// Handles an argument whose path does not exist. By default this is an error.
     fn missing(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
         Err(CommandError::missing(&item.text))
     }
 
-    /// Sees some entries of a directory, or an argument, before it works on each; may bring them in order.
+    /// Receives a batch of directory entries, or one argument, before they are processed, and may
+    /// reorder them.
     fn arrange(&mut self, _: &mut Shell, _parent: Option<&Item>, _: &mut [Item]) -> Outcome {
         Ok(())
     }
 
-    /// Works on one path.
+    /// Processes one path, before any of its children.
     fn path(&mut self, shell: &mut Shell, item: &Item) -> Outcome;
 
-    /// Works on one path after all that is below it.
+    /// Processes one path after all of its children.
     fn after(&mut self, _shell: &mut Shell, _item: &Item) -> Outcome {
         Ok(())
     }
 
-    /// Gets ready for the entries of a directory.
+    /// Called before the entries of a directory are processed.
     fn enter(&mut self, _shell: &mut Shell, _item: &Item) -> Outcome {
         Ok(())
     }
 
-    /// Is done with the entries of a directory that it has entered; `whole` if all of them were seen.
+    /// Called after the entries of a directory are processed. `whole` is true if the listing
+    /// completed.
     fn leave(&mut self, _shell: &mut Shell, _item: &Item, _whole: bool) -> Outcome {
         Ok(())
     }
 
-    /// Whether directories are entered.
+    /// Whether the command descends into directories.
     fn is_recursive(&self) -> bool {
         false
     }
 
-    /// Whether the entries of a directory are needed at once and in order.
+    /// Whether the command needs a directory's complete listing at once, sorted by path.
     fn is_sorted(&self) -> bool {
         false
     }
 
-    /// How many entries of a directory that is not sorted [`Command::arrange`] gets at once.
+    /// The batch size in which [`Command::arrange`] receives the entries of an unsorted directory.
     fn group(&self) -> usize {
         1
     }
 
-    /// The command that took its place.
+    /// If this command is deprecated, returns the command to use instead.
     fn replacement(&self) -> Option<&'static str> {
         None
     }
@@ -109,13 +111,13 @@ pub fn run(command: &mut dyn Command, shell: &mut Shell, mut arguments: Vec<Stri
     outcome.or_else(|command_error| shell.report(command_error))
 }
 
-/// The items that match.
+/// Expands a glob argument to the matching items. It is an error if a wildcard matches nothing.
 pub fn expand(shell: &mut Shell, argument: &str) -> Result<Vec<Item>, CommandError> {
     let items = shell.glob(argument)?;
     if items.is_empty() { Err(CommandError::missing(argument)) } else { Ok(items) }
 }
 
-/// One after the other.
+/// Processes the items in sequence, reporting non-fatal errors and continuing.
 pub fn arguments<C: Command + ?Sized>(
     command: &mut C,
     shell: &mut Shell,
@@ -132,7 +134,7 @@ pub fn arguments<C: Command + ?Sized>(
     Ok(())
 }
 
-/// The argument itself.
+/// Processes one existing argument, and the tree below it if the command is recursive.
 pub fn path_argument<C: Command + ?Sized>(
     command: &mut C,
     shell: &mut Shell,
@@ -144,7 +146,8 @@ pub fn path_argument<C: Command + ?Sized>(
     Walk::new(Level::of_items(items)).run(command, shell)
 }
 
-/// The entries of a directory, and all that is below them.
+/// Processes the entries of a directory, but not the directory itself, and recurses if the command
+/// is recursive.
 pub fn descend<C: Command + ?Sized>(command: &mut C, shell: &mut Shell, item: &Item) -> Outcome {
     command.enter(shell, item)?;
     shell.depth += 1;
@@ -152,30 +155,31 @@ pub fn descend<C: Command + ?Sized>(command: &mut C, shell: &mut Shell, item: &I
     Walk::new(level).run(command, shell)
 }
 
-/// Goes over a tree.
+/// An iterative depth-first traversal of a directory tree.
 struct Walk {
-    /// Where it is: each is an entry of the one before.
+    /// The stack of open directories; each is a child of the previous one.
     levels: Vec<Level>,
-    /// The directories that the first local one is in.
+    /// Device and inode of each ancestor of the first local directory, to detect symlink loops.
     above: Vec<(u64, u64)>,
 }
 
-/// What is left of one directory, or of the arguments.
+/// The unprocessed entries of one directory, or the unprocessed arguments.
 struct Level {
     /// The directory; `None` for arguments.
     directory: Option<Item>,
-    /// Device and inode, where links may lead back here.
+    /// Device and inode of a local directory, to detect symlink loops.
     id: Option<(u64, u64)>,
-    /// The command began here: it has not worked on the directory itself.
+    /// Whether the walk started at this level, in which case the command does not process the
+    /// directory itself.
     is_first: bool,
-    /// Entries that the command has arranged.
+    /// Entries that have passed through [`Command::arrange`] and are ready to process.
     items: vec::IntoIter<Item>,
-    /// Entries behind them.
+    /// The remaining entries of the current listing page, not yet arranged.
     page: vec::IntoIter<Item>,
     next: Next,
 }
 
-/// How a listing goes on.
+/// Where a paginated directory listing continues, or that it has ended.
 enum Next {
     Page(Option<String>),
     End,
@@ -199,7 +203,7 @@ impl Level {
         Self { directory: Some(item), id, is_first: false, next, ..Self::of_items(Vec::new()) }
     }
 
-    /// Has the next entries arranged. `false` if there are none.
+    /// Loads and arranges the next batch of entries. Returns `false` if none are left.
     fn advance<C: Command + ?Sized>(
         &mut self,
         command: &mut C,
@@ -236,7 +240,7 @@ impl Walk {
         Self { levels: vec![first], above }
     }
 
-    /// Whether a directory is one of those that the walk is in, reached by a link.
+    /// Whether a directory is one of its own ancestors, reached through a symlink.
     fn is_loop(&mut self, level: &Level) -> bool {
         let Some(id) = level.id else { return false };
         if self.levels.iter().all(|above| above.id.is_none()) {
@@ -260,7 +264,8 @@ impl Walk {
         Ok(())
     }
 
-    /// One path; what is below it is next.
+    /// Processes one path. If the command descends into it, pushes it so that its entries come
+    /// next.
     fn one<C: Command + ?Sized>(
         &mut self,
         command: &mut C,
@@ -284,7 +289,7 @@ impl Walk {
         Ok(())
     }
 
-    /// Leaves the directory that it is in.
+    /// Pops the current directory and runs the command's `leave` and `after` steps for it.
     fn up<C: Command + ?Sized>(
         &mut self,
         command: &mut C,
@@ -308,7 +313,7 @@ impl Walk {
     }
 }
 
-/// What a directory of this machine is, by whatever name a link calls it.
+/// Returns the device and inode of a local directory, which identify it under any symlink name.
 fn identity(item: &Item) -> Option<(u64, u64)> {
     local::identity(Path::new(item.system.local_path(&item.path)?))
 }
