@@ -1,4 +1,4 @@
-//! What a command that fails prints, and the code it leaves with.
+//! Error messages and exit codes of failed commands.
 
 use std::fmt;
 use std::io;
@@ -20,40 +20,40 @@ pub const EXIT_INTERRUPTED: u8 = 130;
 /// A command that did not succeed.
 #[derive(Debug)]
 pub enum Failure {
-    /// The command line is wrong: a line, and what would be right.
+    /// The command line is invalid.
     Usage {
-        /// First line.
+        /// The first line of the error message.
         line: String,
-        /// The rest; may be empty.
+        /// A usage hint printed after the first line; may be empty.
         hint: String,
     },
     /// The command failed.
     Failed {
-        /// Its only line, unless `--verbose`.
+        /// The error message. Only its first line is printed without `--verbose`.
         line: String,
         /// Chain of causes.
         causes: Vec<String>,
     },
-    /// All of it was said already; only the exit code is left.
+    /// The command failed and has already printed its errors; only the exit code remains to be set.
     Said,
-    /// The command has printed its result, which this exit code stands for.
+    /// The command has printed its result and exits with this code.
     Status(u8),
-    /// The reader of our output went away; nothing to say.
+    /// The reader closed the output pipe. The command exits silently with success.
     BrokenPipe,
 }
 
 impl Failure {
-    /// A failure of one line.
+    /// Creates a failure with a message and no causes.
     pub fn new(line: impl Into<String>) -> Self {
         Self::Failed { line: line.into(), causes: Vec::new() }
     }
 
-    /// A wrong command line.
+    /// Creates a usage error without a hint.
     pub fn usage(line: impl Into<String>) -> Self {
         Self::Usage { line: line.into(), hint: String::new() }
     }
 
-    /// A local file that cannot be used (`GenericCli.handleFileSystemException`).
+    /// Creates a failure for an I/O error on a local file (`GenericCli.handleFileSystemException`).
     pub fn file(path: &Path, error: &io::Error) -> Self {
         let what = match error.kind() {
             io::ErrorKind::NotFound => "File not found",
@@ -68,7 +68,8 @@ impl Failure {
         Self::new(format!("Error: {what}: {}", path.display()))
     }
 
-    /// A key whose data cannot be had or stored is named; other failures name what they are about themselves.
+    /// Converts a client error, prefixing block read and write errors with the key name. Other
+    /// errors already name their subject.
     pub fn about(key: &str, error: ClientError) -> Self {
         let is_about_data = matches!(error, ClientError::Block(_));
         match Self::from(error) {
@@ -79,7 +80,7 @@ impl Failure {
         }
     }
 
-    /// Says it on stderr and gives the exit code.
+    /// Prints the failure on stderr and returns the exit code.
     pub fn report(&self, verbose: bool) -> ExitCode {
         match self {
             Self::BrokenPipe => ExitCode::SUCCESS,
@@ -106,7 +107,7 @@ impl Failure {
     }
 }
 
-/// The way out where the system's words have none.
+/// Returns a suggested fix for I/O errors whose system message offers none.
 fn what_to_do(kind: io::ErrorKind) -> Option<&'static str> {
     Some(match kind {
         io::ErrorKind::IsADirectory => "specify a file",

@@ -1,11 +1,11 @@
-//! A local file that is there whole, or as it was before.
+//! Writes a local output file atomically: the target is either complete or unchanged.
 //!
 //! ```text
 //!  create ─► NAME._COPYING_ beside it ─► write … ─► finish: moved into place
 //!                                             └─ failed, dropped, or a signal: removed
 //! ```
-//! Links are followed: what they lead to is replaced, not they. Devices, pipes and what the process has open
-//! (`/dev/stdout`) are written as they are.
+//! Symlinks are followed, so the link's target is replaced and the link stays. Devices, pipes and
+//! open descriptors (`/dev/stdout`) are written directly.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
@@ -17,21 +17,21 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::signals::{Step, Temporary};
 
-/// What a file is called while it is written, as with Hadoop.
+/// Suffix of the temporary file while it is being written, as in Hadoop.
 const COPYING: &str = "._COPYING_";
-/// Links that are followed before they are taken for a loop.
+/// Maximum number of symlinks to follow before reporting a loop.
 const LINKS_MAX: usize = 40;
-/// Permission bits of a new file, without those that the user's mask takes away.
+/// Permission bits of a new file, before the umask is applied.
 const MODE: u32 = 0o666;
 
-/// What is to happen to a file that is there.
+/// What to do if the target file already exists.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Existing {
-    /// It stays, and ours is an error.
+    /// Keep the existing file and fail.
     Keep,
-    /// It is replaced if the user may write to it.
+    /// Replace the existing file if the user may write to it.
     Replace,
-    /// It is replaced whatever its permissions are, as Hadoop deletes it.
+    /// Replace the existing file regardless of its permissions, as Hadoop does by deleting it.
     Displace,
 }
 
@@ -42,29 +42,29 @@ pub struct OutFile {
     destination: Option<Destination>,
 }
 
-/// Where a file goes that is written beside its place.
+/// The final location of an output file that is written to a temporary file first.
 #[derive(Debug)]
 struct Destination {
     target: PathBuf,
-    /// What is there.
+    /// Metadata of the existing target file, if there is one.
     old: Option<Metadata>,
     existing: Existing,
     temporary: Temporary,
 }
 
-/// What a path leads to.
+/// What an output path resolves to after following symlinks.
 enum Found {
-    /// A file, or nothing yet.
+    /// A regular file with its metadata, or a path that does not exist yet.
     File(PathBuf, Option<Metadata>),
-    /// Anything that cannot be put together beside its place.
+    /// A device, pipe or open descriptor, which must be written directly.
     Stream(PathBuf),
 }
 
 impl OutFile {
-    /// Begins a file that will be at `path`.
+    /// Starts writing a file that [`Self::finish`] will put at `path`.
     ///
     /// # Errors
-    /// It is a directory, may not be written, or is there and to be kept.
+    /// The path is a directory, is not writable, or exists and must be kept.
     pub fn create(path: &Path, existing: Existing) -> io::Result<Self> {
         let (target, old) = match follow(path)? {
             Found::Stream(path) => {
@@ -74,7 +74,7 @@ impl OutFile {
         };
         match (&old, existing) {
             (Some(_), Existing::Keep) => return Err(io::ErrorKind::AlreadyExists.into()),
-            // Whether it may be written is seen before anything is fetched.
+            // Check write permission before any data is downloaded.
             (Some(_), Existing::Replace) => drop(OpenOptions::new().write(true).open(&target)?),
             _ => {}
         }
@@ -86,20 +86,22 @@ impl OutFile {
         Ok(Self { file, destination: Some(destination) })
     }
 
-    /// Whether it is a file, not a device or pipe.
+    /// Whether the output is a regular file rather than a device or pipe.
     pub fn is_file(&self) -> bool {
         self.destination.is_some()
     }
 
-    /// Puts the file into its place.
+    /// Moves the completed file to its target path.
     ///
     /// # Errors
-    /// What was there is there still.
+    /// The file cannot be flushed or moved into place. An existing target is unchanged, unless the
+    /// fallback of overwriting it in place failed partway.
     pub fn finish(mut self) -> io::Result<()> {
         self.file.flush()?;
         let Some(destination) = &self.destination else { return Ok(()) };
         if destination.old.is_some() {
-            // After a power cut there is the old file or the new one, and not an empty one.
+            // Sync first, so that a power failure leaves the old or the new file, never an empty
+            // one.
             self.file.sync_data()?;
         }
         match destination.temporary.settle(|path| destination.take(path)) {
@@ -120,7 +122,7 @@ impl Write for OutFile {
 }
 
 impl Destination {
-    /// Makes the whole file at `path` the one in this place.
+    /// Moves the completed temporary file at `path` to the target path.
     fn take(&self, path: &Path) -> io::Result<()> {
         if self.existing == Existing::Keep {
             // Unlike a rename, a hard link does not overwrite a file that another process created
@@ -128,7 +130,7 @@ impl Destination {
             match fs::hard_link(path, &self.target) {
                 Ok(()) => return fs::remove_file(path),
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Err(error),
-                // Not every file system has links.
+                // Some file systems do not support hard links.
                 Err(_) if self.target.exists() => return Err(io::ErrorKind::AlreadyExists.into()),
                 Err(_) => {}
             }
@@ -136,7 +138,8 @@ impl Destination {
         fs::rename(path, &self.target)
     }
 
-    /// The way out where the directory takes no other file, or the file is one that is mounted.
+    /// Copies the temporary file over the target in place. This is the fallback when a rename is
+    /// impossible, because the directory is not writable or the target is a mount point.
     fn overwrite(&self) -> io::Result<()> {
         let path = self.temporary.path();
         let _step = Step::begin();
@@ -155,11 +158,11 @@ impl Destination {
     }
 }
 
-/// Goes where links lead.
+/// Follows symlinks and classifies what `path` resolves to.
 fn follow(path: &Path) -> io::Result<Found> {
     let mut path = path.to_owned();
     for _ in 0..LINKS_MAX {
-        // Links in there lead to what is open, not to a name.
+        // Links under these directories refer to open descriptors, not to paths.
         if ["/proc", "/dev/fd"].iter().any(|front| path.starts_with(front)) {
             return Ok(Found::Stream(path));
         }
@@ -204,14 +207,15 @@ fn is_denied(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem)
 }
 
-/// A new file in the directory of `target`, with the owner and permissions of what it will replace.
+/// Creates a temporary file in the directory of `target`, with the owner and permissions of the
+/// file it will replace.
 fn beside(target: &Path, old: Option<&Metadata>) -> io::Result<(File, Temporary)> {
     let mut name = target.file_name().unwrap_or_default().to_owned();
     name.push(COPYING);
     let mode = old.map_or(MODE, |old| old.mode() & 0o777);
     let path = target.with_file_name(name);
     let (file, temporary) = match make(&path, mode) {
-        // Left by a process that was killed, or in use by another one.
+        // The temporary file was left by a killed process, or another process is using it.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && remove_stale(&path) => {
             make(&path, mode)
         }
@@ -224,7 +228,8 @@ fn beside(target: &Path, old: Option<&Metadata>) -> io::Result<(File, Temporary)
         _ => Err(error),
     })?;
     if let Some(old) = old {
-        // Only root can give files away. The mode comes second: a new owner takes bits away.
+        // Only root can change the owner. Set the mode afterwards, because `chown` clears the
+        // setuid and setgid bits.
         let _ = std::os::unix::fs::fchown(&file, Some(old.uid()), Some(old.gid()));
         file.set_permissions(Permissions::from_mode(old.mode() & 0o7777))?;
     }
@@ -246,13 +251,15 @@ fn own_name() -> OsString {
 fn make(path: &Path, mode: u32) -> io::Result<(File, Temporary)> {
     Temporary::new(path.to_owned(), |path| {
         let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
-        // Says to others that it is in use; where locks are unknown they take another name.
+        // The lock shows other processes that the file is in use. Without lock support, they choose
+        // another name.
         let _ = file.try_lock();
         Ok(file)
     })
 }
 
-/// Removes what a killed process has left. `false` if it is in use, or may be.
+/// Removes a temporary file left by a killed process. Returns `false` if the file is or may be in
+/// use.
 fn remove_stale(path: &Path) -> bool {
     let Ok(file) = File::open(path) else { return false };
     let is_same = |found: Metadata| {

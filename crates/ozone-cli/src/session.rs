@@ -12,19 +12,19 @@ use crate::failure::Failure;
 use crate::output::stderr_line;
 use crate::{json, output};
 
-/// What every command works with.
+/// The configuration, trace id and clients of one command invocation.
 pub struct Session {
-    /// Settings of this call.
+    /// The configuration of this invocation.
     pub conf: Configuration,
-    /// `--verbose`.
+    /// Whether `--verbose` was given.
     pub verbose: bool,
-    /// The id that everything caused by this command carries.
+    /// The trace id attached to every request of this command.
     trace: String,
-    /// The clients that it has handed out.
+    /// The clients that this session created, kept for cleanup after a transfer.
     clients: parking_lot::Mutex<Vec<OzoneClient>>,
 }
 
-/// Environment variable with an id to use instead of a new one.
+/// Environment variable that supplies a trace id instead of a generated one.
 const TRACE_VARIABLE: &str = "OZONE_TRACE_ID";
 
 impl Session {
@@ -40,10 +40,10 @@ impl Session {
         Self { conf, verbose, trace, clients: parking_lot::Mutex::default() }
     }
 
-    /// Reads the positional parameter at `index`, an address.
+    /// Parses the positional parameter at `index` as an Ozone address.
     ///
     /// # Errors
-    /// It does not name a `kind`.
+    /// The text is not an address of the given `kind`.
     pub fn address(&self, text: &str, kind: Kind, index: usize) -> Result<Address, Failure> {
         Address::parse(text).and_then(|address| address.require(kind)).map_err(|reason| {
             Failure::usage(format!(
@@ -54,19 +54,20 @@ impl Session {
         })
     }
 
-    /// A client of the cluster that the address names.
+    /// Creates a client for the cluster that the address names.
     ///
     /// # Errors
-    /// Its scheme is not `o3`, or the configuration does not say where it is.
+    /// The scheme is not `o3`, or the configuration has no address for the cluster's OMs.
     pub fn client(&self, address: &Address) -> Result<OzoneClient, Failure> {
         address.require_scheme().map_err(Failure::new)?;
         self.client_of(&address.om)
     }
 
-    /// A client of these Ozone Managers. Says on stderr, once, if it has to wait.
+    /// Creates a client for the given Ozone Managers. It prints the reason for a retry on stderr
+    /// whenever the reason changes.
     ///
     /// # Errors
-    /// The configuration does not say where they are.
+    /// The configuration has no address for the OMs.
     pub fn client_of(&self, om: &OmAddress) -> Result<OzoneClient, Failure> {
         let client = OzoneClient::new(&self.conf, om)?;
         let last_reason = parking_lot::Mutex::new(String::new());
@@ -96,10 +97,10 @@ impl Session {
         outcome
     }
 
-    /// Runs a command that moves data: the network has threads of its own.
+    /// Runs a command that transfers data, with separate worker threads for network I/O.
     ///
     /// # Errors
-    /// Those of the command.
+    /// The error of the command.
     pub fn block_on_transfer<T>(
         &self,
         work: impl Future<Output = Result<T, Failure>>,
@@ -115,7 +116,8 @@ impl Session {
         outcome
     }
 
-    /// Boxed: the runtime is compiled once for all commands with one kind of result.
+    /// Runs `work` under the session's trace id. The future is boxed so that the runtime code is
+    /// compiled once per result type, not per command.
     fn traced<'a, T: 'a>(
         &'a self,
         work: impl Future<Output = Result<T, Failure>> + 'a,
@@ -140,7 +142,8 @@ impl Session {
     }
 }
 
-/// Threads for the network while a command moves data. Two are enough for one client, and its own thread wants a core, too.
+/// Returns the number of network threads for a data transfer. Two are enough for one client, and
+/// one core is left for the command's own thread.
 pub fn transfer_threads() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).clamp(1, 2))
 }

@@ -1,11 +1,12 @@
-//! What has to be in order when a signal ends the program: temporary files go, and a step that must not be left
-//! half done is finished first (Hadoop has `deleteOnExit` for it).
+//! Cleanup when a signal ends the program: a running critical step finishes first, then temporary
+//! files are removed (like Hadoop's `deleteOnExit`).
 //!
 //! ```text
-//!  Ctrl-C, SIGTERM, SIGHUP ─► wait for a Step that is under way ─► remove every Temporary ─► exit 128 + signal
-//!                    again ─► remove, and exit at once
+//!  Ctrl-C, SIGTERM, SIGHUP ─► wait for a running Step ─► remove every Temporary ─► exit 128 + signal
+//!            second signal ─► remove, and exit at once
 //! ```
-//! Nothing listens before the first of them is made: until then a signal ends the program as ever.
+//! Handlers are installed when the first [`Step`] or [`Temporary`] is created. Until then, signals
+//! have their default effect.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,22 +19,23 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// How long a signal waits for a step that is under way.
+/// How long the signal handler waits for a running [`Step`] before it exits.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 static FILES: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 static STEP: Mutex<()> = Mutex::new(());
 static ELSEWHERE: AtomicBool = AtomicBool::new(false);
 
-/// A file that is to go if the program ends before it is whole.
+/// A temporary file that is removed on drop, or when a signal ends the program.
 #[derive(Debug)]
 pub struct Temporary(PathBuf);
 
 impl Temporary {
-    /// What `make` makes at `path` is of no use to anybody else. No signal comes between.
+    /// Creates a file at `path` with `make` and registers it as temporary. Signal cleanup cannot
+    /// run between the two.
     ///
     /// # Errors
-    /// Those of `make`; what is at `path` then stays.
+    /// The error of `make`; anything at `path` is then left alone.
     pub fn new<T, E>(
         path: PathBuf,
         make: impl FnOnce(&Path) -> Result<T, E>,
@@ -45,15 +47,16 @@ impl Temporary {
         Ok((made, Self(path)))
     }
 
-    /// Where it is.
+    /// Returns the path of the temporary file.
     pub fn path(&self) -> &Path {
         &self.0
     }
 
-    /// Does with it what makes it another file; from then on it stays. No signal comes between.
+    /// Runs `last`, such as a rename into place, and then cancels the file's removal. Signal
+    /// cleanup cannot run between the two.
     ///
     /// # Errors
-    /// Those of `last`; the file is still temporary then.
+    /// The error of `last`; the file then remains temporary.
     pub fn settle<E>(&self, last: impl FnOnce(&Path) -> Result<(), E>) -> Result<(), E> {
         let mut files = FILES.lock();
         last(&self.0)?;
@@ -61,7 +64,7 @@ impl Temporary {
         Ok(())
     }
 
-    /// Leaves the file where it is.
+    /// Cancels the file's removal, so that it stays at its temporary path.
     pub fn keep(&self) {
         FILES.lock().remove(&self.0);
     }
@@ -77,11 +80,12 @@ impl Drop for Temporary {
     }
 }
 
-/// A signal waits until this is dropped.
+/// A guard for a critical step. Exit on a signal is delayed until the guard is dropped or a timeout
+/// expires.
 pub struct Step(#[expect(dead_code, reason = "held, not read")] MutexGuard<'static, ()>);
 
 impl Step {
-    /// Begins a step that must not be left half done. One at a time.
+    /// Begins a step that a signal must not interrupt. Only one step runs at a time.
     pub fn begin() -> Self {
         listen();
         Self(STEP.lock())
@@ -92,7 +96,8 @@ impl Step {
 pub struct Elsewhere;
 
 impl Elsewhere {
-    /// Hands signals over.
+    /// Makes this module ignore signals until the guard is dropped, so that the caller can handle
+    /// them.
     pub fn begin() -> Self {
         ELSEWHERE.store(true, Ordering::Relaxed);
         Self
@@ -108,7 +113,8 @@ impl Drop for Elsewhere {
 fn listen() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        // Before anything temporary exists: a thread of its own may begin late.
+        // Install the handlers on this thread, before any temporary file exists, because the
+        // listener thread may start late.
         let started = Listener::new().and_then(|listener| {
             std::thread::Builder::new().name("signals".to_owned()).spawn(move || listener.serve())
         });
@@ -118,19 +124,20 @@ fn listen() {
     });
 }
 
-/// Has the signals that end the program.
+/// Receives SIGINT, SIGTERM and SIGHUP, and cleans up before exiting.
 struct Listener {
     runtime: Runtime,
     streams: Vec<(i32, Signal)>,
 }
 
 impl Listener {
-    /// From now on the signals end nothing by themselves.
+    /// Installs the signal handlers, which replaces the default action of ending the process.
     fn new() -> std::io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let streams = {
             let _context = runtime.enter();
-            // What the caller has us ignore (`nohup`, a job in the background) stays ignored.
+            // Signals that the parent process set to ignored (`nohup`, a background job) stay
+            // ignored.
             [libc::SIGINT, libc::SIGTERM, libc::SIGHUP]
                 .into_iter()
                 .filter(|number| !is_ignored(*number))
@@ -140,14 +147,14 @@ impl Listener {
         match streams {
             Ok(streams) => Ok(Self { runtime, streams }),
             Err(error) => {
-                // Dropping it may wait, which an async caller must not.
+                // Dropping a runtime can block, which is not allowed in an async caller.
                 runtime.shutdown_background();
                 Err(error)
             }
         }
     }
 
-    /// Acts upon signals for as long as the process lives.
+    /// Handles signals until the process exits.
     fn serve(self) {
         let Self { runtime, mut streams } = self;
         runtime.block_on(async {
@@ -178,9 +185,9 @@ impl Listener {
     }
 }
 
-/// Removes what is temporary, and ends the process as shells expect it after a signal.
+/// Removes all temporary files and exits with 128 plus the signal number, as shells expect.
 fn leave(number: i32) -> ! {
-    // Held until the end: no other file becomes temporary, and none is moved into place.
+    // Hold the lock until exit, so that no temporary file is created or moved into place meanwhile.
     let files = FILES.lock();
     for file in &*files {
         let _ = fs::remove_file(file);
@@ -192,7 +199,7 @@ fn is_ignored(number: i32) -> bool {
     handler(number) == Some(libc::SIG_IGN)
 }
 
-/// What the process does on a signal.
+/// Returns the process's current handler for a signal, or `None` if it cannot be queried.
 fn handler(number: i32) -> Option<libc::sighandler_t> {
     // SAFETY: all-zero is a valid `sigaction`: integers, and no handler.
     let mut old: libc::sigaction = unsafe { std::mem::zeroed() };
