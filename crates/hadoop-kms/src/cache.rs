@@ -11,11 +11,12 @@ use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 
 use crate::{EncryptedKey, KmsClient, KmsError};
 
-/// Keys of buckets that data keys are kept for at most; beyond that the one that was asked for
-/// longest ago is forgotten.
+/// Maximum number of bucket encryption keys with cached data keys. Beyond this, the least recently
+/// used one is evicted.
 const KEYS_MAX: usize = 10_000;
 
-/// Encrypted data keys, for each key of a bucket. Clones share them.
+/// A cache of encrypted data keys, with one queue per bucket encryption key. Clones share the
+/// cache.
 #[derive(Clone)]
 pub struct KeyCache {
     inner: Arc<Inner>,
@@ -27,11 +28,11 @@ struct Inner {
     refills: Semaphore,
 }
 
-/// The data keys of one key.
+/// The cached data keys for one bucket encryption key.
 struct KeyQueue {
     ready: Mutex<VecDeque<EncryptedKey>>,
     used: Mutex<Instant>,
-    /// More are on their way, without anybody waiting.
+    /// Whether a background refill is running.
     refilling: AtomicBool,
     /// Number of completed fetches that a caller waited for.
     fetches: AtomicU64,
@@ -41,7 +42,7 @@ struct KeyQueue {
 }
 
 impl KeyCache {
-    /// An empty one.
+    /// Creates an empty cache that fetches data keys through `client`.
     pub fn new(client: KmsClient) -> Self {
         let refills = Semaphore::new(client.settings().refills_max);
         Self { inner: Arc::new(Inner { client, queues: Mutex::default(), refills }) }
@@ -69,7 +70,7 @@ impl KeyCache {
         }
     }
 
-    /// Makes data keys ready, unless some are.
+    /// Prefetches data keys for `key_name` if none are cached.
     ///
     /// # Errors
     /// See [`KmsError`].
@@ -107,7 +108,7 @@ impl KeyCache {
         let (cache, queue, key_name) = (self.clone(), queue.clone(), key_name.to_owned());
         tokio::spawn(async move {
             let inner = &*cache.inner;
-            // Never closed.
+            // The semaphore is never closed, so acquiring cannot fail.
             let _permit = inner.refills.acquire().await;
             let missing =
                 inner.client.settings().ready_max.saturating_sub(queue.ready.lock().len());

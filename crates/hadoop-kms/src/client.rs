@@ -1,4 +1,4 @@
-//! Calls of the key management server, by turns and over failures (`KMSClientProvider`,
+//! The KMS HTTP client, with round-robin load balancing and failover (`KMSClientProvider`,
 //! `LoadBalancingKMSClientProvider`).
 
 use std::fmt;
@@ -24,19 +24,20 @@ use crate::spnego::{Credential, Spnego};
 use crate::wire::{DecryptRequest, Decrypted, ErrorBody, WireEncryptedKey};
 use crate::{DataKey, EncryptedKey, KeyMetadata, KmsAddress, KmsError, KmsSettings};
 
-/// Longest answer, in bytes: some thousand data keys.
+/// Maximum size of a KMS response in bytes, enough for thousands of data keys.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of idle connections kept open to one KMS server.
 const IDLE_CONNECTIONS_MAX: usize = 8;
 /// How long an idle connection is kept open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Letters that a part of a path, or a value after `?`, may hold as they are.
+/// Characters that are percent-encoded in a URL path segment or query value.
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@');
 
-/// One provider, for one user. Clones share connections.
+/// A client of one KMS key provider, acting as one user. Clones share connections.
 ///
-/// The user is named in each request (`user.name`), unless the server requires Kerberos: then the login of the process counts.
+/// Each request names the user (`user.name`), unless the server requires Kerberos. In that case the
+/// process's Kerberos login identifies the user.
 #[derive(Clone)]
 pub struct KmsClient {
     inner: Arc<Inner>,
@@ -50,7 +51,7 @@ struct Inner {
     address: KmsAddress,
     spnego: Option<Spnego>,
     settings: KmsSettings,
-    /// Whose turn it is.
+    /// Round-robin counter that selects the first server to try for the next request.
     next: AtomicUsize,
 }
 
@@ -60,12 +61,12 @@ impl fmt::Debug for KmsClient {
     }
 }
 
-/// One call, the same to whichever server.
+/// A KMS request that can be sent to any of the provider's servers.
 struct KmsRequest {
     method: Method,
-    /// Below the URL of the server.
+    /// The request path, relative to the server's `/v1/` URL.
     path: String,
-    /// After `?`, with `&` at its end if there is something.
+    /// The query string without `?`. It ends with `&` unless it is empty.
     query: String,
     body: Bytes,
 }
@@ -108,18 +109,19 @@ impl KmsClient {
         Ok(Self { inner, user: user.into(), is_proxy: false })
     }
 
-    /// The same connections, with the permissions of `user`. With Kerberos, the server must allow the login to act for others.
+    /// Returns a client that shares these connections but acts as `user`. With Kerberos, the KMS
+    /// must allow the login to be a proxy user.
     #[must_use]
     pub fn acting_for(&self, user: &str) -> Self {
         Self { inner: self.inner.clone(), user: user.into(), is_proxy: true }
     }
 
-    /// Settings in force.
+    /// Returns the settings that this client was created with.
     pub fn settings(&self) -> &KmsSettings {
         &self.inner.settings
     }
 
-    /// What kind of key this is; `None` if there is none of that name.
+    /// Returns the cipher and length of the key `key_name`, or `None` if the KMS has no such key.
     ///
     /// # Errors
     /// See [`KmsError`].
@@ -134,7 +136,8 @@ impl KmsClient {
         .await
     }
 
-    /// Has `count` data keys made (one at least), encrypted with the newest version of a key.
+    /// Asks the KMS to generate `count` data keys (at least one), encrypted with the latest version
+    /// of `key_name`.
     ///
     /// # Errors
     /// See [`KmsError`].
@@ -155,10 +158,10 @@ impl KmsClient {
         .await
     }
 
-    /// Has a data key decrypted.
+    /// Asks the KMS to decrypt a data key.
     ///
     /// # Errors
-    /// The user may not use the key of the bucket, or see [`KmsError`].
+    /// The user may not use the bucket encryption key, or see [`KmsError`].
     pub async fn decrypt(&self, key: &EncryptedKey) -> Result<DataKey, KmsError> {
         let body = serde_json::to_vec(&DecryptRequest::of(key)).unwrap_or_default();
         let call = KmsRequest {
@@ -170,8 +173,8 @@ impl KmsClient {
         self.call(&call, |found: Decrypted| found.into_key().map_err(str::to_owned)).await
     }
 
-    /// Calls one server after the other until one knows the answer. Each is tried; an unreachable one
-    /// again, after a wait, while retries are left.
+    /// Sends a request to each server in turn until one succeeds or denies access. Unreachable
+    /// servers are retried with exponential backoff while retries remain.
     async fn call<A: DeserializeOwned, T>(
         &self,
         call: &KmsRequest,
@@ -212,7 +215,8 @@ impl KmsClient {
         }
     }
 
-    /// Boxed: compiled here once, and not again in every crate that awaits it.
+    /// Sends a request to one server. The future is boxed so that it is compiled once here, not in
+    /// every crate that awaits it.
     fn call_one<'a>(
         &'a self,
         server: &'a str,
@@ -294,7 +298,8 @@ fn escape(name: &str) -> impl fmt::Display + '_ {
     utf8_percent_encode(name, ESCAPED)
 }
 
-/// Clients that start at the same time should not all begin with the same server.
+/// Picks the initial server from the clock, so that clients starting together do not all use the
+/// same server.
 fn first_turn(address: &KmsAddress) -> usize {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let nanos = now.map_or(0, |now| now.subsec_nanos());
@@ -305,7 +310,7 @@ fn server_error(server: &str, status: StatusCode, body: &[u8]) -> KmsError {
     let exception =
         serde_json::from_slice::<ErrorBody>(body).ok().map(|error_body| error_body.exception);
     let kind = exception.as_ref().and_then(|exception| exception.exception.as_deref());
-    // Which user, which operation, which key.
+    // The message of an access denial names the user, the operation and the key.
     let denied = matches!(kind, Some("AuthorizationException" | "AccessControlException"));
     let message = match exception.and_then(|exception| exception.message) {
         Some(message) => message,
@@ -320,7 +325,7 @@ fn server_error(server: &str, status: StatusCode, body: &[u8]) -> KmsError {
     KmsError::Refused { server: server.to_owned(), status: status.as_u16(), message }
 }
 
-/// An error with its causes: the outermost alone says little.
+/// Formats an error with its chain of causes, because the outermost error alone has little detail.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -331,7 +336,8 @@ fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Where an answer is wrong, but nothing of what is in it: that may be a key.
+/// Describes a JSON error by category and position only, because the response may contain key
+/// material.
 fn without_content(error: &serde_json::Error) -> String {
     format!("{:?} error at line {}, column {}", error.classify(), error.line(), error.column())
 }

@@ -2,50 +2,51 @@
 
 use thiserror::Error;
 
-/// A key provider that cannot be used.
+/// An invalid key provider URI.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("invalid key provider URI {address}: {reason}")]
 pub struct AddressError {
-    /// As written.
+    /// The URI as it was configured.
     pub address: String,
-    /// Why, and what is accepted.
+    /// Why the URI is invalid, and which form is accepted.
     pub reason: &'static str,
 }
 
-/// Why the key management server gave nothing.
+/// The reason a KMS request failed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum KmsError {
-    /// No connection, no answer in time, or a broken answer: another server, or a later try may do
-    /// better.
+    /// The connection failed, timed out or broke during the response. Another server or a retry may
+    /// succeed.
     #[error("the KMS at {server} is unreachable: {reason}")]
     Unreachable {
-        /// Its URL.
+        /// The URL of the KMS server.
         server: String,
-        /// What happened.
+        /// A description of the network failure.
         reason: String,
     },
-    /// The server says that the user may not. No other server would say otherwise.
+    /// The KMS denied the user access. The request is not retried, because every server would deny
+    /// it.
     #[error("{message}")]
     Denied {
-        /// In the server's words.
+        /// The error message from the KMS.
         message: String,
     },
-    /// The server says no for another reason.
+    /// The KMS rejected the request for a reason other than authorization.
     #[error("the KMS at {server} rejected the request with status {status}: {message}")]
     Refused {
-        /// Its URL.
+        /// The URL of the KMS server.
         server: String,
-        /// HTTP status.
+        /// The HTTP status code of the response.
         status: u16,
-        /// In the server's words.
+        /// The error message from the KMS.
         message: String,
     },
-    /// An answer without sense.
+    /// The KMS returned a response that cannot be parsed or is invalid.
     #[error("the KMS at {server} returned a malformed response: {reason}")]
     Malformed {
-        /// Its URL.
+        /// The URL of the KMS server.
         server: String,
-        /// What is wrong with it.
+        /// What is invalid in the response.
         reason: String,
     },
 }

@@ -13,7 +13,7 @@ const COOKIE: &str = "hadoop.auth=";
 pub(crate) struct Spnego {
     login: Arc<Login>,
     names: Arc<NameRules>,
-    /// By server.
+    /// The latest authentication cookie of each KMS server, by server URL.
     cookies: Mutex<HashMap<String, Credential>>,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Credential {
 }
 
 impl Spnego {
-    /// `None` without Kerberos.
+    /// Reads the Kerberos login from the configuration. Returns `None` if Kerberos is not enabled.
     pub fn read(conf: &Configuration) -> Result<Option<Self>, ConfigError> {
         if hadoop_auth::method(conf)? != Method::Kerberos {
             return Ok(None);
@@ -41,7 +41,8 @@ impl Spnego {
         self.cookies.lock().get(server).cloned()
     }
 
-    /// A ticket for a server, for one request.
+    /// Returns an `Authorization` header with a Kerberos ticket for `server`, valid for one
+    /// request.
     pub async fn ticket(&self, server: &str) -> Result<Credential, String> {
         let uri = server.parse::<Uri>().map_err(|error| error.to_string())?;
         let host = uri.host().unwrap_or_default().to_owned();

@@ -1,4 +1,5 @@
-//! Messages of the server: JSON with Base64 in it (`KMSRESTConstants`, `KMSUtil`).
+//! The JSON messages of the KMS REST API, with binary values in Base64 (`KMSRESTConstants`,
+//! `KMSUtil`).
 
 use std::fmt;
 
@@ -6,20 +7,20 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use serde::{Deserialize, Serialize};
 
-/// A data key as it is stored: encrypted with one version of the key of a bucket.
+/// A file's data key in stored form: encrypted with one version of the bucket encryption key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EncryptedKey {
-    /// The key of the bucket.
+    /// The name of the bucket encryption key.
     pub key_name: String,
-    /// The version of it that this was encrypted with.
+    /// The version of the bucket encryption key that encrypted this data key.
     pub version_name: String,
-    /// Where the encryption of the data key, and of the file, begins to count.
+    /// The initialization vector for encrypting both the data key and the file.
     pub iv: Vec<u8>,
     /// The data key, encrypted.
     pub material: Vec<u8>,
 }
 
-/// A data key in clear.
+/// A decrypted (plaintext) data key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DataKey(pub Vec<u8>);
 
@@ -29,12 +30,12 @@ impl fmt::Debug for DataKey {
     }
 }
 
-/// What the server tells of the key of a bucket.
+/// The metadata that the KMS returns for a bucket encryption key.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 pub struct KeyMetadata {
-    /// E.g. `AES/CTR/NoPadding`.
+    /// The cipher suite, such as `AES/CTR/NoPadding`.
     pub cipher: String,
-    /// Length of the key.
+    /// The key length in bits.
     #[serde(rename = "length")]
     pub bits: u32,
 }
@@ -63,7 +64,7 @@ impl WireEncryptedKey {
     }
 }
 
-/// What is sent to have a data key decrypted.
+/// The body of a request to decrypt a data key.
 #[derive(Serialize)]
 pub(crate) struct DecryptRequest<'a> {
     name: &'a str,
@@ -92,7 +93,7 @@ impl Decrypted {
     }
 }
 
-/// How the server words a refusal (`HttpExceptionUtils`).
+/// The JSON body of a KMS error response (`HttpExceptionUtils`).
 #[derive(Deserialize)]
 pub(crate) struct ErrorBody {
     #[serde(rename = "RemoteException")]
@@ -107,7 +108,8 @@ pub(crate) struct RemoteException {
     pub(crate) exception: Option<String>,
 }
 
-/// Servers write Base64 for URLs, without padding; both kinds are read.
+/// Decodes standard or URL-safe Base64, with or without padding. KMS servers send URL-safe Base64
+/// without padding.
 pub(crate) fn decode(text: &str) -> Result<Vec<u8>, &'static str> {
     let text: String = text
         .trim_end_matches('=')
