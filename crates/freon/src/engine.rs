@@ -1,5 +1,5 @@
-//! Runs a load: workers take numbers until there are none left, time is over, or something failed
-//! (`BaseFreonGenerator`).
+//! Runs a load test: workers take operation numbers until all are used, the duration ends, or an
+//! operation fails (`BaseFreonGenerator`).
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -20,23 +20,24 @@ use crate::{Context, FreonError};
 const FAILURES_SHOWN_MAX: u64 = 10;
 /// Interval between progress reports.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
-/// Threads of the runtime at most: what one client can use before servers are the limit.
+/// Maximum number of runtime threads: about what one client can use before the servers become the
+/// bottleneck.
 const THREADS_MAX: usize = 4;
 
-/// What a run is to do.
+/// The parameters of a load test run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Operations; with a duration, how many different numbers they get.
+    /// Number of operations. With a duration, operation numbers wrap around at this value.
     pub tests: u64,
-    /// Operations in flight.
+    /// Number of concurrent operations.
     pub threads: u32,
-    /// Go on for this long, whatever the number.
+    /// If set, the run lasts this long regardless of the number of operations.
     pub duration: Option<Duration>,
-    /// Operations that begin in a second, if workers are free; `None`: as many as can.
+    /// Target rate in operations started per second, if workers are free. `None` means unlimited.
     pub rate: Option<f64>,
-    /// Go on after failures.
+    /// Whether the run continues after a failure.
     pub fail_at_end: bool,
-    /// What names begin with.
+    /// The prefix of generated key and bucket names.
     pub prefix: String,
 }
 
@@ -52,30 +53,30 @@ impl Plan {
     }
 }
 
-/// Something that can be done again and again.
+/// A workload: an operation that the workers run repeatedly.
 pub trait Load: Send + Sync + 'static {
-    /// Names of its timers.
+    /// Returns the names of the workload's latency timers.
     fn timers(&self) -> Vec<&'static str>;
 
-    /// Does it once.
+    /// Performs one operation.
     fn step(&self, step: Step<'_>) -> impl Future<Output = Result<(), FreonError>> + Send;
 }
 
 /// One operation of a run.
 #[derive(Clone, Copy)]
 pub struct Step<'a> {
-    /// Its number, below the number of tests.
+    /// The operation number, less than [`Plan::tests`].
     pub counter: u64,
-    /// Which worker does it, from 0.
+    /// The zero-based index of the worker that runs the operation.
     pub worker: u32,
     meters: &'a Meters,
 }
 
 impl Step<'_> {
-    /// Does `work`, and takes its time with a timer (an index into [`Load::timers`]).
+    /// Runs `work` and records its latency in `timer`, an index into [`Load::timers`].
     ///
     /// # Errors
-    /// Those of the work.
+    /// The error of `work`.
     pub fn time<T, E>(
         &self,
         timer: usize,
@@ -84,7 +85,8 @@ impl Step<'_> {
     where
         FreonError: From<E>,
     {
-        // Writing a key is a future of many kilobytes: one allocation instead of moves.
+        // The future that writes a key is many kilobytes large, so box it once instead of moving
+        // it.
         let work = Box::pin(work);
         async move {
             let begin = Instant::now();
@@ -94,13 +96,13 @@ impl Step<'_> {
         }
     }
 
-    /// Bytes of content were written or read.
+    /// Adds `bytes` of data written or read to the run's total.
     pub fn add_bytes(&self, bytes: u64) {
         self.meters.add_bytes(self.worker, bytes);
     }
 }
 
-/// What all workers share.
+/// The plan, counters and meters that all workers of a run share.
 pub(crate) struct State {
     plan: Plan,
     begin: Instant,
@@ -126,7 +128,8 @@ impl State {
         }
     }
 
-    /// The next number, or `None` when the run is over. Waits until it is time for it.
+    /// Returns the next operation number, or `None` when the run is over. With a rate limit, waits
+    /// until the operation is due.
     async fn next(&self) -> Option<u64> {
         if self.completed.load(Ordering::Relaxed) {
             return None;
@@ -171,10 +174,10 @@ impl State {
     }
 }
 
-/// The runtime of a generator.
+/// Builds the Tokio runtime for a load generator.
 ///
 /// # Errors
-/// The system has no threads left.
+/// The runtime's threads cannot be started.
 pub fn runtime() -> Result<tokio::runtime::Runtime, FreonError> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Ok(tokio::runtime::Builder::new_multi_thread()
@@ -197,10 +200,10 @@ pub fn block_on<T>(work: impl Future<Output = Result<T, FreonError>>) -> Result<
     outcome
 }
 
-/// Runs a load as planned and prints the report.
+/// Runs a workload according to `plan` and prints the report.
 ///
 /// # Errors
-/// Something failed, or Ctrl-C.
+/// An operation failed, or the user pressed Ctrl-C.
 pub async fn run<L: Load>(context: &Context<'_>, plan: Plan, load: L) -> Result<(), FreonError> {
     let load = Arc::new(load);
     let prefix = if plan.prefix.is_empty() { "''" } else { &plan.prefix };
@@ -236,7 +239,7 @@ async fn work<L: Load>(load: Arc<L>, state: Arc<State>, worker: u32) {
     }
 }
 
-/// Tells progress until the workers are done; whether it was interrupted.
+/// Reports progress until the workers finish. Returns `true` if Ctrl-C interrupted the run.
 async fn watch(context: &Context<'_>, state: &State, workers: &mut JoinSet<()>) -> bool {
     let mut progress = Progress::new(context.interactive, state.plan.tests, state.plan.duration);
     let mut second = tokio::time::interval(PROGRESS_EVERY);
@@ -249,7 +252,7 @@ async fn watch(context: &Context<'_>, state: &State, workers: &mut JoinSet<()>) 
         tokio::select! {
             worker = workers.join_next() => match worker {
                 None => break false,
-                // A worker that panics has said so on stderr; its operation counts as failed.
+                // The panic is already printed on stderr; count the worker's operation as failed.
                 Some(Err(_)) => { state.failures.fetch_add(1, Ordering::Relaxed); }
                 Some(Ok(())) => {}
             },
@@ -263,12 +266,12 @@ async fn watch(context: &Context<'_>, state: &State, workers: &mut JoinSet<()>) 
 }
 
 impl State {
-    /// Operations that ended.
+    /// Returns the number of finished operations, successful or failed.
     pub(crate) fn done(&self) -> u64 {
         self.successes.load(Ordering::Relaxed) + self.failures.load(Ordering::Relaxed)
     }
 
-    /// Since the beginning.
+    /// Returns the time since the run started.
     pub(crate) fn elapsed(&self) -> Duration {
         self.begin.elapsed()
     }
