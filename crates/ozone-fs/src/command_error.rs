@@ -1,4 +1,4 @@
-//! What goes wrong in a command, and what it means for the rest of the command line.
+//! Errors of `ozone fs` commands, and whether each one ends the command or affects only one path.
 
 use std::io;
 
@@ -9,22 +9,22 @@ use ozone_config::ConfigError;
 /// Why a command, or its work on one path, did not succeed.
 #[derive(Debug)]
 pub enum CommandError {
-    /// There is no such path: the words of the file system.
+    /// The path does not exist. Holds the error message.
     NotFound(String),
-    /// Something else is where this should be.
+    /// The destination path already exists. Holds the error message.
     AlreadyExists(String),
     /// An error to report, after which the command continues with the next path.
     Message(String),
     /// Invalid arguments. The error is reported with the usage text, and the command ends.
     Illegal(String),
-    /// Not possible at all: told, and the command ends.
+    /// An error that is reported and ends the command.
     Fatal(String),
-    /// The reader of our output went away; nothing to say.
+    /// The reader closed the output pipe, so the command ends silently.
     BrokenPipe,
 }
 
 impl CommandError {
-    /// The words themselves.
+    /// Returns the error message.
     pub fn text(&self) -> &str {
         match self {
             Self::NotFound(text)
@@ -36,7 +36,7 @@ impl CommandError {
         }
     }
 
-    /// `` `path': what ``, as Hadoop tells of paths (`PathIOException`).
+    /// Creates an error in Hadoop's `` `path': what `` format (`PathIOException`).
     pub fn path(path: &str, what: &str) -> Self {
         Self::Message(format!("`{path}': {what}"))
     }
@@ -46,7 +46,7 @@ impl CommandError {
         Self::NotFound(format!("`{path}': No such file or directory"))
     }
 
-    /// As [`Self::missing`], with the whole path when another was given.
+    /// Like [`Self::missing`], but appends the full path if it differs from the path as given.
     pub fn missing_in_full(path: &str, full: &str) -> Self {
         let more =
             if full == path.trim_end_matches('/') { String::new() } else { format!(": `{full}'") };
@@ -63,17 +63,17 @@ impl CommandError {
         Self::path(path, "Is not a directory")
     }
 
-    /// Something is there already.
+    /// Creates the error for a destination that already exists.
     pub fn exists(path: &str) -> Self {
         Self::path(path, "File exists")
     }
 
-    /// It failed without a word.
+    /// Creates a generic I/O error for an operation that failed without giving a reason.
     pub fn failed(path: &str) -> Self {
         Self::path(path, "Input/output error")
     }
 
-    /// It failed without a word, doing this, maybe with a target.
+    /// Like [`Self::failed`], but names the operation and, if given, its target.
     pub fn failed_to(operation: &str, path: &str, target: Option<&str>) -> Self {
         let target = target.map(|target| format!(" to `{target}'")).unwrap_or_default();
         Self::Message(format!("{operation} `{path}'{target}: Input/output error"))
@@ -104,7 +104,7 @@ impl From<io::Error> for CommandError {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Self::BrokenPipe,
             io::ErrorKind::NotFound => Self::NotFound(error.to_string()),
-            // Errors of files name them.
+            // File errors carry their file name, so a bare disk-full error comes from stdout.
             io::ErrorKind::StorageFull => Self::Message(format!("standard output: {error}")),
             _ => Self::Message(error.to_string()),
         }

@@ -18,32 +18,32 @@ use super::shell::{Item, Shell};
 use super::system::{Reader, Writer};
 use super::walk::{self, Command, Outcome};
 
-/// Fewer arguments are copied one after the other.
+/// Minimum number of source arguments for copying them concurrently.
 const TOGETHER_MIN: usize = 8;
-/// What a file is called while it is copied.
+/// Suffix of the temporary name of a file while it is being copied.
 const COPYING: &str = "._COPYING_";
 
-/// Which of the commands.
+/// The copy or move command that a [`Transfer`] performs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verb {
-    /// From this machine.
+    /// `-put`: copies from the local file system.
     Put,
-    /// From this machine, deleting what was copied.
+    /// `-moveFromLocal`: copies from the local file system and deletes the source.
     MoveFromLocal,
-    /// To this machine.
+    /// `-get`: copies to the local file system.
     Get,
-    /// Within or between file systems.
+    /// `-cp`: copies within or between file systems.
     Copy,
-    /// Within a file system, by renaming.
+    /// `-mv`: renames within one file system.
     Move,
 }
 
-/// One of the commands.
+/// The options and state of a copy or move command.
 pub struct Transfer {
     verb: Verb,
-    /// Where the entries of the directory go that the walk is in.
+    /// The destination for the entries of the directory that is being walked.
     target: Option<Item>,
-    /// The targets before it entered those.
+    /// The saved `target` and `is_new` values of the enclosing directories.
     above: Vec<(Option<Item>, bool)>,
     overwrite: bool,
     direct: bool,
@@ -52,17 +52,18 @@ pub struct Transfer {
     keep_mode: bool,
     keep_attributes: bool,
     single: bool,
-    /// Files on their way at once.
+    /// Maximum number of files in flight.
     threads: usize,
-    /// The directory of the target is new: nothing can be in the way there.
+    /// Whether the target directory was just created, so that checks for existing files can be
+    /// skipped.
     is_new: bool,
-    /// The arguments are many, and none can get into the way of another.
+    /// Whether the arguments are copied concurrently: there are many, and they cannot conflict.
     together: bool,
     under_way: UnderWay,
 }
 
 impl Transfer {
-    /// A command that has not read its options.
+    /// Creates the command with default options.
     pub fn new(verb: Verb) -> Self {
         Self {
             verb,
@@ -87,7 +88,7 @@ impl Transfer {
         self.keep_mode = true;
     }
 
-    /// `-p`, or `-p` with letters for what to keep.
+    /// Parses and removes `-p`, which may be followed by letters for the attributes to preserve.
     fn take_preserve(&mut self, arguments: &mut Vec<String>) -> Outcome {
         let end = arguments.iter().position(|word| word == "--").unwrap_or(arguments.len());
         let Some(at) = arguments[..end].iter().position(|word| word.starts_with("-p")) else {
@@ -102,7 +103,7 @@ impl Transfer {
                 'T' => self.keep_times = true,
                 'P' | 'A' => self.keep_mode = true,
                 'X' => self.keep_attributes = true,
-                // Ozone has no owners to set through a file system.
+                // Ozone's file system API cannot set owners, so this letter is ignored.
                 'O' => {}
                 _ => return Err(CommandError::Fatal(format!("No attribute for {letter}"))),
             }
@@ -139,7 +140,7 @@ impl Transfer {
             .ok_or_else(|| CommandError::Fatal("missing destination argument".to_owned()))
     }
 
-    /// Where this source goes: into a directory, or to the destination itself.
+    /// Returns the destination of `source`: a child of the target directory, or the target itself.
     fn target_of(&self, shell: &Shell, source: &Item) -> Result<Item, CommandError> {
         let target = self.target()?;
         let inside = shell.depth > 0
@@ -160,7 +161,7 @@ impl Transfer {
         target.child(source.path.name())
     }
 
-    /// Waits until at most so many files are on their way, and tells of those that failed.
+    /// Waits until at most `count` files are in flight, and reports those that failed.
     fn wait(&mut self, shell: &mut Shell, count: usize) -> Outcome {
         while let Some(arrived) = self.under_way.next_beyond(count) {
             let done = arrived.and_then(|arrived| match arrived {
@@ -200,7 +201,7 @@ impl Transfer {
         if source.is_directory() { Ok(()) } else { self.copy_file(source, &target) }
     }
 
-    /// Where the entries of a directory go, and whether that is new.
+    /// Creates the destination directory for `source` if needed. Returns it and whether it is new.
     fn directory_for(
         &mut self,
         shell: &Shell,
@@ -230,7 +231,8 @@ impl Transfer {
         self.complete(source, target)
     }
 
-    /// What follows the data of a file.
+    /// Finishes a copied file: writes the CRC file, preserves attributes and removes a moved
+    /// source, as requested.
     fn complete(&self, source: &Item, target: &Item) -> Outcome {
         if self.write_crc && target.system.is_local() {
             super::crc::write_beside(&target.path.path)?;
@@ -246,12 +248,12 @@ impl Transfer {
         Ok(())
     }
 
-    /// Writes all of `reader` to `target`. What is there stays until the new file is whole.
+    /// Writes all of `reader` to `target`. An existing file is kept until the new one is complete.
     fn write(&self, mut reader: Reader, size: u64, target: &Item) -> Outcome {
         let verb = if self.verb == Verb::Get { "get" } else { "put" };
-        // A local file is put together beside its place anyhow; one of Ozone that is replaced changes at once
-        // when the new one is whole, while it would be gone between deleting and renaming.
-        // With Object Lock, a default retention would keep the temporary key from being renamed.
+        // Skip the temporary name in these cases. A local file already gets one. Overwriting an
+        // Ozone key is atomic, whereas delete and rename would leave a gap. With Object Lock,
+        // default retention would prevent renaming the temporary key.
         let (system, path) = (&target.system, &target.path);
         if self.direct || target.exists() || system.is_local() || system.has_object_lock(path) {
             let mut writer = self.create(target, size)?;
@@ -319,7 +321,7 @@ fn host(item: &Item) -> Option<&str> {
     authority.split(':').next()
 }
 
-/// All of one into the other.
+/// Copies all data from `reader` to `writer` and shows progress.
 pub fn pour(reader: &mut Reader, writer: &mut Writer, verb: &'static str) -> Outcome {
     let progress = Progress::new(reader.length(), verb);
     while let Some(piece) = reader.next()? {
@@ -330,7 +332,8 @@ pub fn pour(reader: &mut Reader, writer: &mut Writer, verb: &'static str) -> Out
     Ok(())
 }
 
-/// The numbers behind `-t` and `-q` have to be numbers, whatever they are.
+/// Checks that the values of `-t` and `-q` are integers, and returns the number of files to keep in
+/// flight.
 fn check_threads(given: &ParsedOptions) -> Result<usize, CommandError> {
     for text in ["t", "q"].into_iter().filter_map(|option| given.value(option)) {
         if !text.is_empty() && text.parse::<i32>().is_err() {
@@ -354,7 +357,7 @@ impl Command for Transfer {
                 self.threads = check_threads(&given)?;
                 self.overwrite = given.has("f");
                 self.direct = given.has("d");
-                // What may be written to disk later is kept once.
+                // `-l` (lazy persist) writes a single replica.
                 self.single = given.has("l");
                 if given.has("p") {
                     self.keep_all();
@@ -419,7 +422,7 @@ impl Command for Transfer {
             return Err(CommandError::missing_in_full(&target.text, &full));
         }
         let mut names = HashSet::new();
-        // A directory of the same file system may hold the target.
+        // A source directory on the same file system may contain the target.
         let may_hold = |item: &Item| item.is_directory() && item.system.root == target.system.root;
         self.together = items.len() >= TOGETHER_MIN
             && items
@@ -470,7 +473,7 @@ impl Command for Transfer {
     }
 
     fn leave(&mut self, shell: &mut Shell, source: &Item, whole: bool) -> Outcome {
-        // What is done to a directory itself comes after its entries.
+        // Finish the entries before setting attributes on the directory or removing it.
         if !whole || self.keep_times || self.keep_mode || self.verb == Verb::MoveFromLocal {
             self.wait(shell, 0)?;
         }
