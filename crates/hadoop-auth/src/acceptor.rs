@@ -1,4 +1,4 @@
-//! The key of a service, against which tickets are checked.
+//! Server-side verification of Kerberos tickets against a service's keytab.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 
 use crate::AuthError;
 
-/// What the principals of web servers begin with.
+/// The prefix of the Kerberos principals of web servers.
 const HTTP: &str = "HTTP/";
 
-/// A service that is spoken to with tickets. Its keytab is read again once it has changed: keys are replaced under running
-/// services.
+/// Verifies Kerberos tickets for one service. The keytab is reloaded when the file changes, because
+/// keys are rotated while services run.
 #[derive(Debug)]
 pub struct Acceptor {
     principal: String,
@@ -22,10 +22,10 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    /// The service `principal` with the keys in `path`.
+    /// Creates an acceptor for the service `principal` from the keytab at `path`.
     ///
     /// # Errors
-    /// The file cannot be read or has no key of the service.
+    /// The keytab cannot be read or has no key for the service.
     pub fn open(principal: &str, path: &Path) -> Result<Self, AuthError> {
         let keytab = load(path)?;
         if !keytab.keys().iter().any(|key| is_of(key, principal)) {
@@ -39,10 +39,11 @@ impl Acceptor {
         Ok(Self { principal: principal.to_owned(), path: path.to_owned(), keytab })
     }
 
-    /// A web server with the keys in `path`; without a `principal`, any `HTTP/` key will do.
+    /// Creates an acceptor for a web server from the keytab at `path`. Without a `principal`, the
+    /// first `HTTP/` key is used.
     ///
     /// # Errors
-    /// The file cannot be read or has no such key.
+    /// The keytab cannot be read or has no matching key.
     pub fn for_http(principal: Option<&str>, path: &Path) -> Result<Self, AuthError> {
         let keytab = load(path)?;
         let mut names = keytab.keys().iter().map(|key| key.principal.as_str());
@@ -55,12 +56,12 @@ impl Acceptor {
         if found.starts_with(HTTP) { Ok(()) } else { self.check_service(found) }
     }
 
-    /// Full name of the service.
+    /// Returns the full principal name of the service.
     pub fn principal(&self) -> &str {
         &self.principal
     }
 
-    /// The two parts before the realm: service and host.
+    /// Returns the service and host parts of the principal `service/host@REALM`.
     pub fn parts(&self) -> (&str, &str) {
         let name = self.principal.split('@').next().unwrap_or_default();
         name.split_once('/').unwrap_or((name, ""))
@@ -80,7 +81,7 @@ impl Acceptor {
         known.1.clone()
     }
 
-    /// Checks a ticket, and that it is one for this service.
+    /// Verifies a client's ticket and checks that it was issued for this service.
     pub(crate) fn accept(&self, token: &[u8]) -> Result<(KerberosContext, Vec<u8>), AuthError> {
         let keytab = self.keytab();
         let (mut context, answer) = KerberosContext::accept_token(&keytab, token)?;
@@ -89,7 +90,8 @@ impl Acceptor {
         Ok((context, answer))
     }
 
-    /// A keytab may have keys of several services; each takes tickets for itself only.
+    /// Rejects a ticket issued for another service, because one keytab may hold the keys of several
+    /// services.
     pub(crate) fn check_service(&self, found: &str) -> Result<(), AuthError> {
         if found == self.principal {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Kerberos over HTTP: `Negotiate`, and the cookie that spares the next request a ticket.
+//! Kerberos over HTTP: SPNEGO (`Negotiate`), and the signed cookie that authenticates later
+//! requests without a ticket.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,12 +10,12 @@ use sha2::Sha256;
 
 use crate::{Acceptor, AuthError, Login};
 
-/// A client that showed a ticket.
+/// The result of a successful SPNEGO authentication.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Negotiated {
-    /// Its full name.
+    /// The client's full principal name.
     pub principal: String,
-    /// What follows `Negotiate ` in the answer, if anything does.
+    /// The token to send after `Negotiate ` in the response, if any.
     pub answer: Option<String>,
 }
 
@@ -42,7 +43,8 @@ impl Acceptor {
 }
 
 impl Login {
-    /// The header `Authorization` for a server on `host`. Blocks while the key distribution center is asked.
+    /// Returns the `Authorization` header for a server on `host`. Blocks if the KDC must be
+    /// contacted.
     ///
     /// # Errors
     /// See [`Login::ticket`].
@@ -78,7 +80,8 @@ fn canonical_name(host: &str) -> Option<String> {
     Some(name.to_ascii_lowercase())
 }
 
-/// Signs the cookie `hadoop.auth`, which all daemons with the same secret take.
+/// Signs and verifies the `hadoop.auth` cookie. All daemons that share the secret accept the
+/// cookie.
 #[derive(Clone)]
 pub struct CookieSigner(Vec<u8>);
 
@@ -89,14 +92,15 @@ impl std::fmt::Debug for CookieSigner {
 }
 
 impl Default for CookieSigner {
-    /// With a secret of this process.
+    /// Creates a signer with a random secret, so that only this process accepts its cookies.
     fn default() -> Self {
         Self(rand::random::<[u8; 32]>().to_vec())
     }
 }
 
 impl CookieSigner {
-    /// With the secret of the file that `hadoop.http.authentication.signature.secret.file` names.
+    /// Creates a signer with the secret read from
+    /// `hadoop.http.authentication.signature.secret.file`.
     pub fn new(secret: Vec<u8>) -> Self {
         Self(secret)
     }
@@ -109,7 +113,8 @@ impl CookieSigner {
         STANDARD.encode(mac.finalize().into_bytes())
     }
 
-    /// The value of the cookie for a user; `None` if a name contains a separator, and would be read back as another.
+    /// Returns the signed cookie value for a user, or `None` if a name contains a separator and
+    /// would be parsed back as a different name.
     pub fn sign(&self, name: &str, principal: &str, expires_ms: u64) -> Option<String> {
         if [name, principal].iter().any(|name| name.contains(['&', ';', '"'])) {
             return None;

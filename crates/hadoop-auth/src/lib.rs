@@ -32,21 +32,21 @@ pub use names::NameRules;
 pub use principal::ServicePrincipal;
 pub use seal::{Protection, Seal};
 
-/// How callers prove who they are.
+/// The authentication method of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Method {
     /// No authentication: the cluster trusts the user name that the client sends.
     Claim,
     /// Kerberos authentication (`hadoop.security.authentication`).
     Kerberos,
-    /// With keys of their names (`ozonide.security.key.file`).
+    /// Authentication with per-user keys from a key file (`ozonide.security.key.file`).
     Keys,
 }
 
-/// How callers prove who they are in the cluster of this configuration.
+/// Returns the authentication method that the configuration specifies.
 ///
 /// # Errors
-/// The authentication is neither `simple` nor `kerberos`, or `kerberos` beside a file of keys.
+/// The setting is neither `simple` nor `kerberos`, or is `kerberos` while a key file is also set.
 pub fn method(conf: &ozone_config::Configuration) -> Result<Method, ozone_config::ConfigError> {
     const KEY: &str = "hadoop.security.authentication";
     let value = conf.string(KEY, "simple")?;
@@ -62,7 +62,7 @@ pub fn method(conf: &ozone_config::Configuration) -> Result<Method, ozone_config
     }
 }
 
-/// Whether callers have to prove who they are.
+/// Whether the configuration requires callers to authenticate.
 ///
 /// # Errors
 /// See [`method`].

@@ -1,4 +1,5 @@
-//! Tickets of this process: from a keytab for services, from the cache of `kinit` for people.
+//! The Kerberos tickets of this process: from a keytab for services, or from the `kinit` ticket
+//! cache for users.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -12,12 +13,13 @@ use parking_lot::Mutex;
 use crate::AuthError;
 use crate::keys::{Keys, REALM};
 
-/// Whom to log in as, with [`LOGIN_KEYTAB`]; without it the tickets of `kinit` are used.
+/// Configuration key for the principal to log in as, used with [`LOGIN_KEYTAB`]. If unset, the
+/// `kinit` ticket cache is used.
 pub const LOGIN_PRINCIPAL: &str = "ozonide.login.principal";
-/// Where its keys are.
+/// Configuration key for the path of the login principal's keytab.
 pub const LOGIN_KEYTAB: &str = "ozonide.login.keytab";
 
-/// A new ticket is asked for after this share of the old one's life, as Hadoop does.
+/// A ticket is replaced after this percentage of its lifetime, as in Hadoop.
 const RENEW_AFTER_PERCENT: i64 = 80;
 
 /// The Kerberos credentials of a client. Requesting tickets blocks on the network.
@@ -55,7 +57,7 @@ impl Login {
         Self { source: Source::Cache(None), tickets: Mutex::default() }
     }
 
-    /// Uses the tickets in a file.
+    /// Creates a login that uses the ticket cache file at `path`.
     pub fn from_cache_file(path: &Path) -> Self {
         Self { source: Source::Cache(Some(path.to_owned())), tickets: Mutex::default() }
     }
@@ -106,10 +108,10 @@ impl Login {
         Ok(login.clone())
     }
 
-    /// Full name of who is logged in.
+    /// Returns the full principal name of the logged-in user.
     ///
     /// # Errors
-    /// There is no ticket.
+    /// The ticket cache has no valid ticket.
     pub fn principal(&self) -> Result<String, AuthError> {
         match &self.source {
             Source::Keytab { principal, .. } | Source::Key { principal, .. } => {
@@ -122,11 +124,11 @@ impl Login {
         }
     }
 
-    /// The realms that a service on `host` may be in, the most likely first: that of `[domain_realm]`, the `configured` one,
-    /// and that of this login.
+    /// Returns the candidate realms of a service on `host`, most likely first: the `[domain_realm]`
+    /// mapping, the `configured` realm, and the realm of this login.
     ///
     /// # Errors
-    /// There is no ticket.
+    /// The ticket cache has no valid ticket.
     pub fn service_realms(
         &self,
         host: &str,
@@ -138,7 +140,8 @@ impl Login {
         Ok([mapped, configured, Some(own)].into_iter().flatten().map(str::to_owned).collect())
     }
 
-    /// The host in the name of a service that has a keytab.
+    /// Returns the host part of a `service/host@REALM` login principal, or `None` for a ticket
+    /// cache login.
     pub fn service_host(&self) -> Option<&str> {
         let (Source::Keytab { principal, .. } | Source::Key { principal, .. }) = &self.source
         else {
@@ -147,25 +150,27 @@ impl Login {
         principal.split('@').next()?.split_once('/').map(|(_, host)| host)
     }
 
-    /// Identifier and password of who has a key instead of tickets.
+    /// Returns the identifier and password for key file authentication, or `None` for a Kerberos
+    /// login.
     ///
     /// # Errors
-    /// The file has no key of this name.
+    /// The key file has no key for this principal.
     pub fn key(&self) -> Result<Option<(Vec<u8>, Vec<u8>)>, AuthError> {
         let Source::Key { principal, keys } = &self.source else { return Ok(None) };
         keys.prove(principal).map(Some)
     }
 
-    /// The header `Authorization` of who has a key.
+    /// Returns the HTTP `Authorization` header for key file authentication, or `None` for a
+    /// Kerberos login.
     pub(crate) fn key_header(&self) -> Option<Result<String, AuthError>> {
         let Source::Key { principal, keys } = &self.source else { return None };
         Some(keys.header(principal))
     }
 
-    /// A ticket for a service, e.g. `om/host@REALM`. Blocks while the key distribution center is asked.
+    /// Returns a ticket for a service such as `om/host@REALM`. Blocks if the KDC must be contacted.
     ///
     /// # Errors
-    /// There is no ticket to begin with, or the center refuses or cannot be reached.
+    /// There is no ticket-granting ticket, or the KDC rejects the request or is unreachable.
     pub fn ticket(&self, service: &str) -> Result<Credentials, AuthError> {
         let mut tickets = self.tickets.lock();
         let known = tickets.services.get(service).filter(|ticket| !is_aged(ticket));
@@ -192,7 +197,7 @@ impl Login {
         Ok(ticket)
     }
 
-    /// The ticket that tickets are got with.
+    /// Returns the ticket-granting ticket (TGT), replacing it if it is near expiry.
     fn granting(&self, tickets: &mut Tickets) -> Result<Credentials, AuthError> {
         if let Some(ticket) = tickets.granting.as_ref().filter(|ticket| !is_aged(ticket)) {
             return Ok(ticket.clone());
@@ -210,7 +215,7 @@ impl Login {
                 tickets.granting = Some(ticket.clone());
                 Ok(ticket)
             }
-            // The old one is still good for a while.
+            // Renewal failed, but the old ticket has not expired yet.
             (Err(error), Some(old)) if !old.is_expired_at(now()) => {
                 tracing::warn!(%error, "failed to renew the Kerberos ticket; will retry");
                 Ok(old.clone())
@@ -231,7 +236,7 @@ fn now() -> i64 {
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// Who runs this process, as far as the environment says.
+/// Returns the current user name from the environment, or `root` if none is set.
 fn own_name() -> String {
     let names = ["HADOOP_USER_NAME", "USER", "LOGNAME"].into_iter();
     let name = names.filter_map(|name| std::env::var(name).ok()).find(|name| !name.is_empty());

@@ -1,4 +1,4 @@
-//! What protects the bytes of a connection once both sides know each other.
+//! The SASL security layer, which signs or encrypts a connection's messages after authentication.
 
 use ozone_config::{ConfigError, Configuration};
 
@@ -8,10 +8,10 @@ use crate::gssapi::GssSeal;
 
 const KEY: &str = "hadoop.rpc.protection";
 
-/// How much is protected after the proof: `hadoop.rpc.protection`.
+/// The SASL quality of protection for messages after authentication (`hadoop.rpc.protection`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Protection {
-    /// Nothing more.
+    /// Authentication only: messages are neither signed nor encrypted.
     Authentication,
     /// Messages are signed, so tampering is detected.
     Integrity,
@@ -20,13 +20,14 @@ pub enum Protection {
 }
 
 impl Protection {
-    /// All, the weakest first.
+    /// All protection levels, from weakest to strongest.
     pub const ALL: [Self; 3] = [Self::Authentication, Self::Integrity, Self::Privacy];
 
-    /// What a server offers, and a client prefers in this order.
+    /// Reads the protection levels that a server offers, or that a client accepts in order of
+    /// preference.
     ///
     /// # Errors
-    /// A value is none of the three.
+    /// A value is not `authentication`, `integrity` or `privacy`.
     pub fn read(conf: &Configuration) -> Result<Vec<Self>, ConfigError> {
         let mut found = Vec::new();
         for name in conf.list(KEY)? {
@@ -46,7 +47,7 @@ impl Protection {
         Ok(found)
     }
 
-    /// Its bit in the mask of GSSAPI (RFC 4752).
+    /// Returns this level's bit in the GSSAPI security layer mask (RFC 4752).
     pub(crate) fn bit(self) -> u8 {
         match self {
             Self::Authentication => 1,
@@ -55,7 +56,7 @@ impl Protection {
         }
     }
 
-    /// Its name in DIGEST-MD5 (RFC 2831).
+    /// Returns this level's `qop` name in DIGEST-MD5 (RFC 2831).
     pub(crate) fn qop(self) -> &'static str {
         match self {
             Self::Authentication => "auth",
@@ -65,11 +66,11 @@ impl Protection {
     }
 }
 
-/// Protects what is sent and opens what comes, in the order in which it travels.
+/// Wraps outgoing and unwraps incoming SASL messages. Messages must be processed in wire order.
 pub enum Seal {
-    /// After Kerberos.
+    /// The security layer of a Kerberos (GSSAPI) connection.
     Gss(Box<GssSeal>),
-    /// After a token.
+    /// The security layer of a token (DIGEST-MD5) connection.
     Digest(Box<DigestSeal>),
 }
 
@@ -83,13 +84,14 @@ impl std::fmt::Debug for Seal {
 }
 
 impl Seal {
-    /// Most bytes to wrap at once: each side may refuse tokens above 64 KiB.
+    /// Maximum number of plaintext bytes per wrapped token, because either side may reject tokens
+    /// above 64 KiB.
     pub const PLAIN_BYTES_MAX: usize = (64 << 10) - 256;
 
-    /// The token that carries these bytes.
+    /// Signs or encrypts `plain` and returns the token to send.
     ///
     /// # Errors
-    /// The connection cannot go on.
+    /// Wrapping failed, and the connection cannot be used any more.
     pub fn wrap(&mut self, plain: &[u8]) -> Result<Vec<u8>, AuthError> {
         match self {
             Self::Gss(seal) => seal.wrap(plain),
@@ -97,10 +99,10 @@ impl Seal {
         }
     }
 
-    /// The bytes that a token carries.
+    /// Verifies a received token and returns its plaintext.
     ///
     /// # Errors
-    /// It was changed, repeated, left out or never made by the other side.
+    /// The token was modified, replayed, out of sequence, or not created by the peer.
     pub fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, AuthError> {
         match self {
             Self::Gss(seal) => seal.unwrap(token),
