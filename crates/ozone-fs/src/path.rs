@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-/// A path, maybe with the file system it is in.
+/// A Hadoop path, with an optional scheme and authority that name its file system.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct FsPath {
-    /// `ofs`, `o3fs`, `file`.
+    /// The URI scheme, such as `ofs`, `o3fs` or `file`.
     pub scheme: Option<String>,
-    /// What stands between `//` and the path.
+    /// The URI authority: the part between `//` and the path.
     pub authority: Option<String>,
     /// The path, without doubled slashes, `.` and `..` parts, or a slash at its end; relative if it does not
     /// begin with one.
@@ -15,7 +15,8 @@ pub struct FsPath {
 }
 
 impl FsPath {
-    /// Takes a text apart. A scheme ends with `:/`, so that a colon in a name makes none.
+    /// Parses a path or URI. A scheme must be followed by `:/`, so that a colon in a file name is
+    /// not mistaken for one.
     pub fn parse(text: &str) -> Self {
         let (scheme, rest) = match (text.find(':'), text.find('/')) {
             (Some(colon), Some(slash)) if colon > 0 && slash == colon + 1 => {
@@ -24,7 +25,7 @@ impl FsPath {
             _ => (None, text),
         };
         let (authority, path) = match rest.strip_prefix("//").filter(|rest| !rest.is_empty()) {
-            // Two slashes without a scheme are slashes.
+            // Without a scheme, a leading `//` is part of the path, not the start of an authority.
             Some(rest) if scheme.is_some() => {
                 let end = rest.find('/').unwrap_or(rest.len());
                 (Some(rest[..end].to_owned()), &rest[end..])
@@ -35,11 +36,11 @@ impl FsPath {
         Self { scheme, authority, path: normal(path) }
     }
 
-    /// As [`Self::parse`], for a text of the command line.
+    /// Like [`Self::parse`], but validates a path from the command line.
     ///
     /// # Errors
-    /// It is empty, or has a colon that begins neither a file system nor stands behind a slash, in the words of
-    /// `Path` and `java.net.URI`.
+    /// The text is empty, or has a colon that neither ends a scheme nor comes after a slash. The
+    /// messages match Hadoop's `Path` and `java.net.URI`.
     pub fn given(text: &str) -> Result<Self, String> {
         if text.is_empty() {
             return Err("Can not create a Path from an empty string".to_owned());
@@ -48,7 +49,7 @@ impl FsPath {
         Ok(Self::parse(text))
     }
 
-    /// Begins with a slash.
+    /// Whether the path starts with a slash.
     pub fn is_absolute(&self) -> bool {
         self.path.starts_with('/')
     }
@@ -58,7 +59,7 @@ impl FsPath {
         self.path.rsplit('/').next().unwrap_or_default()
     }
 
-    /// The directory it is in; `None` for a root.
+    /// Returns the parent directory, or `None` for a root.
     pub fn parent(&self) -> Option<Self> {
         if self.path == "/" || self.path.is_empty() {
             return None;
@@ -71,14 +72,14 @@ impl FsPath {
         Some(Self { path: path.to_owned(), ..self.clone() })
     }
 
-    /// What is in it by this name.
+    /// Returns the path of the child `name` of this directory.
     #[must_use]
     pub fn child(&self, name: &str) -> Self {
         let path = format!("{}/{name}", self.path.trim_end_matches('/'));
         Self { path: normal(&path), ..self.clone() }
     }
 
-    /// The same file system, another path.
+    /// Returns `path` with the scheme and authority of this path.
     #[must_use]
     pub fn with_path(&self, path: &str) -> Self {
         Self { path: path.to_owned(), ..self.clone() }
@@ -99,10 +100,10 @@ impl fmt::Display for FsPath {
     }
 }
 
-/// Refuses a colon in front of the first slash that a slash does not follow.
+/// Rejects a colon before the first slash, unless the slash directly follows it.
 ///
 /// # Errors
-/// In the words of `java.net.URI`.
+/// The message that `java.net.URI` gives for the text.
 pub fn check_colon(text: &str) -> Result<(), String> {
     let (Some(colon), slash) = (text.find(':'), text.find('/')) else { return Ok(()) };
     if slash.is_some_and(|slash| slash <= colon + 1) {
@@ -116,7 +117,8 @@ pub fn check_colon(text: &str) -> Result<(), String> {
     Err(format!("java.net.URISyntaxException: {what}: {text}"))
 }
 
-/// A path without doubled slashes, a slash at its end, `.` parts, or `..` parts that have something to lead out of.
+/// Normalizes a path: removes repeated and trailing slashes and `.` components, and resolves `..`
+/// where a parent component precedes it.
 fn normal(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
@@ -132,7 +134,7 @@ fn normal(path: &str) -> String {
     format!("{root}{}", parts.join("/"))
 }
 
-/// A path without `.` and `..` parts, as names are resolved against a directory.
+/// Resolves `path` against `directory` to an absolute path without `.` or `..` components.
 pub fn resolve(directory: &str, path: &str) -> String {
     let full = if path.starts_with('/') { path.to_owned() } else { format!("{directory}/{path}") };
     let mut parts: Vec<&str> = Vec::new();
@@ -148,7 +150,7 @@ pub fn resolve(directory: &str, path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// `path` as seen from `directory`, both absolute.
+/// Returns `path` relative to `directory`. Both must be absolute.
 pub fn relative(directory: &str, path: &str) -> String {
     if directory == path {
         return ".".to_owned();

@@ -1,4 +1,4 @@
-//! A file system that a command works on, Ozone's or the local one, called from plain code.
+//! A blocking interface to the file systems that commands work on: Ozone and the local file system.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Seek, SeekFrom, Write};
@@ -19,7 +19,8 @@ use super::command_error::CommandError;
 use super::local;
 use super::path::FsPath;
 
-/// Bytes read from a local file at once; as a chunk of Ozone, so that it is passed on uncopied.
+/// Bytes read from a local file at once. This matches the Ozone chunk size, so that buffers are
+/// passed on without copying.
 const PIECE_BYTES: usize = 4 << 20;
 
 const OFS_FORMS: &str = "URL should be one of the following formats: \
@@ -29,11 +30,11 @@ const O3FS_FORMS: &str = "Ozone file system URL should be one of the following f
     o3fs://bucket.volume/key  OR o3fs://bucket.volume.om-host.example.com/key  OR \
     o3fs://bucket.volume.om-host.example.com:5678/key  OR o3fs://bucket.volume.omServiceId/key";
 
-/// One file system.
+/// An open file system: local, `ofs://` or `o3fs://`.
 pub struct System {
-    /// Its root: scheme and authority.
+    /// The root path, with the file system's scheme and authority.
     pub root: FsPath,
-    /// Directory that relative paths begin at.
+    /// The directory against which relative paths are resolved.
     pub working_directory: String,
     kind: Kind,
 }
@@ -43,14 +44,14 @@ enum Kind {
     Ozone { fs: Box<OzoneFileSystem>, runtime: Handle },
 }
 
-/// Systems are shared by all paths in them.
+/// A file system handle shared by all paths in that file system.
 pub type SharedSystem = Arc<System>;
 
 impl System {
-    /// The file system of a path that has a scheme.
+    /// Opens the file system that the scheme and authority of `path` name.
     ///
     /// # Errors
-    /// There is none of this scheme, the authority is none, or the cluster cannot be reached.
+    /// The scheme is unknown, the authority is invalid, or the cluster cannot be reached.
     pub fn open(
         path: &FsPath,
         conf: &Configuration,
@@ -94,17 +95,17 @@ impl System {
         })
     }
 
-    /// Files of this machine.
+    /// Whether this is the local file system.
     pub fn is_local(&self) -> bool {
         matches!(self.kind, Kind::Local)
     }
 
-    /// What this machine calls a file, if it is one of its own.
+    /// Returns the operating system path of `path`, or `None` if this file system is not local.
     pub fn local_path<'a>(&self, path: &'a FsPath) -> Option<&'a str> {
         self.is_local().then_some(path.path.as_str())
     }
 
-    /// The Ozone file system behind it, if it is one.
+    /// Returns the Ozone file system client, or `None` for the local file system.
     pub fn ozone(&self) -> Option<&OzoneFileSystem> {
         match &self.kind {
             Kind::Ozone { fs, .. } => Some(fs),
@@ -112,7 +113,7 @@ impl System {
         }
     }
 
-    /// Where the tasks run that talk to its cluster.
+    /// Returns the runtime for cluster requests, or `None` for the local file system.
     pub fn runtime(&self) -> Option<&Handle> {
         match &self.kind {
             Kind::Ozone { runtime, .. } => Some(runtime),
@@ -129,7 +130,7 @@ impl System {
         }
     }
 
-    /// One file or directory.
+    /// Returns the status of a file or directory.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -140,7 +141,7 @@ impl System {
         }
     }
 
-    /// Whether there is something.
+    /// Whether a file or directory exists at `path`.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -163,7 +164,7 @@ impl System {
         }
     }
 
-    /// Some entries of a directory; see [`OzoneFileSystem::list_page`].
+    /// Returns one page of a directory listing; see [`OzoneFileSystem::list_page`].
     ///
     /// # Errors
     /// See [`FsError`].
@@ -209,7 +210,7 @@ impl System {
         }
     }
 
-    /// Renames; `false` if it was refused.
+    /// Renames a file or directory. Returns `false` if the file system rejected the rename.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -220,10 +221,10 @@ impl System {
         }
     }
 
-    /// Deletes; `false` if nothing was there.
+    /// Deletes a file or directory. Returns `false` if the path did not exist.
     ///
     /// # Errors
-    /// [`FsError::NotEmpty`] with the whole path, or see [`FsError`].
+    /// [`FsError::NotEmpty`] with the full path, or see [`FsError`].
     pub fn delete(&self, path: &FsPath, recursive: bool) -> Result<bool, FsError> {
         match &self.kind {
             Kind::Local => local::delete(&path.path, recursive),
@@ -237,7 +238,7 @@ impl System {
         }
     }
 
-    /// Deletes all that is in a directory or bucket, which stays.
+    /// Deletes the contents of a directory or bucket, but not the directory or bucket itself.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -260,7 +261,7 @@ impl System {
         bucket.is_ok_and(|bucket| bucket.metadata.contains_key(om_proto::s3::OBJECT_LOCK))
     }
 
-    /// Whether it is a bucket that stands for another one.
+    /// Whether `path` is a link bucket.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -271,7 +272,7 @@ impl System {
         }
     }
 
-    /// Files, directories and bytes.
+    /// Counts the files, directories and bytes under `path`.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -282,7 +283,8 @@ impl System {
         }
     }
 
-    /// Sets times, in milliseconds since 1970; negative values leave what is there.
+    /// Sets the modification and access times, in milliseconds since 1970. A negative value leaves
+    /// that time unchanged.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -295,7 +297,7 @@ impl System {
         }
     }
 
-    /// Sets permission bits; Ozone has none and takes no notice.
+    /// Sets the permission bits of a local file. On Ozone, which stores none, this does nothing.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -306,13 +308,13 @@ impl System {
         }
     }
 
-    /// Has a file kept in this many copies, if that is possible.
+    /// Sets the replication factor of an Ozone file, which must be 1 or 3.
     ///
     /// # Errors
     /// See [`FsError`].
     pub fn set_copies(&self, path: &FsPath, copies: i16) -> Result<(), FsError> {
         let Kind::Ozone { fs, runtime } = &self.kind else {
-            // As Hadoop: there is one, whatever was asked for.
+            // As in Hadoop, the local file system ignores the replication factor.
             return Ok(());
         };
         let copies = match copies {
@@ -388,7 +390,7 @@ impl System {
         }
     }
 
-    /// Makes a file, or an existing one empty.
+    /// Opens a writer for a new file, which replaces an existing file if `overwrite` is set.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -401,7 +403,7 @@ impl System {
         self.create_with(path, size, overwrite, false)
     }
 
-    /// As [`Self::create`], with one copy of the data, in place of what there is.
+    /// Like [`Self::create`], but writes a single replica and always overwrites.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -442,7 +444,7 @@ impl System {
     }
 }
 
-/// Refuses characters that no host and no service has.
+/// Rejects an authority with characters that are invalid in a host name or OM service id.
 fn check_host(address: &OmAddress, authority: &str) -> Result<(), CommandError> {
     let OmAddress::Named(host, _) = address else { return Ok(()) };
     if host.chars().all(|char| char.is_ascii_alphanumeric() || "-._~[]%".contains(char)) {
@@ -452,10 +454,10 @@ fn check_host(address: &OmAddress, authority: &str) -> Result<(), CommandError> 
     Err(CommandError::Illegal(text))
 }
 
-/// What is read: of a file, or standard input.
+/// A reader for a file or standard input.
 pub struct Reader {
     length: u64,
-    /// What errors are about.
+    /// The name of the input, for error messages.
     name: String,
     source: Source,
 }
@@ -466,7 +468,7 @@ enum Source {
 }
 
 impl Reader {
-    /// Standard input.
+    /// Creates a reader for standard input.
     pub fn stdin() -> Self {
         let source = Source::Stream(Box::new(std::io::stdin()));
         Self { length: 0, name: "standard input".to_owned(), source }
@@ -477,17 +479,18 @@ impl Reader {
         self.length
     }
 
-    /// The next piece; `None` at the end.
+    /// Returns the next buffer of data, or `None` at the end of the input.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The input cannot be read.
     pub fn next(&mut self) -> Result<Option<Bytes>, CommandError> {
         match &mut self.source {
             Source::Ozone(reader, runtime) => {
                 runtime.block_on(reader.next()).map_err(|error| about(&self.name, error))
             }
             Source::Stream(stream) => {
-                // Room for a small file and its end, or for a piece of one that is large or unknown.
+                // Size the buffer for a small file plus one byte to detect EOF, or use a full
+                // buffer if the file is large or its length is unknown.
                 let known = usize::try_from(self.length).ok().filter(|length| *length > 0);
                 let size = known.map_or(PIECE_BYTES, |length| (length + 1).min(PIECE_BYTES));
                 let mut buffer = BytesMut::zeroed(size);
@@ -507,15 +510,15 @@ impl Reader {
     }
 }
 
-/// What is written. Nothing is to be seen of a file before [`Writer::close`].
+/// A writer for a local or Ozone file. The file is not visible until [`Writer::close`].
 pub enum Writer {
-    /// A file of this machine, and its name.
+    /// A local file, and its name for error messages.
     Local(Box<OutFile>, String),
     /// A file in Ozone, and its name.
     Ozone(Box<KeyWriter>, Handle, String),
 }
 
-/// Trouble with the data of a file names it.
+/// Converts a client error, adding the file name to block read and write errors.
 pub fn about(name: &str, error: ClientError) -> CommandError {
     let is_about_data = matches!(error, ClientError::Block(_));
     let command_error = CommandError::from(error);
@@ -523,10 +526,10 @@ pub fn about(name: &str, error: ClientError) -> CommandError {
 }
 
 impl Writer {
-    /// Appends.
+    /// Appends `piece` to the file.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The data cannot be written.
     pub fn write(&mut self, piece: Bytes) -> Result<(), CommandError> {
         match self {
             Self::Local(file, name) => {
@@ -538,10 +541,10 @@ impl Writer {
         }
     }
 
-    /// Ends the file.
+    /// Completes the file and makes it visible.
     ///
     /// # Errors
-    /// Its data could not be written.
+    /// The data could not be written.
     pub fn close(self) -> Result<(), CommandError> {
         match self {
             Self::Local(file, name) => file.finish().map_err(|error| local::written(&name, error)),
