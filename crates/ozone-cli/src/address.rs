@@ -5,25 +5,25 @@ use om_proto::ozone_obj::{ObjectType, StoreType};
 use ozone_client::OmAddress;
 use ozone_client::acl::AclObject;
 
-/// What an address names.
+/// A parsed Ozone address: a cluster, and optionally a volume, bucket and key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Address {
-    /// Scheme other than `o3`, which no command can serve.
+    /// The URI scheme if it is not `o3`. No command supports such a scheme.
     pub foreign_scheme: Option<String>,
-    /// Which cluster.
+    /// The Ozone Managers of the cluster that the address names.
     pub om: OmAddress,
     /// Volume; empty if not named.
     pub volume: String,
     /// Bucket; empty if not named.
     pub bucket: String,
-    /// Key, as written: slashes in it count.
+    /// The key name exactly as written; its slashes are not normalized.
     pub key: String,
 }
 
 /// What a command needs its address to name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Nothing below the cluster.
+    /// Only the cluster, with no volume, bucket or key.
     Root,
     /// A volume.
     Volume,
@@ -38,12 +38,13 @@ pub enum Kind {
 }
 
 impl Address {
-    /// Reads an address.
+    /// Parses an Ozone address.
     ///
     /// # Errors
-    /// The port is none.
+    /// The port is invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
-        // A scheme stands in front of the first slash: what comes later is a name, which may hold anything.
+        // A scheme can only come before the first slash. Later colons belong to names, which may
+        // contain any character.
         let (scheme, rest) = match (text.find(':'), text.find('/')) {
             (Some(colon), Some(slash)) if colon > 0 && slash == colon + 1 => {
                 (Some(&text[..colon]), &text[slash..])
@@ -117,12 +118,12 @@ impl Address {
         }
     }
 
-    /// `/volume/bucket/key`, as messages name a key.
+    /// Returns `/volume/bucket/key`, the form in which messages name a key.
     pub fn key_path(&self) -> String {
         format!("/{}/{}/{}", self.volume, self.bucket, self.key)
     }
 
-    /// The object for commands about access.
+    /// Returns the volume, bucket, key or prefix that this address names, for ACL commands.
     pub fn acl_object(&self, store: StoreType, prefix: bool) -> AclObject {
         let (kind, path) = if !self.key.is_empty() {
             let kind = if prefix { ObjectType::Prefix } else { ObjectType::Key };
@@ -136,7 +137,7 @@ impl Address {
     }
 }
 
-/// `.snapshot/name`, the root of a snapshot.
+/// Whether `key` has the form `.snapshot/name`, the root of a snapshot.
 fn is_snapshot(key: &str) -> bool {
     key.strip_prefix(".snapshot/").is_some_and(|name| !name.trim_end_matches('/').contains('/'))
 }

@@ -1,4 +1,4 @@
-//! A small local file, read at once.
+//! Reads small local files into memory in one call.
 
 use std::fs::{self, File, Metadata};
 use std::io::Read;
@@ -7,15 +7,17 @@ use std::path::Path;
 use bytes::Bytes;
 use ozone_client::key::SMALL_BYTES_MAX;
 
-/// All of a regular file that makes a small key; `None` for anything else, and for what cannot be read.
+/// Reads a whole regular file of at most `SMALL_BYTES_MAX` bytes. Returns `None` for any other
+/// file, or if reading fails.
 pub fn small(path: &Path) -> Option<Bytes> {
     let found = fs::metadata(path).ok().filter(Metadata::is_file)?;
     (found.len() <= SMALL_BYTES_MAX as u64).then(|| listed(path, found.len()))?
 }
 
-/// All of a file that was seen to have `length` bytes; `None` if it is no regular one, has grown since, or cannot be read.
+/// Reads a whole file that was listed with `length` bytes. Returns `None` if it is not a regular
+/// file, has grown since, or cannot be read.
 pub fn listed(path: &Path, length: u64) -> Option<Bytes> {
-    // Pipes and devices have no length, and what is read from them is gone.
+    // Pipes and devices report length 0, and reading them would consume their data.
     if length == 0 && !fs::metadata(path).ok()?.is_file() {
         return None;
     }

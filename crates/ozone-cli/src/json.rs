@@ -16,7 +16,7 @@ use std::fmt::Write as _;
 use chrono::{DateTime, SecondsFormat, Timelike, Utc};
 use serde_json::Value;
 
-/// The text, without a newline at the end.
+/// Formats `value` like Jackson's default pretty printer, without a trailing newline.
 pub fn pretty(value: &Value) -> String {
     let mut out = String::new();
     write_value(&mut out, value, 0);

@@ -1,10 +1,10 @@
-//! Lines on stdout and stderr. A reader that goes away ends the command quietly instead of with a panic.
+//! Output to stdout and stderr. A closed pipe ends the command quietly instead of causing a panic.
 
 use std::io::{self, Write};
 
 use crate::failure::Failure;
 
-/// Prints a line on stderr. Whether anybody reads it makes no difference.
+/// Prints a line on stderr, ignoring write errors.
 #[macro_export]
 macro_rules! stderr_line {
     ($($text:tt)*) => {
@@ -13,7 +13,7 @@ macro_rules! stderr_line {
 }
 pub use stderr_line;
 
-/// As [`stderr_line`], without an end of the line.
+/// Like [`stderr_line`], but without a trailing newline.
 #[macro_export]
 macro_rules! stderr_text {
     ($($text:tt)*) => { $crate::output::to_stderr(format_args!($($text)*)) };

@@ -1,24 +1,25 @@
-//! A bar on stderr for transfers that a person waits for.
+//! A progress bar on stderr for interactive transfers.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// Smaller transfers are over before a bar could be read.
+/// Minimum transfer size that gets a progress bar. Smaller transfers finish before the bar could be
+/// read.
 const SHOWN_BYTES_MIN: u64 = 8 << 20;
 /// How often the bar is drawn, per second.
 const DRAWS_PER_SECOND: u8 = 10;
-/// The bar moves on its own, so that a stall can be seen.
+/// Interval at which the bar is redrawn without progress, so that a stall is visible.
 const TICK: Duration = Duration::from_millis(500);
 
-/// Shows how far a transfer is, if stderr is a terminal and there is much to do.
+/// A progress bar that is shown only for large transfers, and only if stderr is a terminal.
 pub struct Progress {
     bar: Option<ProgressBar>,
 }
 
 impl Progress {
-    /// A transfer of `bytes`.
+    /// Starts the progress bar for a transfer of `bytes` bytes, labelled with `verb`.
     pub fn new(bytes: u64, verb: &'static str) -> Self {
         if bytes < SHOWN_BYTES_MIN || !io::stderr().is_terminal() {
             return Self { bar: None };
@@ -33,7 +34,7 @@ impl Progress {
         Self { bar: Some(bar) }
     }
 
-    /// `bytes` more are done.
+    /// Advances the bar by `bytes` transferred bytes.
     pub fn add(&self, bytes: u64) {
         if let Some(bar) = &self.bar {
             bar.inc(bytes);

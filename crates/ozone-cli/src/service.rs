@@ -15,7 +15,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Which Ozone Managers (`OMAdmin.createOmClient` of a service).
+    /// Returns the address of the selected OM service (`OMAdmin.createOmClient`).
     ///
     /// # Errors
     /// The configuration does not name the service.
@@ -59,10 +59,10 @@ pub struct ServiceOrHost {
 }
 
 impl ServiceOrHost {
-    /// Which Ozone Managers.
+    /// Returns the address of the selected OM service or host.
     ///
     /// # Errors
-    /// The configuration does not name the service, or the host is none.
+    /// The configuration does not name the service, or the host is not a valid `host:port`.
     pub fn address(&self, session: &Session) -> Result<OmAddress, Failure> {
         let Some(host) = &self.host else { return self.service.address(session) };
         let (name, port) = HostPort::split(host)
@@ -72,7 +72,7 @@ impl ServiceOrHost {
 }
 
 impl std::fmt::Display for ServiceOrHost {
-    /// As it was given.
+    /// Formats the option as it was given on the command line.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match (&self.service.id, &self.host) {
             (Some(id), _) => write!(f, "--om-service-id {id}"),
