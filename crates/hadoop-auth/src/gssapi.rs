@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  client                                   server
-//!  ticket, proof that it is ours  ────────►
+//!  ticket and authenticator       ────────►
 //!                                 ◄────────  proof that the key is known
 //!  (empty)                        ────────►
 //!                                 ◄────────  protections on offer
@@ -19,14 +19,14 @@ use krb5::{Credentials, InitiatorContext, KerberosContext};
 
 use crate::{Acceptor, AuthError, Protection, Seal};
 
-/// Largest token that we take, as both sides announce it: 64 KiB.
+/// The maximum token size that both sides announce: 64 KiB, as a big-endian 24-bit number.
 const TOKEN_BYTES_MAX: [u8; 3] = [1, 0, 0];
 
-/// Protects bytes with the key of a ticket.
+/// Signs or encrypts messages with the Kerberos session key.
 pub struct GssSeal {
     tokens: PerMessageTokens<ContextKey>,
     protection: Protection,
-    /// Numbers of the next token in each direction: one that is left out or repeated is noticed.
+    /// The next sequence number in each direction, used to detect dropped or replayed tokens.
     next_sent: u64,
     next_received: u64,
 }
@@ -61,26 +61,26 @@ impl GssSeal {
     }
 }
 
-/// Numbers begin as 32 bits and go on as 64.
+/// Returns the next sequence number. Initial numbers are 32-bit, but counting continues in 64 bits.
 fn following(number: u64) -> u64 {
     number.wrapping_add(1)
 }
 
-/// What a server says next.
+/// The result of one server step in the SASL negotiation.
 #[derive(Debug)]
 pub enum Step {
-    /// Send this and wait for the answer.
+    /// The server must send this challenge and wait for the client's response.
     Challenge(Vec<u8>),
-    /// The client is who it says.
+    /// The client is authenticated.
     Proven {
-        /// Full name.
+        /// The client's full principal name.
         name: String,
-        /// What protects everything from here on.
+        /// The security layer for all later messages, or `None` for authentication only.
         seal: Option<Seal>,
     },
 }
 
-/// A server's side.
+/// The server side of a SASL GSSAPI negotiation.
 pub struct GssapiServer {
     acceptor: Arc<Acceptor>,
     offered: Vec<Protection>,
@@ -88,25 +88,25 @@ pub struct GssapiServer {
 }
 
 enum State {
-    /// Waits for a ticket.
+    /// The server is waiting for the client's ticket.
     New,
-    /// The answer to the ticket is out.
+    /// The server has sent its response to the ticket.
     Accepted(String, GssSeal),
-    /// The protections on offer are out.
+    /// The server has sent the protection levels that it offers.
     Offered(String, GssSeal),
     Ended,
 }
 
 impl GssapiServer {
-    /// Waits for a client of this service.
+    /// Starts a negotiation for the acceptor's service, offering the given protection levels.
     pub fn new(acceptor: Arc<Acceptor>, offered: Vec<Protection>) -> Self {
         Self { acceptor, offered, state: State::New }
     }
 
-    /// Takes what the client sent.
+    /// Processes the next token from the client.
     ///
     /// # Errors
-    /// The client did not prove anything; there is no way on.
+    /// Authentication failed, and the negotiation cannot continue.
     pub fn step(&mut self, token: &[u8]) -> Result<Step, AuthError> {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::New => {
@@ -154,7 +154,7 @@ fn acceptor_seal(context: &KerberosContext) -> Result<GssSeal, AuthError> {
     })
 }
 
-/// A client's side.
+/// The client side of a SASL GSSAPI negotiation.
 pub struct GssapiClient {
     context: InitiatorContext,
     wanted: Vec<Protection>,
@@ -163,10 +163,10 @@ pub struct GssapiClient {
 }
 
 impl GssapiClient {
-    /// Begins with a ticket for the service. Returns the first token to send.
+    /// Starts a negotiation with a service ticket. Also returns the first token to send.
     ///
     /// # Errors
-    /// The ticket is of no use.
+    /// No security context can be created from the ticket.
     pub fn new(
         ticket: &Credentials,
         wanted: Vec<Protection>,
@@ -214,10 +214,11 @@ impl GssapiClient {
         Ok(answer)
     }
 
-    /// The server is content. What protects everything from here on.
+    /// Ends the negotiation after the server reports success. Returns the security layer for later
+    /// messages, if any.
     ///
     /// # Errors
-    /// It was content too early, and proved nothing itself.
+    /// The server reported success before mutual authentication was complete.
     pub fn finish(self) -> Result<Option<Seal>, AuthError> {
         match self.seal {
             Some(seal) if self.is_decided => Ok(seal.finish()),

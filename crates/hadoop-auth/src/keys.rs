@@ -1,12 +1,13 @@
-//! Names that prove themselves with a key instead of a ticket, for clusters without Kerberos.
+//! Key file authentication, for clusters without Kerberos.
 //!
 //! ```text
-//!  key of the cluster ──HMAC(name)──► key of alice ──HMAC(identifier)──► password of DIGEST-MD5
-//!  servers have it                    alice has it                       never sent
+//!  cluster key ──HMAC(name)──► alice's key ──HMAC(identifier)──► DIGEST-MD5 password
+//!  held by servers             held by alice                     never sent
 //! ```
-//! A file has a line for each key: a name, `*` for that of the cluster, then `<id>:<Base64>`. The newest key of the cluster stands
-//! first; older ones go on being accepted as long as they stand there. A process proves itself with the key that was first
-//! when it started, and also accepts those that were added to its file since.
+//! A key file has one line per key: a user name, or `*` for the cluster key, then `<id>:<Base64>`.
+//! The newest cluster key comes first; older ones are accepted as long as they are listed. A
+//! process authenticates with the key that was first when it started, and also accepts keys added
+//! to its file since.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,29 +23,29 @@ use sha2::Sha256;
 
 use crate::AuthError;
 
-/// Names the file.
+/// Configuration key for the path of the key file.
 pub const KEY_FILE: &str = "ozonide.security.key.file";
-/// The realm of such names.
+/// The realm of principals that authenticate with a key file.
 pub const REALM: &str = "KEYS";
-/// Stands for the key of the cluster.
+/// The name that marks a cluster key in a key file.
 const CLUSTER: &str = "*";
-/// What an identifier begins with: tokens of Hadoop do not.
+/// The prefix that distinguishes key identifiers from Hadoop token identifiers.
 const MARK: &str = "ozonide-key ";
 const KEY_BYTES: usize = 32;
-/// For so long a header of HTTP is good, and clocks may differ.
+/// How long an HTTP `Authorization` header is valid. This is also the allowed clock skew.
 const HEADER_LIFE: Duration = Duration::from_secs(300);
 
 /// Unauthenticated callers choose the key id, so an unknown one causes at most one read of the file in this time.
 const REREAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a file holds.
+/// The cluster keys and user keys of a key file.
 #[derive(Clone, Default)]
 pub struct Keys {
     cluster: Vec<Key>,
     names: BTreeMap<String, Key>,
-    /// Where they were read from.
+    /// The path of the key file, if the keys were read from one.
     path: Option<PathBuf>,
-    /// When the file was last read again, and the keys of the cluster that it had then.
+    /// When the file was last reloaded, and the cluster keys it contained then.
     reread: Arc<Mutex<Option<(Instant, Vec<Key>)>>>,
 }
 
@@ -61,13 +62,13 @@ impl std::fmt::Debug for Keys {
 }
 
 fn sign(key: &[u8], text: &[u8]) -> Vec<u8> {
-    // Keys of any length will do.
+    // HMAC accepts keys of any length, so this cannot fail.
     let Ok(mut mac) = Hmac::<Sha256>::new_from_slice(key) else { return Vec::new() };
     mac.update(text);
     mac.finalize().into_bytes().to_vec()
 }
 
-/// `om` of `om/host@KEYS`.
+/// Returns the first component of a principal, such as `om` for `om/host@KEYS`.
 fn first(principal: &str) -> &str {
     principal.split(['/', '@']).next().unwrap_or_default()
 }
@@ -93,16 +94,16 @@ impl Key {
 }
 
 impl Keys {
-    /// The text of a file for a new cluster.
+    /// Returns the contents of a key file with a new random cluster key.
     pub fn new_cluster() -> String {
         let id = hex::encode(rand::random::<[u8; 4]>());
         Key { id, bytes: rand::random::<[u8; KEY_BYTES]>().to_vec() }.line(CLUSTER)
     }
 
-    /// Reads the text of a file.
+    /// Parses the contents of a key file.
     ///
     /// # Errors
-    /// A line is none.
+    /// A line is malformed.
     pub fn parse(text: &str) -> Result<Self, AuthError> {
         let mut keys = Self::default();
         let lines = text.trim_start_matches('\u{feff}').lines().enumerate();
@@ -125,10 +126,10 @@ impl Keys {
         Ok(keys)
     }
 
-    /// Reads a file, which must be its owner's alone.
+    /// Reads a key file, which must be accessible only to its owner.
     ///
     /// # Errors
-    /// It cannot be read, others can read it, or a line is no key.
+    /// The file cannot be read, is accessible to group or others, or has a malformed line.
     pub fn read(path: &Path) -> Result<Self, AuthError> {
         use std::os::unix::fs::PermissionsExt;
         let failed = |why: String| AuthError::new(format!("{}: {why}", path.display()));
@@ -173,16 +174,16 @@ impl Keys {
         Some(key?.of(name).line(name))
     }
 
-    /// Whose file it is, if it is one person's.
+    /// Returns the user name if the file holds exactly one user key and no cluster key.
     pub fn only_name(&self) -> Option<&str> {
         let name = self.names.keys().next()?;
         (self.names.len() == 1 && self.cluster.is_empty()).then_some(name)
     }
 
-    /// Identifier and password with which a principal proves who it is.
+    /// Returns the identifier and password with which `principal` authenticates.
     ///
     /// # Errors
-    /// There is no key for it.
+    /// The file has neither a key for the principal nor a cluster key.
     pub fn prove(&self, principal: &str) -> Result<(Vec<u8>, Vec<u8>), AuthError> {
         let name = first(principal);
         let own = self.names.get(name).cloned();
@@ -193,7 +194,8 @@ impl Keys {
         Ok((identifier, password))
     }
 
-    /// Principal, time and password of an identifier; `None` if it is something else, or of another cluster.
+    /// Returns the principal, timestamp in seconds and expected password of an identifier, or
+    /// `None` if it is not a key identifier of this cluster.
     fn find(&self, identifier: &[u8]) -> Option<(String, u64, Vec<u8>)> {
         let text = std::str::from_utf8(identifier).ok()?.strip_prefix(MARK)?;
         let mut parts = text.splitn(3, ' ');
@@ -206,7 +208,8 @@ impl Keys {
         Some((principal.to_owned(), time, sign(&key.bytes, identifier)))
     }
 
-    /// The key of the cluster with this id, which may have been added to the file since the start.
+    /// Returns the cluster key with this id. An unknown id reloads the file, because the key may
+    /// have been added since startup.
     fn cluster_key(&self, id: &str, now: Instant) -> Option<Key> {
         let find = |keys: &[Key]| keys.iter().find(|key| key.id == id).cloned();
         find(&self.cluster).or_else(|| {
@@ -219,12 +222,12 @@ impl Keys {
         })
     }
 
-    /// Who an identifier names, and the password that only that one knows.
+    /// Returns the principal that an identifier names, and the password that the client must know.
     pub fn password(&self, identifier: &[u8]) -> Option<(String, Vec<u8>)> {
         self.find(identifier).map(|(principal, _, password)| (principal, password))
     }
 
-    /// The header `Authorization` for a page.
+    /// Returns the HTTP `Authorization` header that authenticates `principal`.
     ///
     /// # Errors
     /// See [`Self::prove`].
@@ -234,7 +237,8 @@ impl Keys {
         Ok(format!("Bearer {}.{}", encode(identifier), encode(password)))
     }
 
-    /// Who sends a header that [`Self::header`] made within the last minutes.
+    /// Verifies a header made by [`Self::header`] and returns its principal, or `None` if the
+    /// header is invalid or expired.
     pub fn sender(&self, header: &str) -> Option<String> {
         let (identifier, given) = header.strip_prefix("Bearer ")?.split_once('.')?;
         let identifier = STANDARD_NO_PAD.decode(identifier).ok()?;
@@ -246,17 +250,19 @@ impl Keys {
     }
 }
 
-/// The id of the key that an identifier was made with; `None` if it is a token's.
+/// Returns the id of the key that an identifier was made with, or `None` for a token identifier.
 pub fn key_id(identifier: &[u8]) -> Option<&str> {
     let id = std::str::from_utf8(identifier).ok()?.strip_prefix(MARK)?.split(' ').next()?;
     id.chars().all(|c| c.is_ascii_graphic()).then_some(id)
 }
 
-/// Principals of daemons in such a cluster, by what their settings begin with.
+/// The principal name of each daemon under key file authentication, by the prefix of its
+/// configuration keys.
 const DAEMONS: [(&str, &str); 4] =
     [("ozone.om.", "om"), ("hdds.scm.", "scm"), ("hdds.datanode.", "dn"), ("ozone.s3g.", "s3g")];
 
-/// What stands in the place of a daemon's Kerberos principal.
+/// Returns the principal that replaces the daemon's Kerberos principal setting `key` under key file
+/// authentication.
 pub(crate) fn daemon(key: &str) -> Option<String> {
     let (_, name) = DAEMONS.iter().find(|(begin, _)| key.starts_with(begin))?;
     Some(format!("{name}/_HOST@{REALM}"))

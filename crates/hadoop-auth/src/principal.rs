@@ -1,4 +1,4 @@
-//! Principals of services as configurations name them.
+//! Kerberos service principals as they are written in the configuration.
 
 use std::net::{IpAddr, ToSocketAddrs};
 
@@ -6,16 +6,16 @@ use ozone_config::{ConfigError, Configuration};
 
 use crate::{AuthError, Method, keys};
 
-/// Stands for the name of the host.
+/// The placeholder in a principal that is replaced with the host name.
 const HOST: &str = "_HOST";
 
-/// What a setting says of a service's principal, e.g. `om/_HOST@EXAMPLE.COM`.
+/// A configured service principal, such as `om/_HOST@EXAMPLE.COM`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServicePrincipal {
     text: String,
-    /// `<key>.pattern`: any principal that this matches will do.
+    /// The value of `<key>.pattern`. Any principal that matches this glob is accepted.
     pattern: Option<String>,
-    /// A site file has `text`; the default names no real realm.
+    /// Whether `text` was set explicitly. The default value does not name a real realm.
     is_set: bool,
 }
 
@@ -26,10 +26,11 @@ impl std::fmt::Display for ServicePrincipal {
 }
 
 impl ServicePrincipal {
-    /// Whom a client takes for the server: from the setting `key`, and `<key>.pattern`.
+    /// Reads the server principal that a client expects, from the settings `key` and
+    /// `<key>.pattern`.
     ///
     /// # Errors
-    /// A value that refers to itself.
+    /// A configuration value refers to itself.
     pub fn read(conf: &Configuration, key: &str) -> Result<Option<Self>, ConfigError> {
         let pattern = conf.get_or_default(&format!("{key}.pattern"))?;
         let pattern = pattern.filter(|pattern| !pattern.is_empty());
@@ -77,8 +78,9 @@ impl ServicePrincipal {
         }
     }
 
-    /// Whether a server at `address` may be `found`. `_HOST` is any name that leads to the address: who could make one lead
-    /// there could as well answer the reverse question, which Java asks.
+    /// Whether the principal `found` is acceptable for a server at `address`. `_HOST` matches any
+    /// name that resolves to the address: an attacker who can forge that lookup could also forge
+    /// the reverse lookup that Java uses.
     pub fn allows(&self, found: &str, address: IpAddr) -> bool {
         if let Some(pattern) = &self.pattern {
             return matches(pattern, found);
@@ -101,7 +103,8 @@ fn leads_to(host: &str, address: IpAddr) -> bool {
     (host, 0).to_socket_addrs().is_ok_and(|mut found| found.any(|found| found.ip() == address))
 }
 
-/// Globs of Hadoop: `*` and `?`; further ones are taken as they stand.
+/// Matches `text` against a Hadoop glob. Only `*` and `?` are wildcards; all other characters are
+/// literal.
 fn matches(pattern: &str, text: &str) -> bool {
     let (pattern, text): (Vec<char>, Vec<char>) =
         (pattern.chars().collect(), text.chars().collect());

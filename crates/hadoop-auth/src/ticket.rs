@@ -10,7 +10,7 @@ use crate::AuthError;
 
 /// The token id of an AP-REQ (RFC 4121, section 4.1), and the tag that follows it.
 const AP_REQ: [u8; 3] = [0x01, 0x00, 0x6e];
-/// Places in a token that are tried as the start of its AP-REQ.
+/// Maximum number of positions in a token that are tried as the start of its AP-REQ.
 const CANDIDATES_MAX: usize = 4;
 /// The key usage of a ticket.
 const TICKET_USAGE: u32 = 2;
@@ -40,7 +40,8 @@ pub(crate) fn client(
     Err(AuthError::new(format!("Malformed Kerberos name: {components:?} in realm {realm:?}")))
 }
 
-/// `None` unless `request` is an AP-REQ whose ticket has this session key.
+/// Returns the components of the client name, or `None` unless `request` is an AP-REQ whose ticket
+/// has this session key.
 fn components(request: &[u8], keytab: &Keytab, session_key: &[u8]) -> Option<Vec<String>> {
     let ticket = field(content(request)?, 3)?;
     let encrypted = field(content(ticket)?, 3)?;
@@ -57,7 +58,7 @@ fn components(request: &[u8], keytab: &Keytab, session_key: &[u8]) -> Option<Vec
     names.map(|name| String::from_utf8(name.data.to_vec()).ok()).collect()
 }
 
-/// The content of the first element.
+/// Returns the content bytes of the first ASN.1 element in `encoded`.
 fn content(encoded: &[u8]) -> Option<&[u8]> {
     Some(elements(encoded).next()?.data)
 }
