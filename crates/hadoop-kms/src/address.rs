@@ -6,9 +6,9 @@ use ozone_config::{ConfigError, Configuration};
 
 use crate::AddressError;
 
-/// The key that names the provider, for the Ozone Manager and for clients.
+/// Configuration key for the key provider URI, used by the Ozone Manager and by clients.
 pub const PROVIDER_PATH: &str = "hadoop.security.key.provider.path";
-/// Servers of one provider at most.
+/// Maximum number of KMS servers in one provider URI.
 const SERVERS_MAX: usize = 64;
 
 /// The servers of one provider (`KMSClientProvider.Factory`): they share port and path.
@@ -19,10 +19,10 @@ pub struct KmsAddress {
 }
 
 impl KmsAddress {
-    /// Reads the address of a provider.
+    /// Parses a KMS provider URI.
     ///
     /// # Errors
-    /// It is another kind of provider, or names no host.
+    /// The URI is not a valid `kms://` URI, or names no host.
     pub fn parse(text: &str) -> Result<Self, AddressError> {
         let invalid = |reason| AddressError { address: text.to_owned(), reason };
         let rest = text.strip_prefix("kms://").ok_or_else(|| {
@@ -76,7 +76,8 @@ impl fmt::Display for KmsAddress {
     }
 }
 
-/// The hosts, and `:port` or nothing.
+/// Splits an authority into the host list and the `:port` suffix, which may be empty. Returns
+/// `None` for an invalid port.
 fn split_port(authority: &str) -> Option<(&str, &str)> {
     // The colons of an IPv6 address are inside brackets.
     match authority.rfind(':').filter(|at| !authority[*at..].contains(']')) {

@@ -1,32 +1,35 @@
-//! Settings, under Hadoop's keys.
+//! KMS client settings, read from Hadoop's configuration keys.
 
 use std::time::Duration;
 
 use ozone_config::{ConfigError, Configuration, Unit};
 
-/// How servers are called, and how many data keys are kept ready.
+/// Timeouts, failover and data key cache settings of the KMS client.
 #[derive(Clone, PartialEq, Debug)]
 pub struct KmsSettings {
-    /// `hadoop.security.kms.client.timeout`, 60 s: connecting, and the whole of an answer.
+    /// Timeout for connecting and for a complete response (`hadoop.security.kms.client.timeout`,
+    /// default 60 s).
     pub timeout: Duration,
-    /// `hadoop.security.kms.client.failover.max.retries`: how often an unreachable server is followed
-    /// by the next; the number of servers if not set.
+    /// Maximum number of failovers from an unreachable server to the next
+    /// (`hadoop.security.kms.client.failover.max.retries`, default: the number of servers).
     pub retries_max: Option<u32>,
-    /// `hadoop.security.kms.client.failover.sleep.base.millis`, 100 ms: the first wait, when all
-    /// servers have been tried.
+    /// Initial backoff after all servers have been tried
+    /// (`hadoop.security.kms.client.failover.sleep.base.millis`, default 100 ms).
     pub wait_first: Duration,
-    /// `hadoop.security.kms.client.failover.sleep.max.millis`, 2 s: no wait is longer.
+    /// Maximum backoff between retries (`hadoop.security.kms.client.failover.sleep.max.millis`,
+    /// default 2 s).
     pub wait_max: Duration,
-    /// `hadoop.security.kms.client.encrypted.key.cache.size`, 500: data keys ready per key of a
-    /// bucket.
+    /// Number of data keys cached per bucket encryption key
+    /// (`hadoop.security.kms.client.encrypted.key.cache.size`, default 500).
     pub ready_max: usize,
-    /// `hadoop.security.kms.client.encrypted.key.cache.low-watermark`, 0.3 of these: below it more are
-    /// fetched.
+    /// Fraction of the cache size below which the cache is refilled
+    /// (`hadoop.security.kms.client.encrypted.key.cache.low-watermark`, default 0.3).
     pub low_watermark: f64,
     /// Cached data keys are dropped after being unused for this long
     /// (`hadoop.security.kms.client.encrypted.key.cache.expiry`, default 12 h).
     pub expiry: Duration,
-    /// `hadoop.security.kms.client.encrypted.key.cache.num.refill.threads`, 2: fetches at a time.
+    /// Maximum number of concurrent background refills
+    /// (`hadoop.security.kms.client.encrypted.key.cache.num.refill.threads`, default 2).
     pub refills_max: usize,
 }
 
@@ -46,7 +49,7 @@ impl Default for KmsSettings {
 }
 
 impl KmsSettings {
-    /// Reads them all.
+    /// Reads the KMS client settings from the configuration.
     ///
     /// # Errors
     /// A value is malformed.
@@ -83,9 +86,10 @@ impl KmsSettings {
         })
     }
 
-    /// Data keys of one bucket key below which more are fetched; as many are fetched at first.
+    /// Returns the low watermark as a number of data keys. A fetch into an empty queue also
+    /// requests this many.
     pub(crate) fn low(&self) -> usize {
-        // A part of a small number: exact enough, and never negative.
+        // The casts are safe: the result is a non-negative fraction of a small number.
         #[expect(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
