@@ -13,7 +13,7 @@ const CHARS: u64 = 95;
 /// The bytes of every key of a run.
 #[derive(Clone, Debug)]
 pub struct Content {
-    /// The pattern, as often as a piece at any offset needs.
+    /// The pattern, repeated enough times to slice a piece at any offset.
     repeated: Bytes,
     pattern_bytes: usize,
     size: u64,
@@ -32,7 +32,7 @@ impl Content {
             state ^= state << 13;
             state ^= state >> 7;
             state ^= state << 17;
-            // Below 95, so it fits.
+            // The remainder is below 95, so it fits in a `u8`.
             repeated.extend_from_slice(&[FIRST_CHAR + (state % CHARS) as u8]);
         }
         while repeated.len() < length {
@@ -43,7 +43,7 @@ impl Content {
         Self { repeated: repeated.freeze(), pattern_bytes, size }
     }
 
-    /// Bytes in all.
+    /// Returns the size of each key in bytes.
     pub fn size(&self) -> u64 {
         self.size
     }

@@ -1,4 +1,4 @@
-//! What can go wrong with a load.
+//! Errors of Freon load tests.
 
 use hdds_client::BlockError;
 use hdds_client::addresses::AddressError;
@@ -12,22 +12,22 @@ use thiserror::Error;
 /// Why an operation, or a whole run, failed.
 #[derive(Debug, Error)]
 pub enum FreonError {
-    /// Volumes, buckets and keys.
+    /// A volume, bucket or key operation failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Files and directories.
+    /// A file system operation failed.
     #[error(transparent)]
     Fs(#[from] FsError),
-    /// A request to an S3 endpoint.
+    /// A request to an S3 endpoint failed.
     #[error("{0}")]
     S3(String),
-    /// A command to a datanode.
+    /// A request to a datanode failed.
     #[error(transparent)]
     Block(#[from] BlockError),
-    /// A pipeline's Raft group.
+    /// A request to a pipeline's Raft group failed.
     #[error(transparent)]
     RaftGroup(#[from] RaftGroupError),
-    /// SCM.
+    /// A request to SCM failed.
     #[error(transparent)]
     Scm(#[from] ScmError),
     /// A setting is missing or malformed.
@@ -36,13 +36,13 @@ pub enum FreonError {
     /// The addresses of the cluster are not configured.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// The network or the terminal.
+    /// A local I/O operation failed, such as on a socket or the terminal.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// An option that means nothing.
+    /// A command-line option has an invalid value.
     #[error("{0}")]
     Usage(String),
-    /// What was found is not what was expected.
+    /// Validation failed: a result differs from what was expected.
     #[error("{0}")]
     Wrong(String),
     /// The run finished with failures, which are listed in the printed report.
@@ -54,7 +54,8 @@ pub enum FreonError {
 }
 
 impl FreonError {
-    /// What failures are counted by: the server's status where there is one.
+    /// Returns the category under which this failure is counted: the server's status code, if there
+    /// is one.
     pub fn kind(&self) -> String {
         match self {
             Self::Client(ClientError::Om(error)) => error.status.as_str_name().to_owned(),

@@ -1,5 +1,5 @@
-//! `limits`: what the machine can do at best, to be read beside a load: disk, loopback, checksums.
-//! Not one of the Java tool's.
+//! `limits`: measures this machine's peak disk, loopback and checksum throughput, as a baseline for
+//! load test results. Java Freon has no such command.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
@@ -40,7 +40,7 @@ pub fn run(args: &LimitsArgs) -> Result<(), FreonError> {
         .map_err(|_| FreonError::Usage("--seconds must be a positive number".to_owned()))?;
     let file = args.directory.join(format!(".freon-limits-{}", std::process::id()));
     let outcome = disk(&file, time);
-    // It may not have been made.
+    // Ignore the error: the probe may have failed before creating the file.
     let _ = fs::remove_file(&file);
     outcome?;
     print("loopback copy", loopback(time)?, "bytes/s");
@@ -78,7 +78,8 @@ fn sequential(path: &Path, time: Duration) -> Result<f64, FreonError> {
     while begin.elapsed() < time {
         file.write_all(&piece)?;
         written += piece.len() as u64;
-        // Otherwise the page cache takes for the whole time what the disk is given at the end.
+        // Sync periodically. Otherwise the page cache would absorb all writes and defer the disk
+        // I/O to the end.
         if written % (PIECE_BYTES as u64 * 16) == 0 {
             file.sync_data()?;
         }
@@ -98,13 +99,13 @@ fn appends(path: &Path, time: Duration) -> Result<(f64, Histogram<u64>), FreonEr
         file.write_all(&piece)?;
         file.sync_data()?;
         let nanos = u64::try_from(one.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        // It grows as needed; only a full memory could refuse.
+        // The histogram resizes itself, so recording fails only if memory runs out.
         let _ = times.record(nanos);
     }
     Ok((rate(times.len(), begin), times))
 }
 
-/// Bytes per second through one TCP connection of this machine with itself.
+/// Measures the bytes per second through one loopback TCP connection.
 fn loopback(time: Duration) -> Result<f64, FreonError> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut sender = TcpStream::connect(listener.local_addr()?)?;
@@ -126,12 +127,12 @@ fn loopback(time: Duration) -> Result<f64, FreonError> {
         sender.write_all(&piece)?;
     }
     drop(sender);
-    // It cannot panic.
+    // The reader thread cannot panic.
     let received = reader.join().unwrap_or_default();
     Ok(rate(received, begin))
 }
 
-/// Bytes per second of one core.
+/// Measures the bytes per second that one core can checksum with `algorithm`.
 fn checksum(algorithm: Algorithm, time: Duration) -> f64 {
     let data = vec![5; PIECE_BYTES];
     let begin = Instant::now();

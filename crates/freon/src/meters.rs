@@ -1,18 +1,18 @@
-//! How long operations took: one histogram per timer, kept in shards so that workers do not wait for
-//! each other.
+//! Operation latency metrics: one histogram per timer, sharded so that workers rarely contend for a
+//! lock.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 
-/// Shards: more than threads of the runtime would only cost memory.
+/// Number of histogram shards. Many more than the runtime has threads would only cost memory.
 const SHARDS: usize = 8;
-/// Digits that are kept of a duration.
+/// Number of significant decimal digits that the histograms keep for a latency.
 const SIGNIFICANT_DIGITS: u8 = 3;
-/// How often the moving averages step (Dropwizard's `EWMA`).
+/// Interval at which the moving average rates are updated (Dropwizard's `EWMA`).
 pub const TICK: Duration = Duration::from_secs(5);
-/// Minutes that the moving averages look back.
+/// The windows of the moving average rates, in minutes.
 const MINUTES: [f64; 3] = [1.0, 5.0, 15.0];
 
 /// All timers of a run.
@@ -23,7 +23,7 @@ pub struct Meters {
 }
 
 struct Shard {
-    /// One per name; durations in nanoseconds.
+    /// One histogram per timer, with latencies in nanoseconds.
     histograms: Vec<Histogram<u64>>,
     bytes: u64,
 }
@@ -50,20 +50,20 @@ impl Rates {
     }
 }
 
-/// What one timer saw; durations in nanoseconds.
+/// The statistics of one timer, with latencies in nanoseconds.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TimerReport {
-    /// Its name.
+    /// The name of the timer.
     pub name: String,
-    /// Operations.
+    /// Number of timed operations.
     pub count: u64,
-    /// Shortest.
+    /// Minimum latency in nanoseconds.
     pub min: f64,
-    /// Longest.
+    /// Maximum latency in nanoseconds.
     pub max: f64,
-    /// Mean.
+    /// Mean latency in nanoseconds.
     pub mean: f64,
-    /// Standard deviation.
+    /// Standard deviation of the latency in nanoseconds.
     pub deviation: f64,
     /// Percentiles 50, 75, 95, 98, 99 and 99.9.
     pub percentiles: [f64; 6],
@@ -75,7 +75,7 @@ pub struct TimerReport {
 pub const PERCENTILES: [f64; 6] = [50.0, 75.0, 95.0, 98.0, 99.0, 99.9];
 
 impl Meters {
-    /// Timers of these names.
+    /// Creates one empty timer for each name.
     pub fn new(names: &[&'static str]) -> Self {
         let shard = || {
             let histograms = names.iter().map(|_| histogram()).collect();
@@ -88,17 +88,17 @@ impl Meters {
         }
     }
 
-    /// An operation of `timer` (an index into the names) took this long.
+    /// Records the latency of one operation in `timer`, an index into the timer names.
     pub fn record(&self, worker: u32, timer: usize, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX).max(1);
         let mut shard = self.shard(worker).lock();
         if let Some(histogram) = shard.histograms.get_mut(timer) {
-            // It grows as needed; only a full memory could refuse.
+            // The histogram resizes itself, so recording fails only if memory runs out.
             let _ = histogram.record(nanos);
         }
     }
 
-    /// Bytes of content went by.
+    /// Adds `bytes` of data written or read to the run's total.
     pub fn add_bytes(&self, worker: u32, bytes: u64) {
         self.shard(worker).lock().bytes += bytes;
     }
@@ -119,18 +119,18 @@ impl Meters {
         self.shards.iter().map(|shard| shard.lock().histograms[timer].len()).sum()
     }
 
-    /// Operations so far, by name.
+    /// Returns each timer's name and its number of operations so far.
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.names.iter().enumerate().map(|(timer, name)| (*name, self.count(timer)))
     }
 
-    /// Bytes of content so far.
+    /// Returns the bytes of data written or read so far.
     pub fn bytes(&self) -> u64 {
         self.shards.iter().map(|shard| shard.lock().bytes).sum()
     }
 
-    /// What every timer saw, in the order of the names' letters; of several, only those that were
-    /// used.
+    /// Returns the statistics of each timer, sorted by name. If there are several timers, unused
+    /// ones are omitted.
     pub fn report(&self) -> Vec<TimerReport> {
         let rates = self.rates.lock().clone();
         let mut reports: Vec<TimerReport> = self

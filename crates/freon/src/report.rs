@@ -1,6 +1,6 @@
-//! What a run took, as the Java tool prints it: Dropwizard's console report for a person, one line per
-//! timer (that of its SLF4J reporter) otherwise; then the totals. The last lines are ours: operations
-//! and bytes per second, and failures by kind.
+//! The report of a run, in Java Freon's format: Dropwizard's console report when interactive,
+//! otherwise one line per timer (its SLF4J reporter), then the totals. Ozonide adds operations and
+//! bytes per second, and failures by kind.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -15,9 +15,9 @@ const NANOS_PER_MILLI: f64 = 1e6;
 /// The results printed at the end of a Freon run.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// The timers.
+    /// The statistics of each timer.
     pub timers: Vec<TimerReport>,
-    /// The whole run.
+    /// The duration of the whole run.
     pub elapsed: Duration,
     /// Operations that succeeded.
     pub successes: u64,
@@ -25,7 +25,7 @@ pub struct Report {
     pub failures: u64,
     /// Failures by status.
     pub failures_by_kind: BTreeMap<String, u64>,
-    /// Operations that were asked for.
+    /// The requested number of operations.
     pub tests: u64,
     /// Bytes of content written or read.
     pub bytes: u64,
@@ -37,7 +37,7 @@ pub fn log(line: &str) {
 }
 
 impl Report {
-    /// Prints it on stdout.
+    /// Prints the report on stdout.
     pub fn print(&self, interactive: bool) {
         let now = chrono::Local::now().format("%-m/%-d/%y, %-I:%M:%S %p").to_string();
         // Ignore write errors: if stdout is closed, the report cannot be delivered.
@@ -47,7 +47,8 @@ impl Report {
         );
     }
 
-    /// The text; with the time of a console report if a person reads it.
+    /// Formats the report. `console` is the timestamp for an interactive console report; `None`
+    /// gives one line per timer.
     fn text(&self, console: Option<&str>) -> String {
         let mut text = String::new();
         if let Some(now) = console {

@@ -1,4 +1,4 @@
-//! Where a load goes: clients, volume, bucket.
+//! Sets up the target of a load test: its clients, volume and bucket.
 
 use om_proto::{BucketLayoutProto, Status};
 use ozone_client::bucket::NewBucket;
@@ -21,7 +21,7 @@ pub(crate) fn client(
     Ok(OzoneClient::new(context.conf, &address)?)
 }
 
-/// As many clients, each with connections of its own.
+/// Creates `count` clients (at least one), each with its own connections.
 pub(crate) fn clients(
     context: &Context<'_>,
     service: &ServiceOptions,
