@@ -28,9 +28,9 @@ impl Remove {
         Self { deprecated: true, ..Self::default() }
     }
 
-    /// Asks before many files are deleted at once.
+    /// With `-safely`, asks the user to confirm deleting many files. Returns whether to proceed.
     fn confirmed(&self, shell: &mut Shell, item: &Item) -> Result<bool, CommandError> {
-        /// Files that are deleted without a question.
+        /// Default for the number of files that `-safely` deletes without confirmation.
         const FILES_MAX: u64 = 100;
         if !self.safely {
             return Ok(true);
@@ -105,14 +105,16 @@ impl Command for Remove {
         if !self.confirmed(shell, item)? {
             return Ok(());
         }
-        // As with a link of POSIX, a slash behind it means what it leads to.
+        // As with a POSIX symlink, a trailing slash on a link bucket refers to the target's
+        // contents.
         let deleted = if link && self.trailing {
             item.system.delete_entries(&item.path)?
         } else {
             item.system.delete(&item.path, self.recursive)?
         };
         if !deleted {
-            // Who looks for a trash sees first that the file has gone.
+            // Without `-skipTrash`, a file that has disappeared is reported as missing, as the
+            // trash lookup would.
             if !self.skip_trash && !item.system.exists(&item.path)? {
                 let name = item.path.name();
                 return Err(CommandError::NotFound(format!("{name}: No such file or directory!")));

@@ -1,4 +1,4 @@
-//! The files of this machine, for `file:///` and the local side of copies.
+//! The local file system, for `file:///` paths and the local side of copies.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Metadata};
@@ -17,7 +17,7 @@ use super::command_error::CommandError;
 /// What Hadoop shows as the block size of local files (`fs.local.block.size`).
 const BLOCK_BYTES: u64 = 32 << 20;
 
-/// The local files, for globs.
+/// The local file system as a [`Tree`], for glob expansion.
 pub struct LocalTree;
 
 impl Tree for LocalTree {
@@ -30,7 +30,7 @@ impl Tree for LocalTree {
     }
 }
 
-/// An error of the system in the words of a file system.
+/// Converts an operating system error on `path` to an [`FsError`].
 pub fn to_fs_error(path: &str, error: &io::Error) -> FsError {
     match error.kind() {
         io::ErrorKind::NotFound if path.contains(char::REPLACEMENT_CHARACTER) => {
@@ -44,7 +44,7 @@ pub fn to_fs_error(path: &str, error: &io::Error) -> FsError {
     }
 }
 
-/// What went wrong while `path` was written; a pipe whose reader went away is no trouble.
+/// Converts an error from writing `path`. A broken pipe ends the command silently.
 pub fn written(path: &str, error: io::Error) -> CommandError {
     match error.kind() {
         io::ErrorKind::BrokenPipe => CommandError::BrokenPipe,
@@ -57,7 +57,8 @@ pub fn status(path: &str) -> Result<FileStatus, FsError> {
     Ok(from_metadata(path.to_owned(), &found))
 }
 
-/// Owner and group by name. Asking the system costs more than copying a small file, and neighbours mostly have the same.
+/// Returns a file's owner and group names. They are cached, because a lookup costs more than
+/// copying a small file and most files share them.
 fn names(found: &Metadata) -> (String, String) {
     static KNOWN: Mutex<BTreeMap<(u32, u32), (String, String)>> = Mutex::new(BTreeMap::new());
     let (uid, gid) = (found.uid(), found.gid());
@@ -94,7 +95,8 @@ pub fn identity(path: &Path) -> Option<(u64, u64)> {
     fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
 }
 
-/// The entries of a directory by name, without checksum files of Hadoop; of a file, itself.
+/// Lists a directory, sorted by name and without Hadoop's `.crc` checksum files. For a file,
+/// returns the file itself.
 pub fn list(path: &str) -> Result<Vec<FileStatus>, FsError> {
     let first = status(path)?;
     if !first.is_directory {
@@ -136,7 +138,8 @@ pub fn mkdirs(path: &str) -> Result<bool, FsError> {
     }
 }
 
-/// Renames; into a directory that exists, as Hadoop does.
+/// Renames a file or directory. As in Hadoop, it is moved into `to` if that is an existing
+/// directory.
 pub fn rename(from: &str, to: &str) -> Result<bool, FsError> {
     let into = fs::metadata(to).is_ok_and(|found| found.is_dir());
     let name = from.rsplit('/').next().unwrap_or_default();
@@ -156,7 +159,8 @@ pub fn delete(path: &str, recursive: bool) -> Result<bool, FsError> {
     deleted.map(|()| true).map_err(|error| to_fs_error(path, &error))
 }
 
-/// Times in milliseconds since 1970; negative values leave what is there.
+/// Sets the modification and access times, in milliseconds since 1970. A negative value leaves that
+/// time unchanged.
 pub fn set_times(path: &str, modification: i64, access: i64) -> Result<(), FsError> {
     let file = fs::File::open(path).map_err(|error| to_fs_error(path, &error))?;
     let mut times = fs::FileTimes::new();
@@ -181,7 +185,7 @@ pub fn set_mode(path: &str, mode: u16) -> Result<(), FsError> {
 
 pub fn summary(path: &str) -> Result<Summary, FsError> {
     let mut sum = Summary::default();
-    // With each, the directories that lead there.
+    // Each pending entry carries its depth, so that `above` holds exactly its ancestors.
     let mut pending = vec![(status(path)?, 0)];
     let mut above = Vec::new();
     while let Some((next, depth)) = pending.pop() {

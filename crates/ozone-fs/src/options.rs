@@ -1,10 +1,11 @@
-//! Options of one command: words after a dash, in front of its paths (`CommandFormat`).
+//! Parses the options of one command, which start with a dash and precede its paths
+//! (`CommandFormat`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::command_error::CommandError;
 
-/// What a command understands.
+/// The options and the number of paths that a command accepts.
 pub struct Format {
     least: usize,
     most: usize,
@@ -13,7 +14,7 @@ pub struct Format {
     ignores_unknown: bool,
 }
 
-/// What was given.
+/// The flags and option values found on a command line.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ParsedOptions {
     flags: BTreeSet<String>,
@@ -38,27 +39,27 @@ impl ParsedOptions {
 }
 
 impl Format {
-    /// At least `least` and at most `most` paths, and these flags.
+    /// Creates a format that accepts `flags` and between `least` and `most` paths.
     pub const fn new(least: usize, most: usize, flags: &'static [&'static str]) -> Self {
         Self { least, most, flags, values: &[], ignores_unknown: false }
     }
 
-    /// Options that have a value.
+    /// Sets the options that take a value.
     #[must_use]
     pub const fn with_values(self, values: &'static [&'static str]) -> Self {
         Self { values, ..self }
     }
 
-    /// Words with a dash that are none of the options are paths.
+    /// Treats unknown words that start with a dash as paths instead of rejecting them.
     #[must_use]
     pub const fn ignoring_unknown(self) -> Self {
         Self { ignores_unknown: true, ..self }
     }
 
-    /// Takes the options away from the arguments.
+    /// Parses and removes the options from `arguments`, leaving the paths.
     ///
     /// # Errors
-    /// There is another option, or there are too few or too many paths.
+    /// An option is unknown, or there are too few or too many paths.
     pub fn parse(&self, arguments: &mut Vec<String>) -> Result<ParsedOptions, CommandError> {
         let mut given = ParsedOptions::default();
         let mut at = 0;

@@ -73,8 +73,8 @@ impl Command for TouchEmpty {
     }
 }
 
-/// `yyyyMMdd:HHmmss` as Java's `SimpleDateFormat` reads it: what is too much for a field goes over into the next one, and
-/// what follows does not count.
+/// Parses `yyyyMMdd:HHmmss` leniently, like Java's `SimpleDateFormat`: an out-of-range field
+/// carries into the next larger one, and trailing text is ignored.
 fn timestamp(text: &str) -> Option<NaiveDateTime> {
     let (date, time) = text.split_once(':')?;
     let number = |digits: Option<&str>| -> Option<i64> {
@@ -204,7 +204,8 @@ impl Command for Test {
     }
 }
 
-/// Whether the permission bits, which Ozone gives to all, allow it.
+/// Whether the permission bits grant the current user the access `bit`. Ozone reports files as
+/// accessible to all users.
 fn allowed(item: &Item, bit: u16) -> bool {
     let Some(status) = &item.status else { return false };
     let user = ozone_client::user::current();
@@ -237,7 +238,7 @@ impl Command for Stat {
         if arguments[0].contains('%') {
             self.format = arguments.remove(0);
         }
-        // Behind the format -R is taken away, too, and means nothing.
+        // A `-R` after the format string is also removed, but has no effect.
         FORMAT.parse(arguments).map(drop)
     }
 
