@@ -13,13 +13,14 @@ use text::Directives;
 
 pub use seal::DigestSeal;
 
-/// What Hadoop's servers call themselves.
+/// The DIGEST-MD5 realm that Hadoop servers use.
 const REALM: &str = "default";
 const URI: &str = "/default";
-/// Ciphers on offer, the best first. Java's clients take the first.
+/// The ciphers that the server offers, best first. Java clients choose the first.
 const CIPHERS: &str = "3des,rc4";
 
-/// `base64` of a token's identifier or password: what stands for user and password.
+/// Encodes a token's identifier or password as Base64, for use as the DIGEST-MD5 user name or
+/// password.
 pub fn encode(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
@@ -41,7 +42,8 @@ fn md5(parts: &[&[u8]]) -> [u8; 16] {
     hash.finalize().into()
 }
 
-/// What both sides compute from the password.
+/// The handshake parameters from which both sides compute their digests, together with the
+/// password.
 #[derive(Clone)]
 struct Exchange {
     user: String,
@@ -53,14 +55,15 @@ struct Exchange {
 }
 
 impl Exchange {
-    /// H(A1) of the RFC.
+    /// Computes the session secret, H(A1) in RFC 2831.
     fn secret(&self, password: &str) -> [u8; 16] {
         let known =
             md5(&[self.user.as_bytes(), b":", self.realm.as_bytes(), b":", password.as_bytes()]);
         md5(&[&known, b":", self.nonce.as_bytes(), b":", self.cnonce.as_bytes()])
     }
 
-    /// What the client proves itself with, or (`method` empty) the server.
+    /// Computes the client's `response` digest, or the server's `rspauth` digest if `method` is
+    /// empty.
     fn proof(&self, secret: &[u8; 16], method: &str) -> String {
         let zeros = match self.protection {
             Protection::Authentication => "",
@@ -81,23 +84,23 @@ impl Exchange {
 
 const CLIENT_METHOD: &str = "AUTHENTICATE";
 
-/// A server's side.
+/// The server side of a DIGEST-MD5 negotiation.
 pub struct DigestServer {
     nonce: String,
     offered: Vec<Protection>,
 }
 
-/// A client that knew the password.
+/// The result of authenticating a client that knew the password.
 #[derive(Debug)]
 pub struct Accepted {
-    /// Proves to the client that we know it, too.
+    /// The `rspauth` message, which proves to the client that the server also knows the password.
     pub answer: Vec<u8>,
-    /// What protects everything from here on.
+    /// The security layer for all later messages, or `None` for authentication only.
     pub seal: Option<Seal>,
 }
 
 impl DigestServer {
-    /// Offers these protections.
+    /// Starts a negotiation with a random nonce, offering the given protection levels.
     pub fn new(offered: Vec<Protection>) -> Self {
         Self { nonce: random_text(), offered }
     }
@@ -116,7 +119,7 @@ impl DigestServer {
         text.into_bytes()
     }
 
-    /// The user that a response names, before anything is proven.
+    /// Returns the user name in a client's response. The name is not yet authenticated.
     ///
     /// # Errors
     /// The response is malformed.
@@ -167,12 +170,12 @@ fn malformed(what: &str) -> AuthError {
     AuthError::new(format!("DIGEST-MD5: digest response format violation. {what}"))
 }
 
-/// In a time that does not tell where they differ.
+/// Compares two byte strings in constant time, so that timing does not reveal where they differ.
 fn is_same(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |found, (a, b)| found | (a ^ b)) == 0
 }
 
-/// A client's side.
+/// The client side of a DIGEST-MD5 negotiation.
 pub struct DigestClient {
     exchange: Exchange,
     secret: [u8; 16],
@@ -218,7 +221,7 @@ impl DigestClient {
             uri: URI.to_owned(),
             protection,
         };
-        // They go back in quotes.
+        // The realm and nonce are sent back in quotes without escaping.
         if [&exchange.realm, &exchange.nonce].iter().any(|text| text.contains(['"', '\\'])) {
             return Err(AuthError::new("DIGEST-MD5: the challenge has quotes within its values"));
         }
@@ -238,7 +241,7 @@ impl DigestClient {
         Ok((Self { exchange, secret, cipher }, response.into_bytes()))
     }
 
-    /// The server is content, with this answer. What protects everything from here on.
+    /// Verifies the server's final message. Returns the security layer for later messages, if any.
     ///
     /// # Errors
     /// The server does not know the password.

@@ -9,7 +9,7 @@ use thiserror::Error;
 pub struct AuthError(String);
 
 impl AuthError {
-    /// With this text.
+    /// Creates an error with the given message.
     pub fn new(message: impl Into<String>) -> Self {
         Self(message.into())
     }

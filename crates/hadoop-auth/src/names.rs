@@ -13,18 +13,18 @@ const MECHANISM_KEY: &str = "hadoop.security.auth_to_local.mechanism";
 
 const POSIX_CLASSES: [&str; 7] = ["Alnum", "Alpha", "Digit", "Lower", "Punct", "Upper", "XDigit"];
 
-/// The rules of one configuration.
+/// The `auth_to_local` rules that map Kerberos principals to short user names.
 #[derive(Clone, Debug)]
 pub struct NameRules {
     rules: Vec<Rule>,
     default_realm: Option<String>,
-    /// Names may keep `/` and `@`.
+    /// Whether short names may contain `/` and `@`, as with the `mit` mechanism.
     any_result: bool,
 }
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The first component, in the default realm.
+    /// The `DEFAULT` rule: maps a principal of the default realm to its first component.
     Default,
     Made(Box<Made>),
 }
@@ -46,17 +46,17 @@ struct Change {
 }
 
 impl Default for NameRules {
-    /// `DEFAULT` alone, in no realm: what has no `@` is its own short name.
+    /// Only the `DEFAULT` rule, with no default realm. A name without `@` needs no rule.
     fn default() -> Self {
         Self { rules: vec![Rule::Default], default_realm: None, any_result: false }
     }
 }
 
 impl NameRules {
-    /// From the configuration; the default realm is that of `krb5.conf`.
+    /// Reads the rules from the configuration, with the default realm from `krb5.conf`.
     ///
     /// # Errors
-    /// A rule that cannot be read.
+    /// A rule is malformed.
     pub fn read(conf: &Configuration) -> Result<Self, ConfigError> {
         if crate::method(conf)? == Method::Keys {
             return Ok(Self { default_realm: Some(keys::REALM.to_owned()), ..Self::default() });
@@ -66,10 +66,10 @@ impl NameRules {
         Self::in_realm(conf, realm)
     }
 
-    /// From the configuration, with this default realm.
+    /// Reads the rules from the configuration, with the given default realm.
     ///
     /// # Errors
-    /// A rule that cannot be read.
+    /// A rule is malformed.
     pub fn in_realm(
         conf: &Configuration,
         default_realm: Option<String>,
@@ -87,10 +87,10 @@ impl NameRules {
         Ok(Self { rules, default_realm, any_result })
     }
 
-    /// The short name of a principal. A name without a realm is its own.
+    /// Maps a principal to its short user name. A name without a realm is mapped without rules.
     ///
     /// # Errors
-    /// The principal is malformed, no rule applies, or what a rule makes is no simple name.
+    /// The principal is malformed, no rule applies, or a rule's result contains `/` or `@`.
     pub fn short(&self, principal: &str) -> Result<String, AuthError> {
         let (name, realm) = match principal.split_once('@') {
             Some((name, realm)) => (name, Some(realm)),
@@ -165,7 +165,7 @@ fn format(format: &str, realm: &str, components: &[&str]) -> Option<String> {
     Some(out)
 }
 
-/// The rules of a setting, or the text where they stop being rules.
+/// Parses a list of rules. The error is the text of the first malformed rule.
 fn parse(text: &str) -> Result<Vec<Rule>, String> {
     let mut rules = Vec::new();
     let mut rest = text.trim_start();
@@ -184,7 +184,7 @@ fn parse(text: &str) -> Result<Vec<Rule>, String> {
     Ok(rules)
 }
 
-/// One `RULE:…` and what follows it.
+/// Parses one `RULE:…` and returns it with the remaining text.
 fn made(text: &str) -> Option<(Made, &str)> {
     let rest = text.strip_prefix("RULE:[")?;
     let (components, rest) = rest.split_once(':')?;
@@ -243,7 +243,7 @@ fn expression(java: &str) -> String {
     out + rest
 }
 
-/// Java's `$1` ends with the digit, ours with a brace.
+/// Converts a Java regex replacement string to `regex` syntax, where `$1` is written `${1}`.
 fn replacement(java: &str) -> String {
     let mut out = String::new();
     let mut chars = java.chars().peekable();

@@ -1,4 +1,5 @@
-//! Lengths and pieces as Hadoop's `WritableUtils` writes them: what tokens travel and are kept in.
+//! Variable-length integers and length-prefixed byte strings in Hadoop's `WritableUtils` encoding,
+//! used to send and store tokens.
 
 /// `writeVInt` of a length: one byte up to 127, else 144 less the count of bytes that follow.
 pub fn put_length(out: &mut Vec<u8>, length: usize) {
@@ -13,7 +14,7 @@ pub fn put_length(out: &mut Vec<u8>, length: usize) {
     out.extend_from_slice(&bytes[skip..]);
 }
 
-/// A piece behind its length.
+/// Appends `part`, prefixed with its length.
 pub fn put_part(out: &mut Vec<u8>, part: &[u8]) {
     put_length(out, part.len());
     out.extend_from_slice(part);

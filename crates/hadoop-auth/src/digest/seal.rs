@@ -1,4 +1,5 @@
-//! Protection of bytes after DIGEST-MD5 (RFC 2831, 2.3 and 2.4).
+//! The DIGEST-MD5 security layer: message integrity and encryption (RFC 2831, sections 2.3 and
+//! 2.4).
 
 use des::TdesEde2;
 use des::cipher::{Block, BlockCipherDecrypt, BlockCipherEncrypt, KeyInit, StreamCipher};
@@ -9,10 +10,10 @@ use rc4::Rc4;
 use super::{is_same, md5};
 use crate::{AuthError, Protection, Seal};
 
-/// Bytes of the authentication code, and of version and number behind it.
+/// Sizes in bytes of a message's MAC, and of the version and sequence number that follow it.
 const CODE_BYTES: usize = 10;
 const TAIL_BYTES: usize = 6;
-/// The one version of messages there is.
+/// The message format version, which is always 1.
 const VERSION: [u8; 2] = [0, 1];
 const BLOCK_BYTES: usize = 8;
 
@@ -22,7 +23,7 @@ pub(super) enum Side {
     Server,
 }
 
-/// A cipher that both sides may have.
+/// A cipher that client and server can negotiate.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cipher {
     TripleDes,
@@ -56,7 +57,8 @@ impl Cipher {
     }
 }
 
-/// A cipher at work in one direction; each message goes on where the last one ended.
+/// The cipher state for one direction of a connection. The state carries over from one message to
+/// the next.
 enum Running {
     TripleDes { cipher: Box<TdesEde2>, last: [u8; BLOCK_BYTES] },
     Rc4(Box<Rc4>),
@@ -121,7 +123,7 @@ impl Running {
     }
 }
 
-/// 56 bits of a key in 8 bytes, seven in each; the last bit of a byte is of no meaning to DES.
+/// Expands a 56-bit DES key to 8 bytes of 7 bits each. DES ignores the lowest bit of each byte.
 fn spread(key: &[u8]) -> [u8; 8] {
     let bits = key.iter().fold(0_u64, |bits, byte| bits << 8 | u64::from(*byte));
     let mut wide = [0; 8];
@@ -168,14 +170,15 @@ impl Direction {
     }
 }
 
-/// Protects bytes with the password of a token.
+/// Signs or encrypts messages with keys derived from a token's password.
 pub struct DigestSeal {
     sent: Direction,
     received: Direction,
 }
 
 impl DigestSeal {
-    /// `None` where nothing is to be protected.
+    /// Creates the security layer for one side, or returns `None` if the protection level is
+    /// authentication only.
     pub(super) fn between(
         secret: &[u8; 16],
         protection: Protection,

@@ -1,8 +1,8 @@
-//! `name=value,name="value"`: what both sides of DIGEST-MD5 send.
+//! Parses the directive lists (`name=value,name="value"`) of DIGEST-MD5 messages.
 
 use crate::AuthError;
 
-/// Longest message, in bytes: a token's identifier with long names, and room.
+/// Maximum message size in bytes, ample for a token identifier with long names.
 const BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct Directives(Vec<(String, String)>);
@@ -45,7 +45,7 @@ impl Directives {
     }
 }
 
-/// Up to the closing quote, and what follows it.
+/// Returns the unescaped text up to the closing quote, and the text after the quote.
 fn unquote(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut chars = text.char_indices();
