@@ -1,4 +1,4 @@
-//! Where a load goes: clients, volume, bucket.
+//! Sets up the target of a load test: its clients, volume and bucket.
 
 use om_proto::{BucketLayoutProto, Status};
 use ozone_client::bucket::NewBucket;
@@ -21,7 +21,7 @@ pub(crate) fn client(
     Ok(OzoneClient::new(context.conf, &address)?)
 }
 
-/// As many clients, each with connections of its own.
+/// Creates `count` clients (at least one), each with its own connections.
 pub(crate) fn clients(
     context: &Context<'_>,
     service: &ServiceOptions,
@@ -66,7 +66,8 @@ pub(crate) async fn ensure_bucket(
     }
 }
 
-/// Somebody else may have made it meanwhile.
+/// Treats the status `exists` as success, because another client may have created the object
+/// concurrently.
 fn unless_exists(made: Result<(), ClientError>, exists: Status) -> Result<(), FreonError> {
     match made {
         Err(error) if error.status() == Some(exists) => Ok(()),

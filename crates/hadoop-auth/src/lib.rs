@@ -1,14 +1,14 @@
-//! Who somebody is, and the proof: Kerberos, Hadoop's names for it, and the mechanisms of SASL.
+//! Authentication: Kerberos, Hadoop's principal-to-user mapping, and SASL mechanisms.
 //!
 //! ```text
 //!  keytab or ticket cache ─► Login ─► GssapiClient ◄── tokens ──► GssapiServer ◄─ Acceptor ◄─ keytab
 //!  delegation token ───────────────► DigestClient ◄── tokens ──► DigestServer ◄─ password of the token
 //!                                         │                          │
-//!                                         └──────── Seal ────────────┘  what both protect later bytes with
+//!                                         └──────── Seal ────────────┘  protects subsequent messages
 //!  alice@EXAMPLE.COM ─► NameRules ─► alice
 //! ```
-//! Nothing here has a socket but the Kerberos client inside [`Login`], which blocks: ask it on a thread that may wait.
-//! Frames and their order are the business of `hadoop-rpc` and `ozone-http`.
+//! Only the Kerberos client in [`Login`] uses the network; call it on a thread that may block.
+//! Message framing and sequencing are handled by `hadoop-rpc` and `ozone-http`.
 //!
 //! Start reading at [`Login`] for clients, at [`Acceptor`] for servers.
 
@@ -32,21 +32,21 @@ pub use names::NameRules;
 pub use principal::ServicePrincipal;
 pub use seal::{Protection, Seal};
 
-/// How callers prove who they are.
+/// The authentication method of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Method {
-    /// Not at all: the cluster believes what it is told.
+    /// No authentication: the cluster trusts the user name that the client sends.
     Claim,
-    /// With tickets (`hadoop.security.authentication`).
+    /// Kerberos authentication (`hadoop.security.authentication`).
     Kerberos,
-    /// With keys of their names (`ozonide.security.key.file`).
+    /// Authentication with per-user keys from a key file (`ozonide.security.key.file`).
     Keys,
 }
 
-/// How callers prove who they are in the cluster of this configuration.
+/// Returns the authentication method that the configuration specifies.
 ///
 /// # Errors
-/// The authentication is neither `simple` nor `kerberos`, or `kerberos` beside a file of keys.
+/// The setting is neither `simple` nor `kerberos`, or is `kerberos` while a key file is also set.
 pub fn method(conf: &ozone_config::Configuration) -> Result<Method, ozone_config::ConfigError> {
     const KEY: &str = "hadoop.security.authentication";
     let value = conf.string(KEY, "simple")?;
@@ -62,7 +62,7 @@ pub fn method(conf: &ozone_config::Configuration) -> Result<Method, ozone_config
     }
 }
 
-/// Whether callers have to prove who they are.
+/// Whether the configuration requires callers to authenticate.
 ///
 /// # Errors
 /// See [`method`].

@@ -1,5 +1,5 @@
-//! Data keys that are ready before somebody asks (`ValueQueue`), so that making a file waits for no
-//! server.
+//! A cache of prefetched encrypted data keys (Hadoop's `ValueQueue`), so that creating a file does
+//! not wait for the KMS.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -11,11 +11,12 @@ use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 
 use crate::{EncryptedKey, KmsClient, KmsError};
 
-/// Keys of buckets that data keys are kept for at most; beyond that the one that was asked for
-/// longest ago is forgotten.
+/// Maximum number of bucket encryption keys with cached data keys. Beyond this, the least recently
+/// used one is evicted.
 const KEYS_MAX: usize = 10_000;
 
-/// Encrypted data keys, for each key of a bucket. Clones share them.
+/// A cache of encrypted data keys, with one queue per bucket encryption key. Clones share the
+/// cache.
 #[derive(Clone)]
 pub struct KeyCache {
     inner: Arc<Inner>,
@@ -27,26 +28,27 @@ struct Inner {
     refills: Semaphore,
 }
 
-/// The data keys of one key.
+/// The cached data keys for one bucket encryption key.
 struct KeyQueue {
     ready: Mutex<VecDeque<EncryptedKey>>,
     used: Mutex<Instant>,
-    /// More are on their way, without anybody waiting.
+    /// Whether a background refill is running.
     refilling: AtomicBool,
-    /// Fetches that somebody waited for and that have ended.
+    /// Number of completed fetches that a caller waited for.
     fetches: AtomicU64,
-    /// Held by the one who fetches for all who wait; why the last fetch failed.
+    /// Locked by the caller that fetches on behalf of all waiters. Holds the error of the last
+    /// fetch, if it failed.
     fetching: AsyncMutex<Option<KmsError>>,
 }
 
 impl KeyCache {
-    /// An empty one.
+    /// Creates an empty cache that fetches data keys through `client`.
     pub fn new(client: KmsClient) -> Self {
         let refills = Semaphore::new(client.settings().refills_max);
         Self { inner: Arc::new(Inner { client, queues: Mutex::default(), refills }) }
     }
 
-    /// A data key that nobody had before. Waits for the server only if none is ready.
+    /// Returns an unused encrypted data key. Waits for the KMS only if none is cached.
     ///
     /// # Errors
     /// See [`KmsError`].
@@ -68,7 +70,7 @@ impl KeyCache {
         }
     }
 
-    /// Makes data keys ready, unless some are.
+    /// Prefetches data keys for `key_name` if none are cached.
     ///
     /// # Errors
     /// See [`KmsError`].
@@ -81,8 +83,9 @@ impl KeyCache {
         Ok(())
     }
 
-    /// Fetches for everybody who waits, unless another did since `seen` fetches; its failure counts
-    /// for all who waited, so that a server that is down keeps nobody longer than one fetch.
+    /// Fetches data keys for all waiters, unless another fetch has completed since the counter was
+    /// `seen`. All waiters share a failure, so an unavailable KMS delays each caller by at most one
+    /// fetch.
     async fn fetch(&self, key_name: &str, queue: &KeyQueue, seen: u64) -> Result<(), KmsError> {
         let mut failure = queue.fetching.lock().await;
         if queue.fetches.load(Ordering::Acquire) != seen {
@@ -96,8 +99,8 @@ impl KeyCache {
         outcome
     }
 
-    /// Fetches what is missing, while nobody waits. A failure is told in the log; whoever finds none
-    /// ready learns of it anew.
+    /// Refills the queue in the background. A failure is only logged; a caller that later finds the
+    /// queue empty fetches again and receives that error.
     fn refill(&self, key_name: &str, queue: &Arc<KeyQueue>) {
         if queue.refilling.swap(true, Ordering::AcqRel) {
             return;
@@ -105,7 +108,7 @@ impl KeyCache {
         let (cache, queue, key_name) = (self.clone(), queue.clone(), key_name.to_owned());
         tokio::spawn(async move {
             let inner = &*cache.inner;
-            // Never closed.
+            // The semaphore is never closed, so acquiring cannot fail.
             let _permit = inner.refills.acquire().await;
             let missing =
                 inner.client.settings().ready_max.saturating_sub(queue.ready.lock().len());
