@@ -1,7 +1,7 @@
-//! Who may make which call of a datanode. `docs/security.md` has the same tables.
+//! The authorization rules for each call to a datanode. `docs/security.md` has the same tables.
 //!
-//! Container commands need a token, on whichever port they arrive (9855, 9858, 9859). The ports between daemons (9856, 9857, 9886)
-//! accept only connections with a certificate of the cluster.
+//! Container commands need a token, on whichever port they arrive (9855, 9858, 9859). The ports
+//! between daemons (9856, 9857, 9886) accept only connections with a certificate of the cluster.
 
 use hadoop_rpc::sasl::Rule;
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, DatanodeBlockId, Type};

@@ -1,4 +1,4 @@
-//! What a datanode does by the clock: deleting blocks, checking and measuring its disks.
+//! The periodic services of a datanode: block deletion, volume checks and space measurement.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,23 +17,23 @@ use crate::heartbeat::reports;
 use crate::node::{Node, Services};
 use crate::replication::Scrubber;
 
-/// Why a datanode ends by itself.
+/// The error with which a datanode stops when all its volumes have failed.
 pub(crate) const NO_DISK_LEFT: &str =
     "every volume of hdds.datanode.dir has failed: repair a disk and restart the datanode";
 
-/// How often it is looked whether a disk was given up.
+/// Interval of the checks for failed volumes and slow Raft logs.
 const LOSS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often free space is compared with the thresholds of SCM.
 const CAPACITY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Databases of single containers that nobody used for so long are closed.
+/// Per-container databases that stay unused for this long are closed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often the removal of a pipeline is retried whose log had to be kept.
+/// Interval at which the removal of a pipeline is retried if its Raft log had to be kept.
 const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Starts all of it; it ends with the node.
+/// Starts all periodic services. They stop when the datanode does.
 pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     let settings = node.settings.clone();
     node.tasks.spawn(delete_blocks(node.clone(), services.clone()));
@@ -112,8 +112,9 @@ fn report_capacity_changes(node: &Arc<Node>, services: &Arc<Services>) {
     });
 }
 
-/// A disk was given up with these containers: SCM hears how the disks are, and is asked to close the pipelines
-/// that were writing there. Without any disk the datanode ends (`MutableVolumeSet.hasEnoughVolumes`).
+/// Handles a volume failure that lost the replicas in `lost`: sends a node report and asks SCM to
+/// close the pipelines that wrote to the volume. Stops the datanode if no volume is left
+/// (`MutableVolumeSet.hasEnoughVolumes`).
 fn report_volume_failure(node: &Node, services: &Services, lost: &[Arc<Container>]) {
     node.outbox.report_node_now();
     let open = lost.iter().filter(|container| container.state().takes_writes());
@@ -132,7 +133,8 @@ fn report_volume_failure(node: &Node, services: &Services, lost: &[Arc<Container
     }
 }
 
-/// Asks SCM to close pipelines whose writes wait too long for the Raft log, before their clients give up.
+/// Asks SCM to close pipelines whose writes have waited `slow` for the Raft log, before their
+/// clients time out.
 fn leave_slow_logs(node: &Node, services: &Services, slow: Duration) {
     for group in services.raft.groups() {
         let wait = services.raft.workload(group).map_or(Duration::ZERO, |work| work.under_way);
@@ -146,7 +148,7 @@ fn leave_slow_logs(node: &Node, services: &Services, slow: Duration) {
     }
 }
 
-/// Runs `job` on a thread of its own, again and again; a slow one delays the next.
+/// Runs `job` on a blocking thread every `interval` until shutdown. A slow run delays the next.
 pub(crate) fn every(
     node: &Arc<Node>,
     services: &Arc<Services>,

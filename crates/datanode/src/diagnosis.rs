@@ -11,7 +11,7 @@ use ratis_proto::common::RaftPeerProto;
 use crate::heartbeat::reports;
 use crate::node::Node;
 
-/// The endpoint.
+/// Returns the HTTP route of `/health/diagnosis`.
 pub fn routes(node: Arc<Node>) -> Router {
     diagnosis::routes(move || {
         let node = node.clone();
@@ -38,7 +38,8 @@ fn has_moved(id: &str, silent: &[SilentFollower], peers: &[RaftPeerProto]) -> bo
     peers.iter().any(|peer| peer.id == id.as_bytes() && !is_silent_at(&peer.address))
 }
 
-/// Blocks: it reads the free space of the disks.
+/// Collects the datanode's health findings. Blocks, because it queries the free space of the
+/// volumes.
 fn observe(node: &Node) -> Observation {
     let scms = node.settings.scms.iter().map(|scm| Check::Connection(scm.to_string()));
     let checks = scms.chain([Check::Directory(node.settings.metadata.clone())]);

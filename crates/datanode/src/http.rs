@@ -23,7 +23,8 @@ pub fn serve(ports: Ports, node: &Arc<Node>, conf: &Configuration) -> HttpServer
     HttpServer::serve(ports, &node.settings.http, daemon, crate::diagnosis::routes(node.clone()))
 }
 
-/// `HddsDatanodeServiceInfo` (`DNMXBean`), and for people the disks and pipelines.
+/// Builds the JMX bean `HddsDatanodeServiceInfo` (`DNMXBean`), extended with the volumes and the
+/// pipeline count.
 fn info(node: &Node) -> Bean {
     let identity = node.identity.lock().clone();
     let services = node.services();

@@ -1,8 +1,8 @@
-//! Who this datanode is: `datanode.id`.
+//! The datanode's persistent identity, in the file `datanode.id`.
 //!
-//! It is YAML with the Java class as its tag (`DatanodeIdYaml`), before Ozone 1.0 it was a protobuf message; it
-//! is written once and again when the operational state changes. The id also stands in `hdds/VERSION` of
-//! every disk: a file that a crash emptied, or that is gone, is written anew from there.
+//! The file is YAML with a Java class as its tag (`DatanodeIdYaml`); before Ozone 1.0 it was a
+//! protobuf message. It is rewritten when the operational state changes. The id is also in each
+//! volume's `hdds/VERSION`, from which a missing or empty file is rebuilt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -21,38 +21,37 @@ const TAG: &str =
     "!!org.apache.hadoop.ozone.container.common.helpers.DatanodeIdYaml$DatanodeDetailsYaml";
 /// `DatanodeVersion.CURRENT`: streaming reads.
 pub const CURRENT_VERSION: i32 = 3;
-/// `DatanodeVersion.SEPARATE_RATIS_PORTS_AVAILABLE`: first start from which the Raft services have ports of
-/// their own.
+/// `DatanodeVersion.SEPARATE_RATIS_PORTS_AVAILABLE`: the lowest initial version at which the Raft
+/// services have separate ports.
 const SEPARATE_PORTS_VERSION: i32 = 1;
-/// Larger files are no `datanode.id`, in bytes.
+/// Maximum size of `datanode.id`, in bytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// What `datanode.id` says.
+/// The contents of `datanode.id`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
-    /// The datanode.
+    /// The datanode's UUID.
     pub id: DatanodeId,
-    /// Name others reach it by.
+    /// The host name that clients and other daemons use for this datanode.
     pub host_name: String,
-    /// Address others reach it by.
+    /// The IP address that clients and other daemons use for this datanode.
     pub ip_address: String,
-    /// What SCM last set.
+    /// The operational state that SCM last set.
     pub state: OperationalState,
-    /// When that ends, in seconds since 1970; 0 = never.
+    /// When the operational state expires, in seconds since 1970; 0 means never.
     pub state_expiry: i64,
-    /// Version of its first start; from 1 on the Raft services have ports of their own.
+    /// The datanode version at first start. From 1 on, the Raft services have separate ports.
     pub initial_version: i32,
-    /// Number of its certificate, in a secure cluster.
+    /// The serial id of the datanode's certificate, in a secure cluster.
     pub certificate: Option<String>,
 }
 
 impl Identity {
-    /// Reads `datanode.id`, or makes up a new identity and writes it. `disks` are the directories of
-    /// `hdds.datanode.dir`, which know the id as well.
+    /// Reads `datanode.id`, or creates it. `disks` are the directories of `hdds.datanode.dir`, from
+    /// which a lost id is recovered.
     ///
     /// # Errors
-    /// The file is damaged and no disk knows the id, disks know different ones, or the file cannot be read or
-    /// written.
+    /// The file is corrupt and no volume has the id, the volumes have different ids, or I/O failed.
     pub fn load_or_create(
         path: &Path,
         host_name: &str,
@@ -113,7 +112,8 @@ impl Identity {
         }
     }
 
-    /// Whether peers, clients and administration reach its Raft services by one port.
+    /// Whether the Raft server, client and admin services share one port, as on datanodes first
+    /// started by an old version.
     pub fn shares_raft_port(&self) -> bool {
         self.initial_version < SEPARATE_PORTS_VERSION
     }
@@ -123,7 +123,7 @@ impl Identity {
         text.and_then(Self::parse).or_else(|error| Self::from_message(bytes).ok_or(error))
     }
 
-    /// As datanodes before Ozone 1.0 wrote it.
+    /// Parses the protobuf form of `datanode.id`, used before Ozone 1.0.
     fn from_message(bytes: &[u8]) -> Option<Self> {
         let details = DatanodeDetailsProto::decode(bytes).ok()?;
         let state = details.persisted_op_state.and_then(convert::operational_state);
@@ -138,22 +138,22 @@ impl Identity {
         })
     }
 
-    /// Replaces the file.
+    /// Replaces `datanode.id` atomically.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     pub fn write(&self, path: &Path) -> anyhow::Result<()> {
         durable::replace(path, self.to_text().as_bytes())
             .with_context(|| format!("failed to write {}", path.display()))
     }
 
-    /// As the file says it.
+    /// Serializes the identity as the YAML of `datanode.id`.
     pub fn to_text(&self) -> String {
         let Self { id, host_name, ip_address, state, state_expiry, initial_version, certificate } =
             self;
         let (host, ip) = (scalar(host_name), plain_address(ip_address));
         let state = state.name();
-        // A number in quotes is a text.
+        // Quote the serial id, so that YAML reads it as a string.
         let certificate =
             certificate.as_ref().map_or_else(|| "null".to_owned(), |serial| format!("'{serial}'"));
         format!(
@@ -164,10 +164,10 @@ impl Identity {
         )
     }
 
-    /// From the text of a file.
+    /// Parses the YAML of `datanode.id`.
     ///
     /// # Errors
-    /// There is no UUID in it.
+    /// The text has no valid UUID.
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         let values = values(text);
         let get = |key: &str| values.get(key).map(String::as_str).unwrap_or_default();
@@ -222,7 +222,7 @@ fn operational_state(name: &str) -> OperationalState {
         .unwrap_or(S::InService)
 }
 
-/// The id that the disks belong to; `None` where no disk was formatted yet.
+/// Returns the datanode id in the volumes' `VERSION` files; `None` if no volume is formatted yet.
 fn known_to(disks: &[PathBuf]) -> anyhow::Result<Option<DatanodeId>> {
     let mut ids = BTreeSet::new();
     for disk in disks {

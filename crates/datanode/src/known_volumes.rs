@@ -40,7 +40,7 @@ impl KnownVolumes {
         let disks = settings.disks();
         let marked =
             |mark| move |path: &PathBuf| Directory { path: path.clone(), mark: path.join(mark) };
-        // The others are on the disk of a data volume, or of the list.
+        // Other log directories share a disk with a data volume or with the list itself.
         let own_logs = settings.ratis_storage.iter().filter(|log| {
             settings.has_log_volumes && !disks.iter().any(|disk| log.starts_with(disk))
         });
@@ -73,7 +73,7 @@ impl KnownVolumes {
         &self.absent
     }
 
-    /// Whether nothing may be written to this path.
+    /// Whether a path is on an absent volume, and so must not be written to.
     pub fn is_absent(&self, path: &Path) -> bool {
         // The innermost directory counts: a disk may be mounted below another one.
         let around = self.directories.iter().filter(|it| path.starts_with(&it.path));
@@ -97,7 +97,8 @@ impl KnownVolumes {
                 text += &format!("{}\n", mark.display());
             }
         }
-        // It holds for one disk only. Left in a mount point, it would allow the next mistake too.
+        // Remove the `replacement` marker once it is used, or it would also allow formatting the
+        // mount point of the next missing disk.
         for directory in self.directories.iter().filter(|it| it.mark.exists()) {
             let _ = fs::remove_file(directory.path.join(REPLACEMENT));
         }

@@ -21,10 +21,10 @@ const LAYOUT_FIRST: u32 = 0;
 /// `DATANODE_SCHEMA_V3`: disks have a database.
 const LAYOUT_SHARED_DATABASE: u32 = 4;
 
-/// What else tells about the layout, where the file does not.
+/// Evidence from which the layout version is inferred if the `VERSION` file is missing or corrupt.
 #[derive(Debug)]
 pub struct LayoutHints<'a> {
-    /// The datanode; Java writes its id for the cluster's until it has reached an SCM.
+    /// The datanode's UUID, which Java Ozone writes as the cluster id until it has reached an SCM.
     pub datanode: &'a str,
     /// Directories of `hdds.datanode.dir`.
     pub disks: &'a [PathBuf],
@@ -62,7 +62,7 @@ pub fn open(metadata: &Path, cluster_id: &str, around: &LayoutHints<'_>) -> anyh
         check_disks(cluster_id, around.disks)?;
     }
     let written: Option<u32> = stored.get("layoutVersion").and_then(|text| text.parse().ok());
-    // A cut 10 reads as 1.
+    // A truncated file may show version 10 as 1, so a single digit is not trusted.
     let layout = written.filter(|layout| !is_cut || *layout > 9);
     let found = layout.unwrap_or_else(|| evidence(around));
     anyhow::ensure!(
@@ -95,10 +95,10 @@ fn check_disks(cluster_id: &str, disks: &[PathBuf]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Notes a finalized layout.
+/// Writes a finalized layout version to the `VERSION` file.
 ///
 /// # Errors
-/// The disk refuses.
+/// I/O failed.
 fn store(metadata: &Path, cluster_id: &str, layout: u32) -> anyhow::Result<()> {
     let path = file(metadata);
     let stored =
@@ -124,8 +124,8 @@ fn write(
     properties::write(path, &pairs).with_context(|| format!("failed to write {}", path.display()))
 }
 
-/// The layout that the disks show, rather too old than too new: SCM has an old one finalized. Nothing on them
-/// is a first start (`DatanodeLayoutStorage`).
+/// Infers the layout version from the volumes, erring on the old side because SCM finalizes an old
+/// layout. Unformatted volumes mean a first start (`DatanodeLayoutStorage`).
 fn evidence(around: &LayoutHints<'_>) -> u32 {
     let folders = |dir: &Path| -> Vec<PathBuf> {
         let entries = fs::read_dir(dir).into_iter().flatten().flatten();
@@ -149,8 +149,9 @@ fn evidence(around: &LayoutHints<'_>) -> u32 {
     }
 }
 
-/// SCM finalizes the upgrade (`FinalizeNewLayoutVersionCommandHandler`). It closes all pipelines first and
-/// repeats the order until it is done.
+/// Finalizes an upgrade on SCM's command, unless a container is still open
+/// (`FinalizeNewLayoutVersionCommandHandler`). SCM closes all pipelines first and repeats the
+/// command until it succeeds.
 pub async fn finalize(node: &Arc<Node>, services: &Arc<Services>) {
     if services.layout() >= LAYOUT_VERSION {
         return;

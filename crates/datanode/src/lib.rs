@@ -1,4 +1,4 @@
-//! The datanode server: keeps containers, replicates them in pipelines, answers to SCM.
+//! The datanode server: stores containers, replicates them in pipelines and reports to SCM.
 //!
 //! ```text
 //!  9858 Ratis clients ─► multiraft ─► pipeline::ContainerStateMachine ─┐
@@ -6,8 +6,8 @@
 //!  9861 of every SCM ◄─ heartbeat::Endpoint ◄─ Outbox (changes, actions, command results)
 //!                              └─► heartbeat::Executor ─► pipelines, containers, deletions
 //! ```
-//! Invariants: nothing is served before an SCM has named the cluster; the async runtime never waits
-//! for a disk; what SCM must know is in the outbox before the client has its answer.
+//! Invariants: no request is served before an SCM has supplied the cluster id; the async runtime
+//! never waits for a disk; reports for SCM are in the outbox before the client gets its response.
 //! Start reading at [`Datanode`], then [`node::Node`] and [`dispatch`].
 
 mod authorization;
@@ -57,9 +57,9 @@ use node::Node;
 use security::Security;
 use settings::DatanodeSettings;
 
-/// How the datanode introduces itself to SCM's RPC.
+/// The user name that the datanode sends in RPCs to SCM.
 const USER: &str = "hdds";
-/// How long a stop waits for calls under way.
+/// How long a shutdown waits for requests in progress.
 const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A running datanode.
@@ -69,11 +69,11 @@ pub struct Datanode {
 }
 
 impl Datanode {
-    /// Starts: opens port 9859 and begins to look for SCM. Disks and pipelines open once an SCM has
-    /// named the cluster, in the background.
+    /// Starts a datanode: opens port 9859 and begins to contact SCM. Volumes and pipelines are
+    /// opened in the background once an SCM has supplied the cluster id.
     ///
     /// # Errors
-    /// A setting is wrong, the port is taken, or `datanode.id` is damaged.
+    /// A setting is invalid, the port is in use, or `datanode.id` is corrupt.
     pub fn start(conf: &Configuration) -> BoxFuture<'_, anyhow::Result<Self>> {
         // Boxed: compiled here once, and not again in every crate that awaits it.
         Box::pin(Self::configured(conf))
@@ -161,15 +161,16 @@ impl Datanode {
         self.http.address()
     }
 
-    /// What it holds; for tests and diagnosis.
+    /// Returns the datanode's internal state, for tests and diagnosis.
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }
 
-    /// Stops: calls under way are finished, pipelines take a snapshot, disks are flushed.
+    /// Shuts down: finishes requests in progress, takes a Raft snapshot of each pipeline and
+    /// flushes the volumes.
     ///
     /// # Errors
-    /// A disk refuses, or none was left.
+    /// I/O failed, or all volumes had failed.
     pub fn shutdown(self) -> BoxFuture<'static, anyhow::Result<()>> {
         Box::pin(self.close())
     }
@@ -197,7 +198,7 @@ impl Datanode {
 
 type Client = (ScmDatanodeClient, Duration, bool);
 
-/// One per SCM, and one for Recon.
+/// Creates a heartbeat client for each SCM, and one for Recon if it is configured.
 fn clients(settings: &DatanodeSettings, login: Option<&ClientSecurity>) -> Vec<Client> {
     let scm = settings.scms.iter().map(|address| {
         let client = ScmDatanodeClient::new(address.clone(), &settings.scm_client, USER);
@@ -210,7 +211,8 @@ fn clients(settings: &DatanodeSettings, login: Option<&ClientSecurity>) -> Vec<C
     scm.chain(recon).collect()
 }
 
-/// The address behind our own name; SCM corrects it at registration.
+/// Resolves this datanode's host name to an IPv4 address, or falls back to loopback. SCM corrects
+/// it at registration.
 async fn own_address(host_name: &str) -> String {
     let found = lookup_host((host_name, 0)).await.ok();
     let address = found.and_then(|mut found| found.find(SocketAddr::is_ipv4));

@@ -1,4 +1,4 @@
-//! What the datanode counts, under Ozone's names.
+//! The datanode's metrics, under Java Ozone's names.
 
 mod sources;
 
@@ -10,10 +10,10 @@ use ozone_metrics::{Counter, Kind, Rate, Records, Timer};
 
 pub use sources::register;
 
-/// Commands beyond this number share the last slot.
+/// The number of metric slots for command types. Higher type numbers share the last slot.
 const TYPES: usize = 32;
 
-/// Container commands by type, and deletions.
+/// Metrics of container commands by type, and of block deletion.
 #[derive(Debug, Default)]
 pub struct CommandMetrics {
     slots: [Slot; TYPES],
@@ -32,7 +32,7 @@ struct Slot {
 }
 
 impl CommandMetrics {
-    /// A command of this type was carried out here.
+    /// Records the duration, bytes and outcome of an executed command.
     pub fn done(&self, kind: Type, took: Duration, bytes: u64, failed: bool) {
         let number = usize::try_from(i32::from(kind)).unwrap_or(usize::MAX).min(TYPES - 1);
         let Some(slot) = self.slots.get(number) else { return };
@@ -45,13 +45,13 @@ impl CommandMetrics {
         }
     }
 
-    /// Blocks were removed from the disk.
+    /// Counts blocks and bytes that were removed from disk.
     pub fn deleted(&self, blocks: u64, bytes: u64) {
         self.blocks_deleted.add(blocks);
         self.bytes_deleted.add(bytes);
     }
 
-    /// SCM sent a deletion transaction of so many blocks.
+    /// Counts a delete transaction from SCM, its blocks, and whether it was recorded.
     pub fn deletion_received(&self, blocks: usize, is_recorded: bool) {
         self.blocks_received.add(blocks as u64);
         let outcome =
@@ -113,7 +113,7 @@ pub fn bytes_of(request: &Request) -> u64 {
     write.or_else(read).or_else(small).unwrap_or(0)
 }
 
-/// Heartbeats to SCMs and Recon.
+/// The latency and failures of heartbeats to SCM and Recon.
 #[derive(Debug, Default)]
 pub struct HeartbeatMetrics {
     took: Timer,
@@ -122,7 +122,7 @@ pub struct HeartbeatMetrics {
 }
 
 impl HeartbeatMetrics {
-    /// One was sent.
+    /// Records the duration and outcome of a heartbeat.
     pub fn done(&self, took: Duration, failed: bool) {
         self.took.took(took);
         if failed {
@@ -130,12 +130,13 @@ impl HeartbeatMetrics {
         }
     }
 
-    /// An SCM has accepted a registration or a heartbeat.
+    /// Records that an SCM has just accepted a registration or a heartbeat.
     pub fn reached_scm(&self) {
         *self.succeeded.lock() = Some(std::time::Instant::now());
     }
 
-    /// How long ago that was.
+    /// Returns the time since an SCM last accepted a registration or a heartbeat; `None` if none
+    /// has.
     pub fn since_success(&self) -> Option<Duration> {
         self.succeeded.lock().map(|at| at.elapsed())
     }

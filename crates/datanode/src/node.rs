@@ -34,53 +34,53 @@ use crate::settings::DatanodeSettings;
 /// Where SCM sees this node in the topology.
 #[derive(Clone, Default, Debug)]
 pub struct Network {
-    /// Its name, usually the datanode's id.
+    /// The datanode's name in the topology, usually its UUID.
     pub name: Option<String>,
-    /// Its rack.
+    /// The datanode's network location, that is, its rack.
     pub location: Option<String>,
 }
 
-/// A datanode.
+/// The state that all parts of one datanode share.
 pub struct Node {
-    /// Settings.
+    /// The configuration that was read at startup.
     pub settings: Arc<DatanodeSettings>,
-    /// Who it is.
+    /// The datanode's UUID, addresses and operational state, as in `datanode.id`.
     pub identity: Mutex<Identity>,
-    /// Where SCM sees it.
+    /// The topology position that SCM assigned at registration.
     pub network: Mutex<Network>,
-    /// Address of port 9859.
+    /// The listening address of the gRPC container service (port 9859).
     pub address: SocketAddr,
-    /// Heartbeats of all endpoints.
+    /// Heartbeat metrics, summed over all SCMs and Recon.
     pub heartbeats: HeartbeatMetrics,
     /// Ports of HTTP and HTTPS, when they are open.
     pub http_ports: [Option<u16>; 2],
-    /// What SCM should know.
+    /// The reports and actions queued for the next heartbeats.
     pub outbox: Arc<Outbox>,
-    /// What SCM ordered.
+    /// The queue of commands received from SCM.
     pub commands: Commands,
-    /// Copies of containers that it sends or fetches.
+    /// Runs SCM's replication and reconstruction commands.
     pub replication: ReplicationSupervisor,
-    /// What became of the data that it looked at.
+    /// Metrics of container scans and reconciliations.
     pub scanner: ScannerMetrics,
-    /// Keeps its disks evenly full.
+    /// Moves containers between volumes to even out their utilization.
     pub disk_balancer: DiskBalancer,
     /// Blocks that one run of the block deleting service removes at most.
     pub(crate) block_deleting_limit: AtomicUsize,
-    /// The pause between two such runs.
+    /// The pause between two runs of the block deleting service.
     pub(crate) block_deleting_interval: Interval,
     /// Serves `ReconfigureProtocol`.
     pub(crate) reconfig: OnceLock<Arc<dyn Protocol>>,
-    /// Which SCM gives orders.
+    /// The highest known SCM term, used to drop commands of a previous leader.
     pub leadership: Leadership,
     /// Start of the process, in milliseconds since 1970.
     pub started_ms: i64,
-    /// Who did what, if wanted.
+    /// The audit log, if it is enabled.
     pub audit: Option<Arc<AuditLog>>,
-    /// In a secure cluster.
+    /// The certificate and token keys; `None` in an insecure cluster.
     pub security: Option<Arc<Security>>,
-    /// Ends everything.
+    /// Cancelled at shutdown, which stops all tasks of the datanode.
     pub stop: CancellationToken,
-    /// Everything that must end before the disks are closed.
+    /// The tasks that must finish before the volumes are closed.
     pub tasks: TaskTracker,
     /// Directories that were volumes, and were empty when the disks were last opened.
     pub(crate) absent_volumes: Mutex<Vec<PathBuf>>,
@@ -139,10 +139,11 @@ impl Node {
         self.services.get().cloned()
     }
 
-    /// How other datanodes are called.
+    /// Returns the dialer for connections to other datanodes, with TLS and the cluster id where
+    /// available.
     ///
     /// # Errors
-    /// A defect of the cryptography.
+    /// The TLS configuration cannot be built.
     pub fn dialer(&self) -> anyhow::Result<Dialer> {
         let dialer = self.security.as_ref().map(|security| security.dialer()).transpose()?;
         let cluster = self.services.get().map(|services| Addressee::cluster(&services.cluster_id));
@@ -154,7 +155,7 @@ impl Node {
         self.settings.id_dir.join("datanode.id")
     }
 
-    /// Takes over how SCM sees this node.
+    /// Adopts the host name, IP address and topology position from SCM's registration response.
     pub fn adopt(&self, host_name: Option<String>, ip: Option<String>, network: Network) {
         let known = |text: Option<String>| text.filter(|text| !text.is_empty());
         let mut identity = self.identity.lock();

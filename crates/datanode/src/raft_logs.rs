@@ -1,14 +1,16 @@
-//! Where the Raft logs of pipelines lie when `hdds.container.ratis.datanode.storage.dir` does not say it.
+//! The default Raft log directories, used if `hdds.container.ratis.datanode.storage.dir` is not
+//! set.
 
 use std::path::{Path, PathBuf};
 
 use ozone_daemon::directories::{Component, ratis_directory};
 
-/// Below each data disk.
+/// The name of the Raft log directory on each data volume.
 const FOLDER: &str = "raft-log";
 
-/// A datanode that begins with several data disks has a log on each, so that pipelines do not wait for each other. One that has begun
-/// already, with Java Ozone or with an earlier version, keeps its log below the metadata directory.
+/// Returns the default Raft log directories. A new datanode with several volumes has one on each,
+/// so that pipelines do not wait for each other. A datanode that was first started by Java Ozone or
+/// an earlier version keeps its log in the metadata directory.
 ///
 /// # Errors
 /// A directory that may hold a log cannot be read.

@@ -2,10 +2,11 @@
 
 use crate::node::Node;
 
-/// A datanode is ready with a working volume and a recent heartbeat to any SCM.
+/// Checks that the datanode has a working volume and a recent heartbeat to any SCM, and returns a
+/// status text.
 ///
 /// # Errors
-/// Why it is not.
+/// The reason why the datanode is not ready.
 pub fn of(node: &Node) -> Result<String, String> {
     let services = node.services().ok_or("waiting for SCM or for a usable volume")?;
     let reports = services.store.storage_reports();

@@ -24,7 +24,7 @@ pub struct Handler {
     interval: Mutex<Option<Duration>>,
 }
 
-/// What [`Handler`] has parsed.
+/// The parsed values of the datanode's reconfigurable properties.
 pub struct Values {
     streams_max: usize,
     deleting_limit: usize,

@@ -1,6 +1,8 @@
-//! What a datanode has in a secure cluster: its certificate, and the keys against which tokens are checked.
+//! The security state of a datanode: its certificate, and the secret keys with which tokens are
+//! verified.
 //!
-//! Ports are open before there is a certificate, since SCM may come later: until then nobody gets through TLS.
+//! Ports are opened before the certificate is issued, since SCM may start later. Until then every
+//! TLS handshake fails.
 
 mod renewal;
 
@@ -34,21 +36,21 @@ use crate::settings::DatanodeSettings;
 
 /// Folder of keys and certificates in the metadata directory.
 const FOLDER: &str = "dn";
-/// An id of a key that SCM did not know is not asked for again for this long.
+/// How long a secret key id that SCM did not know is cached as unknown.
 const UNKNOWN: Duration = Duration::from_secs(10);
-/// Such ids remembered at most.
+/// Maximum number of cached unknown secret key ids.
 const UNKNOWN_MAX: usize = 1_000;
-/// How long a write waits for the key of its token.
+/// Timeout for fetching a token's secret key from SCM.
 const KEY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Of one datanode; there is none in an open cluster.
+/// A datanode's credentials and token verification. It exists only in a secure cluster.
 pub struct Security {
     pub settings: SecuritySettings,
     secrets: SecretKeySource,
     credentials: Credentials,
-    /// How its clients of SCM log in.
+    /// The credentials with which the datanode authenticates to SCM.
     pub login: Option<ClientSecurity>,
-    /// What the port for operators asks.
+    /// The authentication and service ACLs of the RPC port for operators.
     pub server_security: Option<Arc<ServerSecurity>>,
     pub admins: Administrators,
     scm: ScmSecurityClient,
@@ -58,7 +60,7 @@ pub struct Security {
 }
 
 impl Security {
-    /// From the configuration with which the datanode is logged in.
+    /// Reads the security settings from a logged-in configuration; `None` if security is disabled.
     pub fn read(
         conf: &Configuration,
         settings: &DatanodeSettings,
@@ -97,12 +99,13 @@ impl Security {
         self.settings.tls.then(|| self.credentials.clone())
     }
 
-    /// TLS of another port.
+    /// Returns the TLS server configuration for a port that accepts `peers`; `None` if TLS is
+    /// disabled.
     pub fn port(&self, peers: Peers) -> anyhow::Result<Option<Arc<ServerConfig>>> {
         Ok(self.tls().map(|tls| tls.server(peers)).transpose()?)
     }
 
-    /// How other datanodes are called.
+    /// Returns the dialer for connections to other datanodes, with TLS if it is enabled.
     pub fn dialer(&self) -> anyhow::Result<Dialer> {
         let tls = self.tls().map(|tls| tls.client(Peers::Daemons)).transpose()?;
         Ok(tls.map(Dialer::secure).unwrap_or_default())
@@ -121,7 +124,8 @@ impl Security {
         Some(token::encode(&token::for_container(&key, &self.user, container, until)))
     }
 
-    /// The key for a new token, and when that expires; `None` where no tokens are asked for.
+    /// Returns the key and expiry time for a new token; `None` if tokens are disabled or no key is
+    /// known.
     fn signing_key(&self) -> Option<(Arc<SecretKey>, u64)> {
         // With container tokens alone, a command still has to carry some token.
         if !self.settings.block_tokens && !self.settings.container_tokens {
@@ -132,7 +136,7 @@ impl Security {
         Some((key, until))
     }
 
-    /// What a command has to show; `None` where no tokens are asked for.
+    /// Returns the token that a command needs; `None` if tokens are disabled.
     fn needed(&self, request: &Request) -> Result<Option<Needed>, StoreError> {
         let SecuritySettings { block_tokens, container_tokens, .. } = self.settings;
         if !block_tokens && !container_tokens {
@@ -146,7 +150,7 @@ impl Security {
         }))
     }
 
-    /// Whether a command shows the token that it needs.
+    /// Verifies a command's block or container token.
     ///
     /// # Errors
     /// `BLOCK_TOKEN_VERIFICATION_FAILED`.
@@ -161,10 +165,11 @@ impl Security {
         verify(&read, key.as_ref(), &needed, request)
     }
 
-    /// As [`Self::check`], where nobody can wait: only for a key that is not known yet, once a day, SCM is waited for.
+    /// Like [`Self::check`], for synchronous callers. It blocks on SCM only for a secret key that
+    /// is not cached yet, about once a day.
     ///
     /// # Errors
-    /// As there.
+    /// `BLOCK_TOKEN_VERIFICATION_FAILED`.
     pub fn check_now(&self, request: &Request) -> Result<(), StoreError> {
         let Some(needed) = self.needed(request)? else { return Ok(()) };
         let read =
@@ -187,7 +192,7 @@ impl Security {
         if let Some(key) = self.secrets.known().get(id) {
             return Some(key);
         }
-        // Whoever makes ids up must not make SCM work.
+        // Tokens with invented key ids must not put load on SCM.
         if self.unknown.lock().get(&id).is_some_and(|since| since.elapsed() < UNKNOWN) {
             return None;
         }

@@ -10,21 +10,21 @@ use multiraft::MultiRaft;
 
 use crate::dispatch::Dispatcher;
 
-/// What runs once the cluster is known.
+/// The parts of a datanode that start once an SCM has supplied the cluster id.
 pub struct Services {
-    /// Containers.
+    /// The replicas on this datanode's volumes.
     pub store: Arc<ContainerStore>,
-    /// Container commands.
+    /// Executes container commands from clients and Raft logs.
     pub dispatcher: Arc<Dispatcher>,
-    /// Pipelines.
+    /// The Raft groups of this datanode's pipelines.
     pub raft: MultiRaft,
-    /// `CID-<uuid>`.
+    /// The cluster id, in the form `CID-<uuid>`.
     pub cluster_id: String,
-    /// Where other datanodes send and fetch copies.
+    /// The port on which other datanodes upload and download replicas.
     pub replication_port: u16,
-    /// Where blocks are streamed to, if they can be.
+    /// The Ratis streaming port; `None` if streaming is disabled.
     pub streams_port: Option<u16>,
-    /// Where operators call, if they can.
+    /// The RPC server for reconfiguration and the disk balancer, once it has started.
     pub operators: OnceLock<RpcServer>,
     /// Layout of the metadata on disk.
     pub(crate) layout: AtomicU32,
@@ -36,7 +36,7 @@ impl Services {
         self.layout.load(Ordering::Acquire)
     }
 
-    /// An upgrade was finalized.
+    /// Raises the metadata layout version after an upgrade was finalized.
     pub(crate) fn set_layout(&self, layout: u32) {
         invariant!(layout >= self.layout(), "the layout version never decreases");
         self.layout.store(layout, Ordering::Release);

@@ -29,7 +29,7 @@ pub struct Ports {
     /// `hdds.container.ratis.ipc.port`, 9858 (0 with `hdds.container.ratis.ipc.random.port`, as the
     /// next two): Raft clients.
     pub ratis: u16,
-    /// `hdds.container.ratis.admin.port`, 9857: Raft groups.
+    /// `hdds.container.ratis.admin.port`, 9857: the port for creating and removing Raft groups.
     pub ratis_admin: u16,
     /// `hdds.container.ratis.server.port`, 9856: Raft peers.
     pub ratis_server: u16,
@@ -37,12 +37,12 @@ pub struct Ports {
     pub streams: Option<u16>,
 }
 
-/// What the datanode is told. Keys and defaults are those of the genuine one.
+/// The settings of a datanode. Keys and defaults are Java Ozone's unless noted.
 #[derive(Clone, Debug)]
 pub struct DatanodeSettings {
-    /// `ozone.metadata.dirs`.
+    /// `ozone.metadata.dirs`: the datanode's metadata directory.
     pub metadata: PathBuf,
-    /// `hdds.metadata.dir`, else the metadata directory.
+    /// `hdds.metadata.dir`, else the metadata directory: where keys and certificates are stored.
     pub security_directory: PathBuf,
     /// `ozone.scm.datanode.id.dir`, else the metadata directory: where `datanode.id` lives.
     pub id_dir: PathBuf,
@@ -54,7 +54,7 @@ pub struct DatanodeSettings {
     pub data_mode: u32,
     /// `ozonide.datanode.bind.host`, 0.0.0.0: address or name that all ports listen on, the HTTP port included.
     pub bind_address: IpAddr,
-    /// Ports.
+    /// The ports of the container and Raft services.
     pub ports: Ports,
     /// `hdds.datanode.http-address`, port 9882.
     pub http: HttpSettings,
@@ -62,27 +62,28 @@ pub struct DatanodeSettings {
     pub scms: Vec<HostPort>,
     /// Recon, if configured.
     pub recon: Option<HostPort>,
-    /// How SCM is called.
+    /// The settings of the RPC clients for SCM, such as timeouts.
     pub scm_client: ScmClientSettings,
-    /// Disks and containers.
+    /// The settings of the volumes and the container store.
     pub store: StoreSettings,
-    /// Copies of containers between datanodes.
+    /// The settings of replication and reconstruction between datanodes.
     pub replication: ReplicationSettings,
     /// `hdds.container.scrub.*`.
     pub scanner: ScannerSettings,
     /// `hdds.datanode.disk.balancer.*`.
     pub disk_balancer: BalancerSettings,
-    /// How other datanodes are asked for blocks.
+    /// The client settings for reading blocks from other datanodes.
     pub peers: BlockSettings,
     /// `hdds.heartbeat.interval`, 30 s.
     pub heartbeat_interval: Duration,
-    /// `hdds.heartbeat.initial-interval`, 2 s: until registered.
+    /// `hdds.heartbeat.initial-interval`, 2 s: the retry interval until the datanode is registered.
     pub heartbeat_initial_interval: Duration,
     /// `hdds.heartbeat.recon.interval`, 60 s.
     pub recon_interval: Duration,
     /// `hdds.node.report.interval`, 60 s.
     pub node_report_interval: Duration,
-    /// `ozone.scm.datanode.ratis.volume.free-space.min`, 1 GB: with less room for Raft logs, SCM creates no pipeline here.
+    /// `ozone.scm.datanode.ratis.volume.free-space.min`, 1 GB: with less free space for Raft logs,
+    /// SCM creates no pipeline here.
     pub log_free_bytes_min: u64,
     /// `hdds.container.report.interval`, 60 min.
     pub container_report_interval: Duration,
@@ -102,15 +103,17 @@ pub struct DatanodeSettings {
     pub disk_check_interval: Duration,
     /// `hdds.datanode.du.refresh.period`, 1 h.
     pub usage_refresh_interval: Duration,
-    /// `hdds.datanode.metadata.rocksdb.cache.size`, 1 GB in the genuine datanode, which counts it once
-    /// for all disks; ours takes a part of it per disk.
+    /// `hdds.datanode.metadata.rocksdb.cache.size`, 1 GB. Java Ozone shares it among all volumes;
+    /// here each volume has its own cache of at most 64 MiB.
     pub database_cache_bytes: u64,
     /// Log directories: `hdds.container.ratis.datanode.storage.dir`, else see `raft_logs.rs`.
     pub ratis_storage: Vec<PathBuf>,
-    /// The setting names them, so they may be disks of their own.
+    /// Whether the Raft log directories were configured explicitly, in which case they may be
+    /// separate disks.
     pub(crate) has_log_volumes: bool,
-    /// `ozonide.datanode.small.blocks.packed`: whether new containers have their small blocks in packs, which Java Ozone
-    /// cannot read. Where it is not set, SCM says so if its cluster began with Ozonide.
+    /// `ozonide.datanode.small.blocks.packed`: whether new containers store small blocks in packs,
+    /// which Java Ozone cannot read. If unset, SCM enables packs in a cluster that was created with
+    /// Ozonide.
     pub packs_small_blocks: Option<bool>,
     raft: Tuning,
 }
@@ -121,10 +124,9 @@ struct Tuning {
     election_timeout_min: Duration,
     request_timeout: Duration,
     watch_timeout: Duration,
-    /// Not in the genuine datanode: `hdds.container.ratis.watch.silence.timeout`, 1 s. A follower that
-    /// was asked something and has been silent for this long is not waited for by clients that want
-    /// every replica: they are told NotReplicated, as after the watch timeout, once the other replicas
-    /// have the entry. 0 waits for the watch timeout.
+    /// `hdds.container.ratis.watch.silence.timeout`, 1 s; not in Java Ozone. Once a follower has
+    /// not responded for this long and the other replicas have the entry, clients that watch for
+    /// all replicas get NotReplicated, as after the watch timeout. 0 waits for the watch timeout.
     watch_silence_timeout: Duration,
     retry_cache_expiry: Duration,
     slowness_timeout: Duration,
@@ -140,12 +142,13 @@ struct Tuning {
 }
 
 const PACKED: &str = "ozonide.datanode.small.blocks.packed";
-/// The data of small blocks are in the log, which must not keep them for long.
+/// Size limit of a pipeline's Raft log in bytes. It is low because the log holds the data of small
+/// blocks.
 const LOG_BYTES_MAX: u64 = 32 << 20;
-/// A follower to which nothing else goes hears so late what is committed: a message less for each small block. Until then
-/// whoever reads the block there is sent to another replica.
+/// How long the leader delays sending a new commit index to an idle follower, which saves a message
+/// per small block. Until then, readers of the block are sent to another replica.
 const COMMIT_NEWS_DELAY: Duration = Duration::from_millis(10);
-/// Between shortest and longest election timeout.
+/// The difference between the minimum and maximum election timeout.
 const ELECTION_TIMEOUT_SPREAD: Duration = Duration::from_millis(200);
 /// What a message may hold beside its payload, in bytes.
 const MESSAGE_HEADROOM_BYTES: usize = 1 << 20;
@@ -275,7 +278,8 @@ impl DatanodeSettings {
     }
 }
 
-/// What a datanode copies gets new checksums or replaces a replica, so it is verified whatever clients do.
+/// Reads the client settings for other datanodes. Checksums are always verified, because the data
+/// gets new checksums or replaces a replica.
 fn peers(conf: &Configuration) -> Result<BlockSettings, ozone_config::ConfigError> {
     let mut settings = BlockSettings::load(conf)?;
     settings.verify_checksum = true;
@@ -338,7 +342,7 @@ fn tuning(conf: &Configuration) -> anyhow::Result<Tuning> {
     })
 }
 
-/// Where all ports listen.
+/// The key of the address on which all ports listen.
 const BIND_HOST: &str = "ozonide.datanode.bind.host";
 
 fn bind_address(conf: &Configuration) -> anyhow::Result<IpAddr> {
@@ -392,7 +396,7 @@ fn ports(conf: &Configuration) -> anyhow::Result<Ports> {
     })
 }
 
-/// Java writes floats with a trailing `f`.
+/// Parses `hdds.container.close.threshold`, allowing the trailing `f` of a Java float.
 fn close_threshold(conf: &Configuration) -> anyhow::Result<f64> {
     const KEY: &str = "hdds.container.close.threshold";
     let accepted = "a fraction between 0 and 1, e.g. 0.9";

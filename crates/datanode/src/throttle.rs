@@ -4,10 +4,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// A wait that can be ended by a stop.
+/// The longest sleep between two checks for cancellation.
 const NAP: Duration = Duration::from_millis(200);
 
-/// Bytes at no more than a given rate; several threads may share it.
+/// A limit on bytes per second, which several threads may share.
 pub struct DiskThrottle {
     begun: Instant,
     bytes: AtomicU64,
@@ -15,12 +15,12 @@ pub struct DiskThrottle {
 }
 
 impl DiskThrottle {
-    /// So many bytes a second; 0 is without limit.
+    /// Creates a limit of `rate` bytes per second; 0 means no limit.
     pub fn new(rate: u64) -> Self {
         Self { begun: Instant::now(), bytes: AtomicU64::new(0), rate }
     }
 
-    /// Waits until these bytes may be read; false if `goes_on` says no before.
+    /// Sleeps until `bytes` more bytes may be read. Returns `false` if `goes_on` cancels the wait.
     pub fn wait(&self, bytes: u64, goes_on: impl Fn() -> bool) -> bool {
         let before = u128::from(self.bytes.fetch_add(bytes, Ordering::Relaxed));
         let nanos = (before * 1_000_000_000).checked_div(u128::from(self.rate)).unwrap_or(0);
@@ -35,7 +35,7 @@ impl DiskThrottle {
         false
     }
 
-    /// What was read so far.
+    /// Returns the total bytes passed to `wait`.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }

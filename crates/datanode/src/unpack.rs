@@ -1,4 +1,5 @@
-//! Gives small blocks files of their own again, so that a Java datanode can go on with the disks. The datanode does not run.
+//! An offline tool that moves packed blocks back to their own files, so that a Java datanode can
+//! take over the volumes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,16 +18,17 @@ use crate::settings::DatanodeSettings;
 /// A container whose small blocks were in packs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Unpacked {
-    /// The container.
+    /// The id of the unpacked container.
     pub id: ContainerId,
-    /// Blocks that have a file now.
+    /// The number of blocks that were moved to their own files.
     pub blocks: u64,
 }
 
-/// Unpacks all containers of the datanode of this configuration. Blocks on the disks.
+/// Unpacks all containers of the configured datanode. Blocks on the disks.
 ///
 /// # Errors
-/// The datanode runs, there is none, or a disk refuses: a repetition goes on.
+/// The datanode is running, the volumes hold no datanode data, or I/O failed. A retry resumes the
+/// work.
 pub fn unpack(conf: &Configuration, mut report: impl FnMut(Unpacked)) -> anyhow::Result<()> {
     let settings = DatanodeSettings::load(conf)?;
     let disks = settings.disks();

@@ -1,4 +1,5 @@
-//! Which container moves from which disk to which (`DefaultContainerChoosingPolicy`).
+//! Chooses which containers the disk balancer moves between volumes
+//! (`DefaultContainerChoosingPolicy`).
 
 use std::sync::Arc;
 
@@ -7,17 +8,17 @@ use hdds_proto::hdds::VolumeReportProto;
 
 use super::BalancerConfig;
 
-/// A container to move.
+/// A planned move of a replica to another volume.
 pub struct Move {
     pub container: Arc<Container>,
     pub to: Arc<Volume>,
 }
 
-/// How full a disk is, in bytes.
+/// The capacity and usage of a volume, in bytes.
 #[derive(Clone, Copy, PartialEq, Debug)]
 struct Fullness {
     capacity: u64,
-    /// What is promised to containers counts as used.
+    /// Used bytes, including the space committed to open containers.
     used: u64,
     usable: u64,
 }
@@ -29,14 +30,15 @@ impl Fullness {
     }
 }
 
-/// All disks that work.
+/// The working volumes of the datanode, with their usage.
 pub struct Disks {
     volumes: Vec<Arc<Volume>>,
     fullness: Vec<Fullness>,
 }
 
 impl Disks {
-    /// As they are now, without what moves have `left` to be removed.
+    /// Measures the volumes now. The source replicas of finished moves (`left`), which await
+    /// removal, do not count as used.
     pub fn of(store: &ContainerStore, left: &[Arc<Container>]) -> Self {
         let (mut volumes, mut fullness) = (Vec::new(), Vec::new());
         for volume in store.volumes().iter().filter(|volume| !volume.is_failed()) {
@@ -54,24 +56,24 @@ impl Disks {
         Self { volumes, fullness }
     }
 
-    /// How full each were if all were alike.
+    /// Returns the utilization, from 0 to 1, that every volume would have if all were balanced.
     pub fn ideal(&self) -> f64 {
         ideal(&self.fullness)
     }
 
-    /// The sum of what each disk differs from that.
+    /// Returns the volume density: the sum of each volume's deviation from the ideal utilization.
     pub fn density(&self) -> f64 {
         let ideal = self.ideal();
         self.fullness.iter().map(|disk| (disk.part_with(0) - ideal).abs()).sum()
     }
 
-    /// Whether no disk differs by more than the threshold.
+    /// Whether every volume's utilization is within the threshold of the ideal.
     pub fn are_even(&self, config: &BalancerConfig) -> bool {
         let (ideal, threshold) = (self.ideal(), config.threshold / 100.0);
         self.fullness.iter().all(|disk| (disk.part_with(0) - ideal).abs() < threshold)
     }
 
-    /// What has to leave disks that are too full, in bytes.
+    /// Estimates the bytes that must move off over-utilized volumes.
     #[allow(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
@@ -85,7 +87,7 @@ impl Disks {
         self.fullness.iter().map(surplus).sum()
     }
 
-    /// A line for each disk.
+    /// Returns the usage of each volume, for the disk balancer's status report.
     pub fn report(&self) -> Vec<VolumeReportProto> {
         let line = |(volume, disk): (&Arc<Volume>, &Fullness)| {
             let usage = volume.usage();
@@ -103,12 +105,12 @@ impl Disks {
         self.volumes.iter().zip(&self.fullness).map(line).collect()
     }
 
-    /// Moves that can go on at the same time; the disks count as if they were done.
+    /// Plans moves that can run concurrently, and updates the usage as if they were done.
     pub fn choose(&mut self, store: &ContainerStore, config: &BalancerConfig) -> Vec<Move> {
         let mut containers = store.containers();
         containers
             .retain(|container| config.allow(container.state()) && container.bytes_used() > 0);
-        // The largest first: fewer moves.
+        // Moving the largest containers first needs fewer moves.
         containers.sort_by_key(|container| std::cmp::Reverse(container.bytes_used()));
         let mut moves = Vec::new();
         while moves.len() < config.threads {
@@ -138,7 +140,8 @@ fn ideal(disks: &[Fullness]) -> f64 {
     Fullness { capacity, used, usable: 0 }.part_with(0)
 }
 
-/// The container, and the disk that takes it: from the fullest to the emptiest that has room and does not become too full.
+/// Picks a container on the fullest volume, and the emptiest volume that can take it without
+/// exceeding the threshold. Returns the indexes of both.
 fn choose(
     disks: &[Fullness],
     containers: impl Iterator<Item = (Option<usize>, u64)> + Clone,
@@ -164,7 +167,8 @@ fn choose(
     })
 }
 
-/// The two are more alike after the move than before: else the container could come back.
+/// Whether a move narrows the utilization gap between two volumes. Otherwise the container could be
+/// moved back.
 fn closes_gap(from: &Fullness, to: &Fullness, bytes: u64) -> bool {
     let rest = Fullness { used: from.used.saturating_sub(bytes), ..*from };
     to.part_with(bytes) - rest.part_with(0) < from.part_with(0) - to.part_with(0)

@@ -1,4 +1,4 @@
-//! What the disk balancer is to do, as its file has it (`DiskBalancerYaml`).
+//! The disk balancer's configuration and its file, `diskBalancer.info` (`DiskBalancerYaml`).
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -13,20 +13,21 @@ const CLASS: &str =
     "org.apache.hadoop.ozone.container.diskbalancer.DiskBalancerYaml$DiskBalancerInfoYaml";
 const VERSION: &str = "1";
 
-/// Orders of an operator.
+/// The disk balancer settings that an operator can change at run time.
 #[derive(Clone, PartialEq, Debug)]
 pub struct BalancerConfig {
-    /// Whether it runs.
+    /// Whether the disk balancer is running, paused or stopped.
     pub status: Status,
-    /// Disks whose fullness differs by less percent from that of all are left alone.
+    /// The allowed deviation of a volume's utilization from the datanode's average, in percentage
+    /// points.
     pub threshold: f64,
-    /// What moves in a second.
+    /// The bandwidth limit of all moves together, in MB per second.
     pub megabytes_per_second: u64,
-    /// Containers that move at a time.
+    /// Maximum number of concurrent moves.
     pub threads: usize,
-    /// It ends once the disks are evenly full.
+    /// Whether the disk balancer stops once the volumes are balanced.
     pub stops_when_even: bool,
-    /// Containers in these states may move.
+    /// The comma-separated states of the containers that may be moved.
     pub states: String,
 }
 
@@ -56,10 +57,10 @@ impl BalancerConfig {
         Ok(config)
     }
 
-    /// Takes over what is said there.
+    /// Applies the fields that are set in an operator's request.
     ///
     /// # Errors
-    /// A value that cannot be.
+    /// A value is invalid.
     pub fn update(&mut self, wanted: &DiskBalancerConfigurationProto) -> anyhow::Result<()> {
         self.threshold = wanted.threshold.unwrap_or(self.threshold);
         self.megabytes_per_second =
@@ -74,7 +75,7 @@ impl BalancerConfig {
         self.check()
     }
 
-    /// As operators see them.
+    /// Converts the configuration to the message that is returned to operators.
     pub fn to_proto(&self) -> DiskBalancerConfigurationProto {
         DiskBalancerConfigurationProto {
             threshold: Some(self.threshold),
@@ -108,10 +109,10 @@ impl BalancerConfig {
         Ok(())
     }
 
-    /// Reads the file; `None` if there is none.
+    /// Reads the configuration file; `None` if it does not exist.
     ///
     /// # Errors
-    /// It cannot be read, or something in it cannot be.
+    /// The file cannot be read, or a field is missing or invalid.
     pub fn load(path: &Path) -> anyhow::Result<Option<Self>> {
         let bytes = match std::fs::read(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -138,17 +139,17 @@ impl BalancerConfig {
             megabytes_per_second: value("bandwidthInMB")?.parse().context("bandwidthInMB")?,
             threads: value("parallelThread")?.parse().context("parallelThread")?,
             stops_when_even: value("stopAfterDiskEven")?.parse().context("stopAfterDiskEven")?,
-            // Older files do not say it.
+            // Older files lack this field.
             states: value("containerStates").unwrap_or_else(|_| "CLOSED,QUASI_CLOSED".to_owned()),
         };
         config.check()?;
         Ok(Some(config))
     }
 
-    /// Writes the file as Java reads it.
+    /// Writes the configuration file in Java Ozone's format.
     ///
     /// # Errors
-    /// The disk's.
+    /// I/O failed.
     pub fn save(&self, path: &Path) -> anyhow::Result<()> {
         let status = self.status.as_str_name();
         let Self { threshold, megabytes_per_second, threads, stops_when_even, states, .. } = self;

@@ -1,10 +1,11 @@
-//! Moves containers from full disks of this datanode to empty ones (`DiskBalancerService`).
+//! The disk balancer, which moves containers from fuller to emptier volumes of this datanode
+//! (`DiskBalancerService`).
 //!
 //! ```text
-//!  operator ─► protocol.rs ─► Orders ─► diskBalancer.info
-//!  every minute ─► choose.rs: fullest disk, emptiest disk, container ─► ContainerStore::relocate
+//!  operator ─► protocol.rs ─► BalancerConfig ─► diskBalancer.info
+//!  every minute ─► choose.rs: fullest volume, emptiest volume, container ─► ContainerStore::relocate
 //! ```
-//! What a move leaves on the old disk stays for some minutes: clients may be reading it.
+//! The source replica of a move is kept for some minutes, because clients may still be reading it.
 
 mod choose;
 mod config;
@@ -29,28 +30,30 @@ pub use config::BalancerConfig;
 pub(crate) use service::check_port;
 pub use service::start;
 
-/// Name of its port among those of a datanode.
+/// The name of the client RPC port in the datanode's details.
 pub const PORT: &str = "CLIENT_RPC";
 
-/// Its name in RPC headers.
+/// The name of the disk balancer protocol in RPC headers.
 pub(crate) const PROTOCOL_NAME: &str = "org.apache.hadoop.hdds.protocol.DiskBalancerProtocol";
 
-/// What operators set; see `hdds.datanode.disk.balancer.*`.
+/// The disk balancer's startup settings, from `hdds.datanode.disk.balancer.*`.
 #[derive(Clone, Debug)]
 pub struct BalancerSettings {
-    /// `enabled`, true: it can be started.
+    /// `enabled`, true: whether the disk balancer can be started.
     pub is_on: bool,
-    /// `info.dir`, else the metadata directory: what was ordered last.
+    /// The file that persists the current configuration. It is in `info.dir`, or else in the
+    /// metadata directory.
     pub file: PathBuf,
-    /// What holds until somebody orders something else.
+    /// The configuration that applies until an operator changes it.
     pub config: BalancerConfig,
-    /// `service.interval`, 60 s.
+    /// `service.interval`, 60 s: the time between balancing rounds.
     pub interval: Duration,
-    /// `replica.deletion.delay`, 5 min.
+    /// `replica.deletion.delay`, 5 min: how long the source replica of a move is kept for readers.
     pub deletion_delay: Duration,
-    /// That of `hdds.datanode.client.address`, else `hdds.datanode.client.port`, 19864: where operators call.
+    /// The RPC port for operators: from `hdds.datanode.client.address`, else
+    /// `hdds.datanode.client.port`, 19864.
     pub port: u16,
-    /// The port was set: another one is no good.
+    /// Whether the port was configured explicitly, which forbids falling back to a free port.
     pub insists_on_port: bool,
 }
 
@@ -96,11 +99,11 @@ impl BalancerSettings {
     }
 }
 
-/// What it does, and has done since the start.
+/// The disk balancer's current configuration, and its statistics since startup.
 pub struct DiskBalancer {
     settings: BalancerSettings,
     config: Mutex<BalancerConfig>,
-    /// Copies that moves left on their old disks, and when they may go.
+    /// The source replicas of finished moves, each with the time at which it may be removed.
     left: Mutex<Vec<(Instant, Arc<Container>)>>,
     moved: AtomicU64,
     failed: AtomicU64,
@@ -108,7 +111,8 @@ pub struct DiskBalancer {
 }
 
 impl DiskBalancer {
-    /// Goes on as it was ordered last.
+    /// Creates the disk balancer with its last saved configuration. It is stopped if that cannot be
+    /// read.
     pub fn new(settings: BalancerSettings) -> Self {
         let config = match BalancerConfig::load(&settings.file) {
             Ok(config) => config.unwrap_or_else(|| settings.config.clone()),
@@ -127,7 +131,7 @@ impl DiskBalancer {
         }
     }
 
-    /// Changes the orders, and notes them.
+    /// Applies `change` to the configuration and saves the result.
     fn update_config(
         &self,
         change: impl FnOnce(&mut BalancerConfig) -> anyhow::Result<()>,
@@ -161,7 +165,7 @@ impl DiskBalancer {
         self.config.lock().status == Status::Running
     }
 
-    /// Adds its figures to a page of metrics.
+    /// Adds the counts of moves and moved bytes to the metrics.
     pub fn collect(&self, records: &mut Records) {
         let mut record = records.record("DiskBalancerServiceMetrics");
         record.counter("SuccessCount", self.moved.load(Ordering::Relaxed));

@@ -1,4 +1,4 @@
-//! What operators ask of it, on port 19864.
+//! The RPC protocol with which operators control the disk balancer, on port 19864.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -20,7 +20,7 @@ use crate::authorization::DISK_BALANCER_FOR_USERS;
 use crate::heartbeat::reports::details;
 use crate::node::{Node, Services};
 
-/// Answers it.
+/// The server side of the disk balancer's RPC protocol.
 #[derive(Clone)]
 pub struct DiskBalancerProtocol {
     node: Weak<Node>,
@@ -28,7 +28,7 @@ pub struct DiskBalancerProtocol {
 }
 
 impl DiskBalancerProtocol {
-    /// For this datanode.
+    /// Creates the handler with weak references, so that it does not keep the datanode alive.
     pub fn new(node: &Arc<Node>, services: &Arc<Services>) -> Self {
         Self { node: Arc::downgrade(node), services: Arc::downgrade(services) }
     }

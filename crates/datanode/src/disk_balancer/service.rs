@@ -1,4 +1,4 @@
-//! The disk balancer at work: its port, and the rounds in which it moves containers.
+//! Starts the disk balancer's RPC server and runs the rounds in which containers are moved.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -62,7 +62,8 @@ fn port_is_taken(port: u16) -> String {
     format!("cannot listen on port {port} (hdds.datanode.client.port)")
 }
 
-/// Everything that can be done now.
+/// Runs one round: removes expired source replicas, pauses or resumes with the operational state,
+/// and moves containers while that makes progress.
 fn turn(node: &Node, services: &Services) {
     let balancer = &node.disk_balancer;
     remove_left(balancer, services);
@@ -85,13 +86,14 @@ fn turn(node: &Node, services: &Services) {
             return;
         }
         if !carry_out(node, services, &moves, config.megabytes_per_second << 20) {
-            // What failed may work a minute later.
+            // All moves failed; retry in the next round.
             return;
         }
     }
 }
 
-/// True if one worked at least.
+/// Runs moves concurrently at `rate` bytes per second in total. Returns whether at least one
+/// succeeded.
 fn carry_out(node: &Node, services: &Services, moves: &[Move], rate: u64) -> bool {
     let balancer = &node.disk_balancer;
     let pace = DiskThrottle::new(rate);

@@ -1,7 +1,7 @@
-//! What the audit log says about a container command (`DNAction`, `HddsDispatcher.getAuditParams`).
+//! Audit log entries for container commands (`DNAction`, `HddsDispatcher.getAuditParams`).
 //!
-//! As in Ozone every failure is noted, and of what succeeds only what concerns whole containers: a line
-//! for every chunk would be more than the data deserves. Users and addresses are not known here.
+//! As in Java Ozone, every failure is logged, but successes only for commands on whole containers:
+//! a line per chunk would cost too much. The user and client address are not known here.
 
 use container_store::Code;
 use hdds_proto::datanode::{
@@ -10,7 +10,7 @@ use hdds_proto::datanode::{
 };
 use ozone_daemon::audit::{self, Entry};
 
-/// The line for a command and its answer; `None` where there is to be none.
+/// Returns the audit entry for a command and its response; `None` if it is not audited.
 pub fn entry(request: &Request, response: &Response) -> Option<Entry> {
     let kind = Type::try_from(request.cmd_type).ok();
     let failed = response.result != i32::from(Code::Success);
@@ -33,7 +33,7 @@ pub fn entry(request: &Request, response: &Response) -> Option<Entry> {
     })
 }
 
-/// Whether a success is worth a line.
+/// Whether a command of this type is audited when it succeeds.
 fn is_noted(kind: Type) -> bool {
     matches!(
         kind,

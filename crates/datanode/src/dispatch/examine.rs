@@ -1,5 +1,5 @@
-//! A read that failed makes the datanode look for itself (`OnDemandContainerScanner`): the client may have asked for what
-//! never was, or the block file may be damaged.
+//! Verifies a block after a failed read (`OnDemandContainerScanner`), to distinguish a corrupt
+//! block file from a request for data that never existed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +10,14 @@ use hdds_proto::datanode::ContainerCommandRequestProto as Request;
 
 use super::Dispatcher;
 
-/// Least time between two examinations, so that wrong requests cost little.
+/// Minimum time between two verifications, so that invalid requests cost little.
 const GAP_MIN: Duration = Duration::from_secs(1);
 
 impl Dispatcher {
-    /// Reads the block that a failed read was about, on the thread of the caller. What does not fit its checksums marks the
-    /// container unhealthy, on its write lane: that waits for a disk that refuses, and the reader has other replicas.
-    /// Only containers that take no more writes: in others a block may be ahead of its file.
+    /// Verifies the block of a failed read on the caller's thread. Corruption marks the replica
+    /// UNHEALTHY on its write lane, because that may wait for a failing disk while the reader can
+    /// use another replica. Only closed replicas are checked: in open ones a block may be ahead of
+    /// its file.
     pub(super) fn examine(
         self: &Arc<Self>,
         container: &Arc<Container>,
@@ -31,7 +32,7 @@ impl Dispatcher {
         let read = request.read_chunk.as_ref().map(|read| read.block_id);
         let small = request.get_small_file.as_ref().map(|small| small.block.block_id);
         let Some(id) = read.or(small) else { return };
-        // A block that is not in the table never was, or was deleted.
+        // A block without a row never existed or was deleted.
         let Ok(block) = self.store.get_block(container, &id) else { return };
         for info in block.chunks {
             let chunk = ChunkWrite { local_id: id.local_id, info, data: bytes::Bytes::new() };

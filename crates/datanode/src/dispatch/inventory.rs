@@ -4,7 +4,7 @@ use container_store::{Container, ContainerStore, InventoryBlock, StoreError};
 use hdds_client::inventory::{AGE_MS, DATA_FILE_SHORT, PENDING_DELETION, UNLISTED};
 use hdds_proto::datanode::{BlockData, KeyValue, ListBlockRequestProto};
 
-/// The blocks of one page.
+/// Returns one page of a replica's inventory, encoded as `BlockData` with flags.
 pub(super) fn page(
     store: &ContainerStore,
     container: &Container,

@@ -1,12 +1,13 @@
-//! Container commands: who may run, where, and what a failure means.
+//! Dispatches container commands: authorizes them, runs them on the right thread and handles their
+//! failures.
 //!
 //! ```text
-//!  9859 ── serve ──► missing? ─► there? (else created) ─► space ─► disk thread ─► read | write
-//!  Raft ── apply ──►    the same order, on the group's apply thread ──────────────► write
+//!  9859 ── serve ──► missing? ─► exists? (else created) ─► space ─► disk thread ─► read | write
+//!  Raft ── apply ──►    the same order, on the group's apply thread ───────────────► write
 //! ```
-//! The order is that of `HddsDispatcher.dispatchRequest`. A write that fails in a
-//! way that leaves the replica in doubt marks the container unhealthy and asks SCM to close it; a read that fails makes the
-//! datanode look at the block, with the same consequence if it is damaged.
+//! The checks run in the order of `HddsDispatcher.dispatchRequest`. A write failure that may have
+//! corrupted the replica marks it UNHEALTHY and asks SCM to close the container. A failed read
+//! triggers a verification of the block, with the same result if it is corrupt.
 
 mod audit;
 mod examine;
@@ -49,33 +50,34 @@ use write::{Origin, leaves_container_sound};
 pub use request::{container_id, kind};
 pub(crate) use request::{need, unsupported};
 
-/// Longest sleep of an echo.
+/// Upper limit on the sleep that an Echo command can request.
 const ECHO_SLEEP_MAX: Duration = Duration::from_secs(30);
 
 /// Runs container commands.
 pub struct Dispatcher {
-    /// The containers.
+    /// The store with this datanode's replicas.
     pub store: Arc<ContainerStore>,
-    /// Commands by type.
+    /// Counts, bytes and latencies by command type.
     pub metrics: CommandMetrics,
-    /// Replicas that their pipelines must not make again.
+    /// Deleted replicas that their pipelines must not recreate.
     pub(crate) tombstones: Tombstones,
     /// Chunks that are only in Raft logs and in memory.
     pub(crate) held_chunks: HeldChunks,
     outbox: Arc<Outbox>,
     close_threshold: f64,
-    /// Who did what, if wanted.
+    /// The audit log, if it is enabled.
     audit: Option<Arc<AuditLog>>,
-    /// Asks for tokens in a secure cluster.
+    /// Verifies tokens in a secure cluster.
     security: Option<Arc<Security>>,
-    /// When the last container was examined.
+    /// When a block was last verified after a failed read.
     examined: Mutex<Option<Instant>>,
-    /// What readers and operators want verified.
+    /// Corruption reports from readers, and scans that operators requested.
     scans: Mutex<Scans>,
 }
 
 impl Dispatcher {
-    /// `close_threshold`: part of its size at which SCM is asked to close a container.
+    /// Creates a dispatcher. `close_threshold` is the fraction of its size at which SCM is asked to
+    /// close a container.
     pub fn new(store: Arc<ContainerStore>, outbox: Arc<Outbox>, close_threshold: f64) -> Self {
         let metrics = CommandMetrics::default();
         let (audit, security, examined, scans) = Default::default();
@@ -94,21 +96,21 @@ impl Dispatcher {
         }
     }
 
-    /// Notes commands in a log from now on.
+    /// Sets the audit log to which commands are written.
     #[must_use]
     pub fn with_audit(mut self, audit: Option<Arc<AuditLog>>) -> Self {
         self.audit = audit;
         self
     }
 
-    /// Asks for tokens from now on.
+    /// Enables token verification if `security` is given.
     #[must_use]
     pub fn with_security(mut self, security: Option<Arc<Security>>) -> Self {
         self.security = security;
         self
     }
 
-    /// Whether a command that came straight from a client shows the token that it needs.
+    /// Verifies the block or container token of a command that came directly from a client.
     ///
     /// # Errors
     /// `BLOCK_TOKEN_VERIFICATION_FAILED`.
@@ -119,10 +121,10 @@ impl Dispatcher {
         }
     }
 
-    /// The same of one that came for the log of a pipeline.
+    /// Verifies the token of a command for a pipeline's Raft log, from synchronous code.
     ///
     /// # Errors
-    /// As there.
+    /// `BLOCK_TOKEN_VERIFICATION_FAILED`.
     pub fn check_token_now(&self, request: &Request) -> Result<(), StoreError> {
         self.security.as_ref().map_or(Ok(()), |security| security.check_now(request))
     }
@@ -135,7 +137,8 @@ impl Dispatcher {
         }
     }
 
-    /// Runs a command that came straight from a client. Refusals are replies too.
+    /// Runs a command that came directly from a client. Errors are returned as result codes in the
+    /// response.
     pub async fn serve(self: &Arc<Self>, request: Request) -> Response {
         let request = Arc::new(request);
         let handled = self.clone().place(request.clone()).await;
@@ -170,8 +173,8 @@ impl Dispatcher {
         }
     }
 
-    /// Applies a command of a Raft log on the thread of the caller. Room was asked for when the entry
-    /// was proposed; what is committed is carried out as long as the disk takes it.
+    /// Applies a committed Raft log entry on the caller's thread. Free space was checked when the
+    /// entry was proposed, so it is applied as long as the disk accepts it.
     pub fn apply(self: &Arc<Self>, request: &Request, index: u64) -> Response {
         let handled = kind(request).and_then(|kind| {
             let container = self.locate(kind, request)?;
@@ -211,7 +214,8 @@ impl Dispatcher {
         result
     }
 
-    /// [`Self::locate`], and room on its disk for a write.
+    /// Finds a command's container with [`Self::locate`] and, for a write, checks that its volume
+    /// has free space.
     ///
     /// # Errors
     /// Those of [`Self::locate`]; `DISK_OUT_OF_SPACE`.
@@ -224,8 +228,8 @@ impl Dispatcher {
         Ok(container)
     }
 
-    /// The container a command is for: checks in the order of the genuine dispatcher, and reserves
-    /// it where the command creates one. One that is nearly full is brought to SCM's notice.
+    /// Finds a command's container, or reserves it if the command creates one, with the checks in
+    /// Java Ozone's order. A write to a nearly full container asks SCM to close it.
     ///
     /// # Errors
     /// `CONTAINER_MISSING`, `CONTAINER_NOT_FOUND`, `CONTAINER_EXISTS`, `DISK_OUT_OF_SPACE`.
@@ -284,7 +288,7 @@ impl Dispatcher {
                 self.store.reserve(id, &new)?.0
             }
         };
-        // Another request may have reserved it for another state or index.
+        // Another request may have reserved the container with another state or replica index.
         if kind == Type::CreateContainer
             && (container.is_on_disk() || checks && !is_as_requested(&container, request)?)
         {
@@ -306,7 +310,8 @@ impl Dispatcher {
         Ok(container)
     }
 
-    /// Replicas of an erasure-coded container are told apart by their datanode; full replicas are all the same.
+    /// Rejects a request addressed to another datanode. This matters for EC, where each datanode's
+    /// replica holds different data.
     fn check_datanode(&self, request: &Request) -> Result<(), StoreError> {
         let (asked, own) = (&request.datanode_uuid, self.store.datanode());
         if asked == own {
@@ -316,7 +321,7 @@ impl Dispatcher {
         Err(StoreError::new(Code::InvalidArgument, message))
     }
 
-    /// Refuses writes to a full disk and asks SCM to close the container.
+    /// Rejects a write to a full volume and asks SCM to close the container.
     fn check_space(&self, container: &Container) -> Result<(), StoreError> {
         let volume = container.volume();
         if volume.usage().is_none_or(|usage| !usage.is_full()) {
@@ -340,17 +345,18 @@ impl Dispatcher {
         }
     }
 
-    /// After a failed write: may the replica still be trusted?
+    /// Handles a failed write. If the error may have corrupted the replica, marks it UNHEALTHY and
+    /// asks SCM to close the container. A full disk only requests the close.
     pub fn doubt(&self, container: &Container, error: &StoreError) {
         if leaves_container_sound(error.code) || !container.is_on_disk() {
             return;
         }
         if error.code == Code::DiskOutOfSpace {
-            // It still has every block up to its BCSID.
+            // The replica still has every block up to its BCSID.
             return self.ask_for_close(container, Reason::ContainerFull);
         }
         if container.volume().is_failed() {
-            // All its containers are lost here, and SCM hears so.
+            // All replicas on a failed volume are reported to SCM as lost.
             return;
         }
         self.store.report_corrupt(container, &error.message);
@@ -376,10 +382,11 @@ pub fn is_read(kind: Type, request: &Request) -> bool {
     }
 }
 
-/// What a command creates where its container is not there; `None` where it needs one.
+/// Returns the container that a command creates if it does not exist; `None` if the command
+/// requires an existing one.
 ///
 /// # Errors
-/// A sub-message is missing.
+/// A required field is missing or invalid.
 fn new_container(kind: Type, request: &Request) -> Result<Option<NewContainer>, StoreError> {
     let pipeline = request.pipeline_id.clone().unwrap_or_default();
     let open = |index: Option<i32>| {
@@ -420,7 +427,7 @@ fn new_container(kind: Type, request: &Request) -> Result<Option<NewContainer>, 
     }
 }
 
-/// Whether a reserved container is the one that a CreateContainer names.
+/// Whether a reserved container has the state and replica index that a CreateContainer requests.
 fn is_as_requested(container: &Container, request: &Request) -> Result<bool, StoreError> {
     let new = new_container(Type::CreateContainer, request)?;
     let found = (container.state(), container.replica_index());
@@ -475,7 +482,7 @@ fn is_recovery(request: &Request) -> bool {
     create.is_some_and(|create| create.state == Some(State::Recovering.into()))
 }
 
-/// Writes of one block share a lane, other writes one per container.
+/// Returns the write lane key of a command: its block's local id, or else its container id.
 fn lane(kind: Type, request: &Request) -> u64 {
     let local_id = match kind {
         Type::WriteChunk => request.write_chunk.as_ref().map(|w| w.block_id.local_id),

@@ -20,7 +20,8 @@ use hdds_proto::datanode::{
 use super::reply;
 use super::stream::{Piece, plan_chunk};
 
-/// The block `id`, which the token was checked for, as far as the request asks for it.
+/// Returns the chunks of block `id` in the requested range, and their data if requested. The token
+/// was verified for `id`.
 pub(super) fn get_block(
     store: &ContainerStore,
     container: &Container,
@@ -54,7 +55,8 @@ pub(super) fn get_block(
     Ok((BlockData { chunks: parts, ..block }, Some(Box::new(read))))
 }
 
-/// `None` if there are no data, or more than a response may have.
+/// Cuts chunks to the range, widened to checksum boundaries. Returns `None` if the result is empty
+/// or too large for one response.
 fn parts(chunks: &[ChunkInfo], range: &Range<u64>) -> Option<Vec<ChunkInfo>> {
     let mut pieces = VecDeque::new();
     for chunk in chunks {

@@ -1,4 +1,4 @@
-//! Commands that change nothing.
+//! Handlers of the read-only container commands.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use hdds_proto::datanode::{
 use super::reply::{self, Handled};
 use super::{need, unsupported};
 
-/// Largest answer of an echo, in bytes.
+/// Maximum payload of an Echo response, in bytes.
 const ECHO_BYTES_MAX: usize = 32 << 20;
 
 /// Runs a read on the thread of the caller.
@@ -97,7 +97,7 @@ pub fn run(
     Ok(response)
 }
 
-/// Random bytes of the size that is asked for.
+/// Builds an Echo response with the requested number of random bytes.
 pub fn echo(request: &Request) -> Result<EchoResponseProto, StoreError> {
     let echo = need(&request.echo, "Echo")?;
     let wanted = usize::try_from(echo.payload_size_resp.unwrap_or(0)).unwrap_or(0);
@@ -112,7 +112,7 @@ pub fn echo(request: &Request) -> Result<EchoResponseProto, StoreError> {
     Ok(EchoResponseProto { payload: Some(payload.freeze()) })
 }
 
-/// `BlockUtils.verifyBCSId`.
+/// Rejects a read whose BCSID is above the replica's (`BlockUtils.verifyBCSId`).
 fn check_bcsid(container: &Container, asked: Option<u64>) -> Result<(), StoreError> {
     let (asked, known) = (asked.unwrap_or(0), container.bcsid());
     if asked <= known {

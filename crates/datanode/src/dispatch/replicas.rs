@@ -1,4 +1,5 @@
-//! What SCM's commands do to a replica. These calls block on the disk; `heartbeat::commands` decides on which thread.
+//! Executes SCM's commands on a replica. These calls block on the disk; `heartbeat::commands`
+//! chooses the thread.
 
 use std::sync::Arc;
 
@@ -15,10 +16,10 @@ use rustc_hash::FxHashMap;
 
 use super::Dispatcher;
 
-/// What a `closeContainerCommand` leaves to do.
+/// The work that remains after the local part of a `closeContainerCommand`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Closing {
-    /// Nothing.
+    /// No further step is needed.
     Done,
     /// The close must be submitted to the pipeline.
     ThroughPipeline,
@@ -32,7 +33,7 @@ pub fn deletion_reason(command: &DeleteContainerCommandProto) -> ReplicaDeletion
     }
 }
 
-/// Whether this is the replica that SCM has chosen. Another may have taken its place since.
+/// Whether this replica is the one that SCM chose to close. Another may have replaced it since.
 fn is_meant(container: &Container, command: &CloseContainerCommandProto) -> bool {
     command.origin_node_id.as_deref().is_none_or(|origin| origin == container.origin_node())
         && command.last_sequence_id.is_none_or(|bcsid| bcsid <= container.bcsid())
@@ -64,7 +65,8 @@ impl Dispatcher {
             && container.origin_node() == self.store.datanode()
     }
 
-    /// Closes a replica: through its pipeline if that runs here; else for good if the command says `force`, and quasi without.
+    /// Closes a replica. If its pipeline runs here, the replica becomes CLOSING and the close must
+    /// go through Raft. Otherwise it becomes CLOSED with `force`, and QUASI_CLOSED without.
     ///
     /// # Errors
     /// I/O failed.
@@ -94,10 +96,10 @@ impl Dispatcher {
         Ok(Closing::Done)
     }
 
-    /// Deletes a replica, so that its pipeline does not create it again.
+    /// Deletes a replica and writes a tombstone, so that its pipeline does not recreate it.
     ///
     /// # Errors
-    /// The reason does not hold; I/O failed.
+    /// The reason for the deletion does not hold; I/O failed.
     pub fn delete_replica(
         &self,
         container: &Arc<Container>,
@@ -144,9 +146,10 @@ impl Dispatcher {
         }
     }
 
-    /// Whether deleted blocks of a replica may be removed now; `commits` are those of its pipeline, if that runs here. Every
-    /// member must have committed what this replica has, since a slow follower may still ask for the bytes. And a stopped log
-    /// must not find them gone when it is drained; nor must that of an UNHEALTHY replica, which has stopped applying it.
+    /// Whether the deleted blocks of a replica may be removed now; `commits` are the commit indexes
+    /// of its pipeline, if that runs here. Every member must have committed the replica's BCSID,
+    /// since a slow follower may still need the data. The blocks are also kept until a stopped Raft
+    /// log, or that of an UNHEALTHY replica, has been drained.
     pub fn may_delete_blocks(
         &self,
         container: &Container,
@@ -160,7 +163,7 @@ impl Dispatcher {
             return false;
         }
         let Some(commits) = commits else { return true };
-        // -1 on the wire: nothing is known of that member.
+        // A member whose commit index is unknown has -1 on the wire.
         let least = commits.iter().map(|commit| commit.commit_index.cast_signed()).min();
         least.is_some_and(|least| least >= container.bcsid().cast_signed())
     }

@@ -8,10 +8,10 @@ use hdds_proto::datanode::{
     ReadChunkVersion, read_chunk_response_proto::ResponseData,
 };
 
-/// What a handler gives.
+/// The result of a container command handler.
 pub type Handled = Result<ContainerCommandResponseProto, StoreError>;
 
-/// A reply to `request` without a payload: success, its trace id echoed.
+/// Builds a success response without a payload, echoing the request's trace id.
 pub fn success(request: &ContainerCommandRequestProto) -> ContainerCommandResponseProto {
     ContainerCommandResponseProto {
         cmd_type: request.cmd_type,
@@ -22,7 +22,7 @@ pub fn success(request: &ContainerCommandRequestProto) -> ContainerCommandRespon
     }
 }
 
-/// A refusal of `request`.
+/// Builds an error response with the result code and message of `error`.
 pub fn error_response(
     request: &ContainerCommandRequestProto,
     error: &StoreError,
@@ -36,12 +36,13 @@ pub fn error_response(
     }
 }
 
-/// How far a block is committed.
+/// Converts a committed block's id and length to their wire form.
 pub fn committed(block: CommittedBlock) -> GetCommittedBlockLengthResponseProto {
     GetCommittedBlockLengthResponseProto { block_id: block.block_id, block_length: block.length }
 }
 
-/// The answer of a read: the request's chunk echoed, data in the form that its version asks for.
+/// Builds a ReadChunk response that echoes the requested chunk, with the data in the requested
+/// version's form.
 pub fn read_chunk(request: &ReadChunkRequestProto, data: Bytes) -> ReadChunkResponseProto {
     ReadChunkResponseProto {
         block_id: request.block_id,
@@ -50,7 +51,8 @@ pub fn read_chunk(request: &ReadChunkRequestProto, data: Bytes) -> ReadChunkResp
     }
 }
 
-/// One buffer, or a list of one: clients check checksums over the concatenation.
+/// Wraps data as a single buffer or, for V1, a list of one. Clients verify checksums over the
+/// concatenation.
 pub fn payload(version: Option<i32>, data: Bytes) -> ResponseData {
     if version == Some(ReadChunkVersion::V1.into()) {
         let buffers = vec![data];

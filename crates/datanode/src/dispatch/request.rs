@@ -1,16 +1,17 @@
-//! What a container command says of itself: its type, its container and its required fields.
+//! Extracts and validates the type, container id and required fields of a container command.
 
 use container_store::{Code, StoreError};
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use hdds_types::ContainerId;
 
-/// The type of a command that is served.
+/// Returns a command's type, if this datanode supports it.
 ///
 /// # Errors
-/// `UNSUPPORTED_REQUEST`; `CONTAINER_INTERNAL_ERROR` for deletions by clients, which no longer exist.
+/// `UNSUPPORTED_REQUEST`; `CONTAINER_INTERNAL_ERROR` for block and chunk deletions by clients,
+/// which no longer exist.
 pub fn kind(request: &Request) -> Result<Type, StoreError> {
     match Type::try_from(request.cmd_type) {
-        // Refused before it can touch a container.
+        // These types are rejected before they can touch a container.
         Ok(
             kind @ (Type::ListContainer
             | Type::ListChunk
@@ -37,7 +38,7 @@ pub fn container_id(request: &Request) -> Result<ContainerId, StoreError> {
         .map_err(|_| StoreError::malformed("Container ID is negative"))
 }
 
-/// A sub-message that the command cannot do without.
+/// Returns a required sub-message of a command, or `MALFORMED_REQUEST` if it is absent.
 pub(crate) fn need<'a, T>(field: &'a Option<Box<T>>, name: &str) -> Result<&'a T, StoreError> {
     field.as_deref().ok_or_else(|| StoreError::malformed(format!("Malformed {name} request")))
 }

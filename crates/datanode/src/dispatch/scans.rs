@@ -1,7 +1,8 @@
-//! Scans that readers and operators ask for: see [`hdds_client::scan`] and `BlockCommands::report_corrupt`.
+//! On-demand scans that readers and operators request: see [`hdds_client::scan`] and
+//! `BlockCommands::report_corrupt`.
 //!
-//! A reader's word is not taken. The datanode reads the reported chunk itself, a few in each round, and only a checksum error that
-//! it sees has consequences.
+//! A reader's corruption report is not trusted. The datanode verifies a few reported chunks in each
+//! round, and acts only on a checksum error that it finds itself.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,26 +19,26 @@ use hdds_types::ContainerId;
 
 use super::Dispatcher;
 
-/// Reports of readers that wait: in all, and for one container. Further ones are dropped.
+/// Maximum queued corruption reports, in total and per container. Further reports are dropped.
 const REPORTS_MAX: usize = 1_024;
 const REPORTS_PER_CONTAINER_MAX: usize = 8;
 /// Chunks that one round verifies.
 const REPORTS_PER_ROUND_MAX: usize = 4;
-/// Results that are kept for operators.
+/// Number of tracked scans at which finished results are discarded.
 const RESULTS_MAX: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct Scans {
-    /// Container, block and offset.
+    /// Chunks that readers reported as corrupt: container, block and offset.
     reports: VecDeque<(ContainerId, DatanodeBlockId, u64)>,
-    /// At most one for each replica of this datanode.
+    /// Requested scans and their results, at most one per replica.
     requested: BTreeMap<ContainerId, Scan>,
 }
 
 #[derive(Clone)]
 enum Scan {
     Queued,
-    /// With the bytes read so far.
+    /// The scan is running and has read this many bytes.
     Running(u64),
     Ended(Result<Scanned, StoreError>),
 }
@@ -69,7 +70,8 @@ impl Scans {
 }
 
 impl Dispatcher {
-    /// Serves the extra part that a GetBlock or a ReadContainer may have.
+    /// Handles the optional extension of a request: a corruption report in a GetBlock, or a scan
+    /// request or status query in a ReadContainer.
     pub(super) fn serve_scan_part(
         &self,
         kind: Type,
@@ -112,7 +114,7 @@ impl Dispatcher {
         described.metadata.extend(pairs.map(pair));
     }
 
-    /// One round over the chunks that readers have reported. Blocks on the disks.
+    /// Verifies the next few chunks that readers have reported as corrupt. Blocks on the disks.
     pub fn verify_reported_chunks(&self) {
         for _ in 0..REPORTS_PER_ROUND_MAX {
             let Some((id, block, offset)) = self.scans.lock().reports.pop_front() else { return };
@@ -123,7 +125,7 @@ impl Dispatcher {
             let Some(error) = self.checksum_error(&container, &block, offset) else { continue };
             tracing::error!(container = %id, block = block.local_id, %error, "a reader found a corrupt block");
             if container.replica_index() > 0 && container.state().is_closed() {
-                // Its repair verifies the other cells.
+                // The repair of an EC replica verifies its other cells, so no scan is needed.
                 self.store.report_corrupt(&container, &error.message);
                 continue;
             }

@@ -1,6 +1,6 @@
-//! `ReadBlock`: a stretch of a block in pieces, each with the checksums that cover it.
+//! `ReadBlock`: streams a byte range of a block in pieces, each with the checksums that cover it.
 //!
-//! Offset and end are widened to checksum boundaries; a piece never spans two chunks, so that its
+//! Offset and end are widened to checksum boundaries. A piece never spans two chunks, so its
 //! checksums are a slice of one chunk's (`KeyValueHandler.readBlockImpl`).
 
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ const PIECE_BYTES_DEFAULT: u64 = 1 << 20;
 /// Largest piece, in bytes.
 const PIECE_BYTES_MAX: u64 = 16 << 20;
 
-/// A part of one chunk.
+/// A byte range within one chunk, with the checksums that cover it.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Piece {
     pub offset: u64,
@@ -27,7 +27,7 @@ pub(super) struct Piece {
     pub checksums: ChecksumData,
 }
 
-/// A block being read.
+/// A `ReadBlock` in progress, with the pieces that remain to be sent.
 pub struct BlockStream {
     dispatcher: Arc<Dispatcher>,
     container: Arc<Container>,

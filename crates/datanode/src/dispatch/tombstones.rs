@@ -1,7 +1,9 @@
-//! Replicas that were deleted while the pipeline that wrote them is still here: `sm/deleted.<container>`, an empty file.
+//! Tombstones of replicas that were deleted while their pipeline still exists here: the empty file
+//! `sm/deleted.<container>`.
 //!
-//! The first write makes a container. So the log, applied again after a start, or a late writer would make a deleted one anew, with a
-//! part of its blocks and the BCSID of the whole. The files go with the pipeline's directory.
+//! The first write creates a container. Without a tombstone, a replay of the Raft log or a late
+//! writer would recreate a deleted replica, with some of its blocks but the full BCSID. Tombstones
+//! are removed with the pipeline's directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,32 +14,32 @@ use ozone_host::Host;
 use parking_lot::RwLock;
 use rustc_hash::FxHashMap;
 
-/// Those of all pipelines of a datanode.
+/// The tombstones of all pipelines of a datanode.
 pub struct Tombstones {
     host: Host,
     directories: RwLock<FxHashMap<String, PathBuf>>,
 }
 
 impl Tombstones {
-    /// No pipelines yet.
+    /// Creates an instance that tracks no pipeline yet.
     pub fn new(host: Host) -> Self {
         Self { host, directories: RwLock::default() }
     }
 
-    /// A pipeline is here, and its state machine has this directory.
+    /// Registers the state machine directory in which a pipeline's tombstones are stored.
     pub fn add_pipeline(&self, pipeline: String, directory: &Path) {
         self.directories.write().insert(pipeline, directory.to_owned());
     }
 
-    /// Its log is gone.
+    /// Forgets a pipeline whose Raft log has been removed.
     pub fn remove_pipeline(&self, pipeline: &str) {
         self.directories.write().remove(pipeline);
     }
 
-    /// Comes before the deletion of a replica. Blocks on the disk.
+    /// Writes a durable tombstone before a replica is deleted. Blocks on the disk.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// I/O failed.
     pub fn set(&self, container: &Container) -> Result<(), StoreError> {
         let Some(path) = self.path(container.origin_pipeline(), container.id()) else {
             return Ok(());
@@ -52,10 +54,10 @@ impl Tombstones {
         }
     }
 
-    /// Whether a pipeline may make a container that is not here.
+    /// Checks that no tombstone forbids a pipeline to create a container.
     ///
     /// # Errors
-    /// `CLOSED_CONTAINER_IO`, which is what the other replicas answer; the disk's.
+    /// `CLOSED_CONTAINER_IO`, which the other replicas return too; I/O failed.
     pub fn check(&self, pipeline: &str, id: ContainerId) -> Result<(), StoreError> {
         let Some(path) = self.path(pipeline, id) else { return Ok(()) };
         match self.host.try_exists(&path) {

@@ -22,14 +22,14 @@ use super::{Dispatcher, need, unsupported};
 /// Where a command comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Origin {
-    /// A client on port 9859: writing and committing happen together.
+    /// The command came from a client on port 9859, and is written and committed in one step.
     Direct,
     /// Applied from a Raft log at this index: bulk bytes were written when the entry was appended.
     Applied(u64),
 }
 
 impl Origin {
-    /// What becomes the BCSID; 0 outside Raft.
+    /// Returns the Raft index that becomes the block's BCSID; 0 outside Raft.
     pub fn index(self) -> u64 {
         match self {
             Self::Direct => 0,
@@ -85,7 +85,8 @@ pub fn run(
         Type::CloseContainer => {
             need(&request.close_container, "CloseContainer")?;
             if origin != Origin::Direct && container.state() == ReplicaState::QuasiClosed {
-                // It has refused the blocks that came since; SCM closes it if there were none.
+                // A quasi-closed replica has rejected later blocks, so it must not close here. SCM
+                // closes it if there were none.
                 container.check_writable()?;
             }
             store.mark_closing(container)?;
@@ -97,7 +98,7 @@ pub fn run(
             let block_data = store.finalize_block(container, &id)?;
             response.finalize_block = Some(Box::new(FinalizeBlockResponseProto { block_data }));
         }
-        // The end of a stream, whose bytes are in their file.
+        // This entry ends a stream, whose data is already in the block file.
         Type::StreamInit if origin != Origin::Direct => container.check_writable()?,
         Type::Echo => response.echo = Some(Box::new(read::echo(request)?)),
         other => return Err(unsupported(other)),
@@ -105,7 +106,8 @@ pub fn run(
     Ok(response)
 }
 
-/// Bytes into the block file, and the PutBlock that may travel with them.
+/// Writes a direct WriteChunk's data to the block file, and commits the piggybacked PutBlock, if
+/// any.
 fn write_chunk(
     store: &ContainerStore,
     container: &Arc<Container>,
@@ -158,7 +160,8 @@ pub fn small_block(
     Ok(to_put(put, origin, true))
 }
 
-/// Writes a block that is whole in its command; a replay restores what it wrote before.
+/// Writes a block whose data is entirely in one command. A replay restores the data at its earlier
+/// location.
 fn write_small(
     store: &ContainerStore,
     container: &Container,
@@ -173,18 +176,18 @@ fn write_small(
     }
 }
 
-/// The chunk of a WriteChunk.
+/// Builds the store's chunk write from a WriteChunk request and its data.
 pub fn to_chunk(write: &WriteChunkRequestProto, data: Bytes) -> Result<ChunkWrite, StoreError> {
     Ok(ChunkWrite { local_id: write.block_id.local_id, info: chunk_info(write)?.clone(), data })
 }
 
-/// What a WriteChunk says of its chunk.
+/// Returns the chunk description of a WriteChunk, or `MALFORMED_REQUEST` if it is absent.
 pub fn chunk_info(write: &WriteChunkRequestProto) -> Result<&ChunkInfo, StoreError> {
     let info = write.chunk_data.as_ref();
     info.ok_or_else(|| StoreError::malformed("Malformed WriteChunk request. No chunkData."))
 }
 
-/// A PutBlock; `eof` where the message does not say.
+/// Converts a PutBlock request for the store. `eof` is the default if the request omits that field.
 pub fn to_put(put: PutBlockRequestProto, origin: Origin, eof: bool) -> PutBlock {
     PutBlock { data: put.block_data, eof: put.eof.unwrap_or(eof), index: origin.index() }
 }
@@ -204,7 +207,7 @@ pub fn pairs(list: &[KeyValue]) -> BTreeMap<String, String> {
     list.iter().map(|pair| (pair.key.clone(), pair.value.clone().unwrap_or_default())).collect()
 }
 
-/// Results of a write after which the container is still sound
+/// Whether a write that ends with this result code leaves the replica intact
 /// (`HddsDispatcher.canIgnoreException`).
 pub fn leaves_container_sound(code: Code) -> bool {
     matches!(

@@ -75,11 +75,11 @@ impl AsyncWrite for Corked {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.held {
             if std::mem::take(&mut self.written) {
-                // HTTP/2 flushes after each frame: the next turn of the connection shows whether this
-                // was the last one.
+                // HTTP/2 flushes after each frame, so poll once more to see whether this frame was
+                // the last.
                 cx.waker().wake_by_ref();
             } else {
-                // Setting it again is what sends the rest (tcp(7)).
+                // Setting `TCP_NODELAY` again sends the pending data (tcp(7)).
                 self.stream.set_nodelay(true)?;
                 self.held = false;
             }

@@ -14,9 +14,9 @@ use hdds_proto::datanode::{ContainerCommandResponseProto as Response, ReadChunkR
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
-/// What precedes every gRPC message: no compression, length.
+/// Size of the gRPC message prefix: the compression flag and the length.
 const PREFIX_BYTES: usize = 5;
-/// Bulk below this is copied: one small frame is cheaper than two.
+/// Chunk data below this many bytes is copied, since one small frame is cheaper than two.
 const BULK_BYTES_MIN: usize = 4 << 10;
 /// Field of `ContainerCommandResponseProto`.
 const READ_CHUNK_TAG: u32 = 16;
@@ -26,7 +26,8 @@ const DATA_BUFFERS_TAG: u32 = 4;
 /// Field of `DataBuffers`.
 const BUFFER_TAG: u32 = 1;
 
-/// The frame of a response in one or two parts; nothing if it is too long for a frame.
+/// Encodes a response as a gRPC frame, with large chunk data as a separate second part. Returns
+/// `None` if it is too long for a frame.
 pub fn encode(mut response: Response) -> Option<(Bytes, Option<Bytes>)> {
     match take_bulk(&mut response) {
         Some((read, bulk, in_list)) => with_bulk(&response, &read, bulk, in_list),
@@ -40,7 +41,8 @@ pub fn encode(mut response: Response) -> Option<(Bytes, Option<Bytes>)> {
     }
 }
 
-/// Takes a large bulk out; `true` if it was in a list of one buffer.
+/// Removes large chunk data from a response, to send it without a copy. The flag is `true` if it
+/// was in a list of one buffer.
 fn take_bulk(response: &mut Response) -> Option<(Box<ReadChunkResponseProto>, Bytes, bool)> {
     let read = response.read_chunk.as_mut()?;
     let (bulk, in_list) = match &mut read.response_data {
@@ -66,7 +68,7 @@ fn with_bulk(
     bulk: Bytes,
     in_list: bool,
 ) -> Option<(Bytes, Option<Bytes>)> {
-    // Inside out: every length counts what follows it.
+    // Build from the innermost field outwards, because each length includes the nested fields.
     let mut tail = BytesMut::with_capacity(32);
     if in_list {
         let mut item = BytesMut::with_capacity(16);

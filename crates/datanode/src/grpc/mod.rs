@@ -1,8 +1,9 @@
-//! Port 9859: `XceiverClientProtocolService/send`.
+//! The gRPC server for container commands on port 9859: `XceiverClientProtocolService/send`.
 //!
-//! A call of Java's client carries one request, one of ours many. Each gets one response; `ReadBlock`
-//! gets many. Requests of one call are answered in order, calls run side by side. Refusals are
-//! responses; a gRPC error would make a client give the whole node up.
+//! A Java client sends one request per call, and an Ozonide client many. Each request gets one
+//! response, except `ReadBlock`, which gets many. The requests of a call are served in order, and
+//! calls run concurrently. Errors are returned in responses, because a gRPC error would make a
+//! client exclude the whole datanode.
 
 mod cork;
 mod frame;
@@ -36,24 +37,24 @@ use crate::dispatch::stream::BlockStream;
 use crate::dispatch::{Dispatcher, reply};
 use crate::grpc::cork::Corked;
 
-/// The one method.
+/// The path of `send`, the service's only method.
 const SEND_PATH: &str = "/hadoop.hdds.datanode.XceiverClientProtocolService/send";
-/// Largest message either way: a chunk of 32 MiB and what is around it.
+/// Maximum message size in bytes: a chunk of 32 MiB plus 1 MiB for the other fields.
 const MESSAGE_BYTES_MAX: usize = (32 << 20) + (1 << 20);
-/// `ContainerCommandRequestProto.writeChunk.data`.
+/// The protobuf field numbers that lead to `ContainerCommandRequestProto.writeChunk.data`.
 const BULK_PATH: BulkPath = &[17, 3];
-/// What may be on its way in one call before we have read it, in bytes.
+/// The HTTP/2 flow control window of one call, in bytes.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
-/// What may be on its way on one connection, in bytes.
+/// The HTTP/2 flow control window of one connection, in bytes.
 const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
-/// Calls at the same time on one connection.
+/// Maximum number of concurrent calls on one connection.
 const CALLS_PER_CONNECTION_MAX: u32 = 1024;
-/// Silence after which a connection is asked whether it lives.
+/// Idle time after which a connection gets a keepalive ping.
 const PING_AFTER: Duration = Duration::from_secs(300);
-/// How long it may take to answer.
+/// Timeout for the response to a keepalive ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves until `stop`, then finishes what is under way.
+/// Serves container commands until `stop`, then finishes the requests in progress.
 pub async fn serve(
     listener: TcpListener,
     tls: Option<Arc<ServerConfig>>,
@@ -80,14 +81,14 @@ pub async fn serve(
     }
 }
 
-/// The connections. Small replies must not wait for more bytes, frames of large ones go together.
+/// Accepts connections and corks them, so that small responses are sent at once and large ones in
+/// full packets.
 fn accepted(listener: TcpListener) -> impl Stream<Item = std::io::Result<Corked>> {
     use futures_util::StreamExt;
     connections(listener).map(|accepted| accepted.map(Corked::new))
 }
 
-/// The service. Written out instead of generated, so that bulk bytes leave as they are: see
-/// [`frame`].
+/// The gRPC service, written by hand so that chunk data is sent without a copy: see [`frame`].
 #[derive(Clone)]
 struct Xceiver {
     own: Addressee,
@@ -131,7 +132,7 @@ impl Service<http::Request<Body>> for Xceiver {
 /// The responses of a call as a body: frames, then the status.
 struct Frames {
     responses: Pin<Box<dyn Stream<Item = Result<Response, Status>> + Send>>,
-    /// Follows the frame that went out last.
+    /// Chunk data that must follow the frame that was sent last.
     bulk: Option<Bytes>,
     done: bool,
 }
@@ -169,7 +170,7 @@ impl http_body::Body for Frames {
     }
 }
 
-/// One call.
+/// One gRPC call: its stream of requests, and the `ReadBlock` in progress, if any.
 struct CommandCall {
     stop: CancellationToken,
     dispatcher: Arc<Dispatcher>,

@@ -3,17 +3,18 @@
 
 use hdds_proto::hdds::{MetadataStorageReportProto, NodeReportProto, StorageReportProto};
 
-/// Room for more containers than this on one volume makes no difference to SCM.
+/// Free space beyond this many containers on one volume makes no difference to SCM.
 const CONTAINERS_MAX: u64 = 16;
 
 /// The thresholds that SCM applies to a node report.
 #[derive(Clone, Copy)]
 pub struct Thresholds {
-    /// `ozone.scm.container.size`.
+    /// The size of a container in bytes (`ozone.scm.container.size`).
     pub container_bytes: u64,
-    /// `ozone.scm.datanode.ratis.volume.free-space.min`.
+    /// The free bytes that a Raft log directory needs for a new pipeline
+    /// (`ozone.scm.datanode.ratis.volume.free-space.min`).
     pub log_free_bytes_min: u64,
-    /// A Raft log with this delay gets no pipeline.
+    /// The write delay, in milliseconds, from which a Raft log directory gets no new pipeline.
     pub log_delay_max_ms: u64,
 }
 

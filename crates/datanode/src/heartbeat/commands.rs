@@ -1,4 +1,4 @@
-//! What SCM orders.
+//! Executes the commands that SCM sends in heartbeat responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,11 +27,13 @@ use crate::pipeline::message;
 use crate::replication::{ReplicationCommand, ReplicationSupervisor, Task};
 use crate::scanner;
 
-/// Wait before SCM is asked to close a pipeline that cannot be made here: it makes a new one at once.
+/// Delay before SCM is asked to close a pipeline that failed to be created here, because SCM
+/// creates a new one at once.
 const PIPELINE_FAILED_PAUSE: Duration = Duration::from_secs(1);
 
 impl Executor {
-    /// Carries orders out, one after another, until `stop`.
+    /// Executes queued SCM commands one at a time until `stop`, dropping those of a previous
+    /// leader.
     pub async fn run(mut self, node: Arc<Node>, stop: CancellationToken) {
         while let Some(Some(queued)) = stop.run_until_cancelled(self.receiver.recv()).await {
             let kind = queued.command.command_type;
@@ -48,8 +50,9 @@ impl Executor {
     }
 }
 
-/// Until when SCM counts on an order, in milliseconds since 1970; later it may have given another datanode
-/// the opposite one. Only orders about single replicas have such an end (`SCMCommand.hasExpired`).
+/// Returns a command's deadline in milliseconds since 1970. After it, SCM may have sent a
+/// conflicting command to another datanode. Only commands about single replicas expire
+/// (`SCMCommand.hasExpired`).
 pub fn deadline(command: &ScmCommandProto) -> Option<i64> {
     let of_replica = matches!(
         command.command_type(),
@@ -61,7 +64,7 @@ pub fn deadline(command: &ScmCommandProto) -> Option<i64> {
 }
 
 impl Node {
-    /// Whether an order may still be carried out; one that may not is counted.
+    /// Whether a command's deadline has not passed yet. An expired command is counted and logged.
     pub(crate) fn is_in_time(&self, container: ContainerId, deadline: Option<i64>) -> bool {
         let now = now_ms();
         let late = deadline.is_some_and(|deadline| now > deadline.unsigned_abs());
@@ -180,8 +183,9 @@ async fn create_pipeline(
         }
         Err(error) => {
             tracing::error!(pipeline = %id, %error, "failed to create pipeline");
-            // SCM would wait for this node until the pipeline is scrubbed, and make no other meanwhile. It
-            // first hears how full the disks are, or the next pipeline has this node again, at once.
+            // Otherwise SCM waits for this datanode until the pipeline is scrubbed, and creates no
+            // other meanwhile. The node report goes first, so that SCM does not choose a datanode
+            // with full disks again.
             node.outbox.report_node_now();
             let (node, detail) = (node.clone(), error.to_string());
             tokio::spawn(async move {
@@ -193,7 +197,8 @@ async fn create_pipeline(
         }
     }
     node.outbox.report_pipelines_now();
-    // The others hear it from SCM too; whoever is first wins.
+    // Create the group on the other members too. They also get SCM's command, and the first request
+    // wins.
     let own = node.identity.lock().id.to_string();
     for peer in peers.clone() {
         if peer.id != own.as_bytes() {
@@ -207,7 +212,8 @@ async fn create_pipeline(
     }
 }
 
-/// SCM repeats the order for a pipeline that exists with another member as the one that should lead: a leader makes way for it.
+/// Updates the members' priorities if this datanode leads the group. SCM repeats the create command
+/// with another preferred leader to request a leadership transfer.
 async fn hand_over(
     raft: &MultiRaft,
     group: GroupId,
@@ -273,7 +279,8 @@ async fn close_pipeline(
     node.outbox.report_pipelines_now();
 }
 
-/// Through the pipeline where there is one; else closed, or quasi-closed without `force`.
+/// Closes a replica through its pipeline if that runs here. Otherwise it becomes CLOSED with
+/// `force`, and QUASI_CLOSED without.
 async fn close_container(
     node: &Arc<Node>,
     services: &Arc<Services>,
@@ -296,7 +303,7 @@ async fn close_container(
     });
     if let (Some(Closing::ThroughPipeline), Some(group)) = (closing.await, group) {
         let (node, services) = (node.clone(), services.clone());
-        // The command that the leader got does the work.
+        // Every member submits the close, but only the leader's submission takes effect.
         tokio::spawn(async move { submit_close(&node, &services, group, id, token).await });
     }
 }
@@ -310,7 +317,8 @@ async fn drain_stopped_log(services: &Services, container: &Container) -> bool {
         && !matches!(services.raft.remove_group(group).await, Err(RaftError::GroupMismatch(_)))
 }
 
-/// `token` is SCM's container token: in a secure cluster the pipeline verifies it as for any client.
+/// Submits a CloseContainer to the pipeline's Raft group. `token` is SCM's container token, which a
+/// secure pipeline verifies as for any client.
 async fn submit_close(
     node: &Node,
     services: &Services,
@@ -373,7 +381,7 @@ async fn delete_container(
     }
     let (node, reason) = (node.clone(), deletion_reason(command));
     on_disk(services, &container, move |services, container| {
-        // Its turn may have come late: the disk was held up, or the machine.
+        // Check again, because a slow disk or a paused machine may have delayed this step.
         if !node.is_in_time(id, deadline) || !node.leadership.counts(term) {
             return Ok(());
         }

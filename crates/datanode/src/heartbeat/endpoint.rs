@@ -36,23 +36,23 @@ struct Schedule {
     pipelines: Instant,
 }
 
-/// The conversation with one SCM.
+/// The registration and heartbeat state for one SCM or Recon.
 pub struct Endpoint {
     node: Arc<Node>,
     client: ScmDatanodeClient,
     mailbox: Arc<Mailbox>,
     interval: Duration,
-    /// Recon listens; it neither names the cluster nor gives orders.
+    /// Set for Recon, which only receives reports: its cluster id and commands are not used.
     passive: bool,
     schedule: Schedule,
-    /// Tries in a row that failed; the first is logged.
+    /// The number of consecutive failed calls, which limits how often failures are logged.
     failures: u32,
     /// The id of the SCM that last responded at this address.
     scm_id: Option<String>,
 }
 
 impl Endpoint {
-    /// An endpoint that has not begun.
+    /// Creates an endpoint that has not contacted its SCM yet.
     pub fn new(
         node: Arc<Node>,
         client: ScmDatanodeClient,
@@ -65,7 +65,7 @@ impl Endpoint {
         Self { node, client, mailbox, interval, passive, schedule, failures: 0, scm_id: None }
     }
 
-    /// Talks until `stop`.
+    /// Registers and sends heartbeats until `stop`.
     pub async fn run(mut self, stop: CancellationToken) {
         let mut state = State::GetVersion;
         loop {
@@ -85,7 +85,7 @@ impl Endpoint {
                 State::Heartbeat(_) => self.interval,
                 _ => self.node.settings.heartbeat_initial_interval.min(self.interval),
             };
-            // What is urgent does not wait, unless SCM is out of reach.
+            // Urgent reports trigger an early heartbeat, with a longer pause if SCM is unreachable.
             let urgent = async {
                 self.mailbox.urgent().await;
                 if outcome.is_err() {
@@ -120,7 +120,8 @@ impl Endpoint {
         }
     }
 
-    /// The first answer of any SCM opens the disks and starts the services.
+    /// Asks SCM for its version and cluster id. The first response from any SCM opens the volumes
+    /// and starts the services.
     async fn get_version(&mut self) -> anyhow::Result<Arc<Services>> {
         let version = self.client.get_version().await?;
         if self.passive {
@@ -134,7 +135,8 @@ impl Endpoint {
         let scm_id = value("scmUuid").context("the version response of SCM has no scmUuid")?;
         let layout = value(CLUSTER_LAYOUT).and_then(|text| text.parse().ok());
         let services = self.node.start_services(&cluster, layout).await?;
-        // Before a heartbeat could reach another cluster, whose term would outrank that of this one.
+        // Pin the cluster before any heartbeat, since another cluster's SCM could have a higher
+        // term.
         self.client.expect_cluster(&cluster);
         if self.scm_id.replace(scm_id.clone()).is_some_and(|before| before != scm_id) {
             self.node.leadership.forget();
@@ -148,7 +150,7 @@ impl Endpoint {
     }
 
     async fn register(&mut self, services: &Services) -> anyhow::Result<()> {
-        // The reports below say all of it.
+        // The full reports below supersede the queued changes.
         self.mailbox.clear_changes();
         let request = ScmRegisterRequestProto {
             extended_datanode_details: ExtendedDatanodeDetailsProto {
@@ -192,7 +194,8 @@ impl Endpoint {
         // Spread over the first interval, so that a restarted cluster does not report in step.
         let spread = rand::rng().random_range(0.0..1.0);
         self.schedule = Schedule {
-            // At once: a Java SCM that knew another version here has forgotten the space by now.
+            // Report at once, because a Java SCM that knew this datanode at another version has
+            // forgotten its free space.
             node: now,
             containers: now + settings.container_report_interval.mul_f64(spread),
             pipelines: now + settings.pipeline_report_interval,
@@ -201,7 +204,8 @@ impl Endpoint {
         Ok(())
     }
 
-    /// `false` when SCM wants a new registration.
+    /// Sends one heartbeat and queues the commands in the response. Returns `false` if SCM requests
+    /// re-registration.
     async fn heartbeat(&mut self, services: &Arc<Services>) -> anyhow::Result<bool> {
         let settings = self.node.settings.clone();
         let mail = self.mailbox.take(settings.container_actions_max, settings.pipeline_actions_max);
@@ -252,7 +256,8 @@ impl Endpoint {
             |command: &ScmCommandProto| command.command_type() == Type::ReregisterCommand;
         let registered = !response.commands.iter().any(reregister);
         if !registered {
-            // An SCM that does not know this node (it has just started) has not read the rest.
+            // An SCM that does not know this datanode, as after a restart, has ignored the
+            // heartbeat's reports.
             tracing::info!(scm = %self.client.address(), "SCM requested re-registration");
             self.mailbox.put_back(undelivered);
         }
@@ -275,7 +280,7 @@ impl Endpoint {
             }
             Err(error) => {
                 self.failures += 1;
-                // Once, then every so often.
+                // Log at exponentially growing intervals.
                 if self.failures.is_power_of_two() {
                     tracing::warn!(%scm, failures = self.failures, "{error:#}");
                 }
@@ -284,7 +289,7 @@ impl Endpoint {
     }
 }
 
-/// The parts of a heartbeat that were waiting; empty ones are left out.
+/// Builds a heartbeat from the queued changes, statuses and actions, omitting empty parts.
 pub fn to_request(mail: &Mail) -> ScmHeartbeatRequestProto {
     let mut request = ScmHeartbeatRequestProto::default();
     if !mail.changes.is_empty() {

@@ -1,15 +1,16 @@
-//! Which SCM gives the orders: the one with the highest term heard of (`StateContext`).
+//! Tracks the SCM leader's term, so that commands of a previous leader are dropped
+//! (`StateContext`).
 
 use parking_lot::Mutex;
 
-/// The highest term heard of.
+/// The highest SCM Raft term that this datanode has seen.
 #[derive(Default)]
 pub struct Leadership {
     term: Mutex<Option<i64>>,
 }
 
 impl Leadership {
-    /// A term was heard, in a command or a heartbeat's reply.
+    /// Records a term from a command or a heartbeat response.
     pub fn heard(&self, term: Option<i64>) {
         let mut known = self.term.lock();
         if term > *known {
@@ -17,13 +18,14 @@ impl Leadership {
         }
     }
 
-    /// An SCM was replaced by one with another id, which may have begun a new Raft group with lower terms.
+    /// Forgets the term after an SCM was replaced by one with another id, which may have started a
+    /// new Raft group with lower terms.
     pub fn forget(&self) {
         *self.term.lock() = None;
     }
 
-    /// Whether an order of this term counts: not one of an earlier leader. SCMs without a ring send
-    /// no term.
+    /// Whether a command of this term is valid, that is, not from a previous leader. An SCM without
+    /// a Raft group sends no term.
     pub fn counts(&self, term: Option<i64>) -> bool {
         self.heard(term);
         term.is_none() || term == *self.term.lock()

@@ -1,13 +1,13 @@
-//! Talking to SCM.
+//! Heartbeats to SCM, and the execution of its commands.
 //!
 //! ```text
 //!  containers, pipelines ─► Outbox ─┬─► endpoint of SCM 1 ─► GETVERSION ► REGISTER ► HEARTBEAT …
 //!                                   └─► endpoint of SCM 2, Recon           │ commands
 //!                                                  Executor ◄──────────────┘
 //! ```
-//! Everything worth telling goes to every endpoint's own mailbox; a heartbeat empties it, and puts
-//! back what was not delivered. Reports that are snapshots (node, containers, pipelines) are made at
-//! the moment they are sent.
+//! Changes, actions and command statuses are queued in every endpoint's mailbox. A heartbeat
+//! empties the mailbox, and requeues what was not delivered. Node, container and pipeline reports
+//! are built when they are sent.
 
 pub mod capacity;
 pub mod commands;

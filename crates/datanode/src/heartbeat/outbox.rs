@@ -1,4 +1,4 @@
-//! What SCM should know, per endpoint (`StateContext`).
+//! The reports and actions queued for the next heartbeat to each SCM (`StateContext`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,21 +12,22 @@ use hdds_types::{ContainerId, PipelineId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Container changes kept for an endpoint that does not answer. Beyond, a full report replaces them.
+/// Maximum replica changes queued for an unreachable endpoint. Beyond it, a full container report
+/// replaces them.
 const CHANGES_MAX: usize = 10_000;
-/// Actions and command statuses kept; the oldest go first.
+/// Maximum queued actions and command statuses, of each kind. The oldest are dropped first.
 const ACTIONS_MAX: usize = 10_000;
 
-/// What waits for one heartbeat.
+/// The reports and actions queued for one endpoint's next heartbeat.
 #[derive(Default, Debug)]
 pub struct Mail {
     /// Containers that changed, oldest first.
     pub changes: VecDeque<ContainerReplicaProto>,
-    /// Results of commands.
+    /// The results of SCM commands that were executed.
     pub statuses: VecDeque<CommandStatus>,
-    /// Containers to be closed.
+    /// Requests that SCM close a container.
     pub container_actions: VecDeque<ContainerAction>,
-    /// Pipelines to be closed.
+    /// Requests that SCM close a pipeline.
     pub pipeline_actions: VecDeque<PipelineAction>,
     /// The pipeline report is due now.
     pub pipelines_due: bool,
@@ -36,7 +37,7 @@ pub struct Mail {
     pub containers_due: bool,
 }
 
-/// The mail of one endpoint.
+/// One endpoint's queued reports and actions, with a signal for urgent ones.
 #[derive(Default)]
 pub struct Mailbox {
     mail: Mutex<Mail>,
@@ -44,12 +45,13 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
-    /// Waits for something that should not wait for the next interval.
+    /// Waits until an item is queued that needs an immediate heartbeat.
     pub async fn urgent(&self) {
         self.arrived.notified().await;
     }
 
-    /// Takes everything, at most so many actions.
+    /// Takes the queued items for one heartbeat. Container and pipeline actions beyond the given
+    /// limits stay queued.
     pub fn take(&self, container_actions_max: usize, pipeline_actions_max: usize) -> Mail {
         let mut mail = self.mail.lock();
         let mut taken = std::mem::take(&mut *mail);
@@ -60,7 +62,7 @@ impl Mailbox {
         taken
     }
 
-    /// Puts back what was not delivered, in front of what came since.
+    /// Requeues the items of a failed heartbeat, ahead of newer ones.
     pub fn put_back(&self, undelivered: Mail) {
         let mut mail = self.mail.lock();
         let newer = std::mem::replace(&mut *mail, undelivered);
@@ -74,7 +76,7 @@ impl Mailbox {
         mail.bound();
     }
 
-    /// Forgets what a full report says anyway.
+    /// Drops the queued replica changes, which a full container report supersedes.
     pub fn clear_changes(&self) {
         self.mail.lock().changes.clear();
     }
@@ -104,13 +106,13 @@ impl Mail {
     }
 }
 
-/// All mailboxes.
+/// Queues reports and actions in the mailboxes of all SCMs and Recon.
 pub struct Outbox {
     mailboxes: Vec<Arc<Mailbox>>,
 }
 
 impl Outbox {
-    /// With so many endpoints.
+    /// Creates one empty mailbox per endpoint.
     pub fn new(endpoints: usize) -> Self {
         Self { mailboxes: (0..endpoints).map(|_| Arc::default()).collect() }
     }
@@ -120,12 +122,13 @@ impl Outbox {
         &self.mailboxes
     }
 
-    /// A container was created, changed its state or was removed: goes out at once.
+    /// Reports a created, changed or removed replica in an immediate heartbeat.
     pub fn container_changed(&self, replica: &ContainerReplicaProto) {
         self.each(true, |mail| mail.changes.push_back(replica.clone()));
     }
 
-    /// Asks SCM to close a container: goes out at once, with a node report, as the cause may be a full disk.
+    /// Asks SCM to close a container, in an immediate heartbeat. A node report is included, since
+    /// the cause may be a full disk.
     pub fn close_container(&self, id: ContainerId, reason: container_action::Reason) {
         let action = ContainerAction {
             container_id: id.0.cast_signed(),
@@ -138,8 +141,8 @@ impl Outbox {
         });
     }
 
-    /// Asks SCM to close a pipeline: goes out at once, and once. The node report beside it keeps SCM from
-    /// placing the next pipeline on a full disk.
+    /// Asks SCM to close a pipeline, in an immediate heartbeat, unless that is already queued. The
+    /// accompanying node report keeps SCM from placing the next pipeline on a full disk.
     pub fn close_pipeline(
         &self,
         id: PipelineId,
@@ -167,17 +170,18 @@ impl Outbox {
         });
     }
 
-    /// The result of a command: goes out with the next heartbeat.
+    /// Queues a command's status for the next heartbeat.
     pub fn command_done(&self, status: &CommandStatus) {
         self.each(false, |mail| mail.statuses.push_back(status.clone()));
     }
 
-    /// Pipelines came, went or changed their leader: goes out at once.
+    /// Triggers an immediate pipeline report, after a pipeline was added, removed or changed its
+    /// leader.
     pub fn report_pipelines_now(&self) {
         self.each(true, |mail| mail.pipelines_due = true);
     }
 
-    /// Disks changed: goes out at once.
+    /// Triggers an immediate node report, after a change of the volumes.
     pub fn report_node_now(&self) {
         self.each(true, |mail| mail.node_due = true);
     }

@@ -11,7 +11,8 @@ use tokio::sync::mpsc;
 
 use crate::services::Services;
 
-/// Orders of which SCM gives a datanode only so many. Java's warns in its log each time that it has not been told their number.
+/// The command types that SCM throttles per datanode. A Java SCM logs a warning whenever a
+/// heartbeat omits their counts.
 const THROTTLED: [Type; 4] = [
     Type::DeleteBlocksCommand,
     Type::DeleteContainerCommand,
@@ -19,30 +20,30 @@ const THROTTLED: [Type; 4] = [
     Type::ReconstructEcContainersCommand,
 ];
 
-/// An order and what it is carried out on.
+/// A command from SCM, with the services that execute it.
 pub struct QueuedCommand {
-    /// The order.
+    /// The command as SCM sent it.
     pub command: ScmCommandProto,
-    /// The services.
+    /// The store, dispatcher and Raft groups on which the command acts.
     pub services: Arc<Services>,
 }
 
-/// Orders that wait; bounded by `hdds.datanode.command.queue.limit`.
+/// The queue of SCM commands, bounded by `hdds.datanode.command.queue.limit`.
 pub struct Commands {
-    /// Orders that came to their turn after their deadline.
+    /// Counts the commands that were dropped because their deadline had passed.
     pub late: Counter,
     sender: mpsc::Sender<QueuedCommand>,
     waiting: Arc<Mutex<BTreeMap<i32, u32>>>,
 }
 
-/// The receiving end.
+/// The consumer of the SCM command queue, which executes the commands in order.
 pub struct Executor {
     pub(super) receiver: mpsc::Receiver<QueuedCommand>,
     pub(super) waiting: Arc<Mutex<BTreeMap<i32, u32>>>,
 }
 
 impl Commands {
-    /// A queue of so many orders.
+    /// Creates a queue of at most `queue_limit` commands, and its executor.
     pub fn new(queue_limit: usize) -> (Self, Executor) {
         let (sender, receiver) = mpsc::channel(queue_limit.max(1));
         let waiting = Arc::<Mutex<BTreeMap<i32, u32>>>::default();
@@ -52,7 +53,8 @@ impl Commands {
         )
     }
 
-    /// Adds an order; beyond the limit it is dropped, SCM repeats what matters.
+    /// Queues a command, or drops it if the queue is full; SCM resends the commands that it still
+    /// needs.
     pub fn add(&self, queued: QueuedCommand) {
         let kind = queued.command.command_type;
         *self.waiting.lock().entry(kind).or_default() += 1;
@@ -62,7 +64,8 @@ impl Commands {
         }
     }
 
-    /// How many of each type wait, with `replication` that have left this queue for their own.
+    /// Returns the number of queued commands by type. `replication` counts those that have moved to
+    /// the replication supervisor's queue.
     pub fn queue_report(&self, replication: u32) -> CommandQueueReportProto {
         let mut counts = self.waiting.lock().clone();
         for kind in THROTTLED {

@@ -17,7 +17,7 @@ use crate::layout::LAYOUT_VERSION;
 use crate::node::{Node, Services};
 use crate::replication;
 
-/// Who we are, with the ports in use.
+/// Builds this datanode's details for SCM: its identity, topology and open ports.
 pub fn details(node: &Node, services: Option<&Services>) -> DatanodeDetailsProto {
     let identity = node.identity.lock().clone();
     let network = node.network.lock().clone();
@@ -58,7 +58,7 @@ fn port(name: &str, value: u16) -> Port {
     Port { name: name.to_owned(), value: u32::from(value) }
 }
 
-/// Our layout, on disk and in the software.
+/// Returns this datanode's metadata and software layout versions.
 pub fn layout(services: &Services) -> LayoutVersionProto {
     LayoutVersionProto {
         metadata_layout_version: services.layout(),
@@ -66,7 +66,7 @@ pub fn layout(services: &Services) -> LayoutVersionProto {
     }
 }
 
-/// Disks, and the directories of the Raft logs.
+/// Builds the node report, with the usage of the data volumes and Raft log directories.
 pub fn node_report(node: &Node, services: &Services) -> NodeReportProto {
     let metadata = node.settings.ratis_storage.iter().map(|path| {
         let work = services.raft.workload_of(path);
@@ -96,7 +96,7 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Every container.
+/// Builds the full container report, with all replicas on this datanode.
 pub fn container_report(services: &Services) -> ContainerReportsProto {
     ContainerReportsProto { reports: services.store.container_reports() }
 }
@@ -110,7 +110,7 @@ pub fn open_containers(services: &Services) -> Option<IncrementalContainerReport
     (!report.is_empty()).then_some(IncrementalContainerReportProto { report })
 }
 
-/// Every pipeline and whether we lead it.
+/// Builds the pipeline report, which lists each pipeline and whether this datanode leads it.
 pub fn pipeline_report(services: &Services) -> PipelineReportsProto {
     let groups = services.raft.groups();
     let line = |group| {

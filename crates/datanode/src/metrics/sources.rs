@@ -6,7 +6,7 @@ use ozone_metrics::{Records, Registry};
 
 use crate::node::{Node, Services};
 
-/// Every source of the datanode.
+/// Registers all metric sources of a datanode with `registry`.
 pub fn register(registry: &Registry, node: &Arc<Node>) {
     if let Some(audit) = node.audit.clone() {
         registry.register(move |records| audit.collect(records));

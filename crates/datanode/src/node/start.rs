@@ -142,7 +142,8 @@ impl Node {
         })
     }
 
-    /// Several datanodes may share a host without having a word about this port, which older versions did not open.
+    /// Opens the replication port, or a free one if the default is in use. Older versions did not
+    /// open this port, so datanodes that share a host may not have configured it.
     async fn listen_for_copies(&self) -> anyhow::Result<TcpListener> {
         let settings = &self.settings.replication;
         let on = |port| SocketAddr::from((self.settings.bind_address, port));

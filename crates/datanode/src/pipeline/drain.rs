@@ -1,8 +1,10 @@
-//! The end of a pipeline: its whole log goes into its containers, which are then synced and quasi-closed.
+//! Drains a pipeline that is being removed: applies its whole Raft log to its replicas, then syncs
+//! and quasi-closes them.
 //!
-//! Entries behind the last snapshot may be the only durable form of acknowledged blocks, and after an outage no leader may be left
-//! to say which of them are committed. So all are applied. Those that are not known to be committed leave their replicas in doubt,
-//! and never close or delete one. `container_store::seal` has what SCM makes of that.
+//! Entries after the last snapshot may be the only durable form of acknowledged blocks, and after
+//! an outage no leader may be left to determine which are committed. So all are applied. Those not
+//! known to be committed leave their replicas in doubt, and never close or delete one.
+//! `container_store::seal` describes how SCM resolves that.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +28,7 @@ struct Drain<'a> {
     /// Containers that an earlier drain has sealed, or that an uncommitted entry closes or deletes: nothing behind that entry
     /// was acknowledged either way.
     ended: FxHashSet<i64>,
-    /// Containers that lack an entry, and why.
+    /// Containers to which an entry could not be applied, with the error.
     incomplete: BTreeMap<i64, StoreError>,
 }
 
@@ -82,7 +84,7 @@ pub(super) fn drain(
 
 impl Drain<'_> {
     fn apply(&mut self, entry: Committed) {
-        // What no member can decode has changed none of them.
+        // An entry that does not decode has had no effect on any member.
         let Ok(request) = Request::decode(entry.entry.log_data.clone()) else { return };
         let id = request.container_id;
         if self.ended.contains(&id) || self.incomplete.contains_key(&id) {
@@ -105,7 +107,7 @@ impl Drain<'_> {
             Code::UnableToFindChunk => {
                 store.skip_commit(&*store.require(dispatch::container_id(&request)?)?, index)
             }
-            // It has this entry already, or the entry commits nothing.
+            // The replica has this entry already, or the entry commits no block.
             Code::ContainerUnhealthy if self.has_rows(id) => Ok(()),
             _ => Err(error),
         });
@@ -117,7 +119,8 @@ impl Drain<'_> {
         container.is_some_and(|container| container.doubt().is_none())
     }
 
-    /// Before an entry that commits a block.
+    /// Prepares a replica for an entry that commits a block, and marks it in doubt if the entry may
+    /// be uncommitted or the replica is UNHEALTHY.
     fn prepare(
         &self,
         request: &Request,
@@ -141,7 +144,7 @@ impl Drain<'_> {
         if container.bcsid() < entry.at.index && self.dispatcher.is_own(&container) {
             self.dispatcher.store.begin_salvage(&container)?;
         }
-        // An UNHEALTHY replica may pass over blocks, so its BCSID promises nothing from here on.
+        // An UNHEALTHY replica may skip blocks, so its BCSID guarantees nothing from here on.
         if is_committed && container.state() != ReplicaState::Unhealthy {
             return Ok(());
         }

@@ -24,22 +24,22 @@ use rustc_hash::FxHashMap;
 
 use crate::dispatch::{Dispatcher, write};
 
-/// A container and a local id.
+/// Identifies a block by its container id and local id.
 pub(super) type BlockKey = (i64, i64);
 
-/// Whether a command is a WriteChunk of so many bytes at offset 0, without a PutBlock.
+/// Whether a command is a WriteChunk of `bytes` bytes at offset 0, without a PutBlock.
 pub(super) fn is_first_chunk(request: &Request, bytes: usize) -> bool {
     let chunk = request.write_chunk.as_ref().filter(|chunk| chunk.block.is_none());
     let range = chunk.and_then(|chunk| chunk.chunk_data.as_ref()).map(|it| (it.offset, it.len));
     request.cmd_type() == Type::WriteChunk && range == Some((0, bytes as u64))
 }
 
-/// A held chunk.
+/// A block's first chunk, held in memory until it is written to a pack or a block file.
 pub(super) struct FirstChunk {
     index: u64,
     request: Request,
     pub write: ChunkWrite,
-    /// Locked while it is written.
+    /// Where the chunk's data is. Locked while the chunk is written.
     stage: Mutex<Stage>,
 }
 
@@ -52,7 +52,7 @@ enum Stage {
 }
 
 impl FirstChunk {
-    /// `None` unless [`is_first_chunk`].
+    /// Copies a log entry's chunk into memory; `None` unless [`is_first_chunk`].
     pub fn new(index: u64, request: Request, data: &[u8]) -> Option<Self> {
         let chunk =
             request.write_chunk.as_ref().filter(|_| is_first_chunk(&request, data.len()))?;
@@ -61,7 +61,8 @@ impl FirstChunk {
         Some(Self { index, request, write, stage: Mutex::new(Stage::Held) })
     }
 
-    /// Writes it to its block file once, without a sync. Callers go through the chunks of a block in log order.
+    /// Writes the chunk to its block file once, without a sync. Callers spill the chunks of a block
+    /// in log order.
     pub fn spill(&self, store: &ContainerStore, container: &Container) -> Result<(), StoreError> {
         let mut stage = self.stage.lock();
         let is_due = match *stage {
@@ -76,7 +77,8 @@ impl FirstChunk {
         Ok(())
     }
 
-    /// The same where no PutBlock has asked for it: a replica that takes no more blocks does not need it.
+    /// Spills a chunk that has no PutBlock yet. A closed or missing replica does not need it, so
+    /// those errors are ignored.
     pub fn spill_uncommitted(&self, dispatcher: &Dispatcher) -> Result<(), StoreError> {
         let spilled = dispatcher.locate(Type::WriteChunk, &self.request).and_then(|container| {
             let spilled = self.spill(&dispatcher.store, &container);
@@ -100,19 +102,19 @@ pub(super) struct FirstChunks {
 }
 
 impl FirstChunks {
-    /// Calls come in log order.
+    /// Holds a chunk in memory. Must be called in log order.
     pub fn hold(&self, chunk: FirstChunk) {
         self.blocks.lock().entry(chunk.block()).or_default().push(Arc::new(chunk));
     }
 
-    /// The chunks of a block up to and including an index.
+    /// Returns the held chunks of a block up to and including a log index.
     pub fn up_to(&self, block: BlockKey, index: u64) -> Vec<Arc<FirstChunk>> {
         let blocks = self.blocks.lock();
         let chunks = blocks.get(&block).into_iter().flatten();
         chunks.take_while(|chunk| chunk.index <= index).cloned().collect()
     }
 
-    /// The chunk of the entry at an index.
+    /// Returns the held chunk of the log entry at `index`, if any.
     pub fn at(&self, block: BlockKey, index: u64) -> Option<Arc<FirstChunk>> {
         self.blocks.lock().get(&block)?.iter().find(|chunk| chunk.index == index).cloned()
     }
@@ -124,7 +126,8 @@ impl FirstChunks {
         firsts.filter(|chunk| chunk.index <= index).map(|chunk| chunk.block()).collect()
     }
 
-    /// The log has a later chunk of the block, which went to the file at `offset` after those that are held.
+    /// Records that a later log entry wrote to the block file at `offset`. Held chunks that it
+    /// overlaps must not be written again.
     pub fn note_written(&self, block: BlockKey, offset: u64) {
         let chunks = self.up_to(block, u64::MAX);
         if chunks.iter().any(|chunk| offset < chunk.write.info.len) {
@@ -132,7 +135,8 @@ impl FirstChunks {
         }
     }
 
-    /// The chunks of a block up to and including an index are stored or superseded.
+    /// Releases a block's held chunks up to and including a log index, once they are stored or
+    /// superseded.
     pub fn release(&self, block: BlockKey, index: u64) {
         let mut blocks = self.blocks.lock();
         let Some(chunks) = blocks.get_mut(&block) else { return };
@@ -149,7 +153,7 @@ impl FirstChunks {
         }
     }
 
-    /// The entries from `index` on were replaced.
+    /// Drops the held chunks of the log entries from `index` on, which were truncated.
     pub fn truncate(&self, index: u64) {
         self.blocks.lock().retain(|_, chunks| {
             chunks.retain(|chunk| chunk.index < index);
@@ -172,7 +176,8 @@ impl HeldChunks {
         chunks
     }
 
-    /// Comes before a ReadChunk, which may ask for a chunk that was never committed: `freon dcv` does.
+    /// Spills a block's held chunks before a ReadChunk, which may ask for a chunk that was never
+    /// committed, as `freon dcv` does.
     pub fn before_read(
         &self,
         store: &ContainerStore,

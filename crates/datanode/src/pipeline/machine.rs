@@ -34,7 +34,7 @@ use crate::dispatch::write::{self, Origin};
 use crate::dispatch::{self, Dispatcher, reply};
 use crate::heartbeat::Outbox;
 
-/// The containers of a pipeline, as Raft sees them.
+/// The Raft state machine of a pipeline, which applies log entries to its containers.
 pub struct ContainerStateMachine {
     group: GroupId,
     directory: PathBuf,
@@ -43,14 +43,16 @@ pub struct ContainerStateMachine {
     durable: Mutex<Option<TermIndex>>,
     applied: Mutex<Option<TermIndex>>,
     sound: AtomicBool,
-    /// Containers of which an entry could not be applied. The next start tries it again, if they have not gone past it.
+    /// Containers to which an entry could not be applied. The next start retries the entry, unless
+    /// they have gone past it.
     behind: Mutex<FxHashMap<i64, StoreError>>,
     first_chunks: Arc<FirstChunks>,
     /// Locked while a batch is applied: a snapshot must not pass a first chunk that is on its way into a pack.
     applying: Mutex<()>,
 }
 
-/// Replies of a batch: those that wait for the database write know where they belong.
+/// The responses to a batch of log entries, and the PutBlocks that still wait for the database
+/// write.
 struct Replies {
     done: Vec<Option<Result<Bytes, StateMachineError>>>,
     puts: Vec<Waiting>,
@@ -67,16 +69,16 @@ struct Waiting {
 
 /// How an entry is applied.
 enum Step {
-    /// With the other puts of its batch.
+    /// The entry commits a block, in one database write with the batch's other PutBlocks.
     Put(Type, Arc<Container>, PutBlock),
-    /// A chunk that is in its file already, or is held.
+    /// The entry is a chunk that is already in its file or held in memory.
     Written,
-    /// By itself, after the puts before it.
+    /// The entry is applied on its own, after the pending PutBlocks are written.
     Alone,
 }
 
 impl ContainerStateMachine {
-    /// `durable`: where the newest snapshot stands.
+    /// Creates a pipeline's state machine. `durable` is the term and index of its newest snapshot.
     pub fn new(
         group: GroupId,
         directory: PathBuf,
@@ -98,12 +100,13 @@ impl ContainerStateMachine {
         }
     }
 
-    /// Why an entry of a container could not be applied; later entries are applied again from now on.
+    /// Takes the error with which an entry of a container failed, so that its later entries are
+    /// applied again.
     pub(super) fn take_failure(&self, container: i64) -> Option<StoreError> {
         self.behind.lock().remove(&container)
     }
 
-    /// On the leader: would this command be refused when it is applied?
+    /// Validates a command on the leader, to reject it before it enters the Raft log.
     fn check(&self, kind: Type, request: &Request, bulk: &Bytes) -> Result<(), StateMachineError> {
         if kind == Type::WriteChunk && bulk.is_empty() {
             return Err(io("a WriteChunk carries no data"));
@@ -132,7 +135,7 @@ impl ContainerStateMachine {
         Ok(())
     }
 
-    /// The command of an entry: from the leader's own memory where it has it.
+    /// Returns a log entry's command: from `context` on the leader, and otherwise by decoding it.
     fn request(&self, entry: Bytes, context: Option<Context>) -> Result<Box<Request>, StoreError> {
         if let Some(Ok(request)) = context.map(|context| context.downcast::<Request>()) {
             return Ok(request);
@@ -142,7 +145,8 @@ impl ContainerStateMachine {
         })
     }
 
-    /// Puts that share a database write wait; what else touches containers writes them first.
+    /// Applies one log entry. A PutBlock is queued for the batch's database write; any other
+    /// container change writes the queued ones first.
     fn apply_one(
         &self,
         at: usize,
@@ -192,7 +196,8 @@ impl ContainerStateMachine {
         Err(StoreError::new(Code::ContainerUnhealthy, message))
     }
 
-    /// Takes the put out of a command; what is left of it is enough for the reply.
+    /// Decides how an entry is applied. A PutBlock is moved out of `request`, whose remaining
+    /// fields suffice for the response.
     fn step(&self, index: u64, request: &mut Request, bulk: Bytes) -> Result<Step, StoreError> {
         let kind = dispatch::kind(request)?;
         let (put, eof) = match kind {
@@ -218,7 +223,7 @@ impl ContainerStateMachine {
                 };
             }
             Type::WriteChunk => {
-                // One that was malformed when it was appended has made no container.
+                // A WriteChunk that was malformed when it was appended has not created a container.
                 write::chunk_info(dispatch::need(&request.write_chunk, "WriteChunk")?)?;
                 let block = written_block(request).unwrap_or_default();
                 if let Some(chunk) = self.first_chunks.at(block, index) {
@@ -264,7 +269,8 @@ impl ContainerStateMachine {
         Ok(())
     }
 
-    /// Hands the store what is held of the block that `put` commits. It is released when the commit has succeeded.
+    /// Passes the held chunks of the block that `put` commits to the store. They are released once
+    /// the commit succeeds.
     fn store_first_chunks(&self, container: &Container, put: &PutBlock) -> Result<(), StoreError> {
         let block = (container.id().0.cast_signed(), put.data.block_id.local_id);
         let (store, chunks) = (&self.dispatcher.store, self.first_chunks.up_to(block, put.index));
@@ -302,7 +308,7 @@ impl ContainerStateMachine {
         store.sync_pipeline(&pipeline)
     }
 
-    /// Writes the waiting puts as one and answers them.
+    /// Commits the queued PutBlocks in one batch and sets their responses.
     fn commit(&self, replies: &mut Replies) {
         let waiting = std::mem::take(&mut replies.puts);
         if waiting.is_empty() {
@@ -338,7 +344,8 @@ impl ContainerStateMachine {
         }
     }
 
-    /// A refusal that every replica shares is an answer; after any other, this replica lacks the entry.
+    /// Converts a response to the entry's outcome. An error that all replicas share is a normal
+    /// response. Any other means that this replica lacks the entry, and fails the pipeline.
     fn to_outcome(
         &self,
         request: &Request,
@@ -418,7 +425,8 @@ impl StateMachine for ContainerStateMachine {
         bytes <= SMALL_BLOCK_BYTES_MAX && request.is_some_and(|it| is_first_chunk(it, bytes))
     }
 
-    /// Lease recovery tells by the result code that nothing was written. Java followers would fail on such an entry.
+    /// Responds to a rejected FinalizeBlock with `CONTAINER_NOT_FOUND`, from which lease recovery
+    /// concludes that nothing was written. Java followers would fail on such a log entry.
     fn reply_to_rejected(&self, message: Bytes) -> Option<Bytes> {
         let (request, _) = message::decode(message).ok()?;
         if request.cmd_type() != Type::FinalizeBlock {
@@ -470,7 +478,7 @@ impl StateMachine for ContainerStateMachine {
             };
             match result {
                 Ok(()) => Ok(()),
-                // The entry itself will be refused when it is applied.
+                // The entry itself will be rejected when it is applied.
                 Err(error) if is_shared(error.code) => Ok(()),
                 Err(error) => {
                     tracing::error!(pipeline = %group, %at, %error, "failed to write chunk");
@@ -509,7 +517,8 @@ impl StateMachine for ContainerStateMachine {
             let read = async { pending?.wait().await };
             read.await.map_err(|error| {
                 tracing::error!(pipeline = %group, %at, %error, "failed to read a chunk for a slow follower; closing the pipeline");
-                // It would wait for ever; what is committed is safe on the others.
+                // The follower would wait forever, and the committed data is safe on the other
+                // members.
                 let reason = Reason::StatemachineTransactionFailed;
                 outbox.close_pipeline(PipelineId(group), reason, error.message.clone());
                 to_ratis_error(&error)
@@ -574,7 +583,8 @@ impl StateMachine for ContainerStateMachine {
             return Ok(Some(at));
         }
         let store = &self.dispatcher.store;
-        // Entries are applied meanwhile: no container may be named further than what is flushed.
+        // Read the BCSIDs before the sync, because entries are applied concurrently and the
+        // snapshot must not claim more than is durable.
         let pipeline = self.group.to_string();
         let map = store.bcsids_of(&pipeline).into_iter().collect();
         self.sync(at.index).map_err(|error| {

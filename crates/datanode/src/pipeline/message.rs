@@ -14,15 +14,15 @@ use uuid::Uuid;
 /// Length of the header length, in bytes.
 const LENGTH_BYTES: usize = 4;
 
-/// A message that is no container command.
+/// The reason why a Raft message is not a valid container command for this pipeline.
 #[derive(Debug, Error)]
 pub enum MessageError {
-    /// Too short for what it announces.
+    /// The message is shorter than its header length requires.
     #[error("the message has {present} bytes but its header needs {needed}")]
     Short {
-        /// Bytes there.
+        /// The actual length of the message, in bytes.
         present: usize,
-        /// Bytes needed.
+        /// The minimum length that the header requires, in bytes.
         needed: usize,
     },
     /// The header is no protobuf message.
@@ -31,14 +31,14 @@ pub enum MessageError {
     /// Sent to a pipeline that it is not meant for.
     #[error("the command is for pipeline {named} but this is {group}")]
     OtherPipeline {
-        /// In the command.
+        /// The pipeline id in the command.
         named: String,
-        /// The group.
+        /// The Raft group that received the command.
         group: Uuid,
     },
 }
 
-/// Takes a message apart; the bulk stays a slice of it.
+/// Splits a Raft message into its command and its chunk data, which is not copied.
 ///
 /// # Errors
 /// [`MessageError`].
@@ -56,12 +56,12 @@ pub fn decode(mut message: Bytes) -> Result<(Request, Bytes), MessageError> {
     Ok((Request::decode(header)?, message))
 }
 
-/// Puts a message together from a command whose bulk is apart.
+/// Encodes a command and its separate chunk data as a Raft message.
 pub fn encode(header: &Request, bulk: &[u8]) -> Bytes {
     let length = header.encoded_len();
     let mut message = BytesMut::with_capacity(LENGTH_BYTES + length + bulk.len());
     message.put_i32(i32::try_from(length).unwrap_or(i32::MAX));
-    // The buffer has room for all of it.
+    // Encoding cannot fail, because the buffer is large enough.
     let _ = header.encode(&mut message);
     message.put_slice(bulk);
     message.freeze()
@@ -84,7 +84,7 @@ pub fn address(request: &mut Request, group: Uuid) -> Result<(), MessageError> {
     Ok(())
 }
 
-/// Puts the bulk of a PutSmallFile back in its place.
+/// Moves the separately sent data of a PutSmallFile back into the command.
 pub fn restore_bulk(request: &mut Request, bulk: Bytes) {
     if request.cmd_type == i32::from(Type::PutSmallFile)
         && let Some(small) = &mut request.put_small_file

@@ -1,17 +1,18 @@
-//! The replicated state of a pipeline: container commands out of a Raft log.
+//! The replicated state of a pipeline: container commands applied from a Raft log.
 //!
 //! ```text
 //!  prepare     leader: command checked, bulk split off            ─► log entry + bulk
-//!  write_bulk  everyone, when the entry is appended: chunk bytes into the block file, disk threads
-//!  keeps_bulk  instead, for small blocks and short first chunks: the log keeps the bytes
-//!  apply       everyone, in order: PutBlocks of the batch in one database write; BCSID = log index
+//!  write_bulk  every member, on append: chunk data into the block file, on disk threads
+//!  keeps_bulk  instead, for small blocks and short first chunks: the log keeps the data
+//!  apply       every member, in order: PutBlocks of the batch in one database write; BCSID = log index
 //!  snapshot    data and rows synced, then `snapshot.<term>_<index>`
 //!  drain       the pipeline has ended: the rest of the log is applied, the containers are quasi-closed
 //! ```
-//! Applying again after a restart changes nothing: the block table knows the newest index of every
-//! container. After an entry that cannot be applied, its container takes no later one (and is marked
-//! unhealthy, unless the disk is only full), no further snapshot is taken and SCM is asked to close the pipeline
-//! (`ContainerStateMachine`). So a replica has every block up to its BCSID, which is all that SCM compares.
+//! A replay after a restart is idempotent, because the block table has the newest index of every
+//! container. After an entry fails to apply, its container accepts no later one (and is marked
+//! UNHEALTHY, unless the disk is only full), no further snapshot is taken and SCM is asked to close
+//! the pipeline (`ContainerStateMachine`). So a replica has every block up to its BCSID, which is
+//! all that SCM compares.
 
 mod drain;
 pub(crate) mod first_chunk;
@@ -37,14 +38,15 @@ use crate::dispatch::Dispatcher;
 use crate::heartbeat::Outbox;
 pub use machine::ContainerStateMachine;
 
-/// Clients know this one: the container takes no more writes, ask for another block.
+/// The exception class that makes a client allocate another block, because the container accepts no
+/// more writes.
 const NOT_OPEN: &str =
     "org.apache.hadoop.hdds.scm.container.common.helpers.ContainerNotOpenException";
 const STORAGE_CONTAINER: &str =
     "org.apache.hadoop.hdds.scm.container.common.helpers.StorageContainerException";
 const IO: &str = "java.io.IOException";
 
-/// All pipelines of this datanode.
+/// Creates and removes the state machines of this datanode's pipelines.
 pub struct Pipelines {
     own: DatanodeId,
     dispatcher: Arc<Dispatcher>,
@@ -54,7 +56,8 @@ pub struct Pipelines {
 }
 
 impl Pipelines {
-    /// Those of datanode `own`. Their commands go to `dispatcher`, what SCM should know to `outbox`.
+    /// Creates the factory for datanode `own`. Commands go to `dispatcher`, and reports for SCM to
+    /// `outbox`.
     pub fn new(own: DatanodeId, dispatcher: Arc<Dispatcher>, outbox: Arc<Outbox>) -> Self {
         Self { own, dispatcher, outbox, removed: Mutex::default() }
     }
@@ -70,7 +73,8 @@ impl Pipelines {
         ContainerStateMachine::new(group, directory.to_owned(), durable, dispatcher, outbox)
     }
 
-    /// Holds the containers against a pipeline's snapshot: what it names was on this disk then
+    /// Validates the replicas against the BCSIDs in a pipeline's snapshot. An absent replica is
+    /// missing, and one with a lower BCSID becomes UNHEALTHY
     /// (`ContainerSet.buildMissingContainerSetAndValidate`).
     fn validate(&self, bcsids: &HashMap<i64, i64>) {
         let store = &self.dispatcher.store;
@@ -93,7 +97,8 @@ impl Pipelines {
     }
 }
 
-/// Whether a group's configuration, as kept beside its log, has a member; `None` if it cannot be told.
+/// Whether the configuration stored with a Raft log includes datanode `id`; `None` if it cannot be
+/// read.
 fn has_member(host: &Host, directory: &Path, id: DatanodeId) -> Option<bool> {
     let bytes = host.read(&directory.join("current/raft-meta.conf")).ok()?;
     let entry = LogEntryProto::decode(bytes.as_slice()).ok()?;
@@ -103,7 +108,8 @@ fn has_member(host: &Host, directory: &Path, id: DatanodeId) -> Option<bool> {
 }
 
 impl StateMachines for Pipelines {
-    /// Before Ozone 2.1 all daemons of a machine could have their logs in one folder.
+    /// Whether a Raft log belongs to this datanode. Before Ozone 2.1, all daemons of a machine
+    /// could share one log directory.
     fn owns(&self, _: GroupId, directory: &Path) -> bool {
         has_member(self.dispatcher.store.host(), directory, self.own).unwrap_or(true)
     }
@@ -151,7 +157,7 @@ impl StateMachines for Pipelines {
     }
 }
 
-/// A refusal as Ratis carries it to clients.
+/// Converts a store error to the `StorageContainerException` that Ratis returns to clients.
 fn to_ratis_error(error: &StoreError) -> StateMachineError {
     StateMachineError { class: STORAGE_CONTAINER.to_owned(), message: error.message.clone() }
 }

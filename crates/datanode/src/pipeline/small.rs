@@ -1,11 +1,11 @@
-//! Which WriteChunk is a whole small block, data and commit: its data come with the entry of the log, and no disk thread has to
-//! write them first.
+//! Detects a WriteChunk that carries a whole small block and its PutBlock. Its data stays in the
+//! Raft log entry, so no disk thread has to write it first.
 
 use hdds_proto::datanode::ContainerCommandRequestProto as Request;
 use hdds_types::SMALL_BLOCK_BYTES_MAX;
 use prost::Message;
 
-/// Whether a command with so many bytes of data is one.
+/// Whether a command with `bytes` bytes of data writes and commits a whole small block.
 pub(super) fn is_small_block(request: &Request, bytes: usize) -> bool {
     let put = request.write_chunk.as_ref().and_then(|write| write.block.as_ref());
     put.is_some_and(|put| {
@@ -20,7 +20,8 @@ fn is_whole(eof: Option<bool>, chunks: impl Iterator<Item = (u64, u64)>, bytes: 
         && chunks.eq([(0, bytes as u64)])
 }
 
-/// The fields of a command that tell. Every member looks at them when it appends an entry, and at the rest when it applies it.
+/// The fields of a command that identify a small block. Members decode only these on append, and
+/// the rest on apply.
 #[derive(Message)]
 pub(super) struct CommandSummary {
     #[prost(string, optional, tag = "2")]
@@ -60,7 +61,7 @@ struct Chunk {
 }
 
 impl CommandSummary {
-    /// As [`is_small_block`] says of the whole command.
+    /// Returns what [`is_small_block`] would return for the fully decoded command.
     pub fn is_small_block(&self, bytes: usize) -> bool {
         let put = &self.write_chunk.block;
         is_whole(put.eof, put.block_data.chunks.iter().map(|it| (it.offset, it.len)), bytes)

@@ -11,9 +11,9 @@ use multiraft::TermIndex;
 use ozone_host::Host;
 use prost::Message;
 
-/// `hdds.ratis.server.num.snapshots.retained`.
+/// The number of snapshots kept per pipeline (`hdds.ratis.server.num.snapshots.retained`).
 const SNAPSHOTS_RETAINED: usize = 5;
-/// Larger files are no snapshots, in bytes.
+/// Maximum size of a snapshot file, in bytes.
 const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 /// The newest readable snapshot.
@@ -39,7 +39,7 @@ fn read(host: &Host, path: &Path) -> io::Result<Container2BcsidMapProto> {
 /// Writes a snapshot and removes old ones.
 ///
 /// # Errors
-/// The disk refuses.
+/// I/O failed.
 pub fn write(
     host: &Host,
     directory: &Path,
@@ -61,7 +61,7 @@ fn extension(path: &Path) -> String {
     path.extension().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Oldest first.
+/// Lists the snapshot files in a directory, oldest first.
 fn list(host: &Host, directory: &Path) -> Vec<(TermIndex, PathBuf)> {
     let mut found: Vec<_> = host
         .entries(directory)

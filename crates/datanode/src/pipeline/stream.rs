@@ -4,8 +4,9 @@
 //!  header   StreamInit, which names the block
 //!  data     the bytes of the block │ its last PutBlock │ the length of that, 4 bytes
 //! ```
-//! Every PutBlock comes through the Raft log as well, and only that one commits. Nothing tells where the block ends before the
-//! stream does, so each packet is in the file when it is answered, and the rest is cut off at the end.
+//! Every PutBlock also goes through the Raft log, and only that one commits. The block's length is
+//! unknown until the stream ends, so each packet is written to the file before it is acknowledged,
+//! and the trailer is truncated at the end.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -24,17 +25,18 @@ use super::{io, message, to_ratis_error};
 use crate::dispatch::{self, Dispatcher};
 use crate::node::Services;
 
-/// What SCM and clients call the port.
+/// The name of the streaming port in the datanode's details.
 pub const PORT: &str = "RATIS_DATASTREAM";
-/// `BlockDataStreamOutput.PUT_BLOCK_REQUEST_LENGTH_MAX`.
+/// Maximum size in bytes of the PutBlock that ends a stream
+/// (`BlockDataStreamOutput.PUT_BLOCK_REQUEST_LENGTH_MAX`).
 const PUT_BLOCK_BYTES_MAX: u64 = 1 << 20;
 const LENGTH_BYTES: u64 = 4;
 
-/// Opens the streams of a datanode.
+/// Accepts Ratis data streams and writes each to a block file.
 pub struct Streams {
-    /// The datanode.
+    /// This datanode's id, which is its Raft server id.
     pub own: DatanodeId,
-    /// Its pipelines and containers.
+    /// The datanode's Raft groups and container store.
     pub services: Arc<Services>,
 }
 
@@ -129,7 +131,8 @@ impl StreamSink for BlockStream {
     }
 }
 
-/// Where the block ends in a stream of `length` bytes; the PutBlock behind it has to say the same.
+/// Returns the block's length in a stream of `length` bytes, checked against the chunks of the
+/// trailing PutBlock.
 fn block_length(
     length: u64,
     read: impl Fn(u64, u64) -> Result<Bytes, StoreError>,

@@ -1,4 +1,4 @@
-//! Archives may be compressed as a whole (`CopyContainerCompression`).
+//! The compression of replica archives in transit (`CopyContainerCompression`).
 
 use std::io::{self, BufReader, Read, Write};
 
@@ -6,27 +6,27 @@ use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use hdds_proto::datanode::CopyContainerCompressProto as Wire;
 
-/// How.
+/// The codec with which a replica's archive is compressed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Compression {
-    /// Not at all.
+    /// The archive is sent uncompressed.
     #[default]
     None,
-    /// Small and slow.
+    /// Gzip, which compresses well but slowly.
     Gzip,
-    /// Quick: frames of LZ4.
+    /// The LZ4 frame format, which is fast.
     Lz4,
-    /// Quick: frames of Snappy.
+    /// The Snappy frame format, which is fast.
     Snappy,
-    /// Small and quick.
+    /// Zstandard, which compresses well and fast.
     Zstandard,
 }
 
 impl Compression {
-    /// What is written in a configuration.
+    /// The accepted codec names, for configuration error messages.
     pub const NAMES: &str = "NO_COMPRESSION, GZIP, LZ4, SNAPPY or ZSTD";
 
-    /// From a configuration.
+    /// Parses a configured codec name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         Some(match name.trim().to_ascii_uppercase().as_str() {
             "NO_COMPRESSION" => Self::None,
@@ -38,7 +38,8 @@ impl Compression {
         })
     }
 
-    /// From a message; without a word, not at all.
+    /// Decodes the codec field of a request. An absent field means no compression, and an unknown
+    /// value returns `None`.
     pub fn from_wire(number: Option<i32>) -> Option<Self> {
         let Some(number) = number else { return Some(Self::None) };
         Some(match Wire::try_from(number).ok()? {
@@ -50,7 +51,7 @@ impl Compression {
         })
     }
 
-    /// For a message.
+    /// Returns the codec's protobuf enum value.
     pub fn to_wire(self) -> i32 {
         let wire = match self {
             Self::None => Wire::NoCompression,
@@ -62,10 +63,10 @@ impl Compression {
         wire.into()
     }
 
-    /// Has `pack` write to `out`, compressed.
+    /// Calls `pack` with a writer that compresses into `out`.
     ///
     /// # Errors
-    /// Those of `pack`, or of `out`.
+    /// `pack` or writing to `out` failed.
     pub fn pack<E: From<io::Error>>(
         self,
         mut out: impl Write + Send,
@@ -89,7 +90,8 @@ impl Compression {
                 packed.flush()?;
             }
             Self::Zstandard => {
-                // The encoder reads: what is packed reaches it through a pipe.
+                // The encoder pulls its input from a reader, so the archive reaches it through a
+                // pipe.
                 let (plain, mut end) = io::pipe()?;
                 std::thread::scope(|scope| {
                     let compressing = scope.spawn(|| {
@@ -108,10 +110,10 @@ impl Compression {
         Ok(out.flush()?)
     }
 
-    /// What was compressed.
+    /// Returns a reader that decompresses `packed`.
     ///
     /// # Errors
-    /// It does not begin as it should.
+    /// The stream's header is invalid.
     pub fn unpack(self, packed: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
         Ok(match self {
             Self::None => Box::new(packed),

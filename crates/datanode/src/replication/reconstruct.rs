@@ -37,11 +37,12 @@ pub(super) struct Replica {
     pub index: u32,
 }
 
-/// One command of SCM. It reaches other datanodes only through its [`Datanodes`].
+/// The execution of one EC reconstruction command. It reaches other datanodes only through its
+/// [`Datanodes`].
 pub struct Reconstruction {
     pub(super) container: ContainerId,
     pub(super) ec: Ec,
-    /// One for each index that SCM takes for healthy.
+    /// One source for each replica index that SCM considers healthy.
     pub(super) sources: Vec<Replica>,
     /// Corrupt, incomplete and duplicate replicas.
     pub(super) other_sources: Vec<Replica>,
@@ -55,7 +56,7 @@ pub struct Reconstruction {
 }
 
 impl Reconstruction {
-    /// Without tokens and without a limit on its bandwidth.
+    /// Prepares a reconstruction from SCM's command, without tokens or a bandwidth limit.
     ///
     /// # Errors
     /// The command is invalid, or `datanodes` would not verify checksums.
@@ -102,10 +103,10 @@ impl Reconstruction {
         })
     }
 
-    /// Counts the bytes that it writes in `written`.
+    /// Runs the reconstruction or in-place repair, and adds the bytes written to `written`.
     ///
     /// # Errors
-    /// A target has not got all that can be decoded.
+    /// A target did not receive all blocks that can be decoded.
     pub async fn run(&self, written: &mut u64) -> anyhow::Result<()> {
         if self.is_in_place {
             let [target] = &self.targets[..] else { anyhow::bail!("a repair has one target") };
@@ -121,7 +122,8 @@ impl Reconstruction {
         result
     }
 
-    /// Leaves in `unfinished` the replicas that it created and has not finished.
+    /// Creates, fills and closes the target replicas. Those that are created but not finished
+    /// remain in `unfinished`.
     async fn fill_targets<'t>(
         &'t self,
         unfinished: &mut Vec<&'t Replica>,
@@ -169,7 +171,9 @@ impl Reconstruction {
         Ok(())
     }
 
-    /// No command makes another datanode record what its replica lacks. SCM has each of the others coordinate its own.
+    /// Keeps this datanode's incomplete target as UNHEALTHY, with its undecodable blocks recorded.
+    /// No command can record them on another datanode, so SCM has each other target coordinate its
+    /// own reconstruction.
     async fn keep_own_target(
         &self,
         unfinished: &mut Vec<&Replica>,
@@ -204,7 +208,8 @@ impl Reconstruction {
         Ok(found.and_then(|it| it.container_data).map(|it| it.state()))
     }
 
-    /// Deletes a replica unless it is finished: only the response to the close may have been lost.
+    /// Deletes a target that is still RECOVERING. A finished one is kept, since only the response
+    /// to its close may have been lost.
     async fn discard(&self, target: &Replica) -> Result<(), BlockError> {
         // SCM knows of an UNHEALTHY replica, and may have repaired others from it or be repairing it.
         if self.state_of(target).await? == Some(State::Recovering) {
@@ -238,7 +243,8 @@ impl Reconstruction {
         BlockCommands { block, replica_index, node, token: self.block_token(block) }
     }
 
-    /// False if the block may belong to a key and cannot be decoded. An error is that of a target.
+    /// Reconstructs one block on all targets. Returns `false` if it cannot be decoded but may
+    /// belong to a key. An error means that a target failed.
     async fn reconstruct_block(
         &self,
         sources: &mut Sources<'_>,
@@ -264,7 +270,8 @@ impl Reconstruction {
         Ok(!sources.is_loss(block, &cause).await)
     }
 
-    /// Returns why a stripe could not be decoded, if so. The block is not committed then.
+    /// Decodes a block stripe by stripe and writes it to the targets. If a stripe cannot be
+    /// decoded, returns the cause and does not commit the block.
     async fn write_block(
         &self,
         group: &BlockGroup,

@@ -1,5 +1,6 @@
-//! Replicas whose reconstruction was abandoned by its coordinator (`StaleRecoveringContainerScrubbingService`). SCM does not hear of a
-//! RECOVERING replica, and its datanode can take no other; as UNHEALTHY it is reported, and deleted once that is safe.
+//! Finds replicas whose reconstruction was abandoned (`StaleRecoveringContainerScrubbingService`).
+//! A RECOVERING replica is not reported to SCM and blocks another on its datanode. As UNHEALTHY it
+//! is reported, and deleted once that is safe.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -16,12 +17,13 @@ pub struct Scrubber {
 }
 
 impl Scrubber {
-    /// Has seen no replica yet.
+    /// Creates a scrubber that allows a reconstruction to make no progress for `timeout`.
     pub fn new(timeout: Duration) -> Self {
         Self { timeout, progress: FxHashMap::default() }
     }
 
-    /// Blocks on the disk.
+    /// Checks the progress of each RECOVERING EC replica, and marks stalled ones UNHEALTHY. Blocks
+    /// on the disk.
     pub fn run(&mut self, store: &ContainerStore, now: Instant) {
         let before = std::mem::take(&mut self.progress);
         for container in store.writable_containers() {

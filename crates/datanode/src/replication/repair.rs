@@ -17,7 +17,7 @@ use hdds_types::BlockId;
 use super::reconstruct::{Reconstruction, Replica};
 use super::sources::{Holders, Sources};
 
-/// What became of a block.
+/// The result of repairing one block.
 enum Outcome {
     Unchanged,
     Repaired,
@@ -61,7 +61,8 @@ impl Reconstruction {
                 continue;
             }
             if listed.is_empty() && !was_unhealthy {
-                // With its first block it would pass for a witness that the others do not exist.
+                // Mark the empty replica UNHEALTHY first. With one block it would count as a
+                // witness that the other blocks do not exist.
                 let reason = "it lacks the blocks of its group";
                 self.write(&container, move |store, it| store.mark_unhealthy(it, reason)).await?;
                 was_unhealthy = true;
@@ -101,7 +102,8 @@ impl Reconstruction {
 }
 
 impl Repair<'_> {
-    /// An error is one of this datanode.
+    /// Repairs the missing and corrupt cells of one block. An error means a local failure, not one
+    /// of a source.
     async fn block(&mut self, block: BlockId, holders: &Holders) -> anyhow::Result<Outcome> {
         let task = self.task;
         let mut intact = Vec::new();

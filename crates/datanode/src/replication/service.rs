@@ -1,4 +1,5 @@
-//! Port 9886: `IntraDatanodeProtocolService`.
+//! The gRPC service on port 9886 through which datanodes upload and download replicas
+//! (`IntraDatanodeProtocolService`).
 
 use std::io;
 use std::pin::Pin;
@@ -27,9 +28,9 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::transfer::{pack, take_in};
 use super::{Compression, MESSAGE_BYTES_MAX, ReplicationSupervisor};
 
-/// Copies that one connection may ask for at a time.
+/// Maximum concurrent transfers on one connection.
 const CALLS_PER_CONNECTION_MAX: u32 = 64;
-/// HTTP/2 windows: a copy goes over one connection, in bytes.
+/// The HTTP/2 flow control window of one transfer, in bytes.
 const WINDOW_BYTES: u32 = 8 << 20;
 
 /// Serves other datanodes until `stop`.
@@ -65,7 +66,7 @@ pub fn serve(
 struct Service {
     store: Arc<ContainerStore>,
     pace: Arc<Pace>,
-    /// Room for a copy whose sender does not say how large it is.
+    /// The bytes reserved for an upload whose sender does not state its size.
     container_bytes: u64,
 }
 
@@ -155,7 +156,7 @@ fn known(compression: Option<i32>) -> Result<Compression, Status> {
     known.ok_or_else(|| Status::invalid_argument("unsupported compression codec"))
 }
 
-/// Marks the last part.
+/// Sets `eof` on the last message of a download.
 fn with_end(
     parts: impl Stream<Item = Result<CopyContainerResponseProto, Status>> + Send,
 ) -> impl Stream<Item = Result<CopyContainerResponseProto, Status>> + Send {

@@ -35,7 +35,7 @@ const PAGE_BLOCKS: u32 = 1_000;
 struct Source<'a> {
     replica: &'a Replica,
     is_witness: bool,
-    /// It is the replica that is being repaired.
+    /// Whether this source is the replica that is being repaired.
     is_own: bool,
     /// Blocks that were written for another replica index, and are sources for that one.
     foreign: BTreeMap<LocalId, u32>,
@@ -52,30 +52,32 @@ pub(super) struct Sources<'a> {
     deleted: BTreeSet<LocalId>,
     /// The blocks of the replica that is being repaired, each with whether its row and the length of its file are in order.
     pub own: Option<BTreeMap<LocalId, bool>>,
-    /// Why a source was dropped that may respond next time.
+    /// The error of a source that was skipped but may respond on a retry.
     failure: Option<String>,
 }
 
 /// The replicas that have one block.
 pub(super) struct Holders {
-    /// With the length that all of them have committed.
+    /// The block's location, with the length that all these replicas have committed.
     pub location: BlockLocation,
     /// The row of the replica that is being repaired, if it has one for its own index.
     pub own: Option<BlockData>,
-    /// That replica has the cells of another index.
+    /// Whether the replica being repaired holds this block's cells for another replica index.
     pub is_own_foreign: bool,
     indexes: BTreeSet<u32>,
-    /// They are too few to decode it.
+    /// Whether too few replicas have the block to decode it.
     are_too_few: bool,
-    /// No source has a row with data for it.
+    /// Whether no source has a row with data for the block.
     is_gone: bool,
-    /// A witness that would have cells of it has no row: another replica, or the one that is being repaired.
+    /// Whether another replica that is a witness, and should have cells of the block, has no row
+    /// for it. The next field is the equivalent for the replica being repaired.
     is_denied_by_peer: bool,
     is_denied_by_own: bool,
 }
 
 impl Holders {
-    /// Whether the replicas of these indexes do without it. They take what a duplicate has, so that the duplicate can be deleted.
+    /// Whether the block is an orphan that the replicas of these indexes can omit. They still take
+    /// it if a duplicate of their index has it, so that the duplicate can be deleted.
     pub fn is_orphan_for(&self, indexes: &[u32]) -> bool {
         self.is_gone
             || self.are_too_few
@@ -147,7 +149,8 @@ impl<'a> Sources<'a> {
         Ok(())
     }
 
-    /// `None` where there is no checksum tree. A deleted block may then be rebuilt, which only costs space.
+    /// Returns the blocks that a replica's checksum tree marks as deleted; `None` if it has no
+    /// tree. A deleted block may then be rebuilt, which only costs space.
     async fn deleted_on(&self, replica: &Replica) -> Option<Vec<LocalId>> {
         let container_id = Some(self.task.container.0.cast_signed());
         let part = GetContainerChecksumInfoRequestProto { container_id };
@@ -286,7 +289,8 @@ impl<'a> Sources<'a> {
         holders
     }
 
-    /// After a block failed to decode: whether a key may need it. It may have been deleted meanwhile, or a source may be gone.
+    /// Whether a block that failed to decode may be needed by a key. It is located again, since it
+    /// may have been deleted or a source may be gone.
     pub async fn is_loss(&mut self, block: BlockId, cause: &BlockError) -> bool {
         let holders = self.locate(block).await;
         let is_orphan = holders.is_gone || holders.is_denied_by_peer;

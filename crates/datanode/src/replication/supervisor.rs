@@ -20,27 +20,27 @@ use rustc_hash::FxHashSet;
 
 use super::ReplicationSettings;
 
-/// How new replicas are made.
+/// The way in which a command creates new replicas.
 #[derive(Clone, Debug)]
 pub enum Task {
-    /// From another replica.
+    /// Copies an existing replica to or from another datanode.
     Replicate(Box<ReplicateContainerCommandProto>),
-    /// By decoding the other replicas of an erasure-coded container.
+    /// Decodes lost replicas from the other replicas of an erasure-coded container.
     Reconstruct(Box<ReconstructEcContainersCommandProto>),
 }
 
-/// One command.
+/// A replication or reconstruction command from SCM, with its deadline and term.
 #[derive(Clone, Debug)]
 pub struct ReplicationCommand {
-    /// What SCM sent.
+    /// The replication or reconstruction that SCM requested.
     pub command: Task,
-    /// Until when SCM counts on it, in milliseconds since 1970.
+    /// When the command expires, in milliseconds since 1970.
     pub deadline: Option<i64>,
-    /// Of the SCM that ordered it.
+    /// The Raft term of the SCM leader that sent the command.
     pub term: Option<i64>,
 }
 
-/// What makes two orders the same.
+/// The container and target datanodes of a command, by which duplicates are detected.
 type Aim = (ContainerId, Vec<Option<String>>);
 
 impl ReplicationCommand {
@@ -59,15 +59,17 @@ impl ReplicationCommand {
         (self.container(), targets.iter().map(|target| target.uuid.clone()).collect())
     }
 
-    /// Copies that only balance wait for those that replace lost ones.
+    /// Whether the command has normal priority. Low-priority balancing waits for commands that
+    /// replace lost replicas.
     fn is_urgent(&self) -> bool {
         !matches!(&self.command, Task::Replicate(it) if it.priority() == ReplicationCommandPriority::Low)
     }
 }
 
 impl Task {
-    /// The status that is reported when it has ended. A new replica shows in a container report; without a status, SCM would wait for a
-    /// failure or a repair in place to time out.
+    /// Returns the status to report when the command ends. A new replica needs none, since it
+    /// appears in a container report. Without one, SCM would wait for a failure or an in-place
+    /// repair to time out.
     pub fn status(&self, has_succeeded: bool) -> Option<CommandStatus> {
         let (cmd_id, kind, is_in_place) = match self {
             Self::Replicate(it) => {
@@ -86,14 +88,14 @@ impl Task {
     }
 }
 
-/// What became of copies.
+/// Counters and timers of replication and reconstruction commands.
 #[derive(Default)]
 pub struct ReplicationMetrics {
     requested: Counter,
     skipped: Counter,
     late: Counter,
     failed: Counter,
-    /// Time of those that arrived.
+    /// The duration of successful commands.
     done: Timer,
     bytes: Counter,
     failed_bytes: Counter,
@@ -101,7 +103,7 @@ pub struct ReplicationMetrics {
     queued_ms: Counter,
 }
 
-/// The orders, and those that carry them out.
+/// Queues replication and reconstruction commands, and runs them on a limited number of workers.
 pub struct ReplicationSupervisor {
     settings: ReplicationSettings,
     state: Mutex<State>,
@@ -109,17 +111,17 @@ pub struct ReplicationSupervisor {
     /// `hdds.datanode.replication.streams.limit`, which is reconfigurable.
     streams_max: AtomicUsize,
     pace: Arc<Pace>,
-    /// What became of them.
+    /// The outcomes and durations of the commands.
     pub metrics: ReplicationMetrics,
 }
 
 #[derive(Default)]
 struct State {
-    /// By urgency, then arrival.
+    /// Queued commands, ordered by priority and then by arrival.
     waiting: BTreeMap<(bool, u64), (ReplicationCommand, Instant)>,
-    /// Waiting or under way.
+    /// All queued and running commands, to detect duplicates.
     known: FxHashSet<Aim>,
-    /// Of those, how many SCM is told of.
+    /// The number of queued and running commands of normal priority, which is reported to SCM.
     urgent: u32,
     next: u64,
 }
@@ -132,7 +134,7 @@ impl State {
 }
 
 impl ReplicationSupervisor {
-    /// None yet.
+    /// Creates a supervisor with an empty queue and no workers.
     pub fn new(settings: ReplicationSettings) -> Self {
         let pace = Arc::new(Pace::new(settings.bytes_per_second));
         let (state, running) = (Mutex::default(), AtomicUsize::new(0));
@@ -140,17 +142,17 @@ impl ReplicationSupervisor {
         Self { settings, state, running, streams_max, pace, metrics: ReplicationMetrics::default() }
     }
 
-    /// Bytes that were sent so far, also to who asked for them.
+    /// Returns the bytes sent since startup, including downloads by other datanodes.
     pub fn sent(&self) -> u64 {
         self.pace.sent()
     }
 
-    /// What keeps everything that is sent below the rate that operators allow.
+    /// Returns the rate limiter that all outgoing replication traffic shares.
     pub(super) fn pace(&self) -> Arc<Pace> {
         self.pace.clone()
     }
 
-    /// How many SCM should know of: those that wait, and those under way.
+    /// Returns the number of queued and running commands of normal priority, for the heartbeat.
     pub fn count(&self) -> u32 {
         self.state.lock().urgent
     }

@@ -1,4 +1,4 @@
-//! Sends a copy to another datanode, or fetches one.
+//! Uploads a replica to another datanode, or downloads one.
 
 use std::io;
 use std::sync::Arc;
@@ -22,10 +22,11 @@ use super::{CONNECT_TIMEOUT, Compression, MESSAGE_BYTES_MAX, PORT};
 
 type Piece = io::Result<Bytes>;
 
-/// As Java asks for a whole container.
+/// The length with which Java Ozone requests a whole container.
 const ALL: u64 = u64::MAX;
 
-/// A container as it is packed, piece by piece. An error is the last piece.
+/// Exports a replica on a blocking thread and returns its archive as a stream of pieces. An error
+/// is the last piece.
 pub(super) fn pack(
     store: Arc<ContainerStore>,
     container: Arc<Container>,
@@ -37,14 +38,14 @@ pub(super) fn pack(
         let packed =
             compression.pack(out, |out| store.export(&container, out).map_err(Failed::from));
         if let Err(Failed(error)) = packed {
-            // Whoever waits for the rest must not take what came for all.
+            // Send the error, so that the receiver does not treat a partial archive as complete.
             let _ = sender.blocking_send(Err(error));
         }
     });
     pieces
 }
 
-/// An error on its way to the other side.
+/// An export error, to be passed to the receiver of the archive.
 struct Failed(io::Error);
 
 impl From<io::Error> for Failed {
@@ -113,13 +114,13 @@ pub(super) async fn push(
                 ..SendContainerRequest::default()
             };
             if sender.send(message).await.is_err() {
-                // The answer says why.
+                // The target ended the call; its response has the reason.
                 return std::future::pending().await;
             }
             offset += length;
             *transferred += length;
         }
-        // Ends the call in order; after an error it is broken off instead.
+        // Dropping the sender ends the call normally. After an error the call is aborted instead.
         drop(sender);
         anyhow::Ok(())
     };
@@ -143,7 +144,7 @@ pub(super) async fn push(
 #[error("the source replica is corrupt or unreadable")]
 pub(super) struct SuspectSource;
 
-/// Java says only that it failed.
+/// Converts a peer's gRPC status to an error. A Java datanode sends no reason.
 fn transfer_error(status: tonic::Status) -> anyhow::Error {
     if status.code() == tonic::Code::DataLoss {
         return anyhow::anyhow!(status.message().to_owned()).context(SuspectSource);
@@ -184,7 +185,7 @@ pub(super) async fn pull(
     Ok(())
 }
 
-/// Unpacks a copy while it arrives.
+/// Decompresses and imports a replica's archive while it arrives.
 pub(super) async fn take_in(
     store: &Arc<ContainerStore>,
     id: ContainerId,

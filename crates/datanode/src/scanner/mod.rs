@@ -1,5 +1,5 @@
-//! Care for containers that nobody reads: they are read from time to time, and compared with their replicas when an operator
-//! asks for it.
+//! The scanner, which periodically verifies replicas, and reconciliation, which repairs them from
+//! their peers on an operator's request.
 
 mod reconcile;
 mod scan;
@@ -12,24 +12,29 @@ use ozone_metrics::{Counter, Records};
 pub use reconcile::{Peer, reconcile, start_reconciliation};
 pub use scan::{scan, start};
 
-/// What operators set; see `hdds.container.scrub.*`.
+/// The scanner's settings, from `hdds.container.scrub.*`.
 #[derive(Clone, Debug)]
 pub struct ScannerSettings {
     /// `hdds.container.scrub.enabled`, true.
     pub is_on: bool,
-    /// `hdds.container.scrub.dev.data.scan.enabled`, true: read data.
+    /// `hdds.container.scrub.dev.data.scan.enabled`, true: whether block data is scanned.
     pub data: bool,
-    /// `hdds.container.scrub.dev.metadata.scan.enabled`, true: look at what is written about them.
+    /// `hdds.container.scrub.dev.metadata.scan.enabled`, true: whether container metadata is
+    /// scanned.
     pub metadata: bool,
-    /// `hdds.container.scrub.data.scan.interval`, 7 d: between two looks at the same data.
+    /// `hdds.container.scrub.data.scan.interval`, 7 d: the time between two data scans of a
+    /// replica.
     pub data_interval: Duration,
     /// `hdds.container.scrub.metadata.scan.interval`, 3 h.
     pub metadata_interval: Duration,
-    /// `hdds.container.scrub.volume.bytes.per.second`, 5 MB: of each disk; 0 for no limit.
+    /// `hdds.container.scrub.volume.bytes.per.second`, 5 MB: the scan bandwidth per volume; 0 for
+    /// no limit.
     pub bytes_per_second: u64,
-    /// `hdds.container.scrub.on.demand.volume.bytes.per.second`, 5 MB: after a read that failed.
+    /// `hdds.container.scrub.on.demand.volume.bytes.per.second`, 5 MB: the bandwidth of on-demand
+    /// scans, as after a failed read.
     pub asked_bytes_per_second: u64,
-    /// `hdds.container.scrub.min.gap`, 15 min: after a read that failed, a container is not read again before.
+    /// `hdds.container.scrub.min.gap`, 15 min: the minimum time since a replica's last scan before
+    /// a failed read triggers another.
     pub gap: Duration,
 }
 
@@ -55,7 +60,7 @@ impl ScannerSettings {
     }
 }
 
-/// What became of the data that was looked at.
+/// Counters of scanned, corrupt and reconciled replicas.
 #[derive(Default)]
 pub struct ScannerMetrics {
     scanned: Counter,
@@ -65,7 +70,7 @@ pub struct ScannerMetrics {
 }
 
 impl ScannerMetrics {
-    /// Adds them to a page of metrics.
+    /// Adds the scanner's counters to the metrics.
     pub fn collect(&self, records: &mut Records) {
         let mut record = records.record("ContainerDataScannerMetrics");
         record.counter("NumContainersScanned", self.scanned.get());

@@ -29,10 +29,10 @@ use crate::node::{Node, Services};
 
 /// Another datanode with a replica.
 pub trait Peer {
-    /// Its address, for the log.
+    /// Returns the peer's address, for log messages.
     fn name(&self) -> String;
 
-    /// Builds the commands for a block there.
+    /// Returns a builder of commands for a block on this peer.
     fn commands(&self, block: BlockId) -> BlockCommands;
 
     /// Sends a command and blocks until the response.
@@ -66,7 +66,7 @@ impl Peer for Remote<'_> {
     }
 }
 
-/// Runs the command beside all others.
+/// Starts a reconciliation on a blocking thread, so that it delays no other SCM command.
 pub fn start_reconciliation(
     node: &Arc<Node>,
     services: &Arc<Services>,
@@ -116,7 +116,7 @@ pub fn reconcile(
             }
         }
     }
-    // The tree first: a peer that reconciles with this replica takes its BCSID to vouch for the tree.
+    // Scan first, because peers assume that this replica's checksum tree covers its BCSID.
     if scan() {
         store.finish_repair(container, reached)?;
     }
@@ -131,7 +131,8 @@ struct Repair<'a> {
 }
 
 impl Repair<'_> {
-    /// Returns the BCSID up to which nothing is missing any more.
+    /// Fetches what the peer has and this replica lacks. Returns the BCSID up to which nothing is
+    /// missing, or 0.
     fn run(&self) -> anyhow::Result<u64> {
         let bcsid = self.peer_bcsid()?;
         let (theirs, own) = (self.peer_tree()?, self.store.tree(self.container)?);
@@ -159,7 +160,8 @@ impl Repair<'_> {
         self.peer.commands(BlockId { container: self.container.id(), local, bcsid })
     }
 
-    /// The peer's BCSID; 0 if it is below the own. No command returns it, but `GetBlock` rejects any higher one: a binary search.
+    /// Returns the peer's BCSID, or 0 if it is not above this replica's. No command returns it, but
+    /// `GetBlock` rejects any higher one, which allows a binary search.
     fn peer_bcsid(&self) -> anyhow::Result<u64> {
         let has_reached = |bcsid| {
             let response = self.peer.exchange(self.commands(0, bcsid).get_block())?;

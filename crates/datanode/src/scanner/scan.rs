@@ -1,4 +1,4 @@
-//! When which container is read.
+//! Schedules the periodic and on-demand scans of replicas.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,14 +11,14 @@ use crate::background::every;
 use crate::node::{Node, Services};
 use crate::throttle::DiskThrottle;
 
-/// How often it is looked for containers that are due, at most and at least.
+/// The shortest and longest interval of the search for replicas that are due for a data scan.
 const LOOK: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
-/// How often containers are looked for that were closed, or could not be read.
+/// Interval of the search for newly closed replicas and for those with a failed read.
 const ERRANDS: Duration = Duration::from_secs(5);
-/// How often the reports of readers and the requests of operators are looked at.
+/// Interval at which readers' corruption reports and operators' scan requests are processed.
 const REQUESTS: Duration = Duration::from_secs(1);
 
-/// Starts all of it; it ends with the node.
+/// Starts the scanner's periodic jobs. They stop when the datanode does.
 pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     let settings = node.settings.scanner.clone();
     every(node, services, ERRANDS, |node, services| {
@@ -76,7 +76,8 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     }
 }
 
-/// Once after a start: an earlier release may have stored cells under another replica index.
+/// Checks the replica index of EC replicas once after startup, since an earlier release may have
+/// stored cells under the wrong one.
 fn verify_replica_indexes(node: &Node, services: &Services) {
     for container in services.store.containers().iter().take_while(|_| !node.stop.is_cancelled()) {
         log_result(
@@ -86,20 +87,20 @@ fn verify_replica_indexes(node: &Node, services: &Services) {
     }
 }
 
-/// It takes no writes, and is good as far as anybody knows.
+/// Whether a replica is on disk and CLOSED or QUASI_CLOSED, and so can be scanned.
 fn is_settled(container: &Container) -> bool {
     container.is_on_disk()
         && matches!(container.state(), ReplicaState::Closed | ReplicaState::QuasiClosed)
 }
 
-/// How long ago it was read.
+/// Returns the time since a replica's last data scan.
 fn age(container: &Container) -> Duration {
     let last = UNIX_EPOCH + Duration::from_millis(container.last_scan());
     // A scan that a wrong clock has dated in the future must not delay the next until then.
     SystemTime::now().duration_since(last).unwrap_or_else(|ahead| ahead.duration())
 }
 
-/// The containers of a disk that are due, the longest unread first.
+/// Scans the replicas of a volume that are due, least recently scanned first.
 fn scan_due(node: &Node, services: &Services, volume: &Arc<Volume>) {
     let interval = node.settings.scanner.data_interval;
     let mut due = services.store.containers();
@@ -117,7 +118,8 @@ fn scan_due(node: &Node, services: &Services, volume: &Arc<Volume>) {
     }
 }
 
-/// Reads a container at so many bytes a second; 0 is without limit. Returns whether it got to the end.
+/// Scans a replica's data at `rate` bytes per second; 0 means no limit. Returns whether the scan
+/// completed.
 pub fn scan(node: &Node, services: &Services, container: &Arc<Container>, rate: u64) -> bool {
     let scanned = scan_with_progress(node, services, container, rate, &|_| ());
     matches!(scanned, Ok(Scanned::Sound | Scanned::Corrupt(_)))

@@ -9,7 +9,7 @@ use super::Security;
 use crate::heartbeat::reports;
 use crate::node::Node;
 
-/// Pause after SCM signed nothing.
+/// Pause before a failed certificate request to SCM is retried.
 const PAUSE: Duration = Duration::from_secs(2);
 
 impl Security {

@@ -25,7 +25,8 @@ impl ReplicationSupervisor {
         (0..supervisor.queued()).for_each(|_| supervisor.start_worker(node, &services));
     }
 
-    /// Adds an order, unless the same is there already. It begins when a worker is free.
+    /// Queues a command, unless it is a duplicate or the queue is full. It starts when a worker is
+    /// free.
     pub fn add(node: &Arc<Node>, services: &Arc<Services>, job: ReplicationCommand) {
         let supervisor = &node.replication;
         supervisor.metrics.requested.inc();
@@ -85,7 +86,8 @@ impl ReplicationSupervisor {
                         job
                     }
                     None => {
-                        // Under the lock: an order that comes now finds a free place.
+                        // Decrement under the lock, so that a command added now can start a new
+                        // worker.
                         self.running.fetch_sub(1, Ordering::AcqRel);
                         return;
                     }
@@ -146,7 +148,8 @@ impl ReplicationSupervisor {
                 } else {
                     tracing::warn!(container = %id, "failed to replicate container: {error:#}");
                 }
-                // SCM must not choose this source again. The export has just read it at full speed, too.
+                // Scan the suspect replica, so that SCM does not choose it as a source again. No
+                // throttle is used, since the export has just read it at full speed.
                 if let Some(container) =
                     services.store.get(id).filter(|_| error.is::<SuspectSource>())
                 {
@@ -186,7 +189,8 @@ impl ReplicationSupervisor {
         push(store, id, peer, compression, self.pace.clone(), transferred).await
     }
 
-    /// From any of the sources, in random order. False if it was skipped.
+    /// Downloads a replica, trying the sources in random order. Returns `false` if it exists
+    /// already or this datanode is not in service.
     async fn pull(
         &self,
         node: &Node,
