@@ -77,7 +77,7 @@ struct Effect {
     container: Arc<Container>,
     bcsid: u64,
     new_blocks: i64,
-    /// Bytes of records in packs.
+    /// The change in the bytes of live pack records.
     packed: i64,
 }
 
@@ -277,10 +277,10 @@ impl ContainerStore {
         Ok(block)
     }
 
-    /// Blocks in key order from `start` on.
+    /// Lists up to `count` blocks in key order, from local id `start` on.
     ///
     /// # Errors
-    /// A row does not decode; the disk's.
+    /// A row does not decode; I/O failed.
     pub fn list_blocks(
         &self,
         container: &Container,

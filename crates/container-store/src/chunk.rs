@@ -87,7 +87,7 @@ impl ContainerStore {
     ///
     /// # Errors
     /// The container takes no writes; `INVALID_WRITE_SIZE`; `CHUNK_FILE_INCONSISTENCY` when bytes
-    /// before it are missing; `CHECKSUM_MISMATCH` if checked; the disk's.
+    /// before it are missing; `CHECKSUM_MISMATCH` if checked; I/O failed.
     pub fn write_chunk(&self, container: &Container, write: &ChunkWrite) -> Result<(), StoreError> {
         self.write_with(container, write, |data| {
             self.put_bytes(
@@ -221,7 +221,7 @@ impl ContainerStore {
     /// Reads `len` bytes at `offset` of a block. Runs on a read thread.
     ///
     /// # Errors
-    /// `UNABLE_TO_FIND_CHUNK` when the block file is not there or too short; the disk's.
+    /// `UNABLE_TO_FIND_CHUNK` when the block file is not there or too short; I/O failed.
     pub fn read_chunk(
         &self,
         container: &Container,
@@ -278,7 +278,7 @@ impl ContainerStore {
     ) -> Result<Bytes, StoreError> {
         let info = &chunk.info;
         let data = match container.layout() {
-            // Its block may not be in the table yet.
+            // The chunk's block may not be in the block table yet.
             ChunkLayout::FilePerChunk if info.len > 0 => {
                 self.read_chunk_file(container, info, 0, info.len)?
             }

@@ -4,7 +4,7 @@
 //!  2  FILE_PER_BLOCK  chunks/<localID>.block      a chunk's offset is its offset in the file
 //!  1  FILE_PER_CHUNK  chunks/<chunk name>         <localID>_chunk_<n>; the offset says only which part of the block it is
 //!                     chunks/<chunk name>.tmp.<term>.<index>     Java, until the log entry is applied
-//!  1001  ours         as 2, but small blocks are in packs (`pack`); Java Ozone does not load such a container
+//!  1001  Ozonide      as 2, but small blocks are in packs (`pack`); Java Ozone does not load such a container
 //! ```
 //! Ozone 1.0 and older made containers with a file per chunk; new ones are never made (`FilePerChunkStrategy`).
 

@@ -26,13 +26,13 @@ use crate::{ChunkLayout, Code, ReplicaState, Schema, StoreError, Volume};
 pub struct Counters {
     /// Bytes in chunks, written or committed.
     pub bytes_used: AtomicU64,
-    /// Committed blocks.
+    /// The number of committed blocks.
     pub blocks: AtomicI64,
-    /// Highest BCSID.
+    /// The highest BCSID of the replica's blocks.
     pub bcsid: AtomicU64,
-    /// Newest deletion transaction.
+    /// The id of the newest delete transaction that was recorded.
     pub delete_transaction: AtomicI64,
-    /// Blocks waiting for removal.
+    /// The number of blocks pending deletion.
     pub pending_deletes: AtomicI64,
     /// Total size of the blocks pending deletion, in bytes.
     pub pending_delete_bytes: AtomicI64,

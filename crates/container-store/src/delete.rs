@@ -42,14 +42,14 @@ const TREE_AGE_MAX: Duration = Duration::from_secs(30 * 60);
 pub enum DeleteOutcome {
     /// The transaction is recorded, by this call or an earlier one.
     Accepted,
-    /// The container is not here.
+    /// This datanode has no replica of the container.
     NoContainer,
 }
 
 /// The totals of one round of block deletion.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct DeletionRound {
-    /// Blocks removed.
+    /// The number of blocks deleted.
     pub blocks: usize,
     /// Deleted blocks that had their own files. Only these count towards the round's limit, since a
     /// packed block costs only a row.
@@ -104,11 +104,12 @@ fn batch_size(pending: i64, blocks: i64, tree_bytes: u64, tree_age: Duration) ->
 }
 
 impl ContainerStore {
-    /// Notes a transaction. Repeating the newest one changes nothing; an older one is applied but
-    /// does not lower `#delTX`. SCM forgets what is acknowledged: call [`Self::sync_rows`] before that.
+    /// Records a delete transaction from SCM. Repeating the newest one changes nothing; an older
+    /// one is applied but does not lower `#delTX`. SCM forgets acknowledged transactions, so call
+    /// [`Self::sync_rows`] before acknowledging.
     ///
     /// # Errors
-    /// The disk's.
+    /// I/O failed.
     pub fn accept_deletion(
         &self,
         transaction: &DeletedBlocksTransaction,

@@ -4,7 +4,7 @@
 //!  write(key, job) ─► lane key % n ─► one thread each: jobs of one key in the order handed in
 //!  read(job)       ─► shared queue ─► n threads
 //! ```
-//! A slow disk fills its own queues and hurts nobody else. Threads start with their first job.
+//! A slow disk fills its own queues and delays no other. Threads start with their first job.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -31,9 +31,9 @@ pub struct InventoryBlock {
     pub stored: u64,
     /// Time since its files last changed; `None` without a file.
     pub age: Option<Duration>,
-    /// Its deletion is accepted and not carried out yet.
+    /// The block's deletion is recorded but not carried out yet.
     pub is_pending_deletion: bool,
-    /// It has a file but no row in the block table.
+    /// The block has a file but no row in the block table.
     pub is_unlisted: bool,
 }
 

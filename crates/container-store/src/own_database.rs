@@ -78,7 +78,7 @@ impl OwnDatabases {
         drop(recent);
         oldest.sort_by_key(|(used, _)| *used);
         let too_many = oldest.len() - OPEN_MAX;
-        // Those in use stay open, however many they are.
+        // Databases in use stay open, even beyond the limit.
         let closed = oldest.iter().filter(|(_, database)| self.close(database));
         closed.take(too_many).for_each(drop);
     }

@@ -257,7 +257,7 @@ fn put_record(out: &mut Vec<u8>, local_id: i64, data: &[u8]) {
     }
 }
 
-/// The file of a pack.
+/// Returns the path of pack `number` in a `chunks` directory.
 pub fn path(chunks: &Path, number: u32) -> PathBuf {
     chunks.join(format!("{number}.{EXTENSION}"))
 }
@@ -268,7 +268,7 @@ pub(crate) fn number_of(path: &Path) -> Option<u32> {
     path.file_stem()?.to_str()?.parse().ok()
 }
 
-/// The packs of a container.
+/// Lists the numbers of a container's packs.
 pub(crate) fn numbers(dir: &PackDir<'_>) -> io::Result<Vec<u32>> {
     let entries = dir.host.read_dir(&dir.chunks)?;
     Ok(entries.iter().filter_map(|entry| number_of(&entry.path)).collect())

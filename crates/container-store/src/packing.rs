@@ -163,7 +163,7 @@ impl ContainerStore {
     /// and leave the row. Reading it back would prove nothing, since the page cache outlives a failed sync.
     ///
     /// # Errors
-    /// The disk's.
+    /// I/O failed.
     pub fn restore_small(
         &self,
         container: &Container,
@@ -302,10 +302,11 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Gives each packed block of a container a file, as Java Ozone has them. Blocks on the disk.
+    /// Moves each packed block of a container to its own file, as Java Ozone expects, and returns
+    /// their number. Blocks on the disk.
     ///
     /// # Errors
-    /// The disk's; what is done by then stays, and a repetition goes on.
+    /// I/O failed; a retry resumes the work.
     pub fn unpack(&self, container: &Container) -> Result<u64, StoreError> {
         if container.layout() != ChunkLayout::Packed {
             return Ok(0);

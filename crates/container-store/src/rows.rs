@@ -109,7 +109,7 @@ impl Rows<'_> {
         Ok(value.and_then(|bytes| bytes.first_chunk::<8>().map(|b| i64::from_be_bytes(*b))))
     }
 
-    /// Sets a counter.
+    /// Adds an update of one of the container's counters to `batch`.
     pub(crate) fn put_counter(&self, batch: &mut Batch, name: &'static str, value: i64) {
         if let Some(at) = self.keys.table(METADATA) {
             batch.put(at, self.keys.counter(name), tables::counter(value));
@@ -129,7 +129,7 @@ impl Rows<'_> {
         }
     }
 
-    /// Removes a row.
+    /// Adds the removal of a row to `batch`.
     pub(crate) fn delete(&self, batch: &mut Batch, table: &'static str, number: i64) {
         if let Some(at) = self.keys.table(table) {
             batch.delete(at, self.keys.number(table, number));

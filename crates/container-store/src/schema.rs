@@ -25,14 +25,14 @@ const DELETING: &str = "#deleting#";
 const LAYOUT_OF_TWO: u32 = 1;
 const LAYOUT_OF_THREE: u32 = 4;
 
-/// Version of the schema.
+/// The schema version of a container, which determines where its block metadata is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Schema {
-    /// One table for everything.
+    /// A database per container, with a single table.
     One,
-    /// A database per container.
+    /// A database per container, with separate tables.
     Two,
-    /// A database per disk.
+    /// One database per volume, shared by its containers.
     Three,
 }
 

@@ -19,11 +19,11 @@ pub enum ReplicaState {
     Closed,
     /// The replica is corrupt or incomplete.
     Unhealthy,
-    /// Unknown to SCM; a relic.
+    /// A legacy state of a replica that is unknown to SCM.
     Invalid,
-    /// Being removed.
+    /// The replica is being removed from disk.
     Deleted,
-    /// Being rebuilt or imported.
+    /// The replica is being reconstructed or imported, and is not reported to SCM.
     Recovering,
 }
 
@@ -32,9 +32,9 @@ pub enum ReplicaState {
 pub enum ReplicaEvent {
     /// Start closing the replica.
     MarkClosing,
-    /// Close without a quorum.
+    /// Close the replica without a Raft quorum.
     QuasiClose,
-    /// Close for good.
+    /// Close the replica permanently.
     Close,
     /// Take the rest of the Raft log, which was not readable at the quasi-close.
     Reopen,

@@ -53,10 +53,10 @@ impl ContainerStore {
         if sync { self.sync_data(container) } else { Ok(()) }
     }
 
-    /// Cuts off what came behind the `length` bytes of the block.
+    /// Ends a stream by truncating the block file to the block's `length` in bytes.
     ///
     /// # Errors
-    /// More than that is committed; the disk's.
+    /// More than `length` bytes are committed; I/O failed.
     pub fn end_stream(
         &self,
         container: &Container,

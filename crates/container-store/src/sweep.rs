@@ -69,7 +69,7 @@ impl ContainerStore {
                 container.swept.store(false, Ordering::Relaxed);
                 break;
             };
-            // It may have been deleted, or moved to another disk.
+            // The replica may have been deleted, or moved to another volume.
             if !self.get(container.id()).is_some_and(|served| std::ptr::eq(&*served, container)) {
                 break;
             }

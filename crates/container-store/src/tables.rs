@@ -37,11 +37,11 @@ pub const BCSID: &str = "#BCSID";
 pub const BLOCK_COUNT: &str = "#BLOCKCOUNT";
 /// Counter key: the bytes in the container's chunks.
 pub const BYTES_USED: &str = "#BYTESUSED";
-/// Blocks waiting for removal.
+/// Counter key: the number of blocks pending deletion.
 pub const PENDING_DELETE_COUNT: &str = "#PENDINGDELETEBLOCKCOUNT";
 /// Counter key: the bytes of the blocks pending deletion.
 pub const PENDING_DELETE_BYTES: &str = "#PENDINGDELETEBLOCKBYTES";
-/// Newest deletion transaction.
+/// Counter key: the id of the newest delete transaction.
 pub const DELETE_TRANSACTION: &str = "#delTX";
 /// Bytes of the records in packs that belong to blocks; Java has no such row.
 pub const PACKED_BYTES: &str = "#PACKEDBYTES";
@@ -49,7 +49,7 @@ pub const PACKED_BYTES: &str = "#PACKEDBYTES";
 pub const COMMITTED_BCSID: &str = "#COMMITTEDBCSID";
 /// Term of the last entry of the Raft log, once all of it is applied; Java has no such row.
 pub const LAST_LOG_TERM: &str = "#LASTLOGTERM";
-/// Checksum over all blocks.
+/// Counter key: the data checksum over all blocks.
 pub const DATA_CHECKSUM: &str = "#DATACHECKSUM";
 /// Counter key: the checksum over the ids of the deleted blocks. Java Ozone has no such row.
 pub const DELETED_CHECKSUM: &str = "#DELETEDCHECKSUM";

@@ -34,7 +34,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// The size of a replica that can be exported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Archived {
-    /// Bytes in chunks.
+    /// The total size of the replica's chunks, in bytes.
     pub bytes: u64,
 }
 

@@ -10,7 +10,7 @@ use crate::{Container, ContainerStore, StoreError};
 pub enum Missing {
     /// The whole block is missing.
     Block,
-    /// The chunks at these offsets.
+    /// The chunks at these offsets are missing or corrupt.
     Chunks(Vec<i64>),
     /// The peer has deleted the block; the value is the checksum that its tree keeps for it.
     Removal(i64),
@@ -21,7 +21,7 @@ pub enum Missing {
 pub struct BlockDiff {
     /// The block's local id.
     pub local_id: i64,
-    /// What is missing.
+    /// The part of the block that this replica lacks.
     pub missing: Missing,
 }
 

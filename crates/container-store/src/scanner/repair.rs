@@ -15,10 +15,11 @@ use crate::tables;
 use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError, block};
 
 impl ContainerStore {
-    /// The checksums of a closed container; made from its rows where nothing has been read yet.
+    /// Returns the checksum tree of a closed replica, building it from the rows if there is none
+    /// yet.
     ///
     /// # Errors
-    /// `UNCLOSED_CONTAINER_IO` while it takes writes; the disk's.
+    /// `UNCLOSED_CONTAINER_IO` while the replica accepts writes; I/O failed.
     pub fn tree(&self, container: &Arc<Container>) -> Result<ContainerMerkleTree, StoreError> {
         let state = container.state();
         if container.accepts_writes() {
@@ -53,11 +54,12 @@ impl ContainerStore {
         })
     }
 
-    /// Puts chunks of a sound replica in the place of what is here, and notes them. `block` is its row there. The chunks
-    /// come in the order of their offsets. The BCSID of the replica stays until [`Self::finish_repair`]. Blocks on the disk.
+    /// Overwrites chunks of a block with a peer's, and updates the block's row. `block` is the
+    /// peer's row, and `chunks` are in offset order. The replica's BCSID is unchanged until
+    /// [`Self::finish_repair`]. Blocks on the disk.
     ///
     /// # Errors
-    /// Bytes that do not fit their checksums; a gap before a chunk; a container with a file for each chunk; the disk's.
+    /// A checksum mismatch; a gap before a chunk; the FILE_PER_CHUNK layout; I/O failed.
     pub fn repair_block(
         &self,
         container: &Arc<Container>,
@@ -162,11 +164,11 @@ impl ContainerStore {
         Ok(())
     }
 
-    /// Another replica has removed these blocks, each with its sum: the trees shall agree. The data stay until SCM has them
-    /// removed here.
+    /// Marks the blocks that a peer has deleted in this replica's checksum tree, so that the trees
+    /// agree. Each pair is a local id and its checksum. The data is not removed here.
     ///
     /// # Errors
-    /// The disk's.
+    /// I/O failed.
     pub fn note_removed_elsewhere(
         &self,
         container: &Arc<Container>,

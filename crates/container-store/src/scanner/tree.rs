@@ -66,12 +66,12 @@ impl Tree {
         }
     }
 
-    /// The sum of a block.
+    /// Returns a block's checksum, if the tree has the block.
     pub fn sum_of(&self, local_id: i64) -> Option<i64> {
         self.0.get(&local_id)?.data_checksum
     }
 
-    /// The whole tree with its sum.
+    /// Computes the container's data checksum and returns the finished tree.
     pub fn finish(self) -> ContainerMerkleTree {
         let sum = sum_of_numbers(self.0.values().map(|block| block.data_checksum.unwrap_or(0)));
         ContainerMerkleTree {

@@ -138,7 +138,7 @@ impl Database {
         }
     }
 
-    /// The same database, for callers that prefer an error to waiting for the disk.
+    /// Returns a handle to this database that fails at once during a disk fault instead of waiting.
     pub fn without_waiting(&self) -> Self {
         Self { shared: self.shared.clone(), waits: false }
     }

@@ -18,15 +18,15 @@ const LAYOUT_SCM_HA: u32 = 2;
 /// The identity of a volume, from its `VERSION` file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Version {
-    /// `DS-<uuid>`.
+    /// The volume's storage id, in the form `DS-<uuid>`.
     pub storage_id: String,
-    /// `CID-<uuid>`.
+    /// The cluster id, in the form `CID-<uuid>`.
     pub cluster_id: String,
     /// The UUID of the datanode that owns the volume.
     pub datanode: String,
 }
 
-/// A disk that cannot be used.
+/// The reason why a volume cannot be opened or formatted.
 #[derive(Debug, Error)]
 pub enum FormatError {
     /// A file or directory of the volume cannot be read or written.

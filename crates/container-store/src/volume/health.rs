@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use ozone_host::Host;
 use parking_lot::Mutex;
 
-/// Between two tries of a step.
+/// Pause before a failed I/O step is retried.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The state of one disk; clones share it.

@@ -80,9 +80,9 @@ pub struct Volume {
     pub(crate) host: Host,
     root: PathBuf,
     storage_type: StorageType,
-    /// `DS-<uuid>`.
+    /// The volume's storage id, in the form `DS-<uuid>`.
     storage_id: String,
-    /// `<root>/hdds/<cluster>`.
+    /// The cluster's directory on the volume: `<root>/hdds/<cluster>`.
     cluster_dir: PathBuf,
     /// The layout version (`HDDSLayoutFeature`), which limits the formats that may be written.
     layout: AtomicU32,
@@ -129,17 +129,17 @@ impl Volume {
         &self.root
     }
 
-    /// `DS-<uuid>`.
+    /// Returns the volume's storage id, in the form `DS-<uuid>`.
     pub fn storage_id(&self) -> &str {
         &self.storage_id
     }
 
-    /// Where its block table is.
+    /// Returns the path of the volume's `container.db`.
     pub fn database_path(&self) -> &Path {
         self.database.path()
     }
 
-    /// The block table.
+    /// Returns the database that the volume's schema 3 containers share.
     pub fn database(&self) -> &dyn Store {
         &self.database
     }
@@ -173,7 +173,7 @@ impl Volume {
         Ok(())
     }
 
-    /// Where containers live.
+    /// Returns the directory below which the volume's containers are stored.
     pub fn current_dir(&self) -> PathBuf {
         self.cluster_dir.join("current")
     }

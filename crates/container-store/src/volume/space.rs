@@ -58,7 +58,7 @@ impl Usage {
     }
 }
 
-/// Limits of a disk.
+/// The reserved and minimum free space that is configured for a volume.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SpaceLimits {
     /// Bytes reserved for other applications; `None` uses `reserved_fraction`.
@@ -74,7 +74,7 @@ pub struct SpaceLimits {
     pub min_free_hard_fraction: f64,
 }
 
-/// The accounting of one disk.
+/// Tracks the used, committed and free space of one volume.
 pub struct Space {
     limits: SpaceLimits,
     measured: Mutex<(Option<Instant>, Capacity)>,
