@@ -58,9 +58,9 @@ pub struct DatanodeSettings {
     pub ports: Ports,
     /// `hdds.datanode.http-address`, port 9882.
     pub http: HttpSettings,
-    /// SCMs, from `ozone.scm.*`.
+    /// The addresses of the SCMs, from `ozone.scm.*`.
     pub scms: Vec<HostPort>,
-    /// Recon, if configured.
+    /// The address of Recon, if one is configured.
     pub recon: Option<HostPort>,
     /// The settings of the RPC clients for SCM, such as timeouts.
     pub scm_client: ScmClientSettings,
@@ -68,7 +68,7 @@ pub struct DatanodeSettings {
     pub store: StoreSettings,
     /// The settings of replication and reconstruction between datanodes.
     pub replication: ReplicationSettings,
-    /// `hdds.container.scrub.*`.
+    /// The scanner's settings, from `hdds.container.scrub.*`.
     pub scanner: ScannerSettings,
     /// `hdds.datanode.disk.balancer.*`.
     pub disk_balancer: BalancerSettings,

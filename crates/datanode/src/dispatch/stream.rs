@@ -16,7 +16,7 @@ use super::{Dispatcher, need, reply};
 
 /// Bytes in one piece unless the request asks for another size.
 const PIECE_BYTES_DEFAULT: u64 = 1 << 20;
-/// Largest piece, in bytes.
+/// Maximum data in one `ReadBlock` response, in bytes.
 const PIECE_BYTES_MAX: u64 = 16 << 20;
 
 /// A byte range within one chunk, with the checksums that cover it.
