@@ -417,8 +417,8 @@ SCANS = (
 
 
 def disk(setting):
-    """The genuine tools read our databases and container files."""
-    with setting.cluster() as cluster, setting.client(cluster) as client:
+    """Java's tools read our databases, and our container files where packing is off."""
+    with setting.cluster({"ozonide.datanode.small.blocks.packed": "false"}) as cluster, setting.client(cluster) as client:
         await_ready(setting, cluster, client)
         home = bucket(setting, client, "disk")
         random_file(client.work / "five", 5 * MIB)
