@@ -79,7 +79,7 @@ describe("the console", () => {
 
       await follow(page, "Disks");
       await rows(page, "disks", 3);
-      await page.getByText(`${MARKUP}/dn2/data`).waitFor();
+      await page.locator("tbody").getByText(`${MARKUP}/dn2/data`).waitFor();
       assert.equal(await page.locator("main img").count(), 0);
       await inspect(page, "disks");
 
