@@ -17,8 +17,10 @@ impl FeatureLevel {
     /// Snapshots as copy-on-write rows, the requests of [`om_proto::extended`], hsync in a conditional write, and
     /// implicit directories.
     pub const SNAPSHOTS: Self = Self(3);
+    /// Transactions that would lose data are rejected, and a bucket's usage is derived from its changed rows.
+    pub const INTEGRITY: Self = Self(4);
     /// The highest level that this release applies.
-    pub const CURRENT: Self = Self::SNAPSHOTS;
+    pub const CURRENT: Self = Self::INTEGRITY;
 
     /// The level that a member reports or an entry carries; 0 stands for none.
     pub fn from_number(number: u32) -> Self {
