@@ -97,9 +97,11 @@ impl Action {
     /// `GetObjectVersion` for `GetObject`.
     #[must_use]
     pub fn for_version(self, version: Option<&str>) -> Self {
-        if version.is_none_or(str::is_empty) {
-            return self;
-        }
+        if version.is_none_or(str::is_empty) { self } else { self.of_version() }
+    }
+
+    /// The variant of this action for a version that need not be current.
+    pub(crate) fn of_version(self) -> Self {
         match self {
             Self::GetObject => Self::GetObjectVersion,
             Self::GetObjectAttributes => Self::GetObjectVersionAttributes,

@@ -47,27 +47,57 @@ pub enum Denial {
     SignatureRequired,
 }
 
-/// Authorizes a request. A request for `.snapshot/<name>/<key>` counts as a request for `<key>`,
-/// and a policy can deny it under either name.
+/// Authorizes a request. A request for `.snapshot/<name>/<key>` counts as a request for `<key>`, except that:
+///
+/// * a policy can deny it, or exclude it with `NotResource`, under either name;
+/// * a `Resource` that spells out `.snapshot` can allow it under its full name;
+/// * otherwise an anonymous request needs the action for old versions, such as `s3:GetObjectVersion`;
+/// * the object's ACL, which can no longer be changed, grants nothing to groups.
 pub fn authorize(request: &Request<'_>) -> Decision {
-    let decide = |request: &Request<'_>| match denial(request) {
-        Some(denial) => Decision::Deny(denial),
-        None => ground(request).map_or(Decision::NoGrant, Decision::Allow),
-    };
-    let outer = decide(request);
     let scope = match request.scope {
         Scope::Key(key) => in_snapshot(key).map(Scope::Key),
         Scope::Prefix(prefix) => in_snapshot(prefix).map(Scope::Prefix),
         Scope::Bucket => None,
     };
     let prefix = request.context.get("s3:prefix").and_then(|values| in_snapshot(values.first()?));
-    let is_denied = matches!(outer, Decision::Deny(denial) if denial != Denial::SessionPolicy);
-    if is_denied || scope.is_none() && prefix.is_none() {
-        return outer;
+    if scope.is_none() && prefix.is_none() {
+        return decide(request, &|policy, bucket| allows(policy, bucket, request));
     }
     let mut context = request.context.clone();
     context.extend(prefix.map(|prefix| ("s3:prefix".to_owned(), vec![prefix.to_owned()])));
-    decide(&Request { scope: scope.unwrap_or(request.scope), context: &context, ..*request })
+    let same = Request { scope: scope.unwrap_or(request.scope), context: &context, ..*request };
+    let mut inner = same;
+    inner.bucket.ignores_public_acls |= scope.is_some();
+    if request.principal.user.is_none() {
+        inner.action = request.action.of_version();
+    }
+    let outer = Request { action: inner.action, ..*request };
+    if let Some(denial) =
+        [request, &outer, &same].into_iter().find_map(|it| denial(it, &|_, _| true))
+    {
+        return Decision::Deny(denial);
+    }
+    decide(&inner, &|policy, bucket| {
+        let full_name = &request.scope.arn(bucket);
+        let is_prefix = matches!(request.scope, Scope::Prefix(_));
+        let by_name =
+            |request| policy.allows_by_name(&question(request, full_name), "/.snapshot", is_prefix);
+        let by_key =
+            || policy.evaluate_with_alias(&question(&inner, &inner.scope.arn(bucket)), full_name);
+        by_name(request)
+            || by_name(&outer)
+            || if is_prefix { allows(policy, bucket, &inner) } else { by_key() == Verdict::Allow }
+    })
+}
+
+/// Whether a policy allows the request under a name of its bucket.
+type Allows<'a> = &'a dyn Fn(&Policy, &str) -> bool;
+
+fn decide(request: &Request<'_>, allows: Allows<'_>) -> Decision {
+    match denial(request, allows) {
+        Some(denial) => Decision::Deny(denial),
+        None => ground(request, allows).map_or(Decision::NoGrant, Decision::Allow),
+    }
 }
 
 /// What follows `.snapshot/<name>/` in a key or prefix.
@@ -76,7 +106,7 @@ fn in_snapshot(name: &str) -> Option<&str> {
     Some(rest.split_once('/').map_or("", |(_, key)| key))
 }
 
-fn denial(request: &Request<'_>) -> Option<Denial> {
+fn denial(request: &Request<'_>, allows: Allows<'_>) -> Option<Denial> {
     let Request { principal, bucket, action, .. } = request;
     let uses_kms = matches!(request.object, Object::Version { uses_kms: true, .. });
     if principal.user.is_none() && (action.needs_signature() || uses_kms && action.reads_data()) {
@@ -91,7 +121,10 @@ fn denial(request: &Request<'_>) -> Option<Denial> {
     if names.any(|name| user_policies().any(|policy| denies(policy, name, request))) {
         return Some(Denial::UserPolicy);
     }
-    if principal.session_policy.is_some_and(|policy| !allows(policy, bucket.user_name, request)) {
+    if principal
+        .session_policy
+        .is_some_and(|policy| !bucket.user_name.is_some_and(|name| allows(policy, name)))
+    {
         return Some(Denial::SessionPolicy);
     }
     let policy = bucket.policy.filter(|_| !(is_owner(request) && action.manages_policy()));
@@ -100,10 +133,14 @@ fn denial(request: &Request<'_>) -> Option<Denial> {
         .then_some(Denial::BucketPolicy)
 }
 
-fn ground(request: &Request<'_>) -> Option<Ground> {
+fn ground(request: &Request<'_>, allows: Allows<'_>) -> Option<Ground> {
     let Request { principal, bucket, .. } = request;
-    let by_user =
-        || principal.policies.iter().any(|policy| allows(policy, bucket.user_name, request));
+    let by_user = || {
+        principal
+            .policies
+            .iter()
+            .any(|policy| bucket.user_name.is_some_and(|name| allows(policy, name)))
+    };
     if request.model == AccessModel::Ozone {
         return by_user().then_some(Ground::UserPolicy);
     }
@@ -112,7 +149,7 @@ fn ground(request: &Request<'_>) -> Option<Ground> {
         Some(Ground::Owner)
     } else if principal.is_tenant_admin {
         Some(Ground::TenantAdmin)
-    } else if policy.is_some_and(|policy| allows(policy, Some(bucket.name), request)) {
+    } else if policy.is_some_and(|policy| allows(policy, bucket.name)) {
         Some(Ground::BucketPolicy)
     } else if by_user() {
         Some(Ground::UserPolicy)
@@ -125,21 +162,22 @@ fn is_owner(request: &Request<'_>) -> bool {
     request.principal.user.is_some() && request.principal.user == request.bucket.owner
 }
 
+fn question<'a>(request: &Request<'a>, resource: &'a str) -> AccessRequest<'a> {
+    let Request { action, principal, context, .. } = *request;
+    AccessRequest { action: action.name(), resource, caller: principal.user, context }
+}
+
 fn verdict(policy: &Policy, bucket: &str, scope: Scope<'_>, request: &Request<'_>) -> Verdict {
-    let question = AccessRequest {
-        action: request.action.name(),
-        resource: &scope.arn(bucket),
-        caller: request.principal.user,
-        context: request.context,
-    };
+    let resource = scope.arn(bucket);
+    let question = question(request, &resource);
     match scope {
         Scope::Bucket | Scope::Key(_) => policy.evaluate(&question),
         Scope::Prefix(_) => policy.evaluate_all_below(&question),
     }
 }
 
-fn allows(policy: &Policy, bucket: Option<&str>, request: &Request<'_>) -> bool {
-    bucket.is_some_and(|bucket| verdict(policy, bucket, request.scope, request) == Verdict::Allow)
+fn allows(policy: &Policy, bucket: &str, request: &Request<'_>) -> bool {
+    verdict(policy, bucket, request.scope, request) == Verdict::Allow
 }
 
 fn denies(policy: &Policy, bucket: &str, request: &Request<'_>) -> bool {

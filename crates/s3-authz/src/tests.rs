@@ -159,3 +159,64 @@ fn a_key_in_a_snapshot_is_allowed_under_its_own_name_and_denied_under_either() {
         assert_eq!(decide(&policies, ".snapshot/s01/secret/k"), Decision::Deny(Denial::UserPolicy));
     }
 }
+
+fn is_allowed(user: Option<&str>, policy: &Policy, key: &str) -> bool {
+    let mut request = Request { scope: Scope::Key(key), ..request(user, Action::GetObject) };
+    request.bucket.policy = Some(policy);
+    matches!(authorize(&request), Decision::Allow(_))
+}
+
+#[test]
+fn an_allow_that_names_snapshots_grants_only_those() {
+    let only = policy("Allow", "GetObject", "b/.snapshot/s01/*", false);
+    let nested = policy("Allow", "*", "b/*/public/*", false);
+    for user in [None, Some("bob")] {
+        let keys = [".snapshot/s01/k", ".snapshot/s02/k", "k"];
+        assert_eq!(keys.map(|key| is_allowed(user, &only, key)), [true, false, false]);
+        assert!(!is_allowed(user, &nested, ".snapshot/s01/public/k"));
+    }
+}
+
+#[test]
+fn not_resource_excludes_a_key_in_a_snapshot_under_either_name() {
+    let all_but = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"s3:*",
+        "NotResource":["arn:aws:s3:::b/.snapshot/s01/*","arn:aws:s3:::b/secret"]}}"#;
+    let all_but = Policy::read(all_but, false).unwrap();
+    for user in [None, Some("bob")] {
+        let keys = ["k", ".snapshot/s02/k", ".snapshot/s01/k", ".snapshot/s02/secret"];
+        assert_eq!(keys.map(|key| is_allowed(user, &all_but, key)), [true, true, false, false]);
+    }
+}
+
+#[test]
+fn an_anonymous_read_of_a_snapshot_needs_the_permission_for_old_versions() {
+    for (action, expected) in [("GetObject", false), ("GetObjectVersion", true)] {
+        let public = policy("Allow", action, "b/*", false);
+        assert_eq!(is_allowed(None, &public, ".snapshot/s01/k"), expected, "{action}");
+    }
+}
+
+#[test]
+fn the_public_acl_that_an_object_had_grants_nothing_in_a_snapshot() {
+    let object =
+        Object::Version { owner: "alice", acl: &to_all(Permission::Read), uses_kms: false };
+    for user in [None, Some("bob")] {
+        let scope = Scope::Key(".snapshot/s01/k");
+        assert_eq!(
+            authorize(&Request { object, scope, ..request(user, Action::GetObject) }),
+            Decision::NoGrant
+        );
+    }
+}
+
+#[test]
+fn a_deny_of_snapshots_holds_for_a_session_that_is_limited_to_a_prefix() {
+    let session = policy("Allow", "GetObject", "b/team/*", true);
+    let deny = policy("Deny", "GetObject", "b/.snapshot/*", false);
+    let mut request = request(Some("alice"), Action::GetObject);
+    (request.scope, request.principal.session_policy) =
+        (Scope::Key(".snapshot/s01/team/k"), Some(&session));
+    assert_eq!(authorize(&request), Decision::Allow(Ground::Owner));
+    request.bucket.policy = Some(&deny);
+    assert_eq!(authorize(&request), Decision::Deny(Denial::BucketPolicy));
+}

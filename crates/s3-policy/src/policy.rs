@@ -139,6 +139,40 @@ impl Policy {
         })
     }
 
+    /// As [`Self::evaluate`], for a resource that also has the ARN `alias`: the `NotResource` of an Allow excludes it under either name.
+    pub fn evaluate_with_alias(&self, question: &AccessRequest<'_>, alias: &str) -> Verdict {
+        self.evaluate_with(|statement| {
+            let resources = &statement.resources;
+            let is_excluded =
+                statement.allows && resources.all_but && !resources.include(alias, question);
+            !is_excluded
+                && resources.include(question.resource, question)
+                && statement.matches_request(question)
+        })
+    }
+
+    /// Whether an Allow covers the request through a `Resource` that spells out `text`, rather than matching it by a wildcard. With
+    /// `is_prefix`, it must cover all resources that begin with the request's. Denials are not evaluated.
+    pub fn allows_by_name(
+        &self,
+        question: &AccessRequest<'_>,
+        text: &str,
+        is_prefix: bool,
+    ) -> bool {
+        let verdict = self.evaluate_with(|statement| {
+            let mut named =
+                statement.resources.patterns.iter().filter(|it| it.source().contains(text));
+            statement.allows
+                && !statement.resources.all_but
+                && named.any(|pattern| match is_prefix {
+                    true => pattern.matches_all_below(question.resource, question),
+                    false => pattern.matches(question.resource, question),
+                })
+                && statement.matches_request(question)
+        });
+        verdict == Verdict::Allow
+    }
+
     /// Whether the policy may allow any action on `bucket` or its objects, or on any bucket if
     /// `bucket` is `None`.
     pub fn opens(&self, bucket: Option<&str>, caller: Option<&str>) -> bool {
