@@ -2,24 +2,32 @@
 //!
 //! ```text
 //!  must be readable   keys, files below a bucket's root, noncurrent versions, parts, keys of active snapshots
-//!  retained           open keys, older block lists of a key, what a deleted snapshot has
-//!  deleted            the deleted tables, and files that no bucket's root leads to
+//!  retained           open keys, older block lists of a key, what a deleted snapshot has, lost trees
+//!  deleted            the deleted tables, and files below deleted directories
 //! ```
 //! A key that snapshots share is reported once, under the bucket or the newest of them, unless the scope names a snapshot or a key.
+//! A deleted or retained key that a snapshot can read is reported a second time, for that snapshot.
 //! The tables must not change during a scan: a rename could move a key behind it. A scan of a volume or less
-//! reports the readable references completely, and the others not.
+//! reports the readable references completely, and the others not. The scan also reports the inconsistencies that it passes.
+
+mod detached;
+mod quota_usage;
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use om_proto::fsck::{BlockReference, Referrer, ReferrerKind, Scope};
+use om_proto::fsck::{
+    BlockReference, Inconsistency, InconsistencyKind, Referrer, ReferrerKind, Scope,
+};
 use om_proto::snapshot::DIRECTORY as SNAPSHOT_DIRECTORY;
 use om_proto::{KeyInfo, KeyLocation, MultipartPartInfo, SnapshotInfo, Status};
 use ozone_db::DbError;
 use prost::Message;
 
+use self::detached::Unnamed;
+use self::quota_usage::QuotaUsage;
 use crate::error::Failure;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
@@ -37,6 +45,8 @@ pub trait Sink {
     fn referrer(&mut self, referrer: Referrer) -> ControlFlow<()>;
     /// Reports a row or snapshot that cannot be read. The scan continues.
     fn problem(&mut self, message: String);
+    /// Takes rows that contradict each other. A sink that only wants the references ignores them.
+    fn inconsistency(&mut self, _found: Inconsistency) {}
     /// Opens the checkpoint of the snapshot with this id.
     ///
     /// # Errors
@@ -49,7 +59,14 @@ pub trait Sink {
 /// # Errors
 /// The scope does not exist, or the store failed.
 pub fn scan(ns: &Namespace<'_>, scope: &Scope, sink: &mut dyn Sink) -> Result<(), Failure> {
-    let mut scan = Scan { sink, matches: 0, is_stopped: false };
+    let mut scan = Scan {
+        sink,
+        matches: 0,
+        is_stopped: false,
+        has_problems: false,
+        deleted_directories: HashSet::new(),
+        usage: QuotaUsage::default(),
+    };
     if scope.volume.is_empty() {
         return scan.everything(ns);
     }
@@ -57,6 +74,9 @@ pub fn scan(ns: &Namespace<'_>, scope: &Scope, sink: &mut dyn Sink) -> Result<()
         return scan.volume(ns, &scope.volume);
     }
     let bucket = ns.resolve(&scope.volume, &scope.bucket)?;
+    if scope.key.is_empty() {
+        return scan.whole_bucket(ns, &bucket);
+    }
     let (snapshot, name) = match scope.key.split_once('/').unwrap_or((&scope.key, "")) {
         (SNAPSHOT_DIRECTORY, rest) => {
             let (snapshot, name) = rest.split_once('/').unwrap_or((rest, ""));
@@ -70,7 +90,7 @@ pub fn scan(ns: &Namespace<'_>, scope: &Scope, sink: &mut dyn Sink) -> Result<()
             scan.bucket(ns, &bucket, names)?;
         }
         scan.snapshots_of(ns, &bucket, snapshot.unwrap_or_default(), names)?;
-        if scan.matches > 0 || scope.key.is_empty() {
+        if scan.matches > 0 {
             return Ok(());
         }
     }
@@ -115,6 +135,11 @@ struct Scan<'a> {
     /// Keys, directories, uploads and snapshots that the scope has matched.
     matches: u64,
     is_stopped: bool,
+    /// Something could not be read, so that nothing follows from the absence of a row.
+    has_problems: bool,
+    /// The ids of the bucket's deleted directories so far. Java Ozone moves their rows into checkpoints.
+    deleted_directories: HashSet<u64>,
+    usage: QuotaUsage,
 }
 
 impl Scan<'_> {
@@ -124,25 +149,21 @@ impl Scan<'_> {
         self.versions_and_parts(ns, b"", Names::ALL)?;
         self.separate_parts(ns)?;
         let mut reached = Reached::new();
-        let buckets = self.buckets(ns, b"")?;
-        for (volume, name) in &buckets {
-            match ns.bucket(volume, name) {
-                Ok(bucket) if bucket.layout.is_tree() => {
-                    let root = format!("/{volume}/{name}/");
-                    self.tree(ns, &bucket, &root, Names::ALL, ReferrerKind::Key, &mut reached)?;
+        for (volume, name) in self.buckets(ns, b"")? {
+            match ns.bucket(&volume, &name) {
+                Ok(bucket) => {
+                    if bucket.layout.is_tree() {
+                        let root = format!("/{volume}/{name}/");
+                        self.tree(ns, &bucket, &root, Names::ALL, ReferrerKind::Key, &mut reached)?;
+                    }
+                    self.finish_bucket(ns, &bucket, &mut reached)?;
                 }
-                Ok(_) => {}
                 Err(error) => self.problem(format!("bucket /{volume}/{name}: {error}")),
             }
         }
         self.deleted(ns, b"", b"", &reached)?;
         for table in [&tables::OPEN_KEY, &tables::OPEN_FILE] {
             self.rows(ns, table, b"", |scan, _, open| scan.unnamed(ReferrerKind::Retained, &open))?;
-        }
-        for (volume, name) in buckets {
-            if let Ok(bucket) = ns.bucket(&volume, &name) {
-                self.snapshots_of(ns, &bucket, "", Names::ALL)?;
-            }
         }
         Ok(())
     }
@@ -157,8 +178,7 @@ impl Scan<'_> {
                 bucket => bucket?,
             };
             if seen.insert(bucket.flat_row("")) {
-                self.bucket(ns, &bucket, Names::ALL)?;
-                self.snapshots_of(ns, &bucket, "", Names::ALL)?;
+                self.whole_bucket(ns, &bucket)?;
             }
         }
         Ok(())
@@ -176,14 +196,43 @@ impl Scan<'_> {
         Ok(names)
     }
 
-    fn bucket(&mut self, ns: &Namespace<'_>, bucket: &Bucket, names: Names) -> Result<(), Failure> {
-        let root = lossy(&bucket.flat_row(""));
-        self.keys(ns, bucket, &root, names, ReferrerKind::Key, &mut Reached::new())?;
-        Ok(self.versions_and_parts(
-            ns,
-            &[root.as_bytes(), names.name.as_bytes()].concat(),
-            names,
-        )?)
+    fn whole_bucket(&mut self, ns: &Namespace<'_>, bucket: &Bucket) -> Result<(), Failure> {
+        let mut reached = self.bucket(ns, bucket, Names::ALL)?;
+        Ok(self.finish_bucket(ns, bucket, &mut reached)?)
+    }
+
+    fn bucket(
+        &mut self,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+        names: Names,
+    ) -> Result<Reached, DbError> {
+        let (root, mut reached) = (lossy(&bucket.flat_row("")), Reached::new());
+        self.keys(ns, bucket, &root, names, ReferrerKind::Key, &mut reached)?;
+        self.versions_and_parts(ns, (root + names.name).as_bytes(), names)?;
+        Ok(reached)
+    }
+
+    /// Reports what remains of a bucket after all of its live keys, versions and parts.
+    fn finish_bucket(
+        &mut self,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+        reached: &mut Reached,
+    ) -> Result<(), DbError> {
+        self.snapshots_of(ns, bucket, "", Names::ALL)?;
+        if bucket.layout.is_tree() {
+            self.detached(ns, bucket, reached)?;
+        }
+        if let Some(found) = self.usage.compare(bucket).filter(|_| self.is_complete()) {
+            self.sink.inconsistency(found);
+        }
+        Ok(())
+    }
+
+    /// Whether every row so far was read.
+    fn is_complete(&self) -> bool {
+        !self.has_problems && !self.is_stopped
     }
 
     /// Reports the keys of a bucket of any layout, with `root` prepended to their names.
@@ -263,6 +312,9 @@ impl Scan<'_> {
                     && reached.insert([bucket.volume_id, bucket.id(), child.object_id])
                 {
                     scan.matches += 1;
+                    if kind == ReferrerKind::Key {
+                        scan.check_unique(ns, row, || path_of(row));
+                    }
                     let path = path_of(row) + "/";
                     children.push(Directory { rows, path, is_prefix: true, resume: None });
                 }
@@ -272,6 +324,22 @@ impl Scan<'_> {
             waiting.extend(children.into_iter().rev());
         }
         Ok(())
+    }
+
+    /// Reports a file that has the row of a directory, and so its path.
+    fn check_unique(&mut self, ns: &Namespace<'_>, row: &[u8], path: impl Fn() -> String) {
+        match ns.has(&tables::FILE, row) {
+            Ok(false) => {}
+            Ok(true) => {
+                let detail = "it is both a file and a directory".to_owned();
+                self.sink.inconsistency(Inconsistency::new(
+                    InconsistencyKind::DuplicateName,
+                    path(),
+                    detail,
+                ));
+            }
+            Err(error) => self.problem(error.to_string()),
+        }
     }
 
     #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
@@ -331,6 +399,7 @@ impl Scan<'_> {
             deleted.key_info.iter().for_each(|key| scan.unnamed(ReferrerKind::Deleted, key));
         })?;
         self.rows(ns, &tables::DELETED_DIRECTORY, tree, |scan, _, directory| {
+            scan.deleted_directories.insert(directory.object_id());
             scan.unnamed(ReferrerKind::Deleted, &directory);
         })?;
         ns.scan_prefix(tables::FILE.slot, tree, None, &mut |row, value| {
@@ -387,6 +456,7 @@ impl Scan<'_> {
     ) -> Result<(), DbError> {
         let rows = bucket.rows();
         let epochs: Vec<_> = ns.cache().snapshots.read()?.epochs(&rows, u64::MAX).collect();
+        let mut unnamed = Unnamed::new(ns, bucket)?;
         for (epoch, _) in epochs {
             let info = all
                 .iter()
@@ -409,14 +479,17 @@ impl Scan<'_> {
                         String::new(),
                         &key,
                     ),
-                    (Ok(Some(key)), None) => self.unnamed(ReferrerKind::Retained, &key),
+                    (Ok(Some(key)), None) => {
+                        self.unnamed(ReferrerKind::Retained, &key);
+                        unnamed.push(self, row, key, epoch)?;
+                    }
                     (Ok(None), _) => {}
                     (Err(error), _) => self.problem(error.to_string()),
                 }
                 Ok(self.flow())
             })?;
         }
-        Ok(())
+        unnamed.report(self)
     }
 
     /// Reports the keys of a snapshot in Java Ozone's checkpoint format.
@@ -450,6 +523,17 @@ impl Scan<'_> {
     /// Java Ozone's bucket versioning keeps, are reported as retained.
     fn named(&mut self, kind: ReferrerKind, path: String, detail: String, key: &KeyInfo) {
         self.matches += 1;
+        if kind != ReferrerKind::SnapshotKey && kind.is_readable() {
+            self.usage.add_key(&path, key, u64::from(kind != ReferrerKind::Part));
+        }
+        if let Some(mut found) = size_mismatch(&path, key).filter(|_| kind.is_readable()) {
+            match kind {
+                ReferrerKind::Version => found.detail += &format!(" (version {detail})"),
+                ReferrerKind::Part => found.detail += &format!(" (upload and part {detail})"),
+                _ => {}
+            }
+            self.sink.inconsistency(found);
+        }
         let (last, earlier) = key.key_location_list.split_last().unzip();
         let last = last.into_iter().flat_map(|list| &list.key_locations);
         self.report(kind, (path, detail), Some(key), last);
@@ -480,6 +564,7 @@ impl Scan<'_> {
     fn problem(&mut self, message: String) {
         // An unreadable row may be the requested key, so it counts as a match.
         self.matches += 1;
+        self.has_problems = true;
         self.sink.problem(message);
     }
 
@@ -524,6 +609,17 @@ impl Scan<'_> {
             value.map_or(ControlFlow::Continue(()), |value| visit(self, row, value))
         })
     }
+}
+
+/// Compares the size of a key with its blocks, unless it is still open.
+fn size_mismatch(path: &str, key: &KeyInfo) -> Option<Inconsistency> {
+    let found = Inconsistency::of_size(path, key.data_size, om_proto::object::block_bytes(key))?;
+    // With block versioning, early releases of Java Ozone repeated the blocks of older versions in the latest list.
+    let has_older_blocks = found.kind() == InconsistencyKind::LongKey
+        && key.key_location_list.last().is_some_and(|list| {
+            list.key_locations.iter().any(|block| block.create_version() < list.version())
+        });
+    (key::hsync_client(key).is_none() && !has_older_blocks).then_some(found)
 }
 
 /// The path of a snapshot, with a slash at its end.

@@ -57,6 +57,59 @@ pub struct ScanResponse {
     /// Rows or snapshots that could not be read: their references are unknown.
     #[prost(string, repeated, tag = "6")]
     pub problems: Vec<String>,
+    /// Rows that contradict each other.
+    #[prost(message, repeated, tag = "7")]
+    pub inconsistencies: Vec<Inconsistency>,
+}
+
+/// Something that is wrong within the namespace, whatever the datanodes hold.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Inconsistency {
+    /// What is wrong.
+    #[prost(enumeration = "InconsistencyKind", tag = "1")]
+    pub kind: i32,
+    /// `/volume/bucket/key`, or `/volume/bucket`.
+    #[prost(string, tag = "2")]
+    pub path: String,
+    /// What was found, for people.
+    #[prost(string, tag = "3")]
+    pub detail: String,
+}
+
+impl Inconsistency {
+    /// A finding about a key or bucket.
+    pub fn new(kind: InconsistencyKind, path: impl Into<String>, detail: String) -> Self {
+        Self { kind: kind.into(), path: path.into(), detail }
+    }
+
+    /// The finding for a closed key of `size` bytes whose blocks have `stored` bytes; `None` if these are equal.
+    pub fn of_size(path: &str, size: u64, stored: u64) -> Option<Self> {
+        let kind =
+            if stored < size { InconsistencyKind::ShortKey } else { InconsistencyKind::LongKey };
+        let detail = || format!("its size is {size} bytes, but its blocks have {stored}");
+        (stored != size).then(|| Self::new(kind, path, detail()))
+    }
+}
+
+/// Kinds of [`Inconsistency`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Enumeration)]
+#[non_exhaustive]
+pub enum InconsistencyKind {
+    /// A kind from a later release.
+    Other = 0,
+    /// The blocks of a closed key add up to less than its size.
+    ShortKey = 1,
+    /// The blocks of a closed key add up to more than its size.
+    LongKey = 2,
+    /// Files are below neither the root of their bucket nor a deleted directory.
+    LostTree = 3,
+    /// As [`Self::LostTree`], but there are only directories.
+    LostDirectories = 4,
+    /// A file and a directory have the same path.
+    DuplicateName = 5,
+    /// The quota usage of a bucket differs from its contents.
+    WrongQuotaUsage = 6,
 }
 
 /// The state of a scan after a page.

@@ -145,6 +145,12 @@ pub fn size(key: &KeyInfo) -> u64 {
         .unwrap_or(key.data_size)
 }
 
+/// The bytes in the blocks of a key's latest block list. Data is missing if a closed key has a larger size.
+pub fn block_bytes(key: &KeyInfo) -> u64 {
+    let blocks = key.key_location_list.last().into_iter().flat_map(|list| &list.key_locations);
+    blocks.fold(0, |sum, block| sum.saturating_add(block.length))
+}
+
 /// Limits the block list of a response to the blocks that a range of the object needs. A `GetKeyInfo` names the range
 /// as the offset and length of its only key location, which other Ozone Managers ignore.
 pub fn limit_to_range(key: &mut KeyInfo, range: &KeyLocation) {
@@ -153,7 +159,8 @@ pub fn limit_to_range(key: &mut KeyInfo, range: &KeyLocation) {
     let is_simple = key.key_location_list.len() == 1
         && key.key_location_list[0].key_locations.len() > 1
         && key.file_encryption_info.is_none();
-    if !is_simple || key.data_size <= WHOLE_BYTES_MAX {
+    // Only the whole list shows a reader that blocks are missing, and so that the offsets are wrong.
+    if !is_simple || key.data_size <= WHOLE_BYTES_MAX || block_bytes(key) < key.data_size {
         return;
     }
     record_parts(key);

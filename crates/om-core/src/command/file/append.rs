@@ -43,6 +43,18 @@ pub(in crate::command) fn prepare(
     };
     command::prepare(&mut overwrite, ns, caller)?;
     let args = overwrite.create_file_request.unwrap_or_default().key_args;
+    // The writer would commit the sum of the blocks as the size, and so hide the loss.
+    if let Leaf::File(file) =
+        ns.bucket(&args.volume_name, &args.bucket_name)?.leaf(ns, &args.key_name)?
+        && key::hsync_client(&file).is_none()
+        && om_proto::object::block_bytes(&file) < file.data_size
+    {
+        let message = format!(
+            "Failed to append to {}: some of its blocks are missing; see `ozone admin fsck`",
+            args.key_name
+        );
+        return Err(Failure::new(Status::NotSupportedOperation, message));
+    }
     let mut append = Append::new(&args.volume_name, &args.bucket_name, &args.key_name);
     (append.client_id, append.now) = (caller.unique_id, caller.now);
     Ok(append)

@@ -302,6 +302,8 @@ impl Run {
         }
         let lost = &self.needed_blocks("") & &self.cluster.freed;
         assert!(lost.is_empty(), "blocks were freed early: {lost:?}");
+        let readable = super::references::readable_blocks(&self.cluster, [""; 3]);
+        assert_eq!(readable, self.needed_blocks(""), "the blocks that fsck verifies");
         if let Some((from, to)) = self.snapshot_name().zip(self.snapshot_name()) {
             let entries =
                 diff::replayable(&self.cluster.diff(&from, &to), self.bucket == Bucket::Tree);
