@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use hdds_types::ReplicationConfig;
 use om_proto::KeyInfo;
+use prost::Message;
 
 use crate::error::Failure;
 use crate::layout::Bucket;
@@ -31,6 +32,38 @@ const SMALL_BYTES_MAX: u64 = hdds_types::SMALL_BLOCK_BYTES_MAX as u64;
 /// The property of a deleted key that records when a conversion replaced its blocks, in
 /// milliseconds since 1970.
 const CONVERTED_AT: &str = "Converted-At";
+/// The property of a deleted key that records the log index of the conversion, if the blocks were deleted later.
+const CONVERTED_INDEX: &str = "Converted-Index";
+
+/// When a conversion replaced blocks. Backups and readers from before then still need them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub(crate) struct Converted {
+    /// The log index of the swap.
+    #[prost(uint64, tag = "1")]
+    index: u64,
+    /// The time of the swap, in milliseconds since 1970.
+    #[prost(uint64, tag = "2")]
+    time: u64,
+}
+
+impl Converted {
+    /// The conversion that replaced the blocks of a deleted key.
+    pub fn of(deleted: &KeyInfo) -> Option<Self> {
+        let number = |name| key::metadata(deleted, name)?.parse::<u64>().ok();
+        let time = number(CONVERTED_AT)?;
+        // Clients can set any property, so an index in the future must not retain blocks forever.
+        Some(Self {
+            index: number(CONVERTED_INDEX).unwrap_or(u64::MAX).min(deleted.update_id()),
+            time,
+        })
+    }
+
+    /// Records the conversion in a deleted key that has the replaced blocks.
+    pub fn write_to(self, deleted: &mut KeyInfo) {
+        key::set_metadata(deleted, CONVERTED_AT, &self.time.to_string());
+        key::set_metadata(deleted, CONVERTED_INDEX, &self.index.to_string());
+    }
+}
 
 /// A version of a key that a scan has selected.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -83,12 +116,12 @@ fn is_convertible(bucket: &Bucket, key: &KeyInfo, target: ReplicationConfig) -> 
 
 /// Whether a deleted key has blocks that a conversion replaced after the backup that ends at this log index.
 pub fn is_needed_by_backup(deleted: &KeyInfo, backup_index: u64) -> bool {
-    key::metadata(deleted, CONVERTED_AT).is_some() && deleted.update_id() > backup_index
+    Converted::of(deleted).is_some_and(|converted| converted.index > backup_index)
 }
 
 /// Whether a deleted key has blocks that a conversion replaced less than `grace` ago: readers may still have it open.
 pub fn is_in_grace_period(deleted: &KeyInfo, now: u64, grace: Duration) -> bool {
-    let converted = key::metadata(deleted, CONVERTED_AT).and_then(|time| time.parse::<u64>().ok());
+    let converted = Converted::of(deleted).map(|converted| converted.time);
     // Clients can set any property, so a time in the future must not retain blocks forever.
     converted.is_some_and(|converted| Duration::from_millis(converted.abs_diff(now)) < grace)
 }

@@ -79,6 +79,11 @@ impl<'a> Namespace<'a> {
         Self { view: Some(view), ..Self::new(self.cache, self.agreed) }
     }
 
+    /// The snapshot that keys and directories are read from, if any.
+    pub(crate) fn view(&self) -> Option<&View> {
+        self.view.as_ref()
+    }
+
     /// The snapshot view to read this table from; `None` for the live table.
     fn view_of(&self, slot: usize) -> Option<&View> {
         self.view.as_ref().filter(|_| View::covers(slot))

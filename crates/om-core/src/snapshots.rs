@@ -24,6 +24,7 @@ pub(crate) mod catalog;
 pub mod checkpoints;
 pub mod diff;
 pub mod export;
+mod gaps;
 pub(crate) mod history;
 pub mod migration;
 pub(crate) mod paths;
@@ -40,7 +41,7 @@ use om_proto::{SnapshotInfo, SnapshotStatusProto, Status};
 use ozone_db::{Batch, DbError, Store};
 use prost::Message;
 
-pub use blocks::BlockReferences;
+pub use blocks::{BlockReferences, retained_keys};
 pub(crate) use capture::Notes;
 pub use history::{RowChange, View};
 pub use step::Step;
@@ -71,7 +72,7 @@ pub struct BucketState {
     /// of the migration, and is purged afterwards.
     #[prost(bool, tag = "5")]
     pub has_boundary: bool,
-    /// The number of blocks that several live rows refer to.
+    /// The number of blocks whose live rows are counted even without a snapshot.
     #[prost(uint64, tag = "6")]
     pub shared_blocks: u64,
 }
@@ -152,6 +153,18 @@ pub fn of_bucket(ns: &Namespace<'_>, bucket: &Bucket) -> Result<Vec<SnapshotInfo
     })?;
     found.sort_by_key(epoch_of);
     Ok(found)
+}
+
+/// `.snapshot/<name>/` for the snapshot of a bucket that `ns` reads; `None` for the live tables and for a checkpoint.
+pub(crate) fn prefix_of_view(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+) -> Result<Option<String>, DbError> {
+    let Some(View::History(epoch)) = ns.view() else { return Ok(None) };
+    let (catalog, root) = (ns.cache().snapshots.read()?, bucket.flat_row(""));
+    let entry = catalog.chain(&root).find(|entry| entry.epoch == *epoch);
+    let name = entry.map(|entry| String::from_utf8_lossy(&entry.row[root.len()..]));
+    Ok(name.map(|name| format!("{}/{name}/", om_proto::snapshot::DIRECTORY)))
 }
 
 /// Opens the checkpoint of the snapshot with this id, or returns an error message.

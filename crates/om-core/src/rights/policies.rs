@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use hdds_proto::hdds::KeyValue;
 use om_proto::BucketInfo;
 use om_proto::ozone_obj::ObjectType;
 use s3_authz::{AccessModel, Action, Decision, POLICY, Principal, Request, Scope, authorize};
@@ -21,7 +22,7 @@ use crate::command::server::user_policy;
 use crate::error::Failure;
 use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
-use crate::versions;
+use crate::{snapshots, versions};
 
 /// Parsed policies; `None` if one of them cannot be read, and so may deny anything.
 type Parsed = Option<Rc<[Policy]>>;
@@ -78,7 +79,7 @@ impl<'a> Policies<'a> {
             };
             let principal = Principal { user, policies: &of_user, ..Principal::default() };
             let context = s3_policy::context(user, self.caller.now.cast_signed());
-            let inquiry = Inquiry { principal, bucket, context };
+            let inquiry = Inquiry { principal, bucket, context, snapshot: None };
             verdict = verdict.and(inquiry.verdict(self.ns, need, real.as_ref())?);
         }
         Ok(if policies_evaluated && verdict == Verdict::Allow { Verdict::Silent } else { verdict })
@@ -144,11 +145,18 @@ struct Inquiry<'a> {
     principal: Principal<'a>,
     bucket: s3_authz::Bucket<'a>,
     context: Context,
+    /// `.snapshot/<name>/`, if the keys are those of a snapshot.
+    snapshot: Option<String>,
 }
 
 impl Inquiry<'_> {
     fn ask(&self, action: Action, scope: Scope<'_>) -> Verdict {
-        let Self { principal, bucket, ref context } = *self;
+        let Self { principal, bucket, ref context, ref snapshot } = *self;
+        let scope = match (scope, snapshot) {
+            (Scope::Key(key), Some(root)) => Scope::Key(&format!("{root}{key}")),
+            (Scope::Prefix(prefix), Some(root)) => Scope::Prefix(&format!("{root}{prefix}")),
+            _ => scope,
+        };
         let (model, object) = (AccessModel::Ozone, s3_authz::Object::Unknown);
         match authorize(&Request { model, principal, action, bucket, scope, object, context }) {
             Decision::Allow(_) => Verdict::Allow,
@@ -169,6 +177,7 @@ impl Inquiry<'_> {
     ) -> Result<Verdict, Failure> {
         let (object, key) = (&need.object, need.object.key.as_deref());
         if let Some(real) = real {
+            self.snapshot = snapshots::prefix_of_view(ns, real)?;
             if let Purpose::Listing { located } = need.purpose {
                 let directory = real.key_name(key.unwrap_or_default());
                 return Ok(self.of_listing(directory.trim_end_matches('/'), located));
@@ -228,16 +237,32 @@ impl Inquiry<'_> {
         if let Some(version) = need.version {
             self.set("s3:versionid", version);
         }
-        if self.principal.policies.iter().chain(self.bucket.policy).any(Policy::asks_for_tags) {
-            let found = versions::find(ns, real, &key, need.version.unwrap_or_default())?;
-            for tag in found.iter().flat_map(|version| &version.tags) {
+        if !self.principal.policies.iter().chain(self.bucket.policy).any(Policy::asks_for_tags) {
+            return self.of_name(ns, need, real, &key);
+        }
+        let (untagged, mut verdict) = (self.context.clone(), Verdict::Allow);
+        for tags in tag_sets(ns, real, &key, need.version.unwrap_or_default())? {
+            self.context.clone_from(&untagged);
+            for tag in tags {
                 self.set(&format!("s3:existingobjecttag/{}", tag.key), tag.value());
             }
+            verdict = both(verdict, self.of_name(ns, need, real, &key)?);
         }
+        Ok(verdict)
+    }
+
+    /// Decides a need on a normalized name, once the condition keys are set.
+    fn of_name(
+        &self,
+        ns: &Namespace<'_>,
+        need: &Need<'_>,
+        real: &Bucket,
+        key: &str,
+    ) -> Result<Verdict, Failure> {
         // A rename writes below its target if that, or what is moved, is a directory.
         let mut is_directory = false;
         if real.layout.is_tree() && (need.whole || need.moved_from.is_some()) {
-            for name in need.moved_from.into_iter().chain([&*key]) {
+            for name in need.moved_from.into_iter().chain([key]) {
                 is_directory |=
                     matches!(real.walk(ns, &real.key_name(name), false)?.leaf, Leaf::Folder(_));
             }
@@ -246,7 +271,7 @@ impl Inquiry<'_> {
         let may = |action: Action| {
             let action = action.for_version(need.version);
             let below = below.as_ref().map(|prefix| self.ask(action, Scope::Prefix(prefix)));
-            both(self.ask(action, Scope::Key(&key)), below.unwrap_or(Verdict::Allow))
+            both(self.ask(action, Scope::Key(key)), below.unwrap_or(Verdict::Allow))
         };
         Ok(match (need.action, need.right) {
             (Some(action), _) => may(action),
@@ -262,6 +287,30 @@ impl Inquiry<'_> {
             _ => Verdict::Silent,
         })
     }
+}
+
+/// The sets of tags with which a request for a key must be allowed. Those in a snapshot cannot be changed, so today's count too:
+/// those of the same version, or else of the current one.
+fn tag_sets(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    key: &str,
+    version: &str,
+) -> Result<Vec<Vec<KeyValue>>, Failure> {
+    let Some(found) = versions::find(ns, bucket, key, version)? else {
+        return Ok(vec![Vec::new()]);
+    };
+    if ns.view().is_some() {
+        let live = Namespace::new(ns.cache(), ns.agreed);
+        for id in [versions::id(&found), ""] {
+            if let Some(today) =
+                versions::find(&live, bucket, key, id)?.filter(|it| !versions::is_marker(it))
+            {
+                return Ok(vec![found.tags.clone(), today.tags]);
+            }
+        }
+    }
+    Ok(vec![found.tags])
 }
 
 /// Combines the verdicts of two actions that must both be allowed.

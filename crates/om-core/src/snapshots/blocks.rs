@@ -2,9 +2,11 @@
 //! names and renames.
 //!
 //! A block has an entry while an old row refers to it, or more than one live row does, as after a restore. While only old rows do,
-//! it is charged to the bucket's `snapshotUsedBytes`.
+//! it is charged to the bucket's `snapshotUsedBytes`. If a conversion replaces a block that another row refers to, the entry
+//! remembers that until the block reaches the deleted table.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use hdds_proto::hdds::BlockId;
@@ -12,13 +14,15 @@ use om_proto::{KeyInfo, RepeatedKeyInfo};
 use ozone_db::DbError;
 use prost::Message;
 
+use super::BucketState;
 use super::history::RowKey;
+use crate::conversion::Converted;
 use crate::error::Failure;
 use crate::key::{self, RECLAIM_BLOCKS, block_of};
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::tables::{self, Table};
-use crate::{quota, replication};
+use crate::{FeatureLevel, quota, replication};
 
 /// Container id and local id.
 pub(crate) type Block = (i64, i64);
@@ -42,12 +46,25 @@ pub struct BlockReferences {
     /// detect.
     #[prost(bool, tag = "5")]
     pub is_restored: bool,
+    /// The last conversion that replaced the block in a key.
+    #[prost(message, optional, tag = "10")]
+    pub(crate) converted: Option<Converted>,
 }
 
 impl BlockReferences {
     /// The counts implied for a block without an entry: one live row refers to it.
     pub(crate) fn live() -> Self {
         Self { keys: 1, ..Self::default() }
+    }
+
+    fn is_referenced(&self) -> bool {
+        self.keys > 0 || self.snapshots > 0
+    }
+
+    /// Whether the entry is needed even without an old row: a live row shares the block with another one, or with a key as it was
+    /// before its conversion.
+    fn is_shared(&self) -> bool {
+        self.keys > 1 || self.keys == 1 && self.converted.is_some()
     }
 
     pub(crate) fn is_charged(&self) -> bool {
@@ -77,7 +94,7 @@ pub(crate) fn put(ns: &mut Namespace<'_>, block: Block, references: &BlockRefere
 
 /// The entry of a block that a live or an old row refers to.
 fn references_of(ns: &Namespace<'_>, block: Block) -> Result<Option<BlockReferences>, DbError> {
-    Ok(get(ns, block)?.filter(|it| it.keys > 0 || it.snapshots > 0))
+    Ok(get(ns, block)?.filter(BlockReferences::is_referenced))
 }
 
 /// Whether a live or an old row refers to a block of these deleted keys.
@@ -102,13 +119,27 @@ pub(crate) fn remove_referenced(ns: &Namespace<'_>, key: &mut KeyInfo) -> Result
     Ok(())
 }
 
-/// Removes a block's entry if it is redundant: no old row and at most one live row refers to the
-/// block.
+/// Removes a block's entry if it is redundant: no old row refers to the block, and it is not shared.
 pub(crate) fn remove_if_trivial(ns: &mut Namespace<'_>, block: Block) -> Result<(), DbError> {
-    if get(ns, block)?.is_some_and(|it| it.snapshots == 0 && it.keys <= 1) {
+    if get(ns, block)?.is_some_and(|it| it.snapshots == 0 && !it.is_shared()) {
         ns.remove(&tables::SNAPSHOT_BLOCK, row_of(block));
     }
     Ok(())
+}
+
+/// The number of deleted keys whose blocks only snapshots refer to, among the first `blocks_max` blocks with an entry.
+///
+/// # Errors
+/// The store failed.
+pub fn retained_keys(ns: &Namespace<'_>, blocks_max: usize) -> Result<u64, DbError> {
+    let (mut keys, mut blocks) = (0, 0);
+    if ns.has_snapshots() {
+        crate::deletion::each_row(ns, &tables::SNAPSHOT_BLOCK, b"", b"", |_, references| {
+            (keys, blocks) = (keys + references.charged_names, blocks + 1);
+            if blocks < blocks_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+    }
+    Ok(keys)
 }
 
 /// The key in a row; `None` for a directory.
@@ -164,7 +195,7 @@ impl Deltas {
     }
 
     /// Writes the changed counts and adds their blocks to `touched`. Returns the change in the
-    /// number of blocks that several live rows share.
+    /// number of shared blocks.
     pub fn apply(self, ns: &mut Namespace<'_>, touched: &mut Vec<Block>) -> Result<i64, DbError> {
         let mut shared = 0;
         for (block, (keys, snapshots)) in self.0 {
@@ -177,7 +208,7 @@ impl Deltas {
                 snapshots: before.snapshots.saturating_add_signed(snapshots),
                 ..before
             };
-            shared += i64::from(after.keys > 1) - i64::from(before.keys > 1);
+            shared += i64::from(after.is_shared()) - i64::from(before.is_shared());
             if after != before {
                 put(ns, block, &after);
             }
@@ -215,7 +246,15 @@ pub(crate) fn withhold_referenced(ns: &mut Namespace<'_>) -> Result<(), DbError>
         let RepeatedKeyInfo { key_info: keys, bucket_id } = tables::DELETED.decode(&row, value)?;
         let (mut left, mut is_changed) = (Vec::new(), false);
         for mut key in keys {
-            let has_withheld = withhold(ns, &mut key, bucket_id)?;
+            let mut entries = BTreeMap::new();
+            for block in of_key(&key) {
+                entries.extend(get(ns, block)?.map(|references| (block, references)));
+            }
+            if ns.has_level(FeatureLevel::INTEGRITY) {
+                is_changed |= pass_on_conversion(ns, &mut key, &mut entries)?;
+            }
+            entries.retain(|_, references| references.is_referenced());
+            let has_withheld = withhold(ns, &mut key, bucket_id, entries)?;
             is_changed |= has_withheld;
             if !has_withheld || !key::is_empty(&key) {
                 left.push(key);
@@ -230,19 +269,53 @@ pub(crate) fn withhold_referenced(ns: &mut Namespace<'_>) -> Result<(), DbError>
     Ok(())
 }
 
+/// Passes the conversion of a deleted key to the `entries` of its blocks that stay referenced, and that of the others to the key.
+/// Returns whether the key has changed.
+fn pass_on_conversion(
+    ns: &mut Namespace<'_>,
+    key: &mut KeyInfo,
+    entries: &mut BTreeMap<Block, BlockReferences>,
+) -> Result<bool, DbError> {
+    let (own, mut inherited, mut shared) = (Converted::of(key), None, 0);
+    for (block, references) in entries {
+        if !references.is_referenced() {
+            inherited = inherited.max(references.converted);
+        } else if own > references.converted {
+            shared += u64::from(references.keys > 0 && !references.is_shared());
+            references.converted = own;
+            put(ns, *block, references);
+        }
+    }
+    if shared > 0 {
+        count_shared(ns, key, shared)?;
+    }
+    Ok(inherited.filter(|_| inherited > own).inspect(|converted| converted.write_to(key)).is_some())
+}
+
+/// Adds to the shared blocks of a key's bucket. This transaction may have removed its state with the last shared block.
+fn count_shared(ns: &mut Namespace<'_>, key: &KeyInfo, more: u64) -> Result<(), DbError> {
+    let rows = match ns.bucket(&key.volume_name, &key.bucket_name) {
+        Ok(bucket) => bucket.rows(),
+        Err(Failure::Rejected(_)) => return Ok(()),
+        Err(Failure::Store(error)) => return Err(error),
+    };
+    let before = ns.cache().snapshots.read()?.state(&rows).cloned();
+    let removed = before.map(|state| BucketState { shared_blocks: 0, ..state });
+    if let Some(mut state) = ns.get(&tables::SNAPSHOT_BUCKET, &rows)?.or(removed) {
+        state.shared_blocks += more;
+        ns.put(&tables::SNAPSHOT_BUCKET, rows, &state);
+    }
+    Ok(())
+}
+
 /// Removes the referenced blocks from a deleted key, and returns whether it had any. What the bucket was charged for them until the
 /// key's purge passes to their entries, or is refunded if a live key has them.
 fn withhold(
     ns: &mut Namespace<'_>,
     key: &mut KeyInfo,
     bucket_id: Option<u64>,
+    referenced: BTreeMap<Block, BlockReferences>,
 ) -> Result<bool, DbError> {
-    let mut referenced = BTreeMap::new();
-    for block in of_key(key) {
-        if let Some(references) = references_of(ns, block)? {
-            referenced.insert(block, references);
-        }
-    }
     if referenced.is_empty() {
         return Ok(false);
     }

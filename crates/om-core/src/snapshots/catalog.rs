@@ -13,6 +13,7 @@ use ozone_db::{DbError, Range, Store};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::gaps::Gaps;
 use super::history::bucket_rows;
 use super::{BucketState, epoch_of, is_active};
 use crate::cache::Change;
@@ -214,6 +215,7 @@ pub(crate) struct SharedCatalog {
     is_used: AtomicBool,
     /// The error if a table could not be scanned when the catalog was loaded.
     unreadable: Option<DbError>,
+    pub(super) gaps: Gaps,
 }
 
 const SLOTS: [usize; 2] = [tables::SNAPSHOT_INFO_SLOT, tables::SNAPSHOT_BUCKET.slot];
@@ -233,7 +235,12 @@ impl SharedCatalog {
             })
         });
         let is_used = AtomicBool::new(is_used || loaded.is_err());
-        Self { catalog: RwLock::new(catalog), is_used, unreadable: loaded.err() }
+        Self {
+            catalog: RwLock::new(catalog),
+            is_used,
+            unreadable: loaded.err(),
+            gaps: Gaps::default(),
+        }
     }
 
     /// Whether there may be snapshots, or keys that share blocks.

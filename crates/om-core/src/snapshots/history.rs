@@ -12,10 +12,11 @@ use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ozone_db::{CodecError, DbError, Range, Visitor};
+use ozone_db::{CodecError, DbError, Range, Visitor, prefix_end};
 use prost::Message;
 
 use super::catalog::Span;
+use super::gaps::GapFinder;
 use crate::cache::TableCache;
 use crate::namespace::Namespace;
 use crate::tables;
@@ -98,17 +99,76 @@ impl View {
             Self::Checkpoint(tables) => return tables.scan(slot, range(from, to), visit),
             Self::History(epoch) => *epoch,
         };
-        let (mut from, mut rows_max) = (from.to_vec(), CHUNK_ROWS_MIN);
-        loop {
-            let chunk = Chunk::read(rows_max, |visit| live.scan(slot, range(&from, to), visit))?;
-            let bounds = (from.as_slice(), chunk.end.as_deref().or(to));
-            let flow = overlay(live, (slot, epoch), bounds, chunk.rows, visit)?;
-            match chunk.end {
-                Some(end) if flow.is_continue() => from = end,
-                _ => return Ok(()),
+        let (table, mut from) = ((slot, epoch), from.to_vec());
+        while to.is_none_or(|to| from.as_slice() < to) {
+            let gap = live.snapshots.gaps.next(table, &from);
+            let Some(gap) = gap.filter(|gap| to.is_none_or(|to| gap.start.as_slice() < to)) else {
+                return scan_for_gaps(live, table, (&from, to), visit).map(drop);
+            };
+            if from < gap.start
+                && scan_for_gaps(live, table, (&from, Some(&gap.start)), visit)?.is_break()
+            {
+                break;
             }
-            rows_max = (rows_max * 4).min(CHUNK_ROWS_MAX);
+            from = gap.end;
         }
+        Ok(())
+    }
+}
+
+/// Receives a row with its value at an epoch; `None` if it was created later.
+type HistoryVisitor<'a> = &'a mut dyn FnMut(&[u8], Option<&[u8]>) -> ControlFlow<()>;
+
+/// Visits the rows of a range as they were at an epoch, and remembers the gaps between them.
+fn scan_for_gaps(
+    live: &TableCache,
+    (slot, epoch): (usize, u64),
+    (from, to): (&[u8], Option<&[u8]>),
+    visit: Visitor<'_>,
+) -> Result<ControlFlow<()>, DbError> {
+    // Only a range within the bucket of an active snapshot, with its whole history, never gains a row.
+    let is_frozen = || {
+        let rows = bucket_rows(from)?;
+        let catalog = live.snapshots.read().ok()?;
+        let is_active = catalog.epochs(rows, epoch.checked_add(1)?).next() == Some((epoch, true));
+        Some(is_active && !catalog.state(rows)?.is_migrating && to? <= prefix_end(rows)?.as_slice())
+    };
+    let (was_frozen, mut finder) = (is_frozen() == Some(true), GapFinder::new(from));
+    let flow = scan_history(live, (slot, epoch), (from, to), &mut |row, value| {
+        let Some(value) = value else {
+            finder.skip();
+            return ControlFlow::Continue(());
+        };
+        finder.end_at(row);
+        visit(row, value)
+    })?;
+    if let Some(to) = to.filter(|_| flow.is_continue()) {
+        finder.end_at(to);
+    }
+    if was_frozen && !finder.found.is_empty() && is_frozen() == Some(true) {
+        for gap in finder.found {
+            live.snapshots.gaps.insert((slot, epoch), gap);
+        }
+    }
+    Ok(flow)
+}
+
+fn scan_history(
+    live: &TableCache,
+    (slot, epoch): (usize, u64),
+    (from, to): (&[u8], Option<&[u8]>),
+    visit: HistoryVisitor<'_>,
+) -> Result<ControlFlow<()>, DbError> {
+    let (mut from, mut rows_max) = (from.to_vec(), CHUNK_ROWS_MIN);
+    loop {
+        let chunk = Chunk::read(rows_max, |visit| live.scan(slot, range(&from, to), visit))?;
+        let bounds = (from.as_slice(), chunk.end.as_deref().or(to));
+        let flow = overlay(live, (slot, epoch), bounds, chunk.rows, visit)?;
+        match chunk.end {
+            Some(end) if flow.is_continue() => from = end,
+            _ => return Ok(flow),
+        }
+        rows_max = (rows_max * 4).min(CHUNK_ROWS_MAX);
     }
 }
 
@@ -144,7 +204,7 @@ fn overlay(
     (slot, epoch): (usize, u64),
     (from, to): (&[u8], Option<&[u8]>),
     mut rows: VecDeque<(Vec<u8>, Vec<u8>)>,
-    visit: Visitor<'_>,
+    visit: HistoryVisitor<'_>,
 ) -> Result<ControlFlow<()>, DbError> {
     let end = to.map_or_else(|| vec![letter_of(slot).unwrap_or(0) + 1], |to| escaped(slot, to));
     let (mut seek, mut flow) = (Some(escaped(slot, from)), ControlFlow::Continue(()));
@@ -175,7 +235,7 @@ fn overlay(
     if flow.is_break() {
         return Ok(flow);
     }
-    Ok(rows.iter().try_for_each(|(row, value)| visit(row, value)))
+    Ok(rows.iter().try_for_each(|(row, value)| visit(row, Some(value))))
 }
 
 /// Visits the live rows before `row`, and then its old value.
@@ -183,14 +243,14 @@ fn replace(
     row: &[u8],
     old: &[u8],
     live: &mut VecDeque<(Vec<u8>, Vec<u8>)>,
-    visit: Visitor<'_>,
+    visit: HistoryVisitor<'_>,
 ) -> ControlFlow<()> {
     while live.front().is_some_and(|(key, _)| key.as_slice() <= row) {
         if let Some((key, value)) = live.pop_front().filter(|(key, _)| key != row) {
-            visit(&key, &value)?;
+            visit(&key, Some(&value))?;
         }
     }
-    if old.is_empty() { ControlFlow::Continue(()) } else { visit(row, old) }
+    visit(row, Some(old).filter(|old| !old.is_empty()))
 }
 
 fn range<'a>(from: &'a [u8], to: Option<&'a [u8]>) -> Range<'a> {

@@ -14,6 +14,7 @@ use super::history::{self, RowChange, RowKey};
 use super::step::Action;
 use super::{BucketState, Step, put_state};
 use crate::command::Transaction;
+use crate::conversion::Converted;
 use crate::error::Failure;
 use crate::key::{self, RECLAIM_BLOCKS, block_of, location_list};
 use crate::layout::Bucket;
@@ -128,8 +129,12 @@ impl Purge {
         }
         if !freed.is_empty() {
             tx.ns.keep_bucket(&bucket.info);
-            let row = DeletedRow::new(&bucket, om_proto::snapshot::DIRECTORY, tx.at.object_id(0));
-            reclaim::retire(tx.ns, &row, freed, ReclaimReason::Unreferenced, tx.at)?;
+        }
+        // A row is purged as a whole, so the blocks that wait for a backup get one of their own.
+        let converted: Vec<_> = freed.extract_if(.., |key| Converted::of(key).is_some()).collect();
+        for (n, keys) in (0..).zip([freed, converted]).filter(|(_, keys)| !keys.is_empty()) {
+            let row = DeletedRow::new(&bucket, om_proto::snapshot::DIRECTORY, tx.at.object_id(n));
+            reclaim::retire(tx.ns, &row, keys, ReclaimReason::Unreferenced, tx.at)?;
         }
         if self.is_last {
             unlink(tx.ns, snapshot.as_slice())?;
@@ -146,7 +151,7 @@ fn release(
     bucket: &mut Bucket,
     key: &KeyInfo,
 ) -> Result<Option<KeyInfo>, DbError> {
-    let mut freed = Vec::new();
+    let (mut freed, mut converted) = (Vec::new(), None);
     let distinct: BTreeMap<Block, _> = key::blocks(key).map(|it| (block_of(it), it)).collect();
     for (block, location) in distinct {
         let Some(mut references) = blocks::get(ns, block)? else { continue };
@@ -154,6 +159,7 @@ fn release(
         if references.snapshots == 0 && references.keys == 0 {
             references.refund(bucket);
             freed.push(location.clone());
+            converted = converted.max(references.converted);
         }
         blocks::put(ns, block, &references);
         blocks::remove_if_trivial(ns, block)?;
@@ -167,6 +173,9 @@ fn release(
         ..KeyInfo::default()
     };
     replication::write_to(replication::of_stored(key), &mut pseudo);
+    if let Some(converted) = converted {
+        converted.write_to(&mut pseudo);
+    }
     Ok((!key::is_empty(&pseudo)).then_some(pseudo))
 }
 

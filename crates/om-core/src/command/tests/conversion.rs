@@ -6,6 +6,7 @@ use om_proto::conversion::{Count, Job, PROPERTY};
 
 use super::model::Random;
 use super::open_keys::local_ids;
+use super::snapshots::cluster::{Cluster, delete_snapshot};
 use super::versions::{self, set_bucket};
 use super::*;
 use crate::conversion::{self, Candidate, Selection, Step, Work};
@@ -123,6 +124,69 @@ fn a_swap_changes_only_blocks_and_replication_and_counts_towards_its_job() {
         let grace = Duration::from_millis(100);
         let waits = |now| conversion::is_in_grace_period(&deleted.key_info[0], now, grace);
         assert_eq!([waits(om.now + 99), waits(om.now + 100), waits(0)], [true, false, false]);
+    }
+}
+
+/// Converts the first key with this prefix, and returns the log index of the swap.
+fn convert(om: &mut Om, prefix: &str) -> u64 {
+    let job = om.start_job(rs_3_2(), prefix);
+    let copied = om.copy(&job, &om.candidates(&job)[0], 0);
+    assert_eq!(om.swap(&job, &copied), Status::Ok);
+    om.index
+}
+
+/// Asserts that the deleted table holds back block 1, and no other, as that of a key that was converted at this index.
+fn assert_held_since(cluster: &mut Cluster, swap: u64) {
+    let om = &cluster.om;
+    let held = |holds: &dyn Fn(&KeyInfo) -> bool| {
+        let rows = om.rows(&tables::DELETED).into_iter();
+        let rows = rows.map(|row| om.row(&tables::DELETED, &row).unwrap().key_info);
+        rows.filter(|keys| keys.iter().any(holds))
+            .flatten()
+            .flat_map(|key| local_ids(&key))
+            .collect::<Vec<_>>()
+    };
+    let grace = Duration::from_millis(100);
+    assert_eq!(held(&|key| conversion::is_needed_by_backup(key, swap - 1)), [1]);
+    assert_eq!(held(&|key| conversion::is_in_grace_period(key, om.now + 99, grace)), [1]);
+    assert!(held(&|key| conversion::is_needed_by_backup(key, swap)).is_empty());
+    assert!(held(&|key| conversion::is_in_grace_period(key, om.now + 100, grace)).is_empty());
+    cluster.settle();
+    let rows =
+        [tables::SNAPSHOT_BLOCK.slot, tables::SNAPSHOT_BUCKET.slot].map(|slot| cluster.count(slot));
+    assert_eq!((rows, cluster.om.bucket().snapshot_used_bytes()), ([0, 0], 0));
+}
+
+#[test]
+fn converted_blocks_stay_for_backups_and_readers_after_their_snapshot_is_purged() {
+    for layout in LAYOUTS {
+        let mut cluster = Cluster::new(layout);
+        cluster.om.put("converted", MB);
+        cluster.om.put("deleted", MB);
+        cluster.snapshot("one");
+        cluster.om.ok(delete_key("deleted", false));
+        let swap = convert(&mut cluster.om, "");
+        assert_eq!(crate::snapshots::retained_keys(&cluster.om.ns(), 100).unwrap(), 2);
+        cluster.om.ok(delete_snapshot("one"));
+        while cluster.snapshot_step(100) {}
+        assert_held_since(&mut cluster, swap);
+    }
+}
+
+#[test]
+fn converted_blocks_stay_for_backups_and_readers_after_a_key_that_shared_them_is_deleted() {
+    for is_purged_first in [true, false] {
+        let mut cluster = Cluster::new(BucketLayoutProto::ObjectStore);
+        cluster.om.put("twin", MB);
+        cluster.snapshot("one");
+        cluster.om.ok(rename_key("twin", "converted"));
+        cluster.restore("one", &["twin".to_owned()], false).unwrap();
+        cluster.om.ok(delete_snapshot("one"));
+        while is_purged_first && cluster.snapshot_step(100) {}
+        let swap = convert(&mut cluster.om, "converted");
+        while cluster.snapshot_step(100) {}
+        cluster.om.ok(delete_key("twin", false));
+        assert_held_since(&mut cluster, swap);
     }
 }
 

@@ -305,3 +305,36 @@ fn the_limit_on_buckets_counts_them_where_the_estimate_is_too_high() {
     let third = create_bucket("vol", "third", BucketLayoutProto::ObjectStore);
     assert_eq!(om.rejected(third).0, Status::TooManyBuckets);
 }
+
+#[test]
+fn a_snapshot_steps_over_the_keys_that_were_created_after_it_only_once() {
+    for layout in [BucketLayoutProto::ObjectStore, BucketLayoutProto::FileSystemOptimized] {
+        let store = Arc::new(Counting::default());
+        let mut om = Om { cache: TableCache::new(store.clone()), ..Om::new() };
+        om.ok(create_volume("vol"));
+        om.ok(create_bucket("vol", "buck", layout));
+        let mut cluster = snapshots::cluster::Cluster::of(om);
+        cluster.om.put(&name(KEYS), 0);
+        cluster.snapshot("one");
+        let expected = cluster.live();
+        (0..2 * KEYS).for_each(|n| drop(cluster.om.put(&name(n), 0)));
+        cluster.snapshot("two");
+        settle(&cluster.om);
+        assert_eq!(cluster.contents("one"), expected);
+        store.take();
+        assert_eq!(cluster.contents("one"), expected);
+        let (stepped, _) = store.take();
+        assert!(stepped < 20, "{stepped}");
+        let (ns, mut rows) = (cluster.om.ns(), 0);
+        let two = crate::snapshots::View::History(crate::snapshots::epoch_of(&cluster.info("two")));
+        let bucket = cluster.bucket();
+        let mut count = |_: &[u8], _: &[u8]| {
+            rows += 1;
+            ControlFlow::Continue(())
+        };
+        ns.with_view(two)
+            .scan_prefix(bucket.layout.keys().slot, &bucket.rows(), None, &mut count)
+            .unwrap();
+        assert_eq!(rows, 2 * KEYS);
+    }
+}
