@@ -12,6 +12,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use hdds_proto::hdds::KeyValue;
+use om_proto::s3::NULL_VERSION;
 use om_proto::{KeyInfo, KeyVersion};
 use ozone_db::DbError;
 use prost::Message;
@@ -171,9 +172,13 @@ fn delete(
     directory: KeyInfo,
     when: (u64, At),
 ) -> Result<(), Failure> {
-    // With suspended versioning it may have replaced a delete marker, which has to hide the older versions again.
+    delete_noncurrent(ns, bucket, &directory.key_name, when)?;
+    // As the version `null` it may have replaced a delete marker, which has to hide the older versions again.
+    let may_have_replaced =
+        versions::id(&directory) == NULL_VERSION || !ns.has_level(FeatureLevel::INTEGRITY);
     if bucket.versioning == Versioning::Off
         || bucket.versioning == Versioning::Suspended
+            && may_have_replaced
             && versions::has_noncurrent(ns, bucket, &directory.key_name)?
     {
         return delete_folder(ns, bucket, directory, when).map(drop);
@@ -182,6 +187,47 @@ fn delete(
     let version = KeyVersion { key: directory.key_name, version_id };
     let mut removal = Removal::new(false, when.0);
     key_table::remove_version(ns, bucket, &version, &mut removal, when.1).map(drop)
+}
+
+/// Deletes the noncurrent versions of a name that are implicit directories. A file system leaves them behind its delete markers, and
+/// S3 does not list them, so no client could delete them. The caller writes the bucket back.
+///
+/// # Errors
+/// The store failed.
+pub(crate) fn delete_noncurrent(
+    ns: &mut Namespace<'_>,
+    bucket: &mut Bucket,
+    name: &str,
+    (now, at): (u64, At),
+) -> Result<(), Failure> {
+    let may_have_any = name.ends_with('/') && bucket.versioning != Versioning::Off;
+    if !may_have_any || !apply_to(ns, bucket) || !ns.has_level(FeatureLevel::INTEGRITY) {
+        return Ok(());
+    }
+    let (mut rows, mut searched) = (Vec::new(), 0);
+    ns.scan_prefix(
+        tables::VERSION.slot,
+        &versions::rows_of(bucket, name),
+        None,
+        &mut |row, value| {
+            rows.extend(is_marker(name.as_bytes(), value).then(|| row.to_vec()));
+            searched += 1;
+            if searched < SEARCHED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        },
+    )?;
+    let mut removal = Removal::new(false, now);
+    for row in rows {
+        // The scan does not see what this transaction has changed.
+        if let Some(found) = ns.get(&tables::VERSION, &row)?
+            && is_marked(&found.metadata)
+            && versions::check_unlocked(&found, false, now).is_ok()
+        {
+            let version =
+                KeyVersion { key: name.to_owned(), version_id: versions::id(&found).to_owned() };
+            key_table::remove_version(ns, bucket, &version, &mut removal, at)?;
+        }
+    }
+    Ok(())
 }
 
 /// Resolves the path of a new key. For S3, an unused implicit directory of that name is deleted

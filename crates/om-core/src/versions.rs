@@ -93,7 +93,7 @@ fn row_of(bucket: &Bucket, name: &str, id: &str) -> Option<Vec<u8>> {
 }
 
 /// The row prefix of all noncurrent versions of a key.
-fn rows_of(bucket: &Bucket, name: &str) -> Vec<u8> {
+pub(crate) fn rows_of(bucket: &Bucket, name: &str) -> Vec<u8> {
     let mut row = bucket.flat_row(name);
     row.push(0);
     row

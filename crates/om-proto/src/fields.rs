@@ -32,6 +32,7 @@ fields! {
         GET_KEY_INFO_RESPONSE = 111,
         LIST_KEYS_LIGHT_RESPONSE = 126,
         LIST_STATUS_LIGHT_RESPONSE = 129,
+        LIST_VERSIONS_RESPONSE = 1003,
     }
     commit_key_response "CommitKeyResponse" { RESERVED_BLOCK = 1001 }
     lookup_key_response "LookupKeyResponse" { KEY_INFO = 2 }
@@ -40,6 +41,7 @@ fields! {
     get_key_info_response "GetKeyInfoResponse" { KEY_INFO = 1 }
     list_keys_response "ListKeysResponse" { KEY_INFO = 2, IS_TRUNCATED = 3 }
     list_keys_light_response "ListKeysLightResponse" { BASIC_KEY_INFO = 1, IS_TRUNCATED = 2 }
+    list_versions_response "ListVersionsResponse" { VERSIONS = 1000 }
     list_status_response "ListStatusResponse" { STATUSES = 1 }
     list_status_light_response "ListStatusLightResponse" { STATUSES = 1 }
     file_status "OzoneFileStatusProto" { KEY_INFO = 2, BLOCK_SIZE = 3, IS_DIRECTORY = 4 }

@@ -10,6 +10,8 @@ use crate::{EchoRpcResponse, OmRequest, OmResponse};
 
 /// The name under which a bucket's snapshots appear at its root.
 pub const DIRECTORY: &str = ".snapshot";
+/// The message of a successful `GetSnapshotInfo` whose exclusive size is the one last stored in the background.
+pub const SIZE_OUTDATED: &str = "The exclusive size may be outdated";
 /// The property of a bucket that holds its [`Schedule`], as JSON; empty for none.
 pub const SCHEDULE_PROPERTY: &str = "Snapshot-Schedule";
 /// The most names in one [`Restore`] request.

@@ -17,16 +17,40 @@ use crate::tables;
 /// The name of a scheduled snapshot, in UTC. Retention applies to all snapshots with such a name.
 const NAME: &str = "scheduled-%Y%m%d-%H%M%S";
 
-/// Rejects a malformed schedule among the properties of a bucket.
-pub(crate) fn check(properties: &[KeyValue]) -> Result<(), OmError> {
-    let mut texts =
-        properties.iter().filter(|pair| pair.key == SCHEDULE_PROPERTY).map(KeyValue::value);
-    if texts.all(|text| text.is_empty() || Schedule::parse(text).is_some()) {
-        return Ok(());
+/// Rejects a schedule among the properties of a bucket that is malformed, or retains more than `snapshots_max` snapshots.
+pub(crate) fn check(properties: &[KeyValue], snapshots_max: usize) -> Result<(), OmError> {
+    let texts = properties.iter().filter(|pair| pair.key == SCHEDULE_PROPERTY).map(KeyValue::value);
+    for text in texts.filter(|text| !text.is_empty()) {
+        let message = match Schedule::parse(text) {
+            Some(Schedule { keep, .. }) if keep as usize <= snapshots_max => continue,
+            Some(Schedule { keep, .. }) => format!(
+                "A snapshot schedule can keep at most {snapshots_max} snapshots, got {keep}: ozone.om.fs.snapshot.max.limit \
+                 applies to all buckets together"
+            ),
+            None => format!(
+                "{SCHEDULE_PROPERTY} must be JSON with everySeconds and keep, both at least 1"
+            ),
+        };
+        return Err(OmError::new(Status::InvalidRequest, message));
     }
-    let message =
-        format!("{SCHEDULE_PROPERTY} must be JSON with everySeconds and keep, both at least 1");
-    Err(OmError::new(Status::InvalidRequest, message))
+    Ok(())
+}
+
+/// Whether a new snapshot is the one that its bucket's schedule is due to take, and will replace an older one. It then needs no
+/// free slot among the `snapshots_max`, unless as many deleted snapshots of the bucket await their purge.
+pub(crate) fn is_rotation(
+    ns: &Namespace<'_>,
+    (bucket, name): (&BucketInfo, &str),
+    now: u64,
+    snapshots_max: usize,
+) -> Result<bool, DbError> {
+    let Some(scheduled) = Scheduled::of(bucket) else { return Ok(false) };
+    let prefix = tables::flat_key(&bucket.volume_name, &bucket.bucket_name, "");
+    let deleted = ns.cache().snapshots.read()?.chain(&prefix).filter(|it| !it.is_active).count();
+    Ok(deleted < snapshots_max
+        && NaiveDateTime::parse_from_str(name, NAME).is_ok()
+        && scheduled.taken(ns)?.len() >= scheduled.schedule.keep as usize
+        && scheduled.creation(ns, now)?.is_some())
 }
 
 /// A bucket with a schedule.
@@ -47,18 +71,20 @@ pub fn buckets(ns: &Namespace<'_>) -> Result<Vec<Scheduled>, DbError> {
     let (mut found, named) = (Vec::new(), Finder::new(SCHEDULE_PROPERTY));
     ns.scan_prefix(tables::BUCKET.slot, b"/", None, &mut |_, value| {
         let info = named.find(value).and_then(|_| BucketInfo::decode(value).ok());
-        if let Some(info) = info.filter(|info| info.source_bucket.is_none())
-            && let Some(property) = info.metadata.iter().find(|pair| pair.key == SCHEDULE_PROPERTY)
-            && let Some(schedule) = Schedule::parse(property.value())
-        {
-            found.push(Scheduled { volume: info.volume_name, bucket: info.bucket_name, schedule });
-        }
+        found.extend(info.as_ref().and_then(Scheduled::of));
         ControlFlow::Continue(())
     })?;
     Ok(found)
 }
 
 impl Scheduled {
+    fn of(info: &BucketInfo) -> Option<Self> {
+        let property = info.metadata.iter().find(|pair| pair.key == SCHEDULE_PROPERTY)?;
+        let schedule =
+            Schedule::parse(property.value()).filter(|_| info.source_bucket.is_none())?;
+        Some(Self { volume: info.volume_name.clone(), bucket: info.bucket_name.clone(), schedule })
+    }
+
     fn interval_ms(&self) -> u64 {
         self.schedule.every_seconds.saturating_mul(1000)
     }

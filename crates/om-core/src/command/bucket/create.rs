@@ -29,6 +29,7 @@ impl Write for CreateBucketRequest {
             return Err(Failure::new(Status::TooManyBuckets, message));
         }
         encryption::check_provider(info.beinfo.as_ref(), caller.rules)?;
+        crate::snapshots::schedule::check(&info.metadata, caller.rules.snapshots_max)?;
         let invalid = |message: &str| Err(Failure::new(Status::InvalidRequest, message));
         if info.source_volume.is_some() != info.source_bucket.is_some() {
             return invalid("Both source volume and source bucket are required for bucket links");

@@ -25,7 +25,7 @@ impl Write for SetBucketPropertyRequest {
         self.modification_time = Some(caller.now);
         if let Some(args) = &mut self.bucket_args {
             conversion::prepare(args, ns, caller.now)?;
-            crate::snapshots::schedule::check(&args.metadata)?;
+            crate::snapshots::schedule::check(&args.metadata, caller.rules.snapshots_max)?;
         }
         let args = self.bucket_args.as_ref();
         encryption::check_provider(args.and_then(|args| args.bek_info.as_ref()), caller.rules)?;

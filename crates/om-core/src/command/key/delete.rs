@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use om_proto::{DeleteKeyRequest, DeleteKeyResponse, KeyInfo, KeyVersion, Status};
 
 use crate::command::file::status;
+use crate::command::snapshot::inside;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::implicit_directories::{self, Scope};
@@ -29,6 +30,7 @@ impl Write for DeleteKeyRequest {
         let is_from_s3 = self.key_args.leave_marker();
         let names_folder = is_from_s3 && self.key_args.key_name.ends_with('/');
         let bucket = super::prepare_existing(&mut self.key_args, ns, caller)?;
+        inside::check_writable(ns, &bucket, &self.key_args.key_name, "delete")?;
         if !bucket.layout.is_tree() {
             return Ok(None);
         }

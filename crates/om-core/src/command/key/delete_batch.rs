@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use om_proto::{DeleteKeyArgs, DeleteKeyError, DeleteKeysRequest, DeleteKeysResponse, Status};
 
 use super::delete::{delete_folder, leaves_marker};
+use crate::command::snapshot::inside;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::key_table::{put_marker, remove_key};
@@ -64,6 +65,10 @@ impl Write for DeleteKeysRequest {
                 Leaf::File(key) => markers.extend(remove_key(tx.ns, &mut bucket, key, when)?),
                 Leaf::Folder(folder) => {
                     markers.extend(delete_folder(tx.ns, &mut bucket, folder, when)?);
+                }
+                _ if inside::deletion_error(tx.ns, &bucket, &name).is_some() => {
+                    let message = "Cannot delete key under path reserved for snapshot: .snapshot/";
+                    left.push((place, name, "INVALID_KEY_NAME", message));
                 }
                 Leaf::Free if leaves_marker(&bucket, self.leave_markers) => {
                     markers.extend(put_marker(tx.ns, &mut bucket, &name, when)?);

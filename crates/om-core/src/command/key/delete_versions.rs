@@ -1,11 +1,14 @@
 //! `DeleteVersions`, an Ozonide extension: permanently deletes specific versions of keys. An S3
 //! delete without a version id uses `DeleteKey` instead, and may create a delete marker.
 
+use std::collections::BTreeSet;
+
 use om_proto::{
     DeleteVersionsRequest, DeleteVersionsResponse, DeletedVersion, ExpiredVersion, KeyVersion,
     Status,
 };
 
+use crate::command::snapshot::inside;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
 use crate::implicit_directories::{self, Scope};
@@ -52,10 +55,21 @@ impl Write for DeleteVersionsRequest {
         let mut bucket = tx.ns.bucket(&self.volume_name, &self.bucket_name)?;
         let (now, may_bypass) = (self.now.unwrap_or(0), self.bypass_governance.unwrap_or(false));
         let mut removal = Removal::new(may_bypass, now);
+        // Deleting a delete marker would make an implicit directory behind it current.
+        let allowed = (0..)
+            .zip(&self.versions)
+            .filter(|(at, it)| it.key.ends_with('/') && !self.denied.contains(at));
+        for name in allowed.map(|(_, version)| &version.key).collect::<BTreeSet<_>>() {
+            implicit_directories::delete_noncurrent(tx.ns, &mut bucket, name, (now, tx.at))?;
+        }
         let mut deleted = Vec::with_capacity(self.versions.len());
         for (position, version) in (0..).zip(&self.versions) {
             let outcome = if self.denied.contains(&position) {
                 Err(OmError::new(Status::PermissionDenied, "ACL check failed").into())
+            } else if let Some(error) = inside::deletion_error(tx.ns, &bucket, &version.key)
+                && versions::find(tx.ns, &bucket, &version.key, &version.version_id)?.is_none()
+            {
+                Err(error.into())
             } else if bucket.versioning == Versioning::Off {
                 delete_only(tx, &mut bucket, version, now)
             } else {

@@ -29,6 +29,7 @@ impl Write for RenameKeyRequest {
         }
         names::check_not_snapshot(&self.to_key_name, "create")?;
         let from = &self.key_args.key_name;
+        crate::command::snapshot::inside::check_writable(ns, &bucket, from, "rename")?;
         if bucket.layout.is_tree() {
             if from.is_empty() {
                 let message = "Invalid KeyPath, empty keyName";

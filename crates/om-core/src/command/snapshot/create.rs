@@ -42,7 +42,12 @@ impl Write for CreateSnapshotRequest {
             caller,
         )?;
         let (count, limit) = (ns.cache().snapshots.read()?.count(), caller.rules.snapshots_max);
-        if count >= limit {
+        // The OM follows schedules as an administrator.
+        let may_rotate = !caller.rules.acls_enforced || caller.rules.is_admin(caller);
+        let new = (&*bucket.info, self.snapshot_name());
+        if count >= limit
+            && !(may_rotate && snapshots::schedule::is_rotation(ns, new, caller.now, limit)?)
+        {
             let message = format!(
                 "Snapshot limit of {limit} reached. Cannot create more snapshots. Current snapshots: {count}. Delete some, or raise \
                  ozone.om.fs.snapshot.max.limit"

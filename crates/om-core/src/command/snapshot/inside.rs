@@ -4,7 +4,7 @@
 //!  LookupKey .snapshot/snap1/dir/key ─► LookupKey dir/key in the view of snap1 ─► names as the client sent them
 //! ```
 //! The request is authorized under the name without the prefix, so the policies and prefix ACLs of a key hold in snapshots too. A
-//! policy may also deny it under its full name.
+//! policy may also allow or deny it under its full name.
 
 use std::borrow::Cow;
 
@@ -17,10 +17,11 @@ use prost::Message;
 use crate::command::Caller;
 use crate::command::file::status;
 use crate::command::key::list::put_bytes;
-use crate::error::Failure;
+use crate::error::{Failure, OmError};
+use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
 use crate::snapshots::Snapshot;
-use crate::{key, replication};
+use crate::{FeatureLevel, key, names, replication};
 
 /// A read inside of a snapshot.
 #[derive(Clone, PartialEq, Debug)]
@@ -47,6 +48,9 @@ fn place(request: &OmRequest) -> Option<(&str, &str, &str)> {
     if let Some(list) = &request.list_keys_request {
         return Some((&list.volume_name, &list.bucket_name, list.prefix()));
     }
+    if let Some(list) = &request.list_versions_request {
+        return Some((&list.volume_name, &list.bucket_name, list.prefix()));
+    }
     if let Some(body) =
         request.get_acl_request.as_ref().filter(|it| it.obj.res_type() == ObjectType::Key)
     {
@@ -60,6 +64,26 @@ fn place(request: &OmRequest) -> Option<(&str, &str, &str)> {
 /// Whether a request reads inside of a snapshot; cheap.
 pub fn is_inside(request: &OmRequest) -> bool {
     place(request).is_some_and(|(.., name)| split(name).is_some())
+}
+
+/// Rejects a change to a normalized name in `.snapshot`, unless an earlier release has put a key of the bucket itself there.
+pub(crate) fn check_writable(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    name: &str,
+    verb: &str,
+) -> Result<(), Failure> {
+    let Err(error) = names::check_not_snapshot(name, verb) else { return Ok(()) };
+    match bucket.leaf(ns, name)? {
+        Leaf::File(_) | Leaf::Folder(_) => Ok(()),
+        Leaf::Free | Leaf::BelowFile(_) => Err(error.into()),
+    }
+}
+
+/// The error that the apply of a batch reports for a name that does not exist in the bucket, if it is in `.snapshot`.
+pub(crate) fn deletion_error(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Option<OmError> {
+    let error = names::check_not_snapshot(&bucket.key_name(name), "delete").err();
+    error.filter(|_| ns.has_level(FeatureLevel::INTEGRITY))
 }
 
 /// Finds the snapshot of a request for which [`is_inside`] is true. `None` if there is none, and the bucket has keys of its own below
@@ -103,6 +127,13 @@ pub fn enter(
         list.prefix = Some(key.to_owned());
         list.start_key.iter_mut().for_each(inner_start);
     }
+    if let Some(list) = &mut request.list_versions_request {
+        if list.key_marker() < list.prefix() {
+            (list.key_marker, list.version_marker) = (None, None);
+        }
+        list.prefix = Some(key.to_owned());
+        list.key_marker.iter_mut().for_each(inner_start);
+    }
     if let Some(list) = &mut request.list_status_request {
         inner_start(&mut list.start_key);
     }
@@ -116,14 +147,14 @@ pub fn enter(
 }
 
 /// The fields of `OMResponse` that lead to the name of a key.
-const NAMES: [&[u32]; 8] = {
+const NAMES: [&[u32]; 9] = {
     use om_proto::fields::om_response as response;
     const KEY: u32 = key_info::KEY_NAME;
     const BASIC: u32 = basic_key_info::KEY_NAME;
     use om_proto::fields::{
         file_status, file_status_light as light, get_file_status_response, get_key_info_response,
         list_keys_light_response, list_keys_response, list_status_light_response,
-        list_status_response, lookup_file_response, lookup_key_response,
+        list_status_response, list_versions_response, lookup_file_response, lookup_key_response,
     };
     [
         &[response::LOOKUP_KEY_RESPONSE, lookup_key_response::KEY_INFO, KEY],
@@ -141,6 +172,7 @@ const NAMES: [&[u32]; 8] = {
             file_status::KEY_INFO,
             KEY,
         ],
+        &[response::LIST_VERSIONS_RESPONSE, list_versions_response::VERSIONS, KEY],
         &[response::LIST_KEYS_RESPONSE, list_keys_response::KEY_INFO, KEY],
         &[
             response::LIST_STATUS_LIGHT_RESPONSE,

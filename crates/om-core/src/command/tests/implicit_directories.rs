@@ -1,5 +1,7 @@
 //! Directories that only exist as parents.
 
+use om_proto::s3::{VERSIONING, VERSIONS_ON, VERSIONS_SUSPENDED};
+
 use super::*;
 use crate::FeatureLevel;
 
@@ -110,6 +112,52 @@ fn nothing_is_marked_or_deleted_while_a_member_is_older() {
             om.rules.agreed.level = levels[usize::from(is_old_at_write)];
             om.ok(s3(delete_key("a/b/1", false)));
             assert_eq!(names(&om), 2);
+        }
+    }
+}
+
+/// Deletes all that S3 lists, and then the leftover directories, as the gateway does for `DeleteBucket`.
+fn empty_through_s3(om: &mut Om, is_reversed: bool) {
+    let mut listed = versions::all(om, 1000);
+    if is_reversed {
+        listed.reverse();
+    }
+    for (name, id, ..) in listed {
+        om.ok(s3(versions::remove(&[(&name, &id)], false)));
+    }
+    for name in om.list("", "", 1000).0.iter().rev() {
+        om.write(s3(delete_key(name, false)));
+    }
+}
+
+#[test]
+fn a_versioned_bucket_is_empty_once_all_listed_versions_are_deleted() {
+    for versioning in [VERSIONS_ON, VERSIONS_SUSPENDED] {
+        for (was_stuck, is_reversed) in [(false, false), (false, true), (true, false), (true, true)]
+        {
+            let [_, mut om] = buckets();
+            if was_stuck {
+                om.rules.agreed.level = FeatureLevel::SNAPSHOTS;
+            }
+            om.ok(versions::set_bucket(&[(VERSIONING, VERSIONS_ON)]));
+            for _ in 0..3 {
+                put(&mut om, "d/e/k");
+                for name in ["d/e/k", "d/e/", "d/"] {
+                    om.ok(delete_key(name, false));
+                }
+            }
+            om.ok(versions::set_bucket(&[(VERSIONING, versioning)]));
+            while was_stuck && let Some((name, id, ..)) = versions::all(&om, 1000).pop() {
+                om.ok(s3(versions::remove(&[(&name, &id)], false)));
+            }
+            om.rules.agreed.level = FeatureLevel::CURRENT;
+            empty_through_s3(&mut om, is_reversed);
+            let left = (
+                om.rows(&tables::VERSION).len(),
+                om.rows(&tables::KEY).len(),
+                om.bucket().used_namespace(),
+            );
+            assert_eq!(left, (0, 0, 0), "{versioning} {was_stuck} {is_reversed}");
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Snapshots, one behaviour at a time. `snapshot_model.rs` combines them at random.
 
 pub(super) mod cluster;
+mod limits;
+mod paths;
 
 use BucketLayoutProto::{FileSystemOptimized, Legacy, ObjectStore};
 use cluster::{Cluster, create_snapshot, delete_snapshot, restore};
