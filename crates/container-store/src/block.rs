@@ -404,6 +404,10 @@ impl<'a> PutBatch<'a> {
         self.store.ensure_on_disk(container)?;
         let rows = container.rows()?;
         let is_first = container.committed.lock().insert(local_id);
+        invariant!(
+            !is_first || !was_committed(&rows, local_id, container.bcsid()),
+            "a block that is counted as new has no row"
+        );
         let stored = if is_first { None } else { rows.raw(BLOCK_DATA, local_id)? };
         let mut packed = Packed::default();
         if container.layout() == ChunkLayout::Packed {
@@ -518,7 +522,6 @@ impl<'a> PutBatch<'a> {
         }
         for Effect { container, bcsid, new_blocks, packed } in effects.values() {
             invariant!(*bcsid >= container.bcsid(), "the BCSID of a replica never decreases");
-            invariant!(container.blocks() >= 0, "a block count is never negative");
             let rows = container.rows()?;
             if *bcsid > 0 {
                 rows.put_counter(&mut batch, tables::BCSID, bcsid.cast_signed());
@@ -618,4 +621,44 @@ fn has(metadata: &[hdds_proto::datanode::KeyValue], key: &str) -> bool {
 
 pub(crate) fn sum(chunks: &[ChunkInfo]) -> i64 {
     chunks.iter().map(|chunk| chunk.len.cast_signed()).sum()
+}
+
+/// Whether the block has a row from a log entry up to `bcsid`. Other rows may be left from an earlier replica of the container.
+fn was_committed(rows: &Rows<'_>, local_id: i64, bcsid: u64) -> bool {
+    let row = rows.raw(BLOCK_DATA, local_id).ok().flatten();
+    let block = row.and_then(|row| decode(BLOCK_DATA, &row).ok());
+    block.is_some_and(|block| (1..=bcsid).contains(&block.block_id.block_commit_sequence_id()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::committed::Committed;
+    use crate::fixture::open_container;
+
+    fn put(index: u64) -> PutBlock {
+        let mut data = BlockData::default();
+        (data.block_id.container_id, data.block_id.local_id) = (1, 7);
+        PutBlock { data, eof: true, index }
+    }
+
+    #[test]
+    #[should_panic(expected = "counted as new has no row")]
+    fn counting_a_block_twice_breaks_an_invariant() {
+        let (_dir, store, container) = open_container();
+        store.put_block(&container, put(1)).unwrap();
+        *container.committed.lock() = Committed::NONE;
+        let _ = store.put_block(&container, put(2));
+    }
+
+    #[test]
+    #[should_panic(expected = "BCSID of a replica never decreases")]
+    fn writing_a_batch_after_a_later_one_breaks_an_invariant() {
+        let (_dir, store, container) = open_container();
+        let mut batch = PutBatch::new(&store, store.database_for_puts(&container).unwrap());
+        batch.add(&container, put(1), None).unwrap();
+        store.put_block(&container, put(2)).unwrap();
+        let effects = std::mem::take(&mut batch.effects);
+        let _ = batch.write(&effects);
+    }
 }

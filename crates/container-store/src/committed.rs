@@ -54,4 +54,10 @@ mod tests {
         committed = Committed::UNKNOWN;
         assert!(!committed.insert(i64::MAX));
     }
+
+    #[test]
+    #[should_panic(expected = "the floor only rises")]
+    fn lowering_the_floor_breaks_an_invariant() {
+        Committed { floor: 5, highest: (0..).take(HIGHEST_MAX).collect() }.insert(i64::MAX);
+    }
 }

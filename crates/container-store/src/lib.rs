@@ -56,6 +56,8 @@ pub mod descriptor;
 mod destroy;
 pub mod disk;
 mod error;
+#[cfg(test)]
+mod fixture;
 mod history;
 mod inventory;
 mod life;

@@ -237,3 +237,32 @@ fn invalid(container: &Container, error: InvalidStep) -> StoreError {
     };
     StoreError::new(code, format!("container {}: {error}", container.id()))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::open_container;
+
+    fn enter(from: ReplicaState, to: ReplicaState) {
+        let (_dir, store, container) = open_container();
+        store.enter_state(&container, from, to, None);
+    }
+
+    #[test]
+    #[should_panic(expected = "stays deleted")]
+    fn closing_a_deleted_replica_breaks_an_invariant() {
+        enter(ReplicaState::Deleted, ReplicaState::Closed);
+    }
+
+    #[test]
+    #[should_panic(expected = "only from its creation")]
+    fn opening_a_closing_replica_breaks_an_invariant() {
+        enter(ReplicaState::Closing, ReplicaState::Open);
+    }
+
+    #[test]
+    #[should_panic(expected = "never reopens")]
+    fn quasi_closing_a_closed_replica_breaks_an_invariant() {
+        enter(ReplicaState::Closed, ReplicaState::QuasiClosed);
+    }
+}

@@ -76,3 +76,20 @@ impl OpenBlocks {
         self.files.lock().1.retain(|(id, _), _| *id != container);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared_sync::SharedSync;
+
+    #[test]
+    #[should_panic(expected = "are bounded")]
+    fn exceeding_the_limit_of_open_files_breaks_an_invariant() {
+        let (dir, host) = (tempfile::tempdir().unwrap(), ozone_host::Host::default());
+        let open = || BlockFile::open(&host, dir.path().join("1.block"), &SharedSync::default());
+        let (blocks, file) = (OpenBlocks::default(), Arc::new(open().unwrap()));
+        let files = (0..).map(|id| ((ContainerId(1), id), (0, file.clone())));
+        blocks.files.lock().1.extend(files.take(OPEN_BLOCKS_MAX + 1));
+        let _ = blocks.get(ContainerId(2), 0, open);
+    }
+}

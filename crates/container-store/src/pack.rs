@@ -117,10 +117,7 @@ impl Pack {
             put_record(&mut records, *local_id, data);
             invariant!(data.len() <= SMALL_BLOCK_BYTES_MAX, "a commit packs only small blocks");
         }
-        invariant!(
-            are_adjacent(self.end, &locations, self.end + records.len() as u64),
-            "new records follow the end of their pack and do not overlap"
-        );
+        check_adjacent(self.end, &locations, self.end + records.len() as u64);
         self.write(&records).map(|()| locations)
     }
 
@@ -244,10 +241,13 @@ pub(crate) fn record(local_id: i64, data: &[u8]) -> Vec<u8> {
     record
 }
 
-/// Whether these records cover `begin..end` exactly.
-fn are_adjacent(begin: u64, locations: &[PackLocation], end: u64) -> bool {
+/// Checks that these records cover `begin..end` exactly.
+fn check_adjacent(begin: u64, locations: &[PackLocation], end: u64) {
     let next = |at, it: &PackLocation| (it.record_offset() == at).then_some(it.end());
-    locations.iter().try_fold(begin, next) == Some(end)
+    invariant!(
+        locations.iter().try_fold(begin, next) == Some(end),
+        "new records follow the end of their pack and do not overlap"
+    );
 }
 
 fn put_record(out: &mut Vec<u8>, local_id: i64, data: &[u8]) {
@@ -311,5 +311,21 @@ mod tests {
             assert_eq!(&content[location.offset as usize..][..location.size as usize], data);
         }
         assert_eq!(number_of(&path(chunks, 0)), Some(0));
+    }
+
+    #[test]
+    #[should_panic(expected = "only small blocks")]
+    fn packing_a_large_block_breaks_an_invariant() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut pack = Pack::open(&Host::default(), dir.path(), 0).unwrap();
+        let _ = pack.append_all(&[(1, vec![0; SMALL_BLOCK_BYTES_MAX + 1].into())]);
+    }
+
+    #[test]
+    #[should_panic(expected = "do not overlap")]
+    fn an_overlap_of_records_breaks_an_invariant() {
+        let first = PackLocation { size: 5, offset: HEADER_BYTES, pack: 0 };
+        let second = PackLocation { offset: first.end(), ..first };
+        check_adjacent(0, &[first, second], second.end());
     }
 }

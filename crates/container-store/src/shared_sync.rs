@@ -99,4 +99,14 @@ mod tests {
         assert!(shared.has_failed_since(earlier));
         assert!(!shared.has_failed_since(later));
     }
+
+    #[test]
+    #[should_panic(expected = "syncs are numbered")]
+    fn reusing_the_number_of_a_sync_breaks_an_invariant() {
+        let shared = SharedSync::default();
+        shared.sync(shared.epoch(), || Ok(())).unwrap();
+        let written = shared.epoch();
+        shared.started.store(0, Ordering::SeqCst);
+        let _ = shared.sync(written, || Ok(()));
+    }
 }

@@ -38,7 +38,22 @@ impl Services {
 
     /// Raises the metadata layout version after an upgrade was finalized.
     pub(crate) fn set_layout(&self, layout: u32) {
-        invariant!(layout >= self.layout(), "the layout version never decreases");
-        self.layout.store(layout, Ordering::Release);
+        raise(&self.layout, layout);
+    }
+}
+
+fn raise(layout: &AtomicU32, to: u32) {
+    let before = layout.swap(to, Ordering::AcqRel);
+    invariant!(to >= before, "the layout version never decreases");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "never decreases")]
+    fn lowering_the_layout_version_breaks_an_invariant() {
+        raise(&AtomicU32::new(8), 7);
     }
 }

@@ -50,29 +50,27 @@ fn a_seed_decides_the_real_writer_and_reconstruction_too() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-fn planted_bugs_of_erasure_coding_are_found() {
+fn planted_bugs_are_found() {
+    use clap::ValueEnum;
     use hdds_sim::bugs::Bug;
 
-    let bugs = [
-        Bug::RejectedWriteReserves,
-        Bug::IncompleteReplicasCount,
-        Bug::CorruptReplicaMakesRoom,
-        Bug::CorruptReplicasAreNoSources,
-        Bug::OneBlockFailsReconstruction,
-    ];
-    for bug in bugs {
+    for &bug in Bug::value_variants() {
+        let run = match bug {
+            Bug::RejectedWriteReserves
+            | Bug::IncompleteReplicasCount
+            | Bug::CorruptReplicaMakesRoom
+            | Bug::CorruptReplicasAreNoSources
+            | Bug::OneBlockFailsReconstruction => hdds_sim::run_erasure_coded,
+            _ => hdds_sim::run,
+        };
         // A bug stays in its thread.
         let find = std::thread::spawn(move || {
             bug.plant();
-            (0..2_000).find_map(|seed| Some((seed, hdds_sim::run_erasure_coded(seed).err()?)))
+            (0..2_000).find_map(|seed| Some((seed, run(seed).err()?)))
         });
         let (seed, violation) =
             find.join().unwrap().unwrap_or_else(|| panic!("{bug:?} is not found"));
         println!("{bug:?}: seed {seed}: {violation:.150}");
-        assert_eq!(
-            hdds_sim::run_erasure_coded(seed).err(),
-            None,
-            "seed {seed} fails without {bug:?}"
-        );
+        assert_eq!(run(seed).err(), None, "seed {seed} fails without {bug:?}");
     }
 }

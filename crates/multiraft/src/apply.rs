@@ -299,6 +299,13 @@ fn answer(waiter: Option<SnapshotWaiter>, result: SnapshotResult) {
     let _ = waiter.map(|waiter| waiter.send(result));
 }
 
+fn check_is_next(applied: Option<TermIndex>, at: TermIndex) {
+    invariant!(
+        at.index == applied.map_or(0, |applied| applied.index + 1),
+        "entry {at} is applied after {applied:?}"
+    );
+}
+
 fn panicked() -> StateMachineError {
     StateMachineError {
         class: "java.lang.IllegalStateException".to_owned(),
@@ -320,11 +327,7 @@ impl Worker {
             if self.applied.is_some_and(|applied| at.index <= applied.index) {
                 continue;
             }
-            invariant!(
-                at.index == self.applied.map_or(0, |applied| applied.index + 1),
-                "entry {at} is applied after {:?}",
-                self.applied
-            );
+            check_is_next(self.applied, at);
             match entry.log_entry_body {
                 Some(LogEntryBody::StateMachineLogEntry(mut body)) => {
                     self.bytes += body.log_data.len() as u64;
@@ -460,5 +463,16 @@ impl Drop for PanicGuard<'_> {
             drop(queue);
             self.group.send(Event::Broken("the state machine panicked".into()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "is applied after")]
+    fn skipping_an_entry_breaks_an_invariant() {
+        check_is_next(Some(TermIndex::new(1, 5)), TermIndex::new(1, 7));
     }
 }

@@ -291,4 +291,28 @@ mod tests {
         let at = Some(TermIndex::new(1, 5));
         Durability::new(at, at).truncate(5, |_| Some(1));
     }
+
+    #[test]
+    #[should_panic(expected = "out of order")]
+    fn writing_an_entry_twice_breaks_an_invariant() {
+        let mut it = Durability::new(None, None);
+        for ticket in [1, 2] {
+            hold(&mut it, 1, 0..1);
+            release(&mut it, ticket);
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "commit index decreases")]
+    fn lowering_the_commit_index_breaks_an_invariant() {
+        let at = Some(TermIndex::new(1, 5));
+        Durability::new(at, at).committed(4);
+    }
+
+    #[test]
+    #[should_panic(expected = "behind the commit index")]
+    fn installing_an_old_snapshot_breaks_an_invariant() {
+        let at = Some(TermIndex::new(1, 5));
+        Durability::new(at, at).reset(TermIndex::new(1, 4));
+    }
 }

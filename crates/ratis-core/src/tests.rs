@@ -2,6 +2,7 @@
 
 mod elections;
 mod following;
+mod invariants;
 mod leading;
 mod leases;
 mod members;

@@ -403,3 +403,23 @@ impl LogFiles {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::GroupPaths;
+
+    #[test]
+    #[should_panic(expected = "not contiguous")]
+    fn a_gap_after_the_last_segment_breaks_an_invariant() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = GroupPaths::new(&ozone_host::Host::default(), dir.path(), uuid::Uuid::nil());
+        paths.create(None).unwrap();
+        let (mut files, _) =
+            LogFiles::open(Box::new(paths.folder()), LogSettings::default()).unwrap();
+        let entry = LogEntryProto { term: 1, index: 0, log_entry_body: None };
+        files.change(Change::Append(Frames::encode(&[entry], 0))).unwrap();
+        files.segments.lock().next += 1;
+        let _ = files.change(Change::Metadata(Metadata::default()));
+    }
+}

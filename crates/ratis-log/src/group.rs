@@ -187,3 +187,27 @@ impl GroupLog {
         let _ = closed.recv();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LogSettings;
+
+    struct Ignored;
+
+    impl LogListener for Ignored {
+        fn durable(&self, _: Ticket) {}
+
+        fn failed(&self, _: Ticket, _: Arc<LogError>) {}
+    }
+
+    #[test]
+    #[should_panic(expected = "not staged")]
+    fn writing_an_entry_that_is_not_staged_breaks_an_invariant() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = Disk::open_without_thread(dir.path()).unwrap();
+        let opened =
+            disk.open_group(uuid::Uuid::nil(), LogSettings::default(), Arc::new(Ignored), None);
+        opened.unwrap().0.write(&[LogEntryProto::default()], |_| false);
+    }
+}

@@ -449,6 +449,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone",
         &[
+            "invariant",
             "block-volume",
             "hdfs-gateway",
             "nbd",

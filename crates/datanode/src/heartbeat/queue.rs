@@ -106,4 +106,10 @@ mod tests {
         ];
         assert_eq!(counts, expected);
     }
+
+    #[test]
+    #[should_panic(expected = "counted before it is done")]
+    fn finishing_a_command_that_was_not_queued_breaks_an_invariant() {
+        done(&Mutex::default(), Type::DeleteBlocksCommand.into());
+    }
 }

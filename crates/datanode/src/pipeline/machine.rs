@@ -532,10 +532,7 @@ impl StateMachine for ContainerStateMachine {
         let mut replies = Replies::new(entries.len());
         let mut last: Option<TermIndex> = None;
         for (position, Committed { at, entry, context }) in entries.into_iter().enumerate() {
-            invariant!(
-                last.is_none_or(|last| last.index < at.index),
-                "entries are applied in log order"
-            );
+            check_order(last, at);
             last = Some(at);
             let bulk = entry.state_machine_entry.map(|bulk| bulk.state_machine_data);
             let bulk = bulk.unwrap_or_default();
@@ -701,6 +698,10 @@ impl StateMachine for ContainerStateMachine {
     }
 }
 
+fn check_order(last: Option<TermIndex>, at: TermIndex) {
+    invariant!(last.is_none_or(|last| last.index < at.index), "entries are applied in log order");
+}
+
 /// The block that a command writes to or commits.
 fn written_block(request: &Request) -> Option<BlockKey> {
     let id = match request.cmd_type() {
@@ -719,4 +720,23 @@ fn committed(kind: Type, request: &Request, block: CommittedBlock) -> Response {
         _ => response.put_block = Some(Box::new(write::put_block(block))),
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "one reply")]
+    fn a_second_reply_breaks_an_invariant() {
+        let mut replies = Replies::new(1);
+        replies.set(0, Ok(Bytes::new()));
+        replies.set(0, Ok(Bytes::new()));
+    }
+
+    #[test]
+    #[should_panic(expected = "in log order")]
+    fn applying_an_index_twice_breaks_an_invariant() {
+        check_order(Some(TermIndex::new(1, 5)), TermIndex::new(2, 5));
+    }
 }

@@ -127,8 +127,18 @@ struct State {
 }
 
 impl State {
+    fn finish(&mut self, job: &ReplicationCommand) {
+        let was_known = self.known.remove(&job.aim());
+        invariant!(was_known, "a command is known until it ends");
+        self.urgent -= u32::from(job.is_urgent());
+        self.check();
+    }
+
     fn check(&self) {
-        invariant!(self.waiting.len() <= self.known.len(), "every waiting command is known");
+        invariant!(
+            self.waiting.values().all(|(job, _)| self.known.contains(&job.aim())),
+            "every waiting command is known"
+        );
         invariant!(self.urgent as usize <= self.known.len(), "every urgent command is known");
     }
 }
@@ -186,5 +196,43 @@ impl ReplicationSupervisor {
         replicator.counter("FailureTime", metrics.failed_ms.get());
         replicator.counter("FailureBytes", metrics.failed_bytes.get());
         replicator.counter("QueueTime", metrics.queued_ms.get());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn job(container_id: i64) -> ReplicationCommand {
+        let command = ReplicateContainerCommandProto { container_id, ..Default::default() };
+        ReplicationCommand { command: Task::Replicate(command.into()), deadline: None, term: None }
+    }
+
+    fn two_known(urgent: u32) -> State {
+        State {
+            known: [job(1).aim(), job(2).aim()].into_iter().collect(),
+            urgent,
+            ..State::default()
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "known until it ends")]
+    fn finishing_an_unknown_command_breaks_an_invariant() {
+        two_known(2).finish(&job(3));
+    }
+
+    #[test]
+    #[should_panic(expected = "every waiting command")]
+    fn finishing_a_waiting_command_breaks_an_invariant() {
+        let mut state = two_known(2);
+        state.waiting.insert((false, 0), (job(1), Instant::now()));
+        state.finish(&job(1));
+    }
+
+    #[test]
+    #[should_panic(expected = "every urgent command")]
+    fn counting_an_urgent_command_twice_breaks_an_invariant() {
+        two_known(3).finish(&job(1));
     }
 }

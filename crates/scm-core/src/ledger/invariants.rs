@@ -85,17 +85,75 @@ impl Ledger {
 
 #[cfg(test)]
 mod tests {
-    use hdds_types::{ContainerId, ContainerState};
+    use hdds_proto::hdds;
+    use hdds_types::{ContainerId, DatanodeId, PipelineId, ReplicationConfig, ReplicationFactor};
     use ozone_db::Batch;
+    use uuid::Uuid;
 
-    use crate::{Ledger, ReplicatedCall};
+    use super::*;
+    use crate::ReplicatedCall;
+    use crate::ledger::Pipeline;
+
+    const NODE: DatanodeId = DatanodeId(Uuid::nil());
+    const PIPELINE: PipelineId = PipelineId(Uuid::nil());
+    const ONE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::One);
+
+    /// Applies a call to an empty ledger that `corrupt` has changed.
+    fn apply_after<T>(corrupt: impl FnOnce(&mut Ledger) -> T) {
+        let mut ledger = Ledger::default();
+        corrupt(&mut ledger);
+        let call = ReplicatedCall::RemoveContainer(ContainerId(1));
+        let _ = ledger.apply(&call, 0, &mut Batch::default());
+    }
 
     #[test]
     #[should_panic(expected = "containers by state")]
-    fn a_counter_that_differs_from_the_records_is_found_by_the_next_call() {
-        let mut ledger = Ledger::default();
-        ledger.counts[ContainerState::Closed as usize] = 1;
-        let call = ReplicatedCall::RemoveContainer(ContainerId(1));
-        let _ = ledger.apply(&call, 0, &mut Batch::default());
+    fn a_wrong_count_by_state_breaks_an_invariant() {
+        apply_after(|ledger| ledger.counts[ContainerState::Closed as usize] = 1);
+    }
+
+    #[test]
+    #[should_panic(expected = "containers by replication")]
+    fn a_wrong_count_by_replication_breaks_an_invariant() {
+        apply_after(|ledger| ledger.replications.insert(ONE, 1));
+    }
+
+    #[test]
+    #[should_panic(expected = "open containers")]
+    fn an_unknown_open_container_breaks_an_invariant() {
+        apply_after(|ledger| ledger.open.insert(PIPELINE, [ContainerId(2)].into()));
+    }
+
+    #[test]
+    #[should_panic(expected = "pipelines by datanode")]
+    fn an_unknown_pipeline_of_a_datanode_breaks_an_invariant() {
+        apply_after(|ledger| ledger.by_node.insert(NODE, [PIPELINE].into()));
+    }
+
+    #[test]
+    #[should_panic(expected = "the cluster's pipeline counts")]
+    fn a_wrong_pipeline_count_of_the_cluster_breaks_an_invariant() {
+        apply_after(|ledger| ledger.carried.in_all.ones = 1);
+    }
+
+    #[test]
+    #[should_panic(expected = "pipeline counts of datanode")]
+    fn a_wrong_pipeline_count_of_a_datanode_breaks_an_invariant() {
+        apply_after(|ledger| {
+            let mut wire = hdds::Pipeline { factor: Some(1), ..Default::default() };
+            wire.id.id = Some(PIPELINE.0.to_string());
+            let mut pipeline = Pipeline::from_proto(&wire, 0).unwrap();
+            pipeline.replication = ONE;
+            ledger.carried.add(&pipeline);
+            pipeline.members.push(NODE);
+            ledger.by_node.insert(NODE, [PIPELINE].into());
+            ledger.pipelines.insert(PIPELINE, pipeline);
+        });
+    }
+
+    #[test]
+    #[should_panic(expected = "open pipelines")]
+    fn an_unknown_writable_pipeline_breaks_an_invariant() {
+        apply_after(|ledger| ledger.writable.insert(ONE, vec![PIPELINE]));
     }
 }

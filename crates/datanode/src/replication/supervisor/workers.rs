@@ -7,7 +7,6 @@ use std::time::Instant;
 use hdds_client::Datanodes;
 use hdds_proto::hdds::{DatanodeDetailsProto, ReconstructEcContainersCommandProto};
 use hdds_types::{ContainerId, OperationalState};
-use invariant::invariant;
 use rand::seq::SliceRandom;
 
 use super::{ReplicationCommand, ReplicationSupervisor, Task};
@@ -94,11 +93,7 @@ impl ReplicationSupervisor {
                 }
             };
             self.carry_out(node, services, &job).await;
-            let mut state = self.state.lock();
-            let was_known = state.known.remove(&job.aim());
-            invariant!(was_known, "a command is known until it ends");
-            state.urgent -= u32::from(job.is_urgent());
-            state.check();
+            self.state.lock().finish(&job);
         }
     }
 
