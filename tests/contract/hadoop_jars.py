@@ -3,6 +3,7 @@
 import hashlib
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import time
@@ -18,6 +19,9 @@ def class_path(pom: pathlib.Path = HERE / "pom.xml") -> str | None:
     for wait in (5, 10, 0):
         if known.exists():
             return known.read_text().strip()
+        if not shutil.which("mvn"):
+            print("failed to resolve the jars: Maven is not installed", file=sys.stderr)
+            break
         done = subprocess.run(
             ["mvn", "-q", "-B", "-f", str(pom), "dependency:build-classpath", f"-Dmdep.outputFile={known}"],
             stdin=subprocess.DEVNULL,

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import hosts
+import suite
 from cluster import write_site
 from programs import OZONE_JAR, ROOT, background, docker_compose, eventually, install_hadoop, python_programs, read_back, run, store_and_read
 
@@ -47,7 +48,13 @@ class Engine(hosts.Network):
         environment = {"OZONE_CONF_DIR": "/data"} | self.containers[name].environment
         assert environment.get("OZONE_LOG_DIR", "").startswith("/data/"), f"the audit log of {name} is not on its volume"
         words = [*(f"{key}={value}" for key, value in environment.items()), *command]
-        return ["env", "-i", f"PATH={self.directory}/bin:{os.defpath}", *(re.sub(r"(^|=)/data\b", rf"\1{data}", word) for word in words)]
+        return [
+            "env",
+            "-i",
+            *suite.variables(),
+            f"PATH={self.directory}/bin:{os.defpath}",
+            *(re.sub(r"(^|=)/data\b", rf"\1{data}", word) for word in words),
+        ]
 
     def execute(self, name: str, *command: str) -> str:
         return run(*self.prefix(name), *self.inside(name, *command))

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import hosts
+import suite
 from programs import CONTENT, ROOT, TARGET, background, eventually, read_back, run, store_and_read
 
 SUITE = "bullseye"
@@ -87,10 +88,18 @@ def both_store_an_object_on_an_old_distribution(_binary: Path, work: Path) -> No
     run("cp", "--archive", base_system(), root)
     for library in root.glob("usr/lib/*/libstdc++*"):
         library.unlink()
+    # The file of the suite is outside the chroot.
+    violations = root / "violations"
+    violations.touch()
+    violations.chmod(0o666)
     with hosts.network(work / "hosts", []) as network:
         machine = network.prefix(hosts.CLIENT)
         run(*machine, "cp", "/etc/hosts", "/etc/resolv.conf", root / "etc")
         run(*machine, "mount", "--types", "proc", "proc", root / "proc")
         inside = [*machine, "chroot", str(root), "env", "-i", "HOME=/root", "PATH=/usr/sbin:/usr/bin:/sbin:/bin"]
+        inside += [f"{suite.CHECK}=1", f"{suite.FILE}=/violations"]
         archive_works(root, machine, inside)
         debian_package_works(root, machine, inside)
+    assert not violations.read_text(), violations.read_text()
+    if not shutil.which("lintian"):
+        raise suite.Unavailable("lintian is not installed; the other checks passed")

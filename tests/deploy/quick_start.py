@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 
 import hosts
+import suite
 from programs import ROOT, install_hadoop, python_programs, run
 
 # `.ci/run` has built the binary and runs the tests itself. A cluster gets a terminal of its own, and the user waits for its banner.
@@ -46,5 +47,5 @@ def every_shell_block_works(binary: Path, work: Path) -> None:
         (home / "script").write_text(PRELUDE + "".join(blocks))
         environment = (f"HOME={home}", f"PATH={home}:{python_programs('s3')}:{os.defpath}", "AWS_EC2_METADATA_DISABLED=true")
         with hosts.network(home / "hosts", []) as network:
-            output = run(*network.prefix(hosts.CLIENT), "env", "-i", f"--chdir={home}", *environment, "bash", "script")
+            output = run(*network.prefix(hosts.CLIENT), "env", "-i", f"--chdir={home}", *environment, *suite.variables(), "bash", "script")
         assert all(text in output for text in expected), f"{page} does not print {expected}:\n{output}"

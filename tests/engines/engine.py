@@ -19,8 +19,8 @@ sys.path[:0] = [str(HERE.parent / "interop"), str(HERE.parent / "contract")]
 
 import cluster  # noqa: E402
 import hadoop_jars  # noqa: E402
+import suite  # noqa: E402
 
-UNAVAILABLE = 69
 SECONDS_MAX = 1200
 ROOT_VOLUME, ROOT_BUCKET = "/hdfs", "/hdfs/prod"
 OPENED_PACKAGES = "java.io java.lang java.lang.invoke java.lang.reflect java.net java.nio java.util java.util.concurrent"
@@ -49,7 +49,7 @@ def class_path(profile: str) -> str | None:
     known = hadoop_jars.CACHE / f"{profile}-{hashlib.sha256(pom.read_bytes()).hexdigest()[:16]}"
     known.parent.mkdir(parents=True, exist_ok=True)
     command = ["mvn", "-q", "-B", "-f", str(pom), f"-P{profile}", "dependency:build-classpath", f"-Dmdep.outputFile={known}"]
-    if not known.exists() and subprocess.run(command, stdin=subprocess.DEVNULL, check=False).returncode:
+    if not known.exists() and (not shutil.which("mvn") or subprocess.run(command, stdin=subprocess.DEVNULL, check=False).returncode):
         return None
     return known.read_text().strip()
 
@@ -117,7 +117,7 @@ def main(profile: str, description: str | None, test: Callable[[Site, random.Ran
     options = parser.parse_args()
     if (jars := class_path(profile)) is None:
         print(f"SKIPPED: failed to download {profile}")
-        return UNAVAILABLE
+        return suite.UNAVAILABLE
     if options.download:
         return 0
     print(f"seed {options.seed}", flush=True)

@@ -131,6 +131,7 @@ class Mixed(Machines):
 
 @contextlib.contextmanager
 def mixed(options: Options, *java: str) -> Iterator[Mixed]:
+    clients.require_java()
     daemons = Mixed(dataclasses.replace(options, ha=False), DATANODES, SETTINGS | JAVA_SETTINGS)
     daemons.java = java
     try:

@@ -16,16 +16,14 @@ import subprocess
 import tempfile
 from collections.abc import Iterable, Iterator
 
+from suite import Unavailable
+
 CLIENT = "client"
 # Part of 198.18.0.0/15, which is reserved for tests.
 SUBNET = "198.18.0"
 BRIDGE = "bridge0"
 NAMESPACES = ("net", "uts", "mnt")
 CLONE_FS = 0x200
-
-
-class Unavailable(Exception):
-    """This machine lacks something that the test needs."""
 
 
 class Network:

@@ -10,7 +10,7 @@ from typing import TypeVar
 import cluster
 import environment
 from admin import Admin
-from hosts import Unavailable
+from suite import Unavailable
 
 DISK_BYTES = 16 << 30
 BUCKET = "/vol1/bucket1"

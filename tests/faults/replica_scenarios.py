@@ -10,9 +10,9 @@ import time
 from collections.abc import Callable, Iterator
 
 import environment
-from hosts import Unavailable
 from machines import BUCKET, Failed, Machines, Options, machines
 from objects import Objects
+from suite import Unavailable
 
 PACKED = "ozonide.datanode.small.blocks.packed"
 # A lost disk may add so much to twice the slowest read before it, in seconds.

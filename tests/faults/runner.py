@@ -11,12 +11,12 @@ import tempfile
 import time
 from collections.abc import Iterable
 
+import clients
 import cluster
-from hosts import Unavailable
 from machines import Failed, Options, Scenario
+from suite import UNAVAILABLE, Unavailable
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
-UNAVAILABLE = 69
 
 
 def arguments(description: str, scenarios: dict[str, Scenario], on_hosts: bool | None) -> argparse.Namespace:
@@ -49,6 +49,8 @@ def passes(name: str, scenario: Scenario, given: argparse.Namespace) -> bool | N
     settings = dict(word.split("=", 1) for word in given.set)
     options = Options(given.bin.resolve(), root, given.ha, given.java, given.bytes_max, given.patience, given.seed, settings, given.hosts)
     try:
+        if given.java:
+            clients.require_java()
         result = scenario(options)
         panics = [
             f"{log.name}: {line}" for log in root.glob("*.log") for line in log.read_text(errors="replace").splitlines() if "panicked at" in line

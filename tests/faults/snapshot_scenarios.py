@@ -9,9 +9,9 @@ import time
 
 import clients
 import hadoop_jars
-from hosts import Unavailable
 from machines import Options
 from snapshot_model import LAYOUTS, SETTINGS, Bucket, Swappable, require
+from suite import Unavailable
 
 LIVED_IN = pathlib.Path(__file__).resolve().parents[3] / "shared" / "lived-in"
 CHANGES = 25
@@ -60,6 +60,7 @@ def comparable(report: list[str]) -> list[str]:
 
 def export(options: Options) -> str:
     """A Java Ozone Manager reads, compares and deletes exported snapshots and adds its own; Ozonide then migrates them all."""
+    clients.require_java()
     with Swappable(options).running() as running:
         buckets = create_buckets(running)
         take(buckets, "s01", "s02", "s03")
@@ -94,6 +95,7 @@ def export(options: Options) -> str:
 
 def mixed_group(options: Options) -> str:
     """Followers keep the snapshots of a Java leader, serve them when they lead, and reject changes until no Java member is left."""
+    clients.require_java()
     with Swappable(options, oms=3, java=("om1",)).running() as running:
 
         def lead(name: str) -> None:

@@ -11,8 +11,8 @@ sys.path[:0] = [str(HERE.parent / "interop"), str(HERE.parent / "contract")]
 
 import cluster  # noqa: E402
 import hadoop_jars  # noqa: E402
+import suite  # noqa: E402
 
-UNAVAILABLE = 69
 SECONDS_MAX = 900
 SERVER = "org.apache.hadoop.hdfs.server"
 # WebHDFS needs the first option on Java 17. The second keeps the compiler threads alive, and with them their CPU time in /proc.
@@ -31,7 +31,7 @@ SERVER_LOG = LOG.format(level="INFO") + f"log4j.logger.{SERVER}.namenode.FSNames
 def resolved(pom: pathlib.Path) -> list[str]:
     if (jars := hadoop_jars.class_path(pom)) is None:
         print("SKIPPED: failed to download Hadoop's jars")
-        sys.exit(UNAVAILABLE)
+        sys.exit(suite.UNAVAILABLE)
     return jars.split(":")
 
 

@@ -2,15 +2,23 @@
 
 import os
 import pathlib
+import shutil
 import subprocess
 import urllib.parse
 
+from suite import Unavailable
 from transcript import Answer
 
 HERE = pathlib.Path(__file__).resolve().parent
 JAVA = HERE / "ozone-java"
 # Longest time one command may take; a put of a full block on a busy machine takes a fraction of it.
 COMMAND_SECONDS_MAX = 300
+
+
+def require_java() -> None:
+    """Downloads Java Ozone if need be, so that no daemon's time limit includes the download."""
+    if not shutil.which("java") or subprocess.run([JAVA, "resolve"], check=False).returncode:
+        raise Unavailable("Java Ozone needs a JDK 17, Maven, and its jars from Maven Central")
 
 
 class JavaClient:

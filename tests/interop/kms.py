@@ -3,12 +3,14 @@
 import json
 import os
 import pathlib
+import shutil
 import subprocess
 import time
 import urllib.request
 
 from cluster import HOST, free_ports, write_site
 from kerberos import REALM, Realm
+from suite import Unavailable
 
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-interop"
@@ -22,7 +24,9 @@ def class_path():
     if not found.exists():
         CACHE.mkdir(parents=True, exist_ok=True)
         fresh = CACHE / "kms-classpath.new"
-        subprocess.run(["mvn", "-q", "-B", "-f", str(HERE / "kms.xml"), "dependency:build-classpath", f"-Dmdep.outputFile={fresh}"], check=True)
+        command = ["mvn", "-q", "-B", "-f", str(HERE / "kms.xml"), "dependency:build-classpath", f"-Dmdep.outputFile={fresh}"]
+        if not shutil.which("mvn") or subprocess.run(command, check=False).returncode:
+            raise Unavailable("failed to download Hadoop's KMS with Maven")
         fresh.rename(found)
     return found.read_text()
 

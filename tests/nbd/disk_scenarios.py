@@ -16,9 +16,9 @@ from collections.abc import Iterator
 
 import cluster
 import served as nbd
-from hosts import Unavailable
 from machines import BUCKET, Failed, Options
 from served import Served, attempt, fails, image, need, require, run, served, wait_until
+from suite import Unavailable
 
 DISK = f"{BUCKET}/vm"
 MB = 1 << 20

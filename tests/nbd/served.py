@@ -11,8 +11,8 @@ import time
 from collections.abc import Callable, Iterator
 
 import cluster
-from hosts import Unavailable
 from machines import BUCKET, Failed, Machines, Options, machines
+from suite import Unavailable
 
 COMMAND_SECONDS_MAX = 300
 READ, WRITE, DISCONNECT, FLUSH, TRIM, WRITE_ZEROES, BLOCK_STATUS = 0, 1, 2, 3, 4, 6, 7

@@ -1,12 +1,6 @@
-"""Makes daemons check their invariants, and finds the violations in their logs."""
+"""Finds panics and diverged replicas in the logs of daemons."""
 
-import os
 import pathlib
-
-
-def enable() -> None:
-    """Every daemon that this process starts from now on panics if an invariant is broken."""
-    os.environ["OZONIDE_CHECK_INVARIANTS"] = "1"
 
 
 def violations(root: pathlib.Path) -> list[str]:
