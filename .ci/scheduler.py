@@ -15,6 +15,8 @@ UNAVAILABLE = 69
 # How long a step may take to stop its daemons after SIGTERM.
 STOP_SECONDS = 30
 POLL_SECONDS = 0.2
+# A step starts only if it can take this many times its expected duration before the deadline.
+SAFETY_FACTOR = 3
 
 Verdict = Literal["passed", "failed", "timed out", "incomplete", "left out"]
 
@@ -59,6 +61,11 @@ class Machine(Protocol):
     def start(self, step: Step) -> Job: ...
 
 
+def needs(condition: str, what: str) -> str:
+    """A line of a command that ends its step as incomplete unless the shell condition holds."""
+    return f'{condition} || {{ echo "{what} is not available"; exit {UNAVAILABLE}; }}\n'
+
+
 def by_importance(steps: Sequence[Step], changed: Sequence[str]) -> list[Step]:
     """The steps that cover a changed path, then the others; each in the given order."""
     return sorted(steps, key=lambda step: not any(path.startswith(step.covers) for path in changed))
@@ -90,7 +97,7 @@ class Scheduler:
     def dispatch(self, step: Step) -> bool:
         """Starts the step or leaves it out. Returns false if it has to wait."""
         now = self.machine.now()
-        if now + step.seconds > self.budget:
+        if now + step.seconds > self.budget or step.seconds and now + SAFETY_FACTOR * step.seconds > self.deadline:
             self.results.append(Result(step, "left out"))
         elif not self.running or sum(other.cores for other, _, _ in self.running) + step.cores <= self.cores:
             self.running.append((step, self.machine.start(step), now))

@@ -3,27 +3,29 @@
 import argparse
 import os
 import signal
-import subprocess
 import sys
 from pathlib import Path
 
-from scheduler import UNAVAILABLE, Host, Result, Scheduler, Step, by_importance
+from history import LastPassed, git
+from scheduler import UNAVAILABLE, Host, Result, Scheduler, Step, needs
+from turns import ON_REQUEST, TURNS, turns_of
 
 # No suite is started that is expected to end after BUDGET. Whatever still runs at DEADLINE is stopped, and fails the run.
 BUDGET_SECONDS = 70 * 60
 DEADLINE_SECONDS = 87 * 60
-# Holds the commit of the last run that passed on this machine.
-LAST_PASSED = Path(os.environ["CARGO_TARGET_DIR"]) / "last-passed"
 
 OZONE = '"$CARGO_TARGET_DIR/release/ozone"'
 PYTHON_PROGRAMS = "git grep -lE '^#!.*python' --"
 PYTHON_FILES = f"$(git ls-files '*.py'; {PYTHON_PROGRAMS} ':!*.py')"
-TYPED_PYTHON = "tools/package tools/check .ci/steps.py .ci/scheduler.py"
+TYPED_PYTHON = "tools/package tools/check .ci/steps.py .ci/scheduler.py .ci/history.py .ci/turns.py tests/interop/suite.py"
 
 
-def needs(condition: str, what: str) -> str:
-    return f'{condition} || {{ echo "{what} is not available"; exit {UNAVAILABLE}; }}\n'
+def released(name: str, command: str) -> Step:
+    """The data and programs of released commits lie beside the clone."""
+    return Step(name, needs("test -d ../shared/released", "../shared/released") + f"tools/checked ../shared/released/{command}")
 
+
+RELEASED = [released("released-data", f"check {OZONE}"), released("released-programs", f"program/run {OZONE} .")]
 
 # These always run, one after the other, and the first failure ends the run.
 REQUIRED = [
@@ -43,8 +45,7 @@ REQUIRED = [
     Step("build", "cargo build --release --locked --bins"),
     Step("build-tests", "cargo test --release --locked --no-run"),
     Step("tests", "cargo test --release --locked --no-fail-fast"),
-    Step("released-data", needs("test -d ../shared/released", "../shared/released") + f"../shared/released/check {OZONE}"),
-    Step("released-programs", needs("test -d ../shared/released", "../shared/released") + f"../shared/released/program/run {OZONE} ."),
+    *RELEASED,
 ]
 
 BLOCK_LAYER = ("crates/container-store", "crates/datanode", "crates/scm", "crates/hdds-", "crates/erasure-code", "crates/ozone-db")
@@ -76,31 +77,34 @@ SUITES = [
     Step("our-client", "tests/interop/run --client ours", 160, 0.5, COMMANDS),
     Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 20, 1, (*NAMESPACE, *RAFT)),
     Step("linearizability-ha", "tests/torture/linear --seconds 15 --seed 1 --om 3", 25, 1, (*NAMESPACE, *RAFT)),
-    Step("recovery", "tests/faults/recovery two-oms-lost all-scms-lost", 60, 0.5, ("crates/backup", "crates/ozone-repair", "tests/faults")),
+    Step("recovery", "tests/faults/recovery --seed 1 two-oms-lost all-scms-lost", 60, 0.5, ("crates/backup", "crates/ozone-repair", "tests/faults")),
     Step("restores", "tests/faults/restores --seed 1 --jobs 2", 180, 1, (*NAMESPACE, "crates/backup", "crates/fsck", "crates/scm", "tests/faults")),
     Step("separate-daemons", "tests/interop/run --separate volume bucket key restart daemons", 240, 1.5, ("crates/ozone/", "crates/ozone-daemon")),
     Step("deploy", "tests/deploy/run", 150, 0.5, ("deploy/", "README.md", "docs/quick-start.md", "tests/deploy")),
     Step("package", f"tools/package archive --binary {OZONE}", 20, 0.5, ("deploy/", "tools/package")),
 ]
+STEPS = [*REQUIRED, *SUITES, *TURNS, *ON_REQUEST]
 
 
-def git(*words: str) -> str:
-    return subprocess.run(["git", *words], capture_output=True, text=True, check=False).stdout.strip()
+def turns_at(commit: str) -> list[Step]:
+    """They depend only on the content of crates/, so that neither a rebase nor a correction of a suite changes them."""
+    if not (tree := git("rev-parse", "--quiet", "--verify", f"{commit}:crates")):
+        sys.exit(f"ci: no such commit: {commit}")
+    return turns_of(tree)
 
 
-def changed_paths() -> list[str]:
-    """Since the last run that passed here. On a new machine, in the day before the newest commit."""
-    base = LAST_PASSED.read_text() if LAST_PASSED.exists() else ""
-    if not base or not git("rev-parse", "--quiet", "--verify", f"{base}^{{commit}}"):
-        base = git("rev-list", "-1", f"--before={int(git('log', '-1', '--format=%ct')) - 24 * 3600}", "HEAD")
-    return git("diff", "--name-only", base, "HEAD").splitlines() if base else []
+def exit_code(results: list[Result], is_requested: bool) -> int:
+    """A run within the time limit is partial by design. One with --all or with names passes only if nothing was skipped."""
+    if any(result.is_failure for result in results):
+        return 1
+    return UNAVAILABLE if is_requested and any(result.verdict != "passed" for result in results) else 0
 
 
 def report(results: list[Result], seconds: float) -> None:
     print("\n=== summary")
     for result in results:
-        print(f"{result.step.name:20}{result.seconds:6.0f} s  {result.verdict}")
-    print(f"{'total':20}{seconds:6.0f} s")
+        print(f"{result.step.name:42}{result.seconds:6.0f} s  {result.verdict}")
+    print(f"{'total':42}{seconds:6.0f} s")
     for result in results:
         if result.verdict == "left out":
             print(f"ci: LEFT OUT for lack of time: {result.step.name}; run `.ci/run {result.step.name}`")
@@ -108,6 +112,8 @@ def report(results: list[Result], seconds: float) -> None:
             print(f"ci: LEFT OUT wholly or in part: {result.step.name}; a tool or a download is not available, see its output")
         elif result.is_failure:
             print(f"ci: {result.verdict.upper()}: {result.step.name}")
+    if any(result.step in RELEASED and result.verdict == "incomplete" for result in results):
+        print("ci: WARNING: COMPATIBILITY WITH RELEASED DATA AND PROGRAMS WAS NOT CHECKED: it needs ../shared/released. Do not release this commit.")
 
 
 def main() -> int:
@@ -115,16 +121,28 @@ def main() -> int:
     parser.add_argument("names", nargs="*", metavar="NAME", help="only these steps; suites imply `build`")
     parser.add_argument("--all", action="store_true", help="leave out nothing, however long it takes")
     parser.add_argument("--list", action="store_true", help="print the names of the steps")
+    parser.add_argument("--turns", nargs="?", const="HEAD", metavar="COMMIT", help="print the turns of a commit; default: HEAD")
     options = parser.parse_args()
-    names = [step.name for step in REQUIRED + SUITES]
+    names = [step.name for step in STEPS]
+    if options.turns:
+        for step in turns_at(options.turns):
+            print(f"{step.name:42}{step.seconds:4} s  {step.command.splitlines()[-1]}")
+        return 0
     if options.list:
         print("\n".join(names))
         return 0
     if unknown := set(options.names) - set(names):
         parser.error(f"no such step: {', '.join(sorted(unknown))}; see --list")
-    suites = [step for step in by_importance(SUITES, changed_paths()) if step.name in (options.names or names)]
+    last_passed = LastPassed(Path(os.environ["CARGO_TARGET_DIR"]) / "last-passed.json")
+    suites, is_requested = last_passed.order(SUITES), bool(options.all or options.names)
+    if is_requested:
+        suites = [step for step in suites + TURNS + ON_REQUEST if step.name in (options.names or names)]
+    else:
+        # One turn precedes the suites, which would use up the time of a slow machine.
+        turns = turns_at("HEAD")
+        suites = turns[:1] + suites + turns[1:]
     required = [step for step in REQUIRED if step.name in (options.names or names) or step.name == "build" and suites]
-    budget, deadline = (float("inf"), float("inf")) if options.all or options.names else (BUDGET_SECONDS, DEADLINE_SECONDS)
+    budget, deadline = (float("inf"), float("inf")) if is_requested else (BUDGET_SECONDS, DEADLINE_SECONDS)
 
     signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
     host, cores = Host(float(os.environ["OZONIDE_CI_STARTED"])), len(os.sched_getaffinity(0))
@@ -136,11 +154,8 @@ def main() -> int:
     else:
         results += Scheduler(host, cores, budget, deadline).run(suites)
     report(results, host.now())
-    if any(result.is_failure for result in results):
-        return 1
-    if not options.names:
-        LAST_PASSED.write_text(git("rev-parse", "HEAD"))
-    return 0
+    last_passed.record([result for result in results if result.step in SUITES], git("rev-parse", "HEAD"), host.started)
+    return exit_code(results, is_requested)
 
 
 if __name__ == "__main__":

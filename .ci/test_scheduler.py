@@ -42,6 +42,10 @@ class Scheduling(unittest.TestCase):
         steps = [Step("long", "50 0", 50), Step("short", "5 0", 5)]
         self.assertEqual(verdicts(VirtualMachine(60), steps, budget=100), {"long": "left out", "short": "passed"})
 
+    def test_a_step_within_the_budget_is_left_out_if_a_slow_run_would_reach_the_deadline(self):
+        steps = [Step("long", "40 0", 15), Step("short", "25 0", 10)]
+        self.assertEqual(verdicts(VirtualMachine(50), steps, budget=70, deadline=87), {"long": "left out", "short": "passed"})
+
     def test_without_a_budget_nothing_is_left_out(self):
         self.assertEqual(verdicts(VirtualMachine(10**6), [Step("long", "50 0", 50)]), {"long": "passed"})
 
