@@ -57,6 +57,21 @@ pub fn blocks(key: &KeyInfo) -> impl Iterator<Item = &KeyLocation> {
     key.key_location_list.iter().flat_map(|list| &list.key_locations)
 }
 
+/// The blocks of the latest version, which hold the key's data.
+pub fn latest_blocks(key: &KeyInfo) -> &[KeyLocation] {
+    key.key_location_list.last().map_or(&[], |list| &list.key_locations)
+}
+
+/// The total length of blocks in bytes, without replicas and parity.
+pub fn length_of(blocks: &[KeyLocation]) -> u64 {
+    blocks.iter().fold(0, |sum, block| sum.saturating_add(block.length))
+}
+
+/// Whether a key's blocks add up to its size. Java Ozone and earlier releases commit keys whose blocks do not.
+pub fn is_whole(key: &KeyInfo) -> bool {
+    length_of(latest_blocks(key)) == key.data_size
+}
+
 /// Whether a key has no blocks.
 pub fn is_empty(key: &KeyInfo) -> bool {
     blocks(key).next().is_none()

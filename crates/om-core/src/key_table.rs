@@ -23,7 +23,7 @@ use crate::object_model::Operation;
 use crate::quota::{self, Amount};
 use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::versions::{self, Removal, Versioning};
-use crate::{names, replication, snapshots, tables, trash};
+use crate::{FeatureLevel, lease, names, replication, snapshots, tables, trash};
 
 /// The suffix under which Hadoop's shell writes a file before it renames it.
 const COPYING: &str = "._COPYING_";
@@ -293,7 +293,7 @@ pub(crate) fn remove_version(
 /// a delete marker.
 ///
 /// # Errors
-/// PERMISSION_DENIED: it is locked. INVALID_KEY_NAME; the store failed.
+/// PERMISSION_DENIED: it is locked. RENAME_OPEN_FILE, INVALID_KEY_NAME; the store failed.
 pub(crate) fn move_key(
     ns: &mut Namespace<'_>,
     bucket: &mut Bucket,
@@ -304,6 +304,9 @@ pub(crate) fn move_key(
     let ((now, at), from_row) = (when, bucket.flat_row(from));
     if bucket.versioning != Versioning::Off {
         versions::check_unlocked(&key, false, now)?;
+    }
+    if ns.has_level(FeatureLevel::INTEGRITY) && key::hsync_client(&key).is_some() {
+        lease::check_renamable(ns, bucket, from)?;
     }
     snapshots::checkpoints::note_rename(ns, bucket, &key, &from_row)?;
     ns.remove(&tables::KEY, from_row);

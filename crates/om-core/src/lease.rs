@@ -103,16 +103,14 @@ impl ExpiredLease {
     pub fn commit(self, last: Option<KeyLocation>) -> CommitKeyRequest {
         let Self { mut visible, client_id, is_under_recovery } = self;
         let mut blocks = visible.key_location_list.pop().unwrap_or_default().key_locations;
-        let mut size = visible.data_size;
         if let (Some(reported), Some(last)) = (blocks.last_mut(), last) {
-            size = size.saturating_sub(reported.length).saturating_add(last.length);
             *reported = last;
         }
         let mut key_args = KeyArgs {
             volume_name: visible.volume_name,
             bucket_name: visible.bucket_name,
             key_name: visible.key_name,
-            data_size: Some(size),
+            data_size: Some(key::length_of(&blocks)),
             r#type: Some(visible.r#type),
             factor: visible.factor,
             ec_replication_config: visible.ec_replication_config,

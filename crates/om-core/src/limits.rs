@@ -14,6 +14,8 @@ use om_proto::{KeyArgs, OmRequest, OzoneAclInfo, Status};
 
 use crate::error::OmError;
 
+/// The largest key or part, 1 PiB. Its size with replicas must fit into a bucket's usage.
+const KEY_BYTES_MAX: u64 = 1 << 50;
 /// The size in bytes at which a page takes no further row. A client accepts 128 MB
 /// (`ipc.maximum.response.length`), and no row is larger than that, since it arrived in a request.
 pub const PAGE_BYTES_MAX: usize = 64 << 20;
@@ -41,10 +43,10 @@ pub fn check(request: &OmRequest) -> Result<(), OmError> {
         check_key_name(name)?;
     }
     if let Some(body) = &r.commit_key_request {
-        check_key_metadata(&body.key_args.metadata)?;
+        check_commit(&body.key_args)?;
     }
     if let Some(body) = &r.commit_multi_part_upload_request {
-        check_key_metadata(&body.key_args.metadata)?;
+        check_commit(&body.key_args)?;
     }
     if let Some(body) = &r.put_object_tagging_request {
         check_pairs("tags", &body.key_args.tags, TAG_BYTES_MAX)?;
@@ -97,7 +99,22 @@ fn new_keys(r: &OmRequest) -> impl Iterator<Item = &KeyArgs> {
     keys.chain(files).chain(folders).chain(uploads)
 }
 
+fn check_commit(args: &KeyArgs) -> Result<(), OmError> {
+    check_size(args.data_size().max(crate::key::length_of(&args.key_locations)))?;
+    check_key_metadata(&args.metadata)
+}
+
+fn check_size(bytes: u64) -> Result<(), OmError> {
+    if bytes <= KEY_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!("A key or part may have at most {KEY_BYTES_MAX} bytes, got {bytes}");
+    Err(OmError::new(Status::InvalidRequest, message))
+}
+
 fn check_new_key(args: &KeyArgs) -> Result<(), OmError> {
+    // A negative size stands for an unknown one.
+    check_size(args.data_size().cast_signed().max(0).cast_unsigned())?;
     if args.is_multipart_key.unwrap_or(false) {
         // A part has the name of its existing upload, so only the part number is checked.
         let number = args.multipart_number.unwrap_or(0);

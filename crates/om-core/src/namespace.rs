@@ -38,6 +38,9 @@ pub struct At {
 const EPOCH: u64 = 2;
 
 impl At {
+    /// Stands in for the position of a request that is still being prepared. No object has one of its ids.
+    pub(crate) const UNLOGGED: Self = Self { term: 0, index: 0 };
+
     /// Id of the `n`th object that this transaction creates.
     pub fn object_id(self, n: u64) -> u64 {
         (EPOCH << 62) | (self.index << 8) | n

@@ -25,6 +25,7 @@ pub mod set_properties;
 pub mod set_times;
 pub(crate) mod stored;
 pub mod tags;
+pub(crate) mod written;
 
 use om_proto::object::ETAG;
 use om_proto::{KeyArgs, KeyInfo, Status};

@@ -4,6 +4,7 @@ mod acls;
 mod append;
 mod authorizer;
 mod buckets;
+mod commits;
 mod conversion;
 mod costs;
 mod encryption;
@@ -19,11 +20,13 @@ mod model;
 #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
 mod multipart;
 mod object_model;
+mod old_entries;
 mod old_rows;
 mod open_keys;
 #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
 mod parts;
 mod references;
+mod renames;
 mod replacement;
 mod reserved;
 mod rights;
@@ -136,6 +139,12 @@ impl Om {
             provide(&mut request, blocks);
         }
         self.append(request)
+    }
+
+    /// The log entry of a request that needs no blocks. Other entries may overtake it.
+    fn prepared(&self, mut request: OmRequest) -> OmRequest {
+        prepare(&mut request, &self.ns(), &self.caller()).unwrap();
+        request
     }
 
     fn append(&mut self, request: OmRequest) -> OmResponse {
@@ -354,8 +363,12 @@ fn create_key(key: &str, size: u64) -> OmRequest {
 
 fn commit_key(key: &str, open: &CreateKeyResponse, size: u64) -> OmRequest {
     let blocks = open.key_info.as_ref().unwrap().key_location_list.last().unwrap();
-    let blocks =
-        blocks.key_locations.iter().map(|block| KeyLocation { length: size, ..block.clone() });
+    let (count, mut left) = (blocks.key_locations.len(), size);
+    let blocks = (1..).zip(&blocks.key_locations).map(|(number, block)| {
+        let length = if number == count { left } else { left.min(block.length) };
+        left -= length;
+        KeyLocation { length, ..block.clone() }
+    });
     commit(key, open.id(), size, blocks.collect())
 }
 

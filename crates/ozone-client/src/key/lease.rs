@@ -102,8 +102,11 @@ impl OzoneClient {
         let visible = reply.key_info.ok_or(ClientError::Malformed("keyInfo"))?;
         let open = reply.open_key_info.ok_or(ClientError::Malformed("openKeyInfo"))?;
         let blocks = self.written_blocks(&visible, &open).await?;
-        self.close_for_writer(volume, bucket, key, visible, blocks).await?;
-        Ok(true)
+        match self.close_for_writer(volume, bucket, key, visible, blocks).await {
+            // Another recovery has finished first.
+            Err(error) if error.status() == Some(Status::KeyAlreadyClosed) => Ok(false),
+            closed => closed.map(|()| true),
+        }
     }
 
     /// Returns the file's blocks with their final lengths. The writer may have started one more
@@ -174,10 +177,14 @@ impl OzoneClient {
                 factor: visible.factor,
                 ec_replication_config: visible.ec_replication_config,
                 key_locations: blocks,
-                metadata: visible.metadata,
+                // Names the writer, so that the lease of a later one is not closed.
+                metadata: visible
+                    .metadata
+                    .into_iter()
+                    .filter(|it| it.key == HSYNC_CLIENT)
+                    .collect(),
                 ..key_args(volume, bucket, key)
             },
-            // A recovery needs no client id, because the Ozone Manager knows the file's writer.
             client_id: 0,
             hsync: Some(false),
             recovery: Some(true),

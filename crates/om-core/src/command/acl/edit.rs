@@ -1,17 +1,21 @@
 //! `AddAcl`, `RemoveAcl` and `SetAcl`. An edit without effect returns `response` false and
 //! `success` false, with the status OK.
 
+use std::ops::ControlFlow;
+
 use om_proto::{
-    AddAclRequest, AddAclResponse, OzoneAclInfo, OzoneObj, RemoveAclRequest, RemoveAclResponse,
-    SetAclRequest, SetAclResponse, Status,
+    AddAclRequest, AddAclResponse, KeyInfo, OzoneAclInfo, OzoneObj, RemoveAclRequest,
+    RemoveAclResponse, SetAclRequest, SetAclResponse, Status,
 };
 
 use super::{For, Owner};
 use crate::acl;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
+use crate::deletion::each_row;
 use crate::error::Failure;
-use crate::limits;
+use crate::layout::Bucket;
 use crate::namespace::{At, Namespace};
+use crate::{FeatureLevel, limits, tables};
 
 /// The result of an ACL edit.
 struct Edited {
@@ -19,6 +23,28 @@ struct Edited {
     changed: bool,
     /// The value of `OMResponse.success`. An edit without effect succeeds only on a volume.
     success: bool,
+}
+
+/// Gives a key's new ACL to the open keys that have copied the old one, `before`, since their commits would bring that back.
+fn update_open_keys(
+    ns: &mut Namespace<'_>,
+    bucket: &Bucket,
+    key: &KeyInfo,
+    before: &[OzoneAclInfo],
+) -> Result<(), Failure> {
+    let (table, mut copies) = (bucket.layout.open_keys(), Vec::new());
+    each_row(ns, table, &tables::with_text(&bucket.row_of(key), ""), b"", |row, open| {
+        if (open.object_id, open.creation_time, &*open.acls)
+            == (key.object_id, key.creation_time, before)
+        {
+            copies.push((row, KeyInfo { acls: key.acls.clone(), ..open }));
+        }
+        ControlFlow::Continue(())
+    })?;
+    for (row, open) in copies {
+        ns.put(table, row, &open);
+    }
+    Ok(())
 }
 
 /// Changes the ACLs of an object.
@@ -35,6 +61,11 @@ fn edit(
     let changed = owner.acls() != before;
     let success = changed || owner.is_volume();
     if changed {
+        if let Owner::Key { bucket, key, is_folder: false } = &owner
+            && ns.has_level(FeatureLevel::INTEGRITY)
+        {
+            update_open_keys(ns, bucket, key, &before)?;
+        }
         owner.put(ns, at.index, now);
     }
     Ok(Edited { changed, success })

@@ -14,7 +14,7 @@ use crate::key::{self, mark};
 use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
 use crate::versions::Versioning;
-use crate::{replication, tables};
+use crate::{FeatureLevel, replication, tables};
 
 /// Append is rejected for a file with this many blocks, since every append adds a block to the
 /// file's row.
@@ -83,6 +83,10 @@ pub(in crate::command) fn apply(
     if key::hsync_client(&file).is_some() {
         let message = format!("Failed to append to {name}: it is open for writing");
         return Err(Failure::new(Status::KeyUnderLeaseSoftLimitPeriod, message));
+    }
+    if tx.ns.has_level(FeatureLevel::INTEGRITY) && !key::is_whole(&file) {
+        let message = format!("Failed to append to {name}: it is corrupt; run `ozone admin fsck`");
+        return Err(Failure::new(Status::InvalidRequest, message));
     }
     forget_content(&mut file);
     key::set_metadata(&mut file, mark::HSYNC_CLIENT, &append.client_id.cast_signed().to_string());

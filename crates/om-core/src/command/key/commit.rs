@@ -3,13 +3,12 @@
 //! Blocks of the replaced version, and blocks that were allocated but not used, go to the deleted
 //! table. The bucket is charged for the new size, and is credited the old size once that is purged.
 
-use std::collections::HashSet;
+use om_proto::{CommitKeyRequest, CommitKeyResponse, KeyArgs, KeyInfo, KeyLocationList, Status};
 
-use om_proto::{CommitKeyRequest, CommitKeyResponse, KeyArgs, KeyInfo, KeyLocation, Status};
-
+use super::written;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::key::{self, block_of, location_list, mark};
+use crate::key::{self, mark};
 use crate::key_table::{self, NewKey, Origin};
 use crate::layout::{Bucket, Leaf, Walk};
 use crate::names;
@@ -30,43 +29,32 @@ impl Write for CommitKeyRequest {
                 "Hsync is not enabled. To enable, set ozone.fs.hsync.enabled = true",
             ));
         }
-        super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
+        let bucket = super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
         key::strip_pipelines_and_tokens(&mut self.key_args);
         // The expected generation is set when the key is opened; a client cannot set it at commit.
         self.key_args.expected_data_generation = None;
+        // Older members would apply a commit that loses data. Apply reports all other errors.
+        if !ns.has_level(FeatureLevel::INTEGRITY)
+            && let Ok(rows) = Rows::read(self, ns, &bucket, At::UNLOGGED)
+        {
+            rows.check_data(self)?;
+        }
         Ok(None)
     }
 
-    fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
-        let args = self.key_args;
-        let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
-        let walk = bucket.walk(tx.ns, &args.key_name, false)?;
-        check_path(tx.ns, &bucket, &walk, &args.key_name)?;
-        let row = walk.row(&bucket, tx.at);
-        let existing = match walk.leaf {
-            Leaf::File(existing) => Some(existing),
-            Leaf::Free | Leaf::Folder(_) | Leaf::BelowFile(_) => None,
-        };
-        let lease = Lease {
-            client: self.client_id,
-            is_hsync: self.hsync.unwrap_or(false),
-            is_recovery: self.recovery.unwrap_or(false),
-        };
-        let writer = lease.writer(existing.as_ref(), &row)?;
-        let open_row = tables::with_id(&row, writer);
-        let open = tx.ns.get(bucket.layout.open_keys(), &open_row)?;
-        let mut open = lease.check(open, &open_row, &args)?;
-        let is_own = existing.as_ref().and_then(key::hsync_client) == Some(writer);
-        // The writer's first hsync has already checked the expected generation, and has changed the
-        // generation.
-        if !(is_own && tx.ns.has_level(FeatureLevel::SNAPSHOTS)) {
-            check_generation(open.expected_data_generation, existing.as_ref())?;
+    fn apply(mut self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
+        let mut bucket = tx.ns.bucket(&self.key_args.volume_name, &self.key_args.bucket_name)?;
+        let mut rows = Rows::read(&self, tx.ns, &bucket, tx.at)?;
+        let (lease, is_own) = (Lease::of(&self), rows.synced().is_some());
+        rows.check_conditions(&self.key_args, tx.ns)?;
+        let mut is_copy = Operation::is_copy(&rows.open, tx);
+        if tx.ns.has_level(FeatureLevel::INTEGRITY) {
+            rows.check_data(&self)?;
+            rows.refresh(&mut self, &bucket);
+            // The first hsync has removed what a copy does not keep.
+            is_copy &= !is_own;
         }
-        if key::hsync_client(&open) == Some(writer) {
-            // The leader closes an expired lease only if the file has not changed since the leader
-            // read it.
-            check_generation(args.expected_data_generation, existing.as_ref())?;
-        }
+        let (Rows { row, existing, writer, open_row, mut open }, args) = (rows, self.key_args);
         let full_name = args.key_name.clone();
         let now = args.modification_time;
         let first_hsync = lease.is_hsync && key::hsync_client(&open) != Some(writer);
@@ -75,12 +63,11 @@ impl Write for CommitKeyRequest {
             key::set_metadata(&mut open, mark::HSYNC_CLIENT, &client);
         }
         let still_open = first_hsync.then(|| open.clone());
-        let is_copy = Operation::is_copy(&open, tx);
-        let (mut key, unused) = finish(open, args, tx.at);
+        let (mut key, unused) = written::finish(open, args, tx.at);
         if is_copy {
             Operation::Copy.strip_metadata(&mut key);
         }
-        let unused = if lease.is_hsync { None } else { pseudo_key(unused, &key) };
+        let unused = if lease.is_hsync { None } else { written::pseudo_key(unused, &key) };
         if !lease.is_hsync {
             let gone = [mark::HSYNC_CLIENT, mark::LEASE_RECOVERY];
             key.metadata.retain(|pair| !gone.contains(&pair.key.as_str()));
@@ -98,6 +85,113 @@ impl Write for CommitKeyRequest {
                 Some(Box::new(CommitKeyResponse { version_id, ..Default::default() }));
         }
         Ok(())
+    }
+}
+
+/// The rows that a commit reads.
+struct Rows {
+    /// The key's row, and the key that has it now.
+    row: Vec<u8>,
+    existing: Option<KeyInfo>,
+    /// The client id of the open key.
+    writer: u64,
+    open_row: Vec<u8>,
+    open: KeyInfo,
+}
+
+impl Rows {
+    fn read(
+        commit: &CommitKeyRequest,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+        at: At,
+    ) -> Result<Self, Failure> {
+        let (args, lease) = (&commit.key_args, Lease::of(commit));
+        let walk = bucket.walk(ns, &args.key_name, false)?;
+        check_path(ns, bucket, &walk, &args.key_name)?;
+        let row = walk.row(bucket, at);
+        let existing = match walk.leaf {
+            Leaf::File(existing) => Some(existing),
+            Leaf::Free | Leaf::Folder(_) | Leaf::BelowFile(_) => None,
+        };
+        let writer = lease.writer(existing.as_ref(), &row)?;
+        let open_row = tables::with_id(&row, writer);
+        let open = lease.check(ns.get(bucket.layout.open_keys(), &open_row)?, &open_row, args)?;
+        Ok(Self { row, existing, writer, open_row, open })
+    }
+
+    /// The existing key, if an hsync or an append of this writer has made it visible.
+    fn synced(&self) -> Option<&KeyInfo> {
+        self.existing.as_ref().filter(|key| key::hsync_client(key) == Some(self.writer))
+    }
+
+    fn check_conditions(&self, args: &KeyArgs, ns: &Namespace<'_>) -> Result<(), OmError> {
+        // The writer's first hsync has already checked the expected generation, and has changed the generation.
+        if !(self.synced().is_some() && ns.has_level(FeatureLevel::SNAPSHOTS)) {
+            check_generation(self.open.expected_data_generation, self.existing.as_ref())?;
+        }
+        if key::hsync_client(&self.open) == Some(self.writer) {
+            // The leader closes an expired lease only if the file has not changed since the leader read it.
+            check_generation(args.expected_data_generation, self.existing.as_ref())?;
+        }
+        Ok(())
+    }
+
+    /// Rejects a commit that would lose written or synced data.
+    fn check_data(&self, commit: &CommitKeyRequest) -> Result<(), OmError> {
+        let (args, name) = (&commit.key_args, &commit.key_args.key_name);
+        if commit.recovery() && !self.is_recovered_by(commit) {
+            let message = format!(
+                "Failed to recover key {name}: its lease has already ended, and another writer has opened it"
+            );
+            return Err(OmError::new(Status::KeyAlreadyClosed, message));
+        }
+        written::check(&self.open, args, commit.hsync())?;
+        let Some(key) = self.synced() else { return Ok(()) };
+        let synced = key.data_size.min(key::length_of(key::latest_blocks(key)));
+        let length = key::length_of(&args.key_locations);
+        if length < synced {
+            let message = format!(
+                "Failed to commit key {name} with {length} bytes: {synced} bytes are already synced"
+            );
+            return Err(OmError::new(Status::InvalidRequest, message));
+        }
+        Ok(())
+    }
+
+    /// Whether a lease recovery may have begun with this open key. Ozonide's client names the writer; Java Ozone's does not.
+    fn is_recovered_by(&self, commit: &CommitKeyRequest) -> bool {
+        let named = commit.key_args.metadata.iter().find(|pair| pair.key == mark::HSYNC_CLIENT);
+        key::metadata(&self.open, mark::LEASE_RECOVERY).is_some()
+            && named.is_none_or(|pair| pair.value().parse() == Ok(self.writer.cast_signed()))
+    }
+
+    /// Replaces what the open key has copied from the existing key, which may have changed since.
+    fn refresh(&mut self, commit: &mut CommitKeyRequest, bucket: &Bucket) {
+        let latest = self.open.key_location_list.pop();
+        if let Some(synced) = self.synced().cloned() {
+            // A client sends the metadata again with which it opened the key, or which it read when its recovery began.
+            let is_recovery = commit.recovery();
+            commit
+                .key_args
+                .metadata
+                .retain(|pair| !is_recovery && !self.open.metadata.contains(pair));
+            self.open = synced;
+            let version = self.open.key_location_list.pop().and_then(|list| list.version);
+            self.open
+                .key_location_list
+                .extend(latest.map(|list| KeyLocationList { version, ..list }));
+            return;
+        }
+        // With Ozone's block versioning, a key also lists the blocks of the keys that it replaced.
+        let lists = &mut self.open.key_location_list;
+        match self.existing.as_ref().filter(|_| bucket.info.is_version_enabled) {
+            Some(replaced) => lists.clone_from(&replaced.key_location_list),
+            None => lists.clear(),
+        }
+        let version = Some(lists.last().map_or(0, |last| last.version() + 1));
+        lists.extend(latest.map(|list| KeyLocationList { version, ..list }));
+        self.open.latest_version = version;
     }
 }
 
@@ -137,6 +231,10 @@ struct Lease {
 }
 
 impl Lease {
+    fn of(commit: &CommitKeyRequest) -> Self {
+        Self { client: commit.client_id, is_hsync: commit.hsync(), is_recovery: commit.recovery() }
+    }
+
     /// The client id of the open key to commit. A lease recovery closes the open key of the last
     /// hsync.
     fn writer(&self, existing: Option<&KeyInfo>, row: &[u8]) -> Result<u64, OmError> {
@@ -184,61 +282,6 @@ impl Lease {
         }
         Ok(open)
     }
-}
-
-/// The open key with its final size and blocks, and the blocks that were not used.
-/// Pipelines that the client sent with them are kept.
-///
-/// The size is the client's, and blocks that were not allocated for this key are dropped without an error. So no code may
-/// assume that the size of a key equals the sum of its blocks.
-pub(crate) fn finish(open: KeyInfo, args: KeyArgs, at: At) -> (KeyInfo, Vec<KeyLocation>) {
-    let mut key = open;
-    key.expected_data_generation = None;
-    for pair in args.metadata {
-        key.metadata.retain(|old| old.key != pair.key);
-        key.metadata.push(pair);
-    }
-    key.update_id = Some(at.index);
-    key.data_size = args.data_size.unwrap_or(0);
-    key.modification_time = args.modification_time.unwrap_or(key.modification_time);
-    if key.key_location_list.is_empty() {
-        key.key_location_list.push(location_list(0, Vec::new()));
-    }
-    let mut unused = Vec::new();
-    if let Some(latest) = key.key_location_list.last_mut() {
-        let version = latest.version.unwrap_or(0);
-        let allocated = std::mem::take(&mut latest.key_locations);
-        if allocated.is_empty() {
-            return (key, Vec::new());
-        }
-        let known: HashSet<(i64, i64)> = allocated.iter().map(block_of).collect();
-        latest.key_locations = args
-            .key_locations
-            .into_iter()
-            .filter(|block| known.contains(&block_of(block)))
-            .map(|mut block| {
-                block.create_version = Some(version);
-                block.part_number = Some(block.part_number());
-                key::complete(&mut block);
-                block
-            })
-            .collect();
-        let used: HashSet<(i64, i64)> = latest.key_locations.iter().map(block_of).collect();
-        unused.extend(allocated.into_iter().filter(|block| !used.contains(&block_of(block))));
-    }
-    (key, unused)
-}
-
-/// Wraps unused blocks in a pseudo key, so that they can be reclaimed.
-pub(crate) fn pseudo_key(unused: Vec<KeyLocation>, committed: &KeyInfo) -> Option<KeyInfo> {
-    if unused.is_empty() || committed.data_size == 0 {
-        return None;
-    }
-    Some(KeyInfo {
-        object_id: Some(key::RECLAIM_BLOCKS),
-        key_location_list: vec![location_list(0, unused)],
-        ..committed.clone()
-    })
 }
 
 /// Checks that the key still has the generation that an atomic write expects; 0 means that it must

@@ -11,7 +11,7 @@ use crate::lease;
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::snapshots::checkpoints;
-use crate::tables;
+use crate::{FeatureLevel, tables};
 
 impl Write for RenameKeyRequest {
     fn prepare(
@@ -37,6 +37,11 @@ impl Write for RenameKeyRequest {
             }
             if node(ns, &bucket, from)?.is_none() {
                 return Err(status::not_in_tree(&bucket, from));
+            }
+            if self.to_key_name.is_empty() {
+                names::check_not_snapshot(names::leaf(from), "create")?;
+                // Java Ozone and earlier releases would replace the name when they apply the entry.
+                check_free_in_root(ns, &bucket, from)?;
             }
         } else if caller.rules.hsync {
             lease::check_renamable(ns, &bucket, from)?;
@@ -130,22 +135,37 @@ fn in_tree(
         }
         Some(target) if target.is_folder => {
             let name = names::leaf(from).to_owned();
-            let inside = format!("{to}/{name}");
-            if node(ns, bucket, &inside)?.is_some() {
-                return exists(format!(
-                    "Failed to rename {from} to {inside}, file already exists or not empty!"
-                ));
-            }
+            check_free(ns, bucket, from, &format!("{to}/{name}"))?;
             (Some(target.info), name)
         }
         Some(_) => return exists(format!("Failed to rename, key already exists {to}")),
-        None if to.is_empty() => (None, names::leaf(from).to_owned()),
+        None if to.is_empty() => {
+            if ns.has_level(FeatureLevel::INTEGRITY) {
+                check_free_in_root(ns, bucket, from)?;
+            }
+            (None, names::leaf(from).to_owned())
+        }
         None => (parent_of(ns, bucket, to)?, names::leaf(to).to_owned()),
     };
     let old_parent = parent_of(ns, bucket, from)?;
     checkpoints::note_rename(ns, bucket, &source.info, &bucket.row_of(&source.info))?;
     move_node(ns, bucket, source, parent, old_parent, &name, args, at);
     Ok(())
+}
+
+/// Rejects a move into a directory that has an entry of the source's name.
+fn check_free(ns: &Namespace<'_>, bucket: &Bucket, from: &str, to: &str) -> Result<(), Failure> {
+    if node(ns, bucket, to)?.is_none() {
+        return Ok(());
+    }
+    let message = format!("Failed to rename {from} to {to}, file already exists or not empty!");
+    Err(Failure::new(Status::KeyAlreadyExists, message))
+}
+
+/// [`check_free`] for the bucket's root. A source that is there already stays.
+fn check_free_in_root(ns: &Namespace<'_>, bucket: &Bucket, from: &str) -> Result<(), Failure> {
+    let name = names::leaf(from);
+    if name == from { Ok(()) } else { check_free(ns, bucket, from, name) }
 }
 
 /// The folder that holds `name`; `None` for the bucket itself.

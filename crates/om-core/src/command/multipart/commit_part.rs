@@ -5,16 +5,17 @@ use om_proto::{
     Status,
 };
 
-use crate::command::key::commit;
+use crate::command::key::{open, written};
 use crate::command::{self, BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::implicit_directories::{self, Scope};
 use crate::key;
-use crate::namespace::Namespace;
+use crate::layout::Bucket;
+use crate::namespace::{At, Namespace};
 use crate::parts;
 use crate::quota::{self, Amount};
 use crate::reclaim::{self, DeletedRow, ReclaimReason};
-use crate::tables;
+use crate::{FeatureLevel, tables};
 
 impl Write for MultipartCommitUploadPartRequest {
     fn prepare(
@@ -22,29 +23,30 @@ impl Write for MultipartCommitUploadPartRequest {
         ns: &Namespace<'_>,
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        super::prepare(&mut self.key_args, ns, caller)?;
+        let bucket = super::prepare(&mut self.key_args, ns, caller)?;
         for block in &mut self.key_args.key_locations {
             block.token = None;
+        }
+        // Older members would apply a commit that loses data. Apply reports all other errors.
+        if !ns.has_level(FeatureLevel::INTEGRITY)
+            && let Ok((_, open)) = open_key(self, ns, &bucket, At::UNLOGGED)
+        {
+            written::check(&open, &self.key_args, false)?;
         }
         Ok(None)
     }
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
+        let mut bucket = tx.ns.bucket(&self.key_args.volume_name, &self.key_args.bucket_name)?;
+        let (open_row, open) = open_key(&self, tx.ns, &bucket, tx.at)?;
         let args = self.key_args;
-        let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        if tx.ns.has_level(FeatureLevel::INTEGRITY) {
+            written::check(&open, &args, false)?;
+        }
         let name = args.key_name.clone();
         let upload_id = args.multipart_upload_id.clone().unwrap_or_default();
         let number = args.multipart_number.unwrap_or(0);
-        let walk = bucket.walk(tx.ns, &name, false)?;
-        let open_row = tables::with_id(&walk.row(&bucket, tx.at), self.client_id);
-        let Some(open) = tx.ns.get(bucket.layout.open_keys(), &open_row)? else {
-            let message = format!(
-                "Failed to commit Multipart Upload key, as {}entry is not found in the openKey table",
-                String::from_utf8_lossy(&open_row)
-            );
-            return Err(Failure::new(Status::KeyNotFound, message));
-        };
-        let (mut part, unused) = commit::finish(open, args, tx.at);
+        let (mut part, unused) = written::finish(open, args, tx.at);
         for list in &mut part.key_location_list {
             list.is_multipart_key = Some(true);
         }
@@ -55,6 +57,9 @@ impl Write for MultipartCommitUploadPartRequest {
             tx.ns.remove(bucket.layout.open_keys(), open_row);
             let when = (part.modification_time, tx.at);
             implicit_directories::prune(tx.ns, &mut bucket, &name, Scope::CreatedByS3, when)?;
+            if tx.ns.has_level(FeatureLevel::INTEGRITY) {
+                open::append(&mut part, unused);
+            }
             if !key::is_empty(&part) {
                 super::give_up(tx.ns, &bucket, &name, &upload_id, part, tx.at)?;
             }
@@ -71,7 +76,7 @@ impl Write for MultipartCommitUploadPartRequest {
         if let Some(old) = replaced.filter(|old| !key::is_empty(old)) {
             super::give_up(tx.ns, &bucket, &name, &upload_id, old, tx.at)?;
         }
-        if let Some(pseudo) = commit::pseudo_key(unused, &part) {
+        if let Some(pseudo) = written::pseudo_key(unused, &part) {
             let row = DeletedRow::new(&bucket, &name, tx.at.object_id(0));
             reclaim::retire(tx.ns, &row, vec![pseudo], ReclaimReason::SupersededBy(&part), tx.at)?;
         }
@@ -89,6 +94,25 @@ impl Write for MultipartCommitUploadPartRequest {
             Some(Box::new(MultipartCommitUploadPartResponse { part_name: Some(part_name), e_tag }));
         Ok(())
     }
+}
+
+/// The open key of the part, with its row.
+fn open_key(
+    commit: &MultipartCommitUploadPartRequest,
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    at: At,
+) -> Result<(Vec<u8>, KeyInfo), Failure> {
+    let walk = bucket.walk(ns, &commit.key_args.key_name, false)?;
+    let open_row = tables::with_id(&walk.row(bucket, at), commit.client_id);
+    let Some(open) = ns.get(bucket.layout.open_keys(), &open_row)? else {
+        let message = format!(
+            "Failed to commit Multipart Upload key, as {}entry is not found in the openKey table",
+            String::from_utf8_lossy(&open_row)
+        );
+        return Err(Failure::new(Status::KeyNotFound, message));
+    };
+    Ok((open_row, open))
 }
 
 /// The name of a part: `/<volume>/<bucket>/<key>-<upload id>-<number>`.

@@ -20,8 +20,8 @@ use crate::namespace::{At, Namespace};
 use crate::object_model::{self, Operation, Writer};
 use crate::parts;
 use crate::quota::{self, Amount};
-use crate::tables;
 use crate::versions::Versioning;
+use crate::{FeatureLevel, tables};
 
 /// The minimum size in bytes of every part except the last (`OzoneConsts.OM_MULTIPART_MIN_SIZE`).
 const PART_BYTES_MIN: u64 = 5 << 20;
@@ -55,6 +55,10 @@ impl Write for MultipartUploadCompleteRequest {
         // A rejection below discards this edit.
         let parts = parts::remove_upload(tx.ns, upload_row, &mut upload)?;
         let (size, blocks) = failure.check_parts(&self.parts_list, &parts)?;
+        if tx.ns.has_level(FeatureLevel::INTEGRITY) && key::length_of(&blocks) != size {
+            let why = ". The blocks of a part do not add up to its size; upload the parts again.";
+            return Err(failure.of(Status::InvalidPart, why).into());
+        }
         let open_row = super::open_row(&bucket, &args.key_name, &upload);
         let Some(open) = tx.ns.get(bucket.layout.open_keys(), &open_row)? else {
             return Err(failure.of(Status::NoSuchMultipartUploadError, "").into());
@@ -76,7 +80,7 @@ impl Write for MultipartUploadCompleteRequest {
             acls: open.acls.clone(),
             object_id: open.object_id.filter(|_| object_model::is_new_version(&bucket, tx)),
         };
-        let previous = existing.clone().map(|key| with_new_list(key, &bucket));
+        let previous = existing.clone().map(|key| with_new_list(key, &bucket, tx.ns));
         let mut done = completed(previous, open, &args, last, blocks, tx.at);
         if let Some(operation) = operation {
             operation.renew(&mut done, writer);
@@ -186,11 +190,14 @@ fn put_folders(
 
 /// Adds an empty block list in a bucket with `isVersionEnabled`, where overwritten blocks stay
 /// listed until the key is deleted.
-fn with_new_list(mut key: KeyInfo, bucket: &Bucket) -> KeyInfo {
+fn with_new_list(mut key: KeyInfo, bucket: &Bucket, ns: &Namespace<'_>) -> KeyInfo {
     if bucket.info.is_version_enabled && bucket.versioning == Versioning::Off {
         let version = key.key_location_list.last().map_or(0, |last| last.version() + 1);
         key.key_location_list.push(location_list(version, Vec::new()));
         key.latest_version = Some(version);
+    } else if ns.has_level(FeatureLevel::INTEGRITY) {
+        // Lists from a time with `isVersionEnabled` go with the replaced key.
+        (key.key_location_list, key.latest_version) = (Vec::new(), Some(0));
     }
     key
 }

@@ -23,12 +23,12 @@ fn acls(om: &Om, res_type: ObjectType, path: &str) -> Vec<OzoneAclInfo> {
     get(om, res_type, path).get_acl_response.unwrap().acls
 }
 
-fn add(res_type: ObjectType, path: &str, acl: OzoneAclInfo) -> OmRequest {
+pub(super) fn add(res_type: ObjectType, path: &str, acl: OzoneAclInfo) -> OmRequest {
     let body = AddAclRequest { obj: object(res_type, path), acl, modification_time: None };
     OmRequest { add_acl_request: Some(Box::new(body)), ..kind(Type::AddAcl) }
 }
 
-fn remove(res_type: ObjectType, path: &str, acl: OzoneAclInfo) -> OmRequest {
+pub(super) fn remove(res_type: ObjectType, path: &str, acl: OzoneAclInfo) -> OmRequest {
     let body = RemoveAclRequest { obj: object(res_type, path), acl, modification_time: None };
     OmRequest { remove_acl_request: Some(Box::new(body)), ..kind(Type::RemoveAcl) }
 }

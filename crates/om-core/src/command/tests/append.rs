@@ -9,27 +9,27 @@ use super::*;
 
 const TREE: BucketLayoutProto = BucketLayoutProto::FileSystemOptimized;
 
-fn append(key: &str) -> OmRequest {
+pub(super) fn append(key: &str) -> OmRequest {
     Extended::Append(Append::new("vol", "buck", key)).into_request()
 }
 
-fn move_to(from: &str, to: &str, overwrites: bool) -> OmRequest {
+pub(super) fn move_to(from: &str, to: &str, overwrites: bool) -> OmRequest {
     Extended::Move(Move::new("vol", "buck", (from, to), overwrites)).into_request()
 }
 
 impl Om {
-    fn with_hsync(layout: BucketLayoutProto) -> Self {
+    pub(super) fn with_hsync(layout: BucketLayoutProto) -> Self {
         let mut om = Self::with_bucket(layout);
         om.rules.hsync = true;
         om
     }
 
-    fn file(&self, name: &str) -> Option<KeyInfo> {
+    pub(super) fn file(&self, name: &str) -> Option<KeyInfo> {
         self.info(name).get_key_info_response?.key_info
     }
 
     /// Opens a file for an append and allocates a block; returns the commit of `bytes` more.
-    fn begin_append(&mut self, key: &str, bytes: u64) -> OmRequest {
+    pub(super) fn begin_append(&mut self, key: &str, bytes: u64) -> OmRequest {
         let open = self.ok(append(key)).create_file_response.unwrap();
         let allocate = AllocateBlockRequest {
             key_args: args(key),

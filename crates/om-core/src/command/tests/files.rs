@@ -205,7 +205,7 @@ fn a_full_folder_goes_only_when_asked_to_with_all_in_it() {
     assert_eq!((bucket.snapshot_used_bytes, bucket.snapshot_used_namespace), (Some(15), Some(1)));
 }
 
-fn purge(plan: PurgeDirectoriesRequest) -> OmRequest {
+pub(super) fn purge(plan: PurgeDirectoriesRequest) -> OmRequest {
     OmRequest { purge_directories_request: Some(Box::new(plan)), ..kind(Type::PurgeDirectories) }
 }
 

@@ -75,8 +75,7 @@ fn blocks_that_were_not_used_are_reclaimed() {
     let list = &open.key_info.as_ref().unwrap().key_location_list[0];
     assert_eq!(list.key_locations.len(), 3);
     let used = KeyLocation { length: 5, ..list.key_locations[1].clone() };
-    let foreign = block(9, 999, 5);
-    om.ok(commit("key", open.id(), 5, vec![used.clone(), foreign]));
+    om.ok(commit("key", open.id(), 5, vec![used.clone()]));
     let key = om.info("key").get_key_info_response.unwrap().key_info.unwrap();
     let kept: Vec<_> = crate::key::blocks(&key).map(crate::key::block_of).collect();
     assert_eq!(kept, [crate::key::block_of(&used)]);

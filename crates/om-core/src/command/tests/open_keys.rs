@@ -88,7 +88,7 @@ fn open_keys_of_a_deleted_bucket_expire_at_once_and_free_their_blocks() {
     }
 }
 
-fn with_version_enabled() -> Om {
+pub(super) fn with_version_enabled() -> Om {
     let mut om = Om::new();
     om.ok(create_volume("vol"));
     let mut create = create_bucket("vol", "buck", BucketLayoutProto::ObjectStore);

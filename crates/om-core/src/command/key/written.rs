@@ -1,0 +1,85 @@
+//! The blocks that a client reports as written when it commits a key or a part.
+
+use om_proto::{KeyArgs, KeyInfo, KeyLocation, Status};
+use rustc_hash::FxHashSet;
+
+use crate::error::OmError;
+use crate::key::{self, block_of, location_list};
+use crate::namespace::At;
+
+/// Rejects a commit that would leave a hole in the key. An hsync may report blocks beyond its size, which another thread of its
+/// client has written.
+pub(crate) fn check(open: &KeyInfo, args: &KeyArgs, is_hsync: bool) -> Result<(), OmError> {
+    let failed = |cause: String| {
+        let message = format!("Failed to commit key {}: {cause}", args.key_name);
+        Err(OmError::new(Status::InvalidRequest, message))
+    };
+    let allocated: FxHashSet<_> = key::latest_blocks(open).iter().map(block_of).collect();
+    let mut written = args.key_locations.iter().filter(|block| block.length > 0).map(block_of);
+    if let Some((container, local)) = written.find(|block| !allocated.contains(block)) {
+        return failed(format!(
+            "block {local} of container {container} is not allocated to it, as happens if the Ozone Manager was restored from a \
+             backup meanwhile. Write the data again"
+        ));
+    }
+    let (size, length) = (args.data_size(), key::length_of(&args.key_locations));
+    if length < size || length > size && !is_hsync {
+        return failed(format!("its size is {size} bytes, but its blocks have {length}"));
+    }
+    Ok(())
+}
+
+/// The open key with its final size and blocks, and the blocks that were not used.
+/// Pipelines that the client sent with them are kept.
+///
+/// Entries below [`crate::FeatureLevel::INTEGRITY`] may not have passed [`check`]. As in Java Ozone, their unknown blocks are dropped
+/// and their size is kept.
+pub(crate) fn finish(open: KeyInfo, args: KeyArgs, at: At) -> (KeyInfo, Vec<KeyLocation>) {
+    let mut key = open;
+    key.expected_data_generation = None;
+    for pair in args.metadata {
+        key.metadata.retain(|old| old.key != pair.key);
+        key.metadata.push(pair);
+    }
+    key.update_id = Some(at.index);
+    key.data_size = args.data_size.unwrap_or(0);
+    key.modification_time = args.modification_time.unwrap_or(key.modification_time);
+    if key.key_location_list.is_empty() {
+        key.key_location_list.push(location_list(0, Vec::new()));
+    }
+    let mut unused = Vec::new();
+    if let Some(latest) = key.key_location_list.last_mut() {
+        let version = latest.version.unwrap_or(0);
+        let allocated = std::mem::take(&mut latest.key_locations);
+        if allocated.is_empty() {
+            return (key, Vec::new());
+        }
+        let known: FxHashSet<(i64, i64)> = allocated.iter().map(block_of).collect();
+        latest.key_locations = args
+            .key_locations
+            .into_iter()
+            .filter(|block| known.contains(&block_of(block)))
+            .map(|mut block| {
+                block.create_version = Some(version);
+                block.part_number = Some(block.part_number());
+                key::complete(&mut block);
+                block
+            })
+            .collect();
+        let used: FxHashSet<(i64, i64)> = latest.key_locations.iter().map(block_of).collect();
+        unused.extend(allocated.into_iter().filter(|block| !used.contains(&block_of(block))));
+    }
+    (key, unused)
+}
+
+/// Wraps unused blocks in a pseudo key, so that they can be reclaimed.
+pub(crate) fn pseudo_key(unused: Vec<KeyLocation>, committed: &KeyInfo) -> Option<KeyInfo> {
+    if unused.is_empty() || committed.data_size == 0 {
+        return None;
+    }
+    Some(KeyInfo {
+        object_id: Some(key::RECLAIM_BLOCKS),
+        key_location_list: vec![location_list(0, unused)],
+        ..committed.clone()
+    })
+}
