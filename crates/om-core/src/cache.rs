@@ -102,12 +102,14 @@ pub struct Change {
     pub is_local: bool,
     /// The decoded value, if the row is a bucket's.
     pub decoded: Option<Arc<BucketInfo>>,
+    /// The value before this change, if the transaction had it at hand.
+    pub replaced: Option<Option<Bytes>>,
 }
 
 impl Change {
     /// A row that is inserted, replaced or (`None`) removed.
     pub fn new(slot: usize, key: impl Into<Bytes>, value: Option<Bytes>) -> Self {
-        Self { slot, key: key.into(), value, is_new: false, is_local: false, decoded: None }
+        Self { slot, key: key.into(), value, ..Self::default() }
     }
 }
 

@@ -38,15 +38,14 @@ use prost::Message;
 use crate::cache::Change;
 use crate::error::{Failure, OmError};
 use crate::extension::Extension;
-use crate::invariants;
 use crate::limits;
 use crate::namespace::{At, Namespace};
 use crate::request_type::{self, Route, writes};
 use crate::reserved::ReservationChange;
 use crate::rights;
 use crate::rules::Rules;
+use crate::settlement::{self, Intent};
 use crate::snapshots::checkpoints::{self, CheckpointEffect};
-use crate::snapshots::{Notes, capture};
 
 pub use adopt::adopt;
 pub use unserved::unserved;
@@ -343,11 +342,10 @@ pub fn apply(
     at: At,
     mut ns: Namespace<'_>,
 ) -> Result<Outcome, DbError> {
-    invariants::check_order(&ns, at);
+    settlement::begin(&mut ns, at);
     let mut reply = reply_to(&request);
     let user = request.user_info.take().and_then(|info| info.user_name).unwrap_or_default();
     let agreed = request.agreed.take().unwrap_or_default();
-    ns.notes = ns.has_snapshots().then(Notes::default);
     let mut tx = Transaction {
         at,
         user: &user,
@@ -357,13 +355,12 @@ pub fn apply(
         reply: &mut reply,
         effect: None,
     };
-    let applied = apply_to(&mut request, &mut tx);
+    let intent = intent_of(&request, &tx);
+    let applied = apply_to(&mut request, &mut tx).and_then(|()| settlement::finish(tx.ns, intent));
     let effect = tx.effect;
     match applied {
         Ok(()) => {
             ReservationChange::of(&agreed).apply(&mut ns, at);
-            capture::finish(&mut ns)?;
-            invariants::check_usage(&ns);
             Ok(Outcome { reply, changes: ns.into_edits(), effect })
         }
         Err(Failure::Rejected(error)) => {
@@ -371,6 +368,24 @@ pub fn apply(
             Ok(Outcome { reply, changes: Vec::new(), effect: None })
         }
         Err(Failure::Store(error)) => Err(error),
+    }
+}
+
+fn intent_of(request: &OmRequest, tx: &Transaction<'_, '_>) -> Intent {
+    match request.cmd_type() {
+        Type::CommitKey | Type::CompleteMultiPartUpload => {
+            Intent { overwrites: true, ..Intent::default() }
+        }
+        Type::SetKeyProperties => match tx.extension() {
+            Extension { snapshot: Some(_), .. } => {
+                Intent { reads_snapshots: true, ..Intent::default() }
+            }
+            Extension { request: Some(Extended::Append(_) | Extended::Move(_)) | None, .. } => {
+                Intent::default()
+            }
+            Extension { .. } => Intent { overwrites: true, reads_snapshots: true },
+        },
+        _ => Intent::default(),
     }
 }
 

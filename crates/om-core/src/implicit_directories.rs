@@ -18,8 +18,8 @@ use ozone_db::DbError;
 use prost::Message;
 
 use crate::command::Transaction;
-use crate::command::key::delete::delete_folder;
 use crate::error::Failure;
+use crate::key_table::delete_folder;
 use crate::layout::{Bucket, Leaf, Walk};
 use crate::namespace::{At, Namespace};
 use crate::versions::{self, Removal, Versioning};
@@ -132,13 +132,13 @@ pub(crate) fn is_hidden(
 }
 
 /// Deletes a directory if only implicit directories are below it and nothing is being written there. Returns whether
-/// it did. To be called before other edits of keys; the caller writes the bucket back.
+/// it did. To be called before other edits of keys.
 ///
 /// # Errors
 /// PERMISSION_DENIED: a marker is locked. The store failed.
 pub(crate) fn delete_if_unused(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     directory: KeyInfo,
     when: (u64, At),
 ) -> Result<bool, Failure> {
@@ -168,7 +168,7 @@ pub(crate) fn delete_if_unused(
 /// Deletes an empty implicit directory. It was never an S3 object, so it leaves no version.
 fn delete(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     directory: KeyInfo,
     when: (u64, At),
 ) -> Result<(), Failure> {
@@ -190,13 +190,13 @@ fn delete(
 }
 
 /// Deletes the noncurrent versions of a name that are implicit directories. A file system leaves them behind its delete markers, and
-/// S3 does not list them, so no client could delete them. The caller writes the bucket back.
+/// S3 does not list them, so no client could delete them.
 ///
 /// # Errors
 /// The store failed.
 pub(crate) fn delete_noncurrent(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     name: &str,
     (now, at): (u64, At),
 ) -> Result<(), Failure> {
@@ -237,7 +237,7 @@ pub(crate) fn delete_noncurrent(
 /// See [`delete_if_unused`].
 pub(crate) fn walk_to_new_key(
     tx: &mut Transaction<'_, '_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     name: &str,
     now: u64,
 ) -> Result<Walk, Failure> {
@@ -248,7 +248,6 @@ pub(crate) fn walk_to_new_key(
         && is_marked(&directory.metadata)
         && delete_if_unused(tx.ns, bucket, directory.clone(), (now, tx.at))?
     {
-        tx.ns.keep_bucket(&bucket.info);
         return bucket.walk(tx.ns, name, false);
     }
     Ok(walk)
@@ -269,13 +268,13 @@ fn is_empty(ns: &Namespace<'_>, bucket: &Bucket, directory: &KeyInfo) -> Result<
     Ok(true)
 }
 
-/// Deletes the implicit directories above `name` that are empty now, and writes the bucket back if there were any.
+/// Deletes the implicit directories above `name` that are empty now.
 ///
 /// # Errors
 /// The store failed.
 pub(crate) fn prune(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     name: &str,
     scope: Scope,
     when: (u64, At),
@@ -283,7 +282,7 @@ pub(crate) fn prune(
     if !apply_to(ns, bucket) {
         return Ok(());
     }
-    let (mut path, mut has_deleted) = (name.trim_end_matches('/'), false);
+    let mut path = name.trim_end_matches('/');
     while let Some(parent) = names::parent(path).filter(|parent| !parent.is_empty()) {
         path = parent;
         let directory = match bucket.leaf(ns, parent)? {
@@ -300,10 +299,6 @@ pub(crate) fn prune(
             break;
         }
         delete(ns, bucket, directory, when)?;
-        has_deleted = true;
-    }
-    if has_deleted {
-        ns.keep_bucket(&bucket.info);
     }
     Ok(())
 }

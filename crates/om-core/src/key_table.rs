@@ -1,29 +1,25 @@
-//! Commits, deletions and flat renames of keys, with their versioning and quota.
+//! Commits, deletions and renames of keys, with their versioning.
 //!
 //! ```text
-//!  put_key         commit, hsync, complete, rename ─► versioning ─► quota ─► row ─► what it replaces is discarded
+//!  put_key         commit, hsync, complete, rename ─► versioning ─► quota check ─► row ─► what it replaces is discarded
 //!  remove_key      delete, expire, purge           ─► row ─► delete marker, or the key is discarded
 //!  remove_version  delete or expire a version      ─► row ─► the next version is promoted ─► discarded
 //! ```
-//! Other code writes the key, file, directory and version tables too, and some of it charges the quota itself: changes of
-//! properties, renames in a tree, new and purged directories, and conversions, among others. Whatever must see every
-//! change belongs at the end of [`crate::command::apply`], which has all edits of a transaction
-//! ([`Namespace::edits`]), as the capture for snapshots does.
-
-use std::collections::HashSet;
+//! Other code writes these tables too. Whatever must see every change belongs in [`crate::settlement`].
 
 use om_proto::s3::{COMMIT_TIME, NULL_VERSION};
 use om_proto::{KeyInfo, KeyVersion};
+use prost::Message;
 
 use crate::error::Failure;
-use crate::key::{self, block_of, mark};
-use crate::layout::Bucket;
+use crate::key::{self, mark};
+use crate::layout::{Bucket, key_as_folder};
 use crate::namespace::{At, Namespace};
 use crate::object_model::Operation;
-use crate::quota::{self, Amount};
+use crate::quota::{self, Amount, Headroom, legacy};
 use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::versions::{self, Removal, Versioning};
-use crate::{FeatureLevel, lease, names, replication, snapshots, tables, trash};
+use crate::{FeatureLevel, lease, names, snapshots, tables, trash};
 
 /// The suffix under which Hadoop's shell writes a file before it renames it.
 const COPYING: &str = "._COPYING_";
@@ -42,31 +38,29 @@ pub(crate) struct NewKey<'a> {
     pub unused: Option<KeyInfo>,
 }
 
-/// The source of a new key, which determines what the bucket has already been charged for.
+/// The source of a new key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin<'a> {
-    /// A committed open key. Nothing has been charged yet.
+    /// A committed open key.
     Write,
-    /// A key restored from a snapshot. Nothing has been charged yet.
+    /// A key restored from a snapshot.
     Restore,
-    /// The open key whose hsync made the existing key visible. Its name and hsynced bytes are
-    /// already charged.
+    /// The open key whose hsync made the existing key visible.
     Append,
-    /// The multipart upload with this id. Its bytes are already charged, and the caller has checked
-    /// the namespace quota.
-    Upload(&'a str),
-    /// A renamed key, or a directory marker that the caller charges. Nothing more is charged.
+    /// A multipart upload, with the replicated size of the parts that form the key. The caller has checked the quota.
+    Upload { id: &'a str, part_bytes: u64 },
+    /// A renamed key, or a directory marker for which the caller has checked the quota.
     Rename,
 }
 
-/// Makes a key the current version of its name, and writes the bucket back. Returns the version id if the bucket has
+/// Makes a key the current version of its name. Returns the version id if the bucket has
 /// versioning.
 ///
 /// # Errors
 /// QUOTA_EXCEEDED; the store failed.
 pub(crate) fn put_key(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     new: NewKey<'_>,
     when: (u64, At),
 ) -> Result<Option<String>, Failure> {
@@ -96,27 +90,28 @@ pub(crate) fn put_key(
     }
     let mut deleted_row = None;
     let superseded = match origin {
-        Origin::Append => charge_growth(ns, bucket, &key, existing.as_ref()).map(|()| None)?,
+        Origin::Append => check_growth(ns, bucket, &key, existing.as_ref()).map(|()| None)?,
         Origin::Write | Origin::Restore => {
+            let headroom = Headroom::of(ns, &bucket.info)?;
             let replaced = versions::displace(ns, bucket, name, existing)?;
-            charge_write(ns, bucket, &key, replaced)?
+            check_write(ns, bucket, &headroom, &key, replaced)?
         }
-        Origin::Upload(id) => {
+        Origin::Upload { id, part_bytes } => {
+            legacy::key_added(ns, bucket, &key, part_bytes);
             let replaced = versions::displace(ns, bucket, name, existing)?;
-            let replaced = replaced.filter(|_| !bucket.info.is_version_enabled);
-            let replaced = replaced.and_then(|old| release(bucket, old));
-            quota::charge(bucket.info_mut(), 0, 1);
+            let replaced = replaced.and_then(|old| supersede(ns, bucket, old));
             let object_id = replaced.as_ref().and_then(|old| old.object_id).unwrap_or(0);
             deleted_row = Some(DeletedRow::new(bucket, &format!("{name}/{id}"), object_id));
             replaced
         }
         // With versioning suspended, the renamed key replaces a noncurrent version `null`.
         Origin::Rename if ns.has_object_model() && versioning == Versioning::Suspended => {
-            versions::displace(ns, bucket, name, existing)?.and_then(|old| release(bucket, old))
+            versions::displace(ns, bucket, name, existing)?
         }
         Origin::Rename => None,
     };
-    let unwanted: Vec<KeyInfo> = superseded.into_iter().chain(unused).collect();
+    let unwanted: Vec<KeyInfo> =
+        superseded.filter(|old| !key::is_empty(old)).into_iter().chain(unused).collect();
     if !unwanted.is_empty() {
         let row = deleted_row.unwrap_or_else(|| DeletedRow::new(bucket, name, at.object_id(0)));
         reclaim::retire(ns, &row, unwanted, ReclaimReason::SupersededBy(&key), at)?;
@@ -125,20 +120,16 @@ pub(crate) fn put_key(
         names::leaf(name).clone_into(&mut key.key_name);
     }
     ns.put(bucket.layout.keys(), row, &key);
-    if origin != Origin::Rename || is_versioned {
-        ns.keep_bucket(&bucket.info);
-    }
     Ok(is_versioned.then(|| versions::id(&key).to_owned()))
 }
 
-/// Writes the key that stands for a directory of a flat bucket, under a name that is free. The caller charges the
-/// quota and writes the bucket back.
+/// Writes the key that stands for a directory of a flat bucket, under a name that is free. The caller has checked the quota.
 ///
 /// # Errors
 /// The store failed.
 pub(crate) fn put_directory_key(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     key: KeyInfo,
     at: At,
 ) -> Result<(), Failure> {
@@ -155,80 +146,66 @@ pub(crate) fn put_directory_key(
     put_key(ns, bucket, new, when).map(drop)
 }
 
-/// Charges what a key has grown by since its writer's last hsync.
-fn charge_growth(
+/// Checks the quota for what a key has grown by since its writer's last hsync.
+fn check_growth(
     ns: &Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     key: &KeyInfo,
-    existing: Option<&KeyInfo>,
+    synced: Option<&KeyInfo>,
 ) -> Result<(), Failure> {
-    let before = existing.map_or(0, key::replicated_size).cast_signed();
-    let space = key::replicated_size(key).cast_signed() - before;
-    let more = Amount { bytes: space, ..Amount::default() };
+    let size = key::replicated_size(key);
+    let more = Amount::new(size, 0) - Amount::new(synced.map_or(0, key::replicated_size), 0);
     quota::check(ns, &bucket.info, more, Amount::default())?;
-    quota::charge(bucket.info_mut(), space, 0);
+    legacy::key_added(ns, bucket, key, size);
+    synced.into_iter().for_each(|synced| legacy::hsync_replaced(ns, bucket, synced));
     Ok(())
 }
 
-/// Charges the bucket for a key and releases the key that it replaces. Returns the replaced key if
-/// it has blocks to reclaim.
-fn charge_write(
+/// Checks the quota for a key. Returns the key that it replaces, with only the blocks to reclaim.
+fn check_write(
     ns: &Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
+    headroom: &Headroom<'_>,
     key: &KeyInfo,
-    replaced: Option<KeyInfo>,
+    mut replaced: Option<KeyInfo>,
 ) -> Result<Option<KeyInfo>, Failure> {
-    let mut space = key::replicated_size(key).cast_signed();
-    let mut replaced = replaced.filter(|_| !bucket.info.is_version_enabled);
-    let mut freed = Amount::default();
-    if let Some(old) = &mut replaced {
-        // Blocks that live on in the new key must not be reclaimed, nor charged twice.
-        let kept: HashSet<(i64, i64)> = key::blocks(key).map(block_of).collect();
-        let replication = replication::of_stored(old);
-        for list in &mut old.key_location_list {
-            list.key_locations.retain(|block| {
-                let is_shared = kept.contains(&block_of(block));
-                if is_shared {
-                    space -= replication.replicated_size(block.length).cast_signed();
-                }
-                !is_shared
-            });
-        }
-        freed = Amount { bytes: key::replicated_blocks(old).cast_signed(), names: 1 };
+    let size = key::replicated_size(key);
+    let (mut more, mut freed) = (Amount::new(size, 1), Amount::default());
+    if let Some(old) = replaced.as_mut().filter(|_| !bucket.info.is_version_enabled) {
+        // Blocks that live on in the new key are not reclaimed, and need no more space.
+        let before = Amount::of_key(old);
+        key::remove_shared_blocks(old, key);
+        freed = Amount::of_key(old);
+        more += freed - before;
     }
-    quota::check(ns, &bucket.info, Amount { bytes: space, names: 1 }, freed)?;
-    let replaced = replaced.and_then(|old| release(bucket, old));
-    quota::charge(bucket.info_mut(), space, 1);
-    Ok(replaced)
+    headroom.check(more, freed)?;
+    legacy::key_added(ns, bucket, key, size);
+    Ok(replaced.and_then(|old| supersede(ns, bucket, old)))
 }
 
-/// Takes a key off the bucket's usage. Returns it if it has blocks to reclaim.
-fn release(bucket: &mut Bucket, key: KeyInfo) -> Option<KeyInfo> {
-    let has_blocks = !key::is_empty(&key);
-    quota::release(bucket.info_mut(), key::replicated_blocks(&key), 1, has_blocks);
-    has_blocks.then_some(key)
+/// Returns a replaced key, unless its successor lists its blocks, as with Ozone's block versioning.
+fn supersede(ns: &Namespace<'_>, bucket: &Bucket, old: KeyInfo) -> Option<KeyInfo> {
+    legacy::key_replaced(ns, bucket, &old);
+    (!bucket.info.is_version_enabled).then_some(old)
 }
 
-/// Releases a key that is in no table any more, and hands its blocks to the key deleting service.
-fn discard(
-    ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
-    key: KeyInfo,
-    at: At,
-) -> Result<(), Failure> {
-    let Some(key) = release(bucket, key) else { return Ok(()) };
+/// Hands the blocks of a key that is in no table any more to the key deleting service.
+fn discard(ns: &mut Namespace<'_>, bucket: &Bucket, key: KeyInfo, at: At) -> Result<(), Failure> {
+    if key::is_empty(&key) {
+        return Ok(());
+    }
     let row = DeletedRow::new(bucket, &key.key_name, key.object_id.unwrap_or(0));
     reclaim::retire(ns, &row, vec![key], ReclaimReason::Deleted, at)
 }
 
 /// Removes the current version of a key, which must have its full name. With versioning it stays behind the delete
-/// marker that is returned. The caller writes the bucket back.
+/// marker that is returned.
 ///
 /// # Errors
 /// The store failed.
 pub(crate) fn remove_key(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     key: KeyInfo,
     when: (u64, At),
 ) -> Result<Option<KeyVersion>, Failure> {
@@ -239,13 +216,13 @@ pub(crate) fn remove_key(
     hide(ns, bucket, &name, Some(key), when)
 }
 
-/// Puts a delete marker on a name that has no current version. The caller writes the bucket back.
+/// Puts a delete marker on a name that has no current version.
 ///
 /// # Errors
 /// INVALID_KEY_NAME; the store failed.
 pub(crate) fn put_marker(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     name: &str,
     when: (u64, At),
 ) -> Result<Option<KeyVersion>, Failure> {
@@ -255,15 +232,12 @@ pub(crate) fn put_marker(
 
 fn hide(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     name: &str,
     removed: Option<KeyInfo>,
     when: (u64, At),
 ) -> Result<Option<KeyVersion>, Failure> {
     let (replaced, marker) = versions::mark_deleted(ns, bucket, name, removed, when)?;
-    if marker.is_some() {
-        quota::charge(bucket.info_mut(), 0, 1);
-    }
     if let Some(replaced) = replaced {
         discard(ns, bucket, replaced, when.1)?;
     }
@@ -271,13 +245,12 @@ fn hide(
 }
 
 /// Deletes one version permanently. Returns whether it was a delete marker; a version that does not exist is no error.
-/// The caller writes the bucket back.
 ///
 /// # Errors
 /// PERMISSION_DENIED: it is locked. The store failed.
 pub(crate) fn remove_version(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     version: &KeyVersion,
     removal: &mut Removal,
     at: At,
@@ -296,7 +269,7 @@ pub(crate) fn remove_version(
 /// PERMISSION_DENIED: it is locked. RENAME_OPEN_FILE, INVALID_KEY_NAME; the store failed.
 pub(crate) fn move_key(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     mut key: KeyInfo,
     (from, to): (&str, &str),
     when: (u64, At),
@@ -329,4 +302,74 @@ pub(crate) fn move_key(
     let (row, origin) = (bucket.flat_row(to), Origin::Rename);
     let new = NewKey { name: to, row, key, existing: None, origin, unused: None };
     put_key(ns, bucket, new, when).map(drop)
+}
+
+/// Moves a file or directory of an FSO bucket from `old_row` to the free row that its parent id and name now give it.
+pub(crate) fn move_entry(
+    ns: &mut Namespace<'_>,
+    bucket: &Bucket,
+    old_row: Vec<u8>,
+    entry: &KeyInfo,
+    is_directory: bool,
+) -> Result<(), Failure> {
+    let (slot, value) = match is_directory {
+        true => (tables::DIRECTORY.slot, key_as_folder(entry).encode_to_vec()),
+        false => (tables::FILE.slot, entry.encode_to_vec()),
+    };
+    let row = bucket.row_of(entry);
+    ns.put_bytes(slot, old_row, None);
+    legacy::row_dropped(ns, bucket, (slot, &row), Amount::default())?;
+    ns.put_bytes(slot, row, Some(value.into()));
+    Ok(())
+}
+
+/// Unlinks a directory, and leaves its contents to the directory deleting service.
+///
+/// # Errors
+/// The store failed.
+pub(crate) fn delete_folder(
+    ns: &mut Namespace<'_>,
+    bucket: &Bucket,
+    mut folder: KeyInfo,
+    when: (u64, At),
+) -> Result<Option<KeyVersion>, Failure> {
+    if !bucket.layout.is_tree() {
+        return remove_key(ns, bucket, folder, when);
+    }
+    folder.update_id = Some(when.1.index);
+    reclaim::retire_directory(ns, bucket.row_of(&folder), &folder);
+    Ok(None)
+}
+
+/// Queues an entry of a deleted directory for deletion. `slot` is its table, and `bucket` is `None` if that has been deleted too.
+pub(crate) fn purge_entry(
+    ns: &mut Namespace<'_>,
+    bucket: Option<&Bucket>,
+    (volume_id, bucket_id): (u64, u64),
+    (slot, entry): (usize, KeyInfo),
+    at: At,
+) -> Result<(), Failure> {
+    let row =
+        tables::path_key(volume_id, bucket_id, entry.parent_id(), names::leaf(&entry.key_name));
+    // After a timeout, the leader may have planned the same step again.
+    if ns.has_level(FeatureLevel::INTEGRITY) && ns.get_bytes(slot, &row)?.is_none() {
+        return Ok(());
+    }
+    if let Some(bucket) = bucket {
+        legacy::row_dropped(ns, bucket, (slot, &row), Amount::of_key(&entry))?;
+    }
+    if slot == tables::DIRECTORY.slot {
+        reclaim::retire_directory(ns, row, &entry);
+        return Ok(());
+    }
+    if let Some(bucket) = bucket {
+        return remove_key(ns, bucket, entry, (0, at)).map(drop);
+    }
+    ns.remove(&tables::FILE, row);
+    if key::is_empty(&entry) {
+        return Ok(());
+    }
+    let name = tables::flat_key(&entry.volume_name, &entry.bucket_name, &entry.key_name);
+    let row = DeletedRow { name, bucket_id, id: entry.object_id() };
+    reclaim::retire(ns, &row, vec![entry], ReclaimReason::Deleted, at)
 }

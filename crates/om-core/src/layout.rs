@@ -186,6 +186,19 @@ impl Bucket {
         tables::flat_key(volume, bucket, if name == "/" { "" } else { name })
     }
 
+    /// Whether a row begins with `/<volume>/<bucket>/`.
+    pub(crate) fn has_flat_row(&self, row: &[u8]) -> bool {
+        let (volume, bucket) = self.names();
+        row.split(|byte| *byte == b'/').skip(1).take(2).eq([volume, bucket].map(str::as_bytes))
+    }
+
+    /// Whether a row begins with `/<volume id>/<bucket id>/`.
+    pub(crate) fn has_tree_row(&self, row: &[u8]) -> bool {
+        let mut digits = itoa::Buffer::new();
+        row.split(|byte| *byte == b'/').nth(2)
+            == Some(digits.format(self.id().cast_signed()).as_bytes())
+    }
+
     /// The row of an existing key or folder.
     pub fn row_of(&self, key: &KeyInfo) -> Vec<u8> {
         if self.layout.is_tree() {
@@ -475,7 +488,7 @@ impl Walk {
     pub fn put_missing(
         &self,
         ns: &mut Namespace<'_>,
-        bucket: &mut Bucket,
+        bucket: &Bucket,
         user: &str,
         args: &KeyArgs,
         metadata: &[KeyValue],
@@ -514,7 +527,7 @@ impl Walk {
     pub fn put_folder(
         &self,
         ns: &mut Namespace<'_>,
-        bucket: &mut Bucket,
+        bucket: &Bucket,
         user: &str,
         args: &KeyArgs,
         at: At,

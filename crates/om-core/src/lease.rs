@@ -13,9 +13,9 @@ use crate::deletion::each_row;
 use crate::error::Failure;
 use crate::key::{self, mark};
 use crate::layout::{Bucket, Leaf};
-use crate::names;
 use crate::namespace::Namespace;
 use crate::tables::{self, Table};
+use crate::{names, versions};
 
 /// The row of the key that an open key would become, and the client id of its writer; `None` for multipart uploads.
 pub(crate) fn split_row(open_row: &str) -> Option<(&str, u64)> {
@@ -51,6 +51,24 @@ pub(crate) fn is_visible(
     // In a flat bucket, another OM implementation may have renamed the visible key, so it is
     // assumed to exist.
     Ok(!is_tree || visible_half(ns, &tables::FILE, open_row)?.is_some())
+}
+
+/// The keys and versions that may have got blocks from an open key by an hsync.
+pub(crate) fn sharing_blocks(
+    ns: &Namespace<'_>,
+    is_tree: bool,
+    open_row: &str,
+    open: &KeyInfo,
+) -> Result<Vec<KeyInfo>, DbError> {
+    let Some((row, client)) = split_row(open_row).filter(|_| is_hsynced(open_row, open)) else {
+        return Ok(Vec::new());
+    };
+    let keys = if is_tree { &tables::FILE } else { &tables::KEY };
+    let mut visible = Vec::from_iter(ns.get(keys, row.as_bytes())?);
+    if !is_tree && ns.agreed.versions {
+        visible.extend(versions::hsynced_by(ns, row.as_bytes(), client)?);
+    }
+    Ok(visible)
 }
 
 /// Rejects the rename of an hsynced key in a flat bucket, whose open key would stay behind with the

@@ -14,6 +14,7 @@
 //! Start reading at [`command`], then [`layout`] (how a path becomes a row) and [`cache`].
 
 pub mod acl;
+mod amount;
 pub mod cache;
 pub mod command;
 pub mod conversion;
@@ -23,7 +24,7 @@ pub mod error;
 mod extension;
 pub mod feature_level;
 mod implicit_directories;
-mod invariants;
+mod journal;
 pub mod key;
 mod key_table;
 pub mod layout;
@@ -43,7 +44,9 @@ pub mod request_type;
 pub mod reserved;
 pub mod rights;
 pub mod rules;
+mod settlement;
 pub mod snapshots;
+mod summary;
 pub mod tables;
 pub mod tenants;
 mod tracking;

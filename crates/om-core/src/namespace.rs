@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 use crate::cache::{Change, Resident, TableCache};
 use crate::error::Failure;
 use crate::feature_level::FeatureLevel;
+use crate::journal::Journal;
 use crate::layout::{Bucket, Layout};
 use crate::rules::Agreed;
 use crate::snapshots::{Notes, View};
@@ -66,13 +67,24 @@ pub struct Namespace<'a> {
     view: Option<View>,
     /// Hints for recording snapshot history. Set only during apply, and only if snapshots exist.
     pub(crate) notes: Option<Notes>,
+    /// Set only during apply.
+    pub(crate) journal: Option<Journal>,
 }
 
 impl<'a> Namespace<'a> {
     /// A view without edits.
     pub fn new(cache: &'a TableCache, agreed: &'a Agreed) -> Self {
         let (edits, last_edits) = (Vec::new(), Vec::new());
-        Self { cache, agreed, edits, last_edits, ahead: false, view: None, notes: None }
+        Self {
+            cache,
+            agreed,
+            edits,
+            last_edits,
+            ahead: false,
+            view: None,
+            notes: None,
+            journal: None,
+        }
     }
 
     /// A view without edits that reads keys and directories from a snapshot. Volumes, buckets and
@@ -156,7 +168,12 @@ impl<'a> Namespace<'a> {
             Some(edit) => Ok(edit.value.clone()),
             None if self.ahead => self.cache.get_ahead(slot, key),
             None => {
+                let Some(journal) = &self.journal else { return self.cache.get(slot, key) };
+                if let Some(known) = journal.recall(slot, key) {
+                    return Ok(known);
+                }
                 let found = self.cache.get(slot, key)?;
+                journal.note_read(slot, key, found.as_ref());
                 if let (Some(notes), Some(value)) = (&self.notes, &found) {
                     notes.read(slot, key, value);
                 }
@@ -173,7 +190,14 @@ impl<'a> Namespace<'a> {
         }
     }
 
-    fn edit(&mut self, change: Change) {
+    fn edit(&mut self, mut change: Change) {
+        if let Some(journal) = &self.journal {
+            change.replaced = match self.edit_of(change.slot, &change.key) {
+                Some(earlier) => Some(earlier.value.clone()),
+                None if change.is_new => Some(None),
+                None => journal.recall(change.slot, &change.key),
+            };
+        }
         self.edits.push(change);
         let position = self.edits.len() - 1;
         let unknown = if !self.last_edits.is_empty() {
@@ -478,6 +502,9 @@ impl<'a> Namespace<'a> {
         if let (Some(notes), Some(found)) = (&self.notes, &found) {
             notes.visited(found.object_id, key);
         }
+        if let (Some(journal), Some(found)) = (&self.journal, &found) {
+            journal.note_directory(found.object_id, key);
+        }
         Ok(found)
     }
 
@@ -499,7 +526,11 @@ impl<'a> Namespace<'a> {
             }
             _ => Versioning::Off,
         };
-        Ok(Bucket { layout, versioning, volume_id, info })
+        let bucket = Bucket { layout, versioning, volume_id, info };
+        if let Some(journal) = &self.journal {
+            journal.note_bucket(&bucket);
+        }
+        Ok(bucket)
     }
 
     /// Writes a bucket's row back.

@@ -1,22 +1,23 @@
-//! Checks the space and namespace quotas of buckets, and tracks their usage.
+//! The space and namespace quotas of buckets, and their usage.
+//!
+//! No handler changes a usage. The live usage follows the rows that a transaction has changed, and the pending usage follows the
+//! deletion queue; [`settle`] writes both at the end. Handlers only [`check`] whether a write may begin.
+
+pub(crate) mod legacy;
 
 use om_proto::{BucketInfo, Status};
+use ozone_db::DbError;
 
+pub use crate::amount::Amount;
 use crate::error::Failure;
+use crate::journal::{Account, ChangedRow};
+use crate::layout::Bucket;
 use crate::namespace::Namespace;
+use crate::summary::Role;
 use crate::tables;
 
 /// The quota value that means no limit.
 pub const UNLIMITED: i64 = -1;
-
-/// An amount of quota usage: space and namespace.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Amount {
-    /// Bytes, including replicas and parity.
-    pub bytes: i64,
-    /// The number of keys and directories.
-    pub names: i64,
-}
 
 /// Rejects a write if the bucket's usage plus `more`, minus `freed`, would exceed a quota. A write
 /// that does not increase the usage is always accepted.
@@ -31,66 +32,84 @@ pub fn check(
     more: Amount,
     freed: Amount,
 ) -> Result<(), Failure> {
-    let quota = Amount {
-        bytes: bucket.quota_in_bytes.unwrap_or(UNLIMITED),
-        names: bucket.quota_in_namespace.unwrap_or(UNLIMITED),
-    };
-    if quota.bytes <= UNLIMITED && quota.names <= UNLIMITED {
-        return Ok(());
-    }
-    let used = used(ns, bucket)?;
-    let more = if has_snapshots(ns, bucket)? {
-        more
-    } else {
-        Amount { bytes: more.bytes - freed.bytes, names: more.names - freed.names }
-    };
-    let exceeds = |quota: i64, used: i64, more: i64| {
-        quota > UNLIMITED && more > 0 && used.saturating_add(more) > quota
-    };
-    if exceeds(quota.bytes, used.bytes, more.bytes) {
-        return Err(Failure::new(
-            Status::QuotaExceeded,
-            format!(
-                "The DiskSpace quota of bucket:{} exceeded quotaInBytes: {} Bytes but diskspace \
-                 consumed: {} Bytes.",
-                bucket.bucket_name,
-                quota.bytes,
-                used.bytes.saturating_add(more.bytes)
-            ),
-        ));
-    }
-    if exceeds(quota.names, used.names, more.names) {
-        return Err(Failure::new(
-            Status::QuotaExceeded,
-            format!(
-                "The namespace quota of Bucket:{} exceeded: quotaInNamespace: {} but namespace \
-                 consumed: {}.",
-                bucket.bucket_name,
-                quota.names,
-                used.names + more.names
-            ),
-        ));
-    }
-    Ok(())
+    Headroom::of(ns, bucket)?.check(more, freed)
 }
 
-/// What counts towards the quotas of a bucket.
+/// The quotas and usage of a bucket at one point of a transaction.
+pub(crate) struct Headroom<'a> {
+    bucket: &'a str,
+    quota: Amount,
+    used: Amount,
+    has_snapshots: bool,
+}
+
+impl<'a> Headroom<'a> {
+    pub fn of(ns: &Namespace<'_>, info: &'a BucketInfo) -> Result<Self, Failure> {
+        let quota = Amount {
+            bytes: info.quota_in_bytes.unwrap_or(UNLIMITED),
+            names: info.quota_in_namespace.unwrap_or(UNLIMITED),
+        };
+        let is_limited = quota.bytes > UNLIMITED || quota.names > UNLIMITED;
+        let (used, has_snapshots) = if is_limited {
+            (used(ns, info)?, has_snapshots(ns, info)?)
+        } else {
+            Default::default()
+        };
+        Ok(Self { bucket: &info.bucket_name, quota, used, has_snapshots })
+    }
+
+    /// See [`check`].
+    pub fn check(&self, more: Amount, freed: Amount) -> Result<(), Failure> {
+        let Self { bucket, quota, used, has_snapshots } = *self;
+        let more = if has_snapshots { more } else { more - freed };
+        let exceeds = |quota: i64, used: i64, more: i64| {
+            quota > UNLIMITED && more > 0 && used.saturating_add(more) > quota
+        };
+        if exceeds(quota.bytes, used.bytes, more.bytes) {
+            return Err(Failure::new(
+                Status::QuotaExceeded,
+                format!(
+                    "The DiskSpace quota of bucket:{} exceeded quotaInBytes: {} Bytes but diskspace \
+                 consumed: {} Bytes.",
+                    bucket,
+                    quota.bytes,
+                    used.bytes.saturating_add(more.bytes)
+                ),
+            ));
+        }
+        if exceeds(quota.names, used.names, more.names) {
+            return Err(Failure::new(
+                Status::QuotaExceeded,
+                format!(
+                    "The namespace quota of Bucket:{} exceeded: quotaInNamespace: {} but namespace \
+                 consumed: {}.",
+                    bucket,
+                    quota.names,
+                    used.names + more.names
+                ),
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// What counts towards the quotas of a bucket, with the edits of the transaction so far.
 ///
 /// # Errors
 /// The store failed.
-pub fn used(ns: &Namespace<'_>, bucket: &BucketInfo) -> Result<Amount, Failure> {
-    let used = Amount { bytes: signed(bucket.used_bytes), names: signed(bucket.used_namespace) };
-    let deleted = Amount {
-        bytes: signed(bucket.snapshot_used_bytes),
-        names: signed(bucket.snapshot_used_namespace),
+pub fn used(ns: &Namespace<'_>, info: &BucketInfo) -> Result<Amount, Failure> {
+    let (mut live, mut pending) = (Amount::live(info), Amount::pending(info));
+    let names = (&*info.volume_name, &*info.bucket_name);
+    let count = |account: &mut Account| {
+        let (edits, before) = account.counted;
+        let growth = before + growth(ns, &account.bucket, &ChangedRow::all(ns, edits)?);
+        account.counted = (ns.edits().len(), growth);
+        live = live.clamped_add(growth + account.excess);
+        pending = account.pending.unwrap_or(pending);
+        Ok::<_, DbError>(())
     };
-    if deleted == Amount::default() || !has_snapshots(ns, bucket)? {
-        return Ok(used);
-    }
-    Ok(Amount {
-        bytes: used.bytes.saturating_add(deleted.bytes),
-        names: used.names.saturating_add(deleted.names),
-    })
+    with_account(ns, |bucket| bucket.names() == names, count).transpose()?;
+    Ok(if has_snapshots(ns, info)? { live + pending } else { live })
 }
 
 fn has_snapshots(ns: &Namespace<'_>, bucket: &BucketInfo) -> Result<bool, Failure> {
@@ -98,38 +117,56 @@ fn has_snapshots(ns: &Namespace<'_>, bucket: &BucketInfo) -> Result<bool, Failur
     Ok(ns.has_snapshots() && ns.cache().snapshots.read()?.chain(&below).next().is_some())
 }
 
-/// Adds to a bucket's usage; `bytes` may be negative.
-pub fn charge(bucket: &mut BucketInfo, bytes: i64, names: usize) {
-    bucket.used_bytes = Some(add(bucket.used_bytes, bytes));
-    bucket.used_namespace = Some(add(bucket.used_namespace, names as i64));
+/// Edits the account of the bucket that `is_wanted`; `None` outside apply, or if the bucket is gone.
+fn with_account<T>(
+    ns: &Namespace<'_>,
+    is_wanted: impl Fn(&Bucket) -> bool,
+    edit: impl FnOnce(&mut Account) -> T,
+) -> Option<T> {
+    let mut accounts = ns.journal.as_ref()?.accounts.borrow_mut();
+    accounts.iter_mut().find(|account| is_wanted(&account.bucket)).map(edit)
 }
 
-/// Subtracts from a bucket's usage. With `pending`, the amount counts as pending deletion until it
-/// is purged.
-pub fn release(bucket: &mut BucketInfo, bytes: u64, names: usize, pending: bool) {
-    bucket.used_bytes = Some(add(bucket.used_bytes, -bytes.cast_signed()));
-    bucket.used_namespace = Some(add(bucket.used_namespace, -(names as i64)));
-    if pending {
-        bucket.snapshot_used_bytes = Some(add(bucket.snapshot_used_bytes, bytes.cast_signed()));
-        bucket.snapshot_used_namespace = Some(add(bucket.snapshot_used_namespace, names as i64));
+/// Changes the pending usage of the bucket that `is_wanted`. Only [`crate::reclaim`] calls this.
+///
+/// It is not derived from rows, because part of the deletion queue may be in the checkpoints of Java Ozone's snapshots.
+pub(crate) fn add_pending(ns: &Namespace<'_>, is_wanted: impl Fn(&Bucket) -> bool, amount: Amount) {
+    with_account(ns, is_wanted, |account| {
+        let before = account.pending.unwrap_or_else(|| Amount::pending(&account.bucket.info));
+        account.pending = Some(before.clamped_add(amount));
+    });
+}
+
+/// What changed rows add to the live usage of a bucket.
+fn growth(ns: &Namespace<'_>, bucket: &Bucket, changes: &[ChangedRow]) -> Amount {
+    let of_row = if legacy::applies(ns) { legacy::of_row } else { Amount::of_row };
+    let is_counted = |change: &&ChangedRow| match change.role {
+        Role::OpenKey | Role::Queued => false,
+        _ if change.is_in_tree() => bucket.has_tree_row(&change.row),
+        _ => bucket.has_flat_row(&change.row),
+    };
+    let counted = changes.iter().filter(is_counted);
+    counted.map(|it| of_row(it.role, &it.new_keys) - of_row(it.role, &it.old_keys)).sum()
+}
+
+/// Writes the new usage of the buckets that a transaction has changed.
+pub(crate) fn settle(ns: &mut Namespace<'_>, changes: &[ChangedRow]) -> Result<(), Failure> {
+    let Some(journal) = ns.journal.take() else { return Ok(()) };
+    let has_edited_buckets = ns.edits().iter().any(|edit| edit.slot == tables::BUCKET.slot);
+    for Account { mut bucket, pending, excess, .. } in journal.accounts.into_inner() {
+        let growth = growth(ns, &bucket, changes) + excess;
+        if growth == Amount::default() && pending.is_none() {
+            continue;
+        }
+        if has_edited_buckets {
+            bucket.info = ns.bucket_row(&bucket.info.volume_name, &bucket.info.bucket_name)?;
+        }
+        let info = bucket.info_mut();
+        (info.used_bytes, info.used_namespace) = Amount::live(info).clamped_add(growth).fields();
+        if let Some(pending) = pending {
+            (info.snapshot_used_bytes, info.snapshot_used_namespace) = pending.fields();
+        }
+        ns.keep_bucket(&bucket.info);
     }
-}
-
-/// Subtracts purged keys from a bucket's pending-deletion usage.
-pub fn purge(bucket: &mut BucketInfo, bytes: u64, names: u64) {
-    bucket.snapshot_used_bytes = Some(add(bucket.snapshot_used_bytes, -bytes.cast_signed()));
-    bucket.snapshot_used_namespace =
-        Some(add(bucket.snapshot_used_namespace, -names.cast_signed()));
-}
-
-fn signed(number: Option<u64>) -> i64 {
-    number.unwrap_or(0).cast_signed()
-}
-
-/// Adds to a usage counter, clamping at zero unless Java Ozone left it negative, as keys that
-/// predate usage tracking can. `QuotaRepair` corrects such counters.
-fn add(number: Option<u64>, by: i64) -> u64 {
-    let before = signed(number);
-    let after = before.saturating_add(by);
-    if before < 0 { after.cast_unsigned() } else { after.max(0).cast_unsigned() }
+    Ok(())
 }

@@ -14,6 +14,7 @@ use crate::error::Failure;
 use crate::key::{self, RECLAIM_BLOCKS, block_of, mark};
 use crate::layout::Bucket;
 use crate::namespace::{At, Namespace};
+use crate::quota::{self, Amount};
 use crate::tables;
 
 /// The GDPR metadata of a key, which is dropped on deletion so that the data can no longer be
@@ -111,10 +112,27 @@ pub(crate) fn retire(
         }
         key.update_id = Some(at.index);
         mark_for_deletion(key);
+        if key.object_id != Some(RECLAIM_BLOCKS) {
+            let is_own = |it: &Bucket| it.id() == row.bucket_id && it.has_flat_row(&row.name);
+            quota::add_pending(ns, is_own, Amount::of_key(key));
+        }
     }
     let deleted = RepeatedKeyInfo { key_info: keys, bucket_id: Some(row.bucket_id) };
     ns.put_new(&tables::DELETED, row.free(ns, at)?, &deleted);
     Ok(())
+}
+
+/// Unlinks the FSO directory in `row`, and leaves its contents to the directory deleting service.
+pub(crate) fn retire_directory(ns: &mut Namespace<'_>, row: Vec<u8>, directory: &KeyInfo) {
+    quota::add_pending(ns, |bucket| bucket.has_tree_row(&row), Amount::NAME);
+    let deleted_row = tables::with_id(&row, directory.object_id());
+    ns.remove(&tables::DIRECTORY, row);
+    ns.put(&tables::DELETED_DIRECTORY, deleted_row, directory);
+}
+
+/// Records that deleted keys or directories of a bucket are no longer queued, nor held only by a snapshot.
+pub(crate) fn dequeued(ns: &Namespace<'_>, bucket: &Bucket, amount: Amount) {
+    quota::add_pending(ns, |it| it.names() == bucket.names(), -amount);
 }
 
 /// Records in a deleted key whether it counts in the bucket's usage until it is purged. Java Ozone

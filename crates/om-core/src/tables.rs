@@ -221,7 +221,8 @@ pub fn with_text(key: &[u8], text: &str) -> Vec<u8> {
 pub fn with_id(key: &[u8], id: u64) -> Vec<u8> {
     let mut text = Vec::with_capacity(key.len() + 21);
     text.extend_from_slice(key);
-    text.extend_from_slice(format!("/{}", id.cast_signed()).as_bytes());
+    text.push(b'/');
+    text.extend_from_slice(itoa::Buffer::new().format(id.cast_signed()).as_bytes());
     text
 }
 

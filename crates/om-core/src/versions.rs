@@ -22,6 +22,7 @@ use om_proto::s3::{
     VERSIONING, VERSIONS_ON, VERSIONS_SUSPENDED,
 };
 use om_proto::{BucketInfo, KeyInfo, KeyVersion, Status};
+use ozone_db::DbError;
 
 use crate::deletion::each_row;
 use crate::error::{Failure, OmError};
@@ -29,8 +30,9 @@ use crate::key;
 use crate::layout::{Bucket, Layout, Leaf};
 use crate::names;
 use crate::namespace::{At, Namespace};
+use crate::quota::{Amount, legacy};
 use crate::rules::Agreed;
-use crate::tables;
+use crate::{FeatureLevel, tables};
 
 /// Properties of a version that only the Ozone Manager sets.
 pub const OWN_PROPERTIES: [&str; 3] = [VERSION_ID, VERSION_POSITION, DELETE_MARKER];
@@ -112,10 +114,18 @@ pub fn check_name(bucket: &Bucket, name: &str) -> Result<(), OmError> {
     Err(OmError::new(Status::InvalidKeyName, message))
 }
 
-fn keep(ns: &mut Namespace<'_>, bucket: &Bucket, name: &str, version: &KeyInfo) {
+/// Adds a noncurrent version or a delete marker.
+fn keep(
+    ns: &mut Namespace<'_>,
+    bucket: &Bucket,
+    name: &str,
+    version: &KeyInfo,
+) -> Result<(), DbError> {
     if let Some(row) = row_of(bucket, name, id(version)) {
+        legacy::row_dropped(ns, bucket, (tables::VERSION.slot, &row), Amount::default())?;
         ns.put(&tables::VERSION, row, version);
     }
+    Ok(())
 }
 
 /// Prepares a name for a new current version: moves the `current` one to the version table if it is
@@ -133,11 +143,19 @@ pub(crate) fn displace(
     if versioning == Versioning::Off {
         return Ok(current);
     }
-    if let Some(current) = current {
+    if let Some(mut current) = current {
+        // Entries of the lowest feature level can leave two versions `null`, which would now get the same row.
+        if ns.has_level(FeatureLevel::INTEGRITY)
+            && id(&current) == NULL_VERSION
+            && older(ns, bucket, name, NULL_VERSION)?.is_some()
+        {
+            let version_id = format!("{:016x}", current.update_id());
+            key::set_metadata(&mut current, VERSION_ID, &version_id);
+        }
         if versioning == Versioning::Suspended && id(&current) == NULL_VERSION {
             return Ok(Some(current));
         }
-        keep(ns, bucket, name, &current);
+        keep(ns, bucket, name, &current)?;
     }
     if versioning == Versioning::On {
         return Ok(None);
@@ -199,7 +217,7 @@ pub(crate) fn stamp(
 }
 
 /// Creates the delete marker for a deleted key in a versioned bucket. The caller has removed the
-/// key's row, and charges the bucket. Returns the version that the caller must discard, and the
+/// key's row. Returns the version that the caller must discard, and the
 /// marker.
 ///
 /// # Errors
@@ -232,7 +250,7 @@ pub(crate) fn mark_deleted(
         if bucket.versioning == Versioning::On { VERSION_ID } else { VERSION_POSITION };
     key::set_metadata(&mut marker, name_of_number, &format!("{:016x}", at.index));
     key::set_metadata(&mut marker, DELETE_MARKER, "true");
-    keep(ns, bucket, name, &marker);
+    keep(ns, bucket, name, &marker)?;
     let version = KeyVersion { key: name.to_owned(), version_id: id(&marker).to_owned() };
     Ok((displaced, Some(version)))
 }
@@ -332,8 +350,8 @@ pub fn put_back(
             version.key_name = names::leaf(&version.key_name).to_owned();
         }
         ns.put(bucket.layout.keys(), row, &version);
-    } else {
-        keep(ns, bucket, &version.key_name, &version);
+    } else if let Some(row) = row_of(bucket, &version.key_name, id(&version)) {
+        ns.put(&tables::VERSION, row, &version);
     }
     Ok(())
 }
@@ -344,18 +362,14 @@ pub fn put_back(
 /// The store failed.
 pub(crate) fn hsynced_by(
     ns: &Namespace<'_>,
-    bucket: &Bucket,
-    name: &str,
+    key_row: &[u8],
     client: u64,
-) -> Result<Vec<KeyInfo>, Failure> {
+) -> Result<Vec<KeyInfo>, DbError> {
     let mut found = Vec::new();
-    if bucket.versioning != Versioning::Off {
-        each_row(ns, &tables::VERSION, &rows_of(bucket, name), b"", |_, version| {
-            found
-                .extend(Some(version).filter(|version| key::hsync_client(version) == Some(client)));
-            ControlFlow::Continue(())
-        })?;
-    }
+    each_row(ns, &tables::VERSION, &[key_row, &[0]].concat(), b"", |_, version| {
+        found.extend(Some(version).filter(|version| key::hsync_client(version) == Some(client)));
+        ControlFlow::Continue(())
+    })?;
     Ok(found)
 }
 

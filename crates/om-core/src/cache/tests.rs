@@ -172,3 +172,21 @@ fn readers_see_all_changes_of_a_transaction_or_none() {
         }
     });
 }
+
+#[test]
+#[should_panic(expected = "the applied index went back from 2 to 1")]
+fn an_applied_index_that_goes_back_trips_an_invariant() {
+    let cache = cache();
+    for index in [2, 1] {
+        cache.apply(Applied { term: 1, index }, Vec::new());
+    }
+}
+
+#[test]
+#[should_panic(expected = "differs from its rows")]
+fn a_miscounted_backlog_trips_an_invariant() {
+    let cache = cache();
+    cache.apply(Applied { term: 1, index: 1 }, Vec::new());
+    cache.generations.read().current.rows.fetch_add(1, Ordering::Relaxed);
+    flush(&cache);
+}

@@ -28,7 +28,6 @@ use crate::layout::Bucket;
 use crate::names;
 use crate::namespace::{At, Namespace};
 use crate::parts;
-use crate::quota;
 use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::tables;
 
@@ -116,8 +115,7 @@ fn etag(part: &KeyInfo) -> Option<&str> {
     key::metadata(part, ETAG)
 }
 
-/// Moves the blocks of a part to the deleted table. The bucket's usage has already been reduced, so
-/// their purge does not change it.
+/// Moves the blocks of a part to the deleted table. They do not count as pending usage.
 fn give_up(
     ns: &mut Namespace<'_>,
     bucket: &Bucket,
@@ -132,18 +130,16 @@ fn give_up(
     reclaim::retire(ns, &row, vec![part], ReclaimReason::PartDiscarded, at)
 }
 
-/// Removes an upload; its parts go to the deleted table. The caller writes the bucket back.
+/// Removes an upload; its parts go to the deleted table.
 fn abort_upload(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     name: &str,
     mut upload: MultipartKeyInfo,
     at: At,
 ) -> Result<(), Failure> {
     ns.remove(bucket.layout.open_keys(), open_row(bucket, name, &upload));
     for part in parts::remove_upload(ns, row_of(bucket, name, &upload.upload_id), &mut upload)? {
-        let size = key::replicated_size(&part.part_key_info).cast_signed();
-        quota::charge(bucket.info_mut(), -size, 0);
         give_up(ns, bucket, name, &upload.upload_id, part.part_key_info, at)?;
     }
     implicit_directories::prune(ns, bucket, name, Scope::CreatedByS3, (upload.creation_time, at))

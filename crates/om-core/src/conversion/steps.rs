@@ -239,8 +239,7 @@ impl Step {
         let (before, after) = (key::replicated_blocks(&old), key::replicated_blocks(&key));
         let amount = |bytes: u64| Amount { bytes: bytes.cast_signed(), names: 0 };
         quota::check(tx.ns, &bucket.info, amount(after), amount(before))?;
-        quota::release(bucket.info_mut(), before, 1, true);
-        quota::charge(bucket.info_mut(), after.cast_signed(), 1);
+        quota::legacy::key_replaced(tx.ns, &bucket, &old);
         job::update(bucket.info_mut(), self.job, |job| {
             (job.converted, job.error) = (job.converted.plus(Count::new(1, key.data_size)), None);
         });

@@ -11,12 +11,12 @@ use crate::snapshots::history::bucket_rows;
 #[derive(Default)]
 struct Count {
     names: u64,
-    /// The replicated size of the keys, which the quota repair would set.
+    /// The replicated size of the blocks, which the quota repair would set.
     bytes: u64,
-    /// A key may also be charged block by block, which differs for the parts of an erasure-coded key.
+    /// Java Ozone counts a key by its size, which differs for the parts of an erasure-coded key.
     bytes_min: u64,
     bytes_max: u64,
-    /// With block versioning, each overwrite is charged but not counted by the repair, so no number is the right one.
+    /// With block versioning, Java Ozone charges a name for each overwrite, so no number is the right one.
     has_block_versions: bool,
 }
 
@@ -31,7 +31,7 @@ impl QuotaUsage {
         let count = self.0.entry(bucket.to_vec()).or_default();
         let (size, blocks) = (key::replicated_size(key), key::replicated_blocks(key));
         count.names += names;
-        count.bytes = count.bytes.saturating_add(size);
+        count.bytes = count.bytes.saturating_add(blocks);
         count.bytes_min = count.bytes_min.saturating_add(size.min(blocks));
         count.bytes_max = count.bytes_max.saturating_add(size.max(blocks));
         count.has_block_versions |= key.key_location_list.len() > 1;

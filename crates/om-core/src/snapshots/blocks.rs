@@ -21,8 +21,9 @@ use crate::error::Failure;
 use crate::key::{self, RECLAIM_BLOCKS, block_of};
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
+use crate::quota::Amount;
 use crate::tables::{self, Table};
-use crate::{FeatureLevel, quota, replication};
+use crate::{FeatureLevel, reclaim, replication};
 
 /// Container id and local id.
 pub(crate) type Block = (i64, i64);
@@ -72,9 +73,9 @@ impl BlockReferences {
     }
 
     /// Removes the block's charge from the bucket's snapshot usage.
-    pub(crate) fn refund(&mut self, bucket: &mut Bucket) {
+    pub(crate) fn refund(&mut self, ns: &Namespace<'_>, bucket: &Bucket) {
         if self.is_charged() {
-            quota::purge(bucket.info_mut(), self.charged_bytes, self.charged_names);
+            reclaim::dequeued(ns, bucket, Amount::new(self.charged_bytes, self.charged_names));
             (self.charged_bytes, self.charged_names) = (0, 0);
         }
     }
@@ -218,10 +219,10 @@ impl Deltas {
     }
 }
 
-/// Prepares the blocks of a snapshot's key for another live row, which replaces `existing`. The caller writes the bucket back.
+/// Prepares the blocks of a snapshot's key for another live row, which replaces `existing`.
 pub(crate) fn share(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     key: &KeyInfo,
     existing: Option<&KeyInfo>,
 ) -> Result<(), DbError> {
@@ -229,7 +230,7 @@ pub(crate) fn share(
     for block in of_key(key) {
         // A block without an entry is in no old row, so the snapshot reads it from a live row.
         let mut references = get(ns, block)?.unwrap_or_else(BlockReferences::live);
-        references.refund(bucket);
+        references.refund(ns, bucket);
         references.is_restored |= !kept.contains(&block);
         put(ns, block, &references);
     }
@@ -342,9 +343,8 @@ fn withhold(
     }
     if refund > 0 || names > 0 {
         match ns.bucket(&key.volume_name, &key.bucket_name) {
-            Ok(mut bucket) if bucket_id.is_none_or(|id| id == bucket.id()) => {
-                quota::purge(bucket.info_mut(), refund, names);
-                ns.keep_bucket(&bucket.info);
+            Ok(bucket) if bucket_id.is_none_or(|id| id == bucket.id()) => {
+                reclaim::dequeued(ns, &bucket, Amount::new(refund, names));
             }
             Ok(_) | Err(Failure::Rejected(_)) => {}
             Err(Failure::Store(error)) => return Err(error),

@@ -100,7 +100,7 @@ impl Purge {
     pub(super) fn apply(
         self,
         tx: &mut Transaction<'_, '_>,
-        mut bucket: Bucket,
+        bucket: Bucket,
         mut state: BucketState,
     ) -> Result<(), Failure> {
         let (rows, epoch) = (bucket.rows(), self.epoch);
@@ -123,12 +123,9 @@ impl Purge {
             if heir.is_none()
                 && let Some(key) = old_key(tx.ns, &row, &change)?
             {
-                freed.extend(release(tx.ns, &mut bucket, &key)?);
+                freed.extend(release(tx.ns, &bucket, &key)?);
             }
             row.pass_on(tx.ns, &change, epoch, heir);
-        }
-        if !freed.is_empty() {
-            tx.ns.keep_bucket(&bucket.info);
         }
         // A row is purged as a whole, so the blocks that wait for a backup get one of their own.
         let converted: Vec<_> = freed.extract_if(.., |key| Converted::of(key).is_some()).collect();
@@ -148,7 +145,7 @@ impl Purge {
 /// Takes back the references of an old row. Returns the blocks that have none left, as a pseudo key.
 fn release(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     key: &KeyInfo,
 ) -> Result<Option<KeyInfo>, DbError> {
     let (mut freed, mut converted) = (Vec::new(), None);
@@ -157,7 +154,7 @@ fn release(
         let Some(mut references) = blocks::get(ns, block)? else { continue };
         references.snapshots = references.snapshots.saturating_sub(1);
         if references.snapshots == 0 && references.keys == 0 {
-            references.refund(bucket);
+            references.refund(ns, bucket);
             freed.push(location.clone());
             converted = converted.max(references.converted);
         }

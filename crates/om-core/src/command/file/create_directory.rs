@@ -102,7 +102,7 @@ impl Write for CreateDirectoryRequest {
                 "Directory create failed. Cannot create directory at root of the filesystem",
             ));
         }
-        let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let walk = bucket.walk(tx.ns, name, true)?;
         let is_object = tx.is_s3 && tx.ns.has_object_model();
         let is_implicit = implicit_directories::apply_to(tx.ns, &bucket)
@@ -149,18 +149,16 @@ impl Write for CreateDirectoryRequest {
         let more = Amount { names: created as i64, ..Amount::default() };
         quota::check(tx.ns, &bucket.info, more, Amount::default())?;
 
-        quota::charge(bucket.info_mut(), 0, created);
         // Parents are implicit only for S3: `mkdir -p` requests the parents explicitly.
         let metadata = if is_object { implicit_directories::mark(tx, &bucket) } else { Vec::new() };
-        walk.put_missing(tx.ns, &mut bucket, tx.user, &args, &metadata, tx.at)?;
-        walk.put_folder(tx.ns, &mut bucket, tx.user, &args, tx.at)?;
+        walk.put_missing(tx.ns, &bucket, tx.user, &args, &metadata, tx.at)?;
+        walk.put_folder(tx.ns, &bucket, tx.user, &args, tx.at)?;
         if is_object
             && !args.metadata.is_empty()
             && let Leaf::Folder(directory) = bucket.leaf(tx.ns, name)?
         {
             set_metadata(tx, &bucket, directory, &args);
         }
-        tx.ns.keep_bucket(&bucket.info);
         Ok(())
     }
 }

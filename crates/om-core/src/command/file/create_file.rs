@@ -28,7 +28,7 @@ impl Write for CreateFileRequest {
     }
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
-        let mut bucket = tx.ns.bucket(&self.key_args.volume_name, &self.key_args.bucket_name)?;
+        let bucket = tx.ns.bucket(&self.key_args.volume_name, &self.key_args.bucket_name)?;
         let walk = bucket.walk(tx.ns, &self.key_args.key_name, true)?;
         self.check(&walk)?;
         let client = self.client_id.unwrap_or(0);
@@ -36,7 +36,7 @@ impl Write for CreateFileRequest {
         // unknown.
         let expected = self.key_args.data_size.filter(|size| *size != tx.ns.agreed.block_bytes);
         let expected = expected.unwrap_or(0);
-        let key_info = open::apply(self.key_args, expected, client, &mut bucket, walk, tx)?;
+        let key_info = open::apply(self.key_args, expected, client, &bucket, walk, tx)?;
         let open_version = key_info.latest_version;
         tx.reply.create_file_response = Some(Box::new(CreateFileResponse {
             key_info: Some(key_info),

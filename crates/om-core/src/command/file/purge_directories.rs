@@ -9,15 +9,11 @@ use om_proto::{PurgeDirectoriesRequest, PurgeDirectoriesResponse};
 use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::key;
-use crate::key_table::remove_key;
-use crate::layout::Bucket;
-use crate::names;
-use crate::namespace::{At, Namespace};
-use crate::quota;
-use crate::reclaim::{self, DeletedRow, ReclaimReason};
+use crate::namespace::Namespace;
+use crate::quota::Amount;
 use crate::snapshots::checkpoints;
 use crate::tables;
+use crate::{key_table, names, reclaim};
 
 impl Write for PurgeDirectoriesRequest {
     fn prepare(
@@ -39,7 +35,7 @@ impl Write for PurgeDirectoriesRequest {
                 Some(info) => (info.volume_name.as_deref(), info.bucket_name.as_deref()),
                 None => (None, None),
             };
-            let mut bucket = match tx.ns.bucket(volume.unwrap_or(""), name.unwrap_or("")) {
+            let bucket = match tx.ns.bucket(volume.unwrap_or(""), name.unwrap_or("")) {
                 Ok(bucket) if bucket.id() == path.bucket_id => Some(bucket),
                 Ok(_) | Err(Failure::Rejected(_)) => None,
                 Err(failure) => return Err(failure),
@@ -51,27 +47,19 @@ impl Write for PurgeDirectoriesRequest {
                     note_orphan(tx, ids, child);
                 }
             }
-            for folder in path.mark_deleted_sub_dirs {
-                let parent = folder.parent_id.unwrap_or(0);
-                let row = tables::path_key(ids.0, ids.1, parent, names::leaf(&folder.key_name));
-                let deleted = tables::with_id(&row, folder.object_id.unwrap_or(0));
-                if let Some(bucket) = &mut bucket {
-                    quota::release(bucket.info_mut(), 0, 1, true);
-                }
-                tx.ns.remove(&tables::DIRECTORY, row);
-                tx.ns.put(&tables::DELETED_DIRECTORY, deleted, &folder);
-            }
-            for file in path.deleted_sub_files {
-                delete_sub_file(tx.ns, bucket.as_mut(), ids, file, tx.at)?;
+            let directories =
+                path.mark_deleted_sub_dirs.into_iter().map(|it| (tables::DIRECTORY.slot, it));
+            let files = path.deleted_sub_files.into_iter().map(|it| (tables::FILE.slot, it));
+            for entry in directories.chain(files) {
+                key_table::purge_entry(tx.ns, bucket.as_ref(), ids, entry, tx.at)?;
             }
             if let Some(row) = path.deleted_dir {
-                if let Some(bucket) = &mut bucket {
-                    quota::purge(bucket.info_mut(), 0, 1);
+                let is_repeated = tx.ns.has_level(FeatureLevel::INTEGRITY)
+                    && !tx.ns.has(&tables::DELETED_DIRECTORY, row.as_bytes())?;
+                if let Some(bucket) = bucket.filter(|_| !is_repeated) {
+                    reclaim::dequeued(tx.ns, &bucket, Amount::NAME);
                 }
                 tx.ns.remove(&tables::DELETED_DIRECTORY, row.into_bytes());
-            }
-            if let Some(bucket) = &bucket {
-                tx.ns.put_bucket(&bucket.info);
             }
         }
         tx.reply.purge_directories_response = Some(Box::new(PurgeDirectoriesResponse::default()));
@@ -93,26 +81,4 @@ fn note_orphan(
     if let Some(notes) = &mut tx.ns.notes {
         notes.orphan(row.into(), child.update_id());
     }
-}
-
-fn delete_sub_file(
-    ns: &mut Namespace<'_>,
-    bucket: Option<&mut Bucket>,
-    (volume_id, bucket_id): (u64, u64),
-    file: om_proto::KeyInfo,
-    at: At,
-) -> Result<(), Failure> {
-    if let Some(bucket) = bucket {
-        return remove_key(ns, bucket, file, (0, at)).map(drop);
-    }
-    // The bucket has been deleted, so there is no usage to update.
-    let parent = file.parent_id.unwrap_or(0);
-    let row = tables::path_key(volume_id, bucket_id, parent, names::leaf(&file.key_name));
-    ns.remove(&tables::FILE, row);
-    if !key::is_empty(&file) {
-        let name = tables::flat_key(&file.volume_name, &file.bucket_name, &file.key_name);
-        let row = DeletedRow { name, bucket_id, id: file.object_id.unwrap_or(0) };
-        reclaim::retire(ns, &row, vec![file], ReclaimReason::Deleted, at)?;
-    }
-    Ok(())
 }

@@ -1,7 +1,7 @@
 //! `CommitKey`: an open key becomes a key.
 //!
 //! Blocks of the replaced version, and blocks that were allocated but not used, go to the deleted
-//! table. The bucket is charged for the new size, and is credited the old size once that is purged.
+//! table.
 
 use om_proto::{CommitKeyRequest, CommitKeyResponse, KeyArgs, KeyInfo, KeyLocationList, Status};
 
@@ -43,7 +43,7 @@ impl Write for CommitKeyRequest {
     }
 
     fn apply(mut self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
-        let mut bucket = tx.ns.bucket(&self.key_args.volume_name, &self.key_args.bucket_name)?;
+        let bucket = tx.ns.bucket(&self.key_args.volume_name, &self.key_args.bucket_name)?;
         let mut rows = Rows::read(&self, tx.ns, &bucket, tx.at)?;
         let (lease, is_own) = (Lease::of(&self), rows.synced().is_some());
         rows.check_conditions(&self.key_args, tx.ns)?;
@@ -63,11 +63,16 @@ impl Write for CommitKeyRequest {
             key::set_metadata(&mut open, mark::HSYNC_CLIENT, &client);
         }
         let still_open = first_hsync.then(|| open.clone());
+        let is_abandoned = lease.is_recovery || args.expected_data_generation.is_some();
         let (mut key, unused) = written::finish(open, args, tx.at);
         if is_copy {
             Operation::Copy.strip_metadata(&mut key);
         }
-        let unused = if lease.is_hsync { None } else { written::pseudo_key(unused, &key) };
+        // A writer that closes an empty key has written nothing. One whose lease was recovered or has expired may have.
+        let has_data =
+            key.data_size > 0 || is_abandoned && tx.ns.has_level(FeatureLevel::INTEGRITY);
+        let unused =
+            if lease.is_hsync || !has_data { None } else { written::pseudo_key(unused, &key) };
         if !lease.is_hsync {
             let gone = [mark::HSYNC_CLIENT, mark::LEASE_RECOVERY];
             key.metadata.retain(|pair| !gone.contains(&pair.key.as_str()));
@@ -79,7 +84,7 @@ impl Write for CommitKeyRequest {
         let origin = if is_own { Origin::Append } else { Origin::Write };
         let when = (key.modification_time, tx.at);
         let new = NewKey { name: &full_name, row, key, existing, origin, unused };
-        let version_id = key_table::put_key(tx.ns, &mut bucket, new, when)?;
+        let version_id = key_table::put_key(tx.ns, &bucket, new, when)?;
         if version_id.is_some() {
             tx.reply.commit_key_response =
                 Some(Box::new(CommitKeyResponse { version_id, ..Default::default() }));

@@ -27,10 +27,10 @@ impl Write for CreateKeyRequest {
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = self.key_args;
         let client = self.client_id.unwrap_or(0);
-        let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let walk = implicit_directories::walk_to_new_key(
             tx,
-            &mut bucket,
+            &bucket,
             &args.key_name,
             args.modification_time(),
         )?;
@@ -67,7 +67,7 @@ impl Write for CreateKeyRequest {
             }
             _ => Vec::new(),
         };
-        let key_info = open::apply(args, expected, client, &mut bucket, walk, tx)?;
+        let key_info = open::apply(args, expected, client, &bucket, walk, tx)?;
         let open_version = key_info.latest_version;
         tx.reply.create_key_response = Some(Box::new(CreateKeyResponse {
             key_info: Some(key_info),

@@ -2,18 +2,17 @@
 
 use std::ops::ControlFlow;
 
-use om_proto::{DeleteKeyRequest, DeleteKeyResponse, KeyInfo, KeyVersion, Status};
+use om_proto::{DeleteKeyRequest, DeleteKeyResponse, KeyInfo, Status};
 
 use crate::command::file::status;
 use crate::command::snapshot::inside;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::implicit_directories::{self, Scope};
-use crate::key_table::{put_marker, remove_key};
+use crate::key_table::{delete_folder, put_marker, remove_key};
 use crate::layout::{Bucket, Leaf};
 use crate::names;
-use crate::namespace::{At, Namespace};
-use crate::quota;
+use crate::namespace::Namespace;
 use crate::tables;
 use crate::versions::Versioning;
 
@@ -58,7 +57,7 @@ impl Write for DeleteKeyRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = &self.key_args;
-        let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let when = (args.modification_time.unwrap_or(0), tx.at);
         let leaf = bucket.walk(tx.ns, &args.key_name, false)?.leaf;
         let existing = match &leaf {
@@ -72,24 +71,24 @@ impl Write for DeleteKeyRequest {
             Failure::new(Status::DirectoryNotEmpty, message)
         };
         let marker = match leaf {
-            Leaf::File(key) => remove_key(tx.ns, &mut bucket, key, when)?,
+            Leaf::File(key) => remove_key(tx.ns, &bucket, key, when)?,
             Leaf::Folder(folder) => {
                 let has_children = !args.recursive() && has_children(tx.ns, &bucket, &folder)?;
                 let is_implicit_marker =
                     !bucket.layout.is_tree() && implicit_directories::is_marked(&folder.metadata);
                 if is_object && (has_children || is_implicit_marker) {
-                    if !implicit_directories::delete_if_unused(tx.ns, &mut bucket, folder, when)? {
+                    if !implicit_directories::delete_if_unused(tx.ns, &bucket, folder, when)? {
                         return Err(not_empty());
                     }
                     None
                 } else if has_children {
                     return Err(not_empty());
                 } else {
-                    delete_folder(tx.ns, &mut bucket, folder, when)?
+                    delete_folder(tx.ns, &bucket, folder, when)?
                 }
             }
             Leaf::Free if leaves_marker(&bucket, args.leave_marker) => {
-                put_marker(tx.ns, &mut bucket, &args.key_name, when)?
+                put_marker(tx.ns, &bucket, &args.key_name, when)?
             }
             Leaf::Free | Leaf::BelowFile(_) => {
                 let message = if bucket.layout.is_tree() {
@@ -101,9 +100,8 @@ impl Write for DeleteKeyRequest {
             }
         };
         if is_object {
-            implicit_directories::prune(tx.ns, &mut bucket, &args.key_name, Scope::All, when)?;
+            implicit_directories::prune(tx.ns, &bucket, &args.key_name, Scope::All, when)?;
         }
-        tx.ns.keep_bucket(&bucket.info);
         let response = DeleteKeyResponse { marker, ..DeleteKeyResponse::default() };
         tx.reply.delete_key_response = Some(Box::new(response));
         Ok(())
@@ -113,29 +111,6 @@ impl Write for DeleteKeyRequest {
 /// Whether deleting a missing key creates a delete marker, as S3 does in a versioned bucket.
 pub(crate) fn leaves_marker(bucket: &Bucket, asked: Option<bool>) -> bool {
     bucket.versioning != Versioning::Off && asked.unwrap_or(false)
-}
-
-/// Unlinks a directory, and leaves its contents to the directory deleting service. The caller
-/// writes the bucket back.
-///
-/// # Errors
-/// The store failed.
-pub(crate) fn delete_folder(
-    ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
-    mut folder: KeyInfo,
-    when: (u64, At),
-) -> Result<Option<KeyVersion>, Failure> {
-    if !bucket.layout.is_tree() {
-        return remove_key(ns, bucket, folder, when);
-    }
-    quota::release(bucket.info_mut(), 0, 1, true);
-    let row = bucket.row_of(&folder);
-    folder.update_id = Some(when.1.index);
-    let deleted_row = tables::with_id(&row, folder.object_id.unwrap_or(0));
-    ns.remove(&tables::DIRECTORY, row);
-    ns.put(&tables::DELETED_DIRECTORY, deleted_row, &folder);
-    Ok(None)
 }
 
 /// Whether a file is being written in the folder whose rows begin with `below`. Multipart uploads, whose rows do

@@ -6,11 +6,11 @@ use std::collections::HashSet;
 
 use om_proto::{DeleteKeyArgs, DeleteKeyError, DeleteKeysRequest, DeleteKeysResponse, Status};
 
-use super::delete::{delete_folder, leaves_marker};
+use super::delete::leaves_marker;
 use crate::command::snapshot::inside;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::key_table::{put_marker, remove_key};
+use crate::key_table::{delete_folder, put_marker, remove_key};
 use crate::layout::Leaf;
 use crate::namespace::Namespace;
 use crate::rights;
@@ -53,7 +53,7 @@ impl Write for DeleteKeysRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = self.delete_keys.unwrap_or_default();
-        let mut bucket = tx.ns.resolve(&args.volume_name, &args.bucket_name)?;
+        let bucket = tx.ns.resolve(&args.volume_name, &args.bucket_name)?;
         let denied: HashSet<String> = self.denied.into_iter().collect();
         let when = (self.now.unwrap_or(0), tx.at);
         let (mut left, mut markers) = (Vec::new(), Vec::new());
@@ -62,16 +62,16 @@ impl Write for DeleteKeysRequest {
                 Leaf::File(_) | Leaf::Folder(_) if denied.contains(&name) => {
                     left.push((place, name, "ACCESS_DENIED", "ACL check failed"));
                 }
-                Leaf::File(key) => markers.extend(remove_key(tx.ns, &mut bucket, key, when)?),
+                Leaf::File(key) => markers.extend(remove_key(tx.ns, &bucket, key, when)?),
                 Leaf::Folder(folder) => {
-                    markers.extend(delete_folder(tx.ns, &mut bucket, folder, when)?);
+                    markers.extend(delete_folder(tx.ns, &bucket, folder, when)?);
                 }
                 _ if inside::deletion_error(tx.ns, &bucket, &name).is_some() => {
                     let message = "Cannot delete key under path reserved for snapshot: .snapshot/";
                     left.push((place, name, "INVALID_KEY_NAME", message));
                 }
                 Leaf::Free if leaves_marker(&bucket, self.leave_markers) => {
-                    markers.extend(put_marker(tx.ns, &mut bucket, &name, when)?);
+                    markers.extend(put_marker(tx.ns, &bucket, &name, when)?);
                 }
                 Leaf::Free | Leaf::BelowFile(_) => {
                     left.push((place, name, "KEY_NOT_FOUND", "Key does not exist"));
@@ -80,7 +80,6 @@ impl Write for DeleteKeysRequest {
         }
         left.sort_unstable_by_key(|(place, ..)| *place);
         let complete = left.is_empty();
-        tx.ns.keep_bucket(&bucket.info);
         if !complete {
             tx.reply.status = Status::PartialDelete.into();
             tx.reply.success = Some(false);

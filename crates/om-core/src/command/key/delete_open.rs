@@ -9,10 +9,9 @@ use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::implicit_directories::{self, Scope};
 use crate::key::{self, block_of};
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::reclaim::{self, DeletedRow, ReclaimReason};
-use crate::{lease, tables, versions};
+use crate::{lease, tables};
 
 impl Write for DeleteOpenKeysRequest {
     fn prepare(
@@ -42,7 +41,7 @@ fn delete(
     group: OpenKeyBucket,
 ) -> Result<(), Failure> {
     let open_keys = if is_tree { &tables::OPEN_FILE } else { &tables::OPEN_KEY };
-    let mut bucket = match tx.ns.bucket(&group.volume_name, &group.bucket_name) {
+    let bucket = match tx.ns.bucket(&group.volume_name, &group.bucket_name) {
         Ok(bucket) => Some(bucket),
         Err(Failure::Rejected(_)) => None,
         Err(failure) => return Err(failure),
@@ -55,11 +54,11 @@ fn delete(
             continue;
         }
         let visible = match &bucket {
-            Some(bucket) => sharing_blocks(tx.ns, bucket, &row, &open)?,
+            Some(_) => lease::sharing_blocks(tx.ns, is_tree, &row, &open)?,
             None => Vec::new(),
         };
         tx.ns.remove(open_keys, row.into_bytes());
-        if let Some(bucket) = &mut bucket {
+        if let Some(bucket) = &bucket {
             let when = (open.modification_time, tx.at);
             implicit_directories::prune(tx.ns, bucket, &open.key_name, Scope::CreatedByS3, when)?;
         }
@@ -83,22 +82,6 @@ fn delete(
         reclaim::retire(tx.ns, &row, uncommitted, why, tx.at)?;
     }
     Ok(())
-}
-
-/// The keys and versions that may have got blocks from an open key by an hsync.
-fn sharing_blocks(
-    ns: &Namespace<'_>,
-    bucket: &Bucket,
-    open_row: &str,
-    open: &KeyInfo,
-) -> Result<Vec<KeyInfo>, Failure> {
-    let Some((row, client)) = lease::split_row(open_row) else { return Ok(Vec::new()) };
-    if !lease::is_hsynced(open_row, open) {
-        return Ok(Vec::new());
-    }
-    let mut visible = versions::hsynced_by(ns, bucket, &open.key_name, client)?;
-    visible.extend(ns.get(bucket.layout.keys(), row.as_bytes())?);
-    Ok(visible)
 }
 
 /// An open key with only the blocks that are its own. In a bucket with `isVersionEnabled`, all lists but the last

@@ -52,7 +52,7 @@ impl Write for DeleteVersionsRequest {
     }
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
-        let mut bucket = tx.ns.bucket(&self.volume_name, &self.bucket_name)?;
+        let bucket = tx.ns.bucket(&self.volume_name, &self.bucket_name)?;
         let (now, may_bypass) = (self.now.unwrap_or(0), self.bypass_governance.unwrap_or(false));
         let mut removal = Removal::new(may_bypass, now);
         // Deleting a delete marker would make an implicit directory behind it current.
@@ -60,7 +60,7 @@ impl Write for DeleteVersionsRequest {
             .zip(&self.versions)
             .filter(|(at, it)| it.key.ends_with('/') && !self.denied.contains(at));
         for name in allowed.map(|(_, version)| &version.key).collect::<BTreeSet<_>>() {
-            implicit_directories::delete_noncurrent(tx.ns, &mut bucket, name, (now, tx.at))?;
+            implicit_directories::delete_noncurrent(tx.ns, &bucket, name, (now, tx.at))?;
         }
         let mut deleted = Vec::with_capacity(self.versions.len());
         for (position, version) in (0..).zip(&self.versions) {
@@ -71,9 +71,9 @@ impl Write for DeleteVersionsRequest {
             {
                 Err(error.into())
             } else if bucket.versioning == Versioning::Off {
-                delete_only(tx, &mut bucket, version, now)
+                delete_only(tx, &bucket, version, now)
             } else {
-                remove_version(tx.ns, &mut bucket, version, &mut removal, tx.at)
+                remove_version(tx.ns, &bucket, version, &mut removal, tx.at)
             };
             deleted.push(match outcome {
                 Ok(is_marker) => {
@@ -98,16 +98,15 @@ impl Write for DeleteVersionsRequest {
             names.extend(self.expired.iter().map(|version| version.key.clone()));
         }
         for version in self.expired.into_iter().filter(|_| are_rules_current) {
-            match expire(tx, &mut bucket, version, &mut removal, now) {
+            match expire(tx, &bucket, version, &mut removal, now) {
                 // A rejection means that the version is locked; it is skipped.
                 Ok(()) | Err(Failure::Rejected(_)) => {}
                 Err(failure) => return Err(failure),
             }
         }
         for name in names {
-            implicit_directories::prune(tx.ns, &mut bucket, &name, Scope::All, (now, tx.at))?;
+            implicit_directories::prune(tx.ns, &bucket, &name, Scope::All, (now, tx.at))?;
         }
-        tx.ns.keep_bucket(&bucket.info);
         tx.reply.delete_versions_response = Some(Box::new(DeleteVersionsResponse { deleted }));
         Ok(())
     }
@@ -116,7 +115,7 @@ impl Write for DeleteVersionsRequest {
 /// Expires a key or version that a lifecycle rule selected, unless it has been modified since.
 fn expire(
     tx: &mut Transaction<'_, '_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     expired: ExpiredVersion,
     removal: &mut Removal,
     now: u64,
@@ -147,7 +146,7 @@ fn expire(
 /// Deletes a version in a bucket without versioning, where each key has only the version `null`.
 fn delete_only(
     tx: &mut Transaction<'_, '_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     version: &KeyVersion,
     now: u64,
 ) -> Result<bool, Failure> {

@@ -110,7 +110,7 @@ pub(crate) fn apply(
     mut args: KeyArgs,
     expected_bytes: u64,
     client: u64,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     walk: Walk,
     tx: &mut Transaction<'_, '_>,
 ) -> Result<KeyInfo, Failure> {
@@ -151,8 +151,6 @@ pub(crate) fn apply(
 
     if !walk.missing.is_empty() {
         walk.put_missing(ns, bucket, user, &args, &parent_metadata, at)?;
-        quota::charge(bucket.info_mut(), 0, walk.missing.len());
-        ns.keep_bucket(&bucket.info);
     }
     let row = tables::with_id(&walk.row(bucket, at), client);
     let (object_id, parent_id) = (walk.object_id(bucket, at), walk.parent_id(at));

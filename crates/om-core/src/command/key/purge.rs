@@ -6,7 +6,8 @@ use om_proto::{PurgeKeysRequest, PurgeKeysResponse, RepeatedKeyInfo, Status};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::quota;
+use crate::quota::Amount;
+use crate::reclaim;
 use crate::snapshots::checkpoints;
 use crate::tables;
 
@@ -31,19 +32,18 @@ impl Write for PurgeKeysRequest {
             ));
         }
         for purged in self.bucket_purge_keys_size {
+            let amount = Amount::new(purged.purged_bytes(), purged.purged_namespace());
             let Some(name) = purged.bucket_name_info else { continue };
             let (Some(volume), Some(bucket)) = (&name.volume_name, &name.bucket_name) else {
                 continue;
             };
-            let row = tables::bucket_key(volume, bucket);
-            // A bucket that was recreated under the same name has another id, and was never charged
-            // for these keys.
-            if let Some(mut info) = tx.ns.get(&tables::BUCKET, &row)?
-                && info.object_id == name.bucket_id
-            {
-                let bytes = purged.purged_bytes.unwrap_or(0);
-                quota::purge(&mut info, bytes, purged.purged_namespace.unwrap_or(0));
-                tx.ns.put_bucket(&info);
+            match tx.ns.bucket(volume, bucket) {
+                Ok(bucket) if bucket.info.object_id == name.bucket_id => {
+                    reclaim::dequeued(tx.ns, &bucket, amount);
+                }
+                // A bucket that was recreated under the same name was never charged for these keys.
+                Ok(_) | Err(Failure::Rejected(_)) => {}
+                Err(failure) => return Err(failure),
             }
         }
         for row in rows {

@@ -5,7 +5,7 @@ use om_proto::{KeyArgs, KeyInfo, RenameKeyRequest, RenameKeyResponse, Status};
 use crate::command::file::status;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::key_table::move_key;
+use crate::key_table::{move_entry, move_key};
 use crate::layout::{Bucket, Leaf, key_as_folder};
 use crate::lease;
 use crate::names;
@@ -55,7 +55,7 @@ impl Write for RenameKeyRequest {
         if bucket.layout.is_tree() {
             in_tree(tx.ns, &mut bucket, args, &self.to_key_name, tx.at)?;
         } else {
-            flat(tx.ns, &mut bucket, args, &self.to_key_name, tx.at)?;
+            flat(tx.ns, &bucket, args, &self.to_key_name, tx.at)?;
         }
         tx.reply.rename_key_response = Some(Box::new(RenameKeyResponse::default()));
         Ok(())
@@ -64,7 +64,7 @@ impl Write for RenameKeyRequest {
 
 fn flat(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     args: &KeyArgs,
     to: &str,
     at: At,
@@ -149,8 +149,7 @@ fn in_tree(
     };
     let old_parent = parent_of(ns, bucket, from)?;
     checkpoints::note_rename(ns, bucket, &source.info, &bucket.row_of(&source.info))?;
-    move_node(ns, bucket, source, parent, old_parent, &name, args, at);
-    Ok(())
+    move_node(ns, bucket, source, parent, old_parent, &name, args, at)
 }
 
 /// Rejects a move into a directory that has an entry of the source's name.
@@ -193,7 +192,7 @@ fn move_node(
     name: &str,
     args: &KeyArgs,
     at: At,
-) {
+) -> Result<(), Failure> {
     let old_row = bucket.row_of(&source.info);
     let bucket_id = bucket.id();
     let parent_id =
@@ -201,14 +200,7 @@ fn move_node(
     source.info.parent_id = Some(parent_id);
     source.info.update_id = Some(at.index);
     name.clone_into(&mut source.info.key_name);
-    let new_row = bucket.row_of(&source.info);
-    if source.is_folder {
-        ns.remove(&tables::DIRECTORY, old_row);
-        ns.put(&tables::DIRECTORY, new_row, &key_as_folder(&source.info));
-    } else {
-        ns.remove(&tables::FILE, old_row);
-        ns.put(&tables::FILE, new_row, &source.info);
-    }
+    move_entry(ns, bucket, old_row, &source.info, source.is_folder)?;
     let now = args.modification_time.unwrap_or(0);
     for parent in [new_parent, old_parent] {
         match parent {
@@ -223,4 +215,5 @@ fn move_node(
             }
         }
     }
+    Ok(())
 }

@@ -47,7 +47,7 @@ impl Write for RenameKeysRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = self.rename_keys_args;
-        let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let now = tx.extension().now;
         let mut un_renamed_keys: Vec<RenameKeysMap> = Vec::new();
         for (at_pair, pair) in (0..).zip(args.rename_keys_map) {
@@ -62,7 +62,7 @@ impl Write for RenameKeysRequest {
                 continue;
             };
             let when = (now.unwrap_or(key.modification_time), tx.at);
-            move_key(tx.ns, &mut bucket, key, (from, to), when)?;
+            move_key(tx.ns, &bucket, key, (from, to), when)?;
         }
         let complete = un_renamed_keys.is_empty();
         if !complete {

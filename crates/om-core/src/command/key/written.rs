@@ -74,7 +74,7 @@ pub(crate) fn finish(open: KeyInfo, args: KeyArgs, at: At) -> (KeyInfo, Vec<KeyL
 
 /// Wraps unused blocks in a pseudo key, so that they can be reclaimed.
 pub(crate) fn pseudo_key(unused: Vec<KeyLocation>, committed: &KeyInfo) -> Option<KeyInfo> {
-    if unused.is_empty() || committed.data_size == 0 {
+    if unused.is_empty() {
         return None;
     }
     Some(KeyInfo {

@@ -19,7 +19,7 @@ impl Write for MultipartUploadAbortRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = &self.key_args;
-        let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
         let upload_id = args.multipart_upload_id.as_deref().unwrap_or("");
         let row = super::row_of(&bucket, &args.key_name, upload_id);
         let Some(upload) = tx.ns.get(&tables::MULTIPART_INFO, &row)? else {
@@ -29,8 +29,7 @@ impl Write for MultipartUploadAbortRequest {
             );
             return Err(Failure::new(Status::NoSuchMultipartUploadError, message));
         };
-        super::abort_upload(tx.ns, &mut bucket, &args.key_name, upload, tx.at)?;
-        tx.ns.put_bucket(&bucket.info);
+        super::abort_upload(tx.ns, &bucket, &args.key_name, upload, tx.at)?;
         tx.reply.abort_multi_part_upload_response = Some(Box::default());
         Ok(())
     }

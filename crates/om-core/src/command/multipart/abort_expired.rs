@@ -18,7 +18,7 @@ impl Write for MultipartUploadsExpiredAbortRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         for group in self.expired_multipart_uploads_per_bucket {
-            let mut bucket = match tx.ns.bucket(&group.volume_name, &group.bucket_name) {
+            let bucket = match tx.ns.bucket(&group.volume_name, &group.bucket_name) {
                 Ok(bucket) => bucket,
                 // The bucket was deleted after the leader selected the uploads, so nothing is left
                 // to abort.
@@ -31,9 +31,8 @@ impl Write for MultipartUploadsExpiredAbortRequest {
                 let Some((name, _)) = name else { continue };
                 let row = expired.name.as_bytes();
                 let Some(upload) = tx.ns.get(&tables::MULTIPART_INFO, row)? else { continue };
-                super::abort_upload(tx.ns, &mut bucket, name, upload, tx.at)?;
+                super::abort_upload(tx.ns, &bucket, name, upload, tx.at)?;
             }
-            tx.ns.put_bucket(&bucket.info);
         }
         tx.reply.multipart_uploads_expired_abort_response =
             Some(Box::new(MultipartUploadsExpiredAbortResponse::default()));

@@ -37,7 +37,7 @@ impl Write for MultipartCommitUploadPartRequest {
     }
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
-        let mut bucket = tx.ns.bucket(&self.key_args.volume_name, &self.key_args.bucket_name)?;
+        let bucket = tx.ns.bucket(&self.key_args.volume_name, &self.key_args.bucket_name)?;
         let (open_row, open) = open_key(&self, tx.ns, &bucket, tx.at)?;
         let args = self.key_args;
         if tx.ns.has_level(FeatureLevel::INTEGRITY) {
@@ -56,7 +56,7 @@ impl Write for MultipartCommitUploadPartRequest {
             // leak.
             tx.ns.remove(bucket.layout.open_keys(), open_row);
             let when = (part.modification_time, tx.at);
-            implicit_directories::prune(tx.ns, &mut bucket, &name, Scope::CreatedByS3, when)?;
+            implicit_directories::prune(tx.ns, &bucket, &name, Scope::CreatedByS3, when)?;
             if tx.ns.has_level(FeatureLevel::INTEGRITY) {
                 open::append(&mut part, unused);
             }
@@ -72,11 +72,10 @@ impl Write for MultipartCommitUploadPartRequest {
         let more = Amount { bytes: space, ..Amount::default() };
         quota::check(tx.ns, &bucket.info, more, Amount::default())?;
 
-        quota::charge(bucket.info_mut(), space, 0);
         if let Some(old) = replaced.filter(|old| !key::is_empty(old)) {
             super::give_up(tx.ns, &bucket, &name, &upload_id, old, tx.at)?;
         }
-        if let Some(pseudo) = written::pseudo_key(unused, &part) {
+        if let Some(pseudo) = written::pseudo_key(unused, &part).filter(|_| part.data_size > 0) {
             let row = DeletedRow::new(&bucket, &name, tx.at.object_id(0));
             reclaim::retire(tx.ns, &row, vec![pseudo], ReclaimReason::SupersededBy(&part), tx.at)?;
         }
@@ -89,7 +88,6 @@ impl Write for MultipartCommitUploadPartRequest {
         };
         parts::put(tx.ns, row, upload, part, tx.at)?;
         tx.ns.remove(bucket.layout.open_keys(), open_row);
-        tx.ns.keep_bucket(&bucket.info);
         tx.reply.commit_multi_part_upload_response =
             Some(Box::new(MultipartCommitUploadPartResponse { part_name: Some(part_name), e_tag }));
         Ok(())

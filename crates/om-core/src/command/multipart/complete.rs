@@ -38,8 +38,8 @@ impl Write for MultipartUploadCompleteRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let mut args = self.key_args;
-        let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
-        let walk = walk(tx, &mut bucket, &args)?;
+        let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        let walk = walk(tx, &bucket, &args)?;
         let failure = ErrorBuilder { args: &args.clone() };
         let upload_id = args.multipart_upload_id.clone().unwrap_or_default();
         let upload_row = super::row_of(&bucket, &args.key_name, &upload_id);
@@ -70,7 +70,7 @@ impl Write for MultipartUploadCompleteRequest {
             quota::check(tx.ns, &bucket.info, more, Amount::default())?;
         }
 
-        put_folders(tx, &mut bucket, &walk, &args)?;
+        put_folders(tx, &bucket, &walk, &args)?;
         let hash = hash(&self.parts_list, &parts);
         args.data_size = Some(size);
         let last = parts.last().map(|part| &part.part_key_info);
@@ -94,12 +94,15 @@ impl Write for MultipartUploadCompleteRequest {
         }
         done.parent_id = Some(walk.parent_id(tx.at));
         let name = args.key_name.as_str();
-        discard_unnamed(tx.ns, &mut bucket, (name, &upload_id), &self.parts_list, parts, tx.at)?;
+        let named = self.parts_list.iter().filter_map(|it| parts::in_list(&parts, it.part_number));
+        let part_bytes = named.map(|part| key::replicated_size(&part.part_key_info)).sum();
+        discard_unnamed(tx.ns, &bucket, (name, &upload_id), &self.parts_list, parts, tx.at)?;
         tx.ns.remove(bucket.layout.open_keys(), open_row);
-        let (row, origin) = (walk.row(&bucket, tx.at), Origin::Upload(&upload.upload_id));
+        let (row, origin) =
+            (walk.row(&bucket, tx.at), Origin::Upload { id: &upload.upload_id, part_bytes });
         let when = (done.modification_time, tx.at);
         let new = NewKey { name, row, key: done, existing, origin, unused: None };
-        let version_id = key_table::put_key(tx.ns, &mut bucket, new, when)?;
+        let version_id = key_table::put_key(tx.ns, &bucket, new, when)?;
         tx.reply.complete_multi_part_upload_response =
             Some(Box::new(MultipartUploadCompleteResponse {
                 volume: Some(args.volume_name),
@@ -131,11 +134,7 @@ fn replacing(
     existing.map(|existing| Operation::replacing(existing, args, bucket, tx))
 }
 
-fn walk(
-    tx: &mut Transaction<'_, '_>,
-    bucket: &mut Bucket,
-    args: &KeyArgs,
-) -> Result<Walk, Failure> {
+fn walk(tx: &mut Transaction<'_, '_>, bucket: &Bucket, args: &KeyArgs) -> Result<Walk, Failure> {
     let walk = implicit_directories::walk_to_new_key(
         tx,
         bucket,
@@ -175,15 +174,13 @@ fn made_on_the_way(bucket: &Bucket, walk: &Walk) -> usize {
 
 fn put_folders(
     tx: &mut Transaction<'_, '_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     walk: &Walk,
     args: &KeyArgs,
 ) -> Result<(), Failure> {
-    let count = made_on_the_way(bucket, walk);
-    if count > 0 {
+    if made_on_the_way(bucket, walk) > 0 {
         let metadata = implicit_directories::mark(tx, bucket);
         walk.put_missing(tx.ns, bucket, tx.user, args, &metadata, tx.at)?;
-        quota::charge(bucket.info_mut(), 0, count);
     }
     Ok(())
 }
@@ -257,7 +254,7 @@ fn completed(
 /// Discards the parts that the completion does not name.
 fn discard_unnamed(
     ns: &mut Namespace<'_>,
-    bucket: &mut Bucket,
+    bucket: &Bucket,
     (name, upload_id): (&str, &str),
     named: &[Part],
     parts: Vec<PartKeyInfo>,
@@ -265,8 +262,6 @@ fn discard_unnamed(
 ) -> Result<(), Failure> {
     let named: HashSet<u32> = named.iter().map(|part| part.part_number).collect();
     for part in parts.into_iter().filter(|part| !named.contains(&part.part_number)) {
-        let size = key::replicated_size(&part.part_key_info).cast_signed();
-        quota::charge(bucket.info_mut(), -size, 0);
         if !key::is_empty(&part.part_key_info) {
             super::give_up(ns, bucket, name, upload_id, part.part_key_info, at)?;
         }

@@ -33,17 +33,15 @@ impl Write for MultipartInfoInitiateRequest {
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = self.key_args;
-        let mut bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
-        let walk = walk(tx, &mut bucket, &args)?;
+        let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        let walk = walk(tx, &bucket, &args)?;
         let replication = replication::of_key(&args, &bucket.info, tx.ns.agreed)?;
         // Only FSO buckets create the missing parent directories at this point.
         if bucket.layout.is_tree() && !walk.missing.is_empty() {
             let more = Amount { names: walk.missing.len() as i64, ..Amount::default() };
             quota::check(tx.ns, &bucket.info, more, Amount::default())?;
             let metadata = implicit_directories::mark(tx, &bucket);
-            walk.put_missing(tx.ns, &mut bucket, tx.user, &args, &metadata, tx.at)?;
-            quota::charge(bucket.info_mut(), 0, walk.missing.len());
-            tx.ns.put_bucket(&bucket.info);
+            walk.put_missing(tx.ns, &bucket, tx.user, &args, &metadata, tx.at)?;
         }
         let upload_id = args.multipart_upload_id.clone().unwrap_or_default();
         let now = args.modification_time.unwrap_or(0);
@@ -99,11 +97,7 @@ impl Write for MultipartInfoInitiateRequest {
     }
 }
 
-fn walk(
-    tx: &mut Transaction<'_, '_>,
-    bucket: &mut Bucket,
-    args: &KeyArgs,
-) -> Result<Walk, Failure> {
+fn walk(tx: &mut Transaction<'_, '_>, bucket: &Bucket, args: &KeyArgs) -> Result<Walk, Failure> {
     let walk = implicit_directories::walk_to_new_key(
         tx,
         bucket,

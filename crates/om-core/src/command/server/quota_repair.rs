@@ -84,8 +84,8 @@ fn is_old(volume: &VolumeInfo) -> bool {
 }
 
 /// Computes the usage corrections for `buckets` (`/<volume>/<bucket>`; all buckets if empty). `ns`
-/// should not change meanwhile. The count follows Java Ozone's, but also includes the parts of
-/// unfinished uploads.
+/// should not change meanwhile. Unlike Java Ozone's, the count includes the parts of
+/// unfinished uploads, and takes keys by their blocks, as their deletion does.
 ///
 /// # Errors
 /// BUCKET_NOT_FOUND if none of the buckets exists, or the store failed.
@@ -108,15 +108,19 @@ pub fn plan(ns: &Namespace<'_>, buckets: &[String]) -> Result<QuotaRepairRequest
         accounts.buckets.insert(ids, at);
     }
     accounts.used = vec![(0, 0); wanted.len()];
-    accounts.count(ns, &tables::KEY, 1, key::replicated_size)?;
-    accounts.count(ns, &tables::VERSION, 1, key::replicated_size)?;
-    accounts.count(ns, &tables::FILE, 1, key::replicated_size)?;
+    accounts.count(ns, &tables::KEY, 1, key::replicated_blocks)?;
+    accounts.count(ns, &tables::VERSION, 1, key::replicated_blocks)?;
+    accounts.count(ns, &tables::FILE, 1, key::replicated_blocks)?;
     accounts.count(ns, &tables::DIRECTORY, 1, |_| 0)?;
     #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
     accounts.count(ns, &tables::MULTIPART_INFO, 0, |upload| {
-        upload.part_key_info_list.iter().map(|part| key::replicated_size(&part.part_key_info)).sum()
+        upload
+            .part_key_info_list
+            .iter()
+            .map(|part| key::replicated_blocks(&part.part_key_info))
+            .sum()
     })?;
-    accounts.count(ns, &tables::PART, 0, |part| key::replicated_size(&part.part_key_info))?;
+    accounts.count(ns, &tables::PART, 0, |part| key::replicated_blocks(&part.part_key_info))?;
     let mut request = QuotaRepairRequest {
         bucket_count: Vec::new(),
         support_volume_old_quota: buckets.is_empty(),

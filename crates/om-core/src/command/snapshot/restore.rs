@@ -10,10 +10,10 @@ use om_proto::{
 };
 
 use super::bucket_to_change;
-use crate::command::key::delete::delete_folder;
 use crate::command::{Caller, Transaction};
 use crate::error::Failure;
 use crate::key::{self, mark};
+use crate::key_table::delete_folder;
 use crate::key_table::{self, NewKey, Origin};
 use crate::layout::{Bucket, CREATED_MAX, Leaf, key_as_folder};
 use crate::namespace::{At, Namespace};
@@ -105,11 +105,7 @@ pub(in crate::command) fn apply(
         }
         restorer.done.processed += 1;
     }
-    let Restorer { bucket, done, .. } = restorer;
-    if done.changed > 0 {
-        tx.ns.keep_bucket(&bucket.info);
-    }
-    done.write_to(tx.reply);
+    restorer.done.write_to(tx.reply);
     Ok(())
 }
 
@@ -140,11 +136,9 @@ impl Restorer<'_, '_> {
             (Leaf::File(_), Leaf::File(_))
             | (Leaf::Folder(_), Leaf::Folder(_))
             | (Leaf::Free | Leaf::BelowFile(_), _) => return Ok(()),
-            (Leaf::File(key), _) => {
-                key_table::remove_key(self.ns, &mut self.bucket, key, self.when)?
-            }
+            (Leaf::File(key), _) => key_table::remove_key(self.ns, &self.bucket, key, self.when)?,
             (Leaf::Folder(directory), _) => {
-                delete_folder(self.ns, &mut self.bucket, directory, self.when)?
+                delete_folder(self.ns, &self.bucket, directory, self.when)?
             }
         };
         self.done.changed += 1;
@@ -231,7 +225,6 @@ impl Restorer<'_, '_> {
 
     fn create_directory(&mut self, name: &str, old: &KeyInfo) -> Result<(), Failure> {
         quota::check(self.ns, &self.bucket.info, Amount { bytes: 0, names: 1 }, Amount::default())?;
-        quota::charge(self.bucket.info_mut(), 0, 1);
         let (walk, at) = (self.bucket.walk(self.ns, name, false)?, self.when.1);
         let (object_id, parent_id) = (self.next_id(), walk.parent_id(at));
         let directory =
@@ -251,14 +244,14 @@ impl Restorer<'_, '_> {
         names::check_not_snapshot(&name, "create")?;
         crate::versions::check_name(&self.bucket, &name)?;
         self.release_writer(&key)?;
-        blocks::share(self.ns, &mut self.bucket, &key, existing.as_ref())?;
+        blocks::share(self.ns, &self.bucket, &key, existing.as_ref())?;
         let kept_id = existing
             .as_ref()
             .and_then(|it| it.object_id)
             .filter(|_| self.bucket.versioning == Versioning::Off);
         // With Ozone's block versioning, an overwrite expects the new key to carry the blocks of the old one.
         if let Some(live) = existing.take_if(|_| self.bucket.info.is_version_enabled) {
-            key_table::remove_key(self.ns, &mut self.bucket, live, self.when)?;
+            key_table::remove_key(self.ns, &self.bucket, live, self.when)?;
         }
         key = as_written(key);
         key.object_id = Some(kept_id.unwrap_or_else(|| self.next_id()));
@@ -279,7 +272,7 @@ impl Restorer<'_, '_> {
             origin: Origin::Restore,
             unused: None,
         };
-        key_table::put_key(self.ns, &mut self.bucket, new, self.when).map(drop)
+        key_table::put_key(self.ns, &self.bucket, new, self.when).map(drop)
     }
 
     /// Removes a restored key's blocks from the open key of its former writer. That open key still

@@ -147,3 +147,13 @@ fn with_block_versioning_a_commit_keeps_the_blocks_of_the_key_that_it_replaces()
     om.ok(commit_key("key", &c, 1));
     assert_eq!(stored(&om), [4]);
 }
+
+#[test]
+fn recovering_a_file_without_synced_data_frees_its_blocks() {
+    let mut om = Om::with_hsync(TREE);
+    om.put("log", 0);
+    om.begin_append("log", 5);
+    let close = begin_recovery(&mut om, "log", true);
+    om.ok(close);
+    assert_eq!(om.deleted_blocks(), [1].into());
+}

@@ -5,6 +5,7 @@ use hdds_proto::hdds::{EcReplicationConfig, KeyValue};
 use md5::{Digest, Md5};
 
 use super::*;
+use crate::command::server::quota_repair;
 use crate::{FeatureLevel, deletion};
 
 const NAMES: [&str; 6] = ["a", "b", "a/a", "a/b", "b/a/a", "b/a"];
@@ -96,7 +97,9 @@ impl Log {
                 bucket.metadata = vec![KeyValue { key: s3::VERSIONING.into(), value }];
             }
             // As for keys that predate usage tracking.
-            2 => (bucket.used_bytes, bucket.used_namespace) = (Some(0), Some(0)),
+            2 if self.om.rules.agreed.level < FeatureLevel::INTEGRITY => {
+                (bucket.used_bytes, bucket.used_namespace) = (Some(0), Some(0))
+            }
             _ => (bucket.quota_in_bytes, bucket.quota_in_namespace) = (Some(200), Some(8)),
         }
         self.om.edit(|ns| ns.put_bucket(&bucket));
@@ -165,4 +168,21 @@ fn entries_of_lower_feature_levels_write_the_rows_that_their_release_wrote() {
     ];
     let levels = [FeatureLevel::BASE, FeatureLevel::OBJECT_MODEL, FeatureLevel::SNAPSHOTS];
     assert_eq!(levels.map(digest), recorded);
+}
+
+#[test]
+fn on_the_rows_that_old_entries_left_no_integrity_check_fails_and_a_repaired_usage_stays_exact() {
+    for seed in 0..4 * SEEDS {
+        println!("seed {seed}");
+        let mut log = Log::new(FeatureLevel::BASE, seed);
+        (0..ENTRIES / 2).for_each(|_| log.step());
+        log.om.rules.agreed.level = FeatureLevel::CURRENT;
+        let repair = |om: &Om| quota_repair::plan(&om.ns(), &[]).unwrap();
+        let quota_repair_request = Some(Box::new(repair(&log.om)));
+        log.om.write_own(OmRequest { quota_repair_request, ..kind(Type::QuotaRepair) });
+        for _ in 0..ENTRIES {
+            log.step();
+            assert_eq!(repair(&log.om).bucket_count, []);
+        }
+    }
 }
