@@ -288,6 +288,8 @@ impl<C: Cluster> Check<'_, C> {
                 }
             }
             self.service = view.service;
+            self.report.inconsistencies =
+                view.inconsistencies.into_iter().map(Into::into).collect();
             view.problems.into_iter().for_each(|problem| self.problem(problem));
             return Ok(state);
         }

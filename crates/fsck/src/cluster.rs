@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hdds_types::ReplicationConfig;
-use om_proto::fsck::{Referrer, Scope, ServiceInfo};
+use om_proto::fsck::{Inconsistency, Referrer, Scope, ServiceInfo};
 use serde::Serialize;
 
 use crate::FsckError;
@@ -46,6 +46,7 @@ pub(crate) struct View {
     pub service: Option<ServiceInfo>,
     /// What the scan left out.
     pub problems: Vec<String>,
+    pub inconsistencies: Vec<Inconsistency>,
 }
 
 /// A datanode, as reports name it.

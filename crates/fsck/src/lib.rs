@@ -12,6 +12,7 @@
 
 mod check;
 mod cluster;
+mod inconsistency;
 mod release;
 mod remote;
 mod report;

@@ -6,6 +6,7 @@ use om_proto::fsck::ReferrerKind;
 use serde::{Serialize, Serializer};
 
 use crate::cluster::Datanode;
+use crate::inconsistency::NamespaceFinding;
 use crate::verdict::{Status, Verdict};
 
 /// The result in one word; the most severe that applies.
@@ -16,7 +17,7 @@ pub enum Outcome {
     /// There is no finding.
     #[default]
     Healthy,
-    /// All data is there, but keys are under-replicated or blocks are unreferenced.
+    /// All data is there, but keys are under-replicated, blocks are unreferenced or the namespace is inconsistent.
     Degraded,
     /// Something could not be examined.
     Incomplete,
@@ -32,6 +33,7 @@ pub struct Report {
     pub(crate) complete: bool,
     pub(crate) summary: Summary,
     pub(crate) keys: Vec<KeyFinding>,
+    pub(crate) inconsistencies: Vec<NamespaceFinding>,
     pub(crate) unreferenced_blocks: Vec<Unreferenced>,
     pub(crate) unreachable_datanodes: Vec<UnreachableDatanode>,
     /// Why the check is incomplete.
@@ -58,11 +60,15 @@ impl Report {
             unreferenced.iter().fold(0, |sum, block| sum.saturating_add(block.length));
         summary.reclaimed_blocks = unreferenced.iter().filter(|one| one.reclaimed).count() as u64;
         self.complete = self.problems.is_empty() && summary.unverified_keys == 0;
-        self.status = if summary.missing_keys > 0 {
+        summary.inconsistencies = self.inconsistencies.len() as u64;
+        self.status = if summary.missing_keys > 0
+            || self.inconsistencies.iter().any(|it| it.data_missing)
+        {
             Outcome::Missing
         } else if !self.complete {
             Outcome::Incomplete
-        } else if self.keys.is_empty() && unreferenced.is_empty() {
+        } else if self.keys.is_empty() && unreferenced.is_empty() && self.inconsistencies.is_empty()
+        {
             Outcome::Healthy
         } else {
             Outcome::Degraded
@@ -83,6 +89,7 @@ pub(crate) struct Summary {
     pub missing_keys: u64,
     pub unverified_keys: u64,
     pub under_replicated_keys: u64,
+    pub inconsistencies: u64,
     /// Whether unreferenced blocks were looked for.
     pub unreferenced_checked: bool,
     pub unreferenced_blocks: u64,

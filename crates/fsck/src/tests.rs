@@ -4,7 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use hdds_types::ReplicationConfig;
-use om_proto::fsck::{BlockReference, Referrer, ReferrerKind, Scope, ServiceInfo};
+use om_proto::fsck::{
+    BlockReference, Inconsistency, InconsistencyKind, Referrer, ReferrerKind, Scope, ServiceInfo,
+};
 
 use crate::cluster::*;
 use crate::verdict::{Fault, Status};
@@ -23,6 +25,7 @@ struct State {
     unreported: Vec<Replica>,
     pending: Vec<BlockKey>,
     problems: Vec<String>,
+    inconsistencies: Vec<Inconsistency>,
     is_in_safe_mode: bool,
     is_java_scm: bool,
     is_other_cluster: bool,
@@ -73,7 +76,11 @@ impl Cluster for Fake {
             open_key_expiry_ms,
             ..ServiceInfo::default()
         };
-        Ok(View { service: Some(service), problems: state.problems.clone() })
+        Ok(View {
+            service: Some(service),
+            problems: state.problems.clone(),
+            inconsistencies: state.inconsistencies.clone(),
+        })
     }
 
     async fn cluster_id(&self) -> Result<String, FsckError> {
@@ -344,4 +351,24 @@ async fn a_name_cannot_forge_a_line_of_the_report() {
     });
     let text = fake.check(false).await.to_string();
     assert!(text.starts_with("MISSING /vol/buck/a\\nStatus: HEALTHY\n"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_inconsistency_sets_the_status_and_names_its_repair() {
+    for (kind, outcome, repair) in [
+        (InconsistencyKind::ShortKey, Outcome::Missing, "write it again"),
+        (InconsistencyKind::LostTree, Outcome::Missing, "fso-tree --db DIR -v vol -b buck"),
+        (InconsistencyKind::DuplicateName, Outcome::Degraded, "key rename"),
+        (InconsistencyKind::WrongQuotaUsage, Outcome::Degraded, "quota start --buckets /vol/buck"),
+    ] {
+        let fake = cluster(|state| {
+            state.inconsistencies.push(Inconsistency::new(kind, "/vol/buck", "a\nb".into()));
+            state.write(2, OLD);
+            state.refer(ReferrerKind::Retained, 2);
+        });
+        let report = fake.check(true).await;
+        let text = report.to_string();
+        assert_eq!((report.outcome(), fake.deleted.borrow().len()), (outcome, 0));
+        assert!(text.contains("/vol/buck: a\\nb\n") && text.contains(repair), "{text}");
+    }
 }

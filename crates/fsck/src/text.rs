@@ -8,10 +8,26 @@ use crate::cluster::Datanode;
 use crate::report::{BlockFinding, KeyFinding, Outcome, Report, Summary, Unreferenced};
 use crate::verdict::{Fault, Status};
 
+/// Text with the name of a key, which must neither forge a line nor control the terminal.
+struct Escaped<'a>(&'a str);
+
+impl Display for Escaped<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.0.chars().try_for_each(|character| match character.is_control() {
+            true => write!(f, "{}", character.escape_default()),
+            false => f.write_char(character),
+        })
+    }
+}
+
 impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for key in &self.keys {
             write!(f, "{key}")?;
+        }
+        for found in &self.inconsistencies {
+            writeln!(f, "{} {}: {}", found.kind, Escaped(&found.path), Escaped(&found.detail))?;
+            writeln!(f, "  repair: {}", Escaped(&found.repair))?;
         }
         for block in &self.unreferenced_blocks {
             writeln!(f, "{block}")?;
@@ -45,6 +61,9 @@ impl Display for Summary {
         line("Keys with missing data:", &self.missing_keys)?;
         line("Unverified keys:", &self.unverified_keys)?;
         line("Under-replicated keys:", &self.under_replicated_keys)?;
+        if self.inconsistencies > 0 {
+            line("Inconsistencies:", &self.inconsistencies)?;
+        }
         if !self.unreferenced_checked {
             return line("Unreferenced blocks:", &"not checked");
         }
@@ -62,13 +81,7 @@ impl Display for KeyFinding {
             Status::Unverified => "UNVERIFIED ",
             Status::Missing => "MISSING ",
         })?;
-        // A key's name must neither forge a line nor control the terminal.
-        for character in self.path.chars() {
-            match character.is_control() {
-                true => write!(f, "{}", character.escape_default())?,
-                false => f.write_char(character)?,
-            }
-        }
+        Escaped(&self.path).fmt(f)?;
         match self.kind {
             ReferrerKind::Version => writeln!(f, " (version {})", self.detail)?,
             ReferrerKind::Part => writeln!(f, " (upload and part {})", self.detail)?,

@@ -17,7 +17,9 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use hadoop_rpc::server::{CallContext, RpcError};
 use om_core::references::{self, Sink};
 use om_core::{Agreed, Failure, Namespace, TableCache, tables};
-use om_proto::fsck::{Referrer, ScanRequest, ScanResponse, ScanState, Scope, ServiceInfo};
+use om_proto::fsck::{
+    Inconsistency, Referrer, ScanRequest, ScanResponse, ScanState, Scope, ServiceInfo,
+};
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use parking_lot::Mutex;
 use prost::Message;
@@ -258,6 +260,14 @@ impl Sink for Pager {
             self.send(ScanState::Running);
         }
         if self.is_abandoned { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn inconsistency(&mut self, found: Inconsistency) {
+        self.bytes += found.encoded_len();
+        self.page.inconsistencies.push(found);
+        if self.bytes >= PAGE_BYTES {
+            self.send(ScanState::Running);
+        }
     }
 
     fn problem(&mut self, message: String) {

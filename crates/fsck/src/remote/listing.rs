@@ -27,7 +27,7 @@ pub(super) async fn scan(
         true => FsckError::NotFound(error.to_string()),
         false => error.into(),
     };
-    let mut view = View { service: None, problems: vec![LIMIT.to_owned()] };
+    let mut view = View { problems: vec![LIMIT.to_owned()], ..View::default() };
     if scope.bucket.is_empty() {
         for bucket in buckets(client, &scope.volume).await.map_err(not_found)? {
             match keys(client, &bucket, "", true, visit, &mut view).await {

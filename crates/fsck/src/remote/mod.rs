@@ -56,7 +56,7 @@ impl Cluster for Remote<'_> {
     ) -> Result<View, FsckError> {
         if let Some(scan) = self.namespace {
             let problems = scan(visit)?.iter().map(|one| format!("failed to read {one}")).collect();
-            return Ok(View { service: None, problems });
+            return Ok(View { problems, ..View::default() });
         }
         match namespace::scan(self.client.om(), scope, visit).await? {
             Some(view) => Ok(view),

@@ -33,6 +33,7 @@ pub(crate) async fn scan(
         }
         view.service = view.service.or(page.service);
         view.problems.extend(page.problems.iter().map(|one| format!("failed to read {one}")));
+        view.inconsistencies.extend(page.inconsistencies);
         page.referrers.into_iter().for_each(&mut *visit);
         if state == ScanState::Finished {
             return Ok(Some(view));
