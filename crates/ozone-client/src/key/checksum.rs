@@ -111,6 +111,7 @@ impl OzoneClient {
     ) -> Result<(u64, FileChecksum), ClientError> {
         let key = self.key(volume, bucket, key, false).await?;
         let size = key.summary.data_size;
+        key.check_blocks(0, size)?;
         if size == 0 || key.locations.is_empty() {
             return Ok((size, FileChecksum::md5(0, USUAL, &[])));
         }

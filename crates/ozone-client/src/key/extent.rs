@@ -10,6 +10,10 @@ use om_proto::object::{FIRST_BLOCK_OFFSET, SUFFIX};
 
 use crate::OzoneClient;
 
+/// The block of [`omitted_blocks`], with which every block list begins that is limited to an extent.
+pub(super) const OMITTED: BlockId =
+    BlockId { container: ContainerId(0), local: LocalId(0), bcsid: 0 };
+
 /// What will be read of a key. Offsets and lengths are in bytes of the object as S3 shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -43,8 +47,7 @@ impl Extent {
 /// A location that stands for the blocks before the first one of a response. It cannot be read.
 pub(super) fn omitted_blocks(metadata: &mut BTreeMap<String, String>) -> Option<BlockLocation> {
     let length = metadata.remove(FIRST_BLOCK_OFFSET)?.parse().ok()?;
-    let block = BlockId { container: ContainerId(0), local: LocalId(0), bcsid: 0 };
-    Some(BlockLocation { block, offset: 0, length, token: None, pipeline: None })
+    Some(BlockLocation { block: OMITTED, offset: 0, length, token: None, pipeline: None })
 }
 
 impl OzoneClient {

@@ -1,6 +1,7 @@
 //! Reading a key, block after block.
 
 use std::collections::{HashMap, VecDeque};
+use std::io;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use tokio::time::Instant;
 
 use super::encryption::Cipher;
 use super::gdpr::{self, Decryptor};
-use super::{Key, KeySummary};
+use super::{Key, KeySummary, extent};
 use crate::{ClientError, OzoneClient};
 
 /// The minimum time for which a read retries a block that has no known replica.
@@ -77,9 +78,10 @@ impl OzoneClient {
     /// range is cut at the key's end.
     ///
     /// # Errors
-    /// The data key of an encrypted key is unavailable, or a partial range of a GDPR key is
-    /// requested.
+    /// The data key of an encrypted key is unavailable, a partial range of a GDPR key is
+    /// requested, or the key's blocks add up to less than its size.
     pub async fn read(&self, key: Key, offset: u64, length: u64) -> Result<KeyReader, ClientError> {
+        key.check_blocks(offset, length)?;
         let secret = match &key.encryption {
             Some(encryption) => {
                 Secret::Bucket(Box::new(Box::pin(self.cipher(&encryption.info)).await?))
@@ -112,6 +114,26 @@ impl OzoneClient {
             fetched: None,
             piece_bytes: None,
         })
+    }
+}
+
+impl Key {
+    /// Rejects a read of a closed key that lacks blocks. It is unknown which ones, so no offset can be trusted.
+    pub(super) fn check_blocks(&self, offset: u64, length: u64) -> Result<(), ClientError> {
+        let KeySummary { volume, bucket, name, data_size, .. } = &self.summary;
+        let end = offset.saturating_add(length).min(*data_size);
+        let stored = self.locations.iter().fold(0_u64, |sum, it| sum.saturating_add(it.length));
+        // The Ozone Manager limits a block list to an extent only if the whole list is complete.
+        let is_limited = self.locations.first().is_some_and(|it| it.block == extent::OMITTED);
+        if offset >= end || self.is_hsynced() || stored >= if is_limited { end } else { *data_size }
+        {
+            return Ok(());
+        }
+        let message = format!(
+            "failed to read /{volume}/{bucket}/{name}: its size is {data_size} bytes, but its blocks end at {stored}; \
+             see `ozone admin fsck`"
+        );
+        Err(io::Error::new(io::ErrorKind::InvalidData, message).into())
     }
 }
 
@@ -335,6 +357,44 @@ mod tests {
     use hdds_types::{BlockId, ContainerId, LocalId};
 
     use super::*;
+
+    /// A key of 30 bytes with these blocks and this property.
+    fn key(blocks: &[u64], (name, value): (&str, &str)) -> Key {
+        let block = |length: &u64| {
+            let mut block = om_proto::KeyLocation { length: *length, ..Default::default() };
+            block.block_id.container_block_id.container_id = 1;
+            block
+        };
+        let key_locations = blocks.iter().map(block).collect();
+        Key::from_wire(om_proto::KeyInfo {
+            data_size: 30,
+            key_location_list: vec![om_proto::KeyLocationList {
+                key_locations,
+                ..Default::default()
+            }],
+            metadata: vec![hdds_proto::hdds::KeyValue {
+                key: name.into(),
+                value: Some(value.into()),
+            }],
+            ..Default::default()
+        })
+    }
+
+    #[test]
+    fn no_byte_of_a_closed_key_that_lacks_blocks_is_read() {
+        for (offset, length) in [(0, u64::MAX), (0, 1), (15, 1), (29, 5)] {
+            let reads =
+                |blocks, property| key(blocks, property).check_blocks(offset, length).is_ok();
+            assert!(reads(&[10, 20], ("", "")) && reads(&[10, 10], ("hsyncClientId", "1")));
+            assert!(!reads(&[10, 10], ("", "")) && !reads(&[], ("", "")));
+        }
+    }
+
+    #[test]
+    fn a_block_list_that_is_limited_to_an_extent_must_cover_the_range() {
+        let key = key(&[10], (om_proto::object::FIRST_BLOCK_OFFSET, "10"));
+        assert!(key.check_blocks(10, 10).is_ok() && key.check_blocks(10, 11).is_err());
+    }
 
     #[test]
     fn a_range_is_cut_along_the_blocks() {
