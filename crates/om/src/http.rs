@@ -65,8 +65,12 @@ fn diagnosis(service: &Service) -> Router {
     let (metrics, history) = (service.metrics.clone(), service.history.clone());
     let (scm, scm_blocks) = (service.scm.clone(), service.scm_blocks.clone());
     let (cluster_id, access) = (service.cluster_id.clone(), service.access.clone());
+    let member = service.raft.clone();
     diagnosis::routes(move || {
         let mut findings = metrics.conversions.findings();
+        if member.accepts_writes() {
+            findings.extend_from_slice(&metrics.overdue_schedules.lock());
+        }
         findings.extend(history.finding());
         let mismatches = [scm.cluster_mismatches(), scm_blocks.cluster_mismatches()].concat();
         if !mismatches.is_empty() {

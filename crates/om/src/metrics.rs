@@ -28,6 +28,8 @@ pub(crate) struct OmMetrics {
     pub uploads: UploadMetrics,
     pub trash: TrashMetrics,
     pub conversions: ConversionMetrics,
+    /// The snapshot schedules that failed in their last round.
+    pub overdue_schedules: parking_lot::Mutex<Vec<ozone_http::diagnosis::Finding>>,
 }
 
 /// Clean-up of keys that stayed open (`numOpenKey…` of `OMMetrics`), as the leader sees it.
@@ -120,6 +122,7 @@ impl Default for OmMetrics {
             uploads: UploadMetrics::default(),
             trash: TrashMetrics::default(),
             conversions: ConversionMetrics::default(),
+            overdue_schedules: parking_lot::Mutex::default(),
         }
     }
 }

@@ -49,9 +49,10 @@ impl<'a> Daemons<'a> {
     pub fn problems(&self) -> Vec<Problem> {
         let disks = self.0.iter().flat_map(of_disks);
         let network = self.0.iter().filter_map(|daemon| self.of_network(daemon));
-        let conversions = self.0.iter().flat_map(of_conversions);
+        let work =
+            self.0.iter().flat_map(|it| of_conversions(it).into_iter().chain(of_schedules(it)));
         let identities = self.0.iter().flat_map(of_identity);
-        identities.chain(disks).chain(network).chain(self.of_clocks()).chain(conversions).collect()
+        identities.chain(disks).chain(network).chain(self.of_clocks()).chain(work).collect()
     }
 
     pub fn not_diagnosed(&self) -> Vec<String> {
@@ -174,4 +175,19 @@ fn of_conversions(daemon: &Daemon<'_>) -> Vec<Problem> {
         found.lasting(Some(it.for_seconds))
     };
     daemon.findings.of(Kind::ConversionWaiting).map(problem).collect()
+}
+
+fn of_schedules(daemon: &Daemon<'_>) -> Vec<Problem> {
+    let problem = |it: &Finding| {
+        let found = daemon.warning(
+            &format!("the snapshot schedule of {} is overdue: {}", it.object, it.error),
+            "it is retried, and the existing snapshots stay meanwhile",
+            &format!(
+                "remove the cause, or change the schedule with `ozone sh snapshot schedule {}`",
+                it.object
+            ),
+        );
+        found.lasting(Some(it.for_seconds))
+    };
+    daemon.findings.of(Kind::ScheduleOverdue).map(problem).collect()
 }

@@ -237,3 +237,12 @@ fn a_volume_that_is_empty_or_lacks_inodes_is_reported_once_with_that_cause() {
         ]
     );
 }
+
+#[test]
+fn an_overdue_snapshot_schedule_is_a_warning_that_names_its_bucket() {
+    let (mut members, storage) = cluster();
+    add(&mut members.ozone_managers[0].findings, Kind::ScheduleOverdue, "/vol/buck", 7);
+    let [problem] = &of(&members, Some(&Ok(storage)))[..] else { panic!() };
+    assert_eq!((problem.severity, problem.for_seconds), (Severity::Warning, Some(7)));
+    assert!(problem.message.starts_with("the snapshot schedule of /vol/buck is overdue"));
+}

@@ -11,8 +11,8 @@ const INTERVAL_S: u64 = 24 * 60 * 60;
 /// A round of the key deleting service.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct KeyRound {
-    /// Rows of the deleted table that were looked at.
-    pub iterated: u64,
+    /// Deleted keys that stay for a snapshot, a backup or their readers.
+    pub retained: u64,
     /// Rows of the deleted table that were purged.
     pub reclaimed: u64,
     /// The replicated size of the purged keys, in bytes.
@@ -144,9 +144,8 @@ impl DeletingMetrics {
             ("DdsCurRunTimestamp", rounds.directory_runs.current),
             ("AosKeysReclaimedLast", keys.reclaimed),
             ("AosReclaimedSizeLast", keys.reclaimed_bytes),
-            ("AosKeysIteratedLast", keys.iterated),
-            // Only snapshots keep keys from being reclaimed.
-            ("AosKeysNotReclaimableLast", 0),
+            ("AosKeysIteratedLast", keys.reclaimed + keys.retained),
+            ("AosKeysNotReclaimableLast", keys.retained),
             ("DdsAosDirsSentForPurgeLast", directories.purged),
             ("DdsAosSubDirsLast", directories.directories),
             ("DdsAosSubFilesLast", directories.files),
@@ -174,7 +173,7 @@ mod tests {
     #[test]
     fn an_interval_sums_up_its_rounds_and_then_begins_again() {
         let mut rounds = Rounds::default();
-        let round = KeyRound { iterated: 3, reclaimed: 2, reclaimed_bytes: 100 };
+        let round = KeyRound { retained: 1, reclaimed: 2, reclaimed_bytes: 100 };
         rounds.add(round, 1_000);
         rounds.add(round, 1_000 + INTERVAL_S);
         assert_eq!((rounds.interval_keys, rounds.interval_bytes), (4, 200));

@@ -29,6 +29,8 @@ const BLOCKS_PER_REQUEST_MAX: usize = 20_000;
 /// The maximum number of keys per SCM request and log entry. Concurrent writes wait while the entry
 /// is applied.
 const KEYS_PER_REQUEST_MAX: usize = 1_000;
+/// The most blocks of snapshots that a round goes through to count the keys that they retain.
+const COUNTED_BLOCKS_MAX: usize = 200_000;
 /// Longest pause after a request; it lasts as long as the request took, so that writers get their share.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -68,7 +70,9 @@ async fn round(
         return Ok(0);
     };
     let mut left = context.settings.live.key_deleting_limit.load(Ordering::Relaxed);
-    let mut whole = KeyRound::default();
+    let retained =
+        context.tables.plan(|ns| om_core::snapshots::retained_keys(ns, COUNTED_BLOCKS_MAX)).await?;
+    let mut whole = KeyRound { retained, ..KeyRound::default() };
     let mut next = Some(std::mem::take(start));
     while left > 0
         && !stop.is_cancelled()
@@ -80,13 +84,13 @@ async fn round(
         let found =
             context.tables.plan(move |ns| next_rows(ns, &from, limit, grace, backup_index)).await?;
         next = found.next;
+        whole.retained += found.passed as u64;
         if found.rows.is_empty() {
             break;
         }
         left = left.saturating_sub(found.rows.len());
-        whole.iterated += found.rows.len() as u64;
+        whole.reclaimed += found.rows.len() as u64;
         let bytes = reclaim(context, scm, found.rows).await?;
-        whole.reclaimed = whole.iterated;
         whole.reclaimed_bytes += bytes;
         tokio::time::sleep(begun.elapsed().min(PAUSE_MAX)).await;
     }
@@ -99,6 +103,8 @@ async fn round(
 struct Found {
     rows: Vec<Deleted>,
     next: Option<Vec<u8>>,
+    /// The number of rows that are still needed.
+    passed: usize,
 }
 
 /// The next rows that no snapshot needs, up to the limit of one request. The old blocks of a converted key stay for its readers,
@@ -145,7 +151,7 @@ fn next_rows(
         }
         ControlFlow::Continue(())
     })?;
-    broken.map_or(Ok(Found { rows, next }), Err)
+    broken.map_or(Ok(Found { rows, next, passed }), Err)
 }
 
 /// Sends the blocks of `rows` to SCM and purges the rows that it accepted. Returns their replicated
@@ -339,7 +345,7 @@ mod tests {
         let names: Vec<_> =
             found.rows.iter().map(|row| row.info.key_info[0].key_name.as_str()).collect();
         assert_eq!(names, ["key10", "key60"]);
-        assert!(found.next.is_none());
+        assert_eq!((found.next, found.passed), (None, 2));
     }
 
     #[test]

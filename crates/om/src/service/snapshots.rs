@@ -13,6 +13,7 @@ use om_core::{Failure, Namespace};
 use om_proto::extended::Extended;
 use om_proto::snapshot::SCHEDULE_PROPERTY;
 use om_proto::{OmRequest, SetSnapshotPropertyRequest, SnapshotInfo, SnapshotSize, Status, Type};
+use ozone_http::diagnosis::{Finding, Kind};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +27,8 @@ const ROWS_PER_STEP_MAX: usize = 500;
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How often a follower looks whether it has become the leader.
 const LEADERSHIP_POLL: Duration = Duration::from_secs(1);
+/// Failed schedules that `ozone admin status` names at most.
+const OVERDUE_SCHEDULES_MAX: usize = 100;
 /// Snapshots whose sizes go into one log entry.
 const SIZES_PER_STEP_MAX: usize = 50;
 /// The pause after computing snapshot sizes, as a multiple of the time the computation took.
@@ -187,13 +190,17 @@ pub(crate) async fn follow_schedules(
             tracing::warn!(%error, "failed to read the snapshot schedules");
             Vec::new()
         });
-        let begun = now_ms();
+        let (begun, mut overdue) = (now_ms(), Vec::new());
         for bucket in &scheduled {
             if let Err(error) = follow(&context, &preparer, &signals, bucket).await {
                 let (volume, bucket) = (&bucket.volume, &bucket.bucket);
                 tracing::warn!(%error, volume, bucket, "failed to follow a snapshot schedule; will retry");
+                let finding = Finding::new(Kind::ScheduleOverdue, format!("/{volume}/{bucket}"));
+                overdue.push(finding.because(error.to_string()));
             }
         }
+        overdue.truncate(OVERDUE_SCHEDULES_MAX);
+        *context.metrics.overdue_schedules.lock() = overdue;
         let next =
             scheduled.iter().map(|bucket| bucket.next_interval(begun)).min().unwrap_or(u64::MAX);
         timeout = Duration::from_millis(next.saturating_sub(now_ms()))

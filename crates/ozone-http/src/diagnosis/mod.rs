@@ -52,6 +52,8 @@ pub enum Kind {
     Containers,
     /// The keys of a bucket cannot be converted for now.
     ConversionWaiting,
+    /// The snapshot schedule of a bucket failed to take or delete a snapshot that is due.
+    ScheduleOverdue,
     /// The SCM at an address belongs to another cluster.
     OtherCluster,
     /// A directory that was a volume of this datanode is empty.
