@@ -110,6 +110,36 @@ class ObjectStore(unittest.TestCase):
         self.assert_fails("AccessDenied", self.get, ".snapshot/s01/secret/d", bob)
         self.assert_fails("AccessDenied", bob.list_objects_v2, Bucket=self.bucket, Prefix=".snapshot/s01/")
 
+    def test_a_tag_that_withdraws_access_withdraws_it_in_earlier_snapshots(self):
+        self.snapshot("create", "s01")
+        self.s3.put_object_tagging(Bucket=self.bucket, Key="a", Tagging={"TagSet": [{"Key": "class", "Value": "secret"}]})
+        allow = {"Effect": "Allow", "Principal": {"AWS": "bob"}, "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{self.bucket}/*"}
+        bob, tag = client("bob"), {"s3:ExistingObjectTag/class": "secret"}
+        for statements in (
+            [allow, {**allow, "Effect": "Deny", "Condition": {"StringEquals": tag}}],
+            [{**allow, "Condition": {"StringNotEquals": tag}}],
+        ):
+            self.s3.put_bucket_policy(Bucket=self.bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": statements}))
+            self.assertEqual(self.get(".snapshot/s01/dir/b", bob), b"dir/b")
+            self.assert_fails("AccessDenied", self.get, ".snapshot/s01/a", bob)
+
+    def test_a_batch_delete_reports_an_error_for_each_path_in_a_snapshot(self):
+        self.snapshot("create", "s01")
+        objects = [{"Key": "a"}, {"Key": ".snapshot/s01/a"}, {"Key": ".snapshot/s01/dir/b", "VersionId": "null"}]
+        report = self.s3.delete_objects(Bucket=self.bucket, Delete={"Objects": objects})
+        self.assertEqual(([it["Key"] for it in report["Deleted"]], len(report.get("Errors", []))), (["a"], 2))
+
+    def test_the_listed_versions_of_a_snapshot_can_be_read(self):
+        self.put("dir/b", b"first")
+        self.snapshot("create", "s01")
+        self.put("dir/b", b"second")
+        paginator = self.s3.get_paginator("list_object_versions")
+        pages = paginator.paginate(Bucket=self.bucket, Prefix=".snapshot/s01/dir/", PaginationConfig={"PageSize": 1})
+        found = [self.get(it["Key"], VersionId=it["VersionId"]) for page in pages for it in page.get("Versions", [])]
+        self.assertEqual(found, [b"first", b"dir/sub/c"])
+        self.assertEqual(self.listed(".snapshot/", "list_object_versions", Delimiter="/"), ["s01/"])
+        self.assertEqual(self.listed(".snapshot/nope/", "list_object_versions"), [])
+
 
 class FileSystem(ObjectStore):
     layout = "FILE_SYSTEM_OPTIMIZED"

@@ -41,6 +41,9 @@ pub struct Snapshot {
     pub exclusive_size: u64,
     /// The disk bytes, including replication, that deleting the snapshot would free.
     pub exclusive_replicated_size: u64,
+    /// [`OzoneClient::snapshot`] found too many changes to compute the exclusive sizes. They are those last computed in the
+    /// background, as always in a listing.
+    pub is_size_outdated: bool,
 }
 
 impl Snapshot {
@@ -63,6 +66,7 @@ impl Snapshot {
             exclusive_replicated_size: info
                 .exclusive_replicated_size()
                 .saturating_add(info.exclusive_replicated_size_delta_from_dir_deep_cleaning()),
+            is_size_outdated: false,
             volume: info.volume_name.unwrap_or_default(),
             bucket: info.bucket_name.unwrap_or_default(),
             name: info.name.unwrap_or_default(),
@@ -184,7 +188,9 @@ impl OzoneClient {
                 ..request(Type::GetSnapshotInfo)
             })
             .await?;
-        Snapshot::from_wire(response.snapshot_info_response.and_then(|it| it.snapshot_info))
+        let is_size_outdated = response.message() == om_proto::snapshot::SIZE_OUTDATED;
+        let info = response.snapshot_info_response.and_then(|it| it.snapshot_info);
+        Ok(Snapshot { is_size_outdated, ..Snapshot::from_wire(info)? })
     }
 
     /// The snapshots of a bucket whose names have a prefix and come after `start`, by name, at most `limit`. Deleted ones that are not

@@ -239,10 +239,20 @@ impl OzoneClient {
         bucket: &Bucket,
         query: Query<'_>,
     ) -> Result<Listing<ListedKey>, ClientError> {
+        self.with_snapshots(bucket, query, || self.objects(bucket, query)).await
+    }
+
+    /// Calls `list`, except for what a prefix in `.snapshot/` selects outside of an existing snapshot.
+    async fn with_snapshots<T, F: Future<Output = Result<Listing<T>, ClientError>>>(
+        &self,
+        bucket: &Bucket,
+        query: Query<'_>,
+        list: impl FnOnce() -> F,
+    ) -> Result<Listing<T>, ClientError> {
         let Some(rest) =
             query.prefix.strip_prefix(snapshot::DIRECTORY).and_then(|it| it.strip_prefix('/'))
         else {
-            return self.objects(bucket, query).await;
+            return list().await;
         };
         if !rest.contains('/') {
             return Box::pin(self.snapshot_listing(bucket, query, rest)).await;
@@ -250,19 +260,19 @@ impl OzoneClient {
         if query.marker > query.prefix && !query.marker.starts_with(query.prefix) {
             return Ok(Listing::default());
         }
-        match self.objects(bucket, query).await {
+        match list().await {
             Err(error) if error.status() == Some(Status::FileNotFound) => Ok(Listing::default()),
             listed => listed,
         }
     }
 
     /// The active snapshots whose names begin with `prefix`, whatever the delimiter is.
-    async fn snapshot_listing(
+    async fn snapshot_listing<T>(
         &self,
         bucket: &Bucket,
         query: Query<'_>,
         prefix: &str,
-    ) -> Result<Listing<ListedKey>, ClientError> {
+    ) -> Result<Listing<T>, ClientError> {
         let snapshots =
             self.list_snapshots(&bucket.volume, &bucket.name, prefix, None, usize::MAX).await?;
         let active = snapshots.iter().filter(|snapshot| snapshot.is_active);
@@ -292,11 +302,20 @@ impl OzoneClient {
         Ok(pager.collector.finish())
     }
 
-    /// One page of the versions and delete markers of a bucket that keeps versions, the newest of each key first.
+    /// One page of the versions and delete markers of a bucket that keeps versions, the newest of each key first. A snapshot
+    /// has the versions that were current, under the prefixes of [`Self::object_listing`].
     ///
     /// # Errors
     /// See [`ClientError`].
     pub async fn version_listing(
+        &self,
+        bucket: &Bucket,
+        query: Query<'_>,
+    ) -> Result<Listing<Version>, ClientError> {
+        self.with_snapshots(bucket, query, || self.versions(bucket, query)).await
+    }
+
+    async fn versions(
         &self,
         bucket: &Bucket,
         query: Query<'_>,

@@ -151,6 +151,16 @@ pub fn run(session: &Session, command: &SnapshotCommand) -> Result<(), Failure> 
     )
 }
 
+fn warn_of_gdpr(bucket: &ozone_client::Bucket) {
+    if ozone_client::key::gdpr::is_on(&bucket.metadata) {
+        stderr_line!(
+            "Warning: /{}/{} enforces GDPR, but a deleted key stays readable until every snapshot that has it is deleted",
+            bucket.volume,
+            bucket.name
+        );
+    }
+}
+
 async fn execute(
     session: &Session,
     client: &OzoneClient,
@@ -168,6 +178,10 @@ async fn execute(
     match command {
         SnapshotCommand::Create { name, .. } => {
             let created = client.create_snapshot(volume, bucket, name.as_deref()).await?;
+            // The snapshot exists, so a failed lookup must not fail the command.
+            if let Ok(found) = client.bucket(&created.volume, &created.bucket).await {
+                warn_of_gdpr(&found);
+            }
             if_verbose(format!("Created snapshot '{}'", created.name))
         }
         SnapshotCommand::Delete(Named { name, .. }) => {
@@ -179,7 +193,13 @@ async fn execute(
             if_verbose(format!("Renamed snapshot '{name}' to '{new}'"))
         }
         SnapshotCommand::Info(Named { name, .. }) => {
-            session.print_json(&to_json(&client.snapshot(volume, bucket, name).await?))
+            let snapshot = client.snapshot(volume, bucket, name).await?;
+            if snapshot.is_size_outdated {
+                stderr_line!(
+                    "Warning: exclusiveSize may be outdated; with this many changes, it is updated in the background"
+                );
+            }
+            session.print_json(&to_json(&snapshot))
         }
         SnapshotCommand::List { list, .. } => {
             let (limit, prefix) = (list.limit()?, list.prefix.as_deref().unwrap_or_default());
@@ -248,6 +268,9 @@ async fn schedule(
     if args.clear || args.every.is_some() {
         schedule = args.every.zip(args.keep).map(|(every, keep)| Schedule::new(every, keep));
         client.set_snapshot_schedule(&found.volume, &found.name, schedule).await?;
+        if schedule.is_some() {
+            warn_of_gdpr(&found);
+        }
     }
     let Some(Schedule { every_seconds, keep, .. }) = schedule else {
         return session.print(&format!("{path} has no snapshot schedule"));

@@ -1,7 +1,7 @@
 //! Authorizes one action, looking up only those facts about the object that [`authorize`] needs.
 
 use http::StatusCode;
-use om_proto::s3::INITIATOR;
+use om_proto::s3::{INITIATOR, NULL_VERSION, VERSION_ID};
 use ozone_client::OzoneClient;
 use ozone_client::key::Key;
 use ozone_client::key::upload::PartOf;
@@ -40,6 +40,11 @@ impl Requester {
         target.access.policy.is_some() || self.policies.iter().next().is_some()
     }
 
+    /// Whether one of those policies has a condition on the tags of the object.
+    fn meets_tag_conditions(&self, target: &Target) -> bool {
+        target.access.policy.iter().chain(self.policies.iter()).any(Policy::asks_for_tags)
+    }
+
     /// Whether the gateway can skip authorization in this bucket, and run every action as the
     /// requester.
     pub fn is_unrestricted(&self, target: &Target) -> bool {
@@ -72,6 +77,14 @@ impl<'a> Access<'a> {
 
     pub fn scope(&self) -> Scope<'a> {
         if self.key.is_empty() { Scope::Bucket } else { Scope::Key(self.key) }
+    }
+
+    fn set_tags(&mut self, key: &Key) {
+        const TAG: &str = "s3:existingobjecttag/";
+        self.context.retain(|name, _| !name.starts_with(TAG));
+        let tags =
+            key.tags.iter().map(|(name, value)| (format!("{TAG}{name}"), vec![value.clone()]));
+        self.context.extend(tags);
     }
 
     fn authorize(&self, requester: &Requester, target: &Target, object: Object<'_>) -> Decision {
@@ -162,12 +175,11 @@ impl Service {
         target: &Target,
         access: &mut Access<'_>,
     ) -> S3Result<Decision> {
-        let asks_for_tags =
-            target.access.policy.iter().chain(requester.policies.iter()).any(Policy::asks_for_tags);
         let may_use_kms = requester.user.is_none()
             && access.action().reads_data()
             && !self.key_provider.is_none();
-        let needs_object = !access.key.is_empty() && (asks_for_tags || may_use_kms);
+        let needs_object =
+            !access.key.is_empty() && (requester.meets_tag_conditions(target) || may_use_kms);
         let object = if access.creates { Object::New } else { Object::Unknown };
         let mut decision = access.authorize(requester, target, object);
         let object_may_grant = decision == Decision::NoGrant
@@ -217,9 +229,7 @@ impl Service {
                 None
             }
         };
-        for (name, value) in key.iter().flat_map(|key| &key.tags) {
-            access.context.insert(format!("s3:existingobjecttag/{name}"), vec![value.clone()]);
-        }
+        key.iter().for_each(|key| access.set_tags(key));
         let Some(key) = key.filter(|_| !access.creates) else {
             let object = if access.creates { Object::New } else { Object::Unknown };
             return Ok(access.authorize(requester, target, object));
@@ -231,7 +241,37 @@ impl Service {
         let acl = &grants::typed(&acl, |name| self.short_name(name));
         let (algorithm, _) = encryption::response_headers(&key.metadata);
         let uses_kms = algorithm.is_some_and(|it| it.as_str() == ServerSideEncryption::AWS_KMS);
-        Ok(access.authorize(requester, target, Object::Version { owner, acl, uses_kms }))
+        let object = Object::Version { owner, acl, uses_kms };
+        let decision = access.authorize(requester, target, object);
+        // The tags in a snapshot cannot be changed, so the access must also be allowed with today's.
+        if let Some((_, name)) = om_proto::snapshot::split(access.key)
+            && requester.meets_tag_conditions(target)
+            && let Some(live) = self.live_version(&client, (&target.name, name), &key).await?
+        {
+            access.set_tags(&live);
+            let today = access.authorize(requester, target, object);
+            if matches!((decision, today), (Decision::Allow(_), _) | (_, Decision::Deny(_))) {
+                return Ok(today);
+            }
+        }
+        Ok(decision)
+    }
+
+    /// The version of the bucket itself that a snapshot has as `old`, or else the current one.
+    async fn live_version(
+        &self,
+        client: &OzoneClient,
+        path: (&str, &str),
+        old: &Key,
+    ) -> S3Result<Option<Key>> {
+        let id = old.metadata.get(VERSION_ID).map_or(NULL_VERSION, String::as_str);
+        for id in [Some(id), None] {
+            match self.find_version(client, path, id).await {
+                Err(error) if is_absent(&error) => {}
+                found => return Ok(Some(found?.0.key)),
+            }
+        }
+        Ok(None)
     }
 
     /// Repeats the decision with the initiator of the multipart upload and the properties that the
