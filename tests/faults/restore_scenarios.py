@@ -1,6 +1,8 @@
 """The scenarios of `restores` that show one behaviour each."""
 
 import time
+import signal
+import threading
 import urllib.request
 
 import cluster
@@ -92,7 +94,15 @@ def trial_restore(options: Options) -> str:
 
         it.down("om2")
         it.offline("om2", "repair", "restore", backup, "--om")
-        it.up("om2")
+        # The running service cannot announce itself between the start of the copy and the release.
+        running = it.processes["om1"].child
+        running.send_signal(signal.SIGSTOP)
+        try:
+            it.up("om2")
+        finally:
+            threading.Timer(5, running.send_signal, [signal.SIGCONT]).start()
+        rejected = it.admin.attempt(f"-Dozone.om.address={spare}", "admin", "recovery", "release")
+        require("still running" in rejected.stderr, rejected.stdout + rejected.stderr)
         it.await_hold()
         it.until("the copy deletes the key", lambda: it.admin.run("fs", "-rm", "-skipTrash", f"ofs://{spare}{BUCKET}/old"))
         it.let_deletions_run()

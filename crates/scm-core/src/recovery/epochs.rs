@@ -6,6 +6,9 @@
 //! ```
 //! A restored OM may be a trial beside the running service, so it replaces the current epoch only
 //! when an administrator releases the hold on block deletions. A recovered OM replaces it at once.
+//!
+//! Having heard nothing does not show that an epoch has stopped. An activation therefore waits until this SCM has itself observed
+//! the silence, as the leader and while other calls reached it.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +21,38 @@ use crate::{Core, Millis, ScmError};
 /// every few seconds.
 const RUNNING_MS: Millis = 20_000;
 
-/// The times at which this SCM received the first and the last announcement of each OM epoch.
+/// After this long without any announcement or activation, SCM itself may have been paused or cut off.
+const CONTACT_GAP_MS: Millis = 10_000;
+
+/// What this SCM has heard from OMs.
 #[derive(Default)]
-pub struct Announcements(BTreeMap<(String, u64), (Millis, Millis)>);
+pub struct Announcements {
+    /// The times of the first and the last announcement of each epoch.
+    heard: BTreeMap<(String, u64), (Millis, Millis)>,
+    /// The start and the end of the latest period in which no announcement can have been missed.
+    listening: Option<(Millis, Millis)>,
+}
+
+impl Announcements {
+    /// Notes that a call has arrived, and returns since when that has happened regularly.
+    fn contact(&mut self, now: Millis) -> Millis {
+        let unbroken = self.listening.filter(|(_, last)| now <= last + CONTACT_GAP_MS);
+        self.listening.insert((unbroken.map_or(now, |(since, _)| since), now)).0
+    }
+
+    fn record(&mut self, epoch: &Epoch, now: Millis) {
+        self.contact(now);
+        if self.heard.len() >= RECORDS_MAX {
+            self.heard.retain(|_, (_, last)| now < *last + RUNNING_MS);
+        }
+        let key = (epoch.service.clone(), epoch.number);
+        if self.heard.len() < RECORDS_MAX || self.heard.contains_key(&key) {
+            self.heard.entry(key).or_insert((now, now)).1 = now;
+        } else {
+            self.listening = None;
+        }
+    }
+}
 
 fn current(state: &State, service: &str) -> u64 {
     state.service(service).map_or(0, |service| service.current_epoch)
@@ -71,13 +103,7 @@ impl Core {
         epoch: &Epoch,
         now: Millis,
     ) -> Result<(), ScmError> {
-        let heard = &mut self.announcements.0;
-        if heard.len() >= RECORDS_MAX {
-            heard.retain(|_, (_, last)| now < *last + RUNNING_MS);
-        }
-        if heard.len() < RECORDS_MAX {
-            heard.entry((epoch.service.clone(), epoch.number)).or_insert((now, now)).1 = now;
-        }
+        self.announcements.record(epoch, now);
         let known = state.service(&epoch.service).map(|service| &service.known_epochs);
         if epoch.number == 0 || known.is_some_and(|known| known.contains(&epoch.number)) {
             return Ok(());
@@ -97,20 +123,22 @@ impl Core {
         Ok(())
     }
 
+    /// Returns `false`, and changes nothing, while it is unknown whether the current epoch runs.
     pub(super) fn activate_epoch(
         &mut self,
         state: &mut State,
         epoch: &Epoch,
         now: Millis,
-    ) -> Result<(), ScmError> {
+    ) -> Result<bool, ScmError> {
         let current = current(state, &epoch.service);
         if current == epoch.number {
-            return Ok(());
+            return Ok(true);
         }
         if standing(state, epoch) == Standing::Superseded {
             return Err(superseded(epoch));
         }
-        let heard = |number| self.announcements.0.get(&(epoch.service.clone(), number));
+        let observes_since = self.announcements.contact(now).max(self.leads_since);
+        let heard = |number| self.announcements.heard.get(&(epoch.service.clone(), number));
         let began = heard(epoch.number).map_or(0, |(first, _)| *first);
         if heard(current).is_some_and(|(_, last)| *last > began && now < last + RUNNING_MS) {
             return Err(rejected(format!(
@@ -120,7 +148,11 @@ impl Core {
                 RUNNING_MS / 1_000
             )));
         }
-        make_current(state, epoch)
+        let silent_since = heard(current).map_or(0, |(_, last)| *last).max(observes_since);
+        if now < silent_since + RUNNING_MS {
+            return Ok(false);
+        }
+        make_current(state, epoch).map(|()| true)
     }
 
     /// Checks that a block deletion request comes from the current epoch of its OM service.

@@ -41,6 +41,8 @@ pub struct RecoveryPlan {
     pub calls: Vec<ReplicatedCall>,
     /// The id of the backup protection that the calls add, if any.
     pub protection: Option<u64>,
+    /// The command cannot be decided yet. There are no calls; plan it again within a few seconds.
+    pub must_wait: bool,
 }
 
 fn rejected(message: impl Into<String>) -> ScmError {
@@ -87,7 +89,9 @@ impl Core {
         let (mut state, mut plan) = (before.clone(), RecoveryPlan::default());
         match command {
             Command::Announce(epoch) => self.announce_epoch(&mut state, epoch, now)?,
-            Command::Activate(epoch) => self.activate_epoch(&mut state, epoch, now)?,
+            Command::Activate(epoch) => {
+                plan.must_wait = !self.activate_epoch(&mut state, epoch, now)?;
+            }
             Command::Cancel(cancel) => plan.calls = self.plan_cancellation(&cancel.transactions),
             Command::Release(epoch) => epochs::release(&mut state, epoch)?,
             Command::Describe(describe) => plan.calls = self.plan_adoption(describe, now),

@@ -26,7 +26,11 @@ fn original() -> Epoch {
 
 impl World {
     fn try_command(&mut self, command: Command) -> Result<Response, ScmError> {
-        let plan = self.core.plan_recovery(&command, self.now)?;
+        let mut plan = self.core.plan_recovery(&command, self.now)?;
+        while plan.must_wait {
+            self.now += 1_000;
+            plan = self.core.plan_recovery(&command, self.now)?;
+        }
         plan.calls.into_iter().for_each(|call| self.apply(call));
         self.settle();
         let response = self.core.recovery_response(Some(&command), self.now);
@@ -151,6 +155,46 @@ fn a_trial_restore_cannot_delete_blocks_or_replace_the_running_service() {
     world.release(&original());
     assert_eq!(world.standing(&trial), Standing::Superseded);
     assert_eq!(world.standing(&original()), Standing::Current);
+}
+
+#[test]
+fn a_release_right_after_a_trial_restore_waits_and_is_rejected_by_the_next_announcement() {
+    let (mut world, trial) = (World::ready(3), epoch(500, Cause::Restore));
+    world.standing(&original());
+    world.now += 1_000;
+    world.standing(&trial);
+    let plan = world.core.plan_recovery(&Command::Activate(trial.clone()), world.now).unwrap();
+    assert!(plan.must_wait && plan.calls.is_empty());
+    world.now += 4_000;
+    assert_eq!(world.standing(&original()), Standing::OnHold);
+    world.try_command(Command::Activate(trial)).unwrap_err();
+}
+
+#[test]
+fn an_activation_counts_only_the_silence_that_this_leader_has_observed() {
+    let waited_ms = |interrupt: fn(World) -> World| {
+        let (mut world, restored) = (World::ready(3), epoch(500, Cause::Restore));
+        world.standing(&original());
+        for _ in 0..6 {
+            world.now += 5_000;
+            world.standing(&restored);
+        }
+        let mut world = interrupt(world);
+        let start = world.now;
+        world.release(&restored);
+        assert_eq!(world.standing(&original()), Standing::Superseded);
+        world.now - start
+    };
+    let elected = |mut world: World| {
+        world.core.become_leader(2, world.now);
+        world
+    };
+    let paused = |mut world: World| {
+        world.now += 60_000;
+        world
+    };
+    assert_eq!(waited_ms(|world| world), 0);
+    assert_eq!([waited_ms(World::restart), waited_ms(elected), waited_ms(paused)], [20_000; 3]);
 }
 
 #[test]

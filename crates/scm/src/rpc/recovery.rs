@@ -1,5 +1,7 @@
 //! The method [`hdds_proto::recovery::METHOD`]: epochs, holds, backups and the adoption of containers.
 
+use std::time::{Duration, Instant};
+
 use futures_util::{StreamExt, stream};
 use hadoop_rpc::server::{CallContext, RpcError};
 use hdds_client::addresses::ScmPort;
@@ -10,6 +12,9 @@ use crate::authorization;
 
 /// Log entries of one command that are replicated at a time.
 const ENTRIES_IN_FLIGHT_MAX: usize = 64;
+/// How often, and for how long, a command that must wait is planned again.
+const WAIT_INTERVAL: Duration = Duration::from_millis(250);
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(super) async fn serve(
     service: &Service,
@@ -21,16 +26,34 @@ pub(super) async fn serve(
         service.require_leader(ScmPort::Client).await?;
         return Ok(service.shared.with(|core, now| core.recovery_response(None, now)));
     };
-    // Run the command in its own task, so that it completes even if the caller disconnects.
-    let done = tokio::spawn(execute(service.clone(), context.user.to_string(), command)).await;
-    done.map_err(|error| RpcError::new(class::RETRY_HERE, error.to_string()))?
+    // SCM waits, not the client, so that clients of earlier releases need not know of it.
+    let started = Instant::now();
+    while started.elapsed() < WAIT_MAX {
+        // Run the command in its own task, so that it completes even if the caller disconnects.
+        let done =
+            tokio::spawn(execute(service.clone(), context.user.to_string(), command.clone())).await;
+        match done.map_err(|error| RpcError::new(class::RETRY_HERE, error.to_string()))?? {
+            Some(response) => return Ok(response),
+            None => tokio::time::sleep(WAIT_INTERVAL).await,
+        }
+    }
+    let message = "timed out observing whether the former Ozone Managers have stopped; retry";
+    Err(RpcError::new("java.io.IOException", message.to_owned()))
 }
 
-async fn execute(service: Service, user: String, command: Command) -> Result<Response, RpcError> {
+/// `None` if the command must wait. It does that without the lock, which announcements need.
+async fn execute(
+    service: Service,
+    user: String,
+    command: Command,
+) -> Result<Option<Response>, RpcError> {
     let _exclusive = service.recovery.write().await;
     service.require_leader(ScmPort::Client).await?;
     let plan = service.shared.with(|core, now| core.plan_recovery(&command, now));
     let plan = plan.map_err(scm_error)?;
+    if plan.must_wait {
+        return Ok(None);
+    }
     let changes_state = !plan.calls.is_empty();
     let submitted = stream::iter(plan.calls).map(|call| service.submit(call));
     let results: Vec<_> = submitted.buffered(ENTRIES_IN_FLIGHT_MAX).collect().await;
@@ -39,5 +62,5 @@ async fn execute(service: Service, user: String, command: Command) -> Result<Res
         tracing::info!(user, ?command, "executed a recovery command");
     }
     let response = service.shared.with(|core, now| core.recovery_response(Some(&command), now));
-    Ok(Response { protection: plan.protection, ..response })
+    Ok(Some(Response { protection: plan.protection, ..response }))
 }
