@@ -42,8 +42,8 @@ impl HttpFs {
             access: settings.access,
             guard: settings.http.guard.clone(),
         };
-        let router =
-            webhdfs::routes(Arc::new(server)).merge(daemon.router(&settings.http, Router::new()));
+        let files = settings.http.reject_other_sites(webhdfs::routes(Arc::new(server)));
+        let router = files.merge(daemon.router(&settings.http, Router::new()));
         let ports =
             Ports::open(&settings.http).await.context("failed to open the port of HttpFS")?;
         Ok(Self(HttpServer::serve_router(ports, router, LIMITS)))

@@ -14,6 +14,7 @@ pub mod checkpoint;
 mod client;
 pub mod cluster;
 mod conf;
+pub mod cross_site;
 pub mod diagnosis;
 pub mod digests;
 mod guard;
@@ -102,7 +103,7 @@ impl Daemon {
             Some(_) => guarded(pages).merge(metrics),
             None => guarded(pages.merge(metrics)),
         };
-        let pages = pages.merge(health::routes(self.readiness));
+        let pages = settings.reject_other_sites(pages).merge(health::routes(self.readiness));
         pages.layer(axum::middleware::map_response(page::common_headers))
     }
 }

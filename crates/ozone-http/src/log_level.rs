@@ -4,9 +4,10 @@
 use axum::Router;
 use axum::response::Response;
 use axum::routing::get;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use ozone_daemon::logging::{self, loggers};
 
+use crate::cross_site;
 use crate::page::{escape, typed};
 use crate::query::Query;
 
@@ -16,9 +17,15 @@ const MARKER: &str = "<!-- OUTPUT -->";
 const LOG_CLASS: &str = "tracing";
 
 pub fn routes() -> Router {
-    let page = |query: Query| async move {
+    let page = |headers: HeaderMap, query: Query| async move {
         let log = query.get("log").filter(|log| !log.is_empty());
-        respond(log, query.get("level").filter(|level| !level.is_empty()))
+        let level = query.get("level").filter(|level| !level.is_empty());
+        // This GET changes something, and any page can send one.
+        if level.is_some() && cross_site::is_reported_foreign(&headers) {
+            let text = "access denied: another web site cannot set a log level\n".to_owned();
+            return typed(StatusCode::FORBIDDEN, "text/plain;charset=utf-8", text);
+        }
+        respond(log, level)
     };
     Router::new().route("/logLevel", get(page))
 }

@@ -1,13 +1,17 @@
 //! The bind addresses and access settings of a daemon's HTTP server.
 
+use std::net::ToSocketAddrs;
 use std::sync::Arc;
 
 use anyhow::Context;
+use axum::Router;
+use axum::middleware::from_fn_with_state;
 use ozone_config::{Configuration, default_of};
 use parking_lot::RwLock;
 use tokio::net::{TcpListener, lookup_host};
 
 use crate::Guard;
+use crate::cross_site::{self, TrustedHosts};
 use crate::https::{Https, Policy};
 
 /// The names of one daemon's HTTP settings. The daemon resolves the per-node keys of an HA service
@@ -57,6 +61,10 @@ pub struct HttpSettings {
     pub prometheus_token: Option<String>,
     /// Authenticates requests in a secure cluster.
     pub guard: Option<Arc<Guard>>,
+    /// The host names under which browsers may use the ports.
+    pub hosts: Arc<TrustedHosts>,
+    /// Whether the HTTP port, or else the HTTPS port, listens only on loopback.
+    pub is_loopback: bool,
     /// What `/conf` shows after a reconfiguration. Clones share it.
     pub(crate) reconfigured: Arc<RwLock<Option<Arc<Configuration>>>>,
 }
@@ -101,14 +109,30 @@ impl HttpSettings {
         };
         let token_key = "hdds.prometheus.endpoint.token";
         debug_assert!(default_of(token_key).is_some());
+        let plain = (enabled && policy != Policy::Https).then_some(plain);
+        let secure = https.map(|https| anyhow::Ok((secure()?, https))).transpose()?;
+        let first = plain.as_ref().or(secure.as_ref().map(|(address, _)| address));
         Ok(Self {
-            plain: (enabled && policy != Policy::Https).then_some(plain),
-            secure: https.map(|https| anyhow::Ok((secure()?, https))).transpose()?,
+            is_loopback: first.is_some_and(BindAddress::is_loopback),
+            hosts: Arc::new(TrustedHosts::read(conf)?),
+            plain,
+            secure,
             prometheus: conf.boolean("hdds.prometheus.endpoint.enabled", true)?,
             prometheus_token: conf.get(token_key)?,
             guard,
             reconfigured: Arc::default(),
         })
+    }
+
+    /// Puts the checks of [`cross_site`] in front of `routes`. The names of a port on other interfaces are unknown, and a port
+    /// with authentication gets no credentials under a foreign name, so these accept every `Host`.
+    pub fn reject_other_sites(&self, routes: Router) -> Router {
+        let hosts = || Arc::clone(&self.hosts);
+        let routes = routes.layer(from_fn_with_state(hosts(), cross_site::reject_forgery));
+        match self.is_loopback && self.guard.is_none() {
+            true => routes.layer(from_fn_with_state(hosts(), cross_site::reject_rebinding)),
+            false => routes,
+        }
     }
 
     /// After a reconfiguration: `/conf` shows `conf`, and the pages for administrators admit those that it names.
@@ -121,6 +145,11 @@ impl HttpSettings {
 }
 
 impl BindAddress {
+    fn is_loopback(&self) -> bool {
+        let found = self.address.to_socket_addrs().ok().and_then(|mut found| found.next());
+        found.is_some_and(|address| address.ip().is_loopback())
+    }
+
     /// Resolves the address and binds a listener to it.
     ///
     /// # Errors
