@@ -87,6 +87,29 @@ public class Behaviours {
     }
   }
 
+  private void append(Path path, String text) throws IOException {
+    try (FSDataOutputStream out = hdfs.append(path)) {
+      out.writeBytes(text);
+    }
+  }
+
+  @Test public void aRestoredFileAndASnapshotThatShareBlocksKeepTheirOwnBytes() throws Exception {
+    Path bucket = new Path("/vol1/restored");
+    Path log = new Path(bucket, "log");
+    hdfs.mkdirs(bucket);
+    write(hdfs, log, "A".getBytes());
+    hdfs.createSnapshot(bucket, "mon");
+    append(log, "B");
+    Path tuesday = new Path(hdfs.createSnapshot(bucket, "tue"), "log");
+    String[] restore = {System.getProperty("ozone"), "--config", System.getProperty("ozone.conf"), "sh", "snapshot", "restore", "/vol1/restored", "mon"};
+    assertThat(new ProcessBuilder(restore).inheritIO().start().waitFor()).isZero();
+    append(log, "C");
+    try (FSDataInputStream current = hdfs.open(log); FSDataInputStream old = hdfs.open(tuesday)) {
+      assertThat(new String(current.readAllBytes())).isEqualTo("AC");
+      assertThat(new String(old.readAllBytes())).isEqualTo("AB");
+    }
+  }
+
   @Test public void checksumsAreThoseOfHdfs() throws Exception {
     for (int size : new int[] {0, 1000, 9 * MB + 1}) {
       write(hdfs, file, bytes(size));

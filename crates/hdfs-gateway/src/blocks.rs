@@ -4,13 +4,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use md5::{Digest, Md5};
 use ozone_client::fs::FileHandle;
 use ozone_daemon::now_ms;
 use prost::Message;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
+use crate::content::{Content, block_id};
 use crate::exception::{Class, Result};
 use crate::proto::{
     Block, BlockGrant, BlockHeader, Datanode, LocatedBlock, LocatedBlocks, Token, datanode,
@@ -43,20 +43,6 @@ impl Weighter<(String, Bytes), FileHandle> for ByBlocks {
     fn weight(&self, _: &(String, Bytes), file: &FileHandle) -> u64 {
         file.key().locations.len() as u64 + 1
     }
-}
-
-/// Tells a file from one that replaced it: the id of its first block, which an append keeps.
-fn content_id(file: &FileHandle) -> Bytes {
-    let first = file.key().locations.iter().find(|location| location.length > 0);
-    let id = first.map_or([0; 2], |at| [at.block.container.0, at.block.local.0]);
-    id.into_iter().flat_map(u64::to_be_bytes).collect()
-}
-
-/// Positive, since a negative id marks a striped block.
-fn block_id(content_id: &[u8], index: u64) -> u64 {
-    let hash: [u8; 16] =
-        Md5::new().chain_update(content_id).chain_update(index.to_be_bytes()).finalize().into();
-    (u128::from_be_bytes(hash) >> 65) as u64
 }
 
 impl Blocks {
@@ -186,8 +172,9 @@ impl Blocks {
         length: u64,
     ) -> Result<LocatedBlocks> {
         let file = self.users.namespace(user).open(path).await?;
+        let content = Content::of(&file);
         let (content_id, size, own) =
-            (content_id(&file), self.users.view.block_bytes, self.own_datanode(client));
+            (content.id(), self.users.view.block_bytes, self.own_datanode(client));
         let block = |index: u64| {
             let range = (index * size, size.min(file.length() - index * size));
             let grant = BlockGrant {
@@ -199,7 +186,7 @@ impl Blocks {
                 ..BlockGrant::default()
             };
             self.located(
-                block_id(&content_id, index),
+                content.block_id(index, range.0),
                 range,
                 self.datanodes(&file, range.0, &own, client),
                 &grant,
@@ -266,7 +253,7 @@ impl Blocks {
             return Ok(file);
         }
         let file = self.users.namespace(user).open(path).await?;
-        if content_id(&file) != wanted || !has_block(&file) {
+        if !Content::of(&file).starts_with(wanted) || !has_block(&file) {
             return Err(Class::Io.with(format!("{path} was replaced while it was being read")));
         }
         self.opened.insert(id, file.clone());

@@ -13,6 +13,7 @@
 
 mod blocks;
 mod checksum;
+mod content;
 mod exception;
 mod gateway;
 mod httpfs;

@@ -87,7 +87,7 @@ async fn copy(body: Body, writer: &mut KeyWriter) -> Result<()> {
     }
 }
 
-/// `CREATE` and `APPEND`. A new file appears whole or not at all.
+/// `CREATE` and `APPEND`. The data appear whole or not at all.
 pub async fn write(
     namespace: &Namespace,
     call: &WebHdfsRequest,
@@ -100,10 +100,15 @@ pub async fn write(
     }
     if call.operation == "APPEND" {
         let (mut writer, _) = namespace.append(&call.path).await?;
-        if let Err(error) = copy(body, &mut writer).await {
-            // The file is closed at once, with the data that has reached the datanodes.
-            drop(writer);
-            let _ = Box::pin(namespace.fs.recover_lease(&call.path, true)).await;
+        let written = async {
+            copy(body, &mut writer).await?;
+            Ok(writer.finish_blocks().await?)
+        };
+        if let Err(error) = written.await {
+            // Not a lease recovery, which would close the file of whoever writes at this path now.
+            if let Err(error) = writer.abort_append().await {
+                tracing::warn!(path = call.path, %error, "failed to close a file after a failed append");
+            }
             return Err(error);
         }
         writer.close().await?;

@@ -60,6 +60,8 @@ pub(super) struct OpenKey {
     retries: Retries,
     /// The number of blocks that an hsync has committed to the OM.
     synced_blocks: Option<usize>,
+    /// The number of blocks before an append, until an hsync may have committed more.
+    blocks_before_append: Option<usize>,
     /// Aborts the open key if the writer is dropped. It is removed when a commit is sent.
     abort: Option<Box<AbortOnDrop>>,
 }
@@ -139,6 +141,7 @@ impl OzoneClient {
         }
         key.done = blocks.iter().map(|block| (location(block).block, block.length)).collect();
         key.synced_blocks = Some(key.done.len());
+        key.blocks_before_append = key.synced_blocks;
         Ok((key, length))
     }
 
@@ -190,6 +193,7 @@ impl OzoneClient {
             exclude: ExcludeList::default(),
             retries: Retries::default(),
             synced_blocks: None,
+            blocks_before_append: None,
         })
     }
 }
@@ -208,6 +212,14 @@ impl OpenKey {
     /// Makes `close` sync all blocks before the commit. Used when a rewrite replaces durable data.
     pub fn sync_before_commit(&mut self) {
         self.to_sync = Some(Vec::new());
+    }
+
+    /// Forgets all that an append has written. Returns `false` if this is none, or if readers may have seen its data.
+    pub fn discard_appended(&mut self) -> bool {
+        let Some(count) = self.blocks_before_append else { return false };
+        self.done.truncate(count);
+        (self.current, self.buffer) = (None, Chunk::default());
+        true
     }
 
     fn is_striped(&self) -> bool {
@@ -293,6 +305,7 @@ impl OpenKey {
         if self.synced_blocks == Some(count) {
             return Ok(());
         }
+        self.blocks_before_append = None;
         let blocks = || self.done.iter().chain(&current);
         let key_args = KeyArgs {
             data_size: Some(blocks().map(|(_, length)| length).sum()),

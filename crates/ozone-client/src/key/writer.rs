@@ -377,6 +377,21 @@ impl KeyWriter {
         self.finish().await
     }
 
+    /// Closes a file that was opened for append at the length that it had then. Unlike [`Self::close`], this is safe after a failed
+    /// write, and unlike a lease recovery, it cannot affect another writer.
+    ///
+    /// # Errors
+    /// This is no append, it has hsynced new data, or it has lost its lease.
+    pub async fn abort_append(self) -> Result<(), ClientError> {
+        if let State::Open(mut key) = self.0
+            && key.discard_appended()
+        {
+            return Box::pin(key.close()).await.map(drop);
+        }
+        let text = "Failed to abort the append: the key is new, or appended data were hsynced";
+        Err(ClientError::Invalid(text.to_owned()))
+    }
+
     fn finish(self) -> BoxFuture<'static, Result<Option<String>, ClientError>> {
         match self.0 {
             State::Small(mut key) => Box::pin(async move { key.close().await }),
