@@ -7,6 +7,7 @@ import queue
 import threading
 import unittest
 
+import urllib3
 from botocore.exceptions import ClientError
 from cases import Case
 
@@ -57,6 +58,57 @@ class Notifications(Case):
         record = messages[0][1]["Records"][0]["s3"]
         self.assertEqual((record["bucket"]["name"], record["object"]["size"]), (self.bucket, 3))
         self.assertTrue(self.told.empty())
+
+    def expect(self, name, **fields):
+        record = self.told.get(timeout=SECONDS_MAX)[1]["Records"][0]
+        with self.subTest(name, **fields):
+            self.assertEqual((record["eventName"], {field: record["s3"]["object"].get(field) for field in fields}), (name, fields))
+
+    def test_every_kind_of_upload_reports_its_kind_and_the_stored_size(self):
+        self.failures.clear()
+        self.ask_for("arn:minio:sqs::audit:webhook", ["s3:ObjectCreated:*"])
+        web, at = urllib3.PoolManager(), {"Bucket": self.bucket, "Key": "in/a"}
+        form = self.s3.generate_presigned_post(**at)
+        web.request("POST", form["url"], fields=form["fields"] | {"file": ("a", b"12345")})
+        self.expect("ObjectCreated:Post", size=5)
+        web.request("PUT", self.s3.generate_presigned_url("put_object", at), body=iter([b"1", b"23"]), chunked=True)
+        self.expect("ObjectCreated:Put", size=3)
+        for key in ("in/a", "in/b"):
+            self.s3.copy_object(Bucket=self.bucket, Key=key, CopySource=at, MetadataDirective="REPLACE")
+            self.expect("ObjectCreated:Copy", size=3)
+        at["UploadId"] = self.s3.create_multipart_upload(**at)["UploadId"]
+        bodies = enumerate([bytes(5 << 20), b"1234", b"left out"], 1)
+        parts = [{"PartNumber": n, "ETag": self.s3.upload_part(**at, PartNumber=n, Body=body)["ETag"]} for n, body in bodies]
+        for _ in range(2):
+            self.s3.complete_multipart_upload(**at, MultipartUpload={"Parts": parts[:2]})
+            self.expect("ObjectCreated:CompleteMultipartUpload", size=(5 << 20) + 4)
+
+    def test_deletions_tell_new_markers_from_deleted_versions(self):
+        self.failures.clear()
+        self.ask_for("arn:minio:sqs::audit:webhook", ["s3:ObjectRemoved:*"])
+        self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
+        for quiet in (True, False):
+            version = self.s3.put_object(Bucket=self.bucket, Key="in/a", Body=b"1")["VersionId"]
+            self.s3.delete_objects(Bucket=self.bucket, Delete={"Objects": [{"Key": "in/a"}], "Quiet": quiet})
+            marker = self.s3.list_object_versions(Bucket=self.bucket)["DeleteMarkers"][0]["VersionId"]
+            self.expect("ObjectRemoved:DeleteMarkerCreated", versionId=marker)
+            self.s3.delete_object(Bucket=self.bucket, Key="in/a", VersionId=marker)
+            self.expect("ObjectRemoved:Delete", versionId=marker)
+            self.s3.delete_objects(Bucket=self.bucket, Delete={"Objects": [{"Key": "in/a", "VersionId": version}], "Quiet": quiet})
+            self.expect("ObjectRemoved:Delete", versionId=version)
+
+    def test_changed_properties_are_reported_and_deletions_of_missing_keys_are_not(self):
+        self.failures.clear()
+        self.ask_for("arn:minio:sqs::audit:webhook", ["s3:ObjectRemoved:*", "s3:ObjectTagging:*", "s3:ObjectAcl:Put"])
+        at = {"Bucket": self.bucket, "Key": "in/a"}
+        self.s3.delete_object(**at)
+        self.s3.put_object(**at, Body=b"1")
+        self.s3.put_object_tagging(**at, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+        self.s3.delete_object_tagging(**at)
+        self.s3.put_object_acl(**at, ACL="private")
+        self.s3.delete_object(**at)
+        for name in ("ObjectTagging:Put", "ObjectTagging:Delete", "ObjectAcl:Put", "ObjectRemoved:Delete"):
+            self.expect(name)
 
     def test_only_webhooks_that_an_administrator_has_listed_count(self):
         with self.assertRaisesRegex(ClientError, "ozonide.s3.webhooks"):

@@ -8,14 +8,13 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Instant;
 
-use http::header::CONTENT_LENGTH;
 use ozone_daemon::audit::Entry;
 use s3s::{S3Error, S3Request, S3Result};
 
 use crate::audit;
 use crate::http::context::RequestContext;
 use crate::http::operation::Operation;
-use crate::notify::events::{self, Origin};
+use crate::notify::events::{Events, Origin};
 use crate::resource::Resource;
 use crate::service::Service;
 
@@ -25,18 +24,15 @@ pub type RequestHead = S3Request<()>;
 /// The input of any operation.
 pub type Input = dyn Any + Send + Sync;
 
-/// The output of any operation. Some are not `Sync`, so a future can hold only a mutable reference.
-pub type Output = dyn Any + Send;
-
 /// A request whose handler is running.
 pub struct Invocation {
     operation: Operation,
     request_id: Arc<str>,
     started: Instant,
     audit_entry: Option<Entry>,
-    /// The resources and the origin for the request's event notifications; `None` if no webhook is
+    /// The bucket, changes and origin for the request's event notifications; `None` if no webhook is
     /// configured.
-    notification: Option<(Vec<Resource>, Origin)>,
+    notification: Option<(String, Events, Origin)>,
 }
 
 /// Separates a request's input from the rest.
@@ -46,15 +42,12 @@ pub fn split<T>(request: S3Request<T>) -> (RequestHead, T) {
     (head, input.expect("map_input calls its function"))
 }
 
-fn origin(head: &RequestHead) -> Origin {
-    let length = head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
-    let context = RequestContext::of(&head.extensions);
-    Origin {
-        caller: context.caller.clone(),
-        remote: context.remote,
-        id: Arc::clone(&context.id),
-        length: length.and_then(|length| length.parse().ok()),
-    }
+/// Makes the handler record its changes.
+fn watch(head: &mut RequestHead, resource: &Resource) -> (String, Events, Origin) {
+    let context = RequestContext::of_mut(&mut head.extensions);
+    context.events = Events::recording();
+    let (caller, id) = (context.caller.clone(), Arc::clone(&context.id));
+    (resource.bucket.clone(), context.events.clone(), Origin { caller, remote: context.remote, id })
 }
 
 impl Service {
@@ -73,7 +66,10 @@ impl Service {
             request_id: RequestContext::id_of(&head.extensions),
             started: Instant::now(),
             audit_entry: self.audit_entry(operation, head, &resources),
-            notification: (!self.webhooks.is_empty()).then(|| (resources.clone(), origin(head))),
+            notification: resources
+                .first()
+                .filter(|_| !self.webhooks.is_empty())
+                .map(|it| watch(head, it)),
         };
         let mut admitted = self.admit(operation, head, input, &resources).await;
         if admitted.is_ok() {
@@ -82,7 +78,7 @@ impl Service {
         match admitted {
             Ok(()) => Ok(invocation),
             Err(mut error) => {
-                self.after_handler(invocation, Err(&mut error)).await;
+                self.after_handler(invocation, Some(&mut error)).await;
                 Err(error)
             }
         }
@@ -90,22 +86,18 @@ impl Service {
 
     /// Records the metrics and audit entry of a finished request, and sends its event
     /// notifications. Sets the request ID on an error.
-    pub(crate) async fn after_handler(
-        &self,
-        invocation: Invocation,
-        outcome: Result<&mut Output, &mut S3Error>,
-    ) {
+    pub(crate) async fn after_handler(&self, invocation: Invocation, error: Option<&mut S3Error>) {
         let Invocation { operation, request_id, started, audit_entry, notification } = invocation;
-        self.metrics.ended(operation, started.elapsed(), outcome.is_err());
+        self.metrics.ended(operation, started.elapsed(), error.is_some());
         if let Some((log, entry)) = self.audit.as_ref().zip(audit_entry) {
-            log.note(audit::end(entry, outcome.as_ref().err().map(|error| &**error)));
+            log.note(audit::end(entry, error.as_deref()));
         }
-        match (outcome, notification) {
-            (Err(error), _) => error.set_request_id(&*request_id),
-            (Ok(output), Some((resources, origin))) => {
-                self.publish_events(&resources, events::of(&resources, output), &origin).await;
-            }
-            (Ok(_), None) => {}
+        if let Some(error) = error {
+            error.set_request_id(&*request_id);
+        }
+        // A batch can fail after some of its changes.
+        if let Some((bucket, events, origin)) = notification {
+            self.publish_events(&bucket, events.take(), &origin).await;
         }
     }
 

@@ -17,7 +17,7 @@ use crate::authz::cache::KnownBuckets;
 use crate::http::context::RequestContext;
 use crate::http::memory_budget::MemoryBudget;
 use crate::http::operation::Operation;
-use crate::invocation::{self, Output};
+use crate::invocation;
 use crate::metrics::Metrics;
 use crate::notify::webhooks::Webhooks;
 use crate::resource::Resource;
@@ -152,8 +152,7 @@ macro_rules! serve {
                     let invocation =
                         self.before_handler(Operation::$operation, &mut head, &input, resources).await?;
                     let mut result = self.$name(head.map_input(|()| input)).await;
-                    let outcome = result.as_mut().map(|response| &mut response.output as &mut Output);
-                    self.after_handler(invocation, outcome).await;
+                    self.after_handler(invocation, result.as_mut().err()).await;
                     result
                 }
             )*

@@ -13,6 +13,7 @@ use ozone_client::key::upload::{PartOf, UploadedPart, UploadedParts};
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
+use crate::api::summary;
 use crate::api::uploads::{ALGORITHM_HEADER, check_algorithm, number, plaintext_size};
 use crate::authn::caller::Caller;
 use crate::http::checksum_elements;
@@ -20,6 +21,7 @@ use crate::http::checksums::Checksums;
 use crate::http::errors;
 use crate::http::location;
 use crate::http::part_checksums::{self, Wanted};
+use crate::notify::events::{self, Events};
 use crate::service::Service;
 use crate::sse::customer_keys::{self, CustomerKey};
 use crate::sse::encryption;
@@ -112,6 +114,12 @@ fn select(named: &[NamedPart], uploaded: &[UploadedPart]) -> Option<Vec<Uploaded
         Some(uploaded[at].clone()).filter(|part| part.etag == named.etag.trim_matches('"'))
     });
     parts.collect()
+}
+
+/// The plaintext size of the object that the listed parts make.
+fn object_size(named: &[NamedPart], uploaded: &UploadedParts) -> Option<u64> {
+    let parts = select(named, &uploaded.parts)?;
+    Some(parts.iter().map(|part| plaintext_size(&uploaded.properties, part.size)).sum())
 }
 
 fn check_sizes(parts: &[UploadedPart], expected: Option<i64>) -> S3Result<()> {
@@ -274,7 +282,9 @@ impl Service {
         let object_path = (&*input.bucket, &*input.key);
         let condition = self.write_condition(&client, object_path, if_match, if_none_match).await?;
         let upload = self.upload(&input.bucket, &input.key, &input.upload_id);
-        let (mut added, properties) = match self.uploaded_parts(&request, &client, upload).await? {
+        let uploaded = self.uploaded_parts(&request, &client, upload).await?;
+        let mut size = uploaded.as_ref().and_then(|uploaded| object_size(&named, uploaded));
+        let (mut added, properties) = match uploaded {
             Some(found) => self.verify_upload(&request, &named, found, customer.as_ref()).await?,
             None => Default::default(),
         };
@@ -288,6 +298,21 @@ impl Service {
             }
             Err(error) => return Err(errors::of(error)),
         };
+        let version_id = done.version_id.filter(|id| id != NULL_VERSION);
+        let events = Events::of(&request.extensions);
+        if size.is_none() && events.is_recording() {
+            // A repeated completion finds no parts.
+            let key = Box::pin(self.find(&client, &input.bucket, &input.key)).await.ok();
+            let key = key.filter(|key| key.summary.etag.as_ref() == Some(&done.etag));
+            size = key.map(|key| summary::of_key(&key).data_size);
+        }
+        events.created(
+            events::COMPLETE_UPLOAD,
+            &input.key,
+            size,
+            &done.etag,
+            version_id.as_deref(),
+        );
         let sums = checksum_elements::to_fields(&done.properties);
         let origin = location::origin(&request.uri, &request.headers, &request.extensions);
         let has_sum = sums.iter().any(Option::is_some);
@@ -302,7 +327,7 @@ impl Service {
             checksum_sha256,
             checksum_type: has_sum.then(|| part_checksums::kind(&done.properties)),
             location: Some(origin + request.uri.path()),
-            version_id: done.version_id.filter(|id| id != NULL_VERSION),
+            version_id,
             bucket: Some(input.bucket.clone()),
             key: Some(input.key.clone()),
             ..CompleteMultipartUploadOutput::default()

@@ -23,6 +23,7 @@ use crate::http::conditions::{Conditions, in_header};
 use crate::http::errors;
 use crate::http::keep_alive::{self, KeepAlive};
 use crate::http::part_checksums::{self, Wanted};
+use crate::notify::events::{self, Events};
 use crate::service::Service;
 use crate::sse::customer_keys::{self, CustomerKey};
 use crate::sse::encryption;
@@ -253,6 +254,17 @@ impl Service {
         let target = self.copy_target(&request, &client, &source.object).await?;
         let headers = source.headers(&target.new.metadata, target.customer.as_ref());
         let (key, size) = (&source.object.key, source.object.size);
+        let committed = |written: Written, headers| {
+            let (etag, version) = (&written.0.etag, written.1.as_deref());
+            Events::of(&request.extensions).created(
+                events::COPY,
+                &input.key,
+                Some(size),
+                etag,
+                version,
+            );
+            copy_response(written, headers)
+        };
         // Compare the volume too: behind a bucket link, the source may be in a bucket of the same
         // name in another volume.
         let KeySummary { volume, bucket, name, .. } = &key.summary;
@@ -267,7 +279,7 @@ impl Service {
                 && keeps_data(&source, &target, &client)
                 && let Some(written) = replace_metadata(&client, key, &target).await
             {
-                return Ok(copy_response(written, headers));
+                return Ok(committed(written, headers));
             }
         }
         if self.is_directory_name(&client, &input.bucket, &input.key).await? {
@@ -276,7 +288,7 @@ impl Service {
             let etag =
                 Box::pin(self.put_directory(&client, object_path, new, tags, condition)).await?;
             let summed = Summed { etag, checksums: Checksums::new() };
-            return Ok(copy_response((summed, None), HeaderMap::new()));
+            return Ok(committed((summed, None), HeaderMap::new()));
         }
         let checksum = target.checksum.or_else(|| part_checksums::algorithm_of(&key.metadata));
         let sums = Sums::of(checksum.unwrap_or(checksums::DEFAULT));
@@ -298,7 +310,7 @@ impl Service {
         keep_alive(&request.extensions, size, delay, &headers);
         let written = Box::pin(writer.copy(reader)).await?;
         self.metrics.copies.bytes.add(size);
-        Ok(copy_response(written, headers))
+        Ok(committed(written, headers))
     }
 
     pub(crate) async fn upload_part_copy(

@@ -243,13 +243,13 @@ fn incomplete(error: impl ToString) -> S3Error {
 }
 
 impl ObjectWriter {
-    /// Writes a request body. The key is committed only if the body has the length and checksums that were sent.
+    /// Writes a request body, and also returns its size. The key is committed only if the body has the length and checksums that were sent.
     pub async fn upload(
         mut self,
         body: Option<StreamingBlob>,
         length: Option<i64>,
         committed_bytes: &Counter,
-    ) -> S3Result<Written> {
+    ) -> S3Result<(Written, u64)> {
         let mut written = 0;
         if let Some(mut body) = body {
             self.body_sum = self.sums.body_sum.take().map(BodySum::postpone);
@@ -270,7 +270,9 @@ impl ObjectWriter {
         if length.is_some_and(|length| length.cast_unsigned() != written) {
             return Err(S3Error::new(S3ErrorCode::IncompleteBody));
         }
-        self.commit().await.inspect(|_| committed_bytes.add(written))
+        let committed = self.commit().await?;
+        committed_bytes.add(written);
+        Ok((committed, written))
     }
 
     /// Writes all data that `source` reads from another object, and commits the key.

@@ -17,6 +17,7 @@ use crate::authn::caller::Caller;
 use crate::http::conditions;
 use crate::http::context::RequestContext;
 use crate::http::errors;
+use crate::notify::events::{self, Events};
 use crate::service::Service;
 
 /// The maximum number of entries in one `DeleteObjects` request, as at AWS.
@@ -60,6 +61,14 @@ impl Deleted {
         marker.map_or(Self::Object, Self::Marker)
     }
 
+    fn record(&self, events: &Events, key: &str) {
+        match self {
+            Self::Nothing => {}
+            Self::Object => events.changed(events::DELETE, key, None),
+            Self::Marker(id) => events.changed(events::DELETE_MARKER, key, Some(id)),
+        }
+    }
+
     fn into_marker(self) -> Option<String> {
         match self {
             Self::Marker(id) => Some(id),
@@ -73,6 +82,7 @@ impl Deleted {
 struct Report {
     deleted: Vec<DeletedObject>,
     errors: Vec<Error>,
+    events: Events,
 }
 
 impl Report {
@@ -86,7 +96,7 @@ impl Report {
     }
 
     fn object(&mut self, key: String, outcome: S3Result<Deleted>) {
-        match outcome.map(Deleted::into_marker) {
+        match outcome.inspect(|it| it.record(&self.events, &key)).map(Deleted::into_marker) {
             Ok(marker) => self.deleted.push(DeletedObject {
                 key: Some(key),
                 delete_marker: marker.is_some().then_some(true),
@@ -98,7 +108,7 @@ impl Report {
     }
 
     fn version(&mut self, (key, id): (String, String), outcome: S3Result<bool>) {
-        match outcome {
+        match outcome.inspect(|_| self.events.changed(events::DELETE, &key, Some(&id))) {
             Ok(is_marker) => self.deleted.push(DeletedObject {
                 key: Some(key),
                 delete_marker: is_marker.then_some(true),
@@ -153,6 +163,7 @@ impl Service {
             let deleted = Box::pin(self.delete_versions(&client, &bucket, &versions, bypass));
             output.delete_marker = deleted.await?.pop().transpose()?.filter(|is_marker| *is_marker);
             output.version_id = Some(id.clone());
+            Events::of(&request.extensions).changed(events::DELETE, &input.key, Some(id));
         } else {
             let (bucket, key) = (&*input.bucket, &input.key);
             let deleted = if let Some(wanted) = &input.if_match {
@@ -163,6 +174,7 @@ impl Service {
             } else {
                 self.delete_key(&client, bucket, key).await?
             };
+            deleted.record(Events::of(&request.extensions), key);
             output.version_id = deleted.into_marker();
             output.delete_marker = output.version_id.is_some().then_some(true);
         }
@@ -179,7 +191,8 @@ impl Service {
             std::mem::take(&mut RequestContext::of_mut(&mut request.extensions).batch_access);
         let client = self.client(&request)?;
         let bucket = self.current_bucket(&request, &request.input.bucket).await?;
-        let mut report = Report::default();
+        let mut report =
+            Report { events: Events::of(&request.extensions).clone(), ..Report::default() };
         let (mut of_caller, mut of_owner) = (Entries::default(), Entries::default());
         for (position, object) in objects.into_iter().enumerate() {
             let ObjectIdentifier { key, version_id, e_tag, .. } = object;

@@ -12,8 +12,10 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::api::properties;
 use crate::api::tags::tags_of;
 use crate::http::checksums::{self, Sums};
+use crate::http::context::RequestContext;
 use crate::http::errors;
 use crate::http::part_checksums;
+use crate::notify::events;
 use crate::service::Service;
 use crate::sse::customer_keys::{self, ALGORITHM, CustomerKey};
 use crate::sse::encryption;
@@ -62,7 +64,8 @@ impl Service {
             replication: self.replication_of(&request, &request.input.bucket).await?,
             ..NewKey::default()
         };
-        let input = request.input;
+        let (input, context) = (request.input, RequestContext::of(&request.extensions));
+        let event = if context.is_form { events::POST } else { events::PUT };
         let tags = tags_of(input.tagging.as_deref())?;
         let object_path = (&*input.bucket, &*input.key);
         let condition =
@@ -73,6 +76,7 @@ impl Service {
             }
             let etag =
                 Box::pin(self.put_directory(&client, object_path, &new, &tags, &condition)).await?;
+            context.events.created(event, &input.key, Some(0), &etag, None);
             let e_tag = Some(ETag::Strong(etag));
             return Ok(S3Response::new(PutObjectOutput { e_tag, ..PutObjectOutput::default() }));
         }
@@ -91,8 +95,9 @@ impl Service {
         let _share =
             self.budget.for_replication(share, blocks, writer.replication(), length).await?;
         let writer = self.object_writer(writer, sums, secret, 0)?;
-        let (summed, version_id) =
+        let ((summed, version_id), size) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
+        context.events.created(event, &input.key, Some(size), &summed.etag, version_id.as_deref());
         let output = PutObjectOutput {
             checksum_type: Some(part_checksums::kind(&summed.checksums)),
             e_tag: Some(ETag::Strong(summed.etag)),

@@ -10,6 +10,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::versions;
 use crate::http::errors;
+use crate::notify::events::{self, Events};
 use crate::service::Service;
 
 /// The maximum number of tags on an object, as at AWS.
@@ -106,6 +107,7 @@ impl Service {
         let PutObjectTaggingInput { bucket, key, tagging, version_id, .. } = request.input;
         let tags = checked(tagging.tag_set, TAGS_MAX)?;
         let version_id = self.tag(&client, (&bucket, &key), version_id, tags).await?;
+        Events::of(&request.extensions).changed(events::PUT_TAGS, &key, version_id.as_deref());
         Ok(S3Response::new(PutObjectTaggingOutput { version_id }))
     }
 
@@ -116,6 +118,7 @@ impl Service {
         let client = self.client(&request)?;
         let DeleteObjectTaggingInput { bucket, key, version_id, .. } = request.input;
         let version_id = self.tag(&client, (&bucket, &key), version_id, BTreeMap::new()).await?;
+        Events::of(&request.extensions).changed(events::DELETE_TAGS, &key, version_id.as_deref());
         let output = DeleteObjectTaggingOutput { version_id };
         Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
     }

@@ -185,7 +185,7 @@ impl Service {
             encryption::response_headers(writer.upload_properties());
         let bucket_key_enabled = encryption::bucket_key_enabled(writer.upload_properties());
         let writer = self.object_writer(writer, sums, secret, number)?;
-        let (mut summed, _) =
+        let ((mut summed, _), _) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
         summed.checksums.retain(|name, _| wanted.is_some() || sent.contains(&name.as_str()));
         let output = UploadPartOutput {

@@ -12,6 +12,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::authz::admission::{self, BucketAccess, OBJECT_ACL};
 use crate::authz::grants::{self, Headers, Owners};
 use crate::http::errors;
+use crate::notify::events::{self, Events};
 use crate::service::{Service, owner};
 
 /// Returns the text to store for the ACL in a request's headers or body, or `None` if the request
@@ -170,6 +171,7 @@ impl Service {
                 return Err(error);
             }
         }
+        Events::of(&request.extensions).changed(events::PUT_ACL, &input.key, asked);
         Ok(S3Response::new(PutObjectAclOutput::default()))
     }
 }

@@ -18,6 +18,7 @@ use crate::http::body_limits::BodyLimits;
 use crate::http::body_sum::BodySum;
 use crate::http::chunked::Trailers;
 use crate::http::operation::Operation;
+use crate::notify::events::Events;
 use crate::resource::Resource;
 
 /// What the gateway knows of a request beyond the input that `s3s` parses.
@@ -29,6 +30,10 @@ pub struct RequestContext {
     pub remote: Option<Remote>,
     /// Whether the request came over TLS.
     pub is_secure: bool,
+    /// Whether the request is a POST Object form, which is served as a `PutObject`.
+    pub is_form: bool,
+    /// The changes that the handler has committed.
+    pub events: Events,
     /// The user as whom the request runs; `None` while it is anonymous.
     pub caller: Option<Caller>,
     /// How the request was signed; set only if signatures are checked.

@@ -142,6 +142,12 @@ impl CorsRules {
         configuration::read(&bucket.metadata, CORS).ok()?
     }
 
+    /// Whether a rule of the bucket allows a cross-origin request.
+    pub async fn allows(&self, parts: &Parts) -> bool {
+        let Some(visit) = self.visit(parts) else { return false };
+        self.rules(&visit).await.is_some_and(|rules| visit.rule(&rules).is_some())
+    }
+
     /// Responds to a CORS preflight request, with 403 if no rule of the bucket allows it.
     pub async fn answer(&self, visit: Option<CorsRequest>) -> S3Result<Response<Body>> {
         let Some(visit) = visit else {

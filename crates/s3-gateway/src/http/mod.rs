@@ -10,6 +10,7 @@ pub(crate) mod chunked;
 pub(crate) mod conditions;
 pub(crate) mod context;
 pub(crate) mod cors;
+mod cross_site;
 pub(crate) mod domains;
 pub(crate) mod error_response;
 pub(crate) mod errors;

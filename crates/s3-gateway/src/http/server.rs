@@ -36,7 +36,7 @@ use crate::http::memory_budget::MemoryBudget;
 use crate::http::rate_limit::Rate;
 use crate::http::signed_body::{BodyRejection, ChunkGuard};
 use crate::http::unread_body::UnreadBody;
-use crate::http::{post_object, query};
+use crate::http::{cross_site, post_object, query};
 use crate::resource::Resource;
 use crate::service::Service;
 
@@ -147,12 +147,16 @@ impl Server {
         if let Err(rejection) = self.check_limits(&parts) {
             return complete(Err(rejection), &id);
         }
+        if let Err(rejection) = cross_site::check(&self.usual.settings, &self.cors, &parts).await {
+            return complete(Err(rejection), &id);
+        }
         let boundary = post_object::boundary(&parts);
         let (body_limits, body) = BodyLimits::watch(body, &self.budget, boundary.is_some());
         let context = RequestContext {
             id: Arc::clone(&id),
             remote: parts.extensions.get().copied(),
             is_secure: parts.extensions.get::<OverTls>().is_some(),
+            is_form: boundary.is_some(),
             body_limits: body_limits.clone(),
             ..RequestContext::default()
         };

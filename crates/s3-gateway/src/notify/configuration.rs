@@ -5,23 +5,12 @@ use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
 use crate::api::configuration::to_text;
+use crate::notify::events::EVENTS;
 use crate::notify::webhooks::Webhooks;
 use crate::service::Service;
 
 /// The bucket property that holds the notification configuration.
 pub const PROPERTY: &str = "s3.notifications";
-/// The supported event types. A configuration can select several with a trailing `*`.
-const EVENTS: [&str; 9] = [
-    "s3:ObjectCreated:Put",
-    "s3:ObjectCreated:Post",
-    "s3:ObjectCreated:Copy",
-    "s3:ObjectCreated:CompleteMultipartUpload",
-    "s3:ObjectRemoved:Delete",
-    "s3:ObjectRemoved:DeleteMarkerCreated",
-    "s3:ObjectTagging:Put",
-    "s3:ObjectTagging:Delete",
-    "s3:ObjectAcl:Put",
-];
 
 fn covers(pattern: &str, event: &str) -> bool {
     match pattern.strip_suffix('*') {

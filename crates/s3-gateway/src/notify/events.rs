@@ -1,25 +1,42 @@
 //! Builds the event notifications for changes to objects. A message holds AWS's event records in
 //! MinIO's envelope.
+//!
+//! Handlers record each change when it is committed, because requests and responses omit sizes and deleted keys.
 
-use std::any::Any;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use chrono::{SecondsFormat, Utc};
+use http::Extensions;
 use ozone_http::Remote;
-use s3s::dto::*;
+use s3s::dto::NotificationConfiguration;
 use serde_json::json;
 
 use crate::api::configuration;
 use crate::authn::caller::Caller;
+use crate::http::context::RequestContext;
 use crate::notify::configuration::{PROPERTY, asked};
-use crate::resource::Resource;
 use crate::service::Service;
+
+pub const PUT: &str = "s3:ObjectCreated:Put";
+pub const POST: &str = "s3:ObjectCreated:Post";
+pub const COPY: &str = "s3:ObjectCreated:Copy";
+pub const COMPLETE_UPLOAD: &str = "s3:ObjectCreated:CompleteMultipartUpload";
+pub const DELETE: &str = "s3:ObjectRemoved:Delete";
+pub const DELETE_MARKER: &str = "s3:ObjectRemoved:DeleteMarkerCreated";
+pub const PUT_TAGS: &str = "s3:ObjectTagging:Put";
+pub const DELETE_TAGS: &str = "s3:ObjectTagging:Delete";
+pub const PUT_ACL: &str = "s3:ObjectAcl:Put";
+/// The supported event types. A configuration can select several with a trailing `*`.
+pub const EVENTS: [&str; 9] =
+    [PUT, POST, COPY, COMPLETE_UPLOAD, DELETE, DELETE_MARKER, PUT_TAGS, DELETE_TAGS, PUT_ACL];
 
 /// A change to an object that can trigger an event notification.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Event {
     name: &'static str,
     key: String,
+    /// The plaintext size of a new object in bytes.
+    size: Option<u64>,
     etag: Option<String>,
     version: Option<String>,
 }
@@ -30,69 +47,63 @@ pub struct Origin {
     pub caller: Option<Caller>,
     pub remote: Option<Remote>,
     pub id: Arc<str>,
-    /// The length of the request body in bytes.
-    pub length: Option<u64>,
 }
 
-fn etag(tag: Option<&ETag>) -> Option<String> {
-    tag.map(|tag| tag.value().to_owned())
-}
+/// The changes of one request. Clones share them. The default records nothing, for a gateway without webhooks.
+#[derive(Clone, Default)]
+pub struct Events(Option<Arc<Mutex<Vec<Event>>>>);
 
-fn removed(key: String, is_marker: Option<bool>, version: Option<String>) -> Event {
-    let name = match is_marker {
-        Some(true) => "s3:ObjectRemoved:DeleteMarkerCreated",
-        _ => "s3:ObjectRemoved:Delete",
-    };
-    Event { name, key, version, ..Event::default() }
-}
+impl Events {
+    pub fn recording() -> Self {
+        Self(Some(Arc::default()))
+    }
 
-/// Derives the events from the output of a successful operation. Operations that change no object
-/// have none.
-pub fn of(resources: &[Resource], output: &dyn Any) -> Vec<Event> {
-    let key = resources.first().map(|resource| resource.key.clone()).unwrap_or_default();
-    let one = |name, etag, version: &Option<String>| {
-        vec![Event { name, key: key.clone(), etag, version: version.clone() }]
-    };
-    if let Some(put) = output.downcast_ref::<PutObjectOutput>() {
-        return one("s3:ObjectCreated:Put", etag(put.e_tag.as_ref()), &put.version_id);
+    /// Those of the request with these extensions.
+    pub fn of(extensions: &Extensions) -> &Self {
+        &RequestContext::of(extensions).events
     }
-    if let Some(copy) = output.downcast_ref::<CopyObjectOutput>() {
-        let tag = copy.copy_object_result.as_ref().and_then(|result| result.e_tag.as_ref());
-        return one("s3:ObjectCreated:Copy", etag(tag), &copy.version_id);
+
+    pub fn is_recording(&self) -> bool {
+        self.0.is_some()
     }
-    if let Some(done) = output.downcast_ref::<CompleteMultipartUploadOutput>() {
-        let name = "s3:ObjectCreated:CompleteMultipartUpload";
-        return one(name, etag(done.e_tag.as_ref()), &done.version_id);
-    }
-    if let Some(put) = output.downcast_ref::<PutObjectTaggingOutput>() {
-        return one("s3:ObjectTagging:Put", None, &put.version_id);
-    }
-    if let Some(deleted) = output.downcast_ref::<DeleteObjectTaggingOutput>() {
-        return one("s3:ObjectTagging:Delete", None, &deleted.version_id);
-    }
-    if output.is::<PutObjectAclOutput>() {
-        return one("s3:ObjectAcl:Put", None, &None);
-    }
-    if let Some(deleted) = output.downcast_ref::<DeleteObjectOutput>() {
-        return vec![removed(key, deleted.delete_marker, deleted.version_id.clone())];
-    }
-    if let Some(deleted) = output.downcast_ref::<DeleteObjectsOutput>() {
-        let reported = deleted.deleted.as_deref().unwrap_or_default();
-        let errors = deleted.errors.as_deref().unwrap_or_default();
-        let has_failed = |key: &str| errors.iter().any(|error| error.key.as_deref() == Some(key));
-        if reported.is_empty() {
-            // In quiet mode the response lists only errors, so every other key was deleted.
-            let gone = resources.iter().filter(|resource| !has_failed(&resource.key));
-            return gone.map(|resource| removed(resource.key.clone(), None, None)).collect();
-        }
-        let gone = reported.iter().map(|one| {
-            let version = one.version_id.clone().or_else(|| one.delete_marker_version_id.clone());
-            let is_marker = one.delete_marker.filter(|_| one.version_id.is_none());
-            removed(one.key.clone().unwrap_or_default(), is_marker, version)
+
+    /// Records a new object.
+    pub fn created(
+        &self,
+        name: &'static str,
+        key: &str,
+        size: Option<u64>,
+        etag: &str,
+        version: Option<&str>,
+    ) {
+        self.record(|| Event {
+            size,
+            etag: Some(etag.to_owned()),
+            ..Event::new(name, key, version)
         });
-        return gone.collect();
     }
-    Vec::new()
+
+    /// Records a deletion, or a change of an object's properties.
+    pub fn changed(&self, name: &'static str, key: &str, version: Option<&str>) {
+        self.record(|| Event::new(name, key, version));
+    }
+
+    fn record(&self, event: impl FnOnce() -> Event) {
+        if let Some(events) = &self.0 {
+            events.lock().unwrap_or_else(PoisonError::into_inner).push(event());
+        }
+    }
+
+    pub fn take(&self) -> Vec<Event> {
+        let Some(events) = &self.0 else { return Vec::new() };
+        std::mem::take(&mut events.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Event {
+    fn new(name: &'static str, key: &str, version: Option<&str>) -> Self {
+        Self { name, key: key.to_owned(), version: version.map(str::to_owned), ..Self::default() }
+    }
 }
 
 fn message(event: &Event, rule: &str, bucket: &str, owner: &str, origin: &Origin) -> String {
@@ -103,8 +114,8 @@ fn message(event: &Event, rule: &str, bucket: &str, owner: &str, origin: &Origin
         "key": key,
         "sequencer": format!("{:016X}", time.timestamp_nanos_opt().unwrap_or_default()),
     });
-    if event.name == "s3:ObjectCreated:Put" {
-        object["size"] = origin.length.unwrap_or(0).into();
+    if let Some(size) = event.size {
+        object["size"] = size.into();
     }
     if let Some(etag) = &event.etag {
         object["eTag"] = etag.as_str().into();
@@ -141,15 +152,10 @@ fn message(event: &Event, rule: &str, bucket: &str, owner: &str, origin: &Origin
 impl Service {
     /// Queues a notification for each event and each matching rule of the bucket's notification
     /// configuration.
-    pub(crate) async fn publish_events(
-        &self,
-        resources: &[Resource],
-        events: Vec<Event>,
-        origin: &Origin,
-    ) {
-        let Some(Resource { bucket, .. }) = resources.first().filter(|_| !events.is_empty()) else {
+    pub(crate) async fn publish_events(&self, bucket: &str, events: Vec<Event>, origin: &Origin) {
+        if events.is_empty() {
             return;
-        };
+        }
         let found = match self.bucket_for_all(bucket).await {
             Ok(found) => found,
             Err(error) => {
@@ -181,21 +187,11 @@ impl Service {
 mod tests {
     use super::*;
 
-    fn resources(keys: &[&str]) -> Vec<Resource> {
-        let resource = |key: &&str| Resource { bucket: "b".into(), key: (*key).into() };
-        keys.iter().map(resource).collect()
-    }
-
     #[test]
     fn a_message_has_what_consumers_of_aws_and_of_minio_look_for() {
-        let put = PutObjectOutput {
-            e_tag: Some(ETag::Strong("abc".to_owned())),
-            version_id: Some("v1".to_owned()),
-            ..PutObjectOutput::default()
-        };
-        let events = of(&resources(&["a b/ü"]), &put);
-        let origin = Origin { length: Some(7), ..Origin::default() };
-        let text = message(&events[0], "mine", "b", "alice", &origin);
+        let events = Events::recording();
+        events.created(PUT, "a b/ü", Some(7), "abc", Some("v1"));
+        let text = message(&events.take()[0], "mine", "b", "alice", &Origin::default());
         let reported: serde_json::Value = serde_json::from_str(&text).unwrap();
         for (resource, value) in [
             ("/EventName", json!("s3:ObjectCreated:Put")),
@@ -210,24 +206,5 @@ mod tests {
         ] {
             assert_eq!(reported.pointer(resource), Some(&value), "{resource}: {text}");
         }
-    }
-
-    #[test]
-    fn each_object_of_a_batch_is_reported_but_those_that_stay() {
-        let error = Error { key: Some("stays".to_owned()), ..Error::default() };
-        let quiet = DeleteObjectsOutput { errors: Some(vec![error]), ..Default::default() };
-        let events = of(&resources(&["goes", "stays"]), &quiet);
-        assert_eq!(events, [removed("goes".to_owned(), None, None)]);
-        let marked = DeletedObject {
-            key: Some("k".to_owned()),
-            delete_marker: Some(true),
-            delete_marker_version_id: Some("v".to_owned()),
-            ..DeletedObject::default()
-        };
-        let loud = DeleteObjectsOutput { deleted: Some(vec![marked]), ..Default::default() };
-        let events = of(&resources(&["k"]), &loud);
-        assert_eq!(events[0].name, "s3:ObjectRemoved:DeleteMarkerCreated");
-        assert_eq!(events[0].version.as_deref(), Some("v"));
-        assert!(of(&resources(&["k"]), &HeadObjectOutput::default()).is_empty());
     }
 }

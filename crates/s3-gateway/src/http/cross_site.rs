@@ -1,0 +1,54 @@
+//! Keeps other web sites from a gateway whose only protection is that it listens on loopback.
+
+use chrono::Utc;
+use http::Method;
+use http::request::Parts;
+use ozone_http::cross_site::{self, ALLOWED_HOSTS};
+use s3s::{S3Error, S3ErrorCode, S3Result};
+
+use crate::authn::signature;
+use crate::http::cors::CorsRules;
+use crate::http::post_object;
+use crate::settings::Settings;
+
+/// Rejects DNS rebinding, and a POST from a foreign page that no CORS rule of the bucket allows.
+pub async fn check(settings: &Settings, cors: &CorsRules, parts: &Parts) -> S3Result<()> {
+    if settings.signatures || !settings.http.is_loopback {
+        return Ok(());
+    }
+    let (hosts, denied) = (&settings.http.hosts, S3ErrorCode::AccessDenied);
+    if let Err(text) = hosts.check_rebinding(parts)
+        && !is_in_domain(settings, parts)
+        && !is_from_client_or_proxy(settings, parts)
+    {
+        return Err(S3Error::with_message(denied, text));
+    }
+    // Developers try their upload forms on another port of the same machine.
+    if let Some(host) = hosts.foreign_poster(parts).filter(|host| !cross_site::is_loopback(host))
+        && !Box::pin(cors.allows(parts)).await
+    {
+        let text = format!(
+            "access denied for a web page of {host}; allow it in the bucket's CORS rules or in {ALLOWED_HOSTS}"
+        );
+        return Err(S3Error::with_message(denied, text));
+    }
+    Ok(())
+}
+
+fn is_in_domain(settings: &Settings, parts: &Parts) -> bool {
+    let host = cross_site::host(&parts.headers);
+    settings.domains.iter().chain(&settings.sites).any(|domain| {
+        let domain = domain.split(':').next().unwrap_or_default().to_ascii_lowercase();
+        host.strip_suffix(&domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    })
+}
+
+/// A proxy must forward the `Host` that was signed, and need not add a header. A signature that is not verified proves nothing,
+/// so what excludes a foreign page is that the peer is no browser.
+fn is_from_client_or_proxy(settings: &Settings, parts: &Parts) -> bool {
+    !cross_site::may_be_browser(&parts.headers)
+        && (matches!(signature::of(parts, &settings.domains, Utc::now()), Ok(Some(_)))
+            || post_object::boundary(parts).is_some()
+            || crate::authn::iam::is_asked(parts)
+            || parts.method == Method::OPTIONS)
+}
