@@ -26,9 +26,6 @@ const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 pub struct Credentials {
     pub access_key: String,
     pub secret: String,
-    /// The gateway has served a request with them, and not merely denied one.
-    #[serde(skip)]
-    pub is_accepted: bool,
 }
 
 /// What a request is about, without percent-encoding.
@@ -79,7 +76,7 @@ impl Gateway {
     /// The response, whatever its status. Both bodies are streamed.
     pub async fn send(
         &self,
-        Credentials { access_key, secret, .. }: &Credentials,
+        Credentials { access_key, secret }: &Credentials,
         method: Method,
         target: &Target,
         headers: HeaderMap,
@@ -101,7 +98,7 @@ impl Gateway {
     /// A URL with which anybody can get the object, for `seconds` after `now`.
     pub fn presign(
         &self,
-        Credentials { access_key, secret, .. }: &Credentials,
+        Credentials { access_key, secret }: &Credentials,
         mut target: Target,
         now: DateTime<Utc>,
         seconds: u32,

@@ -81,9 +81,10 @@ impl Console {
     pub async fn start(conf: &Configuration, sampling: Sampling) -> anyhow::Result<Self> {
         let host = ozone_daemon::host_name();
         let http = settings::http(conf)?;
-        let access = Arc::new(Access::new(conf, http.guard.clone(), &host)?);
         let cluster = Arc::new(Cluster::new(settings::logged_in(conf, &host)?)?);
-        let objects = Objects::new(conf, &http, &host, Arc::clone(&access.s3_logins))?;
+        let objects = Arc::new(Objects::new(conf, &http, &host)?);
+        let access =
+            Arc::new(Access::new(conf, &http, Arc::clone(&cluster), Arc::clone(&objects))?);
         let scoped = |scope: Scope, pages: Router<Arc<Cluster>>| {
             api::add_routes(Router::new().nest("/console", pages), scope)
                 .with_state(Arc::clone(&cluster))
@@ -94,7 +95,7 @@ impl Console {
             .merge(scoped(Scope::Catalog, activity::catalog_routes()))
             .merge(scoped(Scope::Delegated, delegated))
             .merge(access::routes(Arc::clone(&access)))
-            .nest("/console/s3", objects::routes(Arc::new(objects)))
+            .nest("/console/s3", objects::routes(objects))
             .route_layer(from_fn_with_state(access, access::check_host))
             .merge(assets::routes())
             .layer(map_response(reply::protect))

@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use om_proto::Status;
+use ozone_client::s3_secret::SignFor;
 use ozone_client::volume::VolumeScope;
 use ozone_client::{Bucket, OmAddress, OzoneClient, Volume};
 use ozone_config::Configuration;
 
 use crate::access::Visitor;
 use crate::cache::Cache;
+use crate::gateway::Credentials;
 use crate::reply::Failure;
 
 /// The client itself would wait for a leader for minutes.
@@ -59,9 +62,24 @@ impl Manager {
     /// the policies.
     pub fn of(&self, Visitor(user): &Visitor) -> Result<OzoneClient, Failure> {
         let own = self.own()?;
-        let Some(user) = user.as_ref().filter(|user| *user != own.user()) else { return Ok(own) };
+        // In a secure cluster the Ozone Manager itself recognizes the console's principal, which then needs no proxy rule.
+        let Some(user) = user.as_ref().filter(|user| self.is_secure || *user != own.user()) else {
+            return Ok(own);
+        };
         self.visitors.get_or_insert_with(user, || {
             Ok(if self.is_secure { own.for_proxy_user(user) } else { own.for_simple_user(user) })
+        })
+    }
+
+    /// Whether an access key exists with this secret now. `None` if the Ozone Manager does not tell: it is Java Ozone's, or the user
+    /// does not administer S3.
+    pub async fn has_key(&self, login: &Credentials) -> Result<Option<bool>, Failure> {
+        const TEXT: &str = "console login";
+        let client = self.of(&Visitor(Some(login.access_key.clone())))?;
+        let signed = client.s3_identity(&login.access_key, SignFor::Text(TEXT.to_owned()));
+        Ok(match ask(async { Ok::<_, Failure>(signed.await) }).await? {
+            Ok((signature, _)) => Some(signature == s3_signature::sign_v2(&login.secret, TEXT)),
+            Err(error) => (error.status() == Some(Status::AccessIdNotFound)).then_some(false),
         })
     }
 

@@ -25,33 +25,38 @@ use crate::sessions::{self, Sessions};
 const TICKET_LIFETIME: Duration = Duration::from_secs(60);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(15);
 const LOGIN_BYTES_MAX: usize = 4 << 10;
+const ERROR_BYTES_MAX: usize = 1 << 20;
+/// The S3 errors for an access key that does not exist, or has another secret.
+const WRONG_KEY: [&str; 2] = ["InvalidAccessKeyId", "SignatureDoesNotMatch"];
 /// SigV4's limit.
 const SHARE_SECONDS_MAX: u32 = 7 * 24 * 3_600;
 const REQUEST_HEADERS: [&str; 4] = ["content-length", "content-type", "range", "x-amz-copy-source"];
 const RESPONSE_HEADERS: [&str; 3] = ["content-length", "etag", "last-modified"];
 
-pub type Logins = Sessions<Arc<Credentials>>;
+/// How the gateway responds to an access key.
+#[derive(PartialEq, Eq)]
+pub enum KeyStatus {
+    Valid,
+    /// It may not list buckets. That suffices for the data pages, but proves no identity.
+    Denied,
+    Wrong,
+}
 
 pub struct Objects {
     plain: Gateway,
     /// Only if the console serves HTTPS.
     secure: Option<Gateway>,
-    sessions: Arc<Logins>,
+    sessions: Sessions<Arc<Credentials>>,
     /// A download is a navigation, which cannot carry the header of a session.
     tickets: Sessions<(Arc<Credentials>, Target)>,
 }
 
 impl Objects {
-    pub fn new(
-        conf: &Configuration,
-        http: &HttpSettings,
-        host: &str,
-        sessions: Arc<Logins>,
-    ) -> anyhow::Result<Self> {
+    pub fn new(conf: &Configuration, http: &HttpSettings, host: &str) -> anyhow::Result<Self> {
         Ok(Self {
             plain: Gateway::read(conf, false, host)?,
             secure: http.secure.as_ref().map(|_| Gateway::read(conf, true, host)).transpose()?,
-            sessions,
+            sessions: Sessions::new(sessions::LOGIN_LIFETIME),
             tickets: Sessions::new(TICKET_LIFETIME),
         })
     }
@@ -62,7 +67,20 @@ impl Objects {
         self.secure.as_ref().filter(|_| has_tls).unwrap_or(&self.plain)
     }
 
-    fn credentials(&self, request: &Parts) -> Result<Arc<Credentials>, Failure> {
+    /// Ends the session of a request whose access key is no longer valid.
+    pub fn revoke(&self, request: &Parts) -> Failure {
+        self.sessions.close(sessions::token(&request.headers));
+        let message = "the session has ended: its access key was removed, or has a new secret";
+        Failure(StatusCode::UNAUTHORIZED, message.to_owned())
+    }
+
+    /// Tries an access key at the gateway.
+    pub async fn verify(&self, request: &Parts, login: &Credentials) -> Result<KeyStatus, Failure> {
+        let tried = tokio::time::timeout(LOGIN_TIMEOUT, list_buckets(self.gateway(request), login));
+        tried.await.context("request to the S3 gateway timed out")?
+    }
+
+    pub fn credentials(&self, request: &Parts) -> Result<Arc<Credentials>, Failure> {
         let found = self.sessions.get(sessions::token(&request.headers));
         found.ok_or_else(|| Failure(StatusCode::UNAUTHORIZED, "the session has ended".to_owned()))
     }
@@ -88,32 +106,35 @@ fn target(request: &Parts, keep: fn(&str) -> bool) -> Result<Target, Failure> {
 
 async fn log_in(State(objects): State<Arc<Objects>>, request: Request) -> Reply {
     let (request, body) = request.into_parts();
-    let verified = tokio::time::timeout(LOGIN_TIMEOUT, verify(objects.gateway(&request), body));
-    let credentials = verified.await.context("login timed out")??;
+    let body = tokio::time::timeout(LOGIN_TIMEOUT, to_bytes(body, LOGIN_BYTES_MAX));
+    let body = body.await.context("login timed out")?.unwrap_or_default();
+    let credentials: Credentials = serde_json::from_slice(&body)
+        .map_err(|_| Failure::bad_request("the body must have accessKey and secret"))?;
+    if objects.verify(&request, &credentials).await? == KeyStatus::Wrong {
+        let message = "the access key or the secret is wrong";
+        return Err(Failure(StatusCode::FORBIDDEN, message.to_owned()));
+    }
     tracing::info!(access_key = ?credentials.access_key, "user logged in to the console");
     Ok(reply::json(&json!({ "token": objects.sessions.open(Arc::new(credentials))? })))
 }
 
-/// Tries the access key in `body`. A user who may not list buckets is still a user.
-async fn verify(gateway: &Gateway, body: Body) -> Result<Credentials, Failure> {
-    let body = to_bytes(body, LOGIN_BYTES_MAX).await.unwrap_or_default();
-    let credentials: Credentials = serde_json::from_slice(&body)
-        .map_err(|_| Failure::bad_request("the body must have accessKey and secret"))?;
+fn error_code(body: &[u8]) -> &str {
+    let rest = str::from_utf8(body).unwrap_or_default().split_once("<Code>");
+    rest.and_then(|(_, rest)| rest.split_once('<')).map_or("", |(code, _)| code)
+}
+
+async fn list_buckets(gateway: &Gateway, credentials: &Credentials) -> Result<KeyStatus, Failure> {
     let root = Target::default();
     let response =
-        gateway.send(&credentials, Method::GET, &root, HeaderMap::new(), Body::empty()).await?;
+        gateway.send(credentials, Method::GET, &root, HeaderMap::new(), Body::empty()).await?;
     let status = response.status();
     if status.is_success() {
-        return Ok(Credentials { is_accepted: true, ..credentials });
+        return Ok(KeyStatus::Valid);
     }
-    let error = to_bytes(response.into_body(), LOGIN_BYTES_MAX).await.unwrap_or_default();
-    let error = String::from_utf8_lossy(&error);
-    let code = error.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
-    match code.map_or("", |(code, _)| code) {
-        "AccessDenied" => Ok(credentials),
-        "InvalidAccessKeyId" | "SignatureDoesNotMatch" => {
-            Err(Failure(StatusCode::FORBIDDEN, "the access key or the secret is wrong".to_owned()))
-        }
+    let error = to_bytes(response.into_body(), ERROR_BYTES_MAX).await.unwrap_or_default();
+    match error_code(&error) {
+        "AccessDenied" => Ok(KeyStatus::Denied),
+        code if WRONG_KEY.contains(&code) => Ok(KeyStatus::Wrong),
         code => Err(Failure::unavailable(format!("the S3 gateway returned {status} {code}"))),
     }
 }
@@ -128,7 +149,16 @@ async fn relay(State(objects): State<Arc<Objects>>, request: Request) -> Reply {
     let (credentials, target) = (objects.credentials(&request)?, target(&request, |_| true)?);
     let (method, headers) = (request.method.clone(), only(&request.headers, &REQUEST_HEADERS));
     let response = objects.gateway(&request).send(&credentials, method, &target, headers, body);
-    Ok(inert(response.await?, &target))
+    let (head, mut body) = response.await?.into_parts();
+    if head.status == StatusCode::FORBIDDEN {
+        let error = to_bytes(body, ERROR_BYTES_MAX).await;
+        let error = error.context("failed to read the response of the S3 gateway")?;
+        if WRONG_KEY.contains(&error_code(&error)) {
+            return Err(objects.revoke(&request));
+        }
+        body = error.into();
+    }
+    Ok(inert(Response::from_parts(head, body), &target))
 }
 
 async fn share(State(objects): State<Arc<Objects>>, request: Parts) -> Reply {

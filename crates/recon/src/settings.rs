@@ -6,7 +6,7 @@ use hadoop_auth::{LOGIN_KEYTAB, LOGIN_PRINCIPAL, Method};
 use ozone_config::Configuration;
 use ozone_http::{Administrators, AuthKeys, HttpKeys, HttpSettings};
 
-pub const HTTP_ADDRESS: &str = "ozone.recon.http-address";
+const HTTP_ADDRESS: &str = "ozone.recon.http-address";
 const HTTPS_ADDRESS: &str = "ozone.recon.https-address";
 const KEYTAB: &str = "ozone.recon.kerberos.keytab.file";
 const AUTH: AuthKeys = AuthKeys {
@@ -34,22 +34,6 @@ pub fn http(conf: &Configuration) -> anyhow::Result<HttpSettings> {
         AUTH.kind
     );
     Ok(http)
-}
-
-/// The host names under which the configuration knows the console, in lower case.
-pub fn host_names(conf: &Configuration) -> anyhow::Result<Vec<String>> {
-    let mut names = Vec::new();
-    for key in [HTTP_ADDRESS, HTTPS_ADDRESS, "ozone.recon.address"] {
-        names.extend(conf.get(key)?.map(|address| without_port(&address).to_ascii_lowercase()));
-    }
-    Ok(names)
-}
-
-pub fn without_port(address: &str) -> &str {
-    match address.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
-        _ => address,
-    }
 }
 
 /// The cluster's administrators, with those of Recon as further read-only ones.
