@@ -1,8 +1,8 @@
 """The scenarios of `restores` that show one behaviour each."""
 
-import time
 import signal
 import threading
+import time
 import urllib.request
 
 import cluster
