@@ -524,7 +524,7 @@ impl Scan<'_> {
     fn named(&mut self, kind: ReferrerKind, path: String, detail: String, key: &KeyInfo) {
         self.matches += 1;
         if kind != ReferrerKind::SnapshotKey && kind.is_readable() {
-            self.usage.add_key(&path, key, u64::from(kind != ReferrerKind::Part));
+            self.usage.add_key(&path, key, kind == ReferrerKind::Part);
         }
         if let Some(mut found) = size_mismatch(&path, key).filter(|_| kind.is_readable()) {
             match kind {

@@ -141,7 +141,7 @@ impl Scan<'_> {
             if let Some([.., parent]) = parent_of(row).filter(|it| !reached.contains(it))
                 && let Some(file) = self.decode(&tables::FILE, row, value)
             {
-                self.usage.add_key(&root, &file, 1);
+                self.usage.add_key(&root, &file, false);
                 if !deleted.contains(&parent) {
                     lost.add(row, &file);
                     self.unnamed(ReferrerKind::Retained, &file);

@@ -26,13 +26,16 @@ pub(super) struct QuotaUsage(FxHashMap<Vec<u8>, Count>);
 
 impl QuotaUsage {
     /// Counts a key, version or part in the bucket of `path`.
-    pub fn add_key(&mut self, path: &str, key: &KeyInfo, names: u64) {
+    pub fn add_key(&mut self, path: &str, key: &KeyInfo, is_part: bool) {
         let Some(bucket) = bucket_rows(path.as_bytes()) else { return };
         let count = self.0.entry(bucket.to_vec()).or_default();
         let (size, blocks) = (key::replicated_size(key), key::replicated_blocks(key));
-        count.names += names;
+        count.names += u64::from(!is_part);
         count.bytes = count.bytes.saturating_add(blocks);
-        count.bytes_min = count.bytes_min.saturating_add(size.min(blocks));
+        // Java Ozone's quota repair, which also runs when it finalizes an upgrade, leaves out unfinished uploads.
+        if !is_part {
+            count.bytes_min = count.bytes_min.saturating_add(size.min(blocks));
+        }
         count.bytes_max = count.bytes_max.saturating_add(size.max(blocks));
         count.has_block_versions |= key.key_location_list.len() > 1;
     }

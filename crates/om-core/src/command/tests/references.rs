@@ -358,3 +358,14 @@ fn wrong_quota_usage_is_reported_until_the_quota_repair() {
         }
     }
 }
+
+#[test]
+fn quota_usage_that_java_ozone_counted_without_unfinished_uploads_is_consistent() {
+    let mut om = Om::with_bucket(ObjectStore);
+    om.put("key", 10);
+    let counted = om.bucket();
+    let upload = multipart::initiate(&mut om, "large");
+    multipart::put_part(&mut om, "large", &upload, 1, 10);
+    om.edit(|ns| ns.put_bucket(&counted));
+    assert_eq!(inconsistencies(&om), []);
+}
