@@ -26,6 +26,9 @@ pub(crate) struct Extension {
     /// A snapshot purge or migration step, which the entry carries instead of a request body.
     #[prost(message, optional, tag = "106")]
     pub snapshot: Option<crate::snapshots::Step>,
+    /// The synced lengths of the open files that a snapshot or a restore copies.
+    #[prost(message, optional, tag = "115")]
+    pub open_files: Option<crate::snapshots::open_files::OpenFiles>,
 }
 
 impl Extension {

@@ -3,15 +3,19 @@
 //!
 //! A writer reports only the first hsync in each block, so the visible row knows all blocks with synced data but
 //! not the length of the last. Only datanodes know that.
+//!
+//! An append begins with the blocks of a closed file. They never grow, although datanodes may have more of them than the file has, as
+//! after a snapshot restore.
 
 use std::ops::ControlFlow;
 
+use om_proto::extended::LAST_BLOCK_CLOSED;
 use om_proto::{CommitKeyRequest, DirectoryInfo, KeyArgs, KeyInfo, KeyLocation, Status};
 use ozone_db::DbError;
 
 use crate::deletion::each_row;
 use crate::error::Failure;
-use crate::key::{self, mark};
+use crate::key::{self, block_of, mark};
 use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
 use crate::tables::{self, Table};
@@ -29,13 +33,80 @@ pub(crate) fn is_hsynced(open_row: &str, open: &KeyInfo) -> bool {
 }
 
 /// Looks up the key that an open key's hsync made visible, in the table `keys`.
-fn visible_half(
+pub(crate) fn visible_half(
     ns: &Namespace<'_>,
     keys: &Table<KeyInfo>,
     open_row: &str,
 ) -> Result<Option<KeyInfo>, DbError> {
     let Some((row, client)) = split_row(open_row) else { return Ok(None) };
     Ok(ns.get(keys, row.as_bytes())?.filter(|key| key::hsync_client(key) == Some(client)))
+}
+
+/// Whether the writer of `open` cannot add to a block of its visible key. An open key lists an allocated block with its capacity, and
+/// an inherited one with its length.
+fn is_closed(open: &KeyInfo, block: &KeyLocation) -> bool {
+    key::blocks(open).any(|it| block_of(it) == block_of(block) && it.length == block.length)
+}
+
+fn last_block(key: &KeyInfo) -> Option<&KeyLocation> {
+    key.key_location_list.last()?.key_locations.last()
+}
+
+/// The block of a visible key that may have synced data beyond its length.
+pub(crate) fn growing_block<'k>(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    visible: &'k KeyInfo,
+) -> Result<Option<&'k KeyLocation>, DbError> {
+    let Some(client) = key::hsync_client(visible) else { return Ok(None) };
+    let open =
+        ns.get(bucket.layout.open_keys(), &tables::with_id(&bucket.row_of(visible), client))?;
+    Ok(last_block(visible).filter(|last| !open.is_some_and(|open| is_closed(&open, last))))
+}
+
+/// The last block of an open file, if its writer cannot add to it.
+fn closed_last_block<'k>(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    visible: &'k KeyInfo,
+) -> Result<Option<&'k KeyLocation>, DbError> {
+    let is_closed =
+        key::hsync_client(visible).is_some() && growing_block(ns, bucket, visible)?.is_none();
+    Ok(last_block(visible).filter(|_| is_closed))
+}
+
+/// Keeps the reader that looks up a file with `args` from extending a closed block.
+pub(crate) fn show_to_reader(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    args: &KeyArgs,
+    file: &mut KeyInfo,
+) -> Result<(), DbError> {
+    if closed_last_block(ns, bucket, file)?.is_none() {
+        return Ok(());
+    }
+    // Java's client, which alone sends a size with a lookup, extends the last block of every marked file. It learns whether a file is
+    // closed from the file's status.
+    if args.data_size.is_some() {
+        file.metadata.retain(|pair| pair.key != mark::HSYNC_CLIENT);
+    }
+    for pair in file.metadata.iter_mut().filter(|pair| pair.key == mark::HSYNC_CLIENT) {
+        pair.value.get_or_insert_default().push_str(LAST_BLOCK_CLOSED);
+    }
+    Ok(())
+}
+
+/// Takes back what the commit of a lease recovery adds to a closed block. Java's client reports the length on the datanodes.
+pub(crate) fn keep_closed_block(ns: &Namespace<'_>, args: &mut KeyArgs) -> Result<(), Failure> {
+    let bucket = ns.bucket(&args.volume_name, &args.bucket_name)?;
+    let Leaf::File(file) = bucket.leaf(ns, &args.key_name)? else { return Ok(()) };
+    let Some(closed) = closed_last_block(ns, &bucket, &file)? else { return Ok(()) };
+    for block in args.key_locations.iter_mut().filter(|it| block_of(it) == block_of(closed)) {
+        let rest = args.data_size.unwrap_or(0).saturating_sub(block.length);
+        args.data_size = Some(rest.saturating_add(closed.length));
+        block.clone_from(closed);
+    }
+    Ok(())
 }
 
 /// Whether readers may see the blocks of an open key, so that it must be closed and not deleted.
@@ -108,18 +179,20 @@ pub struct ExpiredLease {
     client_id: u64,
     /// A lease recovery was begun and not finished.
     is_under_recovery: bool,
+    /// The writer may have added to the last block.
+    is_growing: bool,
 }
 
 impl ExpiredLease {
     /// The block that may be longer on the datanodes.
     pub fn last_block(&self) -> Option<&KeyLocation> {
-        self.visible.key_location_list.last()?.key_locations.last()
+        last_block(&self.visible).filter(|_| self.is_growing)
     }
 
     /// The commit that closes the file with `last` in place of [`Self::last_block`]. It is rejected if the writer has
     /// reported another hsync meanwhile.
     pub fn commit(self, last: Option<KeyLocation>) -> CommitKeyRequest {
-        let Self { mut visible, client_id, is_under_recovery } = self;
+        let Self { mut visible, client_id, is_under_recovery, .. } = self;
         let mut blocks = visible.key_location_list.pop().unwrap_or_default().key_locations;
         if let (Some(reported), Some(last)) = (blocks.last_mut(), last) {
             *reported = last;
@@ -173,14 +246,15 @@ pub fn expired(
                 Err(Failure::Store(error)) => return Err(error),
             };
             let is_under_recovery = key::metadata(&open, mark::LEASE_RECOVERY).is_some();
-            expired.push(ExpiredLease { visible, client_id, is_under_recovery });
+            let is_growing = last_block(&visible).is_some_and(|last| !is_closed(&open, last));
+            expired.push(ExpiredLease { visible, client_id, is_under_recovery, is_growing });
         }
     }
     Ok(expired)
 }
 
 /// The full name of a file that was opened as `opened_as`; `None` if a directory above it is deleted.
-fn current_name(
+pub(crate) fn current_name(
     ns: &Namespace<'_>,
     file: &KeyInfo,
     opened_as: &str,

@@ -69,6 +69,8 @@ pub struct Namespace<'a> {
     pub(crate) notes: Option<Notes>,
     /// Set only during apply.
     pub(crate) journal: Option<Journal>,
+    /// Set by a batch of a planned restore. The plan has checked the quotas for the state after all batches.
+    pub(crate) is_quota_waived: bool,
 }
 
 impl<'a> Namespace<'a> {
@@ -84,6 +86,7 @@ impl<'a> Namespace<'a> {
             view: None,
             notes: None,
             journal: None,
+            is_quota_waived: false,
         }
     }
 

@@ -45,10 +45,9 @@ pub(crate) struct Headroom<'a> {
 
 impl<'a> Headroom<'a> {
     pub fn of(ns: &Namespace<'_>, info: &'a BucketInfo) -> Result<Self, Failure> {
-        let quota = Amount {
-            bytes: info.quota_in_bytes.unwrap_or(UNLIMITED),
-            names: info.quota_in_namespace.unwrap_or(UNLIMITED),
-        };
+        let limit = |quota: Option<i64>| quota.filter(|_| !ns.is_quota_waived).unwrap_or(UNLIMITED);
+        let quota =
+            Amount { bytes: limit(info.quota_in_bytes), names: limit(info.quota_in_namespace) };
         let is_limited = quota.bytes > UNLIMITED || quota.names > UNLIMITED;
         let (used, has_snapshots) = if is_limited {
             (used(ns, info)?, has_snapshots(ns, info)?)

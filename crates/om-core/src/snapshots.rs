@@ -27,8 +27,11 @@ pub mod export;
 mod gaps;
 pub(crate) mod history;
 pub mod migration;
+pub mod open_files;
 pub(crate) mod paths;
+pub(crate) mod pins;
 pub mod purge;
+pub(crate) mod restore;
 pub mod schedule;
 mod step;
 
@@ -44,6 +47,7 @@ use prost::Message;
 pub use blocks::{BlockReferences, retained_keys};
 pub(crate) use capture::Notes;
 pub use history::{RowChange, View};
+pub use pins::Pin;
 pub use step::Step;
 
 use crate::cache::{Applied, TableCache};
@@ -75,6 +79,9 @@ pub struct BucketState {
     /// The number of blocks whose live rows are counted even without a snapshot.
     #[prost(uint64, tag = "6")]
     pub shared_blocks: u64,
+    /// The restores that are running.
+    #[prost(message, repeated, tag = "10")]
+    pub pins: Vec<Pin>,
 }
 
 /// The snapshot state of a bucket; `None` if its changes are not recorded.

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use prost::{Message, Oneof};
 
-use crate::snapshot::Restore;
+use crate::snapshot::{PlanRestore, Restore};
 use crate::usage::{CapacityQuery, ContainerQuery, UsageQuery};
 use crate::{OmRequest, Type};
 
@@ -16,6 +16,10 @@ pub const METHOD: &str = "submitExtended";
 /// The request type that an extended request has within the client, the OM and the log; see the
 /// [module](self).
 pub const CARRIER: Type = Type::SetKeyProperties;
+
+/// Follows the writer's id in the `hsyncClientId` of a looked-up file whose last block is closed, as it is after an [`Append`]. A
+/// reader must not extend that block to its length on the datanodes.
+pub const LAST_BLOCK_CLOSED: &str = ":closed";
 
 /// A request in the envelope. Its field numbers follow the others that log entries have in `agreed`.
 #[derive(Clone, PartialEq, Eq, Oneof)]
@@ -39,11 +43,14 @@ pub enum Extended {
     /// Reads the capacity of the cluster.
     #[prost(message, tag = "122")]
     Capacity(CapacityQuery),
+    /// Reads what a restore has to change.
+    #[prost(message, tag = "123")]
+    PlanRestore(PlanRestore),
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct Envelope {
-    #[prost(oneof = "Extended", tags = "105, 107, 108, 120, 121, 122")]
+    #[prost(oneof = "Extended", tags = "105, 107, 108, 120, 121, 122, 123")]
     request: Option<Extended>,
 }
 
@@ -121,13 +128,17 @@ impl Extended {
 
     /// Whether the request is a read, which is served without the Raft log.
     pub fn is_read(&self) -> bool {
-        matches!(self, Self::Usage(_) | Self::ContainerKeys(_) | Self::Capacity(_))
+        matches!(
+            self,
+            Self::Usage(_) | Self::ContainerKeys(_) | Self::Capacity(_) | Self::PlanRestore(_)
+        )
     }
 
     /// The volume and bucket that the request names; empty if it names none.
     pub fn bucket(&self) -> (&str, &str) {
         match self {
             Self::Restore(Restore { volume, bucket, .. })
+            | Self::PlanRestore(PlanRestore { volume, bucket, .. })
             | Self::Append(Append { volume, bucket, .. })
             | Self::Move(Move { volume, bucket, .. }) => (volume, bucket),
             Self::Usage(query) => {
@@ -142,6 +153,7 @@ impl Extended {
     pub fn operation(&self) -> &'static str {
         match self {
             Self::Restore(_) => "RESTORE_SNAPSHOT",
+            Self::PlanRestore(_) => "PLAN_SNAPSHOT_RESTORE",
             Self::Append(_) => "APPEND_FILE",
             Self::Move(_) => "RENAME_KEY",
             Self::Usage(_) => "GET_USAGE",
@@ -156,6 +168,9 @@ impl Extended {
             Self::Restore(Restore { snapshot, names, deletes, .. }) => {
                 let list = if *deletes { "deleteIfAbsent" } else { "keys" };
                 format!("snapshotName={snapshot}, {list}={}", names.join(","))
+            }
+            Self::PlanRestore(PlanRestore { snapshot, path, deletes, .. }) => {
+                format!("snapshotName={snapshot}, key={path}, delete={deletes}")
             }
             Self::Append(Append { key, .. }) => format!("key={key}"),
             Self::Move(Move { from, to, overwrites, .. }) => {

@@ -16,6 +16,14 @@ pub const SIZE_OUTDATED: &str = "The exclusive size may be outdated";
 pub const SCHEDULE_PROPERTY: &str = "Snapshot-Schedule";
 /// The most names in one [`Restore`] request.
 pub const RESTORE_NAMES_MAX: usize = 1000;
+/// How long a snapshot stays pinned after the last request of a restore that has not ended.
+pub const PIN_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// A path that a user typed, such as `/dir`, `./dir` or `.`, relative to its bucket.
+pub fn relative_path(typed: &str) -> &str {
+    let relative = typed.strip_prefix("./").unwrap_or(typed).trim_start_matches('/');
+    if relative == "." { "" } else { relative }
+}
 
 /// Splits `.snapshot/<snapshot>/<key>`; the key may be empty.
 pub fn split(name: &str) -> Option<(&str, &str)> {
@@ -72,6 +80,18 @@ pub struct Restore {
     /// In log entries only: the leader's time, in milliseconds since 1970.
     #[prost(uint64, tag = "6")]
     pub now: u64,
+    /// Begins a session, which pins the snapshot.
+    #[prost(bool, tag = "7")]
+    pub begins: bool,
+    /// The session whose [`RestorePlan`] has the names; 0 for none. The plan has checked the quotas for the restore as a whole.
+    #[prost(uint64, tag = "8")]
+    pub session: u64,
+    /// Ends the session.
+    #[prost(bool, tag = "9")]
+    pub ends: bool,
+    /// A name is restored although a file has replaced its directory, or a directory its file.
+    #[prost(bool, tag = "10")]
+    pub replaces: bool,
 }
 
 impl Restore {
@@ -103,11 +123,100 @@ pub struct Restored {
     /// Nothing was done yet: the bucket's snapshots are being migrated from Java Ozone's format.
     #[prost(bool, tag = "4")]
     pub is_migrating: bool,
+    /// The session that has begun; 0 if the Ozone Managers do not support sessions.
+    #[prost(uint64, tag = "5")]
+    pub session: u64,
+    /// The number of files and directories that were deleted for [`Restore::replaces`].
+    #[prost(uint32, tag = "6")]
+    pub replaced: u32,
 }
 
 impl Restored {
     /// Stores the result in an `OMResponse`, as its echo payload.
     pub fn write_to(self, response: &mut OmResponse) {
+        let payload = Some(self.encode_to_vec().into());
+        response.echo_rpc_response = Some(Box::new(EchoRpcResponse { payload }));
+    }
+
+    /// The inverse of [`Self::write_to`].
+    pub fn from_response(response: &OmResponse) -> Option<Self> {
+        Self::decode(response.echo_rpc_response.as_ref()?.payload.as_deref()?).ok()
+    }
+}
+
+/// Asks what a restore has to change, and whether all of that is allowed. It is sent as an [`Extended`] request.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct PlanRestore {
+    #[prost(string, tag = "1")]
+    pub volume: String,
+    #[prost(string, tag = "2")]
+    pub bucket: String,
+    #[prost(string, tag = "3")]
+    pub snapshot: String,
+    /// A key or directory; empty for the whole bucket.
+    #[prost(string, tag = "4")]
+    pub path: String,
+    /// The path is a name from a listing, so no other spelling of it may be tried.
+    #[prost(bool, tag = "5")]
+    pub is_literal: bool,
+    /// What the snapshot lacks is to be deleted.
+    #[prost(bool, tag = "6")]
+    pub deletes: bool,
+    /// The last step of the previous page.
+    #[prost(message, optional, tag = "7")]
+    pub after: Option<RestoreStep>,
+}
+
+impl PlanRestore {
+    /// The request for the first page of a restore that deletes nothing.
+    pub fn new(volume: &str, bucket: &str, snapshot: &str, path: &str) -> Self {
+        let (volume, bucket, snapshot) = (volume.into(), bucket.into(), snapshot.into());
+        Self { volume, bucket, snapshot, path: path.into(), ..Self::default() }
+    }
+
+    /// Turns the request into that for the page after `plan`. Returns false if there is none.
+    pub fn advance(&mut self, mut plan: RestorePlan) -> bool {
+        (self.path, self.is_literal, self.after) = (plan.path, true, plan.steps.pop());
+        plan.has_more && self.after.is_some()
+    }
+}
+
+/// One name of a [`RestorePlan`]. Steps sort in the order of execution: a directory before its content, and deletions last.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+#[non_exhaustive]
+pub struct RestoreStep {
+    /// The name is deleted instead of restored.
+    #[prost(bool, tag = "1")]
+    pub deletes: bool,
+    #[prost(string, tag = "2")]
+    pub name: String,
+}
+
+impl RestoreStep {
+    /// The step that deletes or restores a name.
+    pub fn new(deletes: bool, name: String) -> Self {
+        Self { deletes, name }
+    }
+}
+
+/// The response to a [`PlanRestore`], as the payload of an `EchoRPCResponse`.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct RestorePlan {
+    /// The path as the snapshot spells it.
+    #[prost(string, tag = "1")]
+    pub path: String,
+    #[prost(message, repeated, tag = "2")]
+    pub steps: Vec<RestoreStep>,
+    /// Another page follows.
+    #[prost(bool, tag = "3")]
+    pub has_more: bool,
+}
+
+impl RestorePlan {
+    /// Stores the plan in an `OMResponse`, as its echo payload.
+    pub fn write_to(&self, response: &mut OmResponse) {
         let payload = Some(self.encode_to_vec().into());
         response.echo_rpc_response = Some(Box::new(EchoRpcResponse { payload }));
     }

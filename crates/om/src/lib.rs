@@ -56,6 +56,7 @@ mod snapshots;
 mod state_machine;
 mod storage;
 mod submit;
+mod synced_lengths;
 mod tables;
 mod takeover;
 mod updates;

@@ -33,6 +33,7 @@ use crate::service_list::ServiceList;
 use crate::settings::Settings;
 use crate::snapshots::DiffJobs;
 use crate::storage::Storage;
+use crate::synced_lengths::SyncedLengths;
 use crate::tables::Tables;
 use crate::upgrade::Upgrade;
 use crate::users;
@@ -72,6 +73,7 @@ pub(crate) struct Opened<'a> {
     pub security: Option<Arc<Security>>,
     pub scm_blocks: ScmBlockClient,
     pub history: Arc<History>,
+    pub datanodes: hdds_client::Datanodes,
     pub http_ports: &'a Ports,
 }
 
@@ -95,6 +97,11 @@ impl Service {
                 membership: membership.clone(),
                 access: access.clone(),
                 blocks: blocks.clone(),
+                lengths: Arc::new(SyncedLengths {
+                    scm: scm.clone(),
+                    datanodes: opened.datanodes.clone(),
+                    access: access.clone(),
+                }),
                 key_provider: KeyProvider::new(conf, &settings.encryption).map(Arc::new),
             }),
             quota_repair: Arc::new(QuotaRepair::new(Context {

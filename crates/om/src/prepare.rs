@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use om_core::snapshots::open_files::Query;
 use om_core::{Failure, OmError, command};
 use om_proto::OmRequest;
 
@@ -13,6 +14,7 @@ use crate::raft_handle::{kind_of, stamp_layout_version};
 use crate::reserved_blocks::Reserved;
 use crate::security::AccessControl;
 use crate::settings::Settings;
+use crate::synced_lengths::SyncedLengths;
 use crate::tables::Tables;
 use crate::upgrade::Upgrade;
 use crate::vault;
@@ -25,6 +27,7 @@ pub(crate) struct Preparer {
     pub membership: Arc<Membership>,
     pub access: Arc<AccessControl>,
     pub blocks: Arc<BlockAllocator>,
+    pub lengths: Arc<SyncedLengths>,
     /// The KMS client for encrypted buckets, if a KMS is configured.
     pub key_provider: Option<Arc<KeyProvider>>,
 }
@@ -63,6 +66,9 @@ impl Preparer {
         self.upgrade.prepared.check(kind_of(request))?;
         if let Some(provider) = &self.key_provider {
             provider.provide_keys(&self.tables, request).await?;
+        }
+        if let Some(query) = Query::of(request) {
+            Box::pin(self.lengths.provide(&self.tables, query, request)).await?;
         }
         vault::seal(&self.settings.rules, request)?;
         self.blocks.note_commit(request);

@@ -159,7 +159,9 @@ impl Protocol for OzoneManagerProtocol {
         let answer = trace::traced(carried.as_deref(), operation(kind), async {
             let is_logged = self.0.access.secured.is_some() && delegation_token::is_about(&request);
             let query = Extended::from_request(&request).filter(Extended::is_read);
-            let answer = if let Some(query) = query {
+            let answer = if let Some(Extended::PlanRestore(query)) = query {
+                Box::pin(self.0.plan_restore(&context, request, query)).await
+            } else if let Some(query) = query {
                 Box::pin(self.0.read_usage(&context, request, query)).await
             } else if command::is_read(&request) && !is_logged {
                 self.0.read(&context, &request).await

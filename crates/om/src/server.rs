@@ -26,7 +26,6 @@ use crate::parts::{Opened, Service};
 use crate::reference_scan::ReferenceScans;
 use crate::rpc::{self, OzoneManagerProtocol};
 use crate::security::{self, Security};
-use crate::service::expired_leases::LeaseRecovery;
 use crate::service::{
     container_descriptions, conversion, directory_deleting, key_deleting, lifecycle,
     open_key_cleanup, reserved_block_cleanup, snapshots, token_removal, trash, upload_cleanup,
@@ -117,6 +116,7 @@ impl Om {
                 security,
                 scm_blocks: scm_blocks.clone(),
                 history,
+                datanodes: datanodes.clone(),
                 http_ports: &http_ports,
             },
         )?);
@@ -301,15 +301,13 @@ fn spawn_leader_services(
     stop: &CancellationToken,
 ) -> Vec<JoinHandle<()>> {
     let (context, stop) = (|| service.context(), || stop.clone());
-    let converter = conversion::Converter::new(service, datanodes.clone());
-    let leases =
-        LeaseRecovery { scm: service.scm.clone(), datanodes, access: service.access.clone() };
+    let converter = conversion::Converter::new(service, datanodes);
     let reserved = service.blocks.reserved.clone();
     let signals = || service.snapshot_signals.clone();
     let mut tasks = vec![
         tokio::spawn(key_deleting::run(context(), scm.clone(), stop())),
         tokio::spawn(directory_deleting::run(context(), stop())),
-        tokio::spawn(open_key_cleanup::run(context(), leases, stop())),
+        tokio::spawn(open_key_cleanup::run(context(), service.preparer.lengths.clone(), stop())),
         tokio::spawn(reserved_block_cleanup::run(context(), scm, reserved, stop())),
         tokio::spawn(upload_cleanup::run(context(), stop())),
         tokio::spawn(lifecycle::run(context(), stop())),

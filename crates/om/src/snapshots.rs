@@ -1,4 +1,4 @@
-//! The server's part of bucket snapshots: reads, diff jobs, and the checkpoints of Java Ozone's format.
+//! The server's part of bucket snapshots: reads, restore plans, diff jobs, and the checkpoints of Java Ozone's format.
 //!
 //! How snapshots are stored is in [`om_core::snapshots`], and their background work in `service/snapshots.rs`.
 
@@ -7,18 +7,22 @@ mod diff_jobs;
 mod diff_requests;
 pub(crate) mod export;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, RpcError};
 use om_core::command::snapshot::inside::{self, Inside};
+use om_core::command::snapshot::restore;
 use om_core::snapshots::View;
-use om_core::{Failure, TableCache};
+use om_core::{Failure, Namespace, TableCache, command};
+use om_proto::snapshot::PlanRestore;
 use om_proto::{OmRequest, Status};
 
 pub(crate) use checkpoints::{FOLDER, SnapshotCheckpoints};
 pub(crate) use diff_jobs::{DiffJobs, DiffSettings};
 
 use crate::parts::Service;
-use crate::submit::error_response;
+use crate::submit::{encode, error_response};
 
 impl Service {
     /// Serves a read whose name begins with `.snapshot/<name>`.
@@ -38,6 +42,33 @@ impl Service {
             Ok(()) => inside.answer(&reply).into(),
             Err(failure) => error_response(request, failure.into_error()),
         })
+    }
+
+    /// Serves one page of the plan of a restore.
+    pub(crate) async fn plan_restore(
+        self: &Arc<Self>,
+        context: &CallContext,
+        request: Box<OmRequest>,
+        query: PlanRestore,
+    ) -> Result<Bytes, RpcError> {
+        self.raft.check_leader()?;
+        if !self.raft.server.can_read_locally(self.raft.group) {
+            self.raft.read_barrier().await?;
+        }
+        let (service, user, principal) =
+            (self.clone(), context.user.clone(), context.principal.clone());
+        let planned = tokio::task::spawn_blocking(move || {
+            let Service { tables, access, raft, .. } = &*service;
+            let cache = tables.current.open().ok_or_else(|| raft.installing())?;
+            let (agreed, caller) = (tables.agreed(), access.sender(&request, &user, &principal));
+            let mut reply = command::reply_to(&request);
+            match restore::plan(&query, &Namespace::new(&cache, &agreed), &caller) {
+                Ok(plan) => plan.write_to(&mut reply),
+                Err(failure) => command::set_error(&mut reply, failure.into_error()),
+            }
+            Ok(encode(&reply))
+        });
+        planned.await.map_err(|error| RpcError::io(format!("failed to plan a restore: {error}")))?
     }
 
     async fn enter(

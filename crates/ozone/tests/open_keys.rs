@@ -183,6 +183,36 @@ async fn the_hard_limit_closes_a_file_with_all_synced_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_of_an_open_file_reads_and_restores_what_was_synced_before_it() {
+    let cluster = Cluster::start(&HSYNC);
+    let client = cluster.client();
+    let cat = |name: &str| cluster.ozone(&format!("fs -cat /s3v/tree/{name}"));
+    cluster.ozone("sh bucket create -l FILE_SYSTEM_OPTIMIZED /s3v/tree");
+    let mut writer = client.create_key("s3v", "tree", "log", NewKey::default()).await.unwrap();
+    for record in ["one;", "two;"] {
+        writer.write(record.into()).await.unwrap();
+        writer.hsync().await.unwrap();
+    }
+    cluster.ozone("sh snapshot create /s3v/tree early");
+    writer.write("BAD;".into()).await.unwrap();
+    writer.close().await.unwrap();
+    assert_eq!(cat(".snapshot/early/log"), "one;two;");
+    cluster.ozone("sh snapshot restore /s3v/tree early --delete");
+    cluster.ozone("sh snapshot delete /s3v/tree early");
+    assert_eq!(cat("log"), "one;two;");
+
+    let _abandoned = client.append_file("s3v", "tree", "log").await.unwrap();
+    assert_eq!(cat("log"), "one;two;");
+    assert!(client.recover_lease("s3v", "tree", "log", true).await.unwrap());
+    let (mut writer, _) = client.append_file("s3v", "tree", "log").await.unwrap();
+    for record in ["three;", "four;"] {
+        writer.write(record.into()).await.unwrap();
+        writer.hsync().await.unwrap();
+    }
+    assert_eq!(cat("log"), "one;two;three;four;");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn writes_that_fail_leave_neither_open_keys_nor_blocks() {
     let cluster = Cluster::start(&[
         "ozone.block.deleting.service.interval=1s",

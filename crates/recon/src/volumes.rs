@@ -220,7 +220,8 @@ async fn change_snapshot(
         }
         // Its duration depends on the number of keys, so it has no timeout.
         Change::Restore { name, folder } => {
-            let restore = client.restore_snapshot(volume, bucket, &name, &folder, Extraneous::Keep);
+            let restore =
+                client.restore_snapshot_literal(volume, bucket, &name, &folder, Extraneous::Keep);
             json!({ "restored": Box::pin(restore).await?.restored })
         }
     };

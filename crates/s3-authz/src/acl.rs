@@ -47,3 +47,14 @@ impl Grant {
         applies && [wanted, Permission::FullControl].contains(&self.permission)
     }
 }
+
+/// Whether a Block Public Access configuration rejects a write with this ACL. Both are as the gateway stores them: XML in the one form
+/// that its serializer writes, or the name of a canned ACL.
+pub fn blocks_acl(configuration: &str, acl: &str) -> bool {
+    let grants_to =
+        |group| acl.contains(&format!("<URI>http://acs.amazonaws.com/groups/global/{group}</URI>"));
+    configuration.contains("<BlockPublicAcls>true</BlockPublicAcls>")
+        && (["public-read", "public-read-write", "authenticated-read"].contains(&acl)
+            || grants_to("AllUsers")
+            || grants_to("AuthenticatedUsers"))
+}

@@ -13,7 +13,7 @@ mod action;
 mod decision;
 mod request;
 
-pub use acl::{Grant, Grantee, Permission};
+pub use acl::{Grant, Grantee, Permission, blocks_acl};
 pub use action::Action;
 pub use decision::{Decision, Denial, Ground, authorize, is_unnormalized};
 pub use request::{AccessModel, Bucket, Object, Principal, Request, Scope};
@@ -22,6 +22,8 @@ pub use request::{AccessModel, Bucket, Object, Principal, Request, Scope};
 pub const POLICY: &str = "s3.policy";
 /// The bucket property that holds the S3 ACL; `private` if it is absent.
 pub const BUCKET_ACL: &str = "s3.acl";
+/// The bucket property that holds the Block Public Access configuration.
+pub const PUBLIC_ACCESS_BLOCK: &str = "s3.public-access-block";
 /// The key property that holds the S3 ACL; `private` if it is absent.
 pub const OBJECT_ACL: &str = "Canned-ACL";
 

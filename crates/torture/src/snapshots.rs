@@ -219,7 +219,8 @@ impl Snapshots {
 
     /// Returns when they are purged too, because a bucket cannot be deleted before.
     async fn delete_all(&self) -> Result<(), ClientError> {
-        let end = Instant::now() + self.run.options.recovery_limit;
+        let mut end = Instant::now() + self.run.options.recovery_limit;
+        let end_if_pinned = end + om_proto::snapshot::PIN_TIMEOUT;
         for space in &self.spaces {
             loop {
                 let left =
@@ -239,6 +240,10 @@ impl Snapshots {
                     match self.client.delete_snapshot(VOLUME, space.bucket, &snapshot.name).await {
                         // An earlier deletion that timed out has arrived.
                         Err(error) if error.status() == Some(Status::FileNotFound) => {}
+                        // A restore that was interrupted has left its pin.
+                        Err(error) if error.status() == Some(Status::InvalidSnapshotError) => {
+                            end = end_if_pinned
+                        }
                         deleted => deleted?,
                     }
                 }

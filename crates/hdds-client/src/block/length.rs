@@ -49,6 +49,8 @@ pub enum Replicas {
     All,
     /// One replica that has the block is enough. Used by readers.
     Reachable,
+    /// A majority of the replicas must respond, so that one of them has all acknowledged data.
+    Majority,
 }
 
 /// The length of the longest replica of a block; `None` if every replica says that it has no such block.
@@ -78,12 +80,13 @@ pub async fn longest_replica(
             Some(Err(error)) => failure = Some(error),
             None => break,
         }
-        if needed == Replicas::Reachable && longest.is_some() && answers > nodes.len() / 2 {
+        if needed != Replicas::All && longest.is_some() && answers > nodes.len() / 2 {
             deadline.get_or_insert_with(|| Instant::now() + MINORITY_WAIT);
         }
     }
     match failure {
         Some(error) if needed == Replicas::All => Err(error),
+        Some(error) if needed == Replicas::Majority && answers <= nodes.len() / 2 => Err(error),
         Some(last) if longest.is_none() => {
             Err(BlockError::NoReplica { block, last: Box::new(last) })
         }

@@ -7,7 +7,7 @@ pub mod info;
 pub mod inside;
 pub mod list;
 mod rename;
-pub(super) mod restore;
+pub mod restore;
 
 use om_proto::{InfoBucketRequest, ListKeysRequest, OmRequest, Status, Type};
 

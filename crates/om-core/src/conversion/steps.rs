@@ -245,6 +245,7 @@ impl Step {
         });
         tx.ns.keep_bucket(&bucket.info);
 
+        crate::snapshots::diff::note_conversion(tx.ns, &bucket, &old, &key)?;
         key::set_metadata(&mut old, CONVERTED_AT, &self.now.to_string());
         for list in &mut open.key_location_list {
             list.key_locations.retain(|block| unused.contains(&block_of(block)));

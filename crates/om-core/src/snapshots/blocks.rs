@@ -50,6 +50,9 @@ pub struct BlockReferences {
     /// The last conversion that replaced the block in a key.
     #[prost(message, optional, tag = "10")]
     pub(crate) converted: Option<Converted>,
+    /// If the block was the last of a key that was converted: the local id of the last block of the copy.
+    #[prost(int64, optional, tag = "11")]
+    pub converted_to: Option<i64>,
 }
 
 impl BlockReferences {

@@ -3,6 +3,7 @@
 //! An object is identified by its object id. A deleted or modified object, and the source of a rename, have their path in the first
 //! snapshot; a created one and the target of a rename have that in the second. A deleted directory stands for all that is in it.
 
+mod conversions;
 mod order;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use om_proto::diff_report_entry_proto::DiffTypeProto as Kind;
 use om_proto::{DiffReportEntryProto, KeyInfo, Status};
 use ozone_db::DbError;
 
+pub(crate) use conversions::{follow_conversion, note_conversion};
 pub use order::replayable;
 
 use super::history::{self, RowKey};
@@ -318,8 +320,12 @@ impl<'a> Comparison<'a> {
         let keys = self.bucket.layout.keys();
         let (before, after) =
             (self.from.ns.get(keys, &old.row.row)?, self.to.ns.get(keys, &new.row.row)?);
-        let is_modified =
-            !before.zip(after).is_some_and(|(before, after)| has_same_content(&before, &after));
+        let Some((mut before, after)) = before.zip(after) else { return Ok((has_moved, true)) };
+        let is_converted = follow_conversion(&self.from.ns, &mut before, &after)?;
+        let is_modified = !has_same_content(&before, &after);
+        if is_converted && before.update_id == after.update_id {
+            return Ok((has_moved, is_modified));
+        }
         // As in Java Ozone, a key that was renamed back, or only got other times, is renamed to itself.
         Ok((has_moved || !is_modified, is_modified))
     }

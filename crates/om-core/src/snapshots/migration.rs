@@ -61,6 +61,7 @@ pub(crate) fn begin(tx: &mut Transaction<'_, '_>, bucket: &Bucket) -> Result<Buc
         is_migrating,
         has_boundary: is_migrating,
         shared_blocks: 0,
+        pins: Vec::new(),
     };
     put_state(tx.ns, &bucket.rows(), &state, true);
     Ok(state)

@@ -128,11 +128,11 @@ impl Scheduled {
         }))
     }
 
-    /// The deletions of the oldest snapshots beyond the retention.
+    /// The deletions of the oldest snapshots beyond the retention, except those that are being restored.
     ///
     /// # Errors
     /// The store failed.
-    pub fn deletions(&self, ns: &Namespace<'_>) -> Result<Vec<OmRequest>, DbError> {
+    pub fn deletions(&self, ns: &Namespace<'_>, now: u64) -> Result<Vec<OmRequest>, DbError> {
         let taken = self.taken(ns)?;
         let excess = taken.len().saturating_sub(self.schedule.keep as usize);
         let request = |(name, _)| OmRequest {
@@ -145,6 +145,13 @@ impl Scheduled {
             })),
             ..OmRequest::default()
         };
-        Ok(taken.into_iter().take(excess).map(request).collect())
+        let is_pinned =
+            |name: &str| super::pins::is_pinned(ns, (&self.volume, &self.bucket), name, now);
+        Ok(taken
+            .into_iter()
+            .take(excess)
+            .filter(|(name, _)| !is_pinned(name))
+            .map(request)
+            .collect())
     }
 }

@@ -1,21 +1,23 @@
 //! Deletes expired open keys, which were never committed (`OpenKeyCleanupService`).
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use om_core::deletion;
 use om_proto::{OmRequest, Type};
 use tokio_util::sync::CancellationToken;
 
-use super::expired_leases::{self, LeaseRecovery};
+use super::expired_leases;
 use super::{Context, Stopped};
 use crate::ids::now_ms;
+use crate::synced_lengths::SyncedLengths;
 
 /// Cleans up expired open keys and leases on the leader, until `stop` is cancelled.
-pub async fn run(context: Context, leases: LeaseRecovery, stop: CancellationToken) {
+pub async fn run(context: Context, lengths: Arc<SyncedLengths>, stop: CancellationToken) {
     while context.next_round(context.settings.open_key_cleanup_interval, &stop).await {
         let begun = Instant::now();
         // Datanodes that do not answer must not hold up a shutdown.
-        let Some(outcome) = stop.run_until_cancelled(round(&context, &leases)).await else {
+        let Some(outcome) = stop.run_until_cancelled(round(&context, &lengths)).await else {
             return;
         };
         context.metrics.open_keys.last_round_ms.set(begun.elapsed().as_millis() as i64);
@@ -27,7 +29,7 @@ pub async fn run(context: Context, leases: LeaseRecovery, stop: CancellationToke
     }
 }
 
-async fn round(context: &Context, leases: &LeaseRecovery) -> Result<usize, Stopped> {
+async fn round(context: &Context, lengths: &SyncedLengths) -> Result<usize, Stopped> {
     let (before, limit) = limits(context, context.settings.open_key_expiry);
     let plans =
         context.tables.plan(move |ns| deletion::expired_open_keys(ns, before, limit)).await?;
@@ -53,7 +55,7 @@ async fn round(context: &Context, leases: &LeaseRecovery) -> Result<usize, Stopp
         metrics.deleted.add(keys as u64);
     }
     let (before, limit) = limits(context, context.settings.lease_hard_limit);
-    let closed = expired_leases::close(context, leases, before, limit).await?;
+    let closed = expired_leases::close(context, lengths, before, limit).await?;
     metrics.hsync_cleaned.add(closed as u64);
     expired += closed;
     metrics.cleaned.add(expired as u64);

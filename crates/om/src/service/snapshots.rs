@@ -228,7 +228,7 @@ async fn follow(
         None => Ok(()),
     };
     // Delete old snapshots even if the creation failed, since the snapshot limit may be the cause.
-    for request in context.tables.look(|ns| bucket.deletions(ns))? {
+    for request in context.tables.look(|ns| bucket.deletions(ns, now_ms()))? {
         write(request).await?;
     }
     created

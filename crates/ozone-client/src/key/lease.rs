@@ -7,6 +7,7 @@
 
 use hdds_client::{BlockError, BlockLength, Replicas, finalize_in_pipeline, longest_replica};
 use hdds_proto::hdds::PipelineState;
+use om_proto::extended::LAST_BLOCK_CLOSED;
 use om_proto::{
     CommitKeyRequest, KeyArgs, KeyInfo, KeyLocation, OmRequest, RecoverLeaseRequest, Status, Type,
 };
@@ -39,7 +40,8 @@ impl OzoneClient {
         loop {
             let mut info =
                 self.stored_key_info(volume, bucket, key, version_id.clone(), refresh).await?;
-            if !info.metadata.iter().any(|pair| pair.key == HSYNC_CLIENT) {
+            let writer = info.metadata.iter().find(|pair| pair.key == HSYNC_CLIENT);
+            if writer.is_none_or(|writer| writer.value().ends_with(LAST_BLOCK_CLOSED)) {
                 return Ok(info);
             }
             if self.extent != Extent::Whole && !refresh {
@@ -123,13 +125,16 @@ impl OzoneClient {
         let (mut known, allocated) = (blocks(visible), blocks(open));
         let mut next = allocated.first();
         if let Some(last) = known.last_mut() {
-            if let Some(length) = self.final_length(last).await? {
-                length.extend(&mut last.length, &mut last.block_id);
-            }
             let id = last.block_id.container_block_id;
             let mut rest = allocated.iter().skip_while(|at| at.block_id.container_block_id != id);
-            next =
-                rest.next().filter(|block| block.length <= last.length).and_then(|_| rest.next());
+            // The open key lists a block with its capacity, or with its final length if an append inherited it.
+            let listed = rest.next();
+            if listed.is_none_or(|block| block.length != last.length)
+                && let Some(length) = self.final_length(last).await?
+            {
+                length.extend(&mut last.length, &mut last.block_id);
+            }
+            next = listed.filter(|block| block.length <= last.length).and_then(|_| rest.next());
         }
         // The Ozone Manager returns pipelines only for the last two blocks of the open key.
         if let Some(next) = next.filter(|next| next.pipeline.is_some())

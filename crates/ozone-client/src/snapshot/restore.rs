@@ -1,12 +1,18 @@
-//! Restores keys from a snapshot: lists them, and has the Ozone Manager put them back batch by batch. No data is copied.
+//! Restores keys from a snapshot: the Ozone Manager plans and checks the changes, and the client sends them batch by batch. No data is
+//! copied.
+
+mod listed;
 
 use std::time::Duration;
 
-use om_proto::snapshot::{DIRECTORY, RESTORE_NAMES_MAX, Restore, Restored};
-use om_proto::{BucketLayoutProto, Status};
+use futures_util::future::{Either, select};
+use om_proto::extended::Extended;
+use om_proto::snapshot::{PIN_TIMEOUT, PlanRestore, Restore, RestorePlan, Restored};
 
-use crate::{Bucket, ClientError, OmError, OzoneClient};
+use crate::{ClientError, OzoneClient};
 
+/// The most names in a request. One transaction creates no more objects.
+const BATCH_NAMES_MAX: usize = 255;
 /// The polling interval while the Ozone Manager migrates the bucket's snapshots.
 const MIGRATION_POLL: Duration = Duration::from_millis(200);
 
@@ -32,17 +38,12 @@ pub struct RestoreSummary {
     pub deleted: u64,
 }
 
-/// A restore under way.
-struct Run<'a> {
-    client: &'a OzoneClient,
-    bucket: &'a Bucket,
-    snapshot: &'a str,
-    summary: RestoreSummary,
-}
-
 impl OzoneClient {
-    /// Restores the key or directory `path`, or the whole bucket if `path` is empty, to its state
-    /// in a snapshot. The restore is not atomic; after a failure, a second call completes it.
+    /// Restores the key or directory `path`, or the whole bucket if `path` is empty, to its state in a snapshot. Forms that users type,
+    /// such as `/dir` and `./dir`, are accepted unless the bucket has that very name.
+    ///
+    /// Permissions, quotas and conflicts are checked before the first change, and deletions come last. The restore is not atomic;
+    /// after a failure, a second call completes it.
     ///
     /// # Errors
     /// KEY_NOT_FOUND if the snapshot has nothing at `path`, or see [`ClientError`].
@@ -54,108 +55,154 @@ impl OzoneClient {
         path: &str,
         extraneous: Extraneous,
     ) -> Result<RestoreSummary, ClientError> {
-        let bucket = &self.with_source_layout(self.bucket(volume, bucket).await?).await?;
-        let mut run = Run { client: self, bucket, snapshot, summary: RestoreSummary::default() };
-        // A request without names only checks that the snapshot exists and the caller has
-        // permission.
-        run.send(&[], false).await?;
-        let root = format!("{DIRECTORY}/{snapshot}/");
-        let path = run.find(&root, path).await?;
-        let below = if path.is_empty() || path.ends_with('/') {
-            path.to_owned()
-        } else {
-            format!("{path}/")
-        };
-        let own = Vec::from_iter((path != below).then(|| path.to_owned()));
-        if extraneous == Extraneous::Delete {
-            run.send(&own, true).await?;
-            run.send_listed("", &below, true).await?;
+        self.restore(PlanRestore::new(volume, bucket, snapshot, path), extraneous).await
+    }
+
+    /// As [`Self::restore_snapshot`], for a `path` from a listing: no other spelling of it is tried.
+    ///
+    /// # Errors
+    /// KEY_NOT_FOUND if the snapshot has nothing at `path`, or see [`ClientError`].
+    pub async fn restore_snapshot_literal(
+        &self,
+        volume: &str,
+        bucket: &str,
+        snapshot: &str,
+        path: &str,
+        extraneous: Extraneous,
+    ) -> Result<RestoreSummary, ClientError> {
+        let mut query = PlanRestore::new(volume, bucket, snapshot, path);
+        query.is_literal = true;
+        self.restore(query, extraneous).await
+    }
+
+    async fn restore(
+        &self,
+        mut query: PlanRestore,
+        extraneous: Extraneous,
+    ) -> Result<RestoreSummary, ClientError> {
+        query.deletes = extraneous == Extraneous::Delete;
+        let mut run = Run { client: self, query, session: 0, summary: RestoreSummary::default() };
+        run.begin().await?;
+        if run.session == 0 {
+            return run.restore_listed().await.map(|()| run.summary);
         }
-        run.send(&own, false).await?;
-        run.send_listed(&root, &below, false).await?;
-        Ok(run.summary)
+        let restored = run.restore_planned().await;
+        // An Ozone Manager that was unreachable is not waited for a second time.
+        if restored.as_ref().err().is_none_or(|error| error.status().is_some()) {
+            run.end().await;
+        }
+        restored.map(|()| run.summary)
     }
 }
 
+/// A restore under way.
+struct Run<'a> {
+    client: &'a OzoneClient,
+    query: PlanRestore,
+    /// The session that pins the snapshot; 0 if there is none.
+    session: u64,
+    summary: RestoreSummary,
+}
+
 impl Run<'_> {
-    /// Returns the name under which the snapshot at `root` stores `path`. Accepts the forms `/dir`
-    /// and `./dir` too.
-    async fn find<'p>(&self, root: &str, path: &'p str) -> Result<&'p str, ClientError> {
-        let relative = path.strip_prefix("./").unwrap_or(path).trim_start_matches('/');
-        let relative = if relative == "." { "" } else { relative };
-        let names = match self.bucket.layout {
-            BucketLayoutProto::FileSystemOptimized => vec![relative.trim_end_matches('/')],
-            _ => vec![path, relative],
-        };
-        for name in names {
-            if name.is_empty() || self.exists(&format!("{root}{name}")).await? {
-                return Ok(name);
-            }
-        }
-        let message = format!("Snapshot {} has no key or directory {path}", self.snapshot);
-        Err(OmError::new(Status::KeyNotFound, message).into())
+    /// A request without names, which renews the pin.
+    fn request(&self) -> Restore {
+        let mut restore =
+            Restore::new(&self.query.volume, &self.query.bucket, &self.query.snapshot);
+        (restore.session, restore.replaces) = (self.session, self.query.deletes);
+        restore
     }
 
-    async fn exists(&self, name: &str) -> Result<bool, ClientError> {
-        let below = if name.ends_with('/') { name.to_owned() } else { format!("{name}/") };
-        if !self.client.list_keys(self.bucket, &below, None, 1).await?.0.is_empty() {
-            return Ok(true);
-        }
-        match self.client.key(&self.bucket.volume, &self.bucket.name, name, false).await {
-            Err(error)
-                if matches!(error.status(), Some(Status::KeyNotFound | Status::FileNotFound)) =>
-            {
-                Ok(false)
-            }
-            found => found.map(|_| true),
-        }
+    async fn submit(&self, restore: Restore) -> Result<Restored, ClientError> {
+        let response = self.client.om.submit(restore.into_request()).await?;
+        Restored::from_response(&response)
+            .ok_or(ClientError::Malformed("the result of the restore"))
     }
 
-    /// Sends the names that begin with `prefix`, from the bucket or from the snapshot at `root`.
-    async fn send_listed(
-        &mut self,
-        root: &str,
-        prefix: &str,
-        deletes: bool,
-    ) -> Result<(), ClientError> {
-        let (prefix, mut start) = (format!("{root}{prefix}"), None);
+    /// Pins the snapshot, and waits until it is migrated.
+    async fn begin(&mut self) -> Result<(), ClientError> {
         loop {
-            let (page, has_more) = self
-                .client
-                .list_keys(self.bucket, &prefix, start.as_deref(), RESTORE_NAMES_MAX as u32)
-                .await?;
-            let names: Vec<String> = page
-                .iter()
-                .filter_map(|key| Some(key.name.strip_prefix(root)?.to_owned()))
-                .collect();
-            for batch in names.chunks(RESTORE_NAMES_MAX) {
-                self.send(batch, deletes).await?;
-            }
-            start = page.into_iter().next_back().map(|key| key.name);
-            if !has_more || start.is_none() {
+            let mut restore = self.request();
+            restore.begins = self.session == 0;
+            let begun = self.submit(restore).await?;
+            self.session = begun.session;
+            if !begun.is_migrating {
                 return Ok(());
+            }
+            tokio::time::sleep(MIGRATION_POLL).await;
+        }
+    }
+
+    /// Unpins the snapshot. If that fails, the pin expires.
+    fn end(&mut self) -> impl Future<Output = ()> + use<> {
+        let (om, mut restore) = (self.client.om.clone(), self.request());
+        (restore.ends, self.session) = (true, 0);
+        async move {
+            if let Err(error) = om.submit(restore.into_request()).await {
+                tracing::debug!(%error, "failed to unpin a snapshot");
+            }
+        }
+    }
+
+    async fn restore_planned(&mut self) -> Result<(), ClientError> {
+        loop {
+            let plan = self.plan().await?;
+            for steps in plan.steps.chunk_by(|one, other| one.deletes == other.deletes) {
+                let names: Vec<String> = steps.iter().map(|step| step.name.clone()).collect();
+                self.send(&names, steps[0].deletes).await?;
+            }
+            if !self.query.advance(plan) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Gets the next page of the plan, and keeps the snapshot pinned meanwhile.
+    async fn plan(&self) -> Result<RestorePlan, ClientError> {
+        let request = Extended::PlanRestore(self.query.clone()).into_request();
+        let mut planning = Box::pin(self.client.om.submit(request));
+        loop {
+            let renewal = Box::pin(async {
+                tokio::time::sleep(PIN_TIMEOUT / 5).await;
+                self.submit(self.request()).await
+            });
+            match select(&mut planning, renewal).await {
+                Either::Left((response, _)) => {
+                    let response = response?;
+                    return RestorePlan::from_response(&response)
+                        .ok_or(ClientError::Malformed("the plan of the restore"));
+                }
+                Either::Right((renewed, _)) => _ = renewed?,
             }
         }
     }
 
     async fn send(&mut self, mut names: &[String], deletes: bool) -> Result<(), ClientError> {
-        loop {
-            let mut restore = Restore::new(&self.bucket.volume, &self.bucket.name, self.snapshot);
-            (restore.names, restore.deletes) = (names.to_vec(), deletes);
-            let response = self.client.om.submit(restore.into_request()).await?;
-            let done = Restored::from_response(&response)
-                .ok_or(ClientError::Malformed("the result of the restore"))?;
+        while !names.is_empty() {
+            let mut restore = self.request();
+            restore.names = names.iter().take(BATCH_NAMES_MAX).cloned().collect();
+            restore.deletes = deletes;
+            let done = self.submit(restore).await?;
             if done.is_migrating {
                 tokio::time::sleep(MIGRATION_POLL).await;
-                continue;
             }
             *(if deletes { &mut self.summary.deleted } else { &mut self.summary.restored }) +=
                 u64::from(done.changed);
+            self.summary.deleted += u64::from(done.replaced);
             self.summary.bytes += done.bytes;
             names = names.get(done.processed as usize..).unwrap_or_default();
-            if names.is_empty() {
-                return Ok(());
-            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Run<'_> {
+    /// A restore that is cancelled unpins its snapshot in the background.
+    fn drop(&mut self) {
+        if self.session != 0
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(self.end());
         }
     }
 }

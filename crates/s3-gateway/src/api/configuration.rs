@@ -23,7 +23,7 @@ use s3_policy::Policy;
 pub const CORS: &str = "s3.cors";
 const TAGS: &str = "s3.tagging";
 /// The bucket property that holds the Block Public Access configuration.
-pub const PUBLIC_ACCESS: &str = "s3.public-access-block";
+pub const PUBLIC_ACCESS: &str = s3_authz::PUBLIC_ACCESS_BLOCK;
 /// The bucket property that holds the region given at creation. The region does not affect where
 /// data is stored.
 pub const LOCATION: &str = "s3.location";

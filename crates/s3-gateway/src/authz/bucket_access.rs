@@ -130,6 +130,27 @@ mod tests {
     }
 
     #[test]
+    fn the_ozone_manager_blocks_the_same_stored_acls() {
+        let block =
+            PublicAccessBlockConfiguration { block_public_acls: Some(true), ..Default::default() };
+        let block = configuration::to_text(&block).unwrap();
+        for canned in [
+            "private",
+            "public-read",
+            "public-read-write",
+            "authenticated-read",
+            "log-delivery-write",
+        ] {
+            let grants = grants::of_text(canned, Owners { owner: "a", bucket_owner: "b" }).ok();
+            let policy = s3s::dto::AccessControlPolicy { grants, owner: None };
+            for acl in [canned, &configuration::to_text(&policy).unwrap()] {
+                let is_blocked = with(PUBLIC_ACCESS, &block).check_acl(acl).is_err();
+                assert_eq!(s3_authz::blocks_acl(&block, acl), is_blocked, "{acl}");
+            }
+        }
+    }
+
+    #[test]
     fn each_setting_of_block_public_access_takes_effect() {
         assert!(blocking("RestrictPublicBuckets").facts().restricts_public_policy);
         assert!(blocking("IgnorePublicAcls").facts().ignores_public_acls);

@@ -37,7 +37,10 @@ pub(crate) fn read(
         }
     }
     let key_info = match super::status::find(ns, &bucket, &name)? {
-        Some((key, false)) => Some(key),
+        Some((mut key, false)) => {
+            crate::lease::show_to_reader(ns, &bucket, args, &mut key)?;
+            Some(key)
+        }
         Some((_, true)) => return Err(not_a_file()),
         None => return Err(super::not_found(&bucket, &name)),
     };

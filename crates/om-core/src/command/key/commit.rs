@@ -31,6 +31,9 @@ impl Write for CommitKeyRequest {
         }
         let bucket = super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
         key::strip_pipelines_and_tokens(&mut self.key_args);
+        if self.recovery() {
+            crate::lease::keep_closed_block(ns, &mut self.key_args)?;
+        }
         // The expected generation is set when the key is opened; a client cannot set it at commit.
         self.key_args.expected_data_generation = None;
         // Older members would apply a commit that loses data. Apply reports all other errors.

@@ -61,6 +61,7 @@ pub(crate) fn find(args: &KeyArgs, ns: &Namespace<'_>) -> Result<KeyInfo, Failur
     let mut key = match leaf {
         Leaf::File(mut key) => {
             key.is_file = Some(true);
+            crate::lease::show_to_reader(ns, &bucket, args, &mut key)?;
             key
         }
         Leaf::Folder(folder)

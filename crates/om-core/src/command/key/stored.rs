@@ -72,7 +72,7 @@ impl StoredKey {
         let locate = !args.head_op.unwrap_or(false);
         // A corrupt row falls back to the decoding path, which reports the error.
         let Ok(seen) = Seen::of(&row, locate) else { return Ok(None) };
-        if seen.is_sse || seen.versions > 1 && args.latest_version_location() {
+        if seen.is_sse || seen.is_hsynced || seen.versions > 1 && args.latest_version_location() {
             return Ok(None);
         }
         Ok(Some(Box::new(Self {
@@ -116,6 +116,7 @@ struct Seen {
     /// The object has server-side encryption, so its response may need a property that the row
     /// lacks.
     is_sse: bool,
+    is_hsynced: bool,
     versions: usize,
     /// The containers of all blocks; collected only if pipelines are needed.
     containers: BTreeSet<i64>,
@@ -131,6 +132,7 @@ impl Seen {
                 METADATA => {
                     let (name, _) = light::property(field.bytes()?)?;
                     seen.is_sse |= OF_ENCRYPTED.iter().any(|known| known.as_bytes() == name);
+                    seen.is_hsynced |= name == crate::key::mark::HSYNC_CLIENT.as_bytes();
                 }
                 KEY_LOCATION_LIST => {
                     seen.versions += 1;

@@ -14,7 +14,7 @@ use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::snapshots::{self, checkpoints, migration};
+use crate::snapshots::{self, checkpoints, migration, open_files};
 use crate::{names, replication, tables};
 
 /// The name of a snapshot that is created without one, in UTC.
@@ -82,6 +82,11 @@ impl Write for CreateSnapshotRequest {
             migration::begin(tx, &bucket)?;
         } else {
             checkpoints::create(tx, &bucket, &info)?;
+        }
+        if tx.ns.has_level(FeatureLevel::INTEGRITY)
+            && let Some(measured) = tx.extension().open_files
+        {
+            open_files::record(tx.ns, &bucket, tx.at.index, &measured)?;
         }
         tx.ns.put(&tables::SNAPSHOT, row, &info);
         tx.reply.create_snapshot_response =

@@ -7,7 +7,7 @@ use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::snapshots::{self, migration};
+use crate::snapshots::{self, migration, pins};
 use crate::{names, tables};
 
 impl Write for DeleteSnapshotRequest {
@@ -44,6 +44,7 @@ impl Write for DeleteSnapshotRequest {
                 "Snapshot is already deleted. Pending reclamation.",
             ));
         }
+        pins::check_unpinned(tx.ns, &bucket, &info, ("delete", self.deletion_time()))?;
         info.set_snapshot_status(SnapshotStatusProto::SnapshotDeleted);
         info.deletion_time = self.deletion_time;
         tx.ns.put(&tables::SNAPSHOT, row, &info);

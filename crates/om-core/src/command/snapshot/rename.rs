@@ -52,6 +52,7 @@ impl Write for RenameSnapshotRequest {
                 "Snapshot is already deleted. Pending reclamation.",
             ));
         }
+        snapshots::pins::check_unpinned(tx.ns, &bucket, &info, ("rename", self.rename_time()))?;
         info.name = Some(new.to_owned());
         // The removal must come first, because the catalog holds each snapshot id once.
         tx.ns.remove(&tables::SNAPSHOT, bucket.flat_row(old));

@@ -99,6 +99,39 @@ fn without_data(key: &KeyInfo) -> KeyInfo {
 }
 
 #[test]
+fn a_conversion_is_no_change_to_a_diff_or_a_restore() {
+    for om in LAYOUTS.map(Om::with_bucket).into_iter().chain([versions::with_versions()]) {
+        let mut cluster = super::snapshots::cluster::Cluster::of(om);
+        for name in ["edited", "rewritten", "same"] {
+            cluster.om.put(name, 3 * MB);
+        }
+        cluster.snapshot("one");
+        let om = &mut cluster.om;
+        om.put("rewritten", 3 * MB);
+        om.grant(ozone_obj::ObjectType::Key, "/vol/buck/edited", super::authorizer::bob_may(1));
+        let job = om.start_job(rs_3_2(), "");
+        for candidate in om.candidates(&job) {
+            let copied = om.copy(&job, &candidate, 0);
+            assert_eq!(om.swap(&job, &copied), Status::Ok);
+        }
+        cluster.snapshot("two");
+        for entries in [cluster.diff("one", "two"), cluster.diff("two", "one")] {
+            assert_eq!(
+                Vec::from_iter(entries.into_iter().map(|it| it.path)),
+                ["edited", "rewritten"]
+            );
+        }
+        assert_eq!(cluster.restore_path("one", "", true), Ok(2));
+        let (old, converted, live) =
+            (cluster.contents("one"), cluster.contents("two"), cluster.live());
+        assert_eq!(live["same"], converted["same"]);
+        assert_eq!(live["edited"].acls, old["edited"].acls);
+        assert_eq!(local_ids(&live["edited"]), local_ids(&converted["edited"]));
+        assert_eq!(local_ids(&live["rewritten"]), local_ids(&old["rewritten"]));
+    }
+}
+
+#[test]
 fn a_swap_changes_only_blocks_and_replication_and_counts_towards_its_job() {
     for layout in LAYOUTS {
         let mut om = Om::with_bucket(layout);

@@ -338,3 +338,25 @@ fn a_snapshot_steps_over_the_keys_that_were_created_after_it_only_once() {
         assert_eq!(rows, 2 * KEYS);
     }
 }
+
+#[test]
+fn restoring_one_changed_key_reads_the_same_rows_among_ten_times_the_keys() {
+    for layout in [BucketLayoutProto::ObjectStore, BucketLayoutProto::FileSystemOptimized] {
+        let [few, many] = [KEYS, 10 * KEYS].map(|keys| {
+            let (store, mut om) = om(layout);
+            (KEYS..keys).for_each(|n| drop(om.put(&name(n), 0)));
+            let mut cluster = super::snapshots::cluster::Cluster::of(om);
+            cluster.snapshot("one");
+            ["", "d", &name(7)].map(|path| {
+                cluster.om.put(&name(7), 1);
+                settle(&cluster.om);
+                cluster.crash();
+                store.take();
+                assert_eq!(cluster.restore_path("one", path, true), Ok(1));
+                store.take()
+            })
+        });
+        assert_eq!(few, many, "{layout:?}");
+        assert!(few.iter().all(|(stepped, looked_up)| stepped + looked_up < 100), "{few:?}");
+    }
+}

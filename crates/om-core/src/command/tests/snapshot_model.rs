@@ -131,9 +131,10 @@ impl Run {
                 let name = format!("s{step:03}");
                 self.trail.push(format!("{}: snapshot {name}", self.cluster.om.index + 1));
                 self.cluster.snapshot(&name);
-                self.snapshots.insert(name, self.cluster.live());
+                self.snapshots.insert(name, self.with_files_closed());
             }
             27..=28 => self.delete_snapshot(),
+            29..=30 if !self.exports && size > 3 => self.restore_planned(),
             29..=30 if !self.exports => self.restore(),
             29 if size < 4 => {
                 self.trail.push("export".to_owned());
@@ -244,6 +245,50 @@ impl Run {
             Status::Ok
         );
         self.snapshots.remove(&name);
+    }
+
+    /// What a snapshot of the bucket has.
+    fn with_files_closed(&self) -> Contents {
+        let (bucket, mut contents) = (self.cluster.bucket(), self.cluster.live());
+        for key in contents.values_mut() {
+            let Some(client) = crate::key::hsync_client(key) else { continue };
+            let open = tables::with_id(&bucket.row_of(key), client);
+            if self.cluster.om.ns().has(bucket.layout.open_keys(), &open).unwrap() {
+                key.metadata.retain(|pair| pair.key != crate::key::mark::HSYNC_CLIENT);
+            }
+        }
+        contents
+    }
+
+    /// The path becomes what the snapshot has and nothing else changes, or nothing changes at all.
+    fn restore_planned(&mut self) {
+        let Some(snapshot) = self.snapshot_name() else { return };
+        let (wanted, mut expected) = (self.snapshots[&snapshot].clone(), self.cluster.live());
+        let path =
+            self.pick(wanted.keys().cloned().collect()).filter(|_| self.random.below(2) == 0);
+        let (path, deletes) = (path.unwrap_or_default(), self.random.below(3) > 0);
+        let path = path.trim_end_matches('/');
+        self.trail.push(format!("planned restore of {path:?} from {snapshot}, deletes: {deletes}"));
+        if let Err(status) = self.cluster.restore_path(&snapshot, path, deletes) {
+            assert!(matches!(status, Status::NotAFile | Status::FileAlreadyExists), "{status:?}");
+            assert!(!deletes || path.contains('/'));
+            return assert_eq!(self.cluster.live(), expected);
+        }
+        let is_inside =
+            |name: &str| path.is_empty() || name == path || name.starts_with(&format!("{path}/"));
+        expected.retain(|name, _| !deletes || !is_inside(name));
+        let has_parents = self.cluster.bucket().layout.normalizes();
+        for (name, key) in wanted {
+            let is_parent = has_parents && name.ends_with('/') && path.starts_with(&name);
+            if is_inside(&name) || is_parent && !expected.contains_key(&name) {
+                expected.insert(name, key);
+            }
+        }
+        let shown = |contents: Contents| {
+            let show = |it: KeyInfo| (it.data_size, it.modification_time, local_ids(&it), it.acls);
+            contents.into_iter().map(|(name, key)| (name, show(key))).collect::<Vec<_>>()
+        };
+        assert_eq!(shown(self.cluster.live()), shown(expected));
     }
 
     fn restore(&mut self) {

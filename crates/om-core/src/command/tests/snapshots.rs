@@ -1,8 +1,11 @@
 //! Snapshots, one behaviour at a time. `snapshot_model.rs` combines them at random.
 
+mod client;
 pub(super) mod cluster;
 mod limits;
+mod open_files;
 mod paths;
+mod restores;
 
 use BucketLayoutProto::{FileSystemOptimized, Legacy, ObjectStore};
 use cluster::{Cluster, create_snapshot, delete_snapshot, restore};
@@ -235,6 +238,7 @@ fn only_the_owner_and_administrators_change_snapshots_and_a_deny_binds_the_owner
     let mut cluster = Cluster::of(strict(ObjectStore));
     cluster.om.put("secret", 1);
     cluster.snapshot("one");
+    cluster.om.put("secret", 2);
     let om = &mut cluster.om;
     om.rules.s3_volume = "vol".into();
     om.grant(ObjectType::Volume, "/vol", bob_may(0x80));
@@ -313,7 +317,7 @@ fn a_schedule_takes_one_snapshot_in_each_interval_and_retains_the_newest_of_its_
         if let Some(request) = bucket.creation(&cluster.om.ns(), cluster.om.now).unwrap() {
             cluster.snapshot(request.create_snapshot_request.unwrap().snapshot_name());
         }
-        for request in bucket.deletions(&cluster.om.ns()).unwrap() {
+        for request in bucket.deletions(&cluster.om.ns(), cluster.om.now).unwrap() {
             cluster.om.ok(request);
         }
     }

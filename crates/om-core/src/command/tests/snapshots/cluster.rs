@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use om_proto::snapshot::{Restore, Restored};
+use om_proto::snapshot::Restore;
 use ozone_db::{Batch, Range, Store};
 
 use super::super::open_keys::local_ids;
@@ -25,6 +25,8 @@ pub struct Cluster {
     pub freed: BTreeSet<i64>,
     /// By snapshot id.
     pub checkpoints: BTreeMap<String, Arc<MemoryStore>>,
+    /// The lengths of growing blocks on the datanodes, by local id.
+    pub synced: BTreeMap<i64, u64>,
     migration: Option<Migration>,
     cursor: purge::Cursor,
     walk: TreeWalk,
@@ -112,8 +114,8 @@ impl Cluster {
     pub fn of(mut om: Om) -> Self {
         om.flush();
         (om.log, om.rules.hsync) = (Some(Vec::new()), true);
-        let (freed, checkpoints, cursor, walk) = Default::default();
-        Self { om, freed, checkpoints, migration: None, cursor, walk }
+        let (freed, checkpoints, synced, cursor, walk) = Default::default();
+        Self { om, freed, checkpoints, synced, migration: None, cursor, walk }
     }
 
     /// Takes a snapshot, with an id of its own.
@@ -122,6 +124,7 @@ impl Cluster {
         prepare(&mut request, &self.om.ns(), &self.om.caller()).unwrap();
         let id = &mut request.create_snapshot_request.as_mut().unwrap().snapshot_id;
         id.as_mut().unwrap().most_sig_bits = self.om.index.cast_signed();
+        self.measure(&mut request);
         self.om.write_own(request);
     }
 
@@ -183,8 +186,7 @@ impl Cluster {
         deletes: bool,
     ) -> Result<(), Status> {
         loop {
-            let reply = self.om.write(restore(snapshot, names, deletes));
-            let done = Restored::from_response(&reply).ok_or(reply.status())?;
+            let done = self.send(restore(snapshot, names, deletes))?;
             if done.is_migrating {
                 self.snapshot_step(100);
                 continue;

@@ -38,7 +38,7 @@ fn a_schedule_rotates_its_snapshots_at_the_limit_but_adds_none() {
     for _ in 0..6 {
         let request = due(&mut cluster.om);
         cluster.snapshot(request.create_snapshot_request.unwrap().snapshot_name());
-        for request in bucket.deletions(&cluster.om.ns()).unwrap() {
+        for request in bucket.deletions(&cluster.om.ns(), cluster.om.now).unwrap() {
             cluster.om.ok(request);
         }
         cluster.settle();

@@ -1,0 +1,116 @@
+//! Asks datanodes how long the last blocks of hsynced files are, for snapshots and lease expiry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use hdds_client::scm::ScmClient;
+use hdds_client::{
+    BlockLength, BlockLocation, Datanodes, Replicas, finalize_in_pipeline, longest_replica,
+};
+use hdds_proto::hdds::LifeCycleState;
+use om_core::snapshots::open_files::{self, OpenFile, Query};
+use om_core::{Failure, OmError};
+use om_proto::{KeyLocation, OmRequest, Status};
+
+use crate::security::AccessControl;
+use crate::tables::Tables;
+
+/// Files whose datanodes are asked at the same time.
+pub(crate) const CONCURRENT_FILES: usize = 16;
+/// How long a snapshot waits for the length of one file.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The clients that find the length of a block.
+pub(crate) struct SyncedLengths {
+    pub scm: ScmClient,
+    pub datanodes: Datanodes,
+    pub access: Arc<AccessControl>,
+}
+
+impl SyncedLengths {
+    /// Adds the lengths of the open files that a prepared request copies into or out of a snapshot.
+    pub async fn provide(
+        &self,
+        tables: &Arc<Tables>,
+        query: Query,
+        request: &mut OmRequest,
+    ) -> Result<(), OmError> {
+        let verb = if matches!(query, Query::Restore(_)) { "restore" } else { "create" };
+        let files = tables.plan(move |ns| Ok(query.files(ns))).await;
+        let files =
+            files.map_err(|error| OmError::new(Status::InternalError, error.to_string()))?;
+        let measured = stream::iter(files.map_err(Failure::into_error)?).map(|mut file| async move {
+            let measured = tokio::time::timeout(MEASURE_TIMEOUT, self.measure(&mut file)).await;
+            let Err(error) = measured.context("timed out").and_then(|it| it) else { return Ok(file) };
+            let message = format!(
+                "Failed to {verb} the snapshot: the synced length of the open file {} is unknown: {error:#}. Retry when its \
+                 datanodes are reachable",
+                file.name()
+            );
+            Err(OmError::new(Status::InternalError, message))
+        });
+        let files = measured.buffer_unordered(CONCURRENT_FILES).try_collect().await?;
+        open_files::provide(request, files);
+        Ok(())
+    }
+
+    /// Sets the length that a file has now. Its writer may continue.
+    async fn measure(&self, file: &mut OpenFile) -> anyhow::Result<()> {
+        let Some(block) = &mut file.growing else { return Ok(()) };
+        let (state, location, found) = self.locate(block).await?;
+        // An hsync is acknowledged by a majority, so a minority may lack it until the container is closed.
+        let is_closed = state == LifeCycleState::Closed;
+        let replicas = file.replicas as usize;
+        ensure!(is_closed || found > replicas / 2, "SCM knows {found} of {replicas} replicas");
+        let needed = if is_closed { Replicas::Reachable } else { Replicas::Majority };
+        extend(block, &location, longest_replica(&self.datanodes, &location, needed).await?)
+    }
+
+    /// Finalizes a block on its datanodes and sets its final length. `replicas` is the required replica count.
+    pub async fn finalize(&self, block: &mut KeyLocation, replicas: usize) -> anyhow::Result<()> {
+        let (state, location, found) = self.locate(block).await?;
+        let length = if matches!(state, LifeCycleState::Open | LifeCycleState::Closing) {
+            finalize_in_pipeline(&self.datanodes, &location).await?
+        } else {
+            // The replicas of a quasi-closed container may differ, and the missing one may be the longest.
+            ensure!(
+                state != LifeCycleState::QuasiClosed || found >= replicas,
+                "container {} is QUASI_CLOSED and under-replicated",
+                block.block_id.container_block_id.container_id
+            );
+            longest_replica(&self.datanodes, &location, Replicas::All).await?
+        };
+        extend(block, &location, length)
+    }
+
+    /// The state of a block's container, the block's location, and its number of replicas.
+    async fn locate(
+        &self,
+        block: &mut KeyLocation,
+    ) -> anyhow::Result<(LifeCycleState, BlockLocation, usize)> {
+        let id = block.block_id.container_block_id.container_id;
+        let container = hdds_types::ContainerId(id.cast_unsigned());
+        let found = self.scm.get_existing_containers_with_pipeline([container]).await?;
+        let found = found.into_iter().find(|found| !found.pipeline.members.is_empty());
+        let found = found.with_context(|| format!("SCM has no location of container {id}"))?;
+        self.access.let_write(&crate::users::process_user(), std::slice::from_mut(block));
+        let (token, pipeline) = (block.token.as_ref(), Some(&found.pipeline));
+        let location = BlockLocation::from_wire(&block.block_id, 0, block.length, token, pipeline);
+        Ok((found.container_info.state(), location, found.pipeline.members.len()))
+    }
+}
+
+fn extend(
+    block: &mut KeyLocation,
+    location: &BlockLocation,
+    length: Option<BlockLength>,
+) -> anyhow::Result<()> {
+    let (bytes, reported) = (length.map_or(0, |length| length.bytes), block.length);
+    ensure!(bytes >= reported, "block {} has {bytes} of {reported} synced bytes", location.block);
+    if let Some(length) = length {
+        length.extend(&mut block.length, &mut block.block_id);
+    }
+    Ok(())
+}
