@@ -146,6 +146,20 @@ pub fn retained_keys(ns: &Namespace<'_>, blocks_max: usize) -> Result<u64, DbErr
     Ok(keys)
 }
 
+/// Gives the last block of a snapshot's key the length that the bucket is charged for. They differ if the key was open in the snapshot.
+pub(crate) fn set_charged_length(ns: &Namespace<'_>, key: &mut KeyInfo) -> Result<(), DbError> {
+    let replication = replication::of_stored(key);
+    let last = key.key_location_list.last_mut().and_then(|list| list.key_locations.last_mut());
+    if let Some(last) = last
+        && let Some(BlockReferences { charged_bytes: charged @ 1.., .. }) = get(ns, block_of(last))?
+        && charged != replication.replicated_size(last.length)
+    {
+        // An erasure-coded key is never open in a snapshot.
+        last.length = charged / replication.required_nodes() as u64;
+    }
+    Ok(())
+}
+
 /// The key in a row; `None` for a directory.
 pub(crate) fn key_of(row: &RowKey, value: Option<Bytes>) -> Result<Option<KeyInfo>, DbError> {
     let value = value.filter(|_| row.slot != tables::DIRECTORY.slot);

@@ -151,6 +151,7 @@ impl<'a> Export<'a> {
                 is_deleted &= placed.insert(block) && is_only_in_snapshots;
             }
             if is_deleted {
+                blocks::set_charged_length(self.ns, &mut key)?;
                 reclaim::mark_for_deletion(&mut key);
                 let name = tables::with_id(&self.bucket.flat_row(&key.key_name), key.object_id());
                 let row = deleted.entry(name).or_default();

@@ -138,3 +138,16 @@ fn a_lease_recovery_does_not_extend_the_block_that_an_append_inherits() {
     ));
     assert_eq!(closed_size(&cluster.live()[LOG]), 100);
 }
+
+#[test]
+fn an_exported_snapshot_releases_the_whole_charge_of_a_block_that_grew_after_it() {
+    let (mut cluster, open) = with_open_file(ObjectStore);
+    cluster.snapshot("one");
+    cluster.om.ok(commit_key(LOG, &open, 9000));
+    cluster.om.ok(delete_key(LOG, false));
+    cluster.export();
+    assert_eq!(closed_size(&cluster.contents("one")[LOG]), 5000);
+    cluster.om.ok(delete_snapshot("one"));
+    cluster.settle();
+    assert_eq!((cluster.om.bucket().snapshot_used_bytes(), cluster.freed.len()), (0, 1));
+}
