@@ -20,6 +20,7 @@ mod error;
 pub mod inventory;
 pub mod raft_group;
 mod released;
+mod rpc_transport;
 pub mod scan;
 pub mod scm;
 pub mod security;
@@ -33,4 +34,5 @@ pub use block::{
 pub use datanode::{CommandStream, Datanodes, Transport, command};
 pub use error::BlockError;
 pub use released::ring;
+pub use rpc_transport::RpcTransport;
 pub use settings::{BlockSettings, WatchLevel};

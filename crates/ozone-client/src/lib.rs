@@ -120,6 +120,18 @@ impl OzoneClient {
         })
     }
 
+    /// Makes a new client call the Ozone Manager over `om` instead of the network, and use `datanodes`. For simulations
+    /// and tests.
+    #[must_use]
+    pub fn over(
+        self,
+        om: Arc<dyn hdds_client::RpcTransport>,
+        datanodes: hdds_client::Datanodes,
+    ) -> Self {
+        self.om.set_transport(om);
+        Self { blocks: datanodes, ..self }
+    }
+
     /// A client that acts for another user with all of that user's ACLs and policies, as a Hadoop proxy user. The Ozone
     /// Manager must allow it with `hadoop.proxyuser.*`. It has its own connections to the Ozone Managers.
     #[must_use]

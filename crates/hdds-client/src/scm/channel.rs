@@ -1,7 +1,7 @@
 //! Sends RPC calls to the SCM leader, with retries and failover.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use tracing::{debug, info, warn};
 
 use super::cluster::{self, Mismatches};
 use super::{Advice, Observer, ScmClientSettings, ScmError};
+use crate::RpcTransport;
 use crate::addresses::{self, AddressError, HostPort, ScmPort};
 
 /// The first pause after all SCMs were tried. It doubles up to [`PAUSE_SOON`].
@@ -47,6 +48,8 @@ struct Shared {
     away: AtomicBool,
     observer: RwLock<Option<Observer>>,
     mismatches: Mismatches,
+    /// If set, calls use this transport instead of `rpc`.
+    transport: OnceLock<Arc<dyn RpcTransport>>,
 }
 
 impl Channel {
@@ -115,9 +118,23 @@ impl Channel {
         let current = AtomicUsize::new(0);
         let (away, observer) = (AtomicBool::new(false), RwLock::new(None));
         let mismatches = Mismatches::default();
-        let shared =
-            Shared { rpc, protocol, method, nodes, current, settings, away, observer, mismatches };
+        let shared = Shared {
+            rpc,
+            protocol,
+            method,
+            nodes,
+            current,
+            settings,
+            away,
+            observer,
+            mismatches,
+            transport: OnceLock::new(),
+        };
         Self { shared: Arc::new(shared) }
+    }
+
+    pub fn set_transport(&self, transport: Arc<dyn RpcTransport>) {
+        self.shared.transport.get_or_init(|| transport);
     }
 
     /// Reports SCM outages to `observer` instead of the log.
@@ -280,6 +297,9 @@ impl Shared {
         id: hadoop_rpc::client::CallId,
         request: Bytes,
     ) -> Result<Bytes, CallError> {
+        if let Some(transport) = self.transport.get() {
+            return transport.call(method, id, request).await;
+        }
         let node = &self.nodes[at];
         let address = match node.resolve().await {
             Ok(address) => address,

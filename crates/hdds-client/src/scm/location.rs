@@ -188,6 +188,13 @@ impl ScmClient {
         Ok(*answer.ok_or_else(|| missing("getScmInfoResponse"))?)
     }
 
+    /// Makes this client and its clones call over `transport` instead of the network. Only the first transport counts.
+    #[must_use]
+    pub fn over(self, transport: std::sync::Arc<dyn crate::RpcTransport>) -> Self {
+        self.channel.set_transport(transport);
+        self
+    }
+
     /// Makes this client and its clones use only the SCMs of this cluster. Each connection is checked before its first request.
     pub fn expect_cluster(&self, cluster_id: &str) {
         let mut request = envelope(Type::GetScmInfo);

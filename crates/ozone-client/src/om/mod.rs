@@ -6,13 +6,14 @@ mod targets;
 
 use hadoop_rpc::trace;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hadoop_rpc::client::{CallError, CallId, ClientSettings as RpcSettings, RpcClient};
+use hdds_client::RpcTransport;
 use hdds_client::addresses::om_services;
 use om_proto::extended::{self, Extended};
 use om_proto::{
@@ -100,6 +101,8 @@ pub struct OmClient {
 
 struct Inner {
     rpc: RpcClient,
+    /// If set, calls use this transport instead of `rpc`.
+    transport: OnceLock<Arc<dyn RpcTransport>>,
     targets: Vec<OmTarget>,
     /// Whether the host name that the user gave has never resolved. A resolution failure is then
     /// more likely a typo than an outage, and is not retried.
@@ -148,6 +151,7 @@ impl OmClient {
         let own = &*self.inner;
         let inner = Inner {
             rpc: other(&own.rpc),
+            transport: own.transport.clone(),
             targets: own.targets.clone(),
             doubtful: own.doubtful.load(Ordering::Relaxed).into(),
             services: own.services.clone(),
@@ -207,6 +211,7 @@ impl OmClient {
         Ok(Self {
             inner: Arc::new(Inner {
                 rpc: RpcClient::new(rpc, user),
+                transport: OnceLock::new(),
                 targets,
                 doubtful: AtomicBool::new(doubtful),
                 services,
@@ -221,6 +226,10 @@ impl OmClient {
             }),
             s3: None,
         })
+    }
+
+    pub(crate) fn set_transport(&self, transport: Arc<dyn RpcTransport>) {
+        self.inner.transport.get_or_init(|| transport);
     }
 
     /// Calls `observer` whenever a call has to wait before it is tried again.
@@ -532,6 +541,9 @@ impl OmClient {
         call: CallId,
         body: Bytes,
     ) -> Result<Bytes, CallError> {
+        if let Some(transport) = self.inner.transport.get() {
+            return transport.call(method.name, call, body).await;
+        }
         let address = target.resolve().await?;
         self.inner.rpc.call(address, method.protocol, method.name, call, body).await
     }
