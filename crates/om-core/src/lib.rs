@@ -18,6 +18,7 @@ mod amount;
 pub mod cache;
 pub mod command;
 pub mod conversion;
+pub mod deleted_keys;
 pub mod deletion;
 pub mod encryption;
 pub mod error;

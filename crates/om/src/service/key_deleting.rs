@@ -1,7 +1,6 @@
 //! Sends the blocks of deleted keys to SCM and purges the keys (`KeyDeletingService`).
 
-use std::collections::{BTreeMap, HashSet};
-use std::ops::ControlFlow;
+use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -9,13 +8,9 @@ use hdds_client::scm::ScmBlockClient;
 use hdds_proto::block::delete_scm_block_result::Result as BlockResult;
 use hdds_proto::block::{DeleteKeyBlocksResultProto, KeyBlocks};
 use hdds_proto::recovery::Sender;
-use om_core::snapshots::checkpoints::Needed;
-use om_core::{Namespace, conversion, key, replication, tables};
-use om_proto::{
-    BucketNameInfo, BucketPurgeKeysSize, DeletedKeys, KeyInfo, OmRequest, PurgeKeysRequest,
-    RepeatedKeyInfo, Type,
-};
-use ozone_db::DbError;
+use om_core::deleted_keys::{Deleted, next_rows, purge};
+use om_core::{key, replication};
+use om_proto::{OmRequest, Type};
 use prost::Message;
 use tokio_util::sync::CancellationToken;
 
@@ -24,8 +19,6 @@ use super::{Context, Stopped};
 use crate::history::Announced;
 use crate::ids::now_ms;
 
-/// Blocks handed to SCM in one request at most.
-const BLOCKS_PER_REQUEST_MAX: usize = 20_000;
 /// The maximum number of keys per SCM request and log entry. Concurrent writes wait while the entry
 /// is applied.
 const KEYS_PER_REQUEST_MAX: usize = 1_000;
@@ -33,15 +26,6 @@ const KEYS_PER_REQUEST_MAX: usize = 1_000;
 const COUNTED_BLOCKS_MAX: usize = 200_000;
 /// Longest pause after a request; it lasts as long as the request took, so that writers get their share.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-
-/// The maximum number of retained rows that one scan skips. The next round continues after them.
-const NEEDED_ROWS_MAX: usize = 200_000;
-
-/// A row of the deleted table.
-struct Deleted {
-    row: String,
-    info: RepeatedKeyInfo,
-}
 
 /// Purges deleted keys periodically on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, scm: ScmBlockClient, stop: CancellationToken) {
@@ -81,8 +65,10 @@ async fn round(
         let begun = Instant::now();
         let limit = left.min(KEYS_PER_REQUEST_MAX);
         let grace = context.settings.conversion_grace_period;
-        let found =
-            context.tables.plan(move |ns| next_rows(ns, &from, limit, grace, backup_index)).await?;
+        let found = context
+            .tables
+            .plan(move |ns| next_rows(ns, &from, limit, now_ms(), grace, backup_index))
+            .await?;
         next = found.next;
         whole.retained += found.passed as u64;
         if found.rows.is_empty() {
@@ -97,61 +83,6 @@ async fn round(
     *start = next.unwrap_or_default();
     context.metrics.deleting.keys_end(whole);
     Ok(whole.reclaimed)
-}
-
-/// Rows to reclaim, and where to look for further ones, if there may be any.
-struct Found {
-    rows: Vec<Deleted>,
-    next: Option<Vec<u8>>,
-    /// The number of rows that are still needed.
-    passed: usize,
-}
-
-/// The next rows that no snapshot needs, up to the limit of one request. The old blocks of a converted key stay for its readers,
-/// and until the newest backup has the new ones.
-fn next_rows(
-    ns: &Namespace<'_>,
-    start: &[u8],
-    limit: usize,
-    grace: Duration,
-    backup_index: Option<u64>,
-) -> Result<Found, DbError> {
-    let now = now_ms();
-    let (mut rows, mut next) = (Vec::new(), None);
-    let (mut blocks, mut passed) = (0, 0);
-    let mut needed = Needed::default();
-    let mut broken = None;
-    ns.scan_prefix(tables::DELETED.slot, b"", Some(start), &mut |row, value| {
-        let decoded = tables::DELETED.decode(row, value.to_vec().into()).and_then(|info| {
-            // A row is purged as a whole, so it stays if any of its keys is still needed.
-            let mut stays = false;
-            for key in &info.key_info {
-                stays |= conversion::is_in_grace_period(key, now, grace)
-                    || backup_index
-                        .is_some_and(|index| conversion::is_needed_by_backup(key, index))
-                    || needed.has(ns, key)?;
-            }
-            Ok((info, stays))
-        });
-        match (decoded, String::from_utf8(row.to_vec())) {
-            (Ok((_, true)), _) => passed += 1,
-            (Ok((info, false)), Ok(row)) => {
-                blocks += info.key_info.iter().map(|key| blocks_of(key).count()).sum::<usize>();
-                rows.push(Deleted { row, info });
-            }
-            (Err(error), _) => {
-                broken = Some(error);
-                return ControlFlow::Break(());
-            }
-            (_, Err(_)) => {}
-        }
-        if rows.len() >= limit || blocks >= BLOCKS_PER_REQUEST_MAX || passed >= NEEDED_ROWS_MAX {
-            next = Some([row, &[0]].concat());
-            return ControlFlow::Break(());
-        }
-        ControlFlow::Continue(())
-    })?;
-    broken.map_or(Ok(Found { rows, next, passed }), Err)
 }
 
 /// Sends the blocks of `rows` to SCM and purges the rows that it accepted. Returns their replicated
@@ -234,15 +165,11 @@ fn retain_rejected(
     (!asked.is_empty()).then_some(Stopped::NotTaken { keys: asked.len(), reason })
 }
 
-fn blocks_of(key: &KeyInfo) -> impl Iterator<Item = &om_proto::KeyLocation> {
-    key.key_location_list.iter().flat_map(|list| &list.key_locations)
-}
-
 fn key_blocks(deleted: &Deleted) -> KeyBlocks {
     let mut request = KeyBlocks { key: deleted.row.clone(), ..KeyBlocks::default() };
     for key in &deleted.info.key_info {
         let config = replication::of_stored(key);
-        for block in blocks_of(key) {
+        for block in key::blocks(key) {
             let replicated = config.replicated_size(block.length);
             request.blocks.push(block.block_id);
             request.size.push(block.length);
@@ -261,92 +188,11 @@ fn per_replica(config: hdds_types::ReplicationConfig, length: u64) -> u64 {
     }
 }
 
-fn purge(rows: Vec<Deleted>) -> PurgeKeysRequest {
-    let mut sizes: BTreeMap<(String, String, Option<u64>), BucketPurgeKeysSize> = BTreeMap::new();
-    let mut keys = Vec::with_capacity(rows.len());
-    for deleted in rows {
-        keys.push(deleted.row);
-        for key in &deleted.info.key_info {
-            if key.object_id == Some(key::RECLAIM_BLOCKS) {
-                continue;
-            }
-            let bucket_id = deleted.info.bucket_id;
-            let name = (key.volume_name.clone(), key.bucket_name.clone(), bucket_id);
-            let size = sizes.entry(name).or_insert_with(|| BucketPurgeKeysSize {
-                bucket_name_info: Some(BucketNameInfo {
-                    bucket_id,
-                    volume_name: Some(key.volume_name.clone()),
-                    bucket_name: Some(key.bucket_name.clone()),
-                    volume_id: None,
-                }),
-                ..BucketPurgeKeysSize::default()
-            });
-            *size.purged_bytes.get_or_insert(0) += key::replicated_blocks(key);
-            *size.purged_namespace.get_or_insert(0) += 1;
-        }
-    }
-    PurgeKeysRequest {
-        deleted_keys: vec![DeletedKeys { keys, ..DeletedKeys::default() }],
-        bucket_purge_keys_size: sizes.into_values().collect(),
-        ..PurgeKeysRequest::default()
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use hdds_proto::block::DeleteScmBlockResult;
-    use om_core::cache::{Applied, Change};
-    use om_core::{Agreed, At, TableCache};
-    use om_proto::SnapshotInfo;
-    use ozone_db::{Batch, Durability, MemoryStore, Store};
 
     use super::*;
-
-    /// A deleted key that was created at `index`.
-    fn deleted(bucket: &str, index: u64) -> (Vec<u8>, RepeatedKeyInfo) {
-        let object_id = At { term: 1, index }.object_id(0);
-        let key = KeyInfo {
-            volume_name: "vol".into(),
-            bucket_name: bucket.into(),
-            key_name: format!("key{index}"),
-            object_id: Some(object_id),
-            ..KeyInfo::default()
-        };
-        let row = tables::flat_key("vol", bucket, &format!("{}/{object_id}", key.key_name));
-        (row, RepeatedKeyInfo { key_info: vec![key], bucket_id: None })
-    }
-
-    fn snapshot(bucket: &str, made: Option<&'static str>) -> (Vec<u8>, SnapshotInfo) {
-        let create_transaction_info = made.map(|made| made.as_bytes().into());
-        let info = SnapshotInfo { create_transaction_info, ..SnapshotInfo::default() };
-        (tables::flat_key("vol", bucket, "snap"), info)
-    }
-
-    #[test]
-    fn keys_that_a_snapshot_may_have_are_not_reclaimed() {
-        let store = MemoryStore::default();
-        let mut batch = Batch::default();
-        for (row, info) in [snapshot("snapped", Some("2#50")), snapshot("older", None)] {
-            batch.put(tables::SNAPSHOT.def.name, row, info.encode_to_vec());
-        }
-        store.write(batch, Durability::Memory).unwrap();
-        let cache = TableCache::new(Arc::new(store));
-        let rows =
-            [("free", 10), ("older", 90), ("snapped", 40), ("snapped", 60)].map(|(bucket, at)| {
-                let (row, info) = deleted(bucket, at);
-                Change::new(tables::DELETED.slot, row, Some(info.encode_to_vec().into()))
-            });
-        cache.apply(Applied { term: 2, index: 100 }, rows.into());
-        let agreed = Agreed::default();
-        let ns = Namespace::new(&cache, &agreed);
-        let found = next_rows(&ns, b"", 10, Duration::ZERO, None).unwrap();
-        let names: Vec<_> =
-            found.rows.iter().map(|row| row.info.key_info[0].key_name.as_str()).collect();
-        assert_eq!(names, ["key10", "key60"]);
-        assert_eq!((found.next, found.passed), (None, 2));
-    }
 
     #[test]
     fn keys_that_scm_does_not_take_are_kept() {
