@@ -349,6 +349,23 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "om-sim",
+        &[
+            "fsck",
+            "hadoop-rpc",
+            "hdds-client",
+            "hdds-proto",
+            "hdds-types",
+            "invariant",
+            "om-core",
+            "om-proto",
+            "ozone-client",
+            "ozone-config",
+            "ozone-db",
+            "scm-core",
+        ],
+    ),
+    (
         "fuzz-targets",
         &[
             "block-volume",

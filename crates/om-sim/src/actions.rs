@@ -1,0 +1,134 @@
+//! Performs actions, and records their acknowledged effects in the oracle.
+//!
+//! An error that is no [`crate::Violation`] is a rejection.
+
+mod conversion;
+mod names;
+mod recovery;
+mod services;
+mod snapshots;
+mod uploads;
+mod writers;
+
+use anyhow::{Context, Result, ensure};
+use om_proto::{OmRequest, OmResponse, Status, Type};
+
+use crate::step::{Action, Nth};
+use crate::world::World;
+
+/// A request of a current client, without its body.
+pub fn request(kind: Type) -> OmRequest {
+    OmRequest { cmd_type: kind.into(), version: Some(3), ..OmRequest::default() }
+}
+
+fn succeeded(reply: &OmResponse) -> Result<()> {
+    ensure!(reply.status() == Status::Ok, "{:?} {}", reply.status(), reply.message());
+    Ok(())
+}
+
+fn index_of(nth: Nth, count: usize) -> Result<usize> {
+    nth.checked_rem(count).context("there is none")
+}
+
+impl Action {
+    /// Whether a snapshot restore must succeed, and give the same result, if this happens meanwhile.
+    pub(crate) fn leaves_restores_alone(&self) -> bool {
+        use Action::*;
+        matches!(
+            self,
+            CreateSnapshot
+                | SetSchedule(_)
+                | FollowSchedule
+                | PurgeDirectories(_)
+                | PurgeSnapshots(_)
+                | PurgeKeys(_)
+                | DeleteBlocks
+                | Reclaim
+                | Backup(_)
+                | Unprotect
+                | Flush
+                | Failover
+                | LoseReply
+                | CloseContainers
+        )
+    }
+}
+
+impl World {
+    pub async fn perform(&self, action: Action) -> Result<()> {
+        use Action::*;
+        match action {
+            Put(path, size, replication) => self.put(path, size, replication).await?,
+            Open(slot, path) => self.open(slot, path).await?,
+            Append(slot, path) => self.append(slot, path).await?,
+            Write(slot, size) => self.write(slot, size, false).await?,
+            Hsync(slot, size) => self.write(slot, size, true).await?,
+            Close(slot) => self.close(self.take_writer(slot)?).await?,
+            Abandon(slot) => drop(self.take_writer(slot)?),
+            RecoverLease(path) => self.recover_lease(path).await?,
+
+            BeginUpload(slot, path) => self.begin_upload(slot, path).await?,
+            UploadPart(slot, number, size) => self.upload_part(slot, number, size).await?,
+            CompleteUpload(slot, parts) => self.complete_upload(slot, parts).await?,
+            AbortUpload(slot) => self.abort_upload(slot).await?,
+
+            MakeDirectory(path) => self.make_directory(path).await?,
+            Rename(from, to) => self.rename(from, to, false).await?,
+            Move(from, to) => self.rename(from, to, true).await?,
+            Delete(path) => self.delete(path).await?,
+            DeleteBatch(first, second) => self.delete_batch([first, second]).await?,
+            SetVersioning(is_enabled) => self.set_versioning(is_enabled).await?,
+            DeleteVersion(nth) => self.delete_version(nth).await?,
+            Grant(path) => self.share(path, true).await?,
+            Revoke(path) => self.share(path, false).await?,
+            DenyWrites(prefix) => self.deny_writes(prefix).await?,
+            SetQuota(space, names) => self.set_quota(space, names).await?,
+
+            CreateSnapshot => self.create_snapshot().await?,
+            DeleteSnapshot(nth) => self.delete_snapshot(nth).await?,
+            RestoreSnapshot(nth, path, deletes) => {
+                self.restore_snapshot(nth, path, deletes).await?
+            }
+            CompareSnapshots(from, to) => self.compare_snapshots(from, to)?,
+            ExportSnapshots => self.export_snapshots()?,
+            SetSchedule(keep) => self.set_schedule(keep).await?,
+            FollowSchedule => self.follow_schedule().await?,
+
+            PurgeDirectories(rows) => self.purge_directories(rows).await?,
+            PurgeSnapshots(rows) => self.purge_snapshots(rows).await?,
+            PurgeKeys(rows) => self.purge_keys(rows).await?,
+            DeleteBlocks => self.delete_blocks(),
+            Reclaim => self.reclaim().await?,
+            ExpireOpenKeys => self.expire_open_keys().await?,
+            ExpireLeases => self.expire_leases().await?,
+            ExpireUploads => self.expire_uploads().await?,
+            Convert(target) => self.convert(target).await?,
+
+            Backup(is_protected) => self.back_up(is_protected).await?,
+            RestoreOm(nth) => self.restore_om(nth)?,
+            Release => self.release().await?,
+            Unprotect => self.unprotect()?,
+
+            Flush => self.cluster.lock().om.flush(),
+            Failover => self.cluster.lock().om.fail_over(),
+            LoseReply => self.cluster.lock().loses_reply = true,
+            Repeat(nth) => self.repeat(nth).await?,
+            CloseContainers => self.cluster.lock().blocks.close_containers(),
+            Wait(seconds) => self.wait(seconds),
+        }
+        Ok(())
+    }
+
+    /// The oracle expects no effect, whatever the response is.
+    async fn repeat(&self, nth: Nth) -> Result<()> {
+        let repeated = self.cluster.lock().repeatable.iter().rev().cycle().nth(nth).cloned();
+        let (user, request) = repeated.context("there is none")?;
+        self.cluster.write(user, request).await?;
+        Ok(())
+    }
+
+    fn wait(&self, seconds: u64) {
+        self.cluster.lock().skipped_ms += seconds * 1_000;
+        self.oracle().expire_pins();
+    }
+}

@@ -1,0 +1,100 @@
+//! Converts the keys of the bucket to another replication config. The oracle expects no change.
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use hdds_client::block::any::{Reader, Writer};
+use hdds_types::ReplicationConfig;
+use om_core::conversion::{self, Selection, Step};
+use om_core::{key, replication};
+use om_proto::{KeyInfo, KeyLocation};
+
+use super::services::Round;
+use crate::cluster::{config_of, located};
+use crate::step::Replication;
+use crate::world::{BUCKET, VOLUME, World};
+
+const SLOT: u32 = 0;
+
+impl World {
+    pub(super) async fn convert(&self, target: Replication) -> Result<()> {
+        let (round, target) = (self.begin_round("conversions")?, config_of(target));
+        let (volume, bucket) = (VOLUME.to_owned(), BUCKET.to_owned());
+        let selection = Selection {
+            volume,
+            bucket,
+            target,
+            prefix: String::new(),
+            started: self.cluster.now(),
+        };
+        let (candidates, _) = self.cluster.look(|ns| conversion::page(ns, &selection, None))?;
+        ensure!(!candidates.is_empty(), "there is nothing to convert");
+        for candidate in candidates {
+            let Some(key) = self.cluster.look(|ns| candidate.find(ns, (VOLUME, BUCKET), target))?
+            else {
+                continue;
+            };
+            if let Some(step) = self.cluster.look(|ns| Step::discard(ns, SLOT))? {
+                round.write(step.into_request()).await?;
+            }
+            let blocks = self.copy(&round, &key, target).await?;
+            round
+                .write(Step::swap(&key, (SLOT, self.cluster.now()), blocks, 0).into_request())
+                .await?;
+            // A listing of versions does not show that their blocks have changed.
+            self.reads.take();
+        }
+        Ok(())
+    }
+
+    async fn copy(
+        &self,
+        round: &Round<'_>,
+        key: &KeyInfo,
+        target: ReplicationConfig,
+    ) -> Result<Vec<KeyLocation>> {
+        let (mut old, mut new): (Vec<_>, _) = (key::blocks(key).cloned().collect(), Vec::new());
+        for part in old.chunk_by_mut(|a, b| a.part_number() == b.part_number()) {
+            let mut data = self.read_part(part, replication::of_stored(key)).await?;
+            while !data.is_empty() {
+                let mut block = self.cluster.lock().allocate(target);
+                round
+                    .write(
+                        Step::allocate(key, (SLOT, self.cluster.now()), target, block.clone())
+                            .into_request(),
+                    )
+                    .await?;
+                let mut writer = Writer::new(self.admin.datanodes(), &located(&block), target)?;
+                writer.write(data.split_to(data.len().min(writer.remaining() as usize))).await?;
+                let written = writer.finish().await?;
+                block.block_id.block_commit_sequence_id = Some(written.block.bcsid);
+                (block.length, block.part_number) = (written.length, part[0].part_number);
+                key::compact(&mut block);
+                new.push(block);
+            }
+        }
+        Ok(new)
+    }
+
+    async fn read_part(
+        &self,
+        blocks: &mut [KeyLocation],
+        stored: ReplicationConfig,
+    ) -> Result<Bytes> {
+        let mut data = Vec::new();
+        for block in blocks {
+            self.cluster.lock().blocks.locate(block);
+            let mut reader = Reader::open(
+                self.admin.datanodes(),
+                &located(block),
+                Some(stored),
+                block.offset,
+                block.length,
+            )
+            .await?;
+            while let Some(piece) = reader.next().await? {
+                data.extend_from_slice(&piece);
+            }
+        }
+        Ok(data.into())
+    }
+}

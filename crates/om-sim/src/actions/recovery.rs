@@ -1,0 +1,73 @@
+//! Backups, OM restores and the release of their hold.
+
+use anyhow::{Result, ensure};
+use hdds_proto::recovery::{Backup, BeginBackup, Command, EndBackup, Unprotect};
+
+use super::index_of;
+use crate::cluster::SERVICE;
+use crate::pause;
+use crate::step::Nth;
+use crate::world::World;
+
+/// Longer than a run.
+const PROTECTION_MS: u64 = 365 * 24 * 3_600_000;
+const ANNOUNCEMENT_INTERVAL_MS: u64 = 5_000;
+const ANNOUNCEMENTS_BEFORE_RELEASE: u32 = 6;
+/// An administrator does not restore or unprotect during a backup.
+const BACKUPS: &str = "backups";
+
+impl World {
+    pub(super) async fn back_up(&self, is_protected: bool) -> Result<()> {
+        let _round = self.exclusively(BACKUPS)?;
+        let (service, protect_ms) =
+            (SERVICE.to_owned(), if is_protected { PROTECTION_MS } else { 0 });
+        let begin = BeginBackup { service: service.clone(), protect_ms, ..BeginBackup::default() };
+        let protection = self.cluster.lock().recovery(Command::BeginBackup(begin))?.protection;
+        pause::point().await;
+        self.backups.borrow_mut().push(self.cluster.lock().om.checkpoint());
+        self.oracle().back_up(is_protected);
+        let (taken_ms, om_index) = (self.cluster.now(), self.cluster.lock().om.last.index);
+        pause::point().await;
+        let backup = Some(Backup { taken_ms, om_index, ..Backup::default() });
+        self.cluster.lock().recovery(Command::EndBackup(EndBackup {
+            service,
+            protection,
+            backup,
+        }))?;
+        Ok(())
+    }
+
+    pub(super) fn restore_om(&self, nth: Nth) -> Result<()> {
+        let _round = self.exclusively(BACKUPS)?;
+        let (backups, mut servers) = (self.backups.borrow(), self.cluster.lock());
+        let index = index_of(nth, backups.len())?;
+        let waits = !backups[index].snapshots.is_empty() && !self.oracle().restores.is_empty();
+        ensure!(!waits, "a snapshot restore would wait for the migration");
+        self.reads.take();
+        servers.restore(&backups[index]);
+        self.oracle().restore_backup(index);
+        let referenced = servers.scan_references().referrers.into_iter().flat_map(|it| it.blocks);
+        self.orphans
+            .replace(&servers.blocks.allocated() - &referenced.map(|it| it.local_id).collect());
+        Ok(())
+    }
+
+    pub(super) async fn release(&self) -> Result<()> {
+        // SCM must hear the new epoch for a while, and not the old one.
+        for _ in 0..ANNOUNCEMENTS_BEFORE_RELEASE {
+            let mut servers = self.cluster.lock();
+            servers.skipped_ms += ANNOUNCEMENT_INTERVAL_MS;
+            servers.announce();
+        }
+        self.oracle().expire_pins();
+        fsck::release(&self.admin, &self.cluster.scm_client()).await?;
+        Ok(())
+    }
+
+    pub(super) fn unprotect(&self) -> Result<()> {
+        let _round = self.exclusively(BACKUPS)?;
+        self.cluster.lock().recovery(Command::Unprotect(Unprotect { protection: None }))?;
+        self.oracle().unprotect();
+        Ok(())
+    }
+}

@@ -1,0 +1,196 @@
+//! The leader's background services: the loops of `om::service` around the planners of `om-core`.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use hdds_client::{Replicas, finalize_in_pipeline, longest_replica};
+use hdds_types::ContainerId;
+use om_core::snapshots::migration::Migration;
+use om_core::snapshots::purge;
+use om_core::{deleted_keys, deletion, key, lease};
+use om_proto::{KeyLocation, OmRequest, Type};
+use scm_core::block::DeletedKeyBlock;
+
+use super::{request, succeeded};
+use crate::cluster::{ADMIN, SERVICE, located};
+use crate::pause;
+use crate::world::{BUCKET, VOLUME, World};
+
+/// More than a run creates.
+const ROWS_MAX: usize = 1_000;
+const CONVERSION_GRACE: Duration = Duration::from_secs(60);
+
+/// The only round of a service that is under way. It ends with its leader.
+pub(super) struct Round<'a> {
+    world: &'a World,
+    service: &'static str,
+    term: u64,
+}
+
+impl Drop for Round<'_> {
+    fn drop(&mut self) {
+        self.world.running.borrow_mut().remove(self.service);
+    }
+}
+
+impl Round<'_> {
+    pub async fn write(&self, entry: OmRequest) -> Result<()> {
+        succeeded(&self.world.cluster.propose(self.term, entry).await?)
+    }
+
+    /// Writes as a client of the OM's own user.
+    pub async fn write_as_self(&self, own: OmRequest) -> Result<()> {
+        let own = OmRequest { version: request(own.cmd_type()).version, ..own };
+        succeeded(&self.world.cluster.write(ADMIN, own).await?)
+    }
+}
+
+impl World {
+    pub(super) fn exclusively(&self, service: &'static str) -> Result<Round<'_>> {
+        ensure!(self.running.borrow_mut().insert(service), "another task is busy with {service}");
+        Ok(Round { world: self, service, term: self.cluster.lock().om.last.term })
+    }
+
+    pub(super) fn begin_round(&self, service: &'static str) -> Result<Round<'_>> {
+        ensure!(!self.cluster.lock().is_on_hold(), "deletions are on hold");
+        self.exclusively(service)
+    }
+
+    pub(super) async fn reclaim(&self) -> Result<()> {
+        self.purge_snapshots(ROWS_MAX).await?;
+        self.purge_directories(ROWS_MAX).await?;
+        self.purge_keys(ROWS_MAX).await?;
+        self.delete_blocks();
+        Ok(())
+    }
+
+    pub(super) async fn purge_directories(&self, rows: usize) -> Result<()> {
+        let (round, mut walk) = (self.begin_round("directories")?, deletion::TreeWalk::default());
+        while let Some(plan) = self.cluster.look(|ns| walk.next(ns, rows))? {
+            round
+                .write(OmRequest {
+                    purge_directories_request: Some(Box::new(plan)),
+                    ..request(Type::PurgeDirectories)
+                })
+                .await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn purge_snapshots(&self, rows: usize) -> Result<()> {
+        let (round, mut cursor) = (self.begin_round("snapshots")?, purge::Cursor::default());
+        let bucket = self.cluster.look(|ns| ns.bucket(VOLUME, BUCKET))?;
+        while let Some(mut migration) =
+            self.cluster.look(|ns| Migration::plan(ns, bucket.clone()))?
+        {
+            let mut next = || {
+                let servers = self.cluster.lock();
+                migration.next(&servers.ns(), &|id| servers.om.open_snapshot(id), rows)
+            };
+            while let Some(step) = next()? {
+                round.write(step.into_request()).await?;
+            }
+        }
+        while let Some(step) = self.cluster.look(|ns| cursor.next(ns, &bucket, rows))? {
+            round.write(step.into_request()).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn purge_keys(&self, rows: usize) -> Result<()> {
+        let round = self.begin_round("keys")?;
+        let state = self.cluster.lock().announce().state;
+        let backup_index =
+            state.service(SERVICE).and_then(|it| Some(it.newest_backup.as_ref()?.om_index));
+        let mut next = Some(Vec::new());
+        while let Some(start) = next {
+            let now = self.cluster.now();
+            let found = self.cluster.look(|ns| {
+                deleted_keys::next_rows(ns, &start, rows, now, CONVERSION_GRACE, backup_index)
+            })?;
+            if found.rows.is_empty() {
+                break;
+            }
+            let keys = found.rows.iter().flat_map(|row| &row.info.key_info);
+            let ids = keys.flat_map(key::blocks).map(|block| block.block_id.container_block_id);
+            let blocks = ids.map(|id| DeletedKeyBlock {
+                container: ContainerId(id.container_id.cast_unsigned()),
+                local: id.local_id,
+                sizes: None,
+            });
+            pause::point().await;
+            ensure!(self.cluster.lock().om.last.term == round.term, "the leader has changed");
+            let now = self.cluster.now();
+            self.cluster.lock().scm.queue_deletion(&blocks.collect::<Vec<_>>(), now);
+            let purge_keys_request = Some(Box::new(deleted_keys::purge(found.rows)));
+            round.write(OmRequest { purge_keys_request, ..request(Type::PurgeKeys) }).await?;
+            next = found.next;
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete_blocks(&self) {
+        let (now, mut servers) = (self.cluster.now(), self.cluster.lock());
+        for transaction in servers.scm.delete_blocks(now) {
+            servers.blocks.delete(transaction.container_id(), &transaction.local_id);
+        }
+    }
+
+    pub(super) async fn expire_open_keys(&self) -> Result<()> {
+        let (round, now) = (self.begin_round("open keys")?, self.cluster.now());
+        for plan in self.cluster.look(|ns| deletion::expired_open_keys(ns, now, ROWS_MAX))? {
+            round
+                .write(OmRequest {
+                    delete_open_keys_request: Some(Box::new(plan)),
+                    ..request(Type::DeleteOpenKeys)
+                })
+                .await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn expire_leases(&self) -> Result<()> {
+        let (round, now) = (self.begin_round("open keys")?, self.cluster.now());
+        for file in self.cluster.look(|ns| lease::expired(ns, now, ROWS_MAX))? {
+            let mut last = file.last_block().cloned();
+            if let Some(block) = &mut last {
+                self.finalize(block).await?;
+            }
+            round
+                .write(OmRequest {
+                    commit_key_request: Some(Box::new(file.commit(last))),
+                    ..request(Type::CommitKey)
+                })
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn finalize(&self, block: &mut KeyLocation) -> Result<()> {
+        self.cluster.lock().blocks.locate(block);
+        let (datanodes, location) = (self.admin.datanodes(), located(block));
+        let length = match finalize_in_pipeline(datanodes, &location).await {
+            Ok(length) => length,
+            Err(_) => longest_replica(datanodes, &location, Replicas::All).await?,
+        };
+        ensure!(length.map_or(0, |it| it.bytes) >= block.length, "the block lacks synced bytes");
+        length.into_iter().for_each(|length| length.extend(&mut block.length, &mut block.block_id));
+        Ok(())
+    }
+
+    pub(super) async fn expire_uploads(&self) -> Result<()> {
+        let (round, now) = (self.begin_round("uploads")?, self.cluster.now());
+        let expired = self.oracle().bucket.uploads.clone();
+        if let Some(plan) = self.cluster.look(|ns| deletion::expired_uploads(ns, now, ROWS_MAX))? {
+            let multipart_uploads_expired_abort_request = Some(Box::new(plan.request));
+            round
+                .write(OmRequest {
+                    multipart_uploads_expired_abort_request,
+                    ..request(Type::AbortExpiredMultiPartUploads)
+                })
+                .await?;
+        }
+        self.oracle().bucket.uploads.retain(|id, _| !expired.contains_key(id));
+        Ok(())
+    }
+}

@@ -1,0 +1,95 @@
+//! Snapshots, their restores and their schedule.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use om_core::snapshots::schedule;
+use ozone_client::snapshot::{DiffKind, Extraneous, Schedule};
+
+use super::index_of;
+use crate::oracle::{Difference, Tree};
+use crate::step::{Nth, Path};
+use crate::world::{BUCKET, VOLUME, World};
+
+const INTERVAL_MS: u64 = 1_000;
+
+impl World {
+    fn snapshot(&self, nth: Nth) -> Result<(String, Tree)> {
+        let snapshots = &self.oracle().bucket.snapshots;
+        Ok(snapshots[index_of(nth, snapshots.len())?].clone())
+    }
+
+    /// Whether snapshots are in Java Ozone's format.
+    pub fn awaits_migration(&self) -> bool {
+        !self.cluster.lock().om.snapshots.is_empty()
+    }
+
+    pub(super) async fn create_snapshot(&self) -> Result<()> {
+        let name = format!("snapshot-{}", self.oracle().next_id());
+        let synced = self.oracle().synced();
+        self.owner.create_snapshot(VOLUME, BUCKET, Some(&name)).await?;
+        self.oracle().create_snapshot(&name, &synced);
+        Ok(())
+    }
+
+    pub(super) async fn delete_snapshot(&self, nth: Nth) -> Result<()> {
+        let (name, _) = self.snapshot(nth)?;
+        self.owner.delete_snapshot(VOLUME, BUCKET, &name).await?;
+        Ok(self.oracle().delete_snapshot(&name, false)?)
+    }
+
+    pub(super) async fn restore_snapshot(&self, nth: Nth, path: Path, deletes: bool) -> Result<()> {
+        let (name, tree) = self.snapshot(nth)?;
+        ensure!(!self.awaits_migration(), "the restore would wait for the migration");
+        self.oracle().begin_restore((name.clone(), tree), path, deletes);
+        let extraneous = if deletes { Extraneous::Delete } else { Extraneous::Keep };
+        let result = self.owner.restore_snapshot(VOLUME, BUCKET, &name, path, extraneous).await;
+        let oracle = &mut *self.oracle();
+        let outcome = result.as_ref().map(drop).map_err(ToString::to_string);
+        oracle.restores.entry(oracle.task).and_modify(|restore| restore.result = Some(outcome));
+        Ok(result.map(drop)?)
+    }
+
+    pub(super) fn compare_snapshots(&self, from: Nth, to: Nth) -> Result<()> {
+        let (from, to) = (self.snapshot(from)?, self.snapshot(to)?);
+        let entries = self.cluster.lock().snapshot_diff((VOLUME, BUCKET), (&from.0, &to.0))?;
+        let report = entries.into_iter().map(|entry| match entry.kind {
+            DiffKind::Create => Difference::Create(entry.path),
+            DiffKind::Modify => Difference::Modify(entry.path),
+            DiffKind::Delete => Difference::Delete(entry.path),
+            DiffKind::Rename => Difference::Rename(entry.path, entry.target.unwrap_or_default()),
+        });
+        Ok(self.oracle().compare_diff(&from.1, &report.collect::<Vec<_>>(), &to.1)?)
+    }
+
+    pub(super) fn export_snapshots(&self) -> Result<()> {
+        ensure!(self.oracle().restores.is_empty(), "a restore is running");
+        // Java Ozone's format cannot express that keys share blocks, so an export leaves those to `fsck --reclaim`.
+        ensure!(!self.oracle().bucket.was_restored, "a snapshot was restored");
+        self.cluster.lock().export_snapshots()
+    }
+
+    pub(super) async fn set_schedule(&self, keep: u32) -> Result<()> {
+        let schedule = Schedule::new(Duration::from_millis(INTERVAL_MS), keep);
+        Ok(self.owner.set_snapshot_schedule(VOLUME, BUCKET, Some(schedule)).await?)
+    }
+
+    pub(super) async fn follow_schedule(&self) -> Result<()> {
+        let round = self.begin_round("schedules")?;
+        let bucket = self.cluster.look(schedule::buckets)?.pop().context("there is no schedule")?;
+        self.cluster.lock().skipped_ms += INTERVAL_MS;
+        let (now, synced) = (self.cluster.now(), self.oracle().synced());
+        if let Some(request) = self.cluster.look(|ns| bucket.creation(ns, now))? {
+            let body = request.create_snapshot_request.clone().unwrap_or_default();
+            round.write_as_self(request).await?;
+            self.oracle().create_snapshot(body.snapshot_name(), &synced);
+        }
+        let now = self.cluster.now();
+        for request in self.cluster.look(|ns| bucket.deletions(ns, now))? {
+            let body = request.delete_snapshot_request.clone().unwrap_or_default();
+            round.write_as_self(request).await?;
+            self.oracle().delete_snapshot(body.snapshot_name(), true)?;
+        }
+        Ok(())
+    }
+}

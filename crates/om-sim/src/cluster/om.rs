@@ -1,0 +1,290 @@
+//! The RPC handlers of the OM, reduced to their calls of `om-core`.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use hadoop_rpc::client::{CallError, CallId};
+use hdds_client::{Replicas, RpcTransport, longest_replica};
+use om_core::command::snapshot::inside;
+use om_core::command::{self, Answer};
+use om_core::snapshots::{diff, open_files};
+use om_core::{Failure, Namespace, TableCache, references};
+use om_proto::abort::Abort;
+use om_proto::extended::{self, Extended};
+use om_proto::fsck::{Inconsistency, Referrer, ScanResponse, ScanState, Scope, ServiceInfo};
+use om_proto::recovery::EpochResponse;
+use om_proto::{OmRequest, OmResponse, Status, Type, UserInfo};
+use prost::Message;
+
+use super::{ADMIN, CLUSTER_ID, Cluster, SERVICE, Servers, located};
+use crate::pause;
+
+/// The connection of a user's client.
+pub struct Connection {
+    pub cluster: Cluster,
+    pub user: &'static str,
+}
+
+impl RpcTransport for Connection {
+    fn call(
+        &self,
+        method: &'static str,
+        id: CallId,
+        request: Bytes,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            if let Some(reply) = self.cluster.lock().retry_cache.remove(&(self.user, id.call)) {
+                return Ok(reply);
+            }
+            pause::point().await;
+            match method {
+                om_proto::recovery::METHOD => Ok(encode(&self.cluster.lock().epoch())),
+                om_proto::fsck::METHOD => Ok(encode(&self.cluster.lock().scan_references())),
+                _ => {
+                    let mut request =
+                        OmRequest::decode(request).expect("the client encodes requests");
+                    if method == extended::METHOD {
+                        request.set_cmd_type(extended::CARRIER);
+                    }
+                    self.submit(id, request).await
+                }
+            }
+        })
+    }
+}
+
+impl Connection {
+    async fn submit(&self, id: CallId, request: OmRequest) -> Result<Bytes, CallError> {
+        if Extended::from_request(&request)
+            .map_or_else(|| command::is_read(&request), |it| it.is_read())
+        {
+            return Ok(self.cluster.lock().read(self.user, &request, true));
+        }
+        let ends_write = request.commit_key_request.as_ref().is_some_and(|commit| !commit.hsync())
+            || matches!(
+                request.cmd_type(),
+                Type::CommitMultiPartUpload
+                    | Type::CompleteMultiPartUpload
+                    | Type::AbortMultiPartUpload
+            );
+        let repeatable = ends_write.then(|| (self.user, request.clone()));
+        let mut reply = self.cluster.write(self.user, request).await?;
+        let mut servers = self.cluster.lock();
+        servers.repeatable.extend(repeatable.filter(|_| reply.status() == Status::Ok));
+        command::blocks_under_recovery(&mut reply)
+            .into_iter()
+            .for_each(|it| servers.blocks.locate(it));
+        if std::mem::take(&mut servers.loses_reply) {
+            servers.retry_cache.insert((self.user, id.call), encode(&reply));
+            servers.om.fail_over();
+            return Err(leader_lost());
+        }
+        Ok(encode(&reply))
+    }
+}
+
+impl Cluster {
+    /// Prepares a write and logs it.
+    pub async fn write(&self, user: &str, mut request: OmRequest) -> Result<OmResponse, CallError> {
+        let term = self.lock().om.last.term;
+        let mut prepared = self.lock().prepare(user, &mut request);
+        if prepared.is_ok()
+            && let Some(query) = open_files::Query::of(&request)
+        {
+            prepared =
+                self.measure(&query).await.map(|files| open_files::provide(&mut request, files));
+        }
+        match prepared {
+            Ok(()) => self.propose(term, request).await,
+            Err(failure) => Ok(rejection(&request, failure)),
+        }
+    }
+
+    /// Asks the datanodes for the lengths of the open files that a request copies.
+    async fn measure(
+        &self,
+        query: &open_files::Query,
+    ) -> Result<Vec<open_files::OpenFile>, Failure> {
+        let mut files = self.look(|ns| query.files(ns))?;
+        for block in files.iter_mut().filter_map(|file| file.growing.as_mut()) {
+            self.lock().blocks.locate(block);
+            let length = longest_replica(&self.datanodes(), &located(block), Replicas::Majority)
+                .await
+                .ok()
+                .flatten();
+            let length = length
+                .ok_or_else(|| Failure::new(Status::InternalError, "the block is missing"))?;
+            length.extend(&mut block.length, &mut block.block_id);
+        }
+        Ok(files)
+    }
+
+    /// Logs an entry, unless the leader of `term` is gone by then.
+    pub async fn propose(&self, term: u64, request: OmRequest) -> Result<OmResponse, CallError> {
+        pause::point().await;
+        let mut servers = self.lock();
+        if servers.om.last.term != term {
+            return Err(leader_lost());
+        }
+        let reply = servers.om.append(request);
+        if reply.status() == Status::InternalError {
+            servers.internal_errors.push(format!("{:?}: {}", reply.cmd_type(), reply.message()));
+        }
+        Ok(reply)
+    }
+}
+
+impl Servers {
+    fn prepare(&mut self, user: &str, request: &mut OmRequest) -> Result<(), Failure> {
+        // The ids of open keys derive from the time.
+        self.skipped_ms += 1;
+        if let Some(Abort::Key(id)) = Abort::from_request(request) {
+            let plan = command::key::abort::plan(&self.ns(), &id, user, Some(user))?;
+            let delete_open_keys_request = Some(Box::new(plan.unwrap_or_default()));
+            *request = OmRequest {
+                cmd_type: Type::DeleteOpenKeys.into(),
+                delete_open_keys_request,
+                ..OmRequest::default()
+            };
+            return Ok(());
+        }
+        request.agreed = Extended::from_request(request).map(Extended::encoded);
+        request.user_info =
+            Some(Box::new(UserInfo { user_name: Some(user.to_owned()), ..UserInfo::default() }));
+        if let Some(wanted) = command::prepare(request, &self.ns(), &self.caller(user))? {
+            let blocks = (0..wanted.count).map(|_| self.allocate(wanted.replication));
+            command::provide(request, blocks.collect());
+        }
+        Ok(())
+    }
+
+    /// Serves a read; with `locates`, its blocks get their pipelines.
+    pub fn read(&self, user: &str, request: &OmRequest, locates: bool) -> Bytes {
+        self.try_read(user, request, locates)
+            .unwrap_or_else(|failure| encode(&rejection(request, failure)))
+    }
+
+    fn try_read(&self, user: &str, request: &OmRequest, locates: bool) -> Result<Bytes, Failure> {
+        let (ns, caller) = (self.ns(), self.caller(user));
+        if let Some(query) = Extended::from_request(request) {
+            let mut reply = command::reply_to(request);
+            if let Extended::PlanRestore(query) = &query {
+                command::snapshot::restore::plan(query, &ns, &caller)?.write_to(&mut reply);
+            } else {
+                self.om.flush();
+                om_core::usage::read(&query, &ns, &caller)?.write_to(&mut reply);
+            }
+            return Ok(encode(&reply));
+        }
+        if inside::is_inside(request)
+            && let Some(inside) = inside::enter(request, &ns, &caller)?
+        {
+            let view = ns.with_view(inside.snapshot.view(&|id| self.om.open_snapshot(id))?);
+            return Ok(inside
+                .answer(&self.read_from(&view, user, &inside.request, locates))
+                .into());
+        }
+        Ok(self.read_from(&ns, user, request, locates))
+    }
+
+    fn read_from(
+        &self,
+        ns: &Namespace<'_>,
+        user: &str,
+        request: &OmRequest,
+        locates: bool,
+    ) -> Bytes {
+        match command::read(request, ns, &self.caller(user))
+            .expect("no client asks for the service list")
+        {
+            Answer::Encoded(bytes) => bytes,
+            Answer::Message { mut reply, locate } => {
+                let keys = command::keys_in(&mut reply).into_iter().filter(|_| locate && locates);
+                let lists = keys.flat_map(|key| &mut key.key_location_list);
+                lists
+                    .flat_map(|list| &mut list.key_locations)
+                    .for_each(|it| self.blocks.locate(it));
+                encode(&reply)
+            }
+            Answer::Stored(rows) => {
+                let pipeline =
+                    |container| locates.then(|| encode(&self.blocks.pipeline(container)));
+                rows.encode(&pipeline).expect("the rows are well-formed")
+            }
+        }
+    }
+
+    /// The report of a diff job.
+    pub fn snapshot_diff(
+        &self,
+        bucket: (&str, &str),
+        snapshots: (&str, &str),
+    ) -> Result<Vec<diff::Entry>, Failure> {
+        let pair =
+            command::snapshot::diff::pair(bucket, snapshots, &self.ns(), &self.caller(ADMIN))?;
+        let limits = diff::Limits { changes_max: usize::MAX, is_cancelled: &|| false };
+        Ok(diff::replayable(
+            &pair.compare(&self.ns(), &|id| self.om.open_snapshot(id), limits)?,
+            pair.bucket.layout.is_tree(),
+        ))
+    }
+
+    fn epoch(&mut self) -> EpochResponse {
+        let (owner, cluster_id) = (SERVICE.to_owned(), CLUSTER_ID.to_owned());
+        EpochResponse {
+            epoch: self.epoch.clone(),
+            is_on_hold: self.is_on_hold(),
+            owner,
+            cluster_id,
+        }
+    }
+
+    /// All references to blocks, in one page.
+    pub fn scan_references(&self) -> ScanResponse {
+        let service = Some(ServiceInfo { epoch: self.epoch.number, ..ServiceInfo::default() });
+        let mut page = Page(
+            ScanResponse { state: ScanState::Finished.into(), service, ..ScanResponse::default() },
+            self,
+        );
+        references::scan(&self.ns(), &Scope::default(), &mut page).expect("the scope exists");
+        page.0
+    }
+}
+
+struct Page<'a>(ScanResponse, &'a Servers);
+
+impl references::Sink for Page<'_> {
+    fn inconsistency(&mut self, found: Inconsistency) {
+        self.0.inconsistencies.push(found);
+    }
+
+    fn referrer(&mut self, referrer: Referrer) -> ControlFlow<()> {
+        self.0.referrers.push(referrer);
+        ControlFlow::Continue(())
+    }
+
+    fn problem(&mut self, message: String) {
+        self.0.problems.push(message);
+    }
+
+    fn open_snapshot(&mut self, id: &str) -> Result<Arc<TableCache>, String> {
+        self.1.om.open_snapshot(id)
+    }
+}
+
+fn leader_lost() -> CallError {
+    let class = "org.apache.hadoop.ozone.om.exceptions.OMLeaderNotReadyException".to_owned();
+    CallError::Remote { class, message: "the leader has changed".to_owned(), fatal: false }
+}
+
+fn rejection(request: &OmRequest, failure: Failure) -> OmResponse {
+    let mut reply = command::reply_to(request);
+    command::set_error(&mut reply, failure.into_error());
+    *reply
+}
+
+fn encode(message: &impl Message) -> Bytes {
+    message.encode_to_vec().into()
+}

@@ -1,0 +1,332 @@
+//! Draws the steps of a seed. Each seed uses only some features, with weights of its own (swarm testing), so that long
+//! chains of rare actions occur.
+
+use std::collections::VecDeque;
+use std::sync::LazyLock;
+
+use scm_core::rng::Rng;
+
+use crate::step::Action::{self, *};
+use crate::step::{BLOCK_UNITS, Layout, Nth, Path, Replication, Setup, Slot, Step, Units};
+use crate::world::World;
+
+const SLOTS: usize = 3;
+const SNAPSHOTS_MAX: usize = 3;
+const LARGE_UNIT_BYTES: u64 = 256 << 10;
+/// Few, so that actions meet. `a-` sorts between `a` and `a/`, and the rows of snapshots escape NUL, which only OBS names have here.
+const COMPONENTS: [&str; 5] = ["a", "b", "a-", "a\0", "a\0\0"];
+
+/// All paths of up to four components.
+static PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let top = Vec::from(COMPONENTS.map(str::to_owned));
+    let below = |level: &Vec<String>| {
+        Some(level.iter().flat_map(|path| COMPONENTS.map(|it| format!("{path}/{it}"))).collect())
+    };
+    std::iter::successors(Some(top), below).take(4).flatten().collect()
+});
+
+/// The usual weight of an action, and how to draw it; `None` if it makes no sense now.
+type Choice = (usize, fn(&mut Draw<'_>) -> Option<Action>);
+
+/// The features, with the percentage of seeds that use each.
+const FEATURES: &[(usize, &[Choice])] = &[
+    (100, &[(4, |d| Some(Put(d.target()?, d.size(), d.replication())))]),
+    (
+        70,
+        &[
+            (3, |d| Some(Delete(d.existing()?))),
+            (1, |d| Some(DeleteBatch(d.existing()?, d.target()?))),
+        ],
+    ),
+    (
+        50,
+        &[
+            (3, |d| Some(Rename(d.existing()?, if d.percent(20) { "" } else { d.target()? }))),
+            (1, |d| Some(Move(d.existing()?, d.target()?))),
+            (1, |d| {
+                Some(MakeDirectory(d.any()?)).filter(|_| d.is(&[Layout::Fso, Layout::LegacyPaths]))
+            }),
+        ],
+    ),
+    (
+        55,
+        &[
+            (3, |d| Some(Open(d.slot(), d.target()?))),
+            (4, |d| Some(Append(d.slot(), d.file(false)?)).filter(|_| d.is(&[Layout::Fso]))),
+            (3, |d| Some(Write(d.writer()?, d.size()))),
+            (8, |d| Some(Hsync(d.writer()?, d.size()))),
+            (3, |d| Some(Close(d.writer()?))),
+            (1, |d| Some(Abandon(d.writer()?))),
+        ],
+    ),
+    (
+        50,
+        &[
+            (5, |d| Some(RecoverLease(d.file(true)?)).filter(|_| d.is(&[Layout::Fso]))),
+            (1, |d| d.file(true).map(|_| ExpireLeases)),
+        ],
+    ),
+    (
+        25,
+        &[
+            (2, |d| Some(BeginUpload(d.slot(), d.target()?))),
+            (6, |d| Some(UploadPart(d.upload()?, 1 + d.below(3) as u32, d.size()))),
+            (3, |d| Some(CompleteUpload(d.upload()?, 1 + d.below(2)))),
+            (1, |d| Some(AbortUpload(d.upload()?))),
+            (1, |d| d.upload().map(|_| ExpireUploads)),
+        ],
+    ),
+    (
+        50,
+        &[
+            (2, |d| Some(SetVersioning(d.percent(70))).filter(|_| !d.is(&[Layout::Fso]))),
+            (2, |d| {
+                Some(DeleteVersion(d.below(8)))
+                    .filter(|_| d.world.oracle().bucket.versioning.is_some())
+            }),
+        ],
+    ),
+    (30, &[(3, |d| Some(Grant(d.existing()?))), (3, |d| Some(Revoke(d.existing()?)))]),
+    (
+        10,
+        &[(1, |d| {
+            Some(DenyWrites(d.existing().filter(|path| d.percent(60) && !path.contains('\0'))))
+        })],
+    ),
+    (
+        20,
+        &[(2, |d| {
+            Some(SetQuota(
+                d.percent(60).then(|| d.below(4) as Units * d.size()),
+                d.percent(30).then(|| d.below(4) as u64),
+            ))
+        })],
+    ),
+    (
+        65,
+        &[
+            (3, |d| {
+                (d.world.oracle().bucket.snapshots.len() < SNAPSHOTS_MAX).then_some(CreateSnapshot)
+            }),
+            (2, |d| Some(DeleteSnapshot(d.snapshot()?))),
+            (2, |d| {
+                Some((d.snapshot()?, d.snapshot()?))
+                    .filter(|(from, to)| from != to)
+                    .map(|(from, to)| CompareSnapshots(from, to))
+            }),
+        ],
+    ),
+    (
+        55,
+        &[(3, |d| {
+            Some(RestoreSnapshot(
+                d.snapshot()?,
+                if d.percent(70) { "" } else { d.target()? },
+                d.percent(60),
+            ))
+        })],
+    ),
+    (20, &[(1, |d| Some(SetSchedule(1 + d.below(2) as u32))), (4, |_| Some(FollowSchedule))]),
+    (70, &[(3, |_| Some(Reclaim))]),
+    (
+        40,
+        &[
+            (2, |d| Some(PurgeDirectories(1 + d.below(3))).filter(|_| d.is(&[Layout::Fso]))),
+            (1, |d| Some(PurgeSnapshots(1 + d.below(3)))),
+            (1, |d| Some(PurgeKeys(1 + d.below(3)))),
+            (1, |_| Some(DeleteBlocks)),
+        ],
+    ),
+    (25, &[(1, |_| Some(ExpireOpenKeys))]),
+    (30, &[(3, |d| Some(Convert(d.replication()))), (1, |_| Some(Wait(3_600)))]),
+    (
+        40,
+        &[
+            (2, |d| Some(Backup(d.percent(50)))),
+            (1, |d| Some(RestoreOm(d.backup()?))),
+            (4, |d| d.world.cluster.lock().is_on_hold().then_some(Release)),
+            (1, |d| d.backup().filter(|_| d.percent(30)).map(|_| Unprotect)),
+        ],
+    ),
+    (40, &[(2, |_| Some(Flush)), (1, |_| Some(Failover)), (1, |_| Some(LoseReply))]),
+    (20, &[(2, |d| Some(Repeat(d.below(4))))]),
+    (20, &[(1, |_| Some(CloseContainers))]),
+    (15, &[(2, |d| d.snapshot().map(|_| ExportSnapshots))]),
+];
+
+pub struct Generator<'a> {
+    pub setup: Setup,
+    random: Rng,
+    /// Each as often as its weight.
+    choices: Vec<&'static Choice>,
+    without: &'a [String],
+    steps_left: usize,
+    /// The actions that come next, whatever is drawn.
+    planned: VecDeque<Action>,
+    /// The number of components in use, and the most that a new path has.
+    shape: (usize, usize),
+    pause_percent: usize,
+    resume_percent: usize,
+}
+
+impl<'a> Generator<'a> {
+    pub fn new(seed: u64, without: &'a [String]) -> Self {
+        use Layout::*;
+        let mut random = Rng::new(seed);
+        let layout = [Fso, Fso, Fso, Fso, Obs, Obs, Legacy, LegacyPaths][random.below(8)];
+        let is_large = random.below(50) == 0;
+        let mut choices = Vec::new();
+        for (percent, actions) in FEATURES {
+            if random.below(100) < *percent {
+                for choice in *actions {
+                    choices.extend(std::iter::repeat_n(choice, choice.0 << random.below(3)));
+                }
+            }
+        }
+        Self {
+            setup: Setup { layout, unit_bytes: if is_large { LARGE_UNIT_BYTES } else { 1 } },
+            choices,
+            without,
+            planned: VecDeque::new(),
+            steps_left: if is_large { 30 } else { 30 + random.below(70) },
+            shape: (
+                1 + random.below(if layout == Obs { COMPONENTS.len() } else { 3 }),
+                1 + random.below(3),
+            ),
+            pause_percent: [5, 20, 40][random.below(3)],
+            resume_percent: [5, 15, 30][random.below(3)],
+            random,
+        }
+    }
+
+    /// The next step, given the tasks that are half done.
+    pub fn next(&mut self, world: &World, tasks: &[Slot]) -> Option<Step> {
+        if let Some(action) = self.planned.pop_front() {
+            return Some(Step::Do(action));
+        }
+        self.steps_left = self.steps_left.checked_sub(1)?;
+        let mut draw = Draw { world, random: &mut self.random, shape: self.shape };
+        if draw.percent(self.resume_percent)
+            && let Some(task) = draw.pick(tasks.iter().copied())
+        {
+            return Some(if draw.percent(50) {
+                Step::Finish(task)
+            } else {
+                Step::Advance(task, 1 + draw.below(4) as u32)
+            });
+        }
+        let action = (0..1_000).find_map(|_| {
+            let (_, choice) = self.choices[draw.below(self.choices.len())];
+            choice(&mut draw).filter(|action| !self.without.contains(&action.name()))
+        })?;
+        if matches!(action, RestoreOm(_)) && draw.percent(50) {
+            // A backup is tested hardest if all that can be freed is freed, before its restore and after it.
+            self.planned.extend(world.oracle().bucket.snapshots.iter().map(|_| DeleteSnapshot(0)));
+            self.planned.extend([Wait(3_600), Reclaim, action, Release, Unprotect, Reclaim]);
+            self.planned.retain(|action| !self.without.contains(&action.name()));
+            return self.next(world, tasks);
+        }
+        let points = match action {
+            RestoreSnapshot(..) | Release | Convert(_) => 12,
+            Put(..) | Hsync(..) | UploadPart(..) | RecoverLease(_) | Reclaim => 5,
+            _ => 2,
+        };
+        Some(match draw.pick((0..SLOTS as Slot).filter(|slot| !tasks.contains(slot))) {
+            Some(slot) if draw.percent(self.pause_percent) => {
+                Step::Begin(slot, draw.below(points) as u32, action)
+            }
+            _ => Step::Do(action),
+        })
+    }
+}
+
+/// Draws the arguments of an action.
+struct Draw<'a> {
+    world: &'a World,
+    random: &'a mut Rng,
+    shape: (usize, usize),
+}
+
+fn path_of(name: &str) -> Option<Path> {
+    PATHS.iter().map(String::as_str).find(|path| *path == name)
+}
+
+impl Draw<'_> {
+    fn below(&mut self, bound: usize) -> usize {
+        self.random.below(bound)
+    }
+
+    fn percent(&mut self, percent: usize) -> bool {
+        self.below(100) < percent
+    }
+
+    fn pick<T>(&mut self, from: impl Iterator<Item = T>) -> Option<T> {
+        let mut all: Vec<T> = from.collect();
+        (!all.is_empty()).then(|| all.swap_remove(self.below(all.len())))
+    }
+
+    fn is(&self, layouts: &[Layout]) -> bool {
+        layouts.contains(&self.world.setup.layout)
+    }
+
+    fn slot(&mut self) -> Slot {
+        self.below(SLOTS) as Slot
+    }
+
+    fn size(&mut self) -> Units {
+        match self.below(10) {
+            0 => BLOCK_UNITS * self.below(3) as Units,
+            1..=3 => 1 + self.below(3 * BLOCK_UNITS as usize) as Units,
+            _ => 2 + self.below(6) as Units,
+        }
+    }
+
+    fn replication(&mut self) -> Replication {
+        let count = if self.world.setup.unit_bytes == LARGE_UNIT_BYTES { 3 } else { 2 };
+        [Replication::One, Replication::Three, Replication::Ec][self.below(count)]
+    }
+
+    fn any(&mut self) -> Option<Path> {
+        let (width, depth) = self.shape;
+        let components: Vec<_> =
+            (0..=self.below(depth)).map(|_| COMPONENTS[self.below(width)]).collect();
+        path_of(&components.join("/"))
+    }
+
+    fn existing(&mut self) -> Option<Path> {
+        let live = &self.world.oracle().bucket.live;
+        path_of(self.pick(live.files.keys().chain(&live.directories))?)
+    }
+
+    fn target(&mut self) -> Option<Path> {
+        if self.percent(25) { self.existing() } else { self.any() }
+    }
+
+    fn file(&mut self, is_open: bool) -> Option<Path> {
+        let files = &self.world.oracle().bucket.live.files;
+        path_of(self.pick(files.iter().filter(|(_, file)| file.stream.is_some() == is_open))?.0)
+    }
+
+    fn writer(&mut self) -> Option<Slot> {
+        self.pick(self.world.writers.borrow().keys().copied())
+    }
+
+    fn upload(&mut self) -> Option<Slot> {
+        let (uploads, oracle) = (self.world.uploads.borrow(), self.world.oracle());
+        Some(
+            *self
+                .pick(uploads.iter().filter(|(_, (_, id))| oracle.bucket.uploads.contains_key(id)))?
+                .0,
+        )
+    }
+
+    fn snapshot(&mut self) -> Option<Nth> {
+        self.pick(0..self.world.oracle().bucket.snapshots.len())
+    }
+
+    /// Mostly the newest.
+    fn backup(&mut self) -> Option<Nth> {
+        let count = self.world.backups.borrow().len();
+        if self.percent(60) { count.checked_sub(1) } else { self.pick(0..count) }
+    }
+}

@@ -1,0 +1,459 @@
+//! What the cluster has promised, derived from the responses that clients got. Uses no code of the product.
+//!
+//! The oracle does not predict whether a request succeeds. A success has its effect here, and a rejection has none.
+//! Where the manual leaves a choice, such as whether unsynced bytes survive a lease recovery, the first observation decides.
+
+mod compare;
+mod diff;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+pub use self::compare::{Attributes, Seen, SeenFile};
+pub use self::diff::Difference;
+
+pub const NULL_VERSION: &str = "null";
+
+/// What must hold after every step.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Rule {
+    AcknowledgedBytesReadBack,
+    NamesChangeOnlyOnRequest,
+    SnapshotNeverChanges,
+    RejectedCommandDeletesNothing,
+    RestoreGivesTheSnapshot,
+    RestorePinsItsSnapshot,
+    DiffIsComplete,
+    RevokedRightStaysRevoked,
+    GrantedRightStaysGranted,
+    UsageIsRight,
+    FsckSeesWhatIsReadable,
+    MembersAreEqual,
+    EverythingIsFreed,
+    NoInternalError,
+}
+
+/// A broken rule.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Violation {
+    pub rule: Rule,
+    pub detail: String,
+}
+
+impl std::fmt::Display for Violation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?}: {}", self.rule, self.detail)
+    }
+}
+
+impl std::error::Error for Violation {}
+
+/// Returns a violation of a rule unless a condition holds.
+macro_rules! require {
+    ($condition:expr, $rule:expr, $($detail:tt)+) => {
+        if !$condition {
+            Err($crate::oracle::Violation { rule: $rule, detail: format!($($detail)+) })?;
+        }
+    };
+}
+pub(crate) use require;
+
+/// Identifies a file over renames and appends, or a stream.
+pub type Id = u64;
+
+#[derive(Clone, Default)]
+pub struct File {
+    pub id: Id,
+    /// Identifies its ACL, which an overwrite without versioning passes on.
+    pub lineage: Id,
+    /// The acknowledged bytes.
+    pub data: Bytes,
+    /// The stream that has the file open. The file may have more of its bytes.
+    pub stream: Option<Id>,
+    /// Whether the second user may read it; `None` if either is right.
+    pub is_shared: Option<bool>,
+    /// Its blocks were freed before a backup that did not promise them was restored.
+    pub is_lost: bool,
+}
+
+/// The contents of a bucket or a snapshot.
+#[derive(Clone, Default)]
+pub struct Tree {
+    pub files: BTreeMap<String, File>,
+    /// Only in an FSO bucket.
+    pub directories: BTreeSet<String>,
+    /// As last observed in the bucket, for files, directories and directory markers.
+    pub attributes: BTreeMap<String, Attributes>,
+}
+
+/// All that a backup brings back.
+#[derive(Clone, Default)]
+pub struct Bucket {
+    pub live: Tree,
+    /// By name and version id, the current ones included.
+    pub versions: BTreeMap<(String, String), File>,
+    /// Whether versioning is enabled or suspended, once it was set.
+    pub versioning: Option<bool>,
+    /// From the oldest.
+    pub snapshots: Vec<(String, Tree)>,
+    /// The parts by upload id and part number.
+    pub uploads: BTreeMap<String, BTreeMap<u32, File>>,
+    pub was_restored: bool,
+    pub has_quota: bool,
+    pub has_policy: bool,
+}
+
+/// A writer.
+#[derive(Default)]
+struct Stream {
+    path: String,
+    /// The file with all that was written, acknowledged or not.
+    written: Bytes,
+    /// The length of the file that it appends to.
+    start: usize,
+    synced_bytes: usize,
+    file: Option<Id>,
+    /// That of the file that it overwrites.
+    lineage: Id,
+    /// Whether that file is shared, or was when it lost the name.
+    may_share: bool,
+    /// An OM restore has lost what it wrote after the backup. An hsync within a block cannot notice that; a close must.
+    predates_restore: bool,
+}
+
+struct Backup {
+    bucket: Bucket,
+    is_protected: bool,
+    /// Without protection, the files that no user has removed since.
+    promised: BTreeSet<Id>,
+}
+
+/// A snapshot restore under way.
+pub struct Restore {
+    snapshot: String,
+    wanted: Tree,
+    path: String,
+    deletes: bool,
+    has_begun: bool,
+    /// The files that it has deleted or overwritten.
+    removed: Vec<String>,
+    /// Another action may have changed its result or made it fail.
+    is_disturbed: bool,
+    /// Set in its last step.
+    pub result: Option<Result<(), String>>,
+}
+
+#[derive(Default)]
+pub struct Oracle {
+    pub bucket: Bucket,
+    pub has_directories: bool,
+    /// The task that the current step advances.
+    pub task: u64,
+    /// By task.
+    pub restores: BTreeMap<u64, Restore>,
+    streams: BTreeMap<Id, Stream>,
+    backups: Vec<Backup>,
+    /// The name whose current version this step may have deleted.
+    uncovered: Option<String>,
+    /// If this step restored an unprotected backup: the files that it promised.
+    survivors: Option<BTreeSet<Id>>,
+    last_id: Id,
+}
+
+fn is_within(name: &str, path: &str) -> bool {
+    path.is_empty()
+        || name.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+impl Oracle {
+    pub fn next_id(&mut self) -> Id {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    /// Notes that the current task may interfere with the restores of other tasks.
+    pub fn disturb(&mut self) {
+        self.restores
+            .iter_mut()
+            .for_each(|(task, restore)| restore.is_disturbed |= *task != self.task);
+    }
+
+    pub fn make_parents(&mut self, path: &str) {
+        let parents = path.match_indices('/').map(|(slash, _)| path[..slash].to_owned());
+        self.bucket.live.directories.extend(parents.filter(|_| self.has_directories));
+    }
+
+    /// Sets or removes the current version of a name.
+    fn replace(&mut self, path: &str, file: Option<File>) {
+        if self.bucket.versioning != Some(true) {
+            self.bucket.versions.remove(&(path.to_owned(), NULL_VERSION.to_owned()));
+        }
+        self.bucket.live.files.remove(path);
+        self.bucket.live.files.extend(file.map(|file| (path.to_owned(), file)));
+    }
+
+    /// The lineage of a new file at `path`, and whether it inherits the second user's right.
+    fn inheritance(&mut self, path: &str) -> (Id, bool) {
+        match self.bucket.live.files.get(path).filter(|_| self.bucket.versioning.is_none()) {
+            Some(file) => (file.lineage, file.is_shared == Some(true)),
+            None => (self.next_id(), false),
+        }
+    }
+
+    pub fn open(&mut self, path: &str) -> Id {
+        self.make_parents(path);
+        let (id, (lineage, may_share)) = (self.next_id(), self.inheritance(path));
+        self.streams
+            .insert(id, Stream { path: path.to_owned(), lineage, may_share, ..Stream::default() });
+        id
+    }
+
+    pub fn append(&mut self, path: &str, length: u64) -> Result<Id, Violation> {
+        let id = self.next_id();
+        let file = self.bucket.live.files.entry(path.to_owned()).or_default();
+        let synced_bytes = file.data.len();
+        require!(file.stream.is_none(), Rule::AcknowledgedBytesReadBack, "{path} has two writers");
+        require!(
+            file.is_lost || length == synced_bytes as u64,
+            Rule::AcknowledgedBytesReadBack,
+            "the append to {path} begins at {length}, not {synced_bytes}"
+        );
+        file.stream = Some(id);
+        let (path, written, file) = (path.to_owned(), file.data.clone(), Some(file.id));
+        self.streams.insert(
+            id,
+            Stream { path, written, start: synced_bytes, synced_bytes, file, ..Stream::default() },
+        );
+        Ok(id)
+    }
+
+    pub fn write(&mut self, stream: Id, data: &[u8]) {
+        self.streams
+            .entry(stream)
+            .and_modify(|it| it.written = [&it.written, data].concat().into());
+    }
+
+    /// An hsync or a close has succeeded.
+    pub fn acknowledge(&mut self, id: Id, closes: bool) -> Result<(), Violation> {
+        let stream = self.streams.entry(id).or_default();
+        let (path, data, open) =
+            (stream.path.clone(), stream.written.clone(), (!closes).then_some(id));
+        if stream.file.is_some() && stream.predates_restore && !closes {
+            return Ok(());
+        }
+        stream.synced_bytes = data.len();
+        let Some(own) = stream.file else {
+            stream.file = Some(id);
+            let lineage = stream.lineage;
+            let replaced = self.bucket.live.files.get(&path).filter(|file| file.lineage == lineage);
+            let is_shared =
+                replaced.map_or((!stream.may_share).then_some(false), |file| file.is_shared);
+            self.replace(
+                &path,
+                Some(File { id, lineage, data, stream: open, is_shared, is_lost: false }),
+            );
+            return Ok(());
+        };
+        match self.bucket.live.files.values_mut().find(|file| file.id == own) {
+            Some(file) if file.stream == Some(id) => (file.data, file.stream) = (data, open),
+            Some(file) => require!(
+                file.is_lost || file.data.starts_with(&data),
+                Rule::AcknowledgedBytesReadBack,
+                "a former writer of {path} has synced bytes that the file lacks"
+            ),
+            None => require!(
+                !closes,
+                Rule::AcknowledgedBytesReadBack,
+                "{path} was closed after its removal"
+            ),
+        }
+        Ok(())
+    }
+
+    pub fn complete_upload(&mut self, path: &str, upload: &str, numbers: &[u32]) {
+        let mut parts = self.bucket.uploads.remove(upload).unwrap_or_default();
+        parts.retain(|number, _| numbers.contains(number));
+        let data = parts.values().map(|part| &part.data[..]).collect::<Vec<_>>().concat().into();
+        let (is_lost, (lineage, is_shared)) =
+            (parts.values().any(|part| part.is_lost), self.inheritance(path));
+        let file = File {
+            id: self.next_id(),
+            lineage,
+            data,
+            stream: None,
+            is_shared: Some(is_shared),
+            is_lost,
+        };
+        self.make_parents(path);
+        self.replace(path, Some(file));
+    }
+
+    pub fn delete(&mut self, path: &str) {
+        if self.has_directories {
+            self.bucket.live.files.retain(|name, _| !is_within(name, path));
+            self.bucket.live.directories.retain(|name| !is_within(name, path));
+        } else if self.bucket.live.files.contains_key(path) {
+            self.replace(path, None);
+        }
+    }
+
+    pub fn delete_version(&mut self, path: &str, version: &str) {
+        let deleted = self.bucket.versions.remove(&(path.to_owned(), version.to_owned()));
+        if self
+            .bucket
+            .live
+            .files
+            .get(path)
+            .is_none_or(|file| Some(file.id) == deleted.map(|it| it.id))
+        {
+            self.bucket.live.files.remove(path);
+            self.uncovered = Some(path.to_owned());
+        }
+    }
+
+    /// A rename has succeeded. Unless it `overwrites`, a directory as the target takes the source in.
+    pub fn rename(&mut self, from: &str, to: &str, overwrites: bool) -> Result<(), Violation> {
+        let live = &mut self.bucket.live;
+        let leaf = from.rsplit('/').next().unwrap_or(from);
+        let to = match to {
+            "" => leaf.to_owned(),
+            _ if !overwrites && live.directories.contains(to) => format!("{to}/{leaf}"),
+            _ => to.to_owned(),
+        };
+        if from == to {
+            return Ok(());
+        }
+        let is_taken = live.files.contains_key(&to) || live.directories.contains(&to);
+        require!(
+            overwrites || !is_taken,
+            Rule::NamesChangeOnlyOnRequest,
+            "the rename of {from} has replaced {to}"
+        );
+        let moves =
+            |name: &String| if self.has_directories { is_within(name, from) } else { name == from };
+        let renamed = |name: &str| format!("{to}{}", &name[from.len()..]);
+        let directories: Vec<_> = live.directories.extract_if(.., moves).collect();
+        live.directories.extend(directories.iter().map(|name| renamed(name)));
+        for (name, file) in live.files.extract_if(.., |name, _| moves(name)).collect::<Vec<_>>() {
+            let moved =
+                self.bucket.versions.extract_if(.., |_, version| version.id == file.id).last();
+            self.replace(&name, None);
+            // A version with an id never becomes the version `null`.
+            match moved {
+                Some(((_, id), _)) if id != NULL_VERSION => {
+                    _ = self.bucket.live.files.insert(renamed(&name), file)
+                }
+                _ => self.replace(&renamed(&name), Some(file)),
+            }
+        }
+        Ok(())
+    }
+
+    pub fn share(&mut self, path: &str, is_shared: bool) {
+        let Some(file) = self.bucket.live.files.get_mut(path) else { return };
+        let has_changed = file.is_shared.replace(is_shared) != Some(is_shared);
+        for stream in
+            self.streams.values_mut().filter(|it| has_changed && it.lineage == file.lineage)
+        {
+            stream.may_share = is_shared || stream.may_share && stream.path != path;
+        }
+    }
+
+    /// How many bytes of each stream are acknowledged.
+    pub fn synced(&self) -> BTreeMap<Id, usize> {
+        self.streams.iter().map(|(id, stream)| (*id, stream.synced_bytes)).collect()
+    }
+
+    /// A snapshot was created. Of an open file, it has at least what was `synced` when it was requested.
+    pub fn create_snapshot(&mut self, name: &str, synced: &BTreeMap<Id, usize>) {
+        let mut tree = self.bucket.live.clone();
+        for file in tree.files.values_mut() {
+            file.id = self.next_id();
+            if let Some(stream) = file.stream {
+                file.data
+                    .truncate(synced.get(&stream).copied().unwrap_or(self.streams[&stream].start));
+            }
+        }
+        self.bucket.snapshots.push((name.to_owned(), tree));
+    }
+
+    pub fn delete_snapshot(&mut self, name: &str, by_schedule: bool) -> Result<(), Violation> {
+        self.bucket.snapshots.retain(|(other, _)| other != name);
+        for restore in self.restores.values_mut().filter(|restore| restore.snapshot == name) {
+            require!(
+                !by_schedule || !restore.has_begun,
+                Rule::RestorePinsItsSnapshot,
+                "the schedule has deleted {name} during its restore"
+            );
+            restore.is_disturbed = true;
+        }
+        Ok(())
+    }
+
+    /// The running restores were silent for so long, or the OM has forgotten so much, that they need not have a pin.
+    pub fn expire_pins(&mut self) {
+        self.restores.values_mut().for_each(|restore| restore.has_begun = false);
+    }
+
+    pub fn begin_restore(&mut self, (snapshot, wanted): (String, Tree), path: &str, deletes: bool) {
+        let restore = Restore {
+            snapshot,
+            wanted,
+            path: path.to_owned(),
+            deletes,
+            has_begun: false,
+            removed: Vec::new(),
+            is_disturbed: false,
+            result: None,
+        };
+        self.restores.insert(self.task, restore);
+    }
+
+    fn file_ids(&self) -> BTreeSet<Id> {
+        let Bucket { live, versions, snapshots, uploads, .. } = &self.bucket;
+        let trees = snapshots.iter().map(|(_, tree)| tree).chain([live]);
+        let files = trees.flat_map(|tree| tree.files.values()).chain(versions.values());
+        files.chain(uploads.values().flat_map(BTreeMap::values)).map(|file| file.id).collect()
+    }
+
+    pub fn back_up(&mut self, is_protected: bool) {
+        // The old blocks of converted keys stay only for the newest backup.
+        self.backups.iter_mut().for_each(|backup| backup.promised.clear());
+        self.backups.push(Backup {
+            bucket: self.bucket.clone(),
+            is_protected,
+            promised: self.file_ids(),
+        });
+    }
+
+    pub fn unprotect(&mut self) {
+        for backup in &mut self.backups {
+            (backup.is_protected, backup.promised) = (false, BTreeSet::new());
+        }
+    }
+
+    pub fn restore_backup(&mut self, index: usize) {
+        let Backup { bucket, is_protected, promised } = &self.backups[index];
+        (self.bucket, self.survivors) = (bucket.clone(), (!is_protected).then(|| promised.clone()));
+        // Parts, and the blocks that a writer has not reported yet, cannot be read to see whether they have survived.
+        let parts = self.bucket.uploads.values_mut().flat_map(BTreeMap::values_mut);
+        for file in
+            parts.chain(self.bucket.live.files.values_mut().filter(|file| file.stream.is_some()))
+        {
+            file.is_lost |= !is_protected && !promised.contains(&file.id);
+        }
+        self.backups[index + 1..].iter_mut().for_each(|later| later.promised.clear());
+        self.streams.values_mut().for_each(|stream| stream.predates_restore = true);
+        self.expire_pins();
+    }
+
+    /// Ends a step whose observations were compared.
+    pub fn end_step(&mut self) {
+        self.survivors = None;
+        let existing = if self.backups.is_empty() { BTreeSet::new() } else { self.file_ids() };
+        self.backups
+            .iter_mut()
+            .for_each(|backup| backup.promised.retain(|id| existing.contains(id)));
+    }
+}

@@ -1,0 +1,288 @@
+//! Compares what clients see with what was promised.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::{File, Oracle, Restore, Rule, Tree, Violation, is_within, require};
+
+/// A file as clients see it.
+#[derive(Clone)]
+pub struct SeenFile {
+    /// What a read returns.
+    pub data: Result<Bytes, String>,
+    /// The size in a listing.
+    pub size: u64,
+    /// The size with replicas and parity.
+    pub stored_bytes: u64,
+    pub is_open: bool,
+    /// Whether the second user can read it; `None` if that was not tried.
+    pub is_shared: Option<bool>,
+    pub version: String,
+    /// The length of each block, by local id.
+    pub blocks: BTreeMap<i64, u64>,
+}
+
+/// What a snapshot keeps, and a restore brings back, beside the data.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Attributes {
+    pub modified: u64,
+    pub owner: String,
+    /// Names with their rights.
+    pub acl: Vec<(String, Vec<u8>)>,
+}
+
+/// A bucket or a snapshot as clients see it.
+#[derive(Default)]
+pub struct Seen {
+    pub files: BTreeMap<String, SeenFile>,
+    pub directories: BTreeSet<String>,
+    pub attributes: BTreeMap<String, Attributes>,
+}
+
+impl Oracle {
+    /// Returns the file with the choices that the observation has decided.
+    fn accept(
+        &self,
+        name: &str,
+        file: &File,
+        seen: &SeenFile,
+        rule: Rule,
+    ) -> Result<File, Violation> {
+        let rights = (file.is_shared, seen.is_shared);
+        require!(
+            rights != (Some(false), Some(true)),
+            Rule::RevokedRightStaysRevoked,
+            "the second user can read {name}"
+        );
+        require!(
+            rights != (Some(true), Some(false)),
+            Rule::GrantedRightStaysGranted,
+            "the second user cannot read {name}"
+        );
+        let is_shared = seen.is_shared.or(file.is_shared);
+        let accepted =
+            File { stream: file.stream.filter(|_| seen.is_open), is_shared, ..file.clone() };
+        let may_be_lost = self.survivors.as_ref().is_some_and(|ids| !ids.contains(&file.id));
+        if file.is_lost || may_be_lost && seen.data.is_err() {
+            return Ok(File { is_lost: true, ..accepted });
+        }
+        let data = seen.data.as_ref().map_err(|error| Violation {
+            rule,
+            detail: format!("failed to read {name}: {error}"),
+        })?;
+        let most = file.stream.map_or(&file.data, |stream| &self.streams[&stream].written);
+        let (length, lengths) = (data.len(), file.data.len()..=most.len());
+        require!(lengths.contains(&length), rule, "{name} has {length} bytes, not {lengths:?}");
+        require!(most.starts_with(data), rule, "{name} has other bytes");
+        require!(
+            seen.is_open || seen.size == length as u64,
+            rule,
+            "{name} has {length} bytes, but is listed with {}",
+            seen.size
+        );
+        Ok(if seen.is_open { accepted } else { File { data: data.clone(), ..accepted } })
+    }
+
+    fn matches(&self, file: Option<&File>, seen: Option<&SeenFile>) -> bool {
+        match (file, seen) {
+            (Some(file), Some(seen)) => {
+                self.accept("", file, seen, Rule::AcknowledgedBytesReadBack).is_ok()
+            }
+            (file, seen) => file.is_none() && seen.is_none(),
+        }
+    }
+
+    fn accept_tree(
+        &self,
+        root: &str,
+        tree: &Tree,
+        seen: &Seen,
+        [names, bytes]: [Rule; 2],
+    ) -> Result<Tree, Violation> {
+        let (found, expected) = (seen.files.keys(), tree.files.keys());
+        require!(
+            found.clone().eq(expected.clone()),
+            names,
+            "{root}/ has the files {found:?}, not {expected:?}"
+        );
+        let (found, expected) = (&seen.directories, &tree.directories);
+        require!(
+            !self.has_directories || found == expected,
+            names,
+            "{root}/ has the directories {found:?}, not {expected:?}"
+        );
+        let mut tree = tree.clone();
+        for (name, file) in &mut tree.files {
+            *file = self.accept(&format!("{root}/{name}"), file, &seen.files[name], bytes)?;
+        }
+        Ok(tree)
+    }
+
+    pub fn compare_live(&mut self, seen: &Seen) -> Result<(), Violation> {
+        if let Some(name) = self.uncovered.take()
+            && let Some(current) = seen.files.get(&name)
+            && let Some(file) = self.bucket.versions.get(&(name.clone(), current.version.clone()))
+        {
+            self.bucket.live.files.insert(name, file.clone());
+        }
+        if let Some(mut restore) = self.restores.remove(&self.task) {
+            self.bucket.was_restored = true;
+            self.follow_restore(&mut restore, seen);
+            match &restore.result {
+                None => _ = self.restores.insert(self.task, restore),
+                Some(_) if restore.is_disturbed => {}
+                Some(Ok(())) => self.check_restored(&restore, seen)?,
+                Some(Err(error)) => self.check_rejected(&restore, error)?,
+            }
+        }
+        let rules = [Rule::NamesChangeOnlyOnRequest, Rule::AcknowledgedBytesReadBack];
+        self.bucket.live = self.accept_tree("", &self.bucket.live, seen, rules)?;
+        self.bucket.live.attributes.clone_from(&seen.attributes);
+        for (name, file) in self.bucket.live.files.iter().filter(|_| !self.has_directories) {
+            let version = &seen.files[name].version;
+            let before = self.bucket.versions.insert((name.clone(), version.clone()), file.clone());
+            require!(
+                before.is_none_or(|it| it.id == file.id),
+                Rule::NamesChangeOnlyOnRequest,
+                "version {version} of {name} was replaced"
+            );
+        }
+        Ok(())
+    }
+
+    /// Takes over what a step of a restore has changed: a name may have become what it is in the snapshot.
+    fn follow_restore(&mut self, restore: &mut Restore, seen: &Seen) {
+        let (wanted, path, deletes) = (&restore.wanted, &restore.path, &restore.deletes);
+        let is_covered = |name: &str| is_within(name, path) || is_within(path, name);
+        let names = self.bucket.live.files.keys().chain(wanted.files.keys());
+        for name in names.filter(|name| is_covered(name)).cloned().collect::<BTreeSet<_>>() {
+            let (live, old, now) = (
+                self.bucket.live.files.get(&name).cloned(),
+                wanted.files.get(&name),
+                seen.files.get(&name),
+            );
+            // An equal file may have been given the snapshot's blocks.
+            for backup in &mut self.backups {
+                backup.promised.retain(|id| live.as_ref().is_none_or(|live| live.id != *id));
+            }
+            let is_same_version = live.as_ref().zip(now).is_none_or(|(live, now)| {
+                let version = self.bucket.versions.get(&(name.clone(), now.version.clone()));
+                (live.stream.is_none() || now.is_open)
+                    && (self.has_directories || version.is_some_and(|it| it.id == live.id))
+            });
+            if is_same_version && self.matches(live.as_ref(), now) {
+                continue;
+            }
+            if old.is_some() == now.is_some() && (old.is_some() || *deletes) {
+                let restored = old.map(|old| File {
+                    id: self.next_id(),
+                    lineage: self.inheritance(&name).0,
+                    ..old.clone()
+                });
+                self.replace(&name, restored);
+                restore.removed.extend(live.map(|_| name));
+                restore.has_begun = true;
+            }
+        }
+        let live = &mut self.bucket.live.directories;
+        live.extend(
+            wanted
+                .directories
+                .intersection(&seen.directories)
+                .filter(|name| is_covered(name))
+                .cloned(),
+        );
+        live.retain(|name| {
+            !(*deletes && is_covered(name))
+                || wanted.directories.contains(name)
+                || seen.directories.contains(name)
+        });
+    }
+
+    fn check_restored(&self, restore: &Restore, seen: &Seen) -> Result<(), Violation> {
+        let (Restore { wanted, path, deletes, .. }, rule) =
+            (restore, Rule::RestoreGivesTheSnapshot);
+        let names = wanted.files.keys().chain(seen.files.keys().filter(|_| *deletes));
+        for name in names.filter(|name| is_within(name, path)) {
+            let is_lost = self.bucket.live.files.get(name).is_some_and(|file| file.is_lost);
+            require!(
+                is_lost || self.matches(wanted.files.get(name), seen.files.get(name)),
+                rule,
+                "{name} differs after the restore"
+            );
+        }
+        let names = wanted.attributes.keys().chain(seen.attributes.keys().filter(|_| *deletes));
+        for name in names.filter(|name| is_within(name, path)) {
+            let (found, expected) = (seen.attributes.get(name), wanted.attributes.get(name));
+            require!(
+                found == expected,
+                rule,
+                "{name} has {found:?} after the restore, not {expected:?}"
+            );
+        }
+        Ok(())
+    }
+
+    fn check_rejected(&self, restore: &Restore, error: &str) -> Result<(), Violation> {
+        let removed = &restore.removed;
+        require!(
+            removed.is_empty(),
+            Rule::RejectedCommandDeletesNothing,
+            "the restore has removed {removed:?}, and failed: {error}"
+        );
+        let has_obstacle = self.bucket.has_quota
+            || self.bucket.has_policy
+            || !restore.deletes
+            || !restore.path.is_empty();
+        require!(
+            has_obstacle,
+            Rule::RestoreGivesTheSnapshot,
+            "the restore of the whole bucket has failed: {error}"
+        );
+        Ok(())
+    }
+
+    pub fn compare_snapshot(&mut self, index: usize, seen: &Seen) -> Result<(), Violation> {
+        let (name, tree) = &self.bucket.snapshots[index];
+        let mut tree = self.accept_tree(name, tree, seen, [Rule::SnapshotNeverChanges; 2])?;
+        let (found, expected) = (&seen.attributes, &tree.attributes);
+        require!(
+            found == expected,
+            Rule::SnapshotNeverChanges,
+            "{name} has {found:?}, not {expected:?}"
+        );
+        for (name, file) in &mut tree.files {
+            if let (Some(_), Ok(data)) = (file.stream.take(), &seen.files[name].data) {
+                file.data = data.clone();
+            }
+        }
+        for restore in self.restores.values_mut().filter(|restore| restore.snapshot == *name) {
+            restore.wanted = tree.clone();
+        }
+        self.bucket.snapshots[index].1 = tree;
+        Ok(())
+    }
+
+    pub fn compare_versions(
+        &mut self,
+        seen: &BTreeMap<(String, String), SeenFile>,
+    ) -> Result<(), Violation> {
+        for (key, file) in self.bucket.versions.clone() {
+            let name = format!("version {} of {}", key.1, key.0);
+            require!(seen.contains_key(&key), Rule::NamesChangeOnlyOnRequest, "{name} is gone");
+            let file = self.accept(&name, &file, &seen[&key], Rule::AcknowledgedBytesReadBack)?;
+            self.bucket.versions.insert(key, file);
+        }
+        for key in seen.keys() {
+            require!(
+                self.bucket.versions.contains_key(key),
+                Rule::NamesChangeOnlyOnRequest,
+                "version {} of {} is unexpected",
+                key.1,
+                key.0
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,144 @@
+//! The steps of a run. Their `Debug` form is Rust, so a printed failure can be pasted into a test.
+
+/// The name of a key or directory; empty for the bucket's root.
+pub type Path = &'static str;
+/// The number of a writer, an upload or a task.
+pub type Slot = u8;
+/// A size in units of [`Setup::unit_bytes`].
+pub type Units = u64;
+/// A position among those that exist, from the oldest, modulo their number.
+pub type Nth = usize;
+
+/// The size of a block.
+pub const BLOCK_UNITS: Units = 16;
+
+/// What stays the same during a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Setup {
+    pub layout: Layout,
+    /// Mostly 1. Erasure coding and uploads of several parts need megabytes.
+    pub unit_bytes: u64,
+}
+
+/// The layout of the bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Layout {
+    Fso,
+    Obs,
+    Legacy,
+    /// LEGACY with file system paths.
+    LegacyPaths,
+}
+
+/// A replication config.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Replication {
+    One,
+    Three,
+    Ec,
+}
+
+/// One step, after which the oracle is compared with the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Step {
+    /// Runs an action to its end.
+    Do(Action),
+    /// Starts an action as a task, which stops after it has passed so many pause points.
+    Begin(Slot, u32, Action),
+    /// Lets a task pass so many further pause points.
+    Advance(Slot, u32),
+    /// Runs a task to its end.
+    Finish(Slot),
+}
+
+/// What a client, a background service, an administrator or a fault does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Action {
+    Put(Path, Units, Replication),
+    Open(Slot, Path),
+    Append(Slot, Path),
+    Write(Slot, Units),
+    /// Writes and calls hsync.
+    Hsync(Slot, Units),
+    Close(Slot),
+    /// Drops a writer.
+    Abandon(Slot),
+    RecoverLease(Path),
+
+    BeginUpload(Slot, Path),
+    UploadPart(Slot, u32, Units),
+    /// Completes an upload with its last so many parts.
+    CompleteUpload(Slot, usize),
+    AbortUpload(Slot),
+
+    MakeDirectory(Path),
+    Rename(Path, Path),
+    /// Renames to an exact name, and overwrites it.
+    Move(Path, Path),
+    /// Deletes a key, or a directory with its contents.
+    Delete(Path),
+    DeleteBatch(Path, Path),
+    /// Enables or suspends versioning.
+    SetVersioning(bool),
+    DeleteVersion(Nth),
+
+    /// Lets a second user read a key.
+    Grant(Path),
+    Revoke(Path),
+    /// Sets a bucket policy that denies writes to a prefix, or removes it.
+    DenyWrites(Option<Path>),
+    /// Sets the space and namespace quotas to the usage plus so much.
+    SetQuota(Option<Units>, Option<u64>),
+
+    CreateSnapshot,
+    DeleteSnapshot(Nth),
+    CompareSnapshots(Nth, Nth),
+    /// Restores a path; if true, with `--delete`.
+    RestoreSnapshot(Nth, Path, bool),
+    /// Puts the snapshots into Java Ozone's format. The next change of one begins their migration.
+    ExportSnapshots,
+    /// Schedules a snapshot per second, and keeps so many.
+    SetSchedule(u32),
+    /// The next interval of the schedule begins.
+    FollowSchedule,
+
+    /// A round of the service, with so many rows per log entry.
+    PurgeDirectories(usize),
+    PurgeSnapshots(usize),
+    PurgeKeys(usize),
+    /// SCM has the datanodes delete the blocks that nothing holds.
+    DeleteBlocks,
+    /// All four of the above.
+    Reclaim,
+    ExpireOpenKeys,
+    ExpireLeases,
+    ExpireUploads,
+    Convert(Replication),
+
+    /// Takes a backup; if true, a protected one.
+    Backup(bool),
+    RestoreOm(Nth),
+    Release,
+    Unprotect,
+
+    /// The leader writes its table cache to its database.
+    Flush,
+    /// The leader crashes and replays its log, and the follower takes over.
+    Failover,
+    /// The leader will crash between applying the next write and responding.
+    LoseReply,
+    /// A request that ended a write arrives again, after the retry cache has forgotten it. Counts from the newest.
+    Repeat(Nth),
+    CloseContainers,
+    /// So many seconds pass.
+    Wait(u64),
+}
+
+impl Action {
+    /// The name of the variant.
+    pub fn name(&self) -> String {
+        let mut text = format!("{self:?}");
+        text.truncate(text.find('(').unwrap_or(text.len()));
+        text
+    }
+}

@@ -1,0 +1,219 @@
+//! Sequences that once broke a rule, as the shrinker printed them.
+
+use om_sim::Action::*;
+use om_sim::Layout::{self, *};
+use om_sim::Replication::*;
+use om_sim::Setup;
+use om_sim::Step::{self, *};
+
+fn passes(layout: Layout, steps: &[Step]) {
+    let report = om_sim::replay(Setup { layout, unit_bytes: 1 }, steps);
+    assert!(report.violation.is_none(), "{report}\n{:#?}", report.outcomes);
+}
+
+#[test]
+fn a_rename_into_the_root_replaces_nothing() {
+    passes(Fso, &[Do(Put("a/b/a", 42, Three)), Do(Rename("a/b/a", ""))]);
+}
+
+#[test]
+fn a_writer_that_outlives_an_om_restore_leaves_no_short_key() {
+    passes(
+        Fso,
+        &[
+            Do(Open(0, "b")),
+            Do(Hsync(0, 6)),
+            Do(Backup(true)),
+            Do(Write(0, 16)),
+            Do(RestoreOm(0)),
+            Do(Hsync(0, 2)),
+        ],
+    );
+}
+
+#[test]
+fn a_writer_that_outlives_an_om_restore_leaves_no_hole() {
+    passes(
+        Fso,
+        &[
+            Do(Backup(false)),
+            Do(Open(1, "a/a/a")),
+            Do(Backup(false)),
+            Do(Hsync(1, 0)),
+            Do(Backup(false)),
+            Do(Write(1, 4)),
+            Do(Hsync(1, 26)),
+            Do(RestoreOm(2)),
+            Do(Hsync(1, 3)),
+        ],
+    );
+}
+
+#[test]
+fn a_snapshot_does_not_grow_with_an_open_file() {
+    passes(
+        LegacyPaths,
+        &[Do(Open(0, "a/a")), Do(Hsync(0, 40)), Do(CreateSnapshot), Do(Hsync(0, 6))],
+    );
+}
+
+#[test]
+fn a_restore_of_an_open_file_gives_what_the_snapshot_reads() {
+    passes(
+        Fso,
+        &[
+            Do(SetSchedule(2)),
+            Do(Open(1, "b/b")),
+            Do(Hsync(1, 6)),
+            Do(Write(1, 32)),
+            Begin(2, 1, Delete("b/b")),
+            Do(FollowSchedule),
+            Begin(2, 11, RestoreSnapshot(2, "", false)),
+        ],
+    );
+}
+
+#[test]
+fn a_release_keeps_the_blocks_that_a_snapshot_has_below_a_deleted_directory() {
+    passes(
+        Fso,
+        &[
+            Do(Put("b/b", 2, Three)),
+            Do(CreateSnapshot),
+            Do(Delete("b")),
+            Do(Backup(true)),
+            Do(DeleteSnapshot(0)),
+            Do(Reclaim),
+            Do(RestoreOm(5)),
+        ],
+    );
+}
+
+#[test]
+fn a_backup_holds_converted_blocks_after_their_snapshot_is_deleted() {
+    passes(
+        Fso,
+        &[
+            Do(Backup(false)),
+            Do(Backup(true)),
+            Do(Put("b/b", 16, One)),
+            Do(Backup(false)),
+            Do(CreateSnapshot),
+            Do(Convert(Three)),
+            Do(DeleteSnapshot(0)),
+            Do(Reclaim),
+            Do(RestoreOm(2)),
+        ],
+    );
+}
+
+#[test]
+fn a_schedule_keeps_the_snapshot_that_is_being_restored() {
+    passes(
+        Obs,
+        &[
+            Do(SetSchedule(1)),
+            Do(CreateSnapshot),
+            Do(CreateSnapshot),
+            Do(FollowSchedule),
+            Do(Put("a", 3, Three)),
+            Begin(0, 9, RestoreSnapshot(2, "", true)),
+            Do(FollowSchedule),
+        ],
+    );
+}
+
+#[test]
+fn a_restore_under_a_deny_does_not_delete_and_then_fail() {
+    passes(
+        Legacy,
+        &[
+            Do(Put("a/a/a", 4, One)),
+            Do(CreateSnapshot),
+            Do(DenyWrites(Some("a/a/a"))),
+            Do(Put("a/a", 31, Three)),
+            Do(RestoreSnapshot(1, "", true)),
+        ],
+    );
+}
+
+#[test]
+fn a_restore_brings_back_a_key_below_a_file() {
+    passes(
+        LegacyPaths,
+        &[
+            Do(Put("b/a", 4, Three)),
+            Do(Rename("b/a", "a/a/a")),
+            Do(Put("a/a", 36, One)),
+            Do(CreateSnapshot),
+            Do(Rename("a/a/a", "a/b")),
+            Do(Delete("a/b")),
+            Do(RestoreSnapshot(0, "", true)),
+        ],
+    );
+}
+
+#[test]
+fn a_slow_lease_recovery_keeps_what_the_next_writer_has_synced() {
+    passes(
+        Fso,
+        &[
+            Do(BeginUpload(0, "a")),
+            Do(UploadPart(0, 2, 2)),
+            Do(CompleteUpload(0, 1)),
+            Do(Append(1, "a")),
+            Begin(1, 1, RecoverLease("a")),
+            Begin(2, 4, RecoverLease("a")),
+            Begin(1, 2, UploadPart(2, 3, 3)),
+            Do(Append(1, "a")),
+            Do(Hsync(1, 3)),
+        ],
+    );
+}
+
+#[test]
+fn closing_an_appended_file_keeps_a_revoked_right_revoked() {
+    passes(
+        Fso,
+        &[Do(Put("b/b", 4, One)), Do(Grant("b/b")), Do(Append(1, "b/b")), Do(Revoke("b/b"))],
+    );
+}
+
+#[test]
+fn an_overwrite_keeps_a_right_revoked_that_was_revoked_while_it_was_open() {
+    passes(
+        Obs,
+        &[
+            Do(Put("a/a", 2, Three)),
+            Do(Grant("a/a")),
+            Do(Open(1, "a/a")),
+            Do(Revoke("a/a")),
+            Do(Close(1)),
+        ],
+    );
+}
+
+#[test]
+fn a_file_that_is_closed_empty_frees_its_unsynced_blocks() {
+    passes(Fso, &[Do(Open(1, "a")), Do(Close(1)), Do(Append(2, "a")), Do(Write(2, 42))]);
+}
+
+#[test]
+fn a_slow_lease_recovery_leaves_another_file_of_that_name_alone() {
+    passes(
+        Fso,
+        &[
+            Do(Put("a/a-/a", 2, Three)),
+            Do(Append(1, "a/a-/a")),
+            Begin(2, 1, Append(2, "a/a-/a")),
+            Begin(0, 3, RecoverLease("a/a-/a")),
+            Do(Put("a/a-/a", 4, Three)),
+            Finish(2),
+        ],
+    );
+}
+
+#[test]
+fn a_rename_that_an_hsync_overtakes_leaves_no_open_key_behind() {
+    passes(Legacy, &[Begin(1, 1, Rename("b", "a-")), Do(Open(2, "b")), Do(Hsync(2, 4))]);
+}
