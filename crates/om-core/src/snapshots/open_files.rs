@@ -173,7 +173,7 @@ pub(crate) fn record(
     bucket: &Bucket,
     epoch: u64,
     measured: &OpenFiles,
-) -> Result<(), DbError> {
+) -> Result<(), Failure> {
     let mut deltas = Deltas::default();
     for (row, (mut key, opened_as)) in hsynced(ns, bucket)? {
         let file = measured.get(&row);
@@ -186,6 +186,10 @@ pub(crate) fn record(
         key.data_size = key::length_of(key::latest_blocks(&key));
         key.metadata.retain(|pair| !mark::OF_LEASES.contains(&pair.key.as_str()));
         let ancestors = ancestors(ns, bucket, name, key.parent_id())?;
+        // A directory above the file was renamed or deleted after the leader had looked.
+        if ancestors.is_none() && lease::current_name(ns, &key, name)?.is_none() {
+            continue;
+        }
         let change = RowChange {
             stored_at: epoch,
             is_unlocated: ancestors.is_none(),
@@ -196,7 +200,7 @@ pub(crate) fn record(
         row.record(ns, &change, Some(Bytes::from(key.encode_to_vec())));
         deltas.add(blocks::of_key(&key), 0, 1);
     }
-    deltas.apply(ns, &mut Vec::new()).map(drop)
+    Ok(deltas.apply(ns, &mut Vec::new()).map(drop)?)
 }
 
 /// The [`RowChange::ancestors`] of a file; `None` if `name` no longer leads to its `parent`.

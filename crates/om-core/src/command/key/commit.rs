@@ -54,6 +54,9 @@ impl Write for CommitKeyRequest {
         if tx.ns.has_level(FeatureLevel::INTEGRITY) {
             rows.check_data(&self)?;
             rows.refresh(&mut self, &bucket);
+            if !tx.is_s3 {
+                rows.refresh_acl();
+            }
             // The first hsync has removed what a copy does not keep.
             is_copy &= !is_own;
         }
@@ -172,6 +175,17 @@ impl Rows {
         let named = commit.key_args.metadata.iter().find(|pair| pair.key == mark::HSYNC_CLIENT);
         key::metadata(&self.open, mark::LEASE_RECOVERY).is_some()
             && named.is_none_or(|pair| pair.value().parse() == Ok(self.writer.cast_signed()))
+    }
+
+    /// An owner's overwrite keeps the ACL that the key has now: a snapshot restore may have changed it, or an edit while the key
+    /// had another name.
+    fn refresh_acl(&mut self) {
+        if let Some(key) = &self.existing
+            && !key.owner_name().is_empty()
+            && (key.object_id, key.owner_name()) == (self.open.object_id, self.open.owner_name())
+        {
+            self.open.acls.clone_from(&key.acls);
+        }
     }
 
     /// Replaces what the open key has copied from the existing key, which may have changed since.
