@@ -47,6 +47,8 @@ impl Action {
                 | Backup(_)
                 | Unprotect
                 | Flush
+                | Read(_)
+                | CompareSnapshots(..)
                 | Failover
                 | LoseReply
                 | CloseContainers
@@ -66,6 +68,7 @@ impl World {
             Close(slot) => self.close(self.take_writer(slot)?).await?,
             Abandon(slot) => drop(self.take_writer(slot)?),
             RecoverLease(path) => self.recover_lease(path).await?,
+            Read(path) => self.read_slowly(path).await?,
 
             BeginUpload(slot, path) => self.begin_upload(slot, path).await?,
             UploadPart(slot, number, size) => self.upload_part(slot, number, size).await?,
@@ -90,6 +93,7 @@ impl World {
                 self.restore_snapshot(nth, path, deletes).await?
             }
             CompareSnapshots(from, to) => self.compare_snapshots(from, to)?,
+            RestoreListed(nth) => self.restore_listed(nth).await?,
             ExportSnapshots => self.export_snapshots()?,
             SetSchedule(keep) => self.set_schedule(keep).await?,
             FollowSchedule => self.follow_schedule().await?,

@@ -93,6 +93,18 @@ impl World {
         let rows = [tables::DELETED_DIRECTORY.slot, tables::SNAPSHOT.slot]
             .map(|slot| self.cluster.lock().om.count(slot));
         let is_purged = rows == [0, names.len()] && !self.awaits_migration();
+        if is_purged {
+            let servers = self.cluster.lock();
+            let waiting = [tables::DELETED.slot, tables::OPEN_KEY.slot, tables::OPEN_FILE.slot]
+                .map(|slot| servers.om.count(slot));
+            let mut unread = &servers.blocks.stored() - &self.orphans.borrow();
+            unread.retain(|id| !expected.contains(id));
+            require!(
+                unread.is_empty() || waiting != [0; 3] || !servers.scm.queued(0).is_empty(),
+                Rule::EverythingIsFreed,
+                "no client can read the blocks {unread:?}"
+            );
+        }
         for name in names.iter().filter(|_| is_purged) {
             let is_exclusive =
                 |id| holders.values().filter(|blocks| blocks.contains_key(id)).count() == 1;

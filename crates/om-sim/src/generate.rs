@@ -138,7 +138,14 @@ const FEATURES: &[(usize, &[Choice])] = &[
         ],
     ),
     (25, &[(1, |_| Some(ExpireOpenKeys))]),
-    (30, &[(3, |d| Some(Convert(d.replication()))), (1, |_| Some(Wait(3_600)))]),
+    (
+        30,
+        &[
+            (3, |d| Some(Convert(d.replication()))),
+            (2, |d| Some(Read(d.file(false)?))),
+            (1, |_| Some(Wait(3_600))),
+        ],
+    ),
     (
         40,
         &[
@@ -151,6 +158,7 @@ const FEATURES: &[(usize, &[Choice])] = &[
     (40, &[(2, |_| Some(Flush)), (1, |_| Some(Failover)), (1, |_| Some(LoseReply))]),
     (20, &[(2, |d| Some(Repeat(d.below(4))))]),
     (20, &[(1, |_| Some(CloseContainers))]),
+    (10, &[(2, |d| Some(RestoreListed(d.snapshot()?)))]),
     (15, &[(2, |d| d.snapshot().map(|_| ExportSnapshots))]),
 ];
 
@@ -226,13 +234,20 @@ impl<'a> Generator<'a> {
             self.planned.retain(|action| !self.without.contains(&action.name()));
             return self.next(world, tasks);
         }
+        let pause_percent = if matches!(action, RestoreSnapshot(..) | RecoverLease(_) | Read(_)) {
+            50
+        } else {
+            self.pause_percent
+        };
         let points = match action {
-            RestoreSnapshot(..) | Release | Convert(_) => 12,
-            Put(..) | Hsync(..) | UploadPart(..) | RecoverLease(_) | Reclaim => 5,
+            RestoreSnapshot(..) | Release | Convert(_) => 9,
+            Put(..) | Hsync(..) | UploadPart(..) | RecoverLease(_) | Reclaim | RestoreListed(_) => {
+                5
+            }
             _ => 2,
         };
         Some(match draw.pick((0..SLOTS as Slot).filter(|slot| !tasks.contains(slot))) {
-            Some(slot) if draw.percent(self.pause_percent) => {
+            Some(slot) if draw.percent(pause_percent) => {
                 Step::Begin(slot, draw.below(points) as u32, action)
             }
             _ => Step::Do(action),

@@ -175,7 +175,7 @@ impl World {
         Read { file, blocks }
     }
 
-    async fn read_data(&self, key: Key) -> Result<Bytes, ClientError> {
+    pub async fn read_data(&self, key: Key) -> Result<Bytes, ClientError> {
         let (size, mut data) = (key.summary.data_size, Vec::new());
         let mut reader = self.admin.read(key, 0, size).await?;
         while let Some(piece) = reader.next().await? {

@@ -135,13 +135,15 @@ pub struct Restore {
     wanted: Tree,
     path: String,
     deletes: bool,
+    /// Without a plan, it may fail halfway.
+    pub is_planned: bool,
     has_begun: bool,
     /// The files that it has deleted or overwritten.
     removed: Vec<String>,
     /// Another action may have changed its result or made it fail.
     is_disturbed: bool,
     /// Set in its last step.
-    pub result: Option<Result<(), String>>,
+    result: Option<Result<(), String>>,
 }
 
 #[derive(Default)]
@@ -382,7 +384,7 @@ impl Oracle {
         self.bucket.snapshots.retain(|(other, _)| other != name);
         for restore in self.restores.values_mut().filter(|restore| restore.snapshot == name) {
             require!(
-                !by_schedule || !restore.has_begun,
+                !(by_schedule && restore.is_planned && restore.has_begun),
                 Rule::RestorePinsItsSnapshot,
                 "the schedule has deleted {name} during its restore"
             );
@@ -396,18 +398,28 @@ impl Oracle {
         self.restores.values_mut().for_each(|restore| restore.has_begun = false);
     }
 
-    pub fn begin_restore(&mut self, (snapshot, wanted): (String, Tree), path: &str, deletes: bool) {
+    pub fn begin_restore(
+        &mut self,
+        (snapshot, wanted): (String, Tree),
+        path: &str,
+        deletes: bool,
+    ) -> &mut Restore {
         let restore = Restore {
             snapshot,
             wanted,
             path: path.to_owned(),
             deletes,
+            is_planned: true,
             has_begun: false,
             removed: Vec::new(),
             is_disturbed: false,
             result: None,
         };
-        self.restores.insert(self.task, restore);
+        self.restores.entry(self.task).or_insert(restore)
+    }
+
+    pub fn end_restore(&mut self, result: Result<(), String>) {
+        self.restores.entry(self.task).and_modify(|restore| restore.result = Some(result));
     }
 
     fn file_ids(&self) -> BTreeSet<Id> {

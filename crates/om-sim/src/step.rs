@@ -64,6 +64,8 @@ pub enum Action {
     /// Drops a writer.
     Abandon(Slot),
     RecoverLease(Path),
+    /// Reads a closed file block by block.
+    Read(Path),
 
     BeginUpload(Slot, Path),
     UploadPart(Slot, u32, Units),
@@ -95,6 +97,8 @@ pub enum Action {
     CompareSnapshots(Nth, Nth),
     /// Restores a path; if true, with `--delete`.
     RestoreSnapshot(Nth, Path, bool),
+    /// Restores the bucket with `--delete` as clients before feature level 4 do: without a plan or a pin.
+    RestoreListed(Nth),
     /// Puts the snapshots into Java Ozone's format. The next change of one begins their migration.
     ExportSnapshots,
     /// Schedules a snapshot per second, and keeps so many.

@@ -217,3 +217,32 @@ fn a_slow_lease_recovery_leaves_another_file_of_that_name_alone() {
 fn a_rename_that_an_hsync_overtakes_leaves_no_open_key_behind() {
     passes(Legacy, &[Begin(1, 1, Rename("b", "a-")), Do(Open(2, "b")), Do(Hsync(2, 4))]);
 }
+
+#[test]
+fn an_overwrite_does_not_bring_back_a_right_that_a_restore_has_removed() {
+    passes(
+        Fso,
+        &[
+            Do(Put("b", 43, Three)),
+            Do(Rename("b", "a")),
+            Do(CreateSnapshot),
+            Do(Grant("a")),
+            Do(Open(2, "a")),
+            Do(RestoreSnapshot(1, "", true)),
+            Do(Hsync(2, 4)),
+        ],
+    );
+}
+
+#[test]
+fn a_snapshot_holds_no_open_file_whose_directory_was_deleted_just_before() {
+    passes(
+        Fso,
+        &[
+            Begin(1, 1, CreateSnapshot),
+            Do(Put("a/a/a", 5, One)),
+            Do(Append(2, "a/a/a")),
+            Do(Delete("a")),
+        ],
+    );
+}

@@ -1,6 +1,8 @@
-//! Converts the keys of the bucket to another replication config. The oracle expects no change.
+//! Converts the keys of the bucket to another replication config, which neither the oracle nor a reader may notice.
 
-use anyhow::{Result, ensure};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use hdds_client::block::any::{Reader, Writer};
 use hdds_types::ReplicationConfig;
@@ -8,9 +10,10 @@ use om_core::conversion::{self, Selection, Step};
 use om_core::{key, replication};
 use om_proto::{KeyInfo, KeyLocation};
 
-use super::services::Round;
+use super::services::{CONVERSION_GRACE, Round};
 use crate::cluster::{config_of, located};
-use crate::step::Replication;
+use crate::oracle::{Rule, require};
+use crate::step::{Path, Replication};
 use crate::world::{BUCKET, VOLUME, World};
 
 const SLOT: u32 = 0;
@@ -43,6 +46,29 @@ impl World {
             // A listing of versions does not show that their blocks have changed.
             self.reads.take();
         }
+        Ok(())
+    }
+
+    /// A reader gets the bytes that it has opened. It may fail only if the file is removed, or the grace period of a conversion ends.
+    pub(super) async fn read_slowly(&self, path: Path) -> Result<()> {
+        let key = self.owner.stored_key(VOLUME, BUCKET, path, false).await?;
+        let (file, opened) = (
+            self.oracle().bucket.live.files.get(path).cloned().context("it is a directory")?,
+            self.cluster.now(),
+        );
+        ensure!(file.stream.is_none() && !file.is_lost, "the file is open or lost");
+        let (read, rule) = (self.read_data(key).await, Rule::AcknowledgedBytesReadBack);
+        let is_late = Duration::from_millis(self.cluster.now() - opened) >= CONVERSION_GRACE;
+        let bucket = &self.oracle().bucket;
+        let is_kept = bucket.live.files.values().any(|it| it.id == file.id)
+            && !bucket.was_restored
+            && self.backups.borrow().is_empty();
+        require!(
+            read.is_ok() || is_late || !is_kept,
+            rule,
+            "a slow read of {path} has failed: {read:?}"
+        );
+        require!(read? == file.data, rule, "a slow read of {path} has returned other bytes");
         Ok(())
     }
 

@@ -18,7 +18,7 @@ use crate::world::{BUCKET, VOLUME, World};
 
 /// More than a run creates.
 const ROWS_MAX: usize = 1_000;
-const CONVERSION_GRACE: Duration = Duration::from_secs(60);
+pub const CONVERSION_GRACE: Duration = Duration::from_secs(60);
 
 /// The only round of a service that is under way. It ends with its leader.
 pub(super) struct Round<'a> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use om_core::snapshots::schedule;
+use om_proto::snapshot::Restore;
 use ozone_client::snapshot::{DiffKind, Extraneous, Schedule};
 
 use super::index_of;
@@ -44,10 +45,27 @@ impl World {
         self.oracle().begin_restore((name.clone(), tree), path, deletes);
         let extraneous = if deletes { Extraneous::Delete } else { Extraneous::Keep };
         let result = self.owner.restore_snapshot(VOLUME, BUCKET, &name, path, extraneous).await;
-        let oracle = &mut *self.oracle();
-        let outcome = result.as_ref().map(drop).map_err(ToString::to_string);
-        oracle.restores.entry(oracle.task).and_modify(|restore| restore.result = Some(outcome));
+        self.oracle().end_restore(result.as_ref().map(drop).map_err(ToString::to_string));
         Ok(result.map(drop)?)
+    }
+
+    pub(super) async fn restore_listed(&self, nth: Nth) -> Result<()> {
+        let (name, tree) = self.snapshot(nth)?;
+        ensure!(!self.awaits_migration(), "the restore would wait for the migration");
+        let [live, wanted] = [&self.oracle().bucket.live, &tree]
+            .map(|it| Vec::from_iter(it.attributes.keys().cloned()));
+        self.oracle().begin_restore((name.clone(), tree), "", true).is_planned = false;
+        let send = async {
+            for (names, deletes) in [(live, true), (wanted, false)] {
+                let mut restore = Restore::new(VOLUME, BUCKET, &name);
+                (restore.names, restore.deletes) = (names, deletes);
+                self.owner.om().submit(restore.into_request()).await?;
+            }
+            Ok(())
+        };
+        let result: Result<()> = send.await;
+        self.oracle().end_restore(result.as_ref().copied().map_err(ToString::to_string));
+        result
     }
 
     pub(super) fn compare_snapshots(&self, from: Nth, to: Nth) -> Result<()> {

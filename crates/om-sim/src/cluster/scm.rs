@@ -74,7 +74,7 @@ impl Scm {
         queued
     }
 
-    fn queued(&self, start: i64) -> Vec<DeletedBlocksTransactionInfo> {
+    pub fn queued(&self, start: i64) -> Vec<DeletedBlocksTransactionInfo> {
         let queued =
             self.0.ledger.deleted.after(start - 1).map(|it| DeletedBlocksTransactionInfo {
                 tx_id: Some(it.tx_id),

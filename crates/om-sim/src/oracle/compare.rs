@@ -133,6 +133,7 @@ impl Oracle {
                 None => _ = self.restores.insert(self.task, restore),
                 Some(_) if restore.is_disturbed => {}
                 Some(Ok(())) => self.check_restored(&restore, seen)?,
+                Some(Err(_)) if !restore.is_planned => {}
                 Some(Err(error)) => self.check_rejected(&restore, error)?,
             }
         }
@@ -231,7 +232,16 @@ impl Oracle {
             Rule::RejectedCommandDeletesNothing,
             "the restore has removed {removed:?}, and failed: {error}"
         );
-        let has_obstacle = self.bucket.has_quota
+        // A versioned bucket takes no name with NUL.
+        let has_bad_name = self.bucket.versioning.is_some()
+            && restore
+                .wanted
+                .files
+                .keys()
+                .chain(self.bucket.live.files.keys())
+                .any(|name| name.contains('\0'));
+        let has_obstacle = has_bad_name
+            || self.bucket.has_quota
             || self.bucket.has_policy
             || !restore.deletes
             || !restore.path.is_empty();
