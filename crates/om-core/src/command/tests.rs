@@ -32,7 +32,6 @@ mod reserved;
 mod rights;
 mod s3_names;
 mod server;
-mod snapshot_model;
 mod snapshots;
 mod stored;
 mod trash;

@@ -1,4 +1,4 @@
-//! Snapshots, one behaviour at a time. `snapshot_model.rs` combines them at random.
+//! Snapshots, one behaviour at a time. `om-sim` combines them at random.
 
 mod client;
 pub(super) mod cluster;
