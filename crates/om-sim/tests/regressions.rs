@@ -246,3 +246,8 @@ fn a_snapshot_holds_no_open_file_whose_directory_was_deleted_just_before() {
         ],
     );
 }
+
+#[test]
+fn a_release_that_an_om_restore_overtakes_does_not_fence_the_restored_om() {
+    passes(Fso, &[Do(Backup(false)), Begin(1, 0, Release), Advance(1, 2), Do(RestoreOm(2))]);
+}

@@ -87,6 +87,12 @@ impl Scm {
 
     pub fn recovery(&mut self, command: &Command, now: Millis) -> Result<Response, ScmError> {
         let plan = self.0.plan_recovery(command, now)?;
+        if plan.must_wait {
+            return Err(ScmError::new(
+                hdds_proto::block::Status::IoException,
+                "the command must wait",
+            ));
+        }
         self.commit(plan.calls, now);
         Ok(Response { protection: plan.protection, ..self.0.recovery_response(Some(command), now) })
     }

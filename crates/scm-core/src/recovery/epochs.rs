@@ -84,14 +84,6 @@ fn make_current(state: &mut State, epoch: &Epoch) -> Result<(), ScmError> {
     Ok(())
 }
 
-pub(super) fn release(state: &mut State, epoch: &Epoch) -> Result<(), ScmError> {
-    if current(state, &epoch.service) != epoch.number {
-        return Err(superseded(epoch));
-    }
-    state.holds.retain(|hold| !concerns(hold, &epoch.service));
-    Ok(())
-}
-
 fn superseded(epoch: &Epoch) -> ScmError {
     rejected(format!("epoch {} is not the current one of {}", epoch.number, epoch.service))
 }
@@ -153,6 +145,30 @@ impl Core {
             return Ok(false);
         }
         make_current(state, epoch).map(|()| true)
+    }
+
+    /// Ends the holds of a service, which supersedes its restored epochs. A release that was delayed until its own OMs were
+    /// replaced by a restore must not do that, so its epoch must have been heard since.
+    pub(super) fn release_epoch(&self, state: &mut State, epoch: &Epoch) -> Result<(), ScmError> {
+        if current(state, &epoch.service) != epoch.number {
+            return Err(superseded(epoch));
+        }
+        let heard = |it: &Epoch| self.announcements.heard.get(&(it.service.clone(), it.number));
+        let last = heard(epoch).map(|(_, last)| *last);
+        let mut held = state.holds.iter().filter_map(|hold| hold.epoch.as_ref());
+        let is_newer = |other: &&Epoch| {
+            other.service == epoch.service
+                && *other != epoch
+                && last < Some(heard(other).map_or(0, |(first, _)| *first))
+        };
+        if let Some(restored) = held.find(is_newer) {
+            return Err(rejected(format!(
+                "failed to release the hold of {}: epoch {} has been silent since a restore began epoch {}. Run the release again",
+                epoch.service, epoch.number, restored.number
+            )));
+        }
+        state.holds.retain(|hold| !concerns(hold, &epoch.service));
+        Ok(())
     }
 
     /// Checks that a block deletion request comes from the current epoch of its OM service.

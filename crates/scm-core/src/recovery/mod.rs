@@ -93,7 +93,7 @@ impl Core {
                 plan.must_wait = !self.activate_epoch(&mut state, epoch, now)?;
             }
             Command::Cancel(cancel) => plan.calls = self.plan_cancellation(&cancel.transactions),
-            Command::Release(epoch) => epochs::release(&mut state, epoch)?,
+            Command::Release(epoch) => self.release_epoch(&mut state, epoch)?,
             Command::Describe(describe) => plan.calls = self.plan_adoption(describe, now),
             Command::BeginBackup(begin) => {
                 plan.protection = self.begin_backup(&mut state, begin, now)?;
