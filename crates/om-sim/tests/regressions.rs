@@ -6,7 +6,20 @@ use om_sim::Replication::*;
 use om_sim::Setup;
 use om_sim::Step::{self, *};
 
+/// Also stops each task at its other pause points, since their number changes with the protocol.
 fn passes(layout: Layout, steps: &[Step]) {
+    passes_once(layout, steps);
+    for (index, step) in steps.iter().enumerate() {
+        let Begin(slot, _, action) = *step else { continue };
+        for points in 0..10 {
+            let mut varied = steps.to_vec();
+            varied[index] = Begin(slot, points, action);
+            passes_once(layout, &varied);
+        }
+    }
+}
+
+fn passes_once(layout: Layout, steps: &[Step]) {
     let report = om_sim::replay(Setup { layout, unit_bytes: 1 }, steps);
     assert!(report.violation.is_none(), "{report}\n{:#?}", report.outcomes);
 }
@@ -110,14 +123,15 @@ fn a_backup_holds_converted_blocks_after_their_snapshot_is_deleted() {
 #[test]
 fn a_schedule_keeps_the_snapshot_that_is_being_restored() {
     passes(
-        Obs,
+        Fso,
         &[
             Do(SetSchedule(1)),
-            Do(CreateSnapshot),
-            Do(CreateSnapshot),
+            Do(BeginUpload(1, "a/a")),
+            Do(UploadPart(1, 2, 37)),
+            Begin(0, 0, CompleteUpload(1, 2)),
             Do(FollowSchedule),
-            Do(Put("a", 3, Three)),
-            Begin(0, 9, RestoreSnapshot(2, "", true)),
+            Finish(0),
+            Begin(2, 9, RestoreSnapshot(0, "", true)),
             Do(FollowSchedule),
         ],
     );
@@ -149,6 +163,23 @@ fn a_restore_brings_back_a_key_below_a_file() {
             Do(Rename("a/a/a", "a/b")),
             Do(Delete("a/b")),
             Do(RestoreSnapshot(0, "", true)),
+        ],
+    );
+}
+
+#[test]
+fn a_restore_beyond_the_quota_deletes_nothing() {
+    passes(
+        Fso,
+        &[
+            Do(CreateSnapshot),
+            Do(Put("a/a/a", 2, Three)),
+            Do(CreateSnapshot),
+            Do(RestoreSnapshot(0, "", true)),
+            Do(SetQuota(Some(14), None)),
+            Do(Put("a/a/a", 4, Three)),
+            Do(Rename("a/a/a", "a/a/b")),
+            Do(RestoreSnapshot(1, "", true)),
         ],
     );
 }
