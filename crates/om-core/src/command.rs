@@ -30,7 +30,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hdds_proto::hdds::ExcludeListProto;
 use hdds_types::ReplicationConfig;
-use om_proto::extended::Extended;
 use om_proto::{KeyInfo, KeyLocation, OmRequest, OmResponse, OzoneAclInfo, Status, Type};
 use ozone_db::{CodecError, DbError};
 use prost::Message;
@@ -40,11 +39,12 @@ use crate::error::{Failure, OmError};
 use crate::extension::Extension;
 use crate::limits;
 use crate::namespace::{At, Namespace};
+use crate::operation::Operation;
 use crate::request_type::{self, Route, writes};
 use crate::reserved::ReservationChange;
 use crate::rights;
 use crate::rules::Rules;
-use crate::settlement::{self, Intent};
+use crate::settlement;
 use crate::snapshots::checkpoints::{self, CheckpointEffect};
 
 pub use adopt::adopt;
@@ -148,7 +148,7 @@ pub struct Transaction<'a, 'n> {
     /// The request came through an S3 gateway.
     pub is_s3: bool,
     /// The field `agreed` of the entry.
-    agreed: &'a [u8],
+    pub(crate) agreed: &'a [u8],
     /// The namespace before the entry, which also collects the entry's edits.
     pub ns: &'a mut Namespace<'n>,
     /// The response to the client.
@@ -268,18 +268,33 @@ pub fn prepare(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Option<BlocksWanted>, Failure> {
-    if let Some(extended) = Extended::from_request(request) {
-        request.agreed = Some(extended::prepare(extended, ns, caller)?.encoded());
-        return Ok(None);
-    }
+    prepare_decoded(&mut Operation::of_request(request), request, ns, caller)
+}
+
+/// [`prepare`], for a server that has decoded the request's `operation` already.
+///
+/// # Errors
+/// As [`prepare`].
+pub fn prepare_decoded(
+    operation: &mut Operation,
+    request: &mut OmRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<Option<BlocksWanted>, Failure> {
+    operation.check_level(ns)?;
     if old_clients::is_old(request) {
         old_clients::check_write(request, ns)?;
     }
     limits::check(request)?;
-    rights::check_links(request, ns, caller)?;
-    let wanted = prepare_one(request, ns, caller)?;
-    rights::check(request, ns, caller)?;
-    if request.rename_keys_request.is_some() {
+    rights::check_links(operation, request, ns, caller)?;
+    let wanted = match operation {
+        Operation::Extended(extended) => extended::prepare(extended, ns, caller).map(|()| None)?,
+        _ => prepare_one(request, ns, caller)?,
+    };
+    rights::check(operation, request, ns, caller)?;
+    if let Some(extended) = operation.extended() {
+        request.agreed = Some(extended.clone().encoded());
+    } else if request.rename_keys_request.is_some() {
         request.agreed =
             Some(Extension { now: Some(caller.now), ..Extension::default() }.encoded());
     }
@@ -355,8 +370,15 @@ pub fn apply(
         reply: &mut reply,
         effect: None,
     };
-    let intent = intent_of(&request, &tx);
-    let applied = apply_to(&mut request, &mut tx).and_then(|()| settlement::finish(tx.ns, intent));
+    let operation = Operation::of_entry(request.cmd_type(), &tx);
+    let intent = operation.intent();
+    let applied = match operation {
+        Operation::Ozone(_) | Operation::Abort(_) => apply_to(&mut request, &mut tx),
+        Operation::Extended(extended) => extended::apply(&extended, &mut tx),
+        Operation::ConversionStep(step) => step.apply(&mut tx),
+        Operation::SnapshotStep(step) => step.apply(&mut tx),
+    };
+    let applied = applied.and_then(|()| settlement::finish(tx.ns, intent));
     let effect = tx.effect;
     match applied {
         Ok(()) => {
@@ -368,24 +390,6 @@ pub fn apply(
             Ok(Outcome { reply, changes: Vec::new(), effect: None })
         }
         Err(Failure::Store(error)) => Err(error),
-    }
-}
-
-fn intent_of(request: &OmRequest, tx: &Transaction<'_, '_>) -> Intent {
-    match request.cmd_type() {
-        Type::CommitKey | Type::CompleteMultiPartUpload => {
-            Intent { overwrites: true, ..Intent::default() }
-        }
-        Type::SetKeyProperties => match tx.extension() {
-            Extension { snapshot: Some(_), .. } => {
-                Intent { reads_snapshots: true, ..Intent::default() }
-            }
-            Extension { request: Some(Extended::Append(_) | Extended::Move(_)) | None, .. } => {
-                Intent::default()
-            }
-            Extension { .. } => Intent { overwrites: true, reads_snapshots: true },
-        },
-        _ => Intent::default(),
     }
 }
 
@@ -407,14 +411,6 @@ fn apply_to(request: &mut OmRequest, tx: &mut Transaction<'_, '_>) -> Result<(),
             body(request.snapshot_purge_request.as_deref(), "SnapshotPurge")?,
             tx,
         );
-    }
-    if request.cmd_type == i32::from(Type::SetKeyProperties) {
-        match tx.extension() {
-            Extension { conversion: Some(step), .. } => return step.apply(tx),
-            Extension { snapshot: Some(step), .. } => return step.apply(tx),
-            Extension { request: Some(request), .. } => return extended::apply(&request, tx),
-            _ => {}
-        }
     }
     if let Some(applied) = server::delegation_token::apply(request, tx) {
         return applied;
@@ -498,7 +494,7 @@ fn read_one(
     caller: &Caller<'_>,
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
-    rights::check(request, ns, caller)?;
+    rights::check(&Operation::Ozone(kind), request, ns, caller)?;
     let name = kind.as_str_name();
     match kind {
         Type::InfoVolume => {

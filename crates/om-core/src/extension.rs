@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// The leader's additions to a log entry. The field numbers follow those of
-/// [`crate::reserved::ReservationChange`].
+/// [`crate::reserved::ReservationChange`], and avoid those of [`om_proto::extended::Extended`].
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Extension {
     /// The time of the leader in milliseconds since 1970, for requests that have no field for it.
@@ -19,10 +19,6 @@ pub(crate) struct Extension {
     /// A key conversion step, which the entry carries instead of a request body.
     #[prost(message, optional, tag = "104")]
     pub conversion: Option<crate::conversion::Step>,
-    /// A client request that Ozone's protocol lacks, which the entry carries instead of a request
-    /// body.
-    #[prost(oneof = "om_proto::extended::Extended", tags = "105, 107, 108")]
-    pub request: Option<om_proto::extended::Extended>,
     /// A snapshot purge or migration step, which the entry carries instead of a request body.
     #[prost(message, optional, tag = "106")]
     pub snapshot: Option<crate::snapshots::Step>,

@@ -15,7 +15,7 @@ use crate::error::Failure;
 use crate::key::{self, mark};
 use crate::layout::{Bucket, key_as_folder};
 use crate::namespace::{At, Namespace};
-use crate::object_model::Operation;
+use crate::object_model::ObjectOperation;
 use crate::quota::{self, Amount, Headroom, legacy};
 use crate::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::versions::{self, Removal, Versioning};
@@ -285,7 +285,7 @@ pub(crate) fn move_key(
     ns.remove(&tables::KEY, from_row);
     to.clone_into(&mut key.key_name);
     key.update_id = Some(at.index);
-    Operation::InPlace.strip_metadata(&mut key);
+    ObjectOperation::InPlace.strip_metadata(&mut key);
     if key.modification_time == now {
         key.metadata.retain(|pair| pair.key != COMMIT_TIME);
     } else if bucket.versioning != Versioning::Off {

@@ -35,6 +35,7 @@ pub mod limits;
 pub mod names;
 pub mod namespace;
 mod object_model;
+mod operation;
 #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
 pub mod parts;
 pub mod quota;
@@ -59,4 +60,5 @@ pub use cache::{Applied, TableCache};
 pub use error::{Failure, OmError};
 pub use feature_level::FeatureLevel;
 pub use namespace::{At, Namespace};
+pub use operation::Operation;
 pub use rules::{Agreed, Rules};

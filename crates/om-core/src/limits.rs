@@ -131,7 +131,7 @@ fn check_new_key(args: &KeyArgs) -> Result<(), OmError> {
     check_pairs("tags", &args.tags, TAG_BYTES_MAX)
 }
 
-fn check_key_name(name: &str) -> Result<(), OmError> {
+pub(crate) fn check_key_name(name: &str) -> Result<(), OmError> {
     check_text(Status::InvalidKeyName, "key name", name, KEY_NAME_BYTES_MAX)
 }
 

@@ -1,7 +1,7 @@
 //! The object model: which properties of an object each operation keeps.
 //!
-//! [`Operation::keeps`] is the table; a test holds `docs/s3-versions.md` to it. Below
-//! [`crate::FeatureLevel::OBJECT_MODEL`] every overwrite is an [`Operation::OverwriteOwn`], as in Java Ozone.
+//! [`ObjectOperation::keeps`] is the table; a test holds `docs/s3-versions.md` to it. Below
+//! [`crate::FeatureLevel::OBJECT_MODEL`] every overwrite is an [`ObjectOperation::OverwriteOwn`], as in Java Ozone.
 
 use om_proto::object::ETAG;
 use om_proto::s3::{COMMIT_TIME, Property, VERSION_ID, VERSION_POSITION};
@@ -17,7 +17,7 @@ const COMMIT_TIME_SLACK_MS: u64 = 60 * 60 * 1000;
 
 /// An operation that makes an object out of an existing one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Operation {
+pub(crate) enum ObjectOperation {
     /// New data replace an object, or become its next version.
     Overwrite,
     /// The owner overwrites their object through Ozone's API, in a bucket without versioning.
@@ -30,7 +30,7 @@ pub(crate) enum Operation {
     InPlace,
 }
 
-impl Operation {
+impl ObjectOperation {
     /// Whether the result has this property of the existing object.
     pub fn keeps(self, property: Property) -> bool {
         use Property::{CreationTime, Owner, OzoneAcl};
@@ -199,7 +199,7 @@ pub(crate) fn record_commit_time(key: &mut KeyInfo, bucket: &Bucket) {
 
 #[cfg(test)]
 mod tests {
-    use Operation::{Copy, InPlace, Overwrite, OverwriteOwn, Rewrite};
+    use ObjectOperation::{Copy, InPlace, Overwrite, OverwriteOwn, Rewrite};
 
     use super::*;
 

@@ -17,24 +17,23 @@ mod batches;
 mod explain;
 mod gate;
 mod guards;
-mod needs;
+pub(crate) mod needs;
 mod policies;
 mod properties;
 pub(crate) mod users;
 
-use om_proto::abort::Abort;
-use om_proto::extended::Extended;
 use om_proto::{OmRequest, Status, Type, VolumeInfo};
 
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
+use crate::operation::Operation;
 
 pub use batches::{denied_keys, denied_renames, denied_versions};
 pub(crate) use explain::explain;
 use gate::Gate;
 use guards::{Guard, guard};
-use needs::{Follow, needs, on_volume};
+use needs::{Need, needs, on_volume};
 pub use users::UserNames;
 
 /// Rights, in the order of their bits.
@@ -96,12 +95,17 @@ impl Right {
 ///
 /// # Errors
 /// PERMISSION_DENIED, or the volume, bucket or key does not exist.
-pub fn check(request: &OmRequest, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<(), Failure> {
+pub fn check(
+    operation: &Operation,
+    request: &OmRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
     if caller.rules.acls_enforced && !caller.rules.is_admin(caller) {
         check_reserved(request, ns, caller)?;
     }
     let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
-    for need in needs(request) {
+    for need in needs(operation, request) {
         gate.pass(&need)?;
     }
     request.delete_keys_request.as_ref().map_or(Ok(()), |batch| batches::check_markers(batch, ns))
@@ -131,7 +135,7 @@ pub(crate) fn check_not_denied(
     // A `GetKeyInfo` in the S3 context names another volume, so `needs` returns nothing for it.
     let read =
         request.get_key_info_request.iter().map(|body| needs::on_path(&body.key_args, Right::Read));
-    for mut need in needs(request).into_iter().chain(read) {
+    for mut need in needs::of_ozone(request).into_iter().chain(read) {
         need.object.volume = volume;
         gate.check_not_denied(&need)?;
     }
@@ -153,7 +157,7 @@ pub(crate) fn check_names_visible(
 ) -> Result<(), Failure> {
     let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
     let (volume, name) = bucket.names();
-    let list = needs::in_bucket(volume, name, Some(""), Right::List);
+    let list = needs::to_list(volume, name, "");
     match gate.verdict(&needs::on_bucket(volume, name, Right::Read))? {
         s3_policy::Verdict::Allow => gate.pass(&list),
         _ => gate.pass(&list.not_denied(s3_authz::Action::ListBucket)),
@@ -167,6 +171,7 @@ pub(crate) fn check_names_visible(
 /// # Errors
 /// PERMISSION_DENIED.
 pub fn confine_to_tenant(
+    operation: &Operation,
     request: &OmRequest,
     ns: &Namespace<'_>,
     rules: &crate::rules::Rules,
@@ -174,7 +179,7 @@ pub fn confine_to_tenant(
     let (home, Some(_)) = crate::tenants::s3_home(request, ns, rules)? else { return Ok(()) };
     let r = request;
     let deleted = r.delete_keys_request.as_ref().and_then(|body| body.delete_keys.as_ref());
-    let extended = Extended::from_request(r).map(|request| request.bucket().0.to_owned());
+    let extended = operation.extended().map(|request| request.bucket().0.to_owned());
     let named = [
         extended.as_ref(),
         r.list_snapshot_request.as_ref().and_then(|body| body.volume_name.as_ref()),
@@ -186,12 +191,12 @@ pub fn confine_to_tenant(
         r.create_bucket_request.as_ref().and_then(|body| body.bucket_info.source_volume.as_ref()),
     ];
     let kind = r.cmd_type();
-    let aborts_inside = Abort::from_request(r).is_some_and(|abort| abort.volume() == home);
+    let aborts_inside = matches!(operation, Operation::Abort(abort) if abort.volume() == home);
     let is_inside = (aborts_inside
         || matches!(guard(kind), Guard::Acls | Guard::Open)
         || matches!(kind, Type::DeleteKeys | Type::DeleteVersions | Type::ListSnapshot))
         && named.into_iter().flatten().all(|volume| *volume == home)
-        && needs(r).iter().all(|need| need.object.volume == home);
+        && needs(operation, r).iter().all(|need| need.object.volume == home);
     if is_inside {
         return Ok(());
     }
@@ -249,6 +254,7 @@ fn check_reserved(
 /// # Errors
 /// PERMISSION_DENIED. Dangling links are left to the handler to report.
 pub fn check_links(
+    operation: &Operation,
     request: &OmRequest,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
@@ -260,12 +266,27 @@ pub fn check_links(
     if let Some(args) = request.rename_keys_request.as_ref().map(|body| &body.rename_keys_args) {
         gate.follow(&args.volume_name, &args.bucket_name)?;
     }
-    gate.see_bucket(request)?;
-    let needs = needs(request);
-    for need in needs.iter().filter(|need| need.object.follows != Follow::No) {
-        gate.check_link(need)?;
-    }
-    Ok(())
+    needs::to_see_bucket(operation, request).map_or(Ok(()), |need| gate.see_bucket(&need))?;
+    needs(operation, request).iter().try_for_each(|need| gate.check_link(need))
+}
+
+/// [`check`] for permissions that a handler has determined, since they depend on stored rows.
+pub(crate) fn require(
+    needs: &[Need<'_>],
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    Gate::new(ns, caller).map_or(Ok(()), |gate| needs.iter().try_for_each(|need| gate.pass(need)))
+}
+
+/// [`check_links`] for such permissions.
+pub(crate) fn require_links(
+    needs: &[Need<'_>],
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    Gate::new(ns, caller)
+        .map_or(Ok(()), |gate| needs.iter().try_for_each(|need| gate.check_link(need)))
 }
 
 /// Checks that the caller may list all volumes, which `ozone.om.volume.listall.allowed` governs if

@@ -23,7 +23,6 @@ pub const LAST_BLOCK_CLOSED: &str = ":closed";
 
 /// A request in the envelope. Its field numbers follow the others that log entries have in `agreed`.
 #[derive(Clone, PartialEq, Eq, Oneof)]
-#[non_exhaustive]
 pub enum Extended {
     /// Restores keys from a snapshot.
     #[prost(message, tag = "105")]
@@ -123,7 +122,34 @@ impl Extended {
     pub fn from_request(request: &OmRequest) -> Option<Self> {
         let has_no_body =
             request.cmd_type == i32::from(CARRIER) && request.set_key_properties_request.is_none();
-        Envelope::decode(request.agreed.as_deref().filter(|_| has_no_body)?).ok()?.request
+        Self::decode(request.agreed.as_deref().filter(|_| has_no_body)?)
+    }
+
+    /// Finds the request in the field `agreed`, whatever else is there.
+    pub fn decode(agreed: &[u8]) -> Option<Self> {
+        Envelope::decode(agreed).ok()?.request
+    }
+
+    /// An empty request of each kind that the envelope decodes.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (1..=u8::MAX).filter_map(|tag| {
+            let mut field = Vec::new();
+            prost::encoding::message::encode(tag.into(), &(), &mut field);
+            Self::decode(&field)
+        })
+    }
+
+    /// The field number of the request's kind, and its name in metrics and traces.
+    pub fn kind(&self) -> (i32, &'static str) {
+        match self {
+            Self::Restore(_) => (105, "RestoreSnapshot"),
+            Self::Append(_) => (107, "Append"),
+            Self::Move(_) => (108, "AtomicRename"),
+            Self::Usage(_) => (120, "GetUsage"),
+            Self::ContainerKeys(_) => (121, "ListContainerKeys"),
+            Self::Capacity(_) => (122, "GetCapacity"),
+            Self::PlanRestore(_) => (123, "PlanSnapshotRestore"),
+        }
     }
 
     /// Whether the request is a read, which is served without the Raft log.

@@ -1,6 +1,7 @@
 //! Builds the audit log entry of a request (`OMAction`, `Auditable.toAuditMap`).
 
 use hadoop_rpc::server::{CallContext, RpcError};
+use om_core::Operation;
 use om_proto::extended::Extended;
 use om_proto::{KeyArgs, OmRequest, OmResponse, Type};
 use ozone_daemon::audit::{self, Entry};
@@ -31,13 +32,14 @@ const ACTIONS: [(Type, &str); 20] = [
 ];
 
 /// Starts the audit entry of a request, before its outcome is known.
-pub(crate) fn begin(context: &CallContext, request: &OmRequest) -> Entry {
+pub(crate) fn begin(context: &CallContext, operation: &Operation, request: &OmRequest) -> Entry {
     Entry {
         user: context.user.clone(),
         ip: context.remote.ip().to_canonical().to_string(),
-        operation: Extended::from_request(request)
+        operation: operation
+            .extended()
             .map_or_else(|| action(request.cmd_type), |it| it.operation().to_owned()),
-        parameters: parameters(request),
+        parameters: operation.extended().map_or_else(|| parameters(request), Extended::parameters),
         failure: None,
     }
 }
@@ -91,9 +93,6 @@ fn parameters(request: &OmRequest) -> String {
             pairs.map(|it| format!("{}={}", it.from_key_name, it.to_key_name)).collect();
         let bucket = bucket(&args.volume_name, &args.bucket_name);
         return format!("{bucket}, renamedKeysMap={{{}}}", pairs.join(", "));
-    }
-    if let Some(extended) = Extended::from_request(r) {
-        return extended.parameters();
     }
     if let Some(text) = snapshot_parameters(r).or_else(|| identity_parameters(r)) {
         return text;

@@ -111,9 +111,9 @@ impl TrashMetrics {
 
 impl Default for OmMetrics {
     fn default() -> Self {
-        let name = |number| Type::try_from(number).ok().map(|kind| kind.as_str_name());
+        let calls = om_core::Operation::calls().map(|(number, name)| (number, name.to_owned()));
         Self {
-            calls: CallTable::of("OmClientProtocol", name),
+            calls: CallTable::new("OmClientProtocol", calls),
             prepare: Rate::default(),
             submit: Rate::default(),
             writes: WriteMetrics::default(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use om_core::snapshots::open_files::Query;
-use om_core::{Failure, OmError, command};
+use om_core::{Failure, OmError, Operation, command};
 use om_proto::OmRequest;
 
 use crate::allocator::{self, BlockAllocator};
@@ -38,9 +38,10 @@ impl Preparer {
         &self,
         user: &str,
         principal: &str,
+        operation: &mut Operation,
         request: &mut OmRequest,
     ) -> Result<(), OmError> {
-        self.prepare_with(user, principal, request, None).await
+        self.prepare_with(user, principal, operation, request, None).await
     }
 
     /// Prepares a request for the log, using the client's `reserved` block, if any, instead of a
@@ -49,6 +50,7 @@ impl Preparer {
         &self,
         user: &str,
         principal: &str,
+        operation: &mut Operation,
         request: &mut OmRequest,
         reserved: Option<&Reserved>,
     ) -> Result<(), OmError> {
@@ -61,7 +63,8 @@ impl Preparer {
         }
         self.access.groups.resolve(user).await;
         let caller = self.access.sender(request, user, principal);
-        let wanted = self.tables.look(|ns| command::prepare(request, ns, &caller));
+        let wanted =
+            self.tables.look(|ns| command::prepare_decoded(operation, request, ns, &caller));
         let wanted = wanted.map_err(Failure::into_error)?;
         self.upgrade.prepared.check(kind_of(request))?;
         if let Some(provider) = &self.key_provider {

@@ -16,7 +16,7 @@ use om_core::command::snapshot::inside;
 use om_core::command::{self, Answer, Unlocated};
 use om_core::request_type::{self, Route};
 use om_core::snapshots::View;
-use om_core::{Namespace, OmError, TableCache};
+use om_core::{Namespace, OmError, Operation, TableCache};
 use om_proto::extended::{self, Extended};
 use om_proto::{
     FinalizeUpgradeProgressResponse, GetQuotaRepairStatusResponse, OmRequest, OmResponse,
@@ -45,7 +45,12 @@ pub struct OzoneManagerProtocol(pub Arc<Service>);
 impl OzoneManagerProtocol {
     /// Replaces the caller with the S3 user on whose behalf a gateway sends the request, verifying
     /// the signature in a secure cluster (`OMClientRequest.getUserInfo`).
-    fn identify(&self, context: &mut CallContext, request: &mut OmRequest) -> Result<(), OmError> {
+    fn identify(
+        &self,
+        context: &mut CallContext,
+        operation: &Operation,
+        request: &mut OmRequest,
+    ) -> Result<(), OmError> {
         request.s3_authentication.take_if(|signed| signed.access_id().is_empty());
         let Some(signed) = request.s3_authentication.as_mut() else {
             // Callers on the gRPC port (8981) are not authenticated.
@@ -63,7 +68,7 @@ impl OzoneManagerProtocol {
             }
         }
         let member = self.0.tables.look(|ns| {
-            om_core::rights::confine_to_tenant(request, ns, rules)?;
+            om_core::rights::confine_to_tenant(operation, request, ns, rules)?;
             om_core::tenants::member(ns, rules, &access_id)
         });
         let member = member.map_err(om_core::error::Failure::into_error)?;
@@ -119,20 +124,21 @@ impl Protocol for OzoneManagerProtocol {
         let mut request = parse(request)?;
         if method == extended::METHOD {
             request.set_cmd_type(extended::CARRIER);
-            if Extended::from_request(&request).is_none() {
-                let message = "This Ozone Manager does not support the requested operation";
-                return Ok(error_response(
-                    &request,
-                    OmError::new(Status::NotSupportedOperation, message),
-                ));
-            }
-        } else if Extended::from_request(&request).is_some() {
+        } else if request.cmd_type() == extended::CARRIER {
             request.agreed = None;
+        }
+        let operation = Operation::of_request(&request);
+        if method == extended::METHOD && operation.extended().is_none() {
+            let message = "This Ozone Manager does not support the requested operation";
+            return Ok(error_response(
+                &request,
+                OmError::new(Status::NotSupportedOperation, message),
+            ));
         }
         if self.checks_gateway_groups(&context, &request) {
             self.0.access.resolve_groups(&context.user).await;
         }
-        if let Err(error) = self.identify(&mut context, &mut request) {
+        if let Err(error) = self.identify(&mut context, &operation, &mut request) {
             return Ok(error_response(&request, error));
         }
         self.0.access.resolve_groups(&context.user).await;
@@ -152,13 +158,14 @@ impl Protocol for OzoneManagerProtocol {
         if let Some(message) = updates::malformed(&request) {
             return Err(RpcError::new("java.lang.IllegalArgumentException", message));
         }
-        let kind = request.cmd_type;
-        let call = self.0.metrics.calls.begin(kind);
+        let name = operation.name();
+        let call = self.0.metrics.calls.begin(operation.number());
         let carried = context.trace_of(request.trace_id.as_deref());
-        let audited = self.0.audit.as_ref().map(|log| (log, audit::begin(&context, &request)));
-        let answer = trace::traced(carried.as_deref(), operation(kind), async {
+        let audited =
+            self.0.audit.as_ref().map(|log| (log, audit::begin(&context, &operation, &request)));
+        let answer = trace::traced(carried.as_deref(), name, async {
             let is_logged = self.0.access.secured.is_some() && delegation_token::is_about(&request);
-            let query = Extended::from_request(&request).filter(Extended::is_read);
+            let query = operation.extended().filter(|it| it.is_read()).cloned();
             let answer = if let Some(Extended::PlanRestore(query)) = query {
                 Box::pin(self.0.plan_restore(&context, request, query)).await
             } else if let Some(query) = query {
@@ -168,13 +175,13 @@ impl Protocol for OzoneManagerProtocol {
             } else {
                 let has_secret = vault::has_secret(&request);
                 // Boxed, to keep the future small for reads, which rarely wait.
-                let reply = Box::pin(self.0.write(&context, request)).await;
+                let reply = Box::pin(self.0.write(&context, operation, request)).await;
                 reply.map(|reply| {
                     if has_secret { vault::open(&self.0.settings.rules, reply) } else { reply }
                 })
             };
             tracing::debug!(
-                op = operation(kind),
+                op = name,
                 user = &*context.user,
                 client = %context.remote,
                 call = context.call_id,
@@ -198,11 +205,6 @@ impl Protocol for OzoneManagerProtocol {
 fn unsigned(user: &str) -> OmError {
     let message = format!("User {user} request authorization failure: signatures do NOT match");
     OmError::new(Status::InvalidToken, message)
-}
-
-/// The name of a type of request.
-fn operation(kind: i32) -> &'static str {
-    Type::try_from(kind).map_or("unknown", |kind| kind.as_str_name())
 }
 
 /// Whether a request, such as a listing, reads so many rows that it would delay the other calls on
@@ -402,10 +404,14 @@ impl Service {
     /// The answer to a request of [`Route::Administration`]: safe mode, repair of quotas, an upgrade.
     async fn administrate(&self, context: &CallContext, request: &OmRequest) -> Box<OmResponse> {
         let mut reply = command::reply_to(request);
-        if let Err(failure) = self
-            .tables
-            .look(|ns| om_core::rights::check(request, ns, &self.access.caller(&context.user)))
-        {
+        if let Err(failure) = self.tables.look(|ns| {
+            om_core::rights::check(
+                &Operation::Ozone(request.cmd_type()),
+                request,
+                ns,
+                &self.access.caller(&context.user),
+            )
+        }) {
             command::set_error(&mut reply, failure.into_error());
             return reply;
         }

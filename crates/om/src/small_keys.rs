@@ -18,7 +18,7 @@ use hdds_proto::hdds::ContainerBlockId;
 use hdds_types::ReplicationConfig;
 use om_core::command::key::abort;
 use om_core::reserved::ReservationChange;
-use om_core::{OmError, key};
+use om_core::{OmError, Operation, key};
 use om_proto::abort::OpenKeyId;
 use om_proto::fields::commit_key_response::RESERVED_BLOCK;
 use om_proto::fields::key_location::PIPELINE;
@@ -37,9 +37,12 @@ use crate::submit::{encode, error_response};
 /// client starts no write to one after 60 s.
 const RESERVATION_LIFETIME: Duration = Duration::from_secs(120);
 
+const COMMIT: Operation = Operation::Ozone(Type::CommitKey);
+
 /// Whether a commit also creates its key or reserves a block.
 pub(crate) fn is_more(request: &OmRequest) -> bool {
-    let commit = request.commit_key_request.as_ref();
+    let commit =
+        request.commit_key_request.as_ref().filter(|_| request.cmd_type() == Type::CommitKey);
     commit.is_some_and(|commit| commit.create_key() || commit.reserve_block())
 }
 
@@ -52,7 +55,7 @@ impl Service {
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
         let Some(commit) = request.commit_key_request.as_mut() else {
-            return self.prepare_and_propose(context, call, request).await;
+            return self.prepare_and_propose(context, call, COMMIT, request).await;
         };
         let creates = commit.create_key.take().unwrap_or(false);
         let reserves = commit.reserve_block.take().unwrap_or(false);
@@ -77,7 +80,7 @@ impl Service {
         }
         let reply = match taken {
             Some(taken) => self.create_and_commit(context, call, request, taken).await,
-            None => self.prepare_and_propose(context, call, request).await,
+            None => self.prepare_and_propose(context, call, COMMIT, request).await,
         };
         match (reply, next) {
             (Ok(reply), Some((_, block))) if !is_rejection(&reply) => {
@@ -171,7 +174,15 @@ impl Service {
         create.set_cmd_type(Type::CreateKey);
         create.create_key_request =
             Some(Box::new(CreateKeyRequest { key_args, ..CreateKeyRequest::default() }));
-        self.preparer.prepare_with(user, principal, &mut create, Some(reserved)).await?;
+        self.preparer
+            .prepare_with(
+                user,
+                principal,
+                &mut Operation::Ozone(Type::CreateKey),
+                &mut create,
+                Some(reserved),
+            )
+            .await?;
         let args = create.create_key_request.as_ref().map(|create| &create.key_args);
         if args.is_none_or(|args| args.file_encryption_info.is_some()) {
             // The key needs encryption, but the client has already written plain data.

@@ -5,11 +5,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use hadoop_rpc::name_uuid_of_client;
 use hadoop_rpc::server::{CallContext, RpcError};
-use om_core::OmError;
 use om_core::command;
 use om_core::command::server::delegation_token;
-use om_proto::abort::Abort;
-use om_proto::extended::Extended;
+use om_core::{OmError, Operation};
 use om_proto::partial::is_rejection;
 use om_proto::{OmRequest, OmResponse, Status, Type, UserInfo, conversion};
 use prost::Message;
@@ -28,6 +26,7 @@ impl Service {
     pub(crate) async fn write(
         &self,
         context: &CallContext,
+        operation: Operation,
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
         self.raft.check_leader()?;
@@ -44,11 +43,11 @@ impl Service {
                 OmError::new(Status::NotSupportedOperation, message),
             ));
         }
-        if let Some(abort) = Abort::from_request(&request) {
-            return Box::pin(self.abort(&context.user, &request, abort)).await;
+        if let Operation::Abort(abort) = operation {
+            return Box::pin(self.abort(&context.user, &request, *abort)).await;
         }
-        // Apart from the envelope, only the leader writes this field.
-        request.agreed = Extended::from_request(&request).map(Extended::encoded);
+        // Only the leader writes this field.
+        request.agreed = None;
         request.user_info = Some(Box::new(UserInfo {
             user_name: Some(context.user.to_string()),
             remote_address: Some(context.remote_ip.to_string()),
@@ -67,7 +66,7 @@ impl Service {
             // Boxed, like other rare paths, to keep the future of ordinary writes small.
             Box::pin(self.commit_more(context, (client, call), request)).await
         } else {
-            self.prepare_and_propose(context, (client, call), request).await
+            self.prepare_and_propose(context, (client, call), operation, request).await
         };
         if let Some(counted) = counted {
             self.metrics.writes.count(counted, reply.as_ref().is_ok_and(|it| !is_rejection(it)));
@@ -79,6 +78,7 @@ impl Service {
         &self,
         context: &CallContext,
         call: RetryKey,
+        mut operation: Operation,
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
         let begun = Instant::now();
@@ -86,7 +86,11 @@ impl Service {
             Some(secured) if delegation_token::is_about(&request) => {
                 secured.security.prepare_token(&secured.tokens, context, &mut request)
             }
-            _ => self.preparer.prepare(&context.user, &context.principal, &mut request).await,
+            _ => {
+                self.preparer
+                    .prepare(&context.user, &context.principal, &mut operation, &mut request)
+                    .await
+            }
         };
         let proposed = Instant::now();
         self.metrics.prepare.took(proposed - begun);
@@ -96,7 +100,7 @@ impl Service {
         let is_recovery = request.cmd_type == i32::from(Type::RecoverLease);
         let (opening, closing) = (session_that_opens(&request), session_that_ends(&request));
         let changes_conversion = changes_conversion(&request);
-        let snapshot_signal = self.snapshot_signals.of(&request);
+        let snapshot_signal = self.snapshot_signals.of(&operation, &request);
         let reply = self.raft.propose(call, request).await;
         snapshot_signal.into_iter().for_each(tokio::sync::Notify::notify_one);
         if changes_conversion {

@@ -1,34 +1,32 @@
-//! Dispatches the requests of [`om_proto::extended`].
+//! Dispatches the writes of [`om_proto::extended`].
 
+use om_proto::Status;
 use om_proto::extended::Extended;
-use om_proto::{OmRequest, Status, Type};
 
 use super::file::{append, move_to};
-use super::old_clients::BUCKET_LAYOUTS_SINCE;
 use super::snapshot::restore;
 use super::{Caller, Transaction};
-use crate::FeatureLevel;
 use crate::error::Failure;
 use crate::namespace::Namespace;
 
-/// Checks a client's request and its rights, and returns it for the log.
+/// Validates a client's request, and completes it for the log.
 pub(super) fn prepare(
-    request: Extended,
+    request: &mut Extended,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
-) -> Result<Extended, Failure> {
+) -> Result<(), Failure> {
     match request {
-        Extended::Restore(body) => restore::prepare(body, ns, caller).map(Extended::Restore),
-        Extended::Append(body) => {
-            check_level("Append", ns)?;
-            append::prepare(&body, ns, caller).map(Extended::Append)
+        Extended::Restore(body) => *body = restore::prepare(std::mem::take(body), ns, caller)?,
+        Extended::Append(body) => *body = append::prepare(body, ns, caller)?,
+        Extended::Move(body) => *body = move_to::prepare(body, ns, caller)?,
+        Extended::Usage(_)
+        | Extended::ContainerKeys(_)
+        | Extended::Capacity(_)
+        | Extended::PlanRestore(_) => {
+            return Err(not_a_write(request));
         }
-        Extended::Move(body) => {
-            check_level("An atomic rename", ns)?;
-            move_to::prepare(&body, ns, caller).map(Extended::Move)
-        }
-        other => Err(unknown(&other)),
     }
+    Ok(())
 }
 
 pub(super) fn apply(request: &Extended, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
@@ -36,29 +34,13 @@ pub(super) fn apply(request: &Extended, tx: &mut Transaction<'_, '_>) -> Result<
         Extended::Restore(body) => restore::apply(body, tx),
         Extended::Append(body) => append::apply(body, tx),
         Extended::Move(body) => move_to::apply(body, tx),
-        other => Err(unknown(other)),
+        Extended::Usage(_)
+        | Extended::ContainerKeys(_)
+        | Extended::Capacity(_)
+        | Extended::PlanRestore(_) => Err(not_a_write(request)),
     }
 }
 
-/// An empty request of a current client version. An extended request reuses the validation and
-/// permission checks of such an ordinary request.
-pub(super) fn like(kind: Type) -> OmRequest {
-    OmRequest { cmd_type: kind.into(), version: Some(BUCKET_LAYOUTS_SINCE), ..OmRequest::default() }
-}
-
-/// Rejects an operation that some member of the Raft group could not apply.
-pub(super) fn check_level(operation: &str, ns: &Namespace<'_>) -> Result<(), Failure> {
-    if ns.has_level(FeatureLevel::SNAPSHOTS) {
-        return Ok(());
-    }
-    let message = format!(
-        "{operation} requires all Ozone Managers to run this release of Ozonide, but one runs Java Ozone or an older release, \
-         or has never been reachable. After an upgrade, run `ozone admin om finalizeupgrade`"
-    );
-    Err(Failure::new(Status::NotSupportedOperation, message))
-}
-
-fn unknown(request: &Extended) -> Failure {
-    let message = format!("{} is not supported by this Ozone Manager", request.operation());
-    Failure::new(Status::NotSupportedOperation, message)
+fn not_a_write(request: &Extended) -> Failure {
+    Failure::new(Status::InvalidRequest, format!("{} is not a write", request.kind().1))
 }

@@ -9,60 +9,39 @@ pub mod list;
 mod rename;
 pub mod restore;
 
-use om_proto::{InfoBucketRequest, ListKeysRequest, OmRequest, Status, Type};
+use om_proto::Status;
 
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::rights;
+use crate::rights::{self, Right, needs};
 
-/// The permission that a snapshot request needs on its bucket.
-#[derive(Clone, Copy)]
-enum Access {
-    Read,
-    List,
-}
-
-/// Resolves a bucket, and checks that the caller may follow the links to it and has this access.
+/// Resolves a bucket, and checks that the caller may follow the links to it and has this right on it.
 fn bucket_of(
     (volume, name): (&str, &str),
-    access: Access,
+    right: Right,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Bucket, Failure> {
-    let request = |access, (volume, name): (&str, &str)| {
-        let (volume_name, bucket_name) = (volume.to_owned(), name.to_owned());
-        match access {
-            Access::Read => OmRequest {
-                cmd_type: Type::InfoBucket.into(),
-                info_bucket_request: Some(Box::new(InfoBucketRequest { volume_name, bucket_name })),
-                ..OmRequest::default()
-            },
-            Access::List => OmRequest {
-                cmd_type: Type::ListKeys.into(),
-                list_keys_request: Some(Box::new(ListKeysRequest {
-                    volume_name,
-                    bucket_name,
-                    ..ListKeysRequest::default()
-                })),
-                ..OmRequest::default()
-            },
-        }
-    };
     let bucket = ns.resolve(volume, name)?;
-    rights::check_links(&request(Access::List, (volume, name)), ns, caller)?;
-    rights::check(&request(access, bucket.names()), ns, caller)?;
+    rights::require_links(&[needs::to_list(volume, name, "")], ns, caller)?;
+    let (volume, name) = bucket.names();
+    let need = match right {
+        Right::List => needs::to_list(volume, name, ""),
+        right => needs::on_bucket(volume, name, right),
+    };
+    rights::require(&[need], ns, caller)?;
     Ok(bucket)
 }
 
-/// The bucket whose snapshots the caller wants to `verb`, in a request of the type `operation`.
+/// The bucket whose snapshots the caller wants to `verb`.
 ///
 /// # Errors
-/// PERMISSION_DENIED unless the caller owns it or is an administrator. NOT_SUPPORTED_OPERATION if a member could not apply the entry.
+/// PERMISSION_DENIED unless the caller owns it or is an administrator.
 fn bucket_to_change(
     names: (&str, &str),
-    (operation, verb): (&str, &str),
+    verb: &str,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Bucket, Failure> {
@@ -74,7 +53,6 @@ fn bucket_to_change(
         let message = format!("Only bucket owners and Ozone admins can {verb} snapshots");
         return Err(Failure::new(Status::PermissionDenied, message));
     }
-    super::extended::check_level(operation, ns)?;
     Ok(bucket)
 }
 

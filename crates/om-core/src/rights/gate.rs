@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use om_proto::ozone_acl_info::OzoneAclType;
 use om_proto::ozone_obj::ObjectType;
-use om_proto::{KeyInfo, OmRequest, OzoneAclInfo, Status};
+use om_proto::{KeyInfo, OzoneAclInfo, Status};
 use prost::Message;
 use s3_policy::Verdict;
 
@@ -127,7 +127,7 @@ impl<'a> Gate<'a> {
     /// What can only be checked while a request still names a link: READ on it, and a Deny under its name.
     pub(super) fn check_link(&self, need: &Need<'_>) -> Result<(), Failure> {
         let (volume, bucket) = (need.object.volume, need.object.bucket.unwrap_or_default());
-        if self.links(volume, bucket)?.is_empty() {
+        if need.object.follows == Follow::No || self.links(volume, bucket)?.is_empty() {
             return Ok(());
         }
         if need.object.follows == Follow::Reading {
@@ -151,15 +151,9 @@ impl<'a> Gate<'a> {
             || self.groups.get_or_init(read).iter().any(|own| own == group)
     }
 
-    /// Checks that the creator of a key may read its bucket, or the link to it
-    /// (`OMKeyCreateRequest.preExecute`).
-    pub(super) fn see_bucket(&self, request: &OmRequest) -> Result<(), Failure> {
-        let key = request.create_key_request.as_ref().map(|body| &body.key_args);
-        let key = key.filter(|args| !args.is_multipart_key.unwrap_or(false));
-        let file = request.create_file_request.as_ref().map(|body| &body.key_args);
-        let file = file.filter(|args| !args.key_name.is_empty());
-        let Some(args) = key.or(file) else { return Ok(()) };
-        match self.pass(&on_bucket(&args.volume_name, &args.bucket_name, Right::Read)) {
+    /// Checks a permission on a bucket, or on the link to it, if it exists.
+    pub(super) fn see_bucket(&self, need: &Need<'_>) -> Result<(), Failure> {
+        match self.pass(need) {
             // The handler reports a missing volume or bucket.
             Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => Ok(()),
             passed => passed,

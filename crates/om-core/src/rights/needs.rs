@@ -1,10 +1,12 @@
-//! The table of the permissions that each request requires.
+//! The table of the permissions that each operation requires.
 
+use om_proto::extended::{Extended, Move};
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{KeyArgs, OmRequest, OzoneObj, Type};
 use s3_authz::Action;
 
 use super::{Right, properties};
+use crate::operation::Operation;
 
 /// The volume, bucket, key or prefix that a permission is checked on.
 #[derive(Clone, Debug)]
@@ -29,7 +31,7 @@ pub(super) enum Follow {
 
 /// One permission that a request requires on one object.
 #[derive(Clone, Debug)]
-pub(super) struct Need<'a> {
+pub(crate) struct Need<'a> {
     pub(super) object: Object<'a>,
     pub(super) right: Right,
     /// In an FSO bucket, everything below the key must grant the right too.
@@ -94,13 +96,13 @@ impl<'a> Need<'a> {
     }
 }
 
-pub(super) fn on_volume(volume: &str, right: Right) -> Need<'_> {
+pub(crate) fn on_volume(volume: &str, right: Right) -> Need<'_> {
     let kind = ObjectType::Volume;
     Need::new(Object { kind, volume, bucket: None, key: None, follows: Follow::No }, right)
 }
 
 /// Requires a right on a bucket itself, without following links.
-pub(super) fn on_bucket<'a>(volume: &'a str, bucket: &'a str, right: Right) -> Need<'a> {
+pub(crate) fn on_bucket<'a>(volume: &'a str, bucket: &'a str, right: Right) -> Need<'a> {
     let kind = ObjectType::Bucket;
     Need::new(Object { kind, volume, bucket: Some(bucket), key: None, follows: Follow::No }, right)
 }
@@ -126,16 +128,44 @@ pub(super) fn on_key(args: &KeyArgs, right: Right) -> Need<'_> {
     on_name(&args.volume_name, &args.bucket_name, &args.key_name, right)
 }
 
+/// Requires LIST on the bucket that a name resolves to, for the keys with `prefix`.
+pub(crate) fn to_list<'a>(volume: &'a str, bucket: &'a str, prefix: &str) -> Need<'a> {
+    in_bucket(volume, bucket, Some(prefix), Right::List)
+}
+
 /// Requires DELETE on a key or, in an FSO bucket, on a directory and everything below it.
-fn with_all_below(args: &KeyArgs) -> Need<'_> {
-    Need { whole: true, ..on_key(args, Right::Delete) }
+pub(crate) fn to_delete<'a>(volume: &'a str, bucket: &'a str, key: &str) -> Need<'a> {
+    Need { whole: true, ..on_name(volume, bucket, key, Right::Delete) }
+}
+
+/// The permissions to create a key with the metadata and tags of `args`.
+pub(crate) fn to_create(args: &KeyArgs) -> Vec<Need<'_>> {
+    [vec![on_key(args, Right::Create)], properties::of_new_key(args)].concat()
+}
+
+fn to_rename<'a>(volume: &'a str, bucket: &'a str, from: &'a str, to: &str) -> Vec<Need<'a>> {
+    let target = match to {
+        "" => in_bucket(volume, bucket, Some(""), Right::Create),
+        to => on_name(volume, bucket, to, Right::Create),
+    };
+    let moved_from = Some(from);
+    let mut needs = vec![
+        Need { purpose: Purpose::Renaming, ..to_delete(volume, bucket, from) },
+        Need { moved_from, ..target },
+    ];
+    if to.is_empty() {
+        // An empty target moves the source to the bucket root under its own name.
+        let moved = on_name(volume, bucket, crate::names::leaf(from), Right::Create);
+        needs.push(Need { moved_from, ..moved.not_denied(Action::PutObject) });
+    }
+    needs
 }
 
 /// The permission that `DeleteKey` requires. An S3 delete leaves a delete marker even if the key
 /// does not exist.
-fn to_delete(args: &KeyArgs) -> Need<'_> {
+fn of_deletion(args: &KeyArgs) -> Need<'_> {
     let purpose = if args.leave_marker() { Purpose::Deleting } else { Purpose::Plain };
-    Need { purpose, ..with_all_below(args) }
+    Need { purpose, ..to_delete(&args.volume_name, &args.bucket_name, &args.key_name) }
 }
 
 /// Requires a right on a key, or on the bucket if the key name is empty.
@@ -174,8 +204,53 @@ pub(super) fn on_object(object: &OzoneObj, right: Right) -> Option<Need<'_>> {
     Some(Need::new(Object { kind, volume, bucket, key, follows }, right))
 }
 
-/// All permissions that a request requires.
-pub(super) fn needs(request: &OmRequest) -> Vec<Need<'_>> {
+/// All permissions that follow from an operation and its request.
+pub(super) fn needs<'a>(operation: &'a Operation, request: &'a OmRequest) -> Vec<Need<'a>> {
+    match operation {
+        Operation::Ozone(_) => of_ozone(request),
+        Operation::Extended(extended) => of_extended(extended),
+        // Only its writer can abort a key, and only the leader can log a step.
+        Operation::Abort(_) | Operation::ConversionStep(_) | Operation::SnapshotStep(_) => {
+            Vec::new()
+        }
+    }
+}
+
+fn of_extended(request: &Extended) -> Vec<Need<'_>> {
+    match request {
+        // The permissions of an overwrite.
+        Extended::Append(it) => vec![on_name(&it.volume, &it.bucket, &it.key, Right::Create)],
+        Extended::Move(Move { volume, bucket, from, to, overwrites, .. }) => {
+            let mut needs = to_rename(volume, bucket, from, to);
+            needs.extend(overwrites.then(|| to_delete(volume, bucket, to)));
+            needs
+        }
+        // These depend on what differs from the snapshot, or on what the path is: see `rights::require`.
+        Extended::Restore(_)
+        | Extended::PlanRestore(_)
+        | Extended::Usage(_)
+        | Extended::ContainerKeys(_)
+        | Extended::Capacity(_) => Vec::new(),
+    }
+}
+
+/// READ on the bucket as the client names it, which opening a key requires (`OMKeyCreateRequest.preExecute`).
+pub(super) fn to_see_bucket<'a>(
+    operation: &'a Operation,
+    request: &'a OmRequest,
+) -> Option<Need<'a>> {
+    if let Some(Extended::Append(append)) = operation.extended() {
+        return Some(on_bucket(&append.volume, &append.bucket, Right::Read));
+    }
+    let key = request.create_key_request.as_ref().map(|body| &body.key_args);
+    let key = key.filter(|args| !args.is_multipart_key.unwrap_or(false));
+    let file = request.create_file_request.as_ref().map(|body| &body.key_args);
+    let args = key.or(file.filter(|args| !args.key_name.is_empty()))?;
+    Some(on_bucket(&args.volume_name, &args.bucket_name, Right::Read))
+}
+
+/// The permissions of a request with a type of its own.
+pub(super) fn of_ozone(request: &OmRequest) -> Vec<Need<'_>> {
     let kind = Type::try_from(request.cmd_type).unwrap_or(Type::UnknownCommand);
     let of_keys = needs_of_keys(kind, request);
     let mut needs = if of_keys.is_empty() {
@@ -225,11 +300,11 @@ fn needs_of_spaces(kind: Type, request: &OmRequest) -> Option<Need<'_>> {
         }
         Type::ListKeys | Type::ListKeysLight => {
             let body = r.list_keys_request.as_ref()?;
-            in_bucket(&body.volume_name, &body.bucket_name, Some(body.prefix()), Right::List)
+            to_list(&body.volume_name, &body.bucket_name, body.prefix())
         }
         Type::ListVersions => {
             let body = r.list_versions_request.as_ref()?;
-            in_bucket(&body.volume_name, &body.bucket_name, Some(body.prefix()), Right::List)
+            to_list(&body.volume_name, &body.bucket_name, body.prefix())
                 .with_action(Action::ListBucketVersions)
         }
         Type::AddAcl => on_object(&r.add_acl_request.as_ref()?.obj, Right::WriteAcl)?,
@@ -269,7 +344,7 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
             args!(delete_object_tagging_request, write, DeleteObjectTagging)
         }
         Type::SetTimes => args!(set_times_request, |args| on_key(args, Right::WriteAcl)),
-        Type::DeleteKey => args!(delete_key_request, to_delete),
+        Type::DeleteKey => args!(delete_key_request, of_deletion),
         Type::LookupKey => args!(lookup_key_request, read_version),
         // The OM resolves the volume of this request, so `check_read` authorizes it later.
         Type::GetKeyInfo
@@ -314,22 +389,7 @@ fn needs_of_names(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
             let Some(body) = &r.rename_key_request else { return Vec::new() };
             let args = &body.key_args;
             let (volume, bucket, to) = (&args.volume_name, &args.bucket_name, &body.to_key_name);
-            let target = match to.as_str() {
-                "" => in_bucket(volume, bucket, Some(""), Right::Create),
-                to => on_name(volume, bucket, to, Right::Create),
-            };
-            let moved_from = Some(&*args.key_name);
-            let mut needs = vec![
-                Need { purpose: Purpose::Renaming, ..with_all_below(args) },
-                Need { moved_from, ..target },
-            ];
-            if to.is_empty() {
-                // An empty target moves the source to the bucket root under its own name.
-                let moved =
-                    on_name(volume, bucket, crate::names::leaf(&args.key_name), Right::Create);
-                needs.push(Need { moved_from, ..moved.not_denied(Action::PutObject) });
-            }
-            needs
+            to_rename(volume, bucket, &args.key_name, to)
         }
         // `batches.rs` authorizes the keys of a batch one by one.
         Type::DeleteKeys | Type::DeleteVersions | Type::RenameKeys => Vec::new(),

@@ -45,7 +45,7 @@ fn of_lock<'a>(args: &'a KeyArgs, property: &KeyValue) -> Option<Need<'a>> {
 
 /// The extra permissions for the ACL, lock and tags of a new key. The writer may set the ACL and
 /// tags unless a policy denies that.
-fn of_new_key(args: &KeyArgs) -> Vec<Need<'_>> {
+pub(super) fn of_new_key(args: &KeyArgs) -> Vec<Need<'_>> {
     let not_denied = |action| on_key(args, Right::Create).not_denied(action);
     let of_property = |property: &KeyValue| match property.key.as_str() {
         OBJECT_ACL => Some(not_denied(Action::PutObjectAcl)),

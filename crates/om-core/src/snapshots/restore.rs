@@ -11,7 +11,6 @@ use std::ops::ControlFlow;
 use om_proto::object_lock::Lock;
 use om_proto::{KeyInfo, Status};
 
-pub(crate) use changes::Scope;
 pub(crate) use growth::Growth;
 
 use super::diff;

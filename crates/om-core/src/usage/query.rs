@@ -8,7 +8,7 @@ use std::ops::{Bound, ControlFlow};
 
 use om_proto::snapshot::DIRECTORY as SNAPSHOTS;
 use om_proto::usage::{CHILDREN_MAX, Child, PathKind, Quota, Usage, UsageQuery};
-use om_proto::{BucketInfo, DirectoryInfo, OmRequest, Status, Type};
+use om_proto::{BucketInfo, DirectoryInfo, Status};
 use ozone_db::{DbError, Range, Store, prefix_end};
 use prost::Message;
 
@@ -18,6 +18,8 @@ use crate::command::Caller;
 use crate::error::Failure;
 use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
+use crate::rights::Right;
+use crate::rights::needs::{self, Need};
 use crate::{quota, rights, tables};
 
 /// The most bytes of names that one request examines.
@@ -131,28 +133,8 @@ fn file_sums(value: &[u8]) -> Sums {
 }
 
 impl Reader<'_> {
-    /// Checks the permissions of an ordinary read.
-    fn check(&self, kind: Type, volume: &str, bucket: &str, prefix: &str) -> Result<(), Failure> {
-        let mut request = OmRequest { cmd_type: kind.into(), ..OmRequest::default() };
-        let (volume, bucket) = (volume.to_owned(), bucket.to_owned());
-        match kind {
-            Type::InfoVolume => {
-                request.info_volume_request.get_or_insert_default().volume_name = volume
-            }
-            Type::ListBuckets => {
-                request.list_buckets_request.get_or_insert_default().volume_name = volume
-            }
-            Type::InfoBucket => {
-                let body = request.info_bucket_request.get_or_insert_default();
-                (body.volume_name, body.bucket_name) = (volume, bucket);
-            }
-            _ => {
-                let body = request.list_keys_request.get_or_insert_default();
-                (body.volume_name, body.bucket_name) = (volume, bucket);
-                body.prefix = Some(prefix.to_owned());
-            }
-        }
-        rights::check(&request, self.ns, self.caller)
+    fn check(&self, need: Need<'_>) -> Result<(), Failure> {
+        rights::require(&[need], self.ns, self.caller)
     }
 
     fn root(&self, usage: &mut Usage, page: &mut Page<'_>) -> Result<Sums, Failure> {
@@ -178,7 +160,7 @@ impl Reader<'_> {
         page: &mut Page<'_>,
     ) -> Result<Sums, Failure> {
         let info = self.ns.volume(volume)?;
-        self.check(Type::ListBuckets, volume, "", "")?;
+        self.check(needs::on_volume(volume, Right::List))?;
         let (mut total, mut quota) = (Sums::default(), Quota::default());
         for (_, bucket) in self.ns.rows_with_prefix(&tables::BUCKET, &format!("/{volume}/"))? {
             let name = &bucket.bucket_name;
@@ -199,12 +181,12 @@ impl Reader<'_> {
         quota.bytes = info.quota_in_bytes.filter(|bytes| bytes.cast_signed() >= 0);
         quota.names = info.quota_in_namespace.and_then(|names| names.try_into().ok());
         quota.used_names = info.used_namespace();
-        usage.quota = passes(self.check(Type::InfoVolume, volume, "", ""))?.map(|()| quota);
+        usage.quota = passes(self.check(needs::on_volume(volume, Right::Read)))?.map(|()| quota);
         Ok(total)
     }
 
     fn listed_bucket(&self, volume: &str, name: &str) -> Result<Node, Failure> {
-        self.check(Type::ListKeys, volume, name, "")?;
+        self.check(needs::to_list(volume, name, ""))?;
         let bucket = self.ns.bucket(volume, name)?;
         let key = if bucket.layout.is_tree() {
             rows::tree_key(bucket.id(), bucket.id())
@@ -238,13 +220,13 @@ impl Reader<'_> {
         }
         if !given.ends_with('/')
             && let Some(file) = bucket.file_row(self.ns, &name)?
-            && passes(self.check(Type::ListKeys, volume, bucket_name, &name))?.is_some()
+            && passes(self.check(needs::to_list(volume, bucket_name, &name)))?.is_some()
         {
             return Ok((PathKind::Key, file_sums(&file)));
         }
         let is_complete = name.is_empty() || name.ends_with('/');
         let prefix = if is_complete { name } else { name + "/" };
-        self.check(Type::ListKeys, volume, bucket_name, &prefix)?;
+        self.check(needs::to_list(volume, bucket_name, &prefix))?;
         let node = if bucket.layout.is_tree() {
             self.in_tree(&bucket, prefix.trim_end_matches('/'), page)?
         } else {
@@ -258,7 +240,7 @@ impl Reader<'_> {
             return Ok((PathKind::Directory, node.sums));
         }
         let (volume, name) = bucket.names();
-        if passes(self.check(Type::InfoBucket, volume, name, ""))?.is_some() {
+        if passes(self.check(needs::on_bucket(volume, name, Right::Read)))?.is_some() {
             usage.quota = Some(self.bucket_quota(&bucket.info)?);
         }
         Ok((PathKind::Bucket, node.sums))

@@ -80,7 +80,8 @@ impl Context {
         request.user_info =
             Some(Box::new(UserInfo { user_name: Some(user.clone()), ..UserInfo::default() }));
         request.version = Some(CLIENT_VERSION);
-        if let Err(error) = preparer.prepare(&user, &user, &mut request).await {
+        let mut operation = om_core::Operation::of_request(&request);
+        if let Err(error) = preparer.prepare(&user, &user, &mut operation, &mut request).await {
             return Err(Stopped::Rejected(error.to_string()));
         }
         Ok(self.raft.write_own(request).await?)

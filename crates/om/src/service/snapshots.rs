@@ -43,7 +43,7 @@ pub(crate) struct Signals {
 
 impl Signals {
     /// Returns the signal of the service to wake once `request` is applied, if any.
-    pub fn of(&self, request: &OmRequest) -> Option<&Notify> {
+    pub fn of(&self, operation: &om_core::Operation, request: &OmRequest) -> Option<&Notify> {
         let args =
             request.set_bucket_property_request.as_ref().and_then(|it| it.bucket_args.as_ref());
         if args.is_some_and(|args| args.metadata.iter().any(|pair| pair.key == SCHEDULE_PROPERTY)) {
@@ -51,7 +51,7 @@ impl Signals {
         }
         let is_about_snapshots = request.delete_snapshot_request.is_some()
             || request.create_snapshot_request.is_some()
-            || matches!(Extended::from_request(request), Some(Extended::Restore(_)));
+            || matches!(operation.extended(), Some(Extended::Restore(_)));
         is_about_snapshots.then_some(&self.purge)
     }
 }

@@ -6,15 +6,15 @@
 use hdds_types::ReplicationConfig;
 use om_proto::extended::Append;
 use om_proto::s3::Property;
-use om_proto::{CreateFileRequest, CreateFileResponse, KeyArgs, KeyInfo, OmRequest, Status, Type};
+use om_proto::{CreateFileResponse, KeyInfo, Status};
 
-use crate::command::{self, Caller, Transaction};
+use crate::command::{Caller, Transaction};
 use crate::error::Failure;
 use crate::key::{self, mark};
 use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
 use crate::versions::Versioning;
-use crate::{FeatureLevel, replication, tables};
+use crate::{FeatureLevel, limits, names, replication, tables};
 
 /// Append is rejected for a file with this many blocks, since every append adds a block to the
 /// file's row.
@@ -29,33 +29,17 @@ pub(in crate::command) fn prepare(
         let message = "Append requires ozone.fs.hsync.enabled and ozone.hbase.enhancements.allowed on the Ozone Managers";
         return Err(Failure::new(Status::NotSupportedOperation, message));
     }
-    // An append needs the permissions of an overwrite.
-    let key_args = KeyArgs {
-        volume_name: append.volume.clone(),
-        bucket_name: append.bucket.clone(),
-        key_name: append.key.clone(),
-        ..KeyArgs::default()
-    };
-    let create = CreateFileRequest { key_args, is_overwrite: true, ..CreateFileRequest::default() };
-    let mut overwrite = OmRequest {
-        create_file_request: Some(Box::new(create)),
-        ..command::extended::like(Type::CreateFile)
-    };
-    command::prepare(&mut overwrite, ns, caller)?;
-    let args = overwrite.create_file_request.unwrap_or_default().key_args;
-    // The writer would commit the sum of the blocks as the size, and so hide the loss.
-    if let Leaf::File(file) =
-        ns.bucket(&args.volume_name, &args.bucket_name)?.leaf(ns, &args.key_name)?
-        && key::hsync_client(&file).is_none()
-        && om_proto::object::block_bytes(&file) < file.data_size
-    {
-        let message = format!(
-            "Failed to append to {}: some of its blocks are missing; see `ozone admin fsck`",
-            args.key_name
-        );
-        return Err(Failure::new(Status::NotSupportedOperation, message));
+    if append.key.is_empty() {
+        return Err(Failure::new(
+            Status::NotAFile,
+            "Failed to append to the bucket's root: it is a directory",
+        ));
     }
-    let mut append = Append::new(&args.volume_name, &args.bucket_name, &args.key_name);
+    limits::check_key_name(&append.key)?;
+    let bucket = ns.resolve(&append.volume, &append.bucket)?;
+    let (name, (volume, bucket_name)) = (bucket.new_key_name(&append.key)?, bucket.names());
+    names::check_not_snapshot(&name, "create")?;
+    let mut append = Append::new(volume, bucket_name, &name);
     (append.client_id, append.now) = (caller.unique_id, caller.now);
     Ok(append)
 }
@@ -94,7 +78,7 @@ pub(in crate::command) fn apply(
     // The lease expiry counts from the open key's modification time.
     let open = KeyInfo { modification_time: append.now, ..file.clone() };
     tx.ns.put(bucket.layout.open_keys(), tables::with_id(&row, append.client_id), &open);
-    crate::names::leaf(name).clone_into(&mut file.key_name);
+    names::leaf(name).clone_into(&mut file.key_name);
     tx.ns.put(bucket.layout.keys(), row, &file);
     tx.reply.create_file_response = Some(Box::new(CreateFileResponse {
         open_version: open.latest_version,

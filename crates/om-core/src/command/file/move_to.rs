@@ -1,11 +1,12 @@
 //! Renames to an exact name, as POSIX and HDFS's `rename2` do: a `DeleteKey` of the target and a `RenameKey` in one transaction.
 
 use om_proto::extended::Move;
-use om_proto::{DeleteKeyRequest, KeyArgs, OmRequest, RenameKeyRequest, Status, Type};
+use om_proto::{DeleteKeyRequest, KeyArgs, RenameKeyRequest, Status};
 
-use crate::command::{self, Caller, Transaction, Write};
+use crate::command::{Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::layout::Leaf;
+use crate::limits;
 use crate::namespace::Namespace;
 use crate::versions::Versioning;
 
@@ -27,32 +28,25 @@ fn delete_target(request: &Move) -> DeleteKeyRequest {
     DeleteKeyRequest { key_args: args(request, &request.to) }
 }
 
-/// Validates and authorizes a move. In the returned request, `overwrites` means that the target
-/// exists and the caller may delete it.
+/// Validates a move. In the returned request, `overwrites` means that the target
+/// exists, so that the caller needs the permission to delete it.
 pub(in crate::command) fn prepare(
     request: &Move,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Move, Failure> {
-    if request.to.is_empty() {
+    limits::check_key_name(&request.to)?;
+    let mut renaming = rename(request);
+    renaming.prepare(ns, caller)?;
+    let RenameKeyRequest { key_args, to_key_name } = renaming;
+    if to_key_name.is_empty() {
         return Err(Failure::new(Status::InvalidKeyName, "The target of a rename has no name"));
     }
-    let mut renaming = OmRequest {
-        rename_key_request: Some(Box::new(rename(request))),
-        ..command::extended::like(Type::RenameKey)
-    };
-    command::prepare(&mut renaming, ns, caller)?;
-    let RenameKeyRequest { key_args, to_key_name } =
-        *renaming.rename_key_request.unwrap_or_default();
     let (volume, bucket) = (&key_args.volume_name, &key_args.bucket_name);
     let target = ns.bucket(volume, bucket)?.walk(ns, &to_key_name, true)?.leaf;
     let overwrites = request.overwrites && matches!(target, Leaf::File(_) | Leaf::Folder(_));
     if overwrites {
-        let mut deleting = OmRequest {
-            delete_key_request: Some(Box::new(delete_target(request))),
-            ..command::extended::like(Type::DeleteKey)
-        };
-        command::prepare(&mut deleting, ns, caller)?;
+        delete_target(request).prepare(ns, caller)?;
     }
     let mut logged = Move::new(volume, bucket, (&key_args.key_name, &to_key_name), overwrites);
     logged.now = caller.now;

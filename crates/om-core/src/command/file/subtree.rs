@@ -11,6 +11,7 @@ use super::page::{Form, StatusPage};
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
+use crate::operation::Operation;
 use crate::rights;
 
 /// A subdirectory with this many children or more is not included; the client lists it separately.
@@ -121,7 +122,8 @@ impl Walk<'_, '_> {
             return false;
         };
         folder.trim_end_matches('/').clone_into(key_name);
-        rights::check_links(&self.request, self.ns, self.caller).is_ok()
-            && rights::check(&self.request, self.ns, self.caller).is_ok()
+        let operation = Operation::Ozone(self.request.cmd_type());
+        rights::check_links(&operation, &self.request, self.ns, self.caller).is_ok()
+            && rights::check(&operation, &self.request, self.ns, self.caller).is_ok()
     }
 }

@@ -13,7 +13,7 @@ use crate::key_table::{self, NewKey, Origin};
 use crate::layout::{Bucket, Leaf, Walk};
 use crate::names;
 use crate::namespace::{At, Namespace};
-use crate::object_model::Operation;
+use crate::object_model::ObjectOperation;
 use crate::{FeatureLevel, tables};
 
 impl Write for CommitKeyRequest {
@@ -50,7 +50,7 @@ impl Write for CommitKeyRequest {
         let mut rows = Rows::read(&self, tx.ns, &bucket, tx.at)?;
         let (lease, is_own) = (Lease::of(&self), rows.synced().is_some());
         rows.check_conditions(&self.key_args, tx.ns)?;
-        let mut is_copy = Operation::is_copy(&rows.open, tx);
+        let mut is_copy = ObjectOperation::is_copy(&rows.open, tx);
         if tx.ns.has_level(FeatureLevel::INTEGRITY) {
             rows.check_data(&self)?;
             rows.refresh(&mut self, &bucket);
@@ -72,7 +72,7 @@ impl Write for CommitKeyRequest {
         let is_abandoned = lease.is_recovery || args.expected_data_generation.is_some();
         let (mut key, unused) = written::finish(open, args, tx.at);
         if is_copy {
-            Operation::Copy.strip_metadata(&mut key);
+            ObjectOperation::Copy.strip_metadata(&mut key);
         }
         // A writer that closes an empty key has written nothing. One whose lease was recovered or has expired may have.
         let has_data =

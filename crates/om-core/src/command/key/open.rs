@@ -13,7 +13,7 @@ use crate::key::{self, location_list};
 use crate::layout::{Bucket, Leaf, Walk};
 use crate::names;
 use crate::namespace::{At, Namespace};
-use crate::object_model::{self, Operation, Writer};
+use crate::object_model::{self, ObjectOperation, Writer};
 use crate::quota::{self, Amount};
 use crate::replication;
 use crate::rules::Rules;
@@ -120,7 +120,8 @@ pub(crate) fn apply(
         Leaf::Free | Leaf::Folder(_) | Leaf::BelowFile(_) => None,
     };
     check_expectations(&args, existing)?;
-    let operation = existing.map(|existing| Operation::replacing(existing, &args, bucket, tx));
+    let operation =
+        existing.map(|existing| ObjectOperation::replacing(existing, &args, bucket, tx));
     let owner = operation.and_then(|_| object_model::new_owner(&args, tx));
     let is_new_version = object_model::is_new_version(bucket, tx);
     let parent_metadata =
@@ -214,7 +215,7 @@ fn new_key(
 fn overwriting(
     existing: KeyInfo,
     args: KeyArgs,
-    (operation, writer): (Operation, Writer),
+    (operation, writer): (ObjectOperation, Writer),
     bucket: &Bucket,
     at: At,
 ) -> (KeyInfo, Vec<KeyLocation>) {

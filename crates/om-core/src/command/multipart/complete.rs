@@ -17,7 +17,7 @@ use crate::key::{self, location_list};
 use crate::key_table::{self, NewKey, Origin};
 use crate::layout::{Bucket, Leaf, Walk};
 use crate::namespace::{At, Namespace};
-use crate::object_model::{self, Operation, Writer};
+use crate::object_model::{self, ObjectOperation, Writer};
 use crate::parts;
 use crate::quota::{self, Amount};
 use crate::versions::Versioning;
@@ -123,7 +123,7 @@ fn replacing(
     args: &mut KeyArgs,
     bucket: &Bucket,
     tx: &Transaction<'_, '_>,
-) -> Option<Operation> {
+) -> Option<ObjectOperation> {
     let is_of_initiator = tx.is_s3 || (existing.is_some() && args.owner_name().is_empty());
     if tx.ns.has_object_model() && is_of_initiator && !open.owner_name().is_empty() {
         args.owner_name.clone_from(&open.owner_name);
@@ -131,7 +131,7 @@ fn replacing(
     // The precondition has been checked. It is cleared so that the completion does not count as a
     // rewrite.
     args.expected_data_generation = None;
-    existing.map(|existing| Operation::replacing(existing, args, bucket, tx))
+    existing.map(|existing| ObjectOperation::replacing(existing, args, bucket, tx))
 }
 
 fn walk(tx: &mut Transaction<'_, '_>, bucket: &Bucket, args: &KeyArgs) -> Result<Walk, Failure> {

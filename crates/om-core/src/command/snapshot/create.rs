@@ -35,12 +35,8 @@ impl Write for CreateSnapshotRequest {
             self.snapshot_name = Some(now.format(DEFAULT_NAME).to_string());
         }
         names::check_snapshot(self.snapshot_name())?;
-        let bucket = bucket_to_change(
-            (self.volume_name(), self.bucket_name()),
-            ("CreateSnapshot", "create"),
-            ns,
-            caller,
-        )?;
+        let bucket =
+            bucket_to_change((self.volume_name(), self.bucket_name()), "create", ns, caller)?;
         let (count, limit) = (ns.cache().snapshots.read()?.count(), caller.rules.snapshots_max);
         // The OM follows schedules as an administrator.
         let may_rotate = !caller.rules.acls_enforced || caller.rules.is_admin(caller);

@@ -17,12 +17,8 @@ impl Write for DeleteSnapshotRequest {
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
         names::check_snapshot(self.snapshot_name())?;
-        let bucket = bucket_to_change(
-            (self.volume_name(), self.bucket_name()),
-            ("DeleteSnapshot", "delete"),
-            ns,
-            caller,
-        )?;
+        let bucket =
+            bucket_to_change((self.volume_name(), self.bucket_name()), "delete", ns, caller)?;
         (self.volume_name, self.bucket_name) = real_names(&bucket);
         self.deletion_time = Some(caller.now);
         Ok(None)

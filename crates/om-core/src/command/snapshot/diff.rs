@@ -1,6 +1,6 @@
 //! Authorizes snapshot diff requests and resolves their snapshots. The server runs the diff jobs.
 
-use super::{Access, bucket_of};
+use super::{Right, bucket_of};
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::layout::Bucket;
@@ -19,7 +19,7 @@ pub fn pair(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Pair, Failure> {
-    let bucket = bucket_of(names, Access::Read, ns, caller)?;
+    let bucket = bucket_of(names, Right::Read, ns, caller)?;
     rights::check_names_visible(&bucket, ns, caller)?;
     Ok(Pair {
         from: Snapshot::open(ns, &bucket, from)?,
@@ -37,5 +37,5 @@ pub fn listed_bucket(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Bucket, Failure> {
-    bucket_of(names, Access::List, ns, caller)
+    bucket_of(names, Right::List, ns, caller)
 }

@@ -2,7 +2,7 @@
 
 use om_proto::{OmResponse, SnapshotInfoRequest, SnapshotInfoResponse};
 
-use super::{Access, bucket_of};
+use super::{Right, bucket_of};
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
@@ -18,7 +18,7 @@ pub(crate) fn read(
     caller: &Caller<'_>,
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
-    let bucket = bucket_of((body.volume_name(), body.bucket_name()), Access::Read, ns, caller)?;
+    let bucket = bucket_of((body.volume_name(), body.bucket_name()), Right::Read, ns, caller)?;
     let mut info = snapshots::find(ns, &bucket, body.snapshot_name())?;
     if snapshots::state_of(ns, &bucket)?.is_some_and(|state| !state.is_migrating) {
         if let Some(size) =

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use om_proto::{ListSnapshotRequest, ListSnapshotResponse, OmResponse};
 
-use super::{Access, bucket_of};
+use super::{Right, bucket_of};
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
@@ -16,7 +16,7 @@ pub(crate) fn read(
     caller: &Caller<'_>,
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
-    let bucket = bucket_of((body.volume_name(), body.bucket_name()), Access::List, ns, caller)?;
+    let bucket = bucket_of((body.volume_name(), body.bucket_name()), Right::List, ns, caller)?;
     let max = usize::try_from(body.max_list_result()).unwrap_or(0).min(caller.rules.list_rows_max);
     let prefix = bucket.flat_row(body.prefix());
     let after = bucket.flat_row(body.prev_snapshot());

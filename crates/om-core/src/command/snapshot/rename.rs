@@ -20,12 +20,8 @@ impl Write for RenameSnapshotRequest {
             return Err(Failure::new(Status::FeatureNotEnabled, message));
         }
         names::check_snapshot(self.snapshot_new_name())?;
-        let bucket = bucket_to_change(
-            (self.volume_name(), self.bucket_name()),
-            ("RenameSnapshot", "rename"),
-            ns,
-            caller,
-        )?;
+        let bucket =
+            bucket_to_change((self.volume_name(), self.bucket_name()), "rename", ns, caller)?;
         (self.volume_name, self.bucket_name) = real_names(&bucket);
         self.rename_time = Some(caller.now);
         Ok(None)

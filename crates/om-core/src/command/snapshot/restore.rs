@@ -13,17 +13,17 @@ mod restorer;
 use std::collections::BTreeSet;
 
 use om_proto::snapshot::{RESTORE_NAMES_MAX, Restore, Restored};
-use om_proto::{CreateKeyRequest, DeleteKeyRequest, KeyArgs, KeyInfo, OmRequest, Status, Type};
+use om_proto::{KeyArgs, KeyInfo, Status};
 
 pub use plan::plan;
 use restorer::Restorer;
 
 use super::bucket_to_change;
-use crate::command::extended::like;
 use crate::command::{Caller, Transaction};
 use crate::error::Failure;
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
+use crate::rights::needs;
 use crate::snapshots::restore::{Comparison, Difference, Node, as_written};
 use crate::snapshots::{self, BucketState, Snapshot, View, migration};
 use crate::{FeatureLevel, key, names, rights};
@@ -65,7 +65,7 @@ fn open(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(Bucket, Snapshot), Failure> {
-    let bucket = bucket_to_change(bucket, ("RestoreSnapshot", "restore"), ns, caller)?;
+    let bucket = bucket_to_change(bucket, "restore", ns, caller)?;
     Snapshot::open(ns, &bucket, snapshot).map(|snapshot| (bucket, snapshot))
 }
 
@@ -134,19 +134,15 @@ fn authorize(
         key_name: difference.name.clone(),
         ..KeyArgs::default()
     };
-    let deletion = difference.extraneous().map(|_| OmRequest {
-        delete_key_request: Some(Box::new(DeleteKeyRequest { key_args: args.clone() })),
-        ..like(Type::DeleteKey)
-    });
-    let write = difference.old.as_ref().map(|old| {
+    let deletion =
+        difference.extraneous().map(|_| vec![needs::to_delete(named.0, named.1, &difference.name)]);
+    let written = difference.old.as_ref().map(|old| {
         let KeyInfo { metadata, tags, .. } = as_written(old.info.clone());
-        let body =
-            CreateKeyRequest { key_args: KeyArgs { metadata, tags, ..args }, client_id: None };
-        OmRequest { create_key_request: Some(Box::new(body)), ..like(Type::CreateKey) }
+        KeyArgs { metadata, tags, ..args }
     });
-    for request in deletion.iter().chain(&write) {
-        match rights::check_links(request, ns, caller)
-            .and_then(|()| rights::check(request, ns, caller))
+    for needs in deletion.into_iter().chain(written.as_ref().map(needs::to_create)) {
+        match rights::require_links(&needs, ns, caller)
+            .and_then(|()| rights::require(&needs, ns, caller))
         {
             Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => {}
             checked => checked?,

@@ -283,7 +283,14 @@ fn only_administrators_send_what_removes_rows_or_returns_them_all() {
         Type::QuotaRepair,
         Type::DbUpdates,
     ] {
-        let check = |user| crate::rights::check(&kind(request), &om.ns(), &om.user(user));
+        let check = |user| {
+            crate::rights::check(
+                &Operation::Ozone(request),
+                &kind(request),
+                &om.ns(),
+                &om.user(user),
+            )
+        };
         assert_eq!(check("eve").unwrap_err().into_error().status, Status::PermissionDenied);
         check(USER).unwrap();
     }

@@ -282,7 +282,13 @@ fn policies_and_links_hold_inside_a_snapshot() {
             return false;
         };
         let view = om.ns().with_view(inside.snapshot.view(&|id| cluster.open(id)).unwrap());
-        crate::rights::check(&inside.request, &view, &caller).is_ok()
+        crate::rights::check(
+            &Operation::of_request(&inside.request),
+            &inside.request,
+            &view,
+            &caller,
+        )
+        .is_ok()
     };
     let may_diff = || {
         crate::command::snapshot::diff::pair(("vol", "buck"), ("one", "one"), &om.ns(), &caller)

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use om_proto::Status;
 use om_proto::snapshot::{PlanRestore, RestorePlan, RestoreStep};
-use om_proto::{ListKeysRequest, OmRequest, Status, Type};
 
 use super::{authorize, check_planning_level, open};
 use crate::command::Caller;
-use crate::command::extended::like;
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::rights;
+use crate::rights::{self, needs};
 use crate::snapshots::View;
-use crate::snapshots::restore::{Comparison, Difference, Growth, Scope};
+use crate::snapshots::restore::{Comparison, Difference, Growth};
 
 /// The most keys and directories that one restore changes.
 const CHANGES_MAX: usize = 10_000_000;
@@ -43,7 +42,7 @@ pub fn plan(
     let comparison = Comparison { live: ns, view: &view, bucket: &bucket };
     let scope = comparison.scope(&query.snapshot, &query.path, query.is_literal)?;
     // A plan reveals names.
-    rights::check(&listing(query, &scope), ns, caller)?;
+    rights::require(&[needs::to_list(named.0, named.1, &scope.below)], ns, caller)?;
 
     // The check of the first page covers the whole restore, during which the usage may exceed a quota.
     let mut growth = Growth::new(ns, &bucket)?.filter(|_| query.after.is_none());
@@ -68,16 +67,6 @@ pub fn plan(
     (plan.path, plan.has_more) = (scope.path, page.end.is_some());
     plan.steps.extend(page.steps);
     Ok(plan)
-}
-
-fn listing(query: &PlanRestore, scope: &Scope) -> OmRequest {
-    let list = ListKeysRequest {
-        volume_name: query.volume.clone(),
-        bucket_name: query.bucket.clone(),
-        prefix: Some(scope.below.clone()),
-        ..ListKeysRequest::default()
-    };
-    OmRequest { list_keys_request: Some(Box::new(list)), ..like(Type::ListKeys) }
 }
 
 /// The first steps of a plan.
