@@ -597,6 +597,18 @@ async fn a_stopped_manager_leaves_all_parts_of_an_upload_where_java_finds_them()
             let create =
                 OmRequest { create_key_request: Some(Box::new(body)), ..kind(Type::CreateKey) };
             let client_id = client.ok(create).await.create_key_response.unwrap().id();
+            let body = AllocateBlockRequest {
+                key_args: key_args.clone(),
+                client_id,
+                ..Default::default()
+            };
+            let allocate = OmRequest {
+                allocate_block_request: Some(Box::new(body)),
+                ..kind(Type::AllocateBlock)
+            };
+            let block = client.ok(allocate).await.allocate_block_response.unwrap().key_location;
+            let key_locations = vec![KeyLocation { length: count, ..block.unwrap() }];
+            let key_args = KeyArgs { key_locations, ..key_args };
             let body = Some(Box::new(MultipartCommitUploadPartRequest { key_args, client_id }));
             let commit = OmRequest {
                 commit_multi_part_upload_request: body,
