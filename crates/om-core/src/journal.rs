@@ -23,6 +23,9 @@ pub(crate) struct Journal {
     recent_reads: RefCell<VecDeque<Read>>,
     /// The rows of the directories that the transaction has found by their paths, by object id.
     directories: RefCell<FxHashMap<u64, Bytes>>,
+    /// Removed rows below deleted directories, with the log index of that deletion. Later snapshots cannot reach such a row, and must
+    /// not retain its blocks.
+    pub orphans: FxHashMap<Bytes, u64>,
     /// One for each bucket that the transaction has looked up, as it must to name any row in it.
     pub accounts: RefCell<Vec<Account>>,
 }
@@ -68,6 +71,10 @@ impl Journal {
     /// The row in which the transaction first found a directory.
     pub fn directory_row(&self, id: u64) -> Option<Bytes> {
         self.directories.borrow().get(&id).cloned()
+    }
+
+    pub fn directory_count(&self) -> usize {
+        self.directories.borrow().len()
     }
 
     pub fn note_bucket(&self, bucket: &Bucket) {

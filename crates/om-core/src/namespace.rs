@@ -15,7 +15,7 @@ use crate::feature_level::FeatureLevel;
 use crate::journal::Journal;
 use crate::layout::{Bucket, Layout};
 use crate::rules::Agreed;
-use crate::snapshots::{Notes, View};
+use crate::snapshots::View;
 use crate::tables::{self, Table};
 use crate::versions::Versioning;
 
@@ -65,8 +65,6 @@ pub struct Namespace<'a> {
     ahead: bool,
     /// If set, the key tables are read from this snapshot.
     view: Option<View>,
-    /// Hints for recording snapshot history. Set only during apply, and only if snapshots exist.
-    pub(crate) notes: Option<Notes>,
     /// Set only during apply.
     pub(crate) journal: Option<Journal>,
     /// Set by a batch of a planned restore. The plan has checked the quotas for the state after all batches.
@@ -84,7 +82,6 @@ impl<'a> Namespace<'a> {
             last_edits,
             ahead: false,
             view: None,
-            notes: None,
             journal: None,
             is_quota_waived: false,
         }
@@ -177,9 +174,6 @@ impl<'a> Namespace<'a> {
                 }
                 let found = self.cache.get(slot, key)?;
                 journal.note_read(slot, key, found.as_ref());
-                if let (Some(notes), Some(value)) = (&self.notes, &found) {
-                    notes.read(slot, key, value);
-                }
                 Ok(found)
             }
         }
@@ -502,9 +496,6 @@ impl<'a> Namespace<'a> {
     /// The store failed.
     pub(crate) fn directory(&self, key: &[u8]) -> Result<Option<Arc<DirectoryInfo>>, DbError> {
         let found = self.resident(&tables::DIRECTORY, &self.cache.directories, key)?;
-        if let (Some(notes), Some(found)) = (&self.notes, &found) {
-            notes.visited(found.object_id, key);
-        }
         if let (Some(journal), Some(found)) = (&self.journal, &found) {
             journal.note_directory(found.object_id, key);
         }

@@ -19,7 +19,7 @@ use thiserror::Error;
 use crate::error::Failure;
 use crate::journal::{ChangedRow, Journal};
 use crate::namespace::{At, Namespace};
-use crate::snapshots::{Notes, capture};
+use crate::snapshots::capture;
 use crate::summary::Block;
 use crate::{FeatureLevel, quota};
 
@@ -59,7 +59,6 @@ fn text(row: &[u8]) -> String {
 pub(crate) fn begin(ns: &mut Namespace<'_>, at: At) {
     let last = ns.cache().last_index();
     invariant!(last == 0 || last < at.index, "log entry {} is applied after {last}", at.index);
-    ns.notes = ns.has_snapshots().then(Notes::default);
     ns.journal = Some(Journal::default());
 }
 
@@ -76,7 +75,7 @@ pub(crate) fn finish(ns: &mut Namespace<'_>, intent: Intent) -> Result<(), Failu
         // Too slow for a release: it steps over the tombstones of all purged entries.
         invariant!(!names::purges_too_early(ns, &changes)?, "a purged directory still has entries");
     }
-    capture::finish(ns)?;
+    capture::finish(ns, &changes)?;
     quota::settle(ns, &changes)
 }
 

@@ -45,7 +45,6 @@ use ozone_db::{Batch, DbError, Store};
 use prost::Message;
 
 pub use blocks::{BlockReferences, retained_keys};
-pub(crate) use capture::Notes;
 pub use history::{RowChange, View};
 pub use pins::Pin;
 pub use step::Step;

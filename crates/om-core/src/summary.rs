@@ -86,6 +86,19 @@ impl KeySummary {
         })
     }
 
+    /// Decodes a key's row for the derived tables. A corrupt row counts as an empty file, so that it cannot block flushes.
+    pub fn or_empty(value: &[u8]) -> Self {
+        Self::decode(value).unwrap_or_default()
+    }
+
+    /// The ids of the key's containers, sorted and without duplicates.
+    pub fn containers(&self) -> Vec<i64> {
+        let mut ids: Vec<i64> = self.blocks().map(|(container, _)| container).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        ids
+    }
+
     fn replication(&self) -> ReplicationConfig {
         let stored = replication::from_proto(self.kind, self.factor, self.ec.as_ref());
         stored.ok().flatten().unwrap_or(ReplicationConfig::Ratis(ReplicationFactor::One))

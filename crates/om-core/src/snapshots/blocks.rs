@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use hdds_proto::hdds::BlockId;
 use om_proto::{KeyInfo, RepeatedKeyInfo};
 use ozone_db::DbError;
 use prost::Message;
@@ -22,11 +21,10 @@ use crate::key::{self, RECLAIM_BLOCKS, block_of};
 use crate::layout::Bucket;
 use crate::namespace::Namespace;
 use crate::quota::Amount;
-use crate::tables::{self, Table};
+pub(crate) use crate::summary::Block;
+use crate::summary::KeySummary;
+use crate::tables;
 use crate::{FeatureLevel, reclaim, replication};
-
-/// Container id and local id.
-pub(crate) type Block = (i64, i64);
 
 /// The reference counts of one block: a row of [`tables::SNAPSHOT_BLOCK`].
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -171,33 +169,9 @@ pub(crate) fn of_key(key: &KeyInfo) -> BTreeSet<Block> {
     key::blocks(key).map(block_of).collect()
 }
 
-/// `KeyInfo` with only the ids of its blocks, which decodes without copying names, ACLs and metadata.
-#[derive(Message)]
-struct KeyBlocks {
-    #[prost(message, repeated, tag = "7")]
-    lists: Vec<BlockList>,
-}
-
-#[derive(Message)]
-struct BlockList {
-    #[prost(message, repeated, tag = "2")]
-    locations: Vec<BlockLocation>,
-}
-
-#[derive(Message)]
-struct BlockLocation {
-    #[prost(message, required, tag = "1")]
-    id: BlockId,
-}
-
 /// The blocks of the key in a row, each once; none for a directory.
 pub(crate) fn of_row(row: &RowKey, value: Option<Bytes>) -> Result<BTreeSet<Block>, DbError> {
-    let Some(value) = value.filter(|_| row.slot != tables::DIRECTORY.slot) else {
-        return Ok(BTreeSet::new());
-    };
-    let key = Table::<KeyBlocks>::new(row.slot).decode(&row.row, value)?;
-    let ids = key.lists.iter().flat_map(|list| &list.locations).map(|it| &it.id.container_block_id);
-    Ok(ids.map(|id| (id.container_id, id.local_id)).collect())
+    Ok(KeySummary::of_row(row.slot, &row.row, value)?.iter().flat_map(KeySummary::blocks).collect())
 }
 
 /// How a transaction changes the numbers of live and old rows that refer to blocks.

@@ -1,91 +1,52 @@
 //! The end of every transaction: records the old values of the rows that it changed, and counts references to blocks.
 //!
-//! Capture looks only at the edits, so no handler can bypass it. It is on the write path of buckets
+//! Capture looks only at the changed rows, so no handler can bypass it. It is on the write path of buckets
 //! with snapshots.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use ozone_db::DbError;
-use rustc_hash::FxHashMap;
 
 use super::blocks::{self, Deltas};
 use super::history::{RowChange, RowKey, bucket_rows};
 use super::paths::parent_of;
 use super::{View, put_state};
+use crate::journal::{ChangedRow, Journal};
 use crate::namespace::Namespace;
+use crate::summary::{KeySummary, Role};
 use crate::tables;
 
-/// Hints that a transaction collects so that its changes can be recorded for snapshots.
-#[derive(Default)]
-pub(crate) struct Notes {
-    /// The row keys of the directories that the transaction has looked up, by object id.
-    directories: RefCell<FxHashMap<u64, Bytes>>,
-    /// Rows below deleted directories, with the log index of that deletion.
-    orphans: FxHashMap<Bytes, u64>,
-    /// The key row that the transaction read last, which is usually the one that it then replaces.
-    last_read: RefCell<Option<(RowKey, Bytes)>>,
+/// The rows of the directories above `row`, without the prefix of their bucket.
+fn ancestors(journal: &Journal, row: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let ([_, bucket, mut parent], mut ancestors) = (parent_of(row)?, Vec::new());
+    while parent != bucket {
+        let row = journal
+            .directory_row(parent)
+            .filter(|_| ancestors.len() < journal.directory_count())?;
+        ancestors.push(row[bucket_rows(&row)?.len()..].to_vec());
+        [_, _, parent] = parent_of(&row)?;
+    }
+    Some(ancestors)
 }
 
-impl Notes {
-    pub fn visited(&self, id: u64, row: &[u8]) {
-        self.directories.borrow_mut().entry(id).or_insert_with(|| Bytes::copy_from_slice(row));
+/// Records the old values of changed rows, and updates block references.
+pub(crate) fn finish(ns: &mut Namespace<'_>, changes: &[ChangedRow]) -> Result<(), DbError> {
+    if !ns.has_snapshots() {
+        return Ok(());
     }
-
-    /// Keeps a row as it was before the transaction, so that recording it takes no second read.
-    pub fn read(&self, slot: usize, row: &[u8], value: &Bytes) {
-        if [tables::KEY.slot, tables::FILE.slot].contains(&slot) {
-            let key = RowKey { slot, row: Bytes::copy_from_slice(row) };
-            self.last_read.replace(Some((key, value.clone())));
-        }
-    }
-
-    fn old_value(&self, ns: &Namespace<'_>, key: &RowKey) -> Result<Option<Bytes>, DbError> {
-        match &*self.last_read.borrow() {
-            Some((read, value)) if read == key => Ok(Some(value.clone())),
-            _ => ns.cache().get(key.slot, &key.row),
-        }
-    }
-
-    /// Dates the removal of a row to the log index `deleted`, when its directory was deleted. Later
-    /// snapshots cannot reach the row, and must not retain its blocks.
-    pub fn orphan(&mut self, row: Bytes, deleted: u64) {
-        self.orphans.insert(row, deleted);
-    }
-
-    /// The rows of the directories above `row`, without the prefix of their bucket.
-    fn ancestors(&self, row: &[u8]) -> Option<Vec<Vec<u8>>> {
-        let (directories, mut ancestors) = (self.directories.borrow(), Vec::new());
-        let mut row = row;
-        loop {
-            let [_, bucket, parent] = parent_of(row)?;
-            if parent == bucket {
-                return Some(ancestors);
-            }
-            row = directories.get(&parent).filter(|_| ancestors.len() < directories.len())?;
-            ancestors.push(row[bucket_rows(row)?.len()..].to_vec());
-        }
-    }
-}
-
-/// Records old rows and updates block references. Must be called after the last edit of a
-/// transaction.
-pub(crate) fn finish(ns: &mut Namespace<'_>) -> Result<(), DbError> {
-    let Some(notes) = ns.notes.take() else { return Ok(()) };
     let mut touched = Vec::new();
-    for (rows, edits) in recorded_edits(ns, &notes)? {
+    for (rows, changes) in recorded(ns, changes)? {
         let mut deltas = Deltas::default();
-        for (key, new) in edits {
-            capture(ns, &notes, (&rows, &key), new, &mut deltas)?;
+        for change in changes {
+            capture(ns, rows, change, &mut deltas)?;
         }
         let shared = deltas.apply(ns, &mut touched)?;
         if shared != 0
-            && let Some(mut state) = ns.get(&tables::SNAPSHOT_BUCKET, &rows)?
+            && let Some(mut state) = ns.get(&tables::SNAPSHOT_BUCKET, rows)?
         {
             state.shared_blocks = state.shared_blocks.saturating_add_signed(shared);
-            let has_snapshots = ns.cache().snapshots.read()?.has_snapshots(&rows);
-            put_state(ns, &rows, &state, has_snapshots);
+            let has_snapshots = ns.cache().snapshots.read()?.has_snapshots(rows);
+            put_state(ns, rows, &state, has_snapshots);
         }
     }
     blocks::withhold_referenced(ns)?;
@@ -95,38 +56,36 @@ pub(crate) fn finish(ns: &mut Namespace<'_>) -> Result<(), DbError> {
     Ok(())
 }
 
-type Edits = BTreeMap<RowKey, Option<Bytes>>;
-
-/// The last edit of each row of a bucket whose changes are recorded, by bucket.
-fn recorded_edits(ns: &Namespace<'_>, notes: &Notes) -> Result<BTreeMap<Bytes, Edits>, DbError> {
-    let mut found: BTreeMap<Bytes, Edits> = BTreeMap::new();
-    for edit in ns.edits().iter().filter(|edit| View::covers(edit.slot)) {
-        let Some(rows) = bucket_rows(&edit.key) else { continue };
+/// The changed rows of each bucket whose changes are recorded.
+fn recorded<'c>(
+    ns: &Namespace<'_>,
+    changes: &'c [ChangedRow],
+) -> Result<BTreeMap<&'c [u8], Vec<&'c ChangedRow>>, DbError> {
+    let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for change in changes.iter().filter(|it| View::covers(it.slot) && it.old != it.new) {
+        let Some(rows) = bucket_rows(&change.row) else { continue };
         if ns.cache().snapshots.read()?.state(rows).is_none() {
             continue;
         }
-        if let Some(value) = edit.value.clone().filter(|_| edit.slot == tables::DIRECTORY.slot) {
+        if let (Role::Directory, [directory], Some(journal)) =
+            (change.role, &*change.new_keys, &ns.journal)
+        {
             // A directory that the transaction creates is the parent of its other rows.
-            notes.visited(tables::DIRECTORY.decode(&edit.key, value)?.object_id, &edit.key);
+            journal.note_directory(directory.object_id, &change.row);
         }
-        let key = RowKey { slot: edit.slot, row: edit.key.clone() };
-        found.entry(edit.key.slice(..rows.len())).or_default().insert(key, edit.value.clone());
+        found.entry(rows).or_default().push(change);
     }
     Ok(found)
 }
 
 fn capture(
     ns: &mut Namespace<'_>,
-    notes: &Notes,
-    (rows, key): (&[u8], &RowKey),
-    new: Option<Bytes>,
+    rows: &[u8],
+    changed: &ChangedRow,
     deltas: &mut Deltas,
 ) -> Result<(), DbError> {
-    let old = notes.old_value(ns, key)?;
-    if old == new {
-        return Ok(());
-    }
-    let deleted = notes.orphans.get(&key.row).copied();
+    let key = RowKey { slot: changed.slot, row: changed.row.clone() };
+    let deleted = ns.journal.as_ref().and_then(|journal| journal.orphans.get(&key.row).copied());
     let span = {
         let catalog = ns.cache().snapshots.read()?;
         // What was deleted before the changes were recorded is in no later snapshot, and migrated ones have their own rows.
@@ -139,17 +98,22 @@ fn capture(
         && !key.is_recorded(ns, &span)?
     {
         let is_located = key.slot != tables::KEY.slot && deleted.is_none();
-        let ancestors = if is_located { notes.ancestors(&key.row) } else { Some(Vec::new()) };
+        let ancestors = if is_located {
+            ns.journal.as_ref().and_then(|journal| ancestors(journal, &key.row))
+        } else {
+            Some(Vec::new())
+        };
         let change = RowChange {
             stored_at: span.active,
             is_unlocated: ancestors.is_none(),
             ancestors: ancestors.unwrap_or_default(),
             is_orphan: deleted.is_some(),
         };
-        key.record(ns, &change, old.clone());
+        key.record(ns, &change, changed.old.clone());
         is_recorded = true;
     }
-    deltas.add(blocks::of_row(key, old)?, -1, i32::from(is_recorded));
-    deltas.add(blocks::of_row(key, new)?, 1, 0);
+    let blocks = |keys: &[KeySummary]| keys.iter().flat_map(KeySummary::blocks).collect();
+    deltas.add(blocks(&changed.old_keys), -1, i32::from(is_recorded));
+    deltas.add(blocks(&changed.new_keys), 1, 0);
     Ok(())
 }

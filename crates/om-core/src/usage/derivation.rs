@@ -13,10 +13,11 @@ use om_proto::DirectoryInfo;
 use ozone_db::{Batch, DbError, Range, Store};
 use prost::Message;
 
-use super::rows::{self, MINUS, Node, PLUS, StoredKey, Sums, add};
+use super::rows::{self, MINUS, Node, PLUS, Sums, add};
 use super::stamp::Stamp;
 use super::{CONTAINER_TABLE, SOURCES, TABLES, USAGE_TABLE};
 use crate::cache::Applied;
+use crate::summary::KeySummary;
 use crate::tables;
 
 /// A row of `directoryTable`.
@@ -83,7 +84,7 @@ impl<'a> Derivation<'a> {
         if slot == tables::DIRECTORY.slot {
             self.change_directory(key, old, new);
         } else if slot != tables::VOLUME.slot && slot != tables::BUCKET.slot {
-            let (old, new) = (old.map(StoredKey::of), new.map(StoredKey::of));
+            let (old, new) = (old.map(KeySummary::or_empty), new.map(KeySummary::or_empty));
             self.index(slot, key, old.as_ref(), new.as_ref());
             for (file, factor) in [(old, MINUS), (new, PLUS)] {
                 match file {
@@ -105,8 +106,14 @@ impl<'a> Derivation<'a> {
         }
     }
 
-    fn index(&mut self, slot: usize, key: &[u8], old: Option<&StoredKey>, new: Option<&StoredKey>) {
-        let [old, new] = [old, new].map(|it| it.map(StoredKey::containers).unwrap_or_default());
+    fn index(
+        &mut self,
+        slot: usize,
+        key: &[u8],
+        old: Option<&KeySummary>,
+        new: Option<&KeySummary>,
+    ) {
+        let [old, new] = [old, new].map(|it| it.map(KeySummary::containers).unwrap_or_default());
         for container in old.iter().filter(|id| new.binary_search(id).is_err()) {
             self.batch.delete(CONTAINER_TABLE, rows::container_key(*container, slot, key));
         }
@@ -116,14 +123,14 @@ impl<'a> Derivation<'a> {
         }
     }
 
-    fn count_file(&mut self, key: &[u8], file: &StoredKey, factor: u64) {
+    fn count_file(&mut self, key: &[u8], file: &KeySummary, factor: u64) {
         let Some((bucket, parent, _)) = rows::split_path_key(key) else { return };
         let change = self.in_directories.entry((bucket, parent)).or_default();
         change.sums.add_file(file, factor);
         add(&mut change.direct_bytes, file.size, factor);
     }
 
-    fn count_key(&mut self, key: &[u8], file: &StoredKey, factor: u64) {
+    fn count_key(&mut self, key: &[u8], file: &KeySummary, factor: u64) {
         let Some(end) = rows::prefix_ends(key).last() else { return };
         let (prefix, rest) = key.split_at(end);
         let change = self.in_prefixes.entry(prefix.to_vec()).or_default();

@@ -13,13 +13,14 @@ use ozone_db::{DbError, Range, Store, prefix_end};
 use prost::Message;
 
 use super::USAGE_TABLE;
-use super::rows::{self, Node, PLUS, PREFIX_BYTES_MAX, PREFIX_DEPTH_MAX, StoredKey, Sums};
+use super::rows::{self, Node, PLUS, PREFIX_BYTES_MAX, PREFIX_DEPTH_MAX, Sums};
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
 use crate::rights::Right;
 use crate::rights::needs::{self, Need};
+use crate::summary::KeySummary;
 use crate::{quota, rights, tables};
 
 /// The most bytes of names that one request examines.
@@ -128,7 +129,7 @@ fn passes<T>(checked: Result<T, Failure>) -> Result<Option<T>, Failure> {
 
 fn file_sums(value: &[u8]) -> Sums {
     let mut sums = Sums::default();
-    sums.add_file(&StoredKey::of(value), PLUS);
+    sums.add_file(&KeySummary::or_empty(value), PLUS);
     sums
 }
 

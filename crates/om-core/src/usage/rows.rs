@@ -1,13 +1,11 @@
 //! Keys and values of the derived tables, and the fields of a key that they are derived from.
 
-use hdds_proto::hdds::EcReplicationConfig;
-use hdds_types::{ReplicationConfig, ReplicationFactor};
 use om_proto::usage::{BINS, Totals, bin_of};
 use ozone_db::{DbError, Store, TableDef, codec};
 use prost::Message;
 
 use super::USAGE_TABLE;
-use crate::replication;
+use crate::summary::KeySummary;
 
 /// The deepest prefix level that has usage rows in a flat bucket.
 pub(super) const PREFIX_DEPTH_MAX: usize = 16;
@@ -61,7 +59,7 @@ impl Sums {
         }
     }
 
-    pub fn add_file(&mut self, file: &StoredKey, factor: u64) {
+    pub fn add_file(&mut self, file: &KeySummary, factor: u64) {
         add(&mut self.bytes, file.size, factor);
         add(&mut self.replicated_bytes, file.replicated_size(), factor);
         add(&mut self.files, 1, factor);
@@ -160,54 +158,4 @@ pub(super) fn to_hex(bytes: &[u8]) -> String {
 pub(super) fn from_hex(text: &str) -> Option<Vec<u8>> {
     let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
     (0..text.len()).step_by(2).map(byte).collect()
-}
-
-/// The fields of a `KeyInfo` that count here: decoding them copies no name, ACL or metadata.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct StoredKey {
-    #[prost(uint64, tag = "4")]
-    pub size: u64,
-    #[prost(int32, optional, tag = "5")]
-    kind: Option<i32>,
-    #[prost(int32, optional, tag = "6")]
-    factor: Option<i32>,
-    /// The blocks of all versions: protobuf decoding merges the repeated lists into this one.
-    #[prost(message, required, tag = "7")]
-    locations: Locations,
-    #[prost(message, optional, tag = "17")]
-    ec: Option<EcReplicationConfig>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Locations {
-    #[prost(message, repeated, tag = "2")]
-    blocks: Vec<Location>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Location {
-    #[prost(message, required, tag = "1")]
-    id: hdds_proto::hdds::BlockId,
-}
-
-impl StoredKey {
-    /// Decodes a key's row. A corrupt row counts as an empty file, so that it cannot block flushes.
-    pub fn of(value: &[u8]) -> Self {
-        Self::decode(value).unwrap_or_default()
-    }
-
-    fn replicated_size(&self) -> u64 {
-        let stored = replication::from_proto(self.kind, self.factor, self.ec.as_ref());
-        let single = ReplicationConfig::Ratis(ReplicationFactor::One);
-        stored.ok().flatten().unwrap_or(single).replicated_size(self.size)
-    }
-
-    /// The ids of the key's containers, sorted and without duplicates.
-    pub fn containers(&self) -> Vec<i64> {
-        let blocks = self.locations.blocks.iter();
-        let mut ids: Vec<i64> = blocks.map(|it| it.id.container_block_id.container_id).collect();
-        ids.sort_unstable();
-        ids.dedup();
-        ids
-    }
 }

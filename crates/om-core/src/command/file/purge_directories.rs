@@ -78,7 +78,7 @@ fn note_orphan(
         child.update_id = Some(tx.at.index);
     }
     let row = tables::path_key(volume, bucket, child.parent_id(), names::leaf(&child.key_name));
-    if let Some(notes) = &mut tx.ns.notes {
-        notes.orphan(row.into(), child.update_id());
+    if let Some(journal) = &mut tx.ns.journal {
+        journal.orphans.insert(row.into(), child.update_id());
     }
 }
