@@ -21,87 +21,32 @@ mod old_clients;
 pub mod server;
 pub mod snapshot;
 pub mod tenant;
+pub mod trash;
 mod unserved;
 pub mod volume;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use hdds_proto::hdds::ExcludeListProto;
 use hdds_types::ReplicationConfig;
-use om_proto::{KeyInfo, KeyLocation, OmRequest, OmResponse, OzoneAclInfo, Status, Type};
+use om_proto::{KeyInfo, KeyLocation, OmRequest, OmResponse, Status, Type};
 use ozone_db::{CodecError, DbError};
-use prost::Message;
 
-use crate::cache::Change;
 use crate::error::{Failure, OmError};
-use crate::extension::Extension;
-use crate::limits;
+use crate::namespace::cache::Change;
 use crate::namespace::{At, Namespace};
-use crate::operation::Operation;
-use crate::request_type::{self, Route, writes};
-use crate::reserved::ReservationChange;
-use crate::rights;
-use crate::rules::Rules;
-use crate::settlement;
-use crate::snapshots::checkpoints::{self, CheckpointEffect};
+use crate::rules::extension::Extension;
+use crate::rules::operation::Operation;
+use crate::rules::request_type::{self, Route, writes};
+use crate::rules::reserved::ReservationChange;
+use crate::rules::snapshots::checkpoints::{self};
+use crate::rules::{limits, rights, settlement};
 
+pub use crate::rules::caller::{Caller, Groups};
+pub use crate::rules::transaction::{Effect, Transaction};
 pub use adopt::adopt;
 pub use unserved::unserved;
-
-/// The caller of a request, with the time, unique id and settings that the leader supplies.
-#[derive(Clone, Copy)]
-pub struct Caller<'a> {
-    /// Short name of the user.
-    pub user: &'a str,
-    /// The Kerberos principal, under which S3 secrets are stored; equal to `user` without Kerberos.
-    pub principal: &'a str,
-    /// The request comes from Ozonide's S3 gateway, which has already evaluated the user's
-    /// policies.
-    pub policies_evaluated: bool,
-    /// The settings of this OM.
-    pub rules: &'a Rules,
-    /// The group lookup of this host.
-    pub groups: &'a dyn Groups,
-    /// The leader's time, in milliseconds since 1970.
-    pub now: u64,
-    /// `UniqueId.next()`: becomes the client id of an open key.
-    pub unique_id: u64,
-    /// Draws random bytes, for ids and secrets that the leader puts into the request.
-    pub random: fn() -> [u8; 32],
-}
-
-impl Caller<'_> {
-    /// The ACL entries that the caller and their primary group get on an object that the caller
-    /// creates.
-    pub(crate) fn acls(&self) -> impl Iterator<Item = OzoneAclInfo> {
-        acls_of(self.user, self.groups)
-    }
-}
-
-/// The ACL entries of a creator and their primary group; the latter only if this host knows the
-/// group.
-fn acls_of(user: &str, groups: &dyn Groups) -> impl Iterator<Item = OzoneAclInfo> + use<> {
-    let group = groups.primary(user).map(|group| crate::acl::of_group(&group));
-    [Some(crate::acl::of_user(user)), group].into_iter().flatten()
-}
-
-/// Users and their groups, as the host of the leader knows them.
-pub trait Groups: Sync {
-    /// The primary group of a user.
-    fn primary(&self, user: &str) -> Option<Arc<str>>;
-
-    /// Whether a user is in a group, primary or supplementary.
-    fn include(&self, user: &str, group: &str) -> bool {
-        self.primary(user).is_some_and(|primary| *primary == *group)
-    }
-
-    /// As [`Self::include`], but `None` if the lookup failed. For rules that deny.
-    fn try_include(&self, user: &str, group: &str) -> Option<bool> {
-        Some(self.include(user, group))
-    }
-}
 
 /// Blocks that a request needs before it can be logged.
 #[derive(Clone, PartialEq, Debug)]
@@ -137,46 +82,6 @@ pub trait Write {
     /// # Errors
     /// A rejection becomes the reply; a store failure stops the OM.
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure>;
-}
-
-/// An entry of the log while it is applied.
-pub struct Transaction<'a, 'n> {
-    /// The Raft term and index of the entry.
-    pub at: At,
-    /// The user who sent the request.
-    pub user: &'a str,
-    /// The request came through an S3 gateway.
-    pub is_s3: bool,
-    /// The field `agreed` of the entry.
-    pub(crate) agreed: &'a [u8],
-    /// The namespace before the entry, which also collects the entry's edits.
-    pub ns: &'a mut Namespace<'n>,
-    /// The response to the client.
-    pub reply: &'a mut OmResponse,
-    /// An action that each OM performs in addition to the row changes.
-    pub effect: Option<Effect>,
-}
-
-impl Transaction<'_, '_> {
-    /// The data that the leader added to the entry; empty below the feature level at which all
-    /// members use it.
-    pub(crate) fn extension(&self) -> Extension {
-        let extension = self.ns.has_object_model().then(|| Extension::decode(self.agreed).ok());
-        extension.flatten().unwrap_or_default()
-    }
-}
-
-/// An action that the OM server performs after it has applied an entry's rows.
-#[derive(Clone, Debug)]
-pub enum Effect {
-    /// Flush everything up to this entry, and reject further writes.
-    Prepare,
-    /// Accept writes again.
-    CancelPrepare,
-    /// Use this release's layout version from now on. The client with this id polls the progress.
-    Finalize(String),
-    /// Snapshots in Java Ozone's format change.
-    Checkpoints(CheckpointEffect),
 }
 
 /// The result of applying a log entry.

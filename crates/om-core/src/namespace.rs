@@ -1,4 +1,16 @@
 //! The state as one transaction sees it: rows of the cache, and the edits made so far.
+//!
+//! This layer finds rows, by their keys or by paths, live or in a snapshot. It does not decide what a request may do to them.
+
+pub mod cache;
+pub(crate) mod catalog;
+pub(crate) mod derived;
+pub(crate) mod gaps;
+pub(crate) mod history;
+pub(crate) mod journal;
+pub mod layout;
+pub(crate) mod status;
+pub(crate) mod uploads;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -9,15 +21,14 @@ use ozone_db::{DbError, Range, prefix_end};
 use prost::Message;
 use rustc_hash::FxHashMap;
 
-use crate::cache::{Change, Resident, TableCache};
 use crate::error::Failure;
 use crate::feature_level::FeatureLevel;
-use crate::journal::Journal;
-use crate::layout::{Bucket, Layout};
-use crate::rules::Agreed;
-use crate::snapshots::View;
-use crate::tables::{self, Table};
-use crate::versions::Versioning;
+use crate::namespace::cache::{Change, Resident, TableCache};
+use crate::namespace::history::View;
+use crate::namespace::journal::Journal;
+use crate::namespace::layout::{Bucket, Layout, Versioning};
+use crate::rows::agreed::Agreed;
+use crate::rows::tables::{self, Table};
 
 /// Links may lead to links; longer chains count as loops.
 const LINK_HOPS_MAX: usize = 64;
@@ -39,6 +50,8 @@ pub struct At {
 const EPOCH: u64 = 2;
 
 impl At {
+    /// What the object id of the S3 volume is made of, which each member creates outside the log (`OmUtils.getObjectIdFromTxId`).
+    pub(crate) const S3_VOLUME: Self = Self { term: 0, index: (1 << 54) - 1 };
     /// Stands in for the position of a request that is still being prepared. No object has one of its ids.
     pub(crate) const UNLOGGED: Self = Self { term: 0, index: 0 };
 
@@ -282,7 +295,7 @@ impl<'a> Namespace<'a> {
     }
 
     /// Where scans of the version table may begin.
-    pub(crate) fn version_floors(&self) -> &crate::cache::VersionFloors {
+    pub(crate) fn version_floors(&self) -> &crate::namespace::cache::VersionFloors {
         &self.cache.version_floors
     }
 
@@ -546,6 +559,29 @@ impl<'a> Namespace<'a> {
     pub fn put_volume(&mut self, info: &VolumeInfo) {
         self.put(&tables::VOLUME, tables::volume_key(&info.volume), info);
     }
+}
+
+/// Decodes and visits the rows with `prefix`, starting after the row `after` unless that is empty.
+pub(crate) fn each_row<V: prost::Message + Default>(
+    ns: &Namespace<'_>,
+    table: &Table<V>,
+    prefix: &[u8],
+    after: &[u8],
+    mut visit: impl FnMut(String, V) -> ControlFlow<()>,
+) -> Result<(), DbError> {
+    let mut broken = None;
+    let from = [after, &[0]].concat();
+    let from = (!after.is_empty()).then_some(from.as_slice());
+    ns.scan_prefix(table.slot, prefix, from, &mut |key, value| match table
+        .decode(key, bytes::Bytes::copy_from_slice(value))
+    {
+        Ok(value) => visit(String::from_utf8_lossy(key).into_owned(), value),
+        Err(error) => {
+            broken = Some(error);
+            ControlFlow::Break(())
+        }
+    })?;
+    broken.map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //!  TableDef<K, V> ─ codec ─► Batch ─► dyn Store: MemoryStore here, RocksStore in ozone-db-rocks
 //! ```
 //! A [`TableDef`] names a table (a RocksDB column family) and how its keys and values become bytes;
-//! the schemas live beside their users (`om-core/src/tables.rs`, `scm-core/src/tables.rs`,
+//! the schemas live beside their users (`om-core/src/rows/tables.rs`, `scm-core/src/tables.rs`,
 //! `container-store/src/tables.rs`). A [`Batch`] is written as one: all of it or nothing.
 //! Invariant: engines order keys bytewise, so that ranges mean the same everywhere.
 

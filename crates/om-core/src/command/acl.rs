@@ -13,11 +13,10 @@ use om_proto::{
 };
 
 use crate::error::{Failure, OmError};
-use crate::implicit_directories;
-use crate::layout::{Bucket, Leaf, key_as_folder};
-use crate::names;
+use crate::namespace::layout::{Bucket, Leaf, key_as_folder};
 use crate::namespace::{At, Namespace};
-use crate::tables;
+use crate::rows::{names, tables};
+use crate::rules::implicit_directories;
 
 /// An object that has ACLs, with its row.
 enum Owner {
@@ -37,9 +36,9 @@ enum Owner {
 fn new_prefix(ns: &Namespace<'_>, bucket: &Bucket, row: &[u8]) -> Result<PrefixInfo, Failure> {
     let above = ns.prefix_acls(&row[..row.len() - 1])?;
     let mut acls = Vec::new();
-    crate::acl::inherit(&mut acls, &above.unwrap_or_default(), OzoneAclScope::Access);
+    crate::rows::acl::inherit(&mut acls, &above.unwrap_or_default(), OzoneAclScope::Access);
     if acls.is_empty() {
-        crate::acl::inherit(&mut acls, &bucket.info.acls, OzoneAclScope::Access);
+        crate::rows::acl::inherit(&mut acls, &bucket.info.acls, OzoneAclScope::Access);
     }
     let name = String::from_utf8_lossy(row).into_owned();
     Ok(PrefixInfo { name, acls, ..PrefixInfo::default() })
@@ -76,11 +75,11 @@ pub fn malformed(request: &mut OmRequest) -> Option<String> {
         return Some(message);
     }
     for acl in brought(request) {
-        let fault = crate::acl::fault(acl);
+        let fault = crate::rows::acl::fault(acl);
         if fault.is_some() {
             return fault;
         }
-        crate::acl::settle(acl);
+        crate::rows::acl::settle(acl);
     }
     None
 }

@@ -3,8 +3,8 @@
 
 use om_proto::{KeyArgs, OmRequest, Type};
 
-use super::{Groups, acls_of};
-use crate::{acl, key};
+use crate::rows::{acl, key};
+use crate::rules::caller::{Groups, acls_of};
 
 /// Strips pipelines and tokens from committed blocks, because clients send them but they are not
 /// stored. Adds the ACL entries of the creator and their primary group, as this host knows it, to

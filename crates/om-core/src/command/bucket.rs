@@ -12,7 +12,7 @@ use om_proto::{BucketInfo, Status, VolumeInfo};
 
 use crate::error::{Failure, OmError};
 use crate::namespace::Namespace;
-use crate::quota::UNLIMITED;
+use crate::rules::quota::UNLIMITED;
 
 /// Copies the properties of the source bucket into a link's info. A dangling link is returned
 /// unchanged (`OmBucketInfo.withOperationalPropertiesFrom`).

@@ -16,7 +16,7 @@ mod subtree;
 use om_proto::Status;
 
 use crate::error::Failure;
-use crate::layout::Bucket;
+use crate::namespace::layout::Bucket;
 
 fn not_found(bucket: &Bucket, name: &str) -> Failure {
     let (volume, bucket) = bucket.names();

@@ -32,9 +32,9 @@ use om_proto::{KeyArgs, KeyInfo, Status};
 
 use crate::command::Caller;
 use crate::error::{Failure, OmError};
-use crate::key;
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
+use crate::namespace::layout::Bucket;
+use crate::rows::key;
 
 /// Sets the resolved volume and bucket and the modification time in the arguments of a key write.
 pub(crate) fn stamp(args: &mut KeyArgs, bucket: &Bucket, caller: &Caller<'_>) {

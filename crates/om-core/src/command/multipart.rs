@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  initiate   openKeyTable …/<upload id> (what the key will be)   multipartInfoTable (its parts)
-//!  part       CreateKey with the upload's id, then commit: open key ─► a part (see `crate::parts`)
+//!  part       CreateKey with the upload's id, then commit: open key ─► a part (see `crate::rules::parts`)
 //!  complete   named parts ─► key; unnamed parts and the replaced key ─► deletedTable
 //!  abort      all parts ─► deletedTable
 //! ```
@@ -18,18 +18,17 @@ pub mod list_parts;
 pub mod list_uploads;
 
 use om_proto::object::ETAG;
-use om_proto::{KeyArgs, KeyInfo, MultipartKeyInfo, Status};
+use om_proto::{KeyArgs, KeyInfo, MultipartKeyInfo};
 
 use crate::command::Caller;
-use crate::error::{Failure, OmError};
-use crate::implicit_directories::{self, Scope};
-use crate::key;
-use crate::layout::Bucket;
-use crate::names;
+use crate::error::Failure;
+use crate::namespace::layout::Bucket;
+use crate::namespace::uploads::{no_such_upload, open_row, row_of};
 use crate::namespace::{At, Namespace};
-use crate::parts;
-use crate::reclaim::{self, DeletedRow, ReclaimReason};
-use crate::tables;
+use crate::rows::key;
+use crate::rules::implicit_directories::{self, Scope};
+use crate::rules::parts;
+use crate::rules::reclaim::{self, DeletedRow, ReclaimReason};
 
 /// Follows links, normalises the name and stamps the time.
 fn prepare(args: &mut KeyArgs, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<Bucket, Failure> {
@@ -37,54 +36,6 @@ fn prepare(args: &mut KeyArgs, ns: &Namespace<'_>, caller: &Caller<'_>) -> Resul
     args.key_name = bucket.new_key_name(&args.key_name)?;
     super::key::stamp(args, &bucket, caller);
     Ok(bucket)
-}
-
-/// The row of an upload, which is also the prefix of its discarded parts in the deleted table.
-fn row_of(bucket: &Bucket, name: &str, upload: &str) -> Vec<u8> {
-    tables::with_text(&bucket.flat_row(name), upload)
-}
-
-/// The row of an upload's open key.
-fn open_row(bucket: &Bucket, name: &str, upload: &MultipartKeyInfo) -> Vec<u8> {
-    if bucket.layout.is_tree() {
-        let parent = upload.parent_id.unwrap_or(0);
-        let row = tables::path_key(bucket.volume_id, bucket.id(), parent, names::leaf(name));
-        tables::with_text(&row, &upload.upload_id)
-    } else {
-        row_of(bucket, name, &upload.upload_id)
-    }
-}
-
-/// The open key of an upload, which holds the replication config and encryption of its parts.
-///
-/// # Errors
-/// NO_SUCH_MULTIPART_UPLOAD_ERROR.
-pub(crate) fn open_key(
-    ns: &Namespace<'_>,
-    bucket: &Bucket,
-    name: &str,
-    upload_id: &str,
-) -> Result<KeyInfo, Failure> {
-    Ok(open_upload(ns, bucket, name, upload_id)?.0)
-}
-
-/// Returns the [`open_key`] of an upload together with the upload's row.
-///
-/// # Errors
-/// NO_SUCH_MULTIPART_UPLOAD_ERROR.
-pub(crate) fn open_upload(
-    ns: &Namespace<'_>,
-    bucket: &Bucket,
-    name: &str,
-    upload_id: &str,
-) -> Result<(KeyInfo, MultipartKeyInfo), Failure> {
-    let upload = ns.get(&tables::MULTIPART_INFO, &row_of(bucket, name, upload_id))?;
-    if let Some(upload) = upload
-        && let Some(open) = ns.get(bucket.layout.open_keys(), &open_row(bucket, name, &upload))?
-    {
-        return Ok((open, upload));
-    }
-    Err(no_such_upload(upload_id).into())
 }
 
 /// The replicated size in bytes of the existing part with the request's part number; 0 if there is
@@ -101,13 +52,6 @@ pub(crate) fn replaced_size(
     let row = row_of(bucket, &args.key_name, &upload.upload_id);
     let part = parts::find(ns, &row, upload, args.multipart_number.unwrap_or(0))?;
     Ok(part.map_or(0, |part| key::replicated_size(&part.part_key_info)).cast_signed())
-}
-
-fn no_such_upload(upload_id: &str) -> OmError {
-    OmError::new(
-        Status::NoSuchMultipartUploadError,
-        format!("No such Multipart upload is with specified uploadId {upload_id}"),
-    )
 }
 
 /// The ETag of a part.

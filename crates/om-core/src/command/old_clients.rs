@@ -7,8 +7,8 @@
 use om_proto::{BucketLayoutProto, KeyInfo, OmRequest, OmResponse, Status, Type};
 
 use crate::error::{Failure, OmError};
-use crate::layout::Layout;
 use crate::namespace::Namespace;
+use crate::namespace::layout::Layout;
 
 /// The first client version that supports layouts other than LEGACY
 /// (`ClientVersion.BUCKET_LAYOUT_SUPPORT`), which is the newest version. As in Java Ozone, older

@@ -1,4 +1,4 @@
-//! The handlers of snapshot requests. [`crate::snapshots`] describes how snapshots are stored.
+//! The handlers of snapshot requests. [`crate::rules::snapshots`] describes how snapshots are stored.
 
 mod create;
 mod delete;
@@ -13,9 +13,9 @@ use om_proto::Status;
 
 use crate::command::Caller;
 use crate::error::Failure;
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::rights::{self, Right, needs};
+use crate::namespace::layout::Bucket;
+use crate::rules::rights::{self, Right, needs};
 
 /// Resolves a bucket, and checks that the caller may follow the links to it and has this right on it.
 fn bucket_of(

@@ -12,7 +12,8 @@ use om_proto::{OmRequest, Status, Type};
 use super::{Caller, Transaction, body};
 use crate::error::{Failure, OmError};
 use crate::namespace::Namespace;
-use crate::{tables, tenants};
+use crate::rows::tables;
+use crate::rules::tenants;
 
 pub(super) use list::read;
 

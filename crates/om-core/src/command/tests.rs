@@ -48,8 +48,8 @@ use ozone_db::{Durability, MemoryStore};
 use prost::Message;
 
 use super::*;
-use crate::cache::Applied;
-use crate::tables::Table;
+use crate::namespace::cache::Applied;
+use crate::rows::tables::{self, Table};
 use crate::{Rules, TableCache};
 
 /// An OM without a log: every request is applied at the next index.
@@ -280,8 +280,6 @@ impl Om {
         (names, full.is_truncated.unwrap())
     }
 }
-
-use crate::tables;
 
 fn kind(kind: Type) -> OmRequest {
     OmRequest {

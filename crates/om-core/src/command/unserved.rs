@@ -5,7 +5,7 @@
 
 use om_proto::{OmRequest, Type};
 
-use crate::request_type::{self, Route};
+use crate::rules::request_type::{self, Route};
 
 /// Describes the request if it is a log entry that Ozonide cannot apply.
 pub fn unserved(request: &OmRequest) -> Option<String> {

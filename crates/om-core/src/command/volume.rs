@@ -10,15 +10,11 @@ use om_proto::storage::PersistedUserVolumeInfo;
 use om_proto::{OmRequest, OzoneAclInfo, Status, VolumeInfo};
 use ozone_db::DbError;
 
-use crate::acl;
-use crate::cache::{Change, TableCache};
 use crate::error::{Failure, OmError};
+use crate::namespace::cache::{Change, TableCache};
 use crate::namespace::{At, Namespace};
+use crate::rows::{acl, tables};
 use crate::rules::Rules;
-use crate::tables;
-
-/// The index that the S3 volume's object id is made of (`OmUtils.getObjectIdFromTxId`, 2^54 - 1).
-const S3_VOLUME_INDEX: u64 = (1 << 54) - 1;
 
 /// Returns the `IllegalStateException` message for a `SetVolumeProperty` that Java Ozone rejects in
 /// its RPC layer rather than with a status.
@@ -51,7 +47,7 @@ pub fn s3_volume(name: &str, owner: &str, group: Option<&str>, now: u64) -> Volu
         quota_in_bytes: Some(u64::MAX),
         volume_acls,
         creation_time: Some(now),
-        object_id: Some(At { term: 0, index: S3_VOLUME_INDEX }.object_id(0)),
+        object_id: Some(At::S3_VOLUME.object_id(0)),
         update_id: Some(u64::MAX),
         modification_time: Some(now),
         quota_in_namespace: Some(-1),
@@ -88,11 +84,6 @@ pub fn s3_volume_rows(
     put_user(&mut ns, owner, &list);
     ns.put_volume(&volume);
     Ok(ns.into_edits())
-}
-
-/// Whether this is the S3 volume that a member created outside the log.
-pub(crate) fn is_created_locally(volume: &VolumeInfo) -> bool {
-    volume.object_id == Some(At { term: 0, index: S3_VOLUME_INDEX }.object_id(0))
 }
 
 /// The owner's volume list with this volume added.

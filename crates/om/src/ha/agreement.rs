@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use om_core::OmError;
+use om_core::layout::Versioning;
 use om_core::request_type::{self, Members};
-use om_core::versions::Versioning;
 use om_proto::{OmRequest, Status};
 use ozone_daemon::diverged;
 use ozone_http::digests::{self, Comparison, Other};

@@ -9,13 +9,13 @@ use om_proto::{
 };
 
 use super::{For, Owner};
-use crate::acl;
+use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
-use crate::deletion::each_row;
 use crate::error::Failure;
-use crate::layout::Bucket;
-use crate::namespace::{At, Namespace};
-use crate::{FeatureLevel, limits, tables};
+use crate::namespace::layout::Bucket;
+use crate::namespace::{At, Namespace, each_row};
+use crate::rows::{acl, tables};
+use crate::rules::limits;
 
 /// The result of an ACL edit.
 struct Edited {

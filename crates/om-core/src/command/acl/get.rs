@@ -7,7 +7,7 @@ use super::{For, Owner};
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::rights;
+use crate::rules::rights;
 
 pub(crate) fn read(
     request: &GetAclRequest,

@@ -5,15 +5,11 @@ use om_proto::{
     BucketInfo, BucketLayoutProto, CreateBucketRequest, CreateBucketResponse, Status, VolumeInfo,
 };
 
-use crate::acl;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
-use crate::encryption;
 use crate::error::{Failure, OmError};
-use crate::names;
 use crate::namespace::Namespace;
-use crate::replication;
-use crate::tables;
-use crate::versions;
+use crate::rows::{acl, names, replication, tables};
+use crate::rules::{encryption, versions};
 
 impl Write for CreateBucketRequest {
     fn prepare(
@@ -29,7 +25,7 @@ impl Write for CreateBucketRequest {
             return Err(Failure::new(Status::TooManyBuckets, message));
         }
         encryption::check_provider(info.beinfo.as_ref(), caller.rules)?;
-        crate::snapshots::schedule::check(&info.metadata, caller.rules.snapshots_max)?;
+        crate::rules::snapshots::schedule::check(&info.metadata, caller.rules.snapshots_max)?;
         let invalid = |message: &str| Err(Failure::new(Status::InvalidRequest, message));
         if info.source_volume.is_some() != info.source_bucket.is_some() {
             return invalid("Both source volume and source bucket are required for bucket links");

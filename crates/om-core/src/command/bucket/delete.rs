@@ -6,9 +6,9 @@ use om_proto::{DeleteBucketRequest, DeleteBucketResponse, Status};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::namespace::layout::Bucket;
+use crate::rows::tables;
 
 impl Write for DeleteBucketRequest {
     fn prepare(

@@ -6,9 +6,9 @@ use om_proto::{ListBucketsRequest, ListBucketsResponse, OmResponse, Status};
 
 use crate::command::Read;
 use crate::error::Failure;
-use crate::limits::PAGE_BYTES_MAX;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
+use crate::rules::limits::PAGE_BYTES_MAX;
 
 pub(crate) fn read(
     request: &ListBucketsRequest,

@@ -6,15 +6,11 @@ use om_proto::{
 };
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
-use crate::conversion;
-use crate::encryption;
 use crate::error::{Failure, OmError};
-use crate::limits;
 use crate::namespace::Namespace;
-use crate::quota::{self, UNLIMITED};
-use crate::replication;
-use crate::tables;
-use crate::versions;
+use crate::rows::{replication, tables};
+use crate::rules::quota::{self, UNLIMITED};
+use crate::rules::{conversion, encryption, limits, versions};
 
 impl Write for SetBucketPropertyRequest {
     fn prepare(
@@ -25,7 +21,7 @@ impl Write for SetBucketPropertyRequest {
         self.modification_time = Some(caller.now);
         if let Some(args) = &mut self.bucket_args {
             conversion::prepare(args, ns, caller.now)?;
-            crate::snapshots::schedule::check(&args.metadata, caller.rules.snapshots_max)?;
+            crate::rules::snapshots::schedule::check(&args.metadata, caller.rules.snapshots_max)?;
         }
         let args = self.bucket_args.as_ref();
         encryption::check_provider(args.and_then(|args| args.bek_info.as_ref()), caller.rules)?;

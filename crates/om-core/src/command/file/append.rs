@@ -8,13 +8,14 @@ use om_proto::extended::Append;
 use om_proto::s3::Property;
 use om_proto::{CreateFileResponse, KeyInfo, Status};
 
+use crate::FeatureLevel;
 use crate::command::{Caller, Transaction};
 use crate::error::Failure;
-use crate::key::{self, mark};
-use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
-use crate::versions::Versioning;
-use crate::{FeatureLevel, limits, names, replication, tables};
+use crate::namespace::layout::{Bucket, Leaf, Versioning};
+use crate::rows::key::{self, mark};
+use crate::rows::{names, replication, tables};
+use crate::rules::limits;
 
 /// Append is rejected for a file with this many blocks, since every append adds a block to the
 /// file's row.

@@ -7,13 +7,14 @@ use hdds_proto::hdds::KeyValue;
 use om_proto::s3::Property;
 use om_proto::{CreateDirectoryRequest, CreateDirectoryResponse, KeyArgs, KeyInfo, Status};
 
+use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::implicit_directories;
-use crate::layout::{Bucket, Leaf, key_as_folder};
 use crate::namespace::Namespace;
-use crate::quota::{self, Amount};
-use crate::{FeatureLevel, names, object_model, tables, versions};
+use crate::namespace::layout::{Bucket, Leaf, key_as_folder};
+use crate::rows::{names, tables};
+use crate::rules::quota::{self, Amount};
+use crate::rules::{implicit_directories, object_model, versions};
 
 /// Whether a directory stores this metadata entry. A directory has no data to encrypt or to
 /// checksum, and its version id and lock, if any, come from the bucket.

@@ -6,8 +6,8 @@ use om_proto::{CreateFileRequest, CreateFileResponse, KeyLocation, Status};
 use crate::command::key::open;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::layout::{Leaf, Walk};
 use crate::namespace::Namespace;
+use crate::namespace::layout::{Leaf, Walk};
 
 impl Write for CreateFileRequest {
     fn prepare(

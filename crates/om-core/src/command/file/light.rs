@@ -106,7 +106,7 @@ pub(crate) fn property(pair: &[u8]) -> Result<(&[u8], Option<&[u8]>), CodecError
 /// Converts a decoded key to a `BasicKeyInfo`.
 pub(crate) fn of_key(key: KeyInfo) -> BasicKeyInfo {
     BasicKeyInfo {
-        e_tag: crate::key::metadata(&key, ETAG).map(str::to_owned),
+        e_tag: crate::rows::key::metadata(&key, ETAG).map(str::to_owned),
         key_name: Some(key.key_name),
         data_size: Some(key.data_size),
         creation_time: Some(key.creation_time),
@@ -136,7 +136,7 @@ mod tests {
             data_size: 70_000,
             r#type: 1,
             factor: Some(3),
-            key_location_list: vec![crate::key::location_list(0, Vec::new())],
+            key_location_list: vec![crate::rows::key::location_list(0, Vec::new())],
             creation_time: 1,
             modification_time: u64::MAX,
             latest_version: Some(0),

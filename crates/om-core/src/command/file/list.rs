@@ -16,16 +16,17 @@ use ozone_db::DbError;
 use prost::Message;
 
 use super::page::{self, Form, StatusPage};
-use super::{light, status, subtree};
+use super::{light, subtree};
 use crate::command::key::lookup;
 use crate::command::{Caller, Read};
 use crate::error::Failure;
-use crate::implicit_directories;
-use crate::layout::{Bucket, Leaf, folder_as_key};
-use crate::limits::{Admission, Page};
-use crate::names;
 use crate::namespace::Namespace;
-use crate::tables::{self, Table};
+use crate::namespace::layout::{Bucket, Leaf, folder_as_key};
+use crate::namespace::status;
+use crate::rows::names;
+use crate::rows::tables::{self, Table};
+use crate::rules::implicit_directories;
+use crate::rules::limits::{Admission, Page};
 
 /// The smallest page holds the repeated start entry and one more; otherwise clients that request
 /// one entry at a time would make no progress (`OzoneConfigUtil.limitValue`).

@@ -36,9 +36,9 @@ pub(crate) fn read(
             return Ok(Read::Stored(found));
         }
     }
-    let key_info = match super::status::find(ns, &bucket, &name)? {
+    let key_info = match crate::namespace::status::find(ns, &bucket, &name)? {
         Some((mut key, false)) => {
-            crate::lease::show_to_reader(ns, &bucket, args, &mut key)?;
+            crate::rules::lease::show_to_reader(ns, &bucket, args, &mut key)?;
             Some(key)
         }
         Some((_, true)) => return Err(not_a_file()),

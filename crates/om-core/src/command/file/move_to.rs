@@ -5,10 +5,9 @@ use om_proto::{DeleteKeyRequest, KeyArgs, RenameKeyRequest, Status};
 
 use crate::command::{Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::layout::Leaf;
-use crate::limits;
 use crate::namespace::Namespace;
-use crate::versions::Versioning;
+use crate::namespace::layout::{Leaf, Versioning};
+use crate::rules::limits;
 
 fn args(request: &Move, name: &str) -> KeyArgs {
     KeyArgs {

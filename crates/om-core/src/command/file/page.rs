@@ -27,7 +27,7 @@ use super::fields::{Fields, malformed};
 use super::light;
 use crate::command::Unlocated;
 use crate::command::key::list::put_bytes;
-use crate::limits::PIPELINE_BYTES;
+use crate::rules::limits::PIPELINE_BYTES;
 
 /// The number of fields at the start of a row that hold the volume and bucket names.
 const LEADING_FIELDS: usize = 2;
@@ -366,7 +366,7 @@ mod tests {
             bucket_name: "b".into(),
             key_name: name.into(),
             data_size: 70_000,
-            key_location_list: vec![crate::key::location_list(
+            key_location_list: vec![crate::rows::key::location_list(
                 0,
                 containers.iter().copied().map(block).collect(),
             )],

@@ -10,10 +10,10 @@ use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::quota::Amount;
-use crate::snapshots::checkpoints;
-use crate::tables;
-use crate::{key_table, names, reclaim};
+use crate::rows::{names, tables};
+use crate::rules::quota::Amount;
+use crate::rules::snapshots::checkpoints;
+use crate::rules::{key_table, reclaim};
 
 impl Write for PurgeDirectoriesRequest {
     fn prepare(
@@ -41,7 +41,7 @@ impl Write for PurgeDirectoriesRequest {
                 Err(failure) => return Err(failure),
             };
             let ids = (path.volume_id, path.bucket_id);
-            let is_recorded = crate::snapshots::is_recorded(tx.ns, ids)?;
+            let is_recorded = crate::rules::snapshots::is_recorded(tx.ns, ids)?;
             for child in path.mark_deleted_sub_dirs.iter_mut().chain(&mut path.deleted_sub_files) {
                 if is_recorded {
                     note_orphan(tx, ids, child);
@@ -67,7 +67,7 @@ impl Write for PurgeDirectoriesRequest {
     }
 }
 
-/// In a bucket with snapshots, [`crate::deletion::TreeWalk`] sends the log index of the tree's deletion as the update id of each child.
+/// In a bucket with snapshots, [`crate::rules::deletion::TreeWalk`] sends the log index of the tree's deletion as the update id of each child.
 /// A Java leader does not, and then the child counts as deleted now.
 fn note_orphan(
     tx: &mut Transaction<'_, '_>,

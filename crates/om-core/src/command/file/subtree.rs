@@ -11,8 +11,8 @@ use super::page::{Form, StatusPage};
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::operation::Operation;
-use crate::rights;
+use crate::rules::operation::Operation;
+use crate::rules::rights;
 
 /// A subdirectory with this many children or more is not included; the client lists it separately.
 const CHILDREN_MAX: usize = 128;

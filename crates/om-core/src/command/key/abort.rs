@@ -5,7 +5,8 @@ use om_proto::{BucketLayoutProto, DeleteOpenKeysRequest, OpenKey, OpenKeyBucket,
 
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::{lease, names, tables};
+use crate::rows::{names, tables};
+use crate::rules::lease;
 
 /// The entry that aborts an open key for `user`; `None` if there is nothing to do. `opened_by` is the user who opened
 /// it, if the leader knows; otherwise the key's owner counts as its writer.

@@ -5,11 +5,10 @@ use om_proto::{AllocateBlockRequest, AllocateBlockResponse, KeyInfo, KeyLocation
 use super::open;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::key::{self, mark};
 use crate::namespace::Namespace;
-use crate::quota::{self, Amount};
-use crate::replication;
-use crate::tables;
+use crate::rows::key::{self, mark};
+use crate::rows::{replication, tables};
+use crate::rules::quota::{self, Amount};
 
 impl Write for AllocateBlockRequest {
     fn prepare(

@@ -6,15 +6,15 @@
 use om_proto::{CommitKeyRequest, CommitKeyResponse, KeyArgs, KeyInfo, KeyLocationList, Status};
 
 use super::written;
+use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::key::{self, mark};
-use crate::key_table::{self, NewKey, Origin};
-use crate::layout::{Bucket, Leaf, Walk};
-use crate::names;
+use crate::namespace::layout::{Bucket, Leaf, Walk};
 use crate::namespace::{At, Namespace};
-use crate::object_model::ObjectOperation;
-use crate::{FeatureLevel, tables};
+use crate::rows::key::{self, mark};
+use crate::rows::{names, tables};
+use crate::rules::key_table::{self, NewKey, Origin};
+use crate::rules::object_model::ObjectOperation;
 
 impl Write for CommitKeyRequest {
     fn prepare(
@@ -32,7 +32,7 @@ impl Write for CommitKeyRequest {
         let bucket = super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
         key::strip_pipelines_and_tokens(&mut self.key_args);
         if self.recovery() {
-            crate::lease::keep_closed_block(ns, &mut self.key_args)?;
+            crate::rules::lease::keep_closed_block(ns, &mut self.key_args)?;
         }
         // The expected generation is set when the key is opened; a client cannot set it at commit.
         self.key_args.expected_data_generation = None;

@@ -3,11 +3,11 @@
 use om_proto::{CreateKeyRequest, CreateKeyResponse, KeyLocation, Status};
 
 use super::open;
-use crate::command::{BlocksWanted, Caller, Transaction, Write, multipart};
+use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::implicit_directories;
-use crate::layout::Leaf;
-use crate::namespace::Namespace;
+use crate::namespace::layout::Leaf;
+use crate::namespace::{Namespace, uploads};
+use crate::rules::implicit_directories;
 
 impl Write for CreateKeyRequest {
     fn prepare(
@@ -63,7 +63,7 @@ impl Write for CreateKeyRequest {
         let expected = args.data_size.unwrap_or(0);
         let upload_properties = match &args.multipart_upload_id {
             Some(id) if args.tell_upload == Some(true) => {
-                multipart::open_key(tx.ns, &bucket, &args.key_name, id)?.metadata
+                uploads::open_key(tx.ns, &bucket, &args.key_name, id)?.metadata
             }
             _ => Vec::new(),
         };

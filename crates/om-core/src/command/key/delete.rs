@@ -4,17 +4,14 @@ use std::ops::ControlFlow;
 
 use om_proto::{DeleteKeyRequest, DeleteKeyResponse, KeyInfo, Status};
 
-use crate::command::file::status;
 use crate::command::snapshot::inside;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::implicit_directories::{self, Scope};
-use crate::key_table::{delete_folder, put_marker, remove_key};
-use crate::layout::{Bucket, Leaf};
-use crate::names;
-use crate::namespace::Namespace;
-use crate::tables;
-use crate::versions::Versioning;
+use crate::namespace::layout::{Bucket, Leaf, Versioning};
+use crate::namespace::{Namespace, status};
+use crate::rows::{names, tables};
+use crate::rules::implicit_directories::{self, Scope};
+use crate::rules::key_table::{delete_folder, put_marker, remove_key};
 
 /// The tables that hold the children of an FSO directory.
 const CHILDREN: [usize; 2] = [tables::FILE.slot, tables::DIRECTORY.slot];

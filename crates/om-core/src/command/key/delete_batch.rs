@@ -10,10 +10,10 @@ use super::delete::leaves_marker;
 use crate::command::snapshot::inside;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::key_table::{delete_folder, put_marker, remove_key};
-use crate::layout::Leaf;
 use crate::namespace::Namespace;
-use crate::rights;
+use crate::namespace::layout::Leaf;
+use crate::rules::key_table::{delete_folder, put_marker, remove_key};
+use crate::rules::rights;
 
 /// The most keys that prepare prefetches. Prefetching shortens the apply of the batch, which blocks
 /// all other writes.

@@ -7,11 +7,12 @@ use om_proto::{BucketLayoutProto, DeleteOpenKeysRequest, KeyInfo, OpenKeyBucket}
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::implicit_directories::{self, Scope};
-use crate::key::{self, block_of};
 use crate::namespace::Namespace;
-use crate::reclaim::{self, DeletedRow, ReclaimReason};
-use crate::{lease, tables};
+use crate::rows::key::{self, block_of};
+use crate::rows::tables;
+use crate::rules::implicit_directories::{self, Scope};
+use crate::rules::lease;
+use crate::rules::reclaim::{self, DeletedRow, ReclaimReason};
 
 impl Write for DeleteOpenKeysRequest {
     fn prepare(

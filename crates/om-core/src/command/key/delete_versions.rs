@@ -11,13 +11,12 @@ use om_proto::{
 use crate::command::snapshot::inside;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::implicit_directories::{self, Scope};
-use crate::key_table::{remove_key, remove_version};
-use crate::layout::{Bucket, Leaf};
-use crate::lifecycle;
 use crate::namespace::Namespace;
-use crate::rights;
-use crate::versions::{self, Removal, Versioning};
+use crate::namespace::layout::{Bucket, Leaf, Versioning};
+use crate::rules::implicit_directories::{self, Scope};
+use crate::rules::key_table::{remove_key, remove_version};
+use crate::rules::versions::{self, Removal};
+use crate::rules::{lifecycle, rights};
 
 /// The most versions per request, as in S3. The OM applies the whole request in one transaction.
 const VERSIONS_MAX: usize = 1000;

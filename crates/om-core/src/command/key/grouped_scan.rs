@@ -8,9 +8,9 @@ use std::ops::ControlFlow;
 use om_proto::listing::common_prefix;
 use ozone_db::{DbError, prefix_end};
 
-use crate::implicit_directories;
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
+use crate::namespace::layout::Bucket;
+use crate::rules::implicit_directories;
 
 /// Rows of a common prefix that are stepped over before a seek is cheaper.
 const STEPS_BEFORE_SEEK: usize = 16;

@@ -27,8 +27,8 @@ pub(crate) fn read(
     let mut response = GetKeyInfoResponse::default();
     if request.assume_s3_context.unwrap_or(false) {
         let mut args = request.key_args.clone();
-        (args.volume_name, _) = crate::tenants::s3_home(whole, ns, caller.rules)?;
-        crate::rights::check_read(&args, ns, caller)?;
+        (args.volume_name, _) = crate::rules::tenants::s3_home(whole, ns, caller.rules)?;
+        crate::rules::rights::check_read(&args, ns, caller)?;
         response.volume_info = Some(Arc::unwrap_or_clone(ns.volume(&args.volume_name)?));
         response.user_principal = Some(caller.user.to_owned());
         response.key_info = Some(lookup::find(&args, ns)?);

@@ -15,9 +15,9 @@ use super::grouped_scan::GroupedScan;
 use crate::command::file::light;
 use crate::command::{Caller, Read};
 use crate::error::Failure;
-use crate::limits::PAGE_BYTES_MAX;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
+use crate::rules::limits::PAGE_BYTES_MAX;
 
 /// Which of the two `ListKeys` responses is built.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub(crate) fn read(
     let name = |text: &Option<String>| {
         let text = text.as_deref().unwrap_or("");
         if bucket.layout.normalizes() && delimiter.is_none() {
-            crate::names::normalize(text, true)
+            crate::rows::names::normalize(text, true)
         } else {
             text.to_owned()
         }

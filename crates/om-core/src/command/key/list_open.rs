@@ -6,9 +6,9 @@ use om_proto::{KeyInfo, ListOpenFilesRequest, ListOpenFilesResponse, OmResponse,
 
 use crate::command::{Caller, Read};
 use crate::error::Failure;
-use crate::limits::PAGE_BYTES_MAX;
 use crate::namespace::Namespace;
-use crate::tables::{self, Table};
+use crate::rows::tables::{self, Table};
+use crate::rules::limits::PAGE_BYTES_MAX;
 
 pub(crate) fn read(
     request: &ListOpenFilesRequest,

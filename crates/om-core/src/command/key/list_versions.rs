@@ -12,11 +12,11 @@ use ozone_db::DbError;
 use super::grouped_scan::GroupedScan;
 use crate::command::{Caller, Read};
 use crate::error::Failure;
-use crate::layout::Bucket;
-use crate::limits::PAGE_BYTES_MAX;
 use crate::namespace::Namespace;
-use crate::tables::{self, Table};
-use crate::versions;
+use crate::namespace::layout::Bucket;
+use crate::rows::tables::{self, Table};
+use crate::rules::limits::PAGE_BYTES_MAX;
+use crate::rules::versions;
 
 /// The point after which a listing resumes: one version of a key, or all of its versions.
 struct Marker<'a> {

@@ -7,10 +7,9 @@ use prost::Message;
 use super::stored::{ReplyField, StoredKey};
 use crate::command::Read;
 use crate::error::Failure;
-use crate::implicit_directories;
-use crate::layout::Leaf;
 use crate::namespace::Namespace;
-use crate::versions::{self, Versioning};
+use crate::namespace::layout::{Leaf, Versioning};
+use crate::rules::{implicit_directories, versions};
 
 /// The position of the key in the reply: `OMResponse.lookupKeyResponse.keyInfo`.
 const REPLY_FIELD: ReplyField =
@@ -61,7 +60,7 @@ pub(crate) fn find(args: &KeyArgs, ns: &Namespace<'_>) -> Result<KeyInfo, Failur
     let mut key = match leaf {
         Leaf::File(mut key) => {
             key.is_file = Some(true);
-            crate::lease::show_to_reader(ns, &bucket, args, &mut key)?;
+            crate::rules::lease::show_to_reader(ns, &bucket, args, &mut key)?;
             key
         }
         Leaf::Folder(folder)
@@ -106,5 +105,5 @@ fn only_part(key: &mut KeyInfo, part: u32) {
     for list in &mut key.key_location_list {
         list.key_locations.retain(|block| block.part_number == Some(part.cast_signed()));
     }
-    key.data_size = crate::key::blocks(key).map(|block| block.length).sum();
+    key.data_size = crate::rows::key::blocks(key).map(|block| block.length).sum();
 }

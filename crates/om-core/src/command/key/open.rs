@@ -4,21 +4,15 @@ use hdds_types::ReplicationConfig;
 use om_proto::s3::Property;
 use om_proto::{BucketInfo, KeyArgs, KeyInfo, KeyLocation, Status};
 
-use crate::acl;
 use crate::command::{BlocksWanted, Caller, Transaction, multipart};
-use crate::encryption;
 use crate::error::{Failure, OmError};
-use crate::implicit_directories;
-use crate::key::{self, location_list};
-use crate::layout::{Bucket, Leaf, Walk};
-use crate::names;
-use crate::namespace::{At, Namespace};
-use crate::object_model::{self, ObjectOperation, Writer};
-use crate::quota::{self, Amount};
-use crate::replication;
-use crate::rules::Rules;
-use crate::tables;
-use crate::versions::{self, Versioning};
+use crate::namespace::layout::{Bucket, Leaf, Versioning, Walk};
+use crate::namespace::{At, Namespace, uploads};
+use crate::rows::key::{self, location_list};
+use crate::rows::{names, replication, tables};
+use crate::rules::object_model::{self, ObjectOperation, Writer};
+use crate::rules::quota::{self, Amount};
+use crate::rules::{Rules, encryption, implicit_directories, versions};
 
 /// The value of `expectedDataGeneration` that requires the key not to exist.
 const MUST_BE_ABSENT: u64 = 0;
@@ -135,7 +129,7 @@ pub(crate) fn apply(
     let mut freed = replaced(bucket, &walk.leaf);
     let replication = if is_part {
         let upload_id = args.multipart_upload_id.as_deref().unwrap_or("");
-        let (open, upload) = multipart::open_upload(ns, bucket, &args.key_name, upload_id)?;
+        let (open, upload) = uploads::open_upload(ns, bucket, &args.key_name, upload_id)?;
         // A part frees only the part that it replaces; the key is replaced when the upload
         // completes.
         freed.bytes = multipart::replaced_size(ns, bucket, &args, &upload)?;
@@ -159,7 +153,7 @@ pub(crate) fn apply(
     let operation = operation.filter(|_| !is_part);
     let acls = match operation {
         Some(operation) if operation.keeps(Property::OzoneAcl) => Vec::new(),
-        _ => acl::of_key_in(ns, bucket, &walk, user, &args)?,
+        _ => object_model::new_acls(ns, bucket, &walk, user, &args)?,
     };
     let (mut key, blocks) = match (walk.leaf, operation) {
         (Leaf::File(existing), Some(operation)) => {

@@ -6,10 +6,10 @@ use om_proto::{PurgeKeysRequest, PurgeKeysResponse, RepeatedKeyInfo, Status};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::quota::Amount;
-use crate::reclaim;
-use crate::snapshots::checkpoints;
-use crate::tables;
+use crate::rows::tables;
+use crate::rules::quota::Amount;
+use crate::rules::reclaim;
+use crate::rules::snapshots::checkpoints;
 
 impl Write for PurgeKeysRequest {
     fn prepare(

@@ -7,10 +7,10 @@ use om_proto::{KeyInfo, RecoverLeaseRequest, RecoverLeaseResponse, Status};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::key::{self, mark};
-use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::namespace::layout::{Bucket, Leaf};
+use crate::rows::key::{self, mark};
+use crate::rows::tables;
 
 /// An hsynced file: its visible key, its open key and the open key's row.
 struct OpenFile {

@@ -2,16 +2,15 @@
 
 use om_proto::{KeyArgs, KeyInfo, RenameKeyRequest, RenameKeyResponse, Status};
 
-use crate::command::file::status;
+use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::key_table::{move_entry, move_key};
-use crate::layout::{Bucket, Leaf, key_as_folder};
-use crate::lease;
-use crate::names;
-use crate::namespace::{At, Namespace};
-use crate::snapshots::checkpoints;
-use crate::{FeatureLevel, tables};
+use crate::namespace::layout::{Bucket, Leaf, key_as_folder};
+use crate::namespace::{At, Namespace, status};
+use crate::rows::{names, tables};
+use crate::rules::key_table::{move_entry, move_key};
+use crate::rules::lease;
+use crate::rules::snapshots::checkpoints;
 
 impl Write for RenameKeyRequest {
     fn prepare(
@@ -116,7 +115,7 @@ fn in_tree(
     let Some(source) = node(ns, bucket, from)? else {
         return Err(Failure::new(Status::KeyNotFound, format!("Key not found {from}")));
     };
-    if crate::key::hsync_client(&source.info).is_some() {
+    if crate::rows::key::hsync_client(&source.info).is_some() {
         return Err(lease::rename_rejected(bucket, from));
     }
     if source.is_folder && to.strip_prefix(from).is_some_and(|rest| rest.starts_with('/')) {

@@ -4,12 +4,11 @@ use om_proto::{RenameKeysMap, RenameKeysRequest, RenameKeysResponse, Status};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::key_table::move_key;
-use crate::lease;
 use crate::namespace::Namespace;
-use crate::rights;
-use crate::tables;
-use crate::versions::{self, Versioning};
+use crate::namespace::layout::Versioning;
+use crate::rows::tables;
+use crate::rules::key_table::move_key;
+use crate::rules::{lease, rights, versions};
 
 impl Write for RenameKeysRequest {
     fn prepare(
@@ -26,7 +25,7 @@ impl Write for RenameKeysRequest {
             ));
         }
         for pair in &args.rename_keys_map {
-            crate::names::check_not_snapshot(&pair.to_key_name, "create")?;
+            crate::rows::names::check_not_snapshot(&pair.to_key_name, "create")?;
         }
         for pair in args.rename_keys_map.iter().filter(|_| caller.rules.hsync) {
             lease::check_renamable(ns, &bucket, &pair.from_key_name)?;

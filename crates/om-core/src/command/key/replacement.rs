@@ -6,11 +6,11 @@
 use om_proto::s3::{COMMIT_TIME, VERSION_ID};
 use om_proto::{KeyArgs, KeyInfo, SetKeyPropertiesRequest, Status};
 
+use crate::FeatureLevel;
 use crate::error::{Failure, OmError};
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::versions::Versioning;
-use crate::{FeatureLevel, acl};
+use crate::namespace::layout::{Bucket, Versioning};
+use crate::rules::object_model;
 
 /// The version id of a replacement in the log.
 pub(super) const IN_LOG: &str = "replacement";
@@ -41,7 +41,8 @@ pub(super) fn check_acl(
     user: &str,
     key: &KeyInfo,
 ) -> Result<(), Failure> {
-    let new = acl::of_key_in(ns, bucket, &bucket.walk(ns, &args.key_name, false)?, user, args)?;
+    let new =
+        object_model::new_acls(ns, bucket, &bucket.walk(ns, &args.key_name, false)?, user, args)?;
     if new.len() == key.acls.len() && new.iter().all(|entry| key.acls.contains(entry)) {
         return Ok(());
     }

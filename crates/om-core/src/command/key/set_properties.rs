@@ -9,11 +9,10 @@ use super::delete_versions::may_bypass;
 use super::replacement;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::key;
-use crate::layout::Bucket;
-use crate::limits;
 use crate::namespace::Namespace;
-use crate::versions;
+use crate::namespace::layout::Bucket;
+use crate::rows::key;
+use crate::rules::{limits, versions};
 
 impl Write for SetKeyPropertiesRequest {
     fn prepare(

@@ -4,12 +4,11 @@ use om_proto::{SetTimesRequest, SetTimesResponse, Status};
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::layout::{Leaf, key_as_folder};
-use crate::names;
 use crate::namespace::Namespace;
-use crate::object_model::record_commit_time;
-use crate::tables;
-use crate::versions::{self, Versioning};
+use crate::namespace::layout::{Leaf, Versioning, key_as_folder};
+use crate::rows::{names, tables};
+use crate::rules::object_model::record_commit_time;
+use crate::rules::versions;
 
 /// The time value with which a request leaves a timestamp unchanged.
 const KEEP: i64 = -1;

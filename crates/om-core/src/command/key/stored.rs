@@ -19,8 +19,8 @@ use crate::command::Unlocated;
 use crate::command::file::fields::Fields;
 use crate::command::file::{light, page};
 use crate::error::Failure;
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
+use crate::namespace::layout::Bucket;
 
 /// Where the key goes in a reply: the field of `OMResponse`, and the field in that.
 #[derive(Clone, Copy, Debug)]
@@ -132,7 +132,7 @@ impl Seen {
                 METADATA => {
                     let (name, _) = light::property(field.bytes()?)?;
                     seen.is_sse |= OF_ENCRYPTED.iter().any(|known| known.as_bytes() == name);
-                    seen.is_hsynced |= name == crate::key::mark::HSYNC_CLIENT.as_bytes();
+                    seen.is_hsynced |= name == crate::rows::key::mark::HSYNC_CLIENT.as_bytes();
                 }
                 KEY_LOCATION_LIST => {
                     seen.versions += 1;

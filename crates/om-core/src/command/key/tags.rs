@@ -8,9 +8,9 @@ use om_proto::{
 
 use crate::command::{BlocksWanted, Caller, Read, Transaction, Write};
 use crate::error::Failure;
-use crate::layout::{Bucket, Leaf};
-use crate::names;
+use crate::namespace::layout::{Bucket, Leaf};
 use crate::namespace::{At, Namespace};
+use crate::rows::names;
 
 fn find(
     ns: &Namespace<'_>,

@@ -4,8 +4,8 @@ use om_proto::{KeyArgs, KeyInfo, KeyLocation, Status};
 use rustc_hash::FxHashSet;
 
 use crate::error::OmError;
-use crate::key::{self, block_of, location_list};
 use crate::namespace::At;
+use crate::rows::key::{self, block_of, location_list};
 
 /// Rejects a commit that would leave a hole in the key. An hsync may report blocks beyond its size, which another thread of its
 /// client has written.

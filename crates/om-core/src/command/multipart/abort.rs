@@ -5,7 +5,7 @@ use om_proto::{MultipartUploadAbortRequest, Status};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
 
 impl Write for MultipartUploadAbortRequest {
     fn prepare(

@@ -5,7 +5,7 @@ use om_proto::{MultipartUploadsExpiredAbortRequest, MultipartUploadsExpiredAbort
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
 
 impl Write for MultipartUploadsExpiredAbortRequest {
     fn prepare(

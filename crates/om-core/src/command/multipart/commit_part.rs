@@ -5,17 +5,17 @@ use om_proto::{
     Status,
 };
 
+use crate::FeatureLevel;
 use crate::command::key::{open, written};
 use crate::command::{self, BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::implicit_directories::{self, Scope};
-use crate::key;
-use crate::layout::Bucket;
+use crate::namespace::layout::Bucket;
 use crate::namespace::{At, Namespace};
-use crate::parts;
-use crate::quota::{self, Amount};
-use crate::reclaim::{self, DeletedRow, ReclaimReason};
-use crate::{FeatureLevel, tables};
+use crate::rows::{key, tables};
+use crate::rules::implicit_directories::{self, Scope};
+use crate::rules::parts;
+use crate::rules::quota::{self, Amount};
+use crate::rules::reclaim::{self, DeletedRow, ReclaimReason};
 
 impl Write for MultipartCommitUploadPartRequest {
     fn prepare(

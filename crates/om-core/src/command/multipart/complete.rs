@@ -9,19 +9,18 @@ use om_proto::{
     Part, PartKeyInfo, Status,
 };
 
+use crate::FeatureLevel;
 use crate::command::key::{check_etag, open};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::implicit_directories;
-use crate::key::{self, location_list};
-use crate::key_table::{self, NewKey, Origin};
-use crate::layout::{Bucket, Leaf, Walk};
+use crate::namespace::layout::{Bucket, Leaf, Versioning, Walk};
 use crate::namespace::{At, Namespace};
-use crate::object_model::{self, ObjectOperation, Writer};
-use crate::parts;
-use crate::quota::{self, Amount};
-use crate::versions::Versioning;
-use crate::{FeatureLevel, tables};
+use crate::rows::key::{self, location_list};
+use crate::rows::tables;
+use crate::rules::key_table::{self, NewKey, Origin};
+use crate::rules::object_model::{self, ObjectOperation, Writer};
+use crate::rules::quota::{self, Amount};
+use crate::rules::{implicit_directories, parts};
 
 /// The minimum size in bytes of every part except the last (`OzoneConsts.OM_MULTIPART_MIN_SIZE`).
 const PART_BYTES_MIN: u64 = 5 << 20;

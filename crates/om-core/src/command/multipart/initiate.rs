@@ -6,16 +6,14 @@ use om_proto::{
 };
 use uuid::Builder;
 
-use crate::acl;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::implicit_directories;
-use crate::key::location_list;
-use crate::layout::{Bucket, Leaf, Walk};
 use crate::namespace::Namespace;
-use crate::quota::{self, Amount};
-use crate::replication;
-use crate::tables;
+use crate::namespace::layout::{Bucket, Leaf, Walk};
+use crate::rows::key::location_list;
+use crate::rows::{replication, tables};
+use crate::rules::quota::{self, Amount};
+use crate::rules::{implicit_directories, object_model};
 
 impl Write for MultipartInfoInitiateRequest {
     fn prepare(
@@ -25,7 +23,7 @@ impl Write for MultipartInfoInitiateRequest {
     ) -> Result<Option<BlocksWanted>, Failure> {
         let args = &mut self.key_args;
         super::prepare(args, ns, caller)?;
-        crate::names::check_not_snapshot(&args.key_name, "create")?;
+        crate::rows::names::check_not_snapshot(&args.key_name, "create")?;
         crate::command::key::stamp_new(args, caller);
         args.multipart_upload_id = Some(upload_id(caller));
         Ok(None)
@@ -54,7 +52,7 @@ impl Write for MultipartInfoInitiateRequest {
             creation_time: now,
             modification_time: now,
             latest_version: Some(0),
-            acls: acl::of_key_in(tx.ns, &bucket, &walk, tx.user, &args)?,
+            acls: object_model::new_acls(tx.ns, &bucket, &walk, tx.user, &args)?,
             metadata: args.metadata,
             tags: args.tags,
             file_encryption_info: args.file_encryption_info,

@@ -7,10 +7,11 @@ use om_proto::{
 
 use crate::command::Read;
 use crate::error::Failure;
-use crate::limits::PAGE_BYTES_MAX;
 use crate::namespace::Namespace;
-use crate::parts;
-use crate::tables;
+use crate::namespace::uploads;
+use crate::rows::tables;
+use crate::rules::limits::PAGE_BYTES_MAX;
+use crate::rules::parts;
 use om_proto::s3::CHECKSUM;
 
 pub(crate) fn read(
@@ -53,7 +54,7 @@ pub(crate) fn read(
         ..MultipartUploadListPartsResponse::default()
     };
     if returns_all {
-        let open = super::open_key(ns, &bucket, &name, &request.upload_id)?;
+        let open = uploads::open_key(ns, &bucket, &name, &request.upload_id)?;
         response.upload_properties = open.metadata;
         response.owner = open.owner_name;
     }

@@ -14,10 +14,11 @@ use ozone_db::DbError;
 
 use crate::command::Read;
 use crate::error::Failure;
-use crate::layout::Bucket;
-use crate::limits::PAGE_BYTES_MAX;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::namespace::layout::Bucket;
+use crate::namespace::uploads;
+use crate::rows::tables;
+use crate::rules::limits::PAGE_BYTES_MAX;
 
 /// Bytes of an upload in a response, without its name and id.
 const UPLOAD_BYTES: usize = 160;
@@ -57,7 +58,7 @@ pub(crate) fn read(
     let mut uploads: Vec<MultipartUploadInfo> = page.uploads.into_values().collect();
     if request.tell_owners == Some(true) {
         for upload in &mut uploads {
-            let open = super::open_key(ns, &bucket, &upload.key_name, &upload.upload_id);
+            let open = uploads::open_key(ns, &bucket, &upload.key_name, &upload.upload_id);
             upload.owner = open.ok().and_then(|open| open.owner_name);
         }
     }

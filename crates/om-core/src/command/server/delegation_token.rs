@@ -13,7 +13,7 @@ use prost::Message;
 
 use crate::command::Transaction;
 use crate::error::{Failure, OmError};
-use crate::tables;
+use crate::rows::tables;
 
 fn put(tx: &mut Transaction<'_, '_>, identifier: Bytes, renew_by: Option<u64>) {
     let row = renew_by.map(|time| Bytes::copy_from_slice(&time.to_be_bytes()));

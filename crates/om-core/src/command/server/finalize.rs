@@ -9,7 +9,7 @@ use super::check_superuser;
 use crate::command::{BlocksWanted, Caller, Effect, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
 
 /// Newest layout of the database (`OMLayoutFeature.SNAPSHOT_DEFRAG`).
 pub const LAYOUT_VERSION: u32 = 9;

@@ -10,11 +10,11 @@ use om_proto::{
 };
 
 use super::check_superuser;
-use crate::cache::Applied;
 use crate::command::{BlocksWanted, Caller, Effect, Transaction, Write};
 use crate::error::{Failure, OmError};
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::namespace::cache::Applied;
+use crate::rows::tables;
 
 /// The value that records a preparation at `index` (`OMPrepareResponse`). Its term is always 0.
 fn row(index: u64) -> Bytes {

@@ -16,10 +16,10 @@ use prost::Message;
 
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::key;
 use crate::namespace::Namespace;
-use crate::quota::UNLIMITED;
-use crate::tables::{self, Table};
+use crate::rows::key;
+use crate::rows::tables::{self, Table};
+use crate::rules::quota::UNLIMITED;
 
 /// The quota value of volumes and buckets that predate usage tracking
 /// (`OzoneConsts.OLD_QUOTA_DEFAULT`).

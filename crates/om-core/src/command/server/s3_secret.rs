@@ -12,7 +12,8 @@ use sha2::{Digest, Sha256};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::{tables, tenants};
+use crate::rows::tables;
+use crate::rules::tenants;
 
 /// Shortest secret, in characters (`OzoneConsts.S3_SECRET_KEY_MIN_LENGTH`).
 const SECRET_CHARS_MIN: usize = 8;

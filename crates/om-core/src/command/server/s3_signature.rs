@@ -9,9 +9,9 @@ use s3_signature::{SigningKey, sign_v2};
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::rights::users;
+use crate::rows::tables;
 use crate::rules::Rules;
-use crate::tables;
+use crate::rules::rights::users;
 
 fn secret_of(ns: &Namespace<'_>, rules: &Rules, id: &str) -> Result<Option<S3Secret>, Failure> {
     let Some(stored) = ns.get(&tables::S3_SECRET, id.as_bytes())? else { return Ok(None) };

@@ -8,7 +8,7 @@ use om_proto::{ListS3UsersRequest, ListS3UsersResponse, OmResponse, S3User, Stat
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
 
 /// The most users in one page.
 const USERS_MAX: u32 = 1_000;

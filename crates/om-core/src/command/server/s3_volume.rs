@@ -14,7 +14,7 @@ pub(crate) fn read(
     caller: &Caller<'_>,
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
-    let (volume, member) = crate::tenants::s3_home(request, ns, caller.rules)?;
+    let (volume, member) = crate::rules::tenants::s3_home(request, ns, caller.rules)?;
     let response = GetS3VolumeContextResponse {
         tenant_admin: member.and_then(|member| member.is_admin),
         volume_info: Some(Arc::unwrap_or_clone(ns.volume(&volume)?)),

@@ -7,7 +7,7 @@ use om_proto::{OmRequest, SetSnapshotPropertyRequest, SnapshotInfo, Status};
 
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
 
 /// Applies all snapshot property updates in a request.
 pub(crate) fn apply(request: &mut OmRequest, ns: &mut Namespace<'_>) -> Result<(), Failure> {

@@ -7,32 +7,14 @@ use om_proto::{SetUserPolicyRequest, Status, UserPolicies};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
+use crate::rules::rights::users::group_row;
 
 /// The size limit in bytes for all policies of one user or group, which every signed request reads.
 const BYTES_MAX: usize = 32 << 10;
 /// The most groups that one user can be in.
 const GROUPS_MAX: usize = 32;
 const GROUP_CHARS_MAX: usize = 128;
-
-fn group_row(group: &str) -> Vec<u8> {
-    format!("{}{group}", tables::GROUP_PREFIX).into_bytes()
-}
-
-/// The policies of all groups of a user, each named `<group>/<policy>`.
-pub(crate) fn of_groups(ns: &Namespace<'_>, user: &UserPolicies) -> Result<Vec<KeyValue>, Failure> {
-    let mut all = Vec::new();
-    for group in &user.groups {
-        let found = ns.get(&tables::USER_POLICY, &group_row(group))?.unwrap_or_default();
-        all.extend(
-            found
-                .policies
-                .into_iter()
-                .map(|pair| KeyValue { key: format!("{group}/{}", pair.key), ..pair }),
-        );
-    }
-    Ok(all)
-}
 
 fn check_group(name: &str) -> Result<(), Failure> {
     let is_allowed = |letter: char| letter.is_alphanumeric() || "+=.@_-".contains(letter);

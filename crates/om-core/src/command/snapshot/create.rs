@@ -9,13 +9,13 @@ use om_proto::{
 
 use super::{bucket_to_change, real_names};
 use crate::FeatureLevel;
-use crate::cache::Applied;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::snapshots::{self, checkpoints, migration, open_files};
-use crate::{names, replication, tables};
+use crate::namespace::cache::Applied;
+use crate::namespace::layout::Bucket;
+use crate::rows::{names, replication, tables};
+use crate::rules::snapshots::{self, checkpoints, migration, open_files};
 
 /// The name of a snapshot that is created without one, in UTC.
 const DEFAULT_NAME: &str = "s%Y%m%d-%H%M%S%.3f";

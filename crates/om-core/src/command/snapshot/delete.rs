@@ -1,4 +1,4 @@
-//! `DeleteSnapshot`: marks a snapshot as deleted. [`crate::snapshots::purge`] reclaims it later.
+//! `DeleteSnapshot`: marks a snapshot as deleted. [`crate::rules::snapshots::purge`] reclaims it later.
 
 use om_proto::{DeleteSnapshotRequest, SnapshotStatusProto, Status};
 
@@ -7,8 +7,8 @@ use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::snapshots::{self, migration, pins};
-use crate::{names, tables};
+use crate::rows::{names, tables};
+use crate::rules::snapshots::{self, migration, pins};
 
 impl Write for DeleteSnapshotRequest {
     fn prepare(

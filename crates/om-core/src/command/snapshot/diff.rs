@@ -3,11 +3,11 @@
 use super::{Right, bucket_of};
 use crate::command::Caller;
 use crate::error::Failure;
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::rights;
-use crate::snapshots::Snapshot;
-use crate::snapshots::diff::Pair;
+use crate::namespace::layout::Bucket;
+use crate::rules::rights;
+use crate::rules::snapshots::Snapshot;
+use crate::rules::snapshots::diff::Pair;
 
 /// The two snapshots that a request names.
 ///

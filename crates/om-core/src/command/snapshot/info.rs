@@ -6,7 +6,7 @@ use super::{Right, bucket_of};
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::snapshots::{self, purge};
+use crate::rules::snapshots::{self, purge};
 
 /// The most changes scanned to compute a snapshot's exclusive size. Beyond that, the size stored by
 /// the background service is returned, with a message that says so.

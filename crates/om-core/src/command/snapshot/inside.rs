@@ -14,14 +14,14 @@ use om_proto::snapshot::{DIRECTORY, split};
 use om_proto::{KeyArgs, KeyInfo, OmRequest, OmResponse, Status};
 use prost::Message;
 
+use crate::FeatureLevel;
 use crate::command::Caller;
-use crate::command::file::status;
 use crate::command::key::list::put_bytes;
 use crate::error::{Failure, OmError};
-use crate::layout::{Bucket, Leaf};
-use crate::namespace::Namespace;
-use crate::snapshots::Snapshot;
-use crate::{FeatureLevel, key, names, replication};
+use crate::namespace::layout::{Bucket, Leaf};
+use crate::namespace::{Namespace, status};
+use crate::rows::{key, names, replication};
+use crate::rules::snapshots::Snapshot;
 
 /// A read inside of a snapshot.
 #[derive(Clone, PartialEq, Debug)]
@@ -102,10 +102,10 @@ pub fn enter(
         return Err(Failure::new(Status::InvalidRequest, "The request names no snapshot"));
     };
     let home = match outer.get_key_info_request.as_ref().is_some_and(|it| it.assume_s3_context()) {
-        true => Cow::Owned(crate::tenants::s3_home(outer, ns, caller.rules)?.0),
+        true => Cow::Owned(crate::rules::tenants::s3_home(outer, ns, caller.rules)?.0),
         false => Cow::Borrowed(volume),
     };
-    crate::rights::check_not_denied(outer, &home, ns, caller)?;
+    crate::rules::rights::check_not_denied(outer, &home, ns, caller)?;
     let real = ns.resolve(&home, bucket)?;
     let opened = match Snapshot::open(ns, &real, snapshot) {
         Err(Failure::Rejected(_))

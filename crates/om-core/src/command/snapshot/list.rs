@@ -8,7 +8,7 @@ use super::{Right, bucket_of};
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
 
 pub(crate) fn read(
     body: &ListSnapshotRequest,

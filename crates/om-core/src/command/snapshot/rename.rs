@@ -6,7 +6,8 @@ use super::{bucket_to_change, real_names};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::{names, snapshots, tables};
+use crate::rows::{names, tables};
+use crate::rules::snapshots;
 
 impl Write for RenameSnapshotRequest {
     fn prepare(

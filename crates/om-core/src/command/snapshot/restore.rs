@@ -19,14 +19,16 @@ pub use plan::plan;
 use restorer::Restorer;
 
 use super::bucket_to_change;
+use crate::FeatureLevel;
 use crate::command::{Caller, Transaction};
 use crate::error::Failure;
-use crate::layout::Bucket;
 use crate::namespace::Namespace;
-use crate::rights::needs;
-use crate::snapshots::restore::{Comparison, Difference, Node, as_written};
-use crate::snapshots::{self, BucketState, Snapshot, View, migration};
-use crate::{FeatureLevel, key, names, rights};
+use crate::namespace::history::View;
+use crate::namespace::layout::Bucket;
+use crate::rows::{key, names};
+use crate::rules::rights::{self, needs};
+use crate::rules::snapshots::restore::{Comparison, Difference, Node, as_written};
+use crate::rules::snapshots::{self, BucketState, Snapshot, migration};
 
 /// Checks a client's request, and returns it for the log.
 pub(in crate::command) fn prepare(

@@ -8,8 +8,8 @@ use crate::command::server::s3_secret;
 use crate::command::{Caller, Transaction, body, volume};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
-use crate::tenants::{self, DELIMITER, Member};
+use crate::rows::tables;
+use crate::rules::tenants::{self, DELIMITER, Member};
 
 const ASSIGN: &str = "TenantAssignUserAccessId";
 const REVOKE: &str = "TenantRevokeUserAccessId";

@@ -7,8 +7,8 @@ use super::access_id::existing;
 use crate::command::{Caller, Transaction, body};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
-use crate::tenants::{self, Member};
+use crate::rows::tables;
+use crate::rules::tenants::{self, Member};
 
 /// The fields that `TenantAssignAdmin` and `TenantRevokeAdmin` have in common.
 struct Change<'a> {

@@ -7,7 +7,8 @@ use om_proto::{CreateVolumeRequest, OmRequest, Status, TenantState, VolumeInfo};
 use crate::command::{Caller, Transaction, body, volume};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::{names, tables, tenants};
+use crate::rows::{names, tables};
+use crate::rules::tenants;
 
 const KIND: &str = "CreateTenant";
 

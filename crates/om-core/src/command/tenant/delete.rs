@@ -7,7 +7,7 @@ use om_proto::{DeleteTenantResponse, OmRequest, Status};
 use crate::command::{Caller, Transaction, body};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
 
 /// Checks that the tenant exists and has no access ids. Returns its id and volume name.
 fn empty<'a>(request: &'a OmRequest, ns: &Namespace<'_>) -> Result<(&'a str, String), Failure> {

@@ -8,7 +8,8 @@ use om_proto::{
 use crate::command::{Caller, Read, body};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::{tables, tenants};
+use crate::rows::tables;
+use crate::rules::tenants;
 
 pub(crate) fn read(
     request: &OmRequest,

@@ -3,7 +3,7 @@ use om_proto::ozone_acl_info::{OzoneAclScope, OzoneAclType};
 use om_proto::ozone_obj::{ObjectType, StoreType};
 
 use super::*;
-use crate::acl as rights;
+use crate::rows::acl as rights;
 
 fn object(res_type: ObjectType, path: &str) -> OzoneObj {
     OzoneObj { res_type: res_type.into(), store_type: StoreType::Ozone.into(), path: path.into() }

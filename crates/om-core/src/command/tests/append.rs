@@ -43,7 +43,7 @@ impl Om {
         let block = self.ok(request).allocate_block_response.unwrap().key_location.unwrap();
         let file = open.key_info.as_ref().unwrap();
         let blocks =
-            crate::key::blocks(file).cloned().chain([KeyLocation { length: bytes, ..block }]);
+            crate::rows::key::blocks(file).cloned().chain([KeyLocation { length: bytes, ..block }]);
         commit(key, open.id(), file.data_size + bytes, blocks.collect())
     }
 }

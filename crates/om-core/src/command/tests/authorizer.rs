@@ -7,8 +7,8 @@ use om_proto::s3::{LEGAL_HOLD, OBJECT_LOCK, VERSIONING, VERSIONS_ON};
 use super::rights::{Host, strict};
 use super::versions::{mark, put, set_bucket};
 use super::*;
-use crate::acl;
-use crate::rights::UserNames;
+use crate::rows::acl;
+use crate::rules::rights::UserNames;
 
 const READ: u8 = 1;
 const READ_WRITE: u8 = 3;

@@ -27,7 +27,7 @@ fn add_foreign_block(args: &mut KeyArgs) {
 /// Begins a lease recovery, and returns its final commit. Java Ozone's client does not name the writer.
 fn begin_recovery(om: &mut Om, name: &str, names_writer: bool) -> OmRequest {
     let file = om.ok(recover(name, true)).recover_lease_response.unwrap().key_info.unwrap();
-    let blocks = crate::key::blocks(&file).cloned().collect();
+    let blocks = crate::rows::key::blocks(&file).cloned().collect();
     edited(commit(name, 0, file.data_size, blocks), |commit| {
         commit.recovery = Some(true);
         commit.key_args.metadata = if names_writer { file.metadata } else { Vec::new() };
@@ -120,7 +120,7 @@ fn closing_a_file_does_not_restore_a_revoked_acl() {
         &overwrite,
     ];
     for (number, begin) in writers.into_iter().enumerate() {
-        let (mut om, bob) = (Om::with_hsync(TREE), crate::acl::of_user("bob"));
+        let (mut om, bob) = (Om::with_hsync(TREE), crate::rows::acl::of_user("bob"));
         let private = om.put("log", 10).acls;
         om.ok(acls::add(ObjectType::Key, "/vol/buck/log", bob.clone()));
         om.ok(set_s3_acl("log", Some("public-read")));
@@ -129,7 +129,7 @@ fn closing_a_file_does_not_restore_a_revoked_acl() {
         om.ok(set_s3_acl("log", None));
         om.ok(close);
         let file = om.file("log").unwrap();
-        let s3_acl = crate::key::metadata(&file, s3_authz::OBJECT_ACL);
+        let s3_acl = crate::rows::key::metadata(&file, s3_authz::OBJECT_ACL);
         assert_eq!((&file.acls, s3_acl), (&private, None), "writer {number}");
     }
 }

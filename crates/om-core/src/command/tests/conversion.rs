@@ -9,8 +9,10 @@ use super::open_keys::local_ids;
 use super::snapshots::cluster::{Cluster, delete_snapshot};
 use super::versions::{self, set_bucket};
 use super::*;
-use crate::conversion::{self, Candidate, Selection, Step, Work};
-use crate::{FeatureLevel, deletion, key, replication};
+use crate::FeatureLevel;
+use crate::rows::{key, replication};
+use crate::rules::conversion::{self, Candidate, Selection, Step, Work};
+use crate::rules::deletion;
 
 const MB: u64 = 1 << 20;
 const LAYOUTS: [BucketLayoutProto; 3] = [
@@ -199,7 +201,7 @@ fn converted_blocks_stay_for_backups_and_readers_after_their_snapshot_is_purged(
         cluster.snapshot("one");
         cluster.om.ok(delete_key("deleted", false));
         let swap = convert(&mut cluster.om, "");
-        assert_eq!(crate::snapshots::retained_keys(&cluster.om.ns(), 100).unwrap(), 2);
+        assert_eq!(crate::rules::snapshots::retained_keys(&cluster.om.ns(), 100).unwrap(), 2);
         cluster.om.ok(delete_snapshot("one"));
         while cluster.snapshot_step(100) {}
         assert_held_since(&mut cluster, swap);

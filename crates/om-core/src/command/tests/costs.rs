@@ -326,7 +326,9 @@ fn a_snapshot_steps_over_the_keys_that_were_created_after_it_only_once() {
         let (stepped, _) = store.take();
         assert!(stepped < 20, "{stepped}");
         let (ns, mut rows) = (cluster.om.ns(), 0);
-        let two = crate::snapshots::View::History(crate::snapshots::epoch_of(&cluster.info("two")));
+        let two = crate::namespace::history::View::History(crate::rules::snapshots::epoch_of(
+            &cluster.info("two"),
+        ));
         let bucket = cluster.bucket();
         let mut count = |_: &[u8], _: &[u8]| {
             rows += 1;

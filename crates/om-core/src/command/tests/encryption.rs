@@ -3,7 +3,7 @@
 use BucketLayoutProto::{FileSystemOptimized, Legacy, ObjectStore};
 
 use super::*;
-use crate::encryption::{self, Wanted};
+use crate::rules::encryption::{self, Wanted};
 
 fn cipher(key_name: &str) -> BucketEncryptionInfoProto {
     BucketEncryptionInfoProto {

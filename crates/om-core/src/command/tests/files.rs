@@ -1,5 +1,5 @@
 use super::*;
-use crate::deletion;
+use crate::rules::deletion;
 
 fn fso() -> Om {
     Om::with_bucket(BucketLayoutProto::FileSystemOptimized)
@@ -248,8 +248,8 @@ fn the_secret_of_a_key_under_data_protection_goes_with_its_folder() {
     om.put("top/f", 5);
     let row = om.rows(&tables::FILE).remove(0);
     let mut file = om.row(&tables::FILE, &row).unwrap();
-    crate::key::set_metadata(&mut file, "gdprEnabled", "true");
-    crate::key::set_metadata(&mut file, "secret", "s");
+    crate::rows::key::set_metadata(&mut file, "gdprEnabled", "true");
+    crate::rows::key::set_metadata(&mut file, "secret", "s");
     let mut ns = om.ns();
     ns.put(&tables::FILE, row.into_bytes(), &file);
     let edits = ns.into_edits();
@@ -261,7 +261,7 @@ fn the_secret_of_a_key_under_data_protection_goes_with_its_folder() {
     }
     let row = om.rows(&tables::DELETED).remove(0);
     let deleted = om.row(&tables::DELETED, &row).unwrap();
-    assert_eq!(crate::key::metadata(&deleted.key_info[0], "secret"), None);
+    assert_eq!(crate::rows::key::metadata(&deleted.key_info[0], "secret"), None);
 }
 
 #[test]
@@ -420,8 +420,11 @@ fn where_a_file_and_a_folder_have_one_name_it_is_the_folder() {
     let folder =
         DirectoryInfo { name: "a".into(), object_id: 7, parent_id: ids.1, ..Default::default() };
     let row = tables::path_key(ids.0, ids.1, ids.1, "a");
-    let change =
-        crate::cache::Change::new(tables::DIRECTORY.slot, row, Some(folder.encode_to_vec().into()));
+    let change = crate::namespace::cache::Change::new(
+        tables::DIRECTORY.slot,
+        row,
+        Some(folder.encode_to_vec().into()),
+    );
     om.cache.apply(Applied { term: 1, index: om.index }, vec![change]);
 
     let found = |om: &Om, name: &str| {

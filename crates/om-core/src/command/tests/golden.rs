@@ -123,7 +123,7 @@ fn the_requests_of_the_recording_make_the_same_rows() {
             owner_name: Some(USER.into()),
             ..Default::default()
         };
-        let blocks: Vec<KeyLocation> = crate::key::blocks(&java).cloned().collect();
+        let blocks: Vec<KeyLocation> = crate::rows::key::blocks(&java).cloned().collect();
         if let Some(block) = blocks.first() {
             om.blocks = block.block_id.container_block_id.local_id - 1;
         }

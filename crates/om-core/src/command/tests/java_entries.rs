@@ -65,7 +65,7 @@ fn a_deleted_key_says_for_java_whether_it_still_counts() {
     om.ok(delete_key("committed", false));
     let row = om.rows(&tables::DELETED).remove(0);
     let deleted = om.row(&tables::DELETED, &row).unwrap();
-    assert_eq!(crate::key::metadata(&deleted.key_info[0], "CKDEL"), Some("true"));
+    assert_eq!(crate::rows::key::metadata(&deleted.key_info[0], "CKDEL"), Some("true"));
 }
 
 /// What each member has for itself: the volume of S3 is made at the first start.

@@ -7,8 +7,8 @@ use super::snapshots::cluster::{Cluster, create_snapshot, delete_snapshot};
 use super::*;
 use crate::FeatureLevel;
 use crate::command::snapshot::inside;
-use crate::deletion::TreeWalk;
-use crate::snapshots::text;
+use crate::rules::deletion::TreeWalk;
+use crate::rules::snapshots::text;
 
 const ID: Uuid = Uuid { most_sig_bits: 0x0123_4567_89ab_cdef, least_sig_bits: -1 };
 

@@ -62,7 +62,7 @@ fn overwriting_a_key_moves_its_old_blocks_to_the_deleted_table() {
     assert_eq!(rows, [format!("/vol/buck/key/{id}")]);
     let deleted = om.row(&tables::DELETED, &rows[0]).unwrap();
     assert_eq!(deleted.key_info[0].object_id, first.object_id);
-    assert_eq!(crate::key::blocks(&deleted.key_info[0]).next().unwrap().length, 10);
+    assert_eq!(crate::rows::key::blocks(&deleted.key_info[0]).next().unwrap().length, 10);
     let bucket = om.bucket();
     assert_eq!((bucket.used_bytes, bucket.used_namespace), (Some(60), Some(1)));
     assert_eq!(bucket.snapshot_used_bytes, Some(30));
@@ -77,12 +77,12 @@ fn blocks_that_were_not_used_are_reclaimed() {
     let used = KeyLocation { length: 5, ..list.key_locations[1].clone() };
     om.ok(commit("key", open.id(), 5, vec![used.clone()]));
     let key = om.info("key").get_key_info_response.unwrap().key_info.unwrap();
-    let kept: Vec<_> = crate::key::blocks(&key).map(crate::key::block_of).collect();
-    assert_eq!(kept, [crate::key::block_of(&used)]);
+    let kept: Vec<_> = crate::rows::key::blocks(&key).map(crate::rows::key::block_of).collect();
+    assert_eq!(kept, [crate::rows::key::block_of(&used)]);
     let rows = om.rows(&tables::DELETED);
     let deleted = om.row(&tables::DELETED, &rows[0]).unwrap();
     assert_eq!(deleted.key_info[0].object_id, Some(0));
-    assert_eq!(crate::key::blocks(&deleted.key_info[0]).count(), 2);
+    assert_eq!(crate::rows::key::blocks(&deleted.key_info[0]).count(), 2);
 }
 
 #[test]
@@ -382,7 +382,7 @@ fn an_hsync_shows_the_data_and_keeps_the_file_open_until_it_is_committed() {
     assert_eq!(om.rejected(rename_key("d/key", "d/other")).0, Status::RenameOpenFile);
     om.ok(commit_key("d/key", &open, 9));
     let info = om.info("d/key").get_key_info_response.unwrap().key_info.unwrap();
-    assert!(crate::key::hsync_client(&info).is_none());
+    assert!(crate::rows::key::hsync_client(&info).is_none());
     assert!(om.rows(&tables::OPEN_FILE).is_empty() && om.rows(&tables::DELETED).is_empty());
     assert_eq!((om.bucket().used_bytes, om.bucket().used_namespace), (Some(27), Some(2)));
 }
@@ -421,7 +421,7 @@ fn the_writer_of_a_deleted_or_replaced_file_learns_that_it_is_gone() {
     om.put("two", 5);
     assert_eq!(om.rejected(hsync("two", &first, 4, None)).0, Status::KeyNotFound);
     // The open halves are given up by the clean-up, whatever their age.
-    let plans = crate::deletion::expired_open_keys(&om.ns(), 0, 10).unwrap();
+    let plans = crate::rules::deletion::expired_open_keys(&om.ns(), 0, 10).unwrap();
     assert_eq!(plans[0].open_keys_per_bucket[0].keys.len(), 2);
 }
 

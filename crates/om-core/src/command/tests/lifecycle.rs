@@ -5,7 +5,7 @@ use super::model::Random;
 use super::object_model::{rename_batch, set_times};
 use super::versions::{all, mark, put, removed, set_bucket, with_versions};
 use super::*;
-use crate::lifecycle::{self, Page};
+use crate::rules::lifecycle::{self, Page};
 
 fn after(days: u64) -> Rule {
     Rule { expires_after_days: Some(days), ..Rule::default() }
@@ -328,7 +328,7 @@ fn a_rule_for_uploads_goes_before_the_expiry_of_the_ozone_manager() {
     let id = super::multipart::initiate(&mut om, "other");
     let prefix = "slow/".into();
     govern(&mut om, vec![Rule { prefix, uploads_end_after_days: Some(90), ..Rule::default() }]);
-    let plan = crate::deletion::expired_uploads(&om.ns(), 30 * DAY, 10).unwrap().unwrap();
+    let plan = crate::rules::deletion::expired_uploads(&om.ns(), 30 * DAY, 10).unwrap().unwrap();
     let uploads = &plan.request.expired_multipart_uploads_per_bucket[0].multipart_uploads;
     assert_eq!(uploads, &[ExpiredMultipartUploadInfo { name: format!("/vol/buck/other/{id}") }]);
 }

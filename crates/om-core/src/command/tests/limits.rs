@@ -55,14 +55,14 @@ fn a_key_name_may_have_64_kb_and_no_byte_more() {
 #[test]
 fn lists_and_other_names_have_their_limits_too() {
     let mut om = Om::with_bucket(ObjectStore);
-    let acl = |n: usize| crate::acl::of_user(&format!("user{n}"));
+    let acl = |n: usize| crate::rows::acl::of_user(&format!("user{n}"));
     let acls = |count: usize| (0..count).map(acl).collect::<Vec<_>>();
     let long_user = "u".repeat(USER_NAME_BYTES_MAX + 1);
     for key_args in [
         KeyArgs { metadata: pairs(METADATA_BYTES_MAX + 1), ..args("k") },
         KeyArgs { tags: pairs(TAG_BYTES_MAX + 1), ..args("k") },
         KeyArgs { acls: acls(ACL_ENTRIES_MAX + 1), ..args("k") },
-        KeyArgs { acls: vec![crate::acl::of_user(&long_user)], ..args("k") },
+        KeyArgs { acls: vec![crate::rows::acl::of_user(&long_user)], ..args("k") },
         KeyArgs { owner_name: Some(long_user), ..args("k") },
     ] {
         let (status, message) = om.rejected(with(key_args));
@@ -88,14 +88,15 @@ fn lists_and_other_names_have_their_limits_too() {
 fn what_is_added_bit_by_bit_comes_to_an_end() {
     let mut om = Om::with_bucket(ObjectStore);
     let mut info = om.bucket();
-    info.acls = (0..ACL_ENTRIES_MAX).map(|n| crate::acl::of_user(&format!("u{n}"))).collect();
+    info.acls = (0..ACL_ENTRIES_MAX).map(|n| crate::rows::acl::of_user(&format!("u{n}"))).collect();
     om.edit(|ns| ns.put_bucket(&info));
     let obj = OzoneObj {
         res_type: ozone_obj::ObjectType::Bucket.into(),
         store_type: 1,
         path: "/vol/buck".into(),
     };
-    let body = AddAclRequest { obj, acl: crate::acl::of_user("more"), modification_time: None };
+    let body =
+        AddAclRequest { obj, acl: crate::rows::acl::of_user("more"), modification_time: None };
     let request = OmRequest { add_acl_request: Some(Box::new(body)), ..kind(Type::AddAcl) };
     assert_eq!(om.rejected(request).0, Status::InvalidRequest);
 
@@ -138,14 +139,14 @@ fn with_giants(layout: BucketLayoutProto) -> (Om, Vec<String>) {
     let mut om = Om::with_bucket(layout);
     let names: Vec<String> = ["a", "b", "c"]
         .iter()
-        .map(|letter| letter.repeat(crate::limits::PAGE_BYTES_MAX / 2))
+        .map(|letter| letter.repeat(crate::rules::limits::PAGE_BYTES_MAX / 2))
         .collect();
     for name in &names {
         om.put("short", 3);
         let walk = om.ns().bucket("vol", "buck").unwrap();
         let keys = walk.layout.keys();
         let old = walk.walk(&om.ns(), "short", false).unwrap();
-        let crate::layout::Leaf::File(mut key) = old.leaf else { panic!("no file") };
+        let crate::namespace::layout::Leaf::File(mut key) = old.leaf else { panic!("no file") };
         let old_row = walk.row_of(&key);
         name.clone_into(&mut key.key_name);
         let row = walk.row_of(&key);

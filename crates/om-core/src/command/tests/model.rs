@@ -130,7 +130,7 @@ impl Run {
         for (name, size) in self.model.files.iter().filter(|(name, _)| !is_marker(name)) {
             let info = self.subject.om.info(name).get_key_info_response;
             let info = info.unwrap_or_else(|| panic!("{name} is lost")).key_info.unwrap();
-            let blocks: u64 = crate::key::blocks(&info).map(|block| block.length).sum();
+            let blocks: u64 = crate::rows::key::blocks(&info).map(|block| block.length).sum();
             assert_eq!((info.data_size, blocks), (*size, *size), "size of {name}");
             assert_eq!(info.bucket_name, "buck");
         }

@@ -2,7 +2,7 @@ use BucketLayoutProto::{FileSystemOptimized, Legacy, ObjectStore};
 use hdds_proto::hdds::KeyValue;
 
 use super::*;
-use crate::deletion;
+use crate::rules::deletion;
 
 pub(super) const PART: u64 = 5 << 20;
 
@@ -348,7 +348,7 @@ fn the_etag_of_an_upload_is_what_a_client_works_out_from_the_parts_it_named() {
         let request = complete("key", &id, &[(1, etags[0]), (2, etags[1])]);
         let hash = om.ok(request).complete_multi_part_upload_response.unwrap().hash.unwrap();
         let key = om.info("key").get_key_info_response.unwrap().key_info.unwrap();
-        assert_eq!(crate::key::metadata(&key, "ETag"), Some(hash.as_str()));
+        assert_eq!(crate::rows::key::metadata(&key, "ETag"), Some(hash.as_str()));
         hash
     };
     // MD5s of "one", "two" and "three"; the result as `printf one | openssl md5 -binary` and so on give it.

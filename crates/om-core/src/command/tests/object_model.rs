@@ -8,7 +8,7 @@ use super::multipart::{complete, put_part};
 use super::versions::{all, mark, put, set_bucket, with_versions};
 use super::*;
 use crate::FeatureLevel;
-use crate::key::metadata;
+use crate::rows::key::metadata;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Api {
@@ -78,7 +78,7 @@ fn rich(om: &mut Om) -> KeyInfo {
             ("Encryption-IV", "3"),
         ]),
         tags: pairs(&[("t", "4")]),
-        acls: vec![crate::acl::of_user("friend")],
+        acls: vec![crate::rows::acl::of_user("friend")],
         ..owned("eve", "k")
     };
     write(om, ("eve", Api::S3), key_args)

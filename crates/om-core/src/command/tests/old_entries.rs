@@ -5,8 +5,9 @@ use hdds_proto::hdds::{EcReplicationConfig, KeyValue};
 use md5::{Digest, Md5};
 
 use super::*;
+use crate::FeatureLevel;
 use crate::command::server::quota_repair;
-use crate::{FeatureLevel, deletion};
+use crate::rules::deletion;
 
 const NAMES: [&str; 6] = ["a", "b", "a/a", "a/b", "b/a/a", "b/a"];
 const SEEDS: u64 = 30;

@@ -86,11 +86,11 @@ fn a_bucket_of_1_0_serves_its_keys_and_can_be_emptied_and_deleted() {
     assert_eq!((statuses(&om, Type::ListStatus), statuses(&om, Type::ListStatusLight)), (3, 3));
     let info = om.info("dir/b").get_key_info_response.unwrap().key_info.unwrap();
     assert_eq!((info.data_size, info.is_file), (20, Some(true)));
-    assert_eq!(crate::key::blocks(&info).count(), 1);
+    assert_eq!(crate::rows::key::blocks(&info).count(), 1);
 
     om.ok(rename_key("dir/b", "b"));
     om.put("dir/c", 33);
-    let acl = OzoneAclInfo { name: "bob".into(), ..crate::acl::of_user("bob") };
+    let acl = OzoneAclInfo { name: "bob".into(), ..crate::rows::acl::of_user("bob") };
     let obj = OzoneObj {
         res_type: ozone_obj::ObjectType::Key.into(),
         store_type: 1,
@@ -117,7 +117,7 @@ fn a_bucket_of_1_0_serves_its_keys_and_can_be_emptied_and_deleted() {
     });
     let changed = om.info("a").get_key_info_response.unwrap().key_info.unwrap();
     assert_eq!((changed.modification_time, changed.acls.len(), changed.tags.len()), (77, 1, 1));
-    assert_eq!(crate::key::blocks(&changed).next().unwrap().length, 10);
+    assert_eq!(crate::rows::key::blocks(&changed).next().unwrap().length, 10);
 
     for name in ["a", "b", "dir/c", "gone"] {
         om.ok(delete_key(name, false));
@@ -153,7 +153,7 @@ fn old_keys_of_one_name_that_are_deleted_one_after_the_other_keep_all_their_bloc
     let blocks: usize = rows
         .iter()
         .flat_map(|row| om.row(&tables::DELETED, row).unwrap().key_info)
-        .map(|key| crate::key::blocks(&key).count())
+        .map(|key| crate::rows::key::blocks(&key).count())
         .sum();
     assert_eq!(blocks, 3, "{rows:?}");
 }
@@ -212,5 +212,5 @@ fn an_upload_of_an_older_version_is_completed_by_the_names_of_its_parts() {
     let hash = reply.complete_multi_part_upload_response.unwrap().hash.unwrap();
     assert!(hash.ends_with("-2"), "{hash}");
     let key = om.info("key").get_key_info_response.unwrap().key_info.unwrap();
-    assert_eq!((key.data_size, crate::key::blocks(&key).count()), ((5 << 20) + 9, 2));
+    assert_eq!((key.data_size, crate::rows::key::blocks(&key).count()), ((5 << 20) + 9, 2));
 }

@@ -7,7 +7,7 @@ use om_proto::abort::OpenKeyId;
 use super::keys::{hsync, recover};
 use super::*;
 use crate::command::key::abort;
-use crate::{deletion, lease};
+use crate::rules::{deletion, lease};
 
 const TREE: BucketLayoutProto = BucketLayoutProto::FileSystemOptimized;
 const LAYOUTS: [BucketLayoutProto; 3] =
@@ -69,7 +69,7 @@ impl Om {
 }
 
 pub(super) fn local_ids(key: &KeyInfo) -> Vec<i64> {
-    crate::key::blocks(key).map(|block| crate::key::block_of(block).1).collect()
+    crate::rows::key::blocks(key).map(|block| crate::rows::key::block_of(block).1).collect()
 }
 
 fn delete_bucket() -> OmRequest {

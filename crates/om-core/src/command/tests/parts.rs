@@ -3,7 +3,7 @@
 use super::multipart::{PART, abort, complete, initiate, list_parts, put_part, written};
 use super::*;
 use crate::FeatureLevel;
-use crate::parts::{INLINE_PARTS_MAX, export, import};
+use crate::rules::parts::{INLINE_PARTS_MAX, export, import};
 
 const COUNT: u32 = 100;
 
@@ -83,7 +83,8 @@ fn parts_are_listed_replaced_counted_and_completed_wherever_they_are_stored() {
             assert_eq!(om.rejected(complete("d/k", &id, &[(2, "other")])).0, Status::InvalidPart);
             om.ok(complete("d/k", &id, &named));
             let key = om.info("d/k").get_key_info_response.unwrap().key_info.unwrap();
-            let numbers = crate::key::blocks(&key).map(|block| block.part_number().cast_unsigned());
+            let numbers =
+                crate::rows::key::blocks(&key).map(|block| block.part_number().cast_unsigned());
             assert!(numbers.eq(2..=COUNT));
             assert_eq!(om.bucket().used_bytes, Some(3 * (99 * PART + 2)));
             assert_eq!((om.rows(&tables::DELETED).len(), separate_rows(&om)), (4, 0));
@@ -94,7 +95,7 @@ fn parts_are_listed_replaced_counted_and_completed_wherever_they_are_stored() {
 #[test]
 fn an_abort_reclaims_all_parts() {
     let (mut om, id) = uploaded(BucketLayoutProto::ObjectStore, FeatureLevel::CURRENT);
-    let plan = crate::deletion::expired_uploads(&om.ns(), om.now, 10).unwrap().unwrap();
+    let plan = crate::rules::deletion::expired_uploads(&om.ns(), om.now, 10).unwrap().unwrap();
     assert_eq!(plan.parts, COUNT as usize);
     om.ok(abort("d/k", &id));
     assert_eq!((om.rows(&tables::DELETED).len(), separate_rows(&om)), (COUNT as usize, 0));

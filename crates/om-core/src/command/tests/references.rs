@@ -9,7 +9,7 @@ use om_proto::fsck::{Inconsistency, InconsistencyKind, Referrer, ReferrerKind, S
 use super::snapshots::cluster::{Cluster, blocks_of, delete_snapshot};
 use super::*;
 use crate::FeatureLevel;
-use crate::references::{Sink, scan};
+use crate::rules::references::{Sink, scan};
 
 #[derive(Default)]
 struct Found {
@@ -285,10 +285,10 @@ fn an_append_to_a_short_key_is_rejected() {
 fn a_lookup_of_a_range_of_a_short_key_returns_all_blocks() {
     const MB: u64 = 1 << 20;
     for (data_size, returned) in [(3 * MB, 1), (4 * MB, 3)] {
-        let list = crate::key::location_list(0, (1..=3).map(|id| block(1, id, MB)).collect());
+        let list = crate::rows::key::location_list(0, (1..=3).map(|id| block(1, id, MB)).collect());
         let mut key = KeyInfo { data_size, key_location_list: vec![list], ..KeyInfo::default() };
         om_proto::object::limit_to_range(&mut key, &block(0, 0, 1));
-        assert_eq!(crate::key::blocks(&key).count(), returned);
+        assert_eq!(crate::rows::key::blocks(&key).count(), returned);
     }
 }
 

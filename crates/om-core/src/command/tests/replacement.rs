@@ -34,7 +34,7 @@ fn a_replacement_keeps_the_blocks_renews_the_times_and_needs_the_generation() {
     let after = stored(&om);
     assert_eq!(after.key_location_list, before.key_location_list);
     assert!(after.modification_time > before.modification_time);
-    assert_eq!(crate::key::metadata(&after, "colour"), Some("blue"));
+    assert_eq!(crate::rows::key::metadata(&after, "colour"), Some("blue"));
     assert_eq!(om.rejected(replace(before.update_id)).0, Status::AtomicWriteConflict);
     assert_eq!(om.rejected(replace(None)).0, Status::InvalidRequest);
 }

@@ -3,7 +3,7 @@
 use ozone_db::Batch;
 
 use super::*;
-use crate::reserved::{self, ReservationChange};
+use crate::rules::reserved::{self, ReservationChange};
 
 fn carrying(om: &Om, request: OmRequest, reserve: Option<i64>, release: &[i64]) -> OmRequest {
     let reserve = reserve.map(|local_id| ContainerBlockId { container_id: 1, local_id });

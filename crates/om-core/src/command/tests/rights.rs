@@ -1,7 +1,7 @@
 use om_proto::ozone_obj::{ObjectType, StoreType};
 
 use super::*;
-use crate::acl;
+use crate::rows::acl;
 use crate::rules::Admins;
 
 /// Bob and Eve have primary groups of their own; Bob is in `staff` besides.
@@ -284,7 +284,7 @@ fn only_administrators_send_what_removes_rows_or_returns_them_all() {
         Type::DbUpdates,
     ] {
         let check = |user| {
-            crate::rights::check(
+            crate::rules::rights::check(
                 &Operation::Ozone(request),
                 &kind(request),
                 &om.ns(),

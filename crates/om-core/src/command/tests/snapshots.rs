@@ -16,8 +16,8 @@ use super::authorizer::{bob_may, link, set_user_policy, statement};
 use super::rights::{Host, strict};
 use super::versions::set_bucket;
 use super::*;
-use crate::snapshots::{Snapshot, diff, schedule};
-use crate::{FeatureLevel, snapshots};
+use crate::FeatureLevel;
+use crate::rules::snapshots::{self, Snapshot, diff, schedule};
 
 fn lines(entries: &[diff::Entry]) -> Vec<String> {
     let line = |it: &diff::Entry| {
@@ -282,7 +282,7 @@ fn policies_and_links_hold_inside_a_snapshot() {
             return false;
         };
         let view = om.ns().with_view(inside.snapshot.view(&|id| cluster.open(id)).unwrap());
-        crate::rights::check(
+        crate::rules::rights::check(
             &Operation::of_request(&inside.request),
             &inside.request,
             &view,

@@ -3,7 +3,7 @@
 use BucketLayoutProto::{FileSystemOptimized, Legacy, ObjectStore};
 
 use super::*;
-use crate::cache::Change;
+use crate::namespace::cache::Change;
 
 /// `sortDatanodes` has the row decoded: the answer as it is otherwise.
 fn both_ways(om: &Om, request: &OmRequest, args: impl Fn(&mut OmRequest) -> &mut KeyArgs) {

@@ -1,7 +1,7 @@
 //! The emptier in virtual time: a minute is a thousand milliseconds, and names are the time in digits.
 
 use super::*;
-use crate::trash::{self, Root, Step, Times};
+use crate::command::trash::{self, Root, Step, Times};
 
 const DELETION_MS: u64 = 3_000;
 

@@ -9,7 +9,8 @@ use ozone_db::{Batch, Range};
 
 use super::rights::{Host, strict};
 use super::*;
-use crate::{acl, key, usage, versions};
+use crate::rows::{acl, key};
+use crate::rules::{usage, versions};
 
 const LAYOUTS: [BucketLayoutProto; 3] = [
     BucketLayoutProto::ObjectStore,
@@ -119,7 +120,7 @@ impl Om {
             }
             assert_eq!(listed, expected, "keys of container {container}");
         }
-        for slot in usage::SOURCES {
+        for slot in crate::namespace::derived::SOURCES {
             let (store, mut rows) = (&**self.cache.store(), 0);
             let mut count = |_: &[u8], _: &[u8]| {
                 rows += 1;

@@ -99,8 +99,8 @@ pub(super) fn all(om: &Om, count: u32) -> Vec<Seen> {
             seen.last().map(|last| (last.0.clone(), last.1.clone())).unwrap_or_default();
         let (found, more) = page(om, (&name, &id), count);
         let see = |key: KeyInfo| {
-            let id = crate::versions::id(&key).to_owned();
-            let is_marker = crate::versions::is_marker(&key);
+            let id = crate::rules::versions::id(&key).to_owned();
+            let is_marker = crate::rules::versions::is_marker(&key);
             (key.key_name, id, is_marker, key.data_size)
         };
         assert!(!more || !found.is_empty());
@@ -118,11 +118,11 @@ fn what_is_replaced_or_deleted_stays_and_comes_back_when_the_newer_ones_go() {
     let second = put(&mut om, "a", 20);
     assert_ne!(first, second);
     assert_eq!(find(&om, "a", &first).unwrap().data_size, 10);
-    assert_eq!(crate::key::blocks(&find(&om, "a", &first).unwrap()).count(), 1);
+    assert_eq!(crate::rows::key::blocks(&find(&om, "a", &first).unwrap()).count(), 1);
     om.ok(delete_key("a", false));
     assert_eq!(om.info("a").status(), Status::KeyNotFound);
     let marker = find(&om, "a", "").unwrap();
-    assert!(crate::versions::is_marker(&marker));
+    assert!(crate::rules::versions::is_marker(&marker));
     assert_eq!(om.list("", "", 9).0, [""; 0]);
     assert_eq!(om.rejected(delete_key("a", false)).0, Status::KeyNotFound);
     let deletes = kind(Type::DeleteBucket);
@@ -130,7 +130,7 @@ fn what_is_replaced_or_deleted_stays_and_comes_back_when_the_newer_ones_go() {
     let deletes = OmRequest { delete_bucket_request: Some(Box::new(body)), ..deletes };
     assert_eq!(om.rejected(deletes.clone()).0, Status::BucketNotEmpty);
 
-    let gone = removed(&mut om, &[("a", crate::versions::id(&marker))], false);
+    let gone = removed(&mut om, &[("a", crate::rules::versions::id(&marker))], false);
     assert_eq!(gone[0].is_marker, Some(true));
     assert_eq!(om.info("a").get_key_info_response.unwrap().key_info.unwrap().data_size, 20);
     assert!(om.rows(&tables::DELETED).is_empty());
@@ -274,7 +274,7 @@ fn the_writer_of_an_hsynced_version_does_not_undo_its_lock() {
         om.ok(request);
         let version = find(&om, "a", "").unwrap();
         for (name, value) in lock {
-            assert_eq!(crate::key::metadata(&version, name), Some(value));
+            assert_eq!(crate::rows::key::metadata(&version, name), Some(value));
         }
     }
 }
@@ -289,7 +289,7 @@ fn a_version_with_an_id_outlives_a_rename_and_a_delete_while_versioning_is_suspe
         put(&mut om, "a", 10);
         om.ok(set_bucket(&[(VERSIONING, VERSIONS_SUSPENDED)]));
         om.ok(rename("a", "b"));
-        let id = crate::versions::id(&find(&om, "b", "").unwrap()).to_owned();
+        let id = crate::rules::versions::id(&find(&om, "b", "").unwrap()).to_owned();
         assert_eq!(find(&om, "b", NULL_VERSION).unwrap().data_size, 7);
         mark(&mut om, "b");
         assert_eq!(find(&om, "b", &id).unwrap().data_size, 10);
@@ -311,7 +311,7 @@ fn a_rename_moves_only_the_current_version_and_gives_it_a_new_id() {
     assert_eq!((find(&om, "a", &moved), find(&om, "b", &moved)), (None, None));
     assert!(om.rows(&tables::DELETED).is_empty());
     removed(&mut om, &[("a", &versions[0].1)], false);
-    assert_eq!(crate::versions::id(&find(&om, "a", "").unwrap()), held);
+    assert_eq!(crate::rules::versions::id(&find(&om, "a", "").unwrap()), held);
 }
 
 /// All versions as a user would write them down: of each key the newest first.
@@ -404,7 +404,7 @@ fn a_listing_that_deletes_each_page_skips_nothing_behind_the_version_null() {
     }
     om.ok(set_bucket(&[(VERSIONING, VERSIONS_SUSPENDED)]));
     put(&mut om, "a", 4);
-    assert_eq!(crate::versions::id(&page(&om, ("", ""), 1).0[0]), NULL_VERSION);
+    assert_eq!(crate::rules::versions::id(&page(&om, ("", ""), 1).0[0]), NULL_VERSION);
     removed(&mut om, &[("a", NULL_VERSION)], false);
     let rest = page(&om, ("a", NULL_VERSION), 9).0;
     assert_eq!(rest.iter().map(|version| version.data_size).collect::<Vec<_>>(), [3, 2, 1]);

@@ -80,7 +80,7 @@ fn a_volume_of_a_user_whom_the_host_does_not_know_has_no_group() {
     request.create_volume_request.as_mut().unwrap().volume_info.owner_name = "alice".into();
     om.ok(request);
     let acls = om.row(&tables::VOLUME, "/vol1").unwrap().volume_acls;
-    assert_eq!(acls, [crate::acl::of_user("alice")]);
+    assert_eq!(acls, [crate::rows::acl::of_user("alice")]);
 }
 
 #[test]

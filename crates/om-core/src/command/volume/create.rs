@@ -2,12 +2,11 @@
 
 use om_proto::{CreateVolumeRequest, CreateVolumeResponse, Status};
 
-use crate::acl;
-use crate::command::{BlocksWanted, Caller, Transaction, Write, acls_of};
+use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
-use crate::names;
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::{acl, names, tables};
+use crate::rules::caller::acls_of;
 
 impl Write for CreateVolumeRequest {
     fn prepare(

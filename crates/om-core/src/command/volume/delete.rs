@@ -5,7 +5,7 @@ use om_proto::{DeleteVolumeRequest, DeleteVolumeResponse, Status};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
 use crate::namespace::Namespace;
-use crate::tables;
+use crate::rows::tables;
 
 impl Write for DeleteVolumeRequest {
     fn prepare(

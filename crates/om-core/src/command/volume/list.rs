@@ -8,10 +8,10 @@ use om_proto::{ListVolumeRequest, ListVolumeResponse, OmResponse, Status, Volume
 
 use crate::command::{Caller, Read};
 use crate::error::Failure;
-use crate::limits::PAGE_BYTES_MAX;
 use crate::namespace::Namespace;
-use crate::rights;
-use crate::tables;
+use crate::rows::tables;
+use crate::rules::limits::PAGE_BYTES_MAX;
+use crate::rules::rights;
 
 pub(crate) fn read(
     request: &ListVolumeRequest,

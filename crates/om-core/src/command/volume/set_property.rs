@@ -10,8 +10,8 @@ use om_proto::{
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::{At, Namespace};
-use crate::quota::UNLIMITED;
-use crate::tables;
+use crate::rows::tables;
+use crate::rules::quota::UNLIMITED;
 
 impl Write for SetVolumePropertyRequest {
     fn prepare(

@@ -4,11 +4,11 @@ use om_proto::{KeyInfo, Status};
 
 use super::restorer::Restorer;
 use crate::error::Failure;
-use crate::key_table;
-use crate::layout::{Bucket, Leaf};
 use crate::namespace::Namespace;
-use crate::snapshots::diff::has_same_content;
-use crate::snapshots::restore::as_written;
+use crate::namespace::layout::{Bucket, Leaf};
+use crate::rules::key_table;
+use crate::rules::snapshots::diff::has_same_content;
+use crate::rules::snapshots::restore::as_written;
 
 /// Looks up a name. In a flat bucket, a directory marker counts as an ordinary key.
 fn leaf(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<Leaf, Failure> {

@@ -9,9 +9,9 @@ use super::{authorize, check_planning_level, open};
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::rights::{self, needs};
-use crate::snapshots::View;
-use crate::snapshots::restore::{Comparison, Difference, Growth};
+use crate::namespace::history::View;
+use crate::rules::rights::{self, needs};
+use crate::rules::snapshots::restore::{Comparison, Difference, Growth};
 
 /// The most keys and directories that one restore changes.
 const CHANGES_MAX: usize = 10_000_000;

@@ -5,15 +5,14 @@ use om_proto::snapshot::Restored;
 use om_proto::{DirectoryInfo, KeyInfo, Status};
 
 use crate::error::Failure;
-use crate::key_table::{self, NewKey, Origin};
-use crate::layout::{Bucket, CREATED_MAX, key_as_folder};
+use crate::namespace::layout::{Bucket, CREATED_MAX, Versioning, key_as_folder};
 use crate::namespace::{At, Namespace};
-use crate::quota::{self, Amount};
-use crate::snapshots::blocks;
-use crate::snapshots::open_files::OpenFiles;
-use crate::snapshots::restore::{Comparison, Difference, Node, as_written};
-use crate::versions::Versioning;
-use crate::{key, names, tables};
+use crate::rows::{key, names, tables};
+use crate::rules::key_table::{self, NewKey, Origin};
+use crate::rules::quota::{self, Amount};
+use crate::rules::snapshots::blocks;
+use crate::rules::snapshots::open_files::OpenFiles;
+use crate::rules::snapshots::restore::{Comparison, Difference, Node, as_written};
 
 /// One batch of a restore while it is applied.
 pub(super) struct Restorer<'a, 'n> {
@@ -129,7 +128,7 @@ impl Restorer<'_, '_> {
     ) -> Result<(), Failure> {
         let (name, (now, at)) = (key.key_name.clone(), self.when);
         names::check_not_snapshot(&name, "create")?;
-        crate::versions::check_name(&self.bucket, &name)?;
+        crate::rules::versions::check_name(&self.bucket, &name)?;
         self.release_writer(&key)?;
         blocks::share(self.ns, &self.bucket, &key, existing.as_ref())?;
         let kept_id = existing

@@ -146,7 +146,7 @@ impl Model {
 
     /// The folder of a name; `None` where there is none.
     fn parent(&self, name: &str) -> Option<u64> {
-        match crate::names::parent(name) {
+        match crate::rows::names::parent(name) {
             Some(parent) if self.kind == Kind::Tree => self.folders.get(parent).copied(),
             _ => Some(0),
         }
@@ -204,7 +204,7 @@ impl Model {
     pub fn commit(&mut self, open: &Open, size: u64) -> bool {
         let name = &open.name;
         let no_parent = self.kind == Kind::Paths
-            && crate::names::parent(name).is_some_and(|parent| !self.has_folder(parent));
+            && crate::rows::names::parent(name).is_some_and(|parent| !self.has_folder(parent));
         if open.parent == GONE
             || self.folder_in_the_way(name)
             || no_parent
@@ -295,7 +295,7 @@ impl Model {
             return false;
         }
         let target = if self.folders.contains_key(to) {
-            let inside = format!("{to}/{}", crate::names::leaf(from));
+            let inside = format!("{to}/{}", crate::rows::names::leaf(from));
             let taken = self.folders.contains_key(&inside) || self.files.contains_key(&inside);
             if to == from || taken {
                 return false;
@@ -304,7 +304,7 @@ impl Model {
         } else if self.files.contains_key(to) {
             return to == from;
         } else {
-            match crate::names::parent(to) {
+            match crate::rows::names::parent(to) {
                 Some(parent) if !self.folders.contains_key(parent) => return false,
                 _ => to.to_owned(),
             }

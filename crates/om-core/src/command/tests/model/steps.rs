@@ -160,7 +160,7 @@ impl Run {
         let writer = &mut self.writers[at];
         self.subject.abort(&writer.id);
         let deleted = self.subject.deleted_blocks();
-        let is_deleted = |block| deleted.contains(&crate::key::block_of(block).1);
+        let is_deleted = |block| deleted.contains(&crate::rows::key::block_of(block).1);
         assert!(writer.blocks.iter().all(is_deleted), "blocks of {} stay", writer.open.name);
         writer.open.parent = GONE;
         format!("abort key {}", writer.open.name)

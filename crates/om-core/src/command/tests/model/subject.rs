@@ -7,7 +7,8 @@ use om_proto::abort::OpenKeyId;
 use super::super::open_keys::local_ids;
 use super::super::*;
 use super::BLOCK;
-use crate::{Agreed, deletion};
+use crate::Agreed;
+use crate::rules::deletion;
 
 pub struct Subject {
     pub om: Om,
@@ -90,7 +91,7 @@ impl Subject {
         for row in self.om.rows(&tables::DELETED) {
             let info = self.om.row(&tables::DELETED, &row).unwrap();
             for key in info.key_info.iter().filter(|key| key.object_id() != 0) {
-                *sizes.purged_bytes.get_or_insert(0) += crate::key::replicated_blocks(key);
+                *sizes.purged_bytes.get_or_insert(0) += crate::rows::key::replicated_blocks(key);
                 *sizes.purged_namespace.get_or_insert(0) += 1;
             }
             keys.push(row);

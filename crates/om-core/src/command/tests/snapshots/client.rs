@@ -6,7 +6,7 @@ use super::super::rights::Host;
 use super::super::*;
 use super::cluster::Cluster;
 use crate::command::snapshot::restore::plan;
-use crate::snapshots::open_files::{self, Query};
+use crate::rules::snapshots::open_files::{self, Query};
 
 impl Cluster {
     /// Adds the lengths of open files to a prepared request.
@@ -15,7 +15,7 @@ impl Cluster {
         let mut files = query.files(&self.om.ns()).unwrap();
         for block in files.iter_mut().filter_map(|file| file.growing.as_mut()) {
             block.length =
-                *self.synced.get(&crate::key::block_of(block).1).unwrap_or(&block.length);
+                *self.synced.get(&crate::rows::key::block_of(block).1).unwrap_or(&block.length);
         }
         open_files::provide(request, files);
     }

@@ -8,13 +8,14 @@ use ozone_db::{Batch, Range, Store};
 
 use super::super::open_keys::local_ids;
 use super::super::*;
-use crate::deletion::{TreeWalk, each_row};
-use crate::layout::folder_as_key;
-use crate::snapshots::checkpoints::{CheckpointEffect, Needed};
-use crate::snapshots::diff::{Entry, Limits};
-use crate::snapshots::export::{self, Export};
-use crate::snapshots::migration::Migration;
-use crate::snapshots::{self, Snapshot, purge};
+use crate::namespace::each_row;
+use crate::namespace::layout::folder_as_key;
+use crate::rules::deletion::TreeWalk;
+use crate::rules::snapshots::checkpoints::{CheckpointEffect, Needed};
+use crate::rules::snapshots::diff::{Entry, Limits};
+use crate::rules::snapshots::export::{self, Export};
+use crate::rules::snapshots::migration::Migration;
+use crate::rules::snapshots::{self, Snapshot, purge};
 
 /// Keys by their full names; the directories of a tree end with a slash.
 pub type Contents = BTreeMap<String, KeyInfo>;
@@ -133,7 +134,7 @@ impl Cluster {
         Ok(Arc::new(TableCache::new(store.clone())))
     }
 
-    pub fn bucket(&self) -> crate::layout::Bucket {
+    pub fn bucket(&self) -> crate::namespace::layout::Bucket {
         self.om.ns().bucket("vol", "buck").unwrap()
     }
 
@@ -263,7 +264,7 @@ impl Cluster {
             }
             self.freed.extend(deleted.iter().flat_map(local_ids));
             for key in deleted.iter().filter(|key| key.object_id() != 0) {
-                *size.purged_bytes.get_or_insert(0) += crate::key::replicated_blocks(key);
+                *size.purged_bytes.get_or_insert(0) += crate::rows::key::replicated_blocks(key);
                 *size.purged_namespace.get_or_insert(0) += 1;
             }
             keys.push(row);

@@ -69,11 +69,13 @@ fn the_size_of_a_snapshot_with_too_many_changes_is_marked_as_outdated() {
         })
     };
     assert_eq!(info(&cluster.om).message, None);
-    let change = snapshots::RowChange { stored_at: cluster.om.index, ..Default::default() };
+    let change =
+        crate::rows::records::RowChange { stored_at: cluster.om.index, ..Default::default() };
     cluster.om.edit(|ns| {
         for n in 0..=20_000 {
             let row = format!("/vol/buck/{n}").into();
-            snapshots::history::RowKey { slot: tables::KEY.slot, row }.record(ns, &change, None);
+            crate::namespace::history::RowKey { slot: tables::KEY.slot, row }
+                .record(ns, &change, None);
         }
     });
     let reply = info(&cluster.om);

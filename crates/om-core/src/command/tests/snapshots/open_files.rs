@@ -4,7 +4,7 @@ use om_proto::extended::{Append, Extended, LAST_BLOCK_CLOSED};
 
 use super::super::keys::{hsync, recover};
 use super::*;
-use crate::key::{self, mark};
+use crate::rows::key::{self, mark};
 
 const LOG: &str = "dir/log";
 
@@ -122,7 +122,7 @@ fn readers_and_snapshots_do_not_extend_the_block_that_an_append_inherits() {
 
 #[test]
 fn a_lease_expiry_does_not_extend_the_block_that_an_append_inherits() {
-    let expired = crate::lease::expired(&with_append().om.ns(), u64::MAX, 10).unwrap();
+    let expired = crate::rules::lease::expired(&with_append().om.ns(), u64::MAX, 10).unwrap();
     assert_eq!(expired[0].last_block(), None);
 }
 

@@ -35,7 +35,7 @@ fn every_kind_of_delete_in_a_snapshot_fails_and_leaves_no_marker() {
         if is_versioned {
             cluster.om.ok(set_bucket(&[(VERSIONING, VERSIONS_ON)]));
         }
-        let id = crate::versions::id(&cluster.om.put("key", 1)).to_owned();
+        let id = crate::rules::versions::id(&cluster.om.put("key", 1)).to_owned();
         cluster.snapshot("one");
         let om = &mut cluster.om;
         let spellings = [".snapshot/one/key", "/.snapshot/one/key"];
@@ -106,7 +106,7 @@ fn a_snapshot_lists_the_versions_that_were_current_page_by_page() {
             .unwrap();
         let (version, name) = (&page.versions[0], format!(".snapshot/one/{name}"));
         assert_eq!(
-            (&version.key_name, crate::versions::id(version), page.is_truncated()),
+            (&version.key_name, crate::rules::versions::id(version), page.is_truncated()),
             (&name, &**id, is_truncated)
         );
         (key_marker, version_marker) = (Some(name), Some(id.clone()));

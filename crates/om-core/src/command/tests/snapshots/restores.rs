@@ -21,7 +21,7 @@ impl Cluster {
     /// Sets both quotas to the present usage.
     fn fill_quotas(&self) {
         let mut info = self.om.bucket();
-        let used = crate::quota::used(&self.om.ns(), &info).unwrap();
+        let used = crate::rules::quota::used(&self.om.ns(), &info).unwrap();
         (info.quota_in_bytes, info.quota_in_namespace) = (Some(used.bytes), Some(used.names));
         self.om.edit(|ns| ns.put_bucket(&info));
     }
@@ -84,7 +84,7 @@ fn a_move_or_a_recursive_delete_is_undone_under_full_quotas() {
             (0..purge_steps).for_each(|_| _ = cluster.directory_step(1));
             cluster.restore_path("one", "", deletes).unwrap();
             cluster.settle();
-            let used = crate::quota::used(&cluster.om.ns(), &cluster.om.bucket()).unwrap();
+            let used = crate::rules::quota::used(&cluster.om.ns(), &cluster.om.bucket()).unwrap();
             assert_eq!((cluster.names(), used.bytes, used.names), (before, 90, 5));
         }
     }

@@ -1,0 +1,12 @@
+//! The lowest layer: the schema of `om.db`, and functions of single rows and names.
+
+pub mod acl;
+pub(crate) mod agreed;
+pub(crate) mod amount;
+pub mod key;
+pub mod names;
+pub(crate) mod records;
+pub mod replication;
+pub(crate) mod summary;
+pub mod tables;
+pub(crate) mod tracking;

@@ -1,0 +1,134 @@
+//! Helpers for the block lists and lease metadata of a key.
+
+use hdds_proto::hdds::KeyValue;
+use om_proto::{KeyArgs, KeyInfo, KeyLocation, KeyLocationList};
+
+use crate::rows::replication;
+
+/// Object id of pseudo keys that only carry blocks to reclaim (`OBJECT_ID_RECLAIM_BLOCKS`); they
+/// count in no bucket.
+pub const RECLAIM_BLOCKS: u64 = 0;
+
+/// Creates one version of a key's block list.
+pub fn location_list(version: u64, key_locations: Vec<KeyLocation>) -> KeyLocationList {
+    KeyLocationList {
+        version: Some(version),
+        key_locations,
+        file_encryption_info: None,
+        is_multipart_key: Some(false),
+    }
+}
+
+/// Brings a block location into its stored form: no pipeline, no token, and all optional fields
+/// set.
+pub fn compact(location: &mut KeyLocation) {
+    location.pipeline = None;
+    location.token = None;
+    complete(location);
+}
+
+/// Removes the pipelines and block tokens from the blocks that a client commits.
+pub fn strip_pipelines_and_tokens(args: &mut KeyArgs) {
+    for block in &mut args.key_locations {
+        block.pipeline = None;
+        block.token = None;
+    }
+}
+
+/// Sets the unset optional fields of a block location to 0.
+pub fn complete(location: &mut KeyLocation) {
+    location.create_version.get_or_insert(0);
+    location.part_number.get_or_insert(0);
+    location.block_id.block_commit_sequence_id.get_or_insert(0);
+}
+
+/// The container id and local id of a block.
+pub fn block_of(location: &KeyLocation) -> (i64, i64) {
+    let block = &location.block_id.container_block_id;
+    (block.container_id, block.local_id)
+}
+
+/// All blocks of all versions.
+pub fn blocks(key: &KeyInfo) -> impl Iterator<Item = &KeyLocation> {
+    key.key_location_list.iter().flat_map(|list| &list.key_locations)
+}
+
+/// The blocks of the latest version, which hold the key's data.
+pub fn latest_blocks(key: &KeyInfo) -> &[KeyLocation] {
+    key.key_location_list.last().map_or(&[], |list| &list.key_locations)
+}
+
+/// The total length of blocks in bytes, without replicas and parity.
+pub fn length_of(blocks: &[KeyLocation]) -> u64 {
+    blocks.iter().fold(0, |sum, block| sum.saturating_add(block.length))
+}
+
+/// Whether a key's blocks add up to its size. Java Ozone and earlier releases commit keys whose blocks do not.
+pub fn is_whole(key: &KeyInfo) -> bool {
+    length_of(latest_blocks(key)) == key.data_size
+}
+
+/// Whether a key has no blocks.
+pub fn is_empty(key: &KeyInfo) -> bool {
+    blocks(key).next().is_none()
+}
+
+/// The key's size in bytes, including replicas and parity.
+pub fn replicated_size(key: &KeyInfo) -> u64 {
+    replication::of_stored(key).replicated_size(key.data_size)
+}
+
+/// The total length of the key's blocks in bytes, including replicas and parity
+/// (`OMKeyRequest.sumBlockLengths`).
+pub fn replicated_blocks(key: &KeyInfo) -> u64 {
+    let replication = replication::of_stored(key);
+    blocks(key).map(|block| replication.replicated_size(block.length)).sum()
+}
+
+/// A value of the key's metadata.
+pub fn metadata<'a>(key: &'a KeyInfo, name: &str) -> Option<&'a str> {
+    key.metadata.iter().find(|pair| pair.key == name).and_then(|pair| pair.value.as_deref())
+}
+
+/// The metadata names with which the OM marks rows; those of leases are in `OzoneConsts`.
+pub mod mark {
+    /// On an hsynced key and its open key: the writer's client id, as a signed decimal.
+    pub const HSYNC_CLIENT: &str = "hsyncClientId";
+    /// On an open key: another client has begun lease recovery.
+    pub const LEASE_RECOVERY: &str = "leaseRecovery";
+    /// On an open key: the key that its hsync made visible was deleted.
+    pub const DELETED: &str = "deletedHsyncKey";
+    /// On an open key: another writer overwrote the key that its hsync made visible.
+    pub const OVERWRITTEN: &str = "overwrittenHsyncKey";
+    /// All metadata names that describe a lease.
+    pub const OF_LEASES: [&str; 4] = [HSYNC_CLIENT, LEASE_RECOVERY, DELETED, OVERWRITTEN];
+    /// On a directory: it is implicit. The value names the API that created it.
+    pub const IMPLICIT: &str = "Implicit-Directory";
+    /// On a deleted key: it had been committed, so it counts in the bucket's usage until it is
+    /// purged.
+    pub const COUNTED: &str = "CKDEL";
+}
+
+/// Sets a value of the key's metadata.
+pub fn set_metadata(key: &mut KeyInfo, name: &str, value: &str) {
+    key.metadata.retain(|pair| pair.key != name);
+    key.metadata.push(KeyValue { key: name.to_owned(), value: Some(value.to_owned()) });
+}
+
+/// The writer that still has the key open after an hsync.
+pub fn hsync_client(key: &KeyInfo) -> Option<u64> {
+    metadata(key, mark::HSYNC_CLIENT)?.parse().ok().map(i64::cast_unsigned)
+}
+
+/// Whether an open key accepts no more writes, because its hsynced key was deleted or overwritten.
+pub fn is_dead(open: &KeyInfo) -> bool {
+    [mark::DELETED, mark::OVERWRITTEN].iter().any(|mark| metadata(open, mark).is_some())
+}
+
+/// Removes from a key the blocks that another one has.
+pub(crate) fn remove_shared_blocks(key: &mut KeyInfo, other: &KeyInfo) {
+    let shared: std::collections::HashSet<_> = blocks(other).map(block_of).collect();
+    for list in &mut key.key_location_list {
+        list.key_locations.retain(|block| !shared.contains(&block_of(block)));
+    }
+}

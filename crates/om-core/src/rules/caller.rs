@@ -1,0 +1,63 @@
+//! Who sends a request.
+
+use std::sync::Arc;
+
+use om_proto::OzoneAclInfo;
+
+use crate::rules::Rules;
+
+/// The caller of a request, with the time, unique id and settings that the leader supplies.
+#[derive(Clone, Copy)]
+pub struct Caller<'a> {
+    /// Short name of the user.
+    pub user: &'a str,
+    /// The Kerberos principal, under which S3 secrets are stored; equal to `user` without Kerberos.
+    pub principal: &'a str,
+    /// The request comes from Ozonide's S3 gateway, which has already evaluated the user's
+    /// policies.
+    pub policies_evaluated: bool,
+    /// The settings of this OM.
+    pub rules: &'a Rules,
+    /// The group lookup of this host.
+    pub groups: &'a dyn Groups,
+    /// The leader's time, in milliseconds since 1970.
+    pub now: u64,
+    /// `UniqueId.next()`: becomes the client id of an open key.
+    pub unique_id: u64,
+    /// Draws random bytes, for ids and secrets that the leader puts into the request.
+    pub random: fn() -> [u8; 32],
+}
+
+impl Caller<'_> {
+    /// The ACL entries that the caller and their primary group get on an object that the caller
+    /// creates.
+    pub(crate) fn acls(&self) -> impl Iterator<Item = OzoneAclInfo> {
+        acls_of(self.user, self.groups)
+    }
+}
+
+/// The ACL entries of a creator and their primary group; the latter only if this host knows the
+/// group.
+pub(crate) fn acls_of(
+    user: &str,
+    groups: &dyn Groups,
+) -> impl Iterator<Item = OzoneAclInfo> + use<> {
+    let group = groups.primary(user).map(|group| crate::rows::acl::of_group(&group));
+    [Some(crate::rows::acl::of_user(user)), group].into_iter().flatten()
+}
+
+/// Users and their groups, as the host of the leader knows them.
+pub trait Groups: Sync {
+    /// The primary group of a user.
+    fn primary(&self, user: &str) -> Option<Arc<str>>;
+
+    /// Whether a user is in a group, primary or supplementary.
+    fn include(&self, user: &str, group: &str) -> bool {
+        self.primary(user).is_some_and(|primary| *primary == *group)
+    }
+
+    /// As [`Self::include`], but `None` if the lookup failed. For rules that deny.
+    fn try_include(&self, user: &str, group: &str) -> Option<bool> {
+        Some(self.include(user, group))
+    }
+}

@@ -1,0 +1,311 @@
+//! Leases of hsynced files. Such a file has two rows that share blocks: its open key and its
+//! visible key.
+//!
+//! A writer reports only the first hsync in each block, so the visible row knows all blocks with synced data but
+//! not the length of the last. Only datanodes know that.
+//!
+//! An append begins with the blocks of a closed file. They never grow, although datanodes may have more of them than the file has, as
+//! after a snapshot restore.
+
+use std::ops::ControlFlow;
+
+use om_proto::extended::LAST_BLOCK_CLOSED;
+use om_proto::{CommitKeyRequest, DirectoryInfo, KeyArgs, KeyInfo, KeyLocation, Status};
+use ozone_db::DbError;
+
+use crate::error::Failure;
+use crate::namespace::layout::{Bucket, Leaf};
+use crate::namespace::{At, Namespace, each_row};
+use crate::rows::key::{self, block_of, mark};
+use crate::rows::names;
+use crate::rows::tables::{self, Table};
+use crate::rules::versions;
+
+/// The row of the key that an open key would become, and the client id of its writer; `None` for multipart uploads.
+pub(crate) fn split_row(open_row: &str) -> Option<(&str, u64)> {
+    let (row, client) = open_row.rsplit_once('/')?;
+    Some((row, client.parse::<i64>().ok()?.cast_unsigned()))
+}
+
+/// Whether the writer of an open key has called hsync. A mark that was copied from another key does not count.
+pub(crate) fn is_hsynced(open_row: &str, open: &KeyInfo) -> bool {
+    split_row(open_row).is_some_and(|(_, client)| key::hsync_client(open) == Some(client))
+}
+
+/// Looks up the key that an open key's hsync made visible, in the table `keys`.
+pub(crate) fn visible_half(
+    ns: &Namespace<'_>,
+    keys: &Table<KeyInfo>,
+    open_row: &str,
+) -> Result<Option<KeyInfo>, DbError> {
+    let Some((row, client)) = split_row(open_row) else { return Ok(None) };
+    Ok(ns.get(keys, row.as_bytes())?.filter(|key| key::hsync_client(key) == Some(client)))
+}
+
+/// Whether the writer of `open` cannot add to a block of its visible key. An open key lists an allocated block with its capacity, and
+/// an inherited one with its length.
+fn is_closed(open: &KeyInfo, block: &KeyLocation) -> bool {
+    key::blocks(open).any(|it| block_of(it) == block_of(block) && it.length == block.length)
+}
+
+fn last_block(key: &KeyInfo) -> Option<&KeyLocation> {
+    key.key_location_list.last()?.key_locations.last()
+}
+
+/// The block of a visible key that may have synced data beyond its length.
+pub(crate) fn growing_block<'k>(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    visible: &'k KeyInfo,
+) -> Result<Option<&'k KeyLocation>, DbError> {
+    let Some(client) = key::hsync_client(visible) else { return Ok(None) };
+    let open =
+        ns.get(bucket.layout.open_keys(), &tables::with_id(&bucket.row_of(visible), client))?;
+    Ok(last_block(visible).filter(|last| !open.is_some_and(|open| is_closed(&open, last))))
+}
+
+/// The last block of an open file, if its writer cannot add to it.
+fn closed_last_block<'k>(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    visible: &'k KeyInfo,
+) -> Result<Option<&'k KeyLocation>, DbError> {
+    let is_closed =
+        key::hsync_client(visible).is_some() && growing_block(ns, bucket, visible)?.is_none();
+    Ok(last_block(visible).filter(|_| is_closed))
+}
+
+/// Keeps the reader that looks up a file with `args` from extending a closed block.
+pub(crate) fn show_to_reader(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    args: &KeyArgs,
+    file: &mut KeyInfo,
+) -> Result<(), DbError> {
+    if closed_last_block(ns, bucket, file)?.is_none() {
+        return Ok(());
+    }
+    // Java's client, which alone sends a size with a lookup, extends the last block of every marked file. It learns whether a file is
+    // closed from the file's status.
+    if args.data_size.is_some() {
+        file.metadata.retain(|pair| pair.key != mark::HSYNC_CLIENT);
+    }
+    for pair in file.metadata.iter_mut().filter(|pair| pair.key == mark::HSYNC_CLIENT) {
+        pair.value.get_or_insert_default().push_str(LAST_BLOCK_CLOSED);
+    }
+    Ok(())
+}
+
+/// Takes back what the commit of a lease recovery adds to a closed block. Java's client reports the length on the datanodes.
+pub(crate) fn keep_closed_block(ns: &Namespace<'_>, args: &mut KeyArgs) -> Result<(), Failure> {
+    let bucket = ns.bucket(&args.volume_name, &args.bucket_name)?;
+    let Leaf::File(file) = bucket.leaf(ns, &args.key_name)? else { return Ok(()) };
+    let Some(closed) = closed_last_block(ns, &bucket, &file)? else { return Ok(()) };
+    for block in args.key_locations.iter_mut().filter(|it| block_of(it) == block_of(closed)) {
+        let rest = args.data_size.unwrap_or(0).saturating_sub(block.length);
+        args.data_size = Some(rest.saturating_add(closed.length));
+        block.clone_from(closed);
+    }
+    Ok(())
+}
+
+/// Whether readers may see the blocks of an open key, so that it must be closed and not deleted.
+pub(crate) fn is_visible(
+    ns: &Namespace<'_>,
+    is_tree: bool,
+    open_row: &str,
+    open: &KeyInfo,
+) -> Result<bool, DbError> {
+    if !is_hsynced(open_row, open) || key::is_dead(open) {
+        return Ok(false);
+    }
+    // In a flat bucket, another OM implementation may have renamed the visible key, so it is
+    // assumed to exist.
+    Ok(!is_tree || visible_half(ns, &tables::FILE, open_row)?.is_some())
+}
+
+/// The keys and versions that may have got blocks from an open key by an hsync.
+pub(crate) fn sharing_blocks(
+    ns: &Namespace<'_>,
+    is_tree: bool,
+    open_row: &str,
+    open: &KeyInfo,
+) -> Result<Vec<KeyInfo>, DbError> {
+    let Some((row, client)) = split_row(open_row).filter(|_| is_hsynced(open_row, open)) else {
+        return Ok(Vec::new());
+    };
+    let keys = if is_tree { &tables::FILE } else { &tables::KEY };
+    let mut visible = Vec::from_iter(ns.get(keys, row.as_bytes())?);
+    if !is_tree && ns.agreed.versions {
+        visible.extend(versions::hsynced_by(ns, row.as_bytes(), client)?);
+    }
+    Ok(visible)
+}
+
+/// Rejects the rename of an hsynced key in a flat bucket, whose open key would stay behind with the
+/// same blocks.
+///
+/// # Errors
+/// RENAME_OPEN_FILE. The store failed.
+pub(crate) fn check_renamable(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    name: &str,
+) -> Result<(), Failure> {
+    let row = bucket.flat_row(name);
+    let writer = ns.get(&tables::KEY, &row)?.as_ref().and_then(key::hsync_client);
+    match writer {
+        Some(client) if ns.has(&tables::OPEN_KEY, &tables::with_id(&row, client))? => {
+            Err(rename_rejected(bucket, name))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn rename_rejected(bucket: &Bucket, name: &str) -> Failure {
+    let (volume, bucket) = bucket.names();
+    let message = format!(
+        "Open file cannot be renamed since it is hsync'ed: volumeName={volume}, \
+         bucketName={bucket}, key={name}"
+    );
+    Failure::new(Status::RenameOpenFile, message)
+}
+
+/// A file whose lease has passed the hard limit.
+#[derive(Clone, Debug)]
+pub struct ExpiredLease {
+    /// The visible key, under its current full name.
+    pub visible: KeyInfo,
+    client_id: u64,
+    /// A lease recovery was begun and not finished.
+    is_under_recovery: bool,
+    /// The writer may have added to the last block.
+    is_growing: bool,
+}
+
+impl ExpiredLease {
+    /// The block that may be longer on the datanodes.
+    pub fn last_block(&self) -> Option<&KeyLocation> {
+        last_block(&self.visible).filter(|_| self.is_growing)
+    }
+
+    /// The commit that closes the file with `last` in place of [`Self::last_block`]. It is rejected if the writer has
+    /// reported another hsync meanwhile.
+    pub fn commit(self, last: Option<KeyLocation>) -> CommitKeyRequest {
+        let Self { mut visible, client_id, is_under_recovery, .. } = self;
+        let mut blocks = visible.key_location_list.pop().unwrap_or_default().key_locations;
+        if let (Some(reported), Some(last)) = (blocks.last_mut(), last) {
+            *reported = last;
+        }
+        let mut key_args = KeyArgs {
+            volume_name: visible.volume_name,
+            bucket_name: visible.bucket_name,
+            key_name: visible.key_name,
+            data_size: Some(key::length_of(&blocks)),
+            r#type: Some(visible.r#type),
+            factor: visible.factor,
+            ec_replication_config: visible.ec_replication_config,
+            modification_time: Some(visible.modification_time),
+            key_locations: blocks,
+            expected_data_generation: visible.update_id,
+            ..KeyArgs::default()
+        };
+        key::strip_pipelines_and_tokens(&mut key_args);
+        let recovery = is_under_recovery.then_some(true);
+        CommitKeyRequest { key_args, client_id, recovery, ..CommitKeyRequest::default() }
+    }
+}
+
+/// Finds hsynced files whose open key was last modified at or before `before` (ms since 1970): at
+/// most `limit` in flat buckets, and `limit` in FSO buckets.
+///
+/// # Errors
+/// The store failed.
+pub fn expired(
+    ns: &Namespace<'_>,
+    before: u64,
+    limit: usize,
+) -> Result<Vec<ExpiredLease>, DbError> {
+    let mut expired = Vec::new();
+    for (open_keys, keys) in
+        [(&tables::OPEN_KEY, &tables::KEY), (&tables::OPEN_FILE, &tables::FILE)]
+    {
+        let mut rows = Vec::new();
+        each_row(ns, open_keys, b"/", b"", |row, open: KeyInfo| {
+            if is_hsynced(&row, &open) && !key::is_dead(&open) && open.modification_time <= before {
+                rows.push((row, open));
+            }
+            if rows.len() >= limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        for (row, open) in rows {
+            let Some(mut visible) = visible_half(ns, keys, &row)? else { continue };
+            let Some(client_id) = key::hsync_client(&visible) else { continue };
+            visible.key_name = match current_name(ns, &visible, &open.key_name) {
+                Ok(Some(name)) => name,
+                Ok(None) | Err(Failure::Rejected(_)) => continue,
+                Err(Failure::Store(error)) => return Err(error),
+            };
+            let is_under_recovery = key::metadata(&open, mark::LEASE_RECOVERY).is_some();
+            let is_growing = last_block(&visible).is_some_and(|last| !is_closed(&open, last));
+            expired.push(ExpiredLease { visible, client_id, is_under_recovery, is_growing });
+        }
+    }
+    Ok(expired)
+}
+
+/// The full name of a file that was opened as `opened_as`; `None` if a directory above it is deleted.
+pub(crate) fn current_name(
+    ns: &Namespace<'_>,
+    file: &KeyInfo,
+    opened_as: &str,
+) -> Result<Option<String>, Failure> {
+    let bucket = ns.bucket(&file.volume_name, &file.bucket_name)?;
+    if !bucket.layout.is_tree()
+        || matches!(bucket.walk(ns, opened_as, false)?.leaf,
+            Leaf::File(found) if found.parent_id == file.parent_id)
+    {
+        return Ok(Some(opened_as.to_owned()));
+    }
+    // An ancestor was renamed. No table maps object ids to names, so the directories are scanned.
+    let directories = tables::bucket_tree(bucket.volume_id, bucket.id());
+    let (mut name, mut parent) = (names::leaf(&file.key_name).to_owned(), file.parent_id());
+    let mut seen = Vec::new();
+    while parent != bucket.id() {
+        let mut found = None;
+        each_row(ns, &tables::DIRECTORY, &directories, b"", |_, directory: DirectoryInfo| {
+            found = Some(directory).filter(|directory| directory.object_id == parent);
+            if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        let Some(directory) = found.filter(|_| !seen.contains(&parent)) else { return Ok(None) };
+        seen.push(parent);
+        (name, parent) = (format!("{}/{name}", directory.name), directory.parent_id);
+    }
+    Ok(Some(name))
+}
+
+/// Sets `mark` on the open key of an hsynced key that is being deleted or overwritten.
+///
+/// # Errors
+/// The store failed.
+pub fn mark_writer(
+    ns: &mut Namespace<'_>,
+    bucket: &Bucket,
+    row: &[u8],
+    visible: &KeyInfo,
+    mark: &str,
+    at: At,
+) -> Result<(), DbError> {
+    let Some(client) = key::hsync_client(visible) else { return Ok(()) };
+    let row = tables::with_id(row, client);
+    if let Some(mut open) = ns.get(bucket.layout.open_keys(), &row)? {
+        key::set_metadata(&mut open, mark, "true");
+        open.update_id = Some(at.index);
+        if crate::rules::snapshots::state_of(ns, bucket)?.is_some() {
+            // A restore may give these blocks to a key again, and the expiry of this open key would
+            // then delete them.
+            key::remove_shared_blocks(&mut open, visible);
+        }
+        ns.put(bucket.layout.open_keys(), row, &open);
+    }
+    Ok(())
+}

@@ -1,0 +1,314 @@
+//! Authorizes requests as `OzoneNativeAuthorizer` does, if [`Rules::acls_enforced`] and
+//! [`Rules::native_authorizer`] are set.
+//!
+//! ```text
+//!  blacklisted             nothing (on the read blacklist: no reads); checked first
+//!  administrator           everything             read-only administrator   all reads
+//!  policies                a Deny of the user's or the bucket's policies; an Allow of the user's (`s3_authz::authorize`)
+//!  owner of the volume     all below it           owner of the bucket        the bucket and all in it
+//!  a tenant's user         sees its volume, creates buckets there; its administrator counts as volume owner
+//!  others                  what the ACLs of object, prefix, bucket and volume all grant
+//! ```
+//! The leader authorizes a request after prepare and before logging it; followers only apply.
+//! `guards.rs` lists how each request type is authorized, and [`needs()`] what ACLs have to grant.
+//! Following a link requires READ on it ([`check_links`]).
+
+mod batches;
+mod explain;
+mod gate;
+mod guards;
+pub(crate) mod needs;
+mod policies;
+mod properties;
+pub(crate) mod users;
+
+use om_proto::{OmRequest, Status, Type, VolumeInfo};
+
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::rules::caller::Caller;
+use crate::rules::operation::Operation;
+
+pub use batches::{denied_keys, denied_renames, denied_versions};
+pub(crate) use explain::explain;
+use gate::Gate;
+use guards::{Guard, guard};
+use needs::{Need, needs, on_volume};
+pub use users::UserNames;
+
+/// Rights, in the order of their bits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+#[expect(missing_docs, reason = "the names say it")]
+pub enum Right {
+    Read,
+    Write,
+    Create,
+    List,
+    Delete,
+    ReadAcl,
+    WriteAcl,
+    All,
+    None,
+}
+
+impl Right {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Read => "READ",
+            Self::Write => "WRITE",
+            Self::Create => "CREATE",
+            Self::List => "LIST",
+            Self::Delete => "DELETE",
+            Self::ReadAcl => "READ_ACL",
+            Self::WriteAcl => "WRITE_ACL",
+            Self::All => "ALL",
+            Self::None => "NONE",
+        }
+    }
+
+    fn reads(self) -> bool {
+        matches!(self, Self::Read | Self::ReadAcl | Self::List)
+    }
+
+    fn is_in(self, rights: &[u8]) -> bool {
+        let bit = self as usize;
+        rights.get(bit / 8).is_some_and(|byte| byte & (1 << (bit % 8)) != 0)
+    }
+
+    /// What the objects above a key or prefix must grant.
+    fn above_key(self) -> Self {
+        match self {
+            Self::Create => Self::Write,
+            Self::ReadAcl | Self::List | Self::WriteAcl | Self::Delete => Self::Read,
+            other => other,
+        }
+    }
+
+    /// What the volume of a bucket must grant.
+    fn above_bucket(self) -> Self {
+        if self == Self::Create { Self::Write } else { Self::Read }
+    }
+}
+
+/// Rejects a request that the caller is not authorized to make.
+///
+/// # Errors
+/// PERMISSION_DENIED, or the volume, bucket or key does not exist.
+pub fn check(
+    operation: &Operation,
+    request: &OmRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    if caller.rules.acls_enforced && !caller.rules.is_admin(caller) {
+        check_reserved(request, ns, caller)?;
+    }
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    for need in needs(operation, request) {
+        gate.pass(&need)?;
+    }
+    request.delete_keys_request.as_ref().map_or(Ok(()), |batch| batches::check_markers(batch, ns))
+}
+
+/// Authorizes the read of a key whose volume the OM has resolved from the S3 context.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_read(
+    args: &om_proto::KeyArgs,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    gate.pass(&needs::on_path(args, Right::Read).of_version(args))
+}
+
+/// Rejects a read in `volume` that a policy denies explicitly, whatever ACLs grant.
+pub(crate) fn check_not_denied(
+    request: &OmRequest,
+    volume: &str,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    // A `GetKeyInfo` in the S3 context names another volume, so `needs` returns nothing for it.
+    let read =
+        request.get_key_info_request.iter().map(|body| needs::on_path(&body.key_args, Right::Read));
+    for mut need in needs::of_ozone(request).into_iter().chain(read) {
+        need.object.volume = volume;
+        gate.check_not_denied(&need)?;
+    }
+    Ok(())
+}
+
+/// Whether the caller may change nothing, even as an owner or administrator.
+pub(crate) fn is_blacklisted(ns: &Namespace<'_>, caller: &Caller<'_>) -> bool {
+    Gate::new(ns, caller).is_some_and(|gate| gate.standing(Right::Write) == Some(false))
+}
+
+/// Checks that the caller may see all key names, which a snapshot diff shows to any reader of the
+/// bucket. Policies have no such permission, so one that admits the caller must allow listing, and
+/// none may deny it.
+pub(crate) fn check_names_visible(
+    bucket: &crate::namespace::layout::Bucket,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    let (volume, name) = bucket.names();
+    let list = needs::to_list(volume, name, "");
+    match gate.verdict(&needs::on_bucket(volume, name, Right::Read))? {
+        s3_policy::Verdict::Allow => gate.pass(&list),
+        _ => gate.pass(&list.not_denied(s3_authz::Action::ListBucket)),
+    }
+}
+
+/// Confines a tenant's access id to the buckets and keys of the tenant's volume. Tenant
+/// administrators get the secret of any user that they assign, and must not be able to impersonate
+/// that user elsewhere.
+///
+/// # Errors
+/// PERMISSION_DENIED.
+pub fn confine_to_tenant(
+    operation: &Operation,
+    request: &OmRequest,
+    ns: &Namespace<'_>,
+    rules: &crate::rules::Rules,
+) -> Result<(), Failure> {
+    let (home, Some(_)) = crate::rules::tenants::s3_home(request, ns, rules)? else {
+        return Ok(());
+    };
+    let r = request;
+    let deleted = r.delete_keys_request.as_ref().and_then(|body| body.delete_keys.as_ref());
+    let extended = operation.extended().map(|request| request.bucket().0.to_owned());
+    let named = [
+        extended.as_ref(),
+        r.list_snapshot_request.as_ref().and_then(|body| body.volume_name.as_ref()),
+        deleted.map(|args| &args.volume_name),
+        r.delete_versions_request.as_ref().map(|body| &body.volume_name),
+        r.set_bucket_property_request
+            .as_ref()
+            .and_then(|body| Some(&body.bucket_args.as_ref()?.volume_name)),
+        r.create_bucket_request.as_ref().and_then(|body| body.bucket_info.source_volume.as_ref()),
+    ];
+    let kind = r.cmd_type();
+    let aborts_inside = matches!(operation, Operation::Abort(abort) if abort.volume() == home);
+    let is_inside = (aborts_inside
+        || matches!(guard(kind), Guard::Acls | Guard::Open)
+        || matches!(kind, Type::DeleteKeys | Type::DeleteVersions | Type::ListSnapshot))
+        && named.into_iter().flatten().all(|volume| *volume == home)
+        && needs(operation, r).iter().all(|need| need.object.volume == home);
+    if is_inside {
+        return Ok(());
+    }
+    Err(Failure::new(
+        Status::PermissionDenied,
+        format!("This access id is valid only for the buckets of volume {home}"),
+    ))
+}
+
+/// Rejects requests that are reserved for administrators, or for them and the owner, regardless of
+/// ACLs.
+fn check_reserved(
+    request: &OmRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let is_recon =
+        request.cmd_type() == Type::DbUpdates && caller.rules.recon.as_deref() == Some(caller.user);
+    if guard(request.cmd_type()) == Guard::Administrators && !is_recon {
+        let message =
+            format!("Only Ozone admins are allowed to send {}", request.cmd_type().as_str_name());
+        return Err(Failure::new(Status::PermissionDenied, message));
+    }
+    if request.cmd_type == i32::from(Type::ListOpenFiles) {
+        let message = "Only Ozone admins are allowed to list open files.";
+        return Err(Failure::new(Status::PermissionDenied, message));
+    }
+    // Behind such a link, the administrators of the tenant would have the rights of any user that they assign.
+    if let Some(link) = request.create_bucket_request.as_ref().map(|body| &body.bucket_info)
+        && link.source_volume.as_ref().is_some_and(|source| *source != link.volume_name)
+        && ns.volume(&link.volume_name)?.ref_count() > 0
+    {
+        return Err(Failure::new(
+            Status::PermissionDenied,
+            "Only Ozone admins are allowed to link buckets into a tenant.",
+        ));
+    }
+    let args = request.set_bucket_property_request.as_ref().and_then(|b| b.bucket_args.as_ref());
+    if let Some(args) = args.filter(|args| args.owner_name.is_none()) {
+        let bucket = ns.bucket_row(&args.volume_name, &args.bucket_name)?;
+        let member = crate::rules::tenants::member_of_volume(ns, caller, &args.volume_name)?;
+        if bucket.owner.as_deref() != Some(caller.user)
+            && !member.is_some_and(|member| member.is_admin())
+        {
+            let message = "Bucket properties are allowed to changed by Admin and Owner";
+            return Err(Failure::new(Status::PermissionDenied, message));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a request through links that the caller may not read (`OzoneManager.resolveBucketLink`),
+/// or that a policy denies under a link's name. Must be called before prepare resolves the links.
+///
+/// # Errors
+/// PERMISSION_DENIED. Dangling links are left to the handler to report.
+pub fn check_links(
+    operation: &Operation,
+    request: &OmRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    if let Some(args) = request.delete_keys_request.as_ref().and_then(|b| b.delete_keys.as_ref()) {
+        gate.follow(&args.volume_name, &args.bucket_name)?;
+    }
+    if let Some(args) = request.rename_keys_request.as_ref().map(|body| &body.rename_keys_args) {
+        gate.follow(&args.volume_name, &args.bucket_name)?;
+    }
+    needs::to_see_bucket(operation, request).map_or(Ok(()), |need| gate.see_bucket(&need))?;
+    needs(operation, request).iter().try_for_each(|need| gate.check_link(need))
+}
+
+/// [`check`] for permissions that a handler has determined, since they depend on stored rows.
+pub(crate) fn require(
+    needs: &[Need<'_>],
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    Gate::new(ns, caller).map_or(Ok(()), |gate| needs.iter().try_for_each(|need| gate.pass(need)))
+}
+
+/// [`check_links`] for such permissions.
+pub(crate) fn require_links(
+    needs: &[Need<'_>],
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    Gate::new(ns, caller)
+        .map_or(Ok(()), |gate| needs.iter().try_for_each(|need| gate.check_link(need)))
+}
+
+/// Checks that the caller may list all volumes, which `ozone.om.volume.listall.allowed` governs if
+/// ACLs are checked.
+///
+/// # Errors
+/// PERMISSION_DENIED.
+pub fn check_list_all(ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<(), Failure> {
+    match Gate::new(ns, caller) {
+        Some(gate) if !gate.standing(Right::List).unwrap_or(caller.rules.list_all_volumes) => {
+            Err(gate.permission_denied(&on_volume("/", Right::List)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether a volume appears in the caller's volume listing.
+pub fn lists(ns: &Namespace<'_>, caller: &Caller<'_>, volume: &VolumeInfo) -> bool {
+    let Some(gate) = Gate::new(ns, caller) else { return true };
+    gate.standing(Right::List).unwrap_or_else(|| {
+        volume.owner_name == caller.user || gate.granted(&volume.volume_acls, Right::List)
+    })
+}

@@ -1,0 +1,197 @@
+//! Explains the effective permissions on an object: who has which right, and why.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use om_proto::ozone_acl_info::OzoneAclType;
+use om_proto::ozone_obj::ObjectType;
+use om_proto::{AclVerdict, GetAclRequest, OzoneAclInfo, OzoneObj, Status};
+use s3_policy::Verdict;
+
+use super::Right;
+use super::gate::{GROUPS_UNKNOWN, Gate};
+use super::needs::{Follow, Need, on_object};
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::rows::tables;
+use crate::rules::caller::{Caller, Groups};
+
+const RIGHTS: [Right; 7] = [
+    Right::Read,
+    Right::Write,
+    Right::Create,
+    Right::List,
+    Right::Delete,
+    Right::ReadAcl,
+    Right::WriteAcl,
+];
+
+const UNREAD: &str = "on the list ozone.read.blacklist.users or groups";
+
+/// The group lookup for a hypothetical user who is in one given group, or in none.
+struct Member<'a>(Option<&'a str>);
+
+impl Groups for Member<'_> {
+    fn primary(&self, _: &str) -> Option<Arc<str>> {
+        self.0.map(Arc::from)
+    }
+}
+
+/// Returns the verdicts for the user that the request names or, if the name is empty, for all users
+/// and groups that have any right.
+///
+/// # Errors
+/// The object does not exist.
+pub(crate) fn explain(
+    request: &GetAclRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<Vec<AclVerdict>, Failure> {
+    let Some(user) = &request.explained_user else { return Ok(Vec::new()) };
+    let object = &request.obj;
+    if !user.is_empty() {
+        let caller = Caller { user, principal: user, ..*caller };
+        return verdicts(ns, &caller, object, &format!("user:{user}"));
+    }
+    let mut found = Vec::new();
+    for (kind, name) in candidates(ns, caller, object)? {
+        let group = Member((kind == "group").then_some(&*name));
+        // A group is evaluated with a user name that no real user can have.
+        let user = if kind == "user" { &*name } else { "\0" };
+        let groups: &dyn Groups = if kind == "user" { caller.groups } else { &group };
+        let caller = Caller { user, principal: user, groups, ..*caller };
+        found.extend(verdicts(ns, &caller, object, &format!("{kind}:{name}"))?);
+    }
+    found.retain(|verdict| verdict.allowed);
+    Ok(found)
+}
+
+/// The users and groups named by the administrator lists, the owners and the ACLs along the
+/// object's path.
+fn candidates(
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+    object: &OzoneObj,
+) -> Result<BTreeSet<(&'static str, String)>, Failure> {
+    let admins = [&caller.rules.admins, &caller.rules.read_only_admins];
+    let mut found: BTreeSet<_> = admins
+        .into_iter()
+        .flat_map(|list| {
+            let users = list.users.iter().map(|name| ("user", name.clone()));
+            users.chain(list.groups.iter().map(|name| ("group", name.clone())))
+        })
+        .collect();
+    let mut add = |acls: &[OzoneAclInfo]| {
+        found.extend(acls.iter().map(|acl| match acl.r#type() {
+            OzoneAclType::User => ("user", acl.name.clone()),
+            OzoneAclType::Group => ("group", acl.name.clone()),
+            _ => ("world", String::new()),
+        }));
+    };
+    let Some(need) = on_object(object, Right::Read) else { return Ok(found) };
+    let volume = ns.volume(need.object.volume)?;
+    add(&volume.volume_acls);
+    let mut owners = vec![volume.owner_name.clone()];
+    if let Some(name) = need.object.bucket {
+        let bucket = ns.bucket_row(need.object.volume, name)?;
+        add(&bucket.acls);
+        owners.extend(bucket.owner.clone());
+        if need.object.follows != Follow::No {
+            let bucket = ns.resolve(need.object.volume, name)?;
+            add(&bucket.info.acls);
+            owners.extend(bucket.info.owner.clone());
+            let key = need.object.key.as_deref().unwrap_or_default();
+            if let Some(prefix) = ns.get(&tables::PREFIX, &bucket.flat_row(key))? {
+                add(&prefix.acls);
+            }
+            if let Some((info, _)) =
+                crate::namespace::status::find(ns, &bucket, &bucket.key_name(key))?
+            {
+                add(&info.acls);
+            }
+        }
+    }
+    found.extend(owners.into_iter().map(|name| ("user", name)));
+    Ok(found)
+}
+
+fn verdicts(
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+    object: &OzoneObj,
+    who: &str,
+) -> Result<Vec<AclVerdict>, Failure> {
+    let mut found = Vec::new();
+    for right in RIGHTS {
+        let Some(need) = on_object(object, right) else { continue };
+        let (allowed, reason) = evaluate(ns, caller, &need)?;
+        found.push(AclVerdict {
+            who: who.to_owned(),
+            right: right.name().to_owned(),
+            allowed,
+            reason,
+        });
+    }
+    Ok(found)
+}
+
+fn evaluate(
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+    need: &Need<'_>,
+) -> Result<(bool, String), Failure> {
+    let rules = caller.rules;
+    if !rules.acls_enforced {
+        return Ok((true, "ACLs are not checked: ozone.acl.enabled is false".to_owned()));
+    }
+    if !rules.native_authorizer {
+        return Ok((
+            true,
+            "ACLs are not checked: ozone.acl.authorizer.class allows every request".to_owned(),
+        ));
+    }
+    let administers = "administrator (ozone.administrators)";
+    let Some(gate) = Gate::new(ns, caller) else { return Ok((true, administers.to_owned())) };
+    if let Some(allowed) = gate.standing(need.right) {
+        let reason = match allowed {
+            true if rules.is_admin(caller) => administers,
+            true => "read-only administrator (ozone.readonly.administrators)",
+            false if gate.lacks_groups(need.right) => GROUPS_UNKNOWN,
+            false if rules.blacklist.blocks(caller) => {
+                "on the list ozone.blacklist.users or groups"
+            }
+            false => UNREAD,
+        };
+        return Ok((allowed, reason.to_owned()));
+    }
+    let allowed = match gate.pass(need) {
+        Ok(()) => true,
+        Err(Failure::Rejected(error)) if error.status == Status::PermissionDenied => false,
+        Err(failure) => return Err(failure),
+    };
+    if gate.verdict(need)? == if allowed { Verdict::Allow } else { Verdict::Deny } {
+        let of_bucket = if allowed { "" } else { ", or the bucket policy" };
+        return Ok((
+            allowed,
+            format!("a policy of the user, or of one of their groups{of_bucket}"),
+        ));
+    }
+    let reason = match allowed {
+        true => granting(&gate, need)?,
+        // The read blacklist also blocks writes, because they need READ on the parent objects.
+        false if gate.lacks_groups(Right::Read) => GROUPS_UNKNOWN.to_owned(),
+        false if rules.read_blacklist.blocks(caller) => UNREAD.to_owned(),
+        false => gate.lacking(need)?.join(", "),
+    };
+    Ok((allowed, reason))
+}
+
+fn granting(gate: &Gate<'_>, need: &Need<'_>) -> Result<String, Failure> {
+    if gate.owns_volume(need.object.volume)? {
+        return Ok("owns the volume".to_owned());
+    }
+    if need.object.kind != ObjectType::Volume && gate.owns_bucket(need)? {
+        return Ok("owns the bucket".to_owned());
+    }
+    Ok("ACLs grant it".to_owned())
+}

@@ -1,0 +1,466 @@
+//! What ACLs and lists of users grant to one caller (`OzoneNativeAuthorizer`, `OzoneAclUtils`).
+
+use std::cell::OnceCell;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use om_proto::ozone_acl_info::OzoneAclType;
+use om_proto::ozone_obj::ObjectType;
+use om_proto::{KeyInfo, OzoneAclInfo, Status};
+use prost::Message;
+use s3_policy::Verdict;
+
+use super::needs::{Follow, Need, Object, Purpose, on_bucket};
+use super::policies::Policies;
+use super::{Right, users};
+use crate::error::Failure;
+use crate::namespace::layout::{Bucket, Leaf};
+use crate::namespace::{Namespace, status};
+use crate::rows::tables::{self, Table};
+use crate::rules::caller::Caller;
+use crate::rules::tenants::{self, Member};
+use crate::rules::{Rules, versions};
+
+pub(super) const GROUPS_UNKNOWN: &str =
+    "failed to look up the user's groups, which a blacklist requires; check the LDAP server";
+
+/// Evaluates the permissions of one caller.
+pub(super) struct Gate<'a> {
+    ns: &'a Namespace<'a>,
+    caller: &'a Caller<'a>,
+    rules: &'a Rules,
+    /// The caller's groups from `ozone admin group`, loaded when an ACL first needs them.
+    groups: OnceCell<Vec<String>>,
+    policies: Policies<'a>,
+}
+
+impl<'a> Gate<'a> {
+    /// Returns `None` if nothing needs checking: ACLs are off, or the caller is an administrator on
+    /// no blacklist.
+    pub(super) fn new(ns: &'a Namespace<'a>, caller: &'a Caller<'a>) -> Option<Self> {
+        let rules = caller.rules;
+        let is_listed = rules.blacklist.blocks(caller) || rules.read_blacklist.blocks(caller);
+        let asked = rules.acls_enforced && rules.native_authorizer;
+        let passes = !asked || rules.is_admin(caller) && !is_listed;
+        (!passes).then(|| Self {
+            ns,
+            caller,
+            rules,
+            groups: OnceCell::new(),
+            policies: Policies::new(ns, caller),
+        })
+    }
+
+    /// The decision of the blacklists and administrator lists, which precede ACLs; `None` if they
+    /// do not decide.
+    pub(super) fn standing(&self, right: Right) -> Option<bool> {
+        let rules = self.rules;
+        if rules.blacklist.blocks(self.caller)
+            || right.reads() && rules.read_blacklist.blocks(self.caller)
+        {
+            return Some(false);
+        }
+        let admits = rules.is_admin(self.caller)
+            || right.reads() && rules.read_only_admins.include(self.caller);
+        admits.then_some(true)
+    }
+
+    pub(super) fn pass(&self, need: &Need<'_>) -> Result<(), Failure> {
+        if need.purpose == Purpose::NotDenied {
+            return self.check_not_denied(need);
+        }
+        let follows = need.object.follows;
+        let Some(name) = need.object.bucket.filter(|_| follows != Follow::No) else {
+            return self.decide(self.verdict(need)?, need, || self.pass_at(need));
+        };
+        if follows == Follow::Reading {
+            self.follow(need.object.volume, name)?;
+        }
+        let real = self.ns.resolve(need.object.volume, name)?;
+        let verdict = self.verdict(need)?;
+        let (volume, bucket) = real.names();
+        let object = Object { volume, bucket: Some(bucket), ..need.object.clone() };
+        let need = Need { object, ..need.clone() };
+        self.decide(verdict, &need, || {
+            if need.whole && real.layout.is_tree() {
+                // The tree is checked directly, without a prior check of the volume
+                // (`checkACLsWithFSO`).
+                let is_owner = self.owns_volume(volume)? || self.owns_bucket(&need)?;
+                return self.grant(&need, is_owner);
+            }
+            self.pass_at(&need)
+        })
+    }
+
+    fn decide(
+        &self,
+        verdict: Verdict,
+        need: &Need<'_>,
+        by_acls: impl FnOnce() -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        match verdict {
+            Verdict::Allow => Ok(()),
+            Verdict::Deny => {
+                let message =
+                    format!("{} (an explicit Deny in a policy)", self.denial(need).trim_end());
+                Err(Failure::new(Status::PermissionDenied, message))
+            }
+            Verdict::Silent => by_acls(),
+        }
+    }
+
+    /// The verdict of the policies. Blacklists and administrator lists take precedence over them.
+    pub(super) fn verdict(&self, need: &Need<'_>) -> Result<Verdict, Failure> {
+        let creates_volume = need.object.kind == ObjectType::Volume && need.right == Right::Create;
+        if creates_volume || self.standing(need.right).is_some() {
+            return Ok(Verdict::Silent);
+        }
+        self.policies.verdict(self, need)
+    }
+
+    pub(super) fn check_not_denied(&self, need: &Need<'_>) -> Result<(), Failure> {
+        self.decide(self.verdict(need)?, need, || Ok(()))
+    }
+
+    /// What can only be checked while a request still names a link: READ on it, and a Deny under its name.
+    pub(super) fn check_link(&self, need: &Need<'_>) -> Result<(), Failure> {
+        let (volume, bucket) = (need.object.volume, need.object.bucket.unwrap_or_default());
+        if need.object.follows == Follow::No || self.links(volume, bucket)?.is_empty() {
+            return Ok(());
+        }
+        if need.object.follows == Follow::Reading {
+            self.follow(volume, bucket)?;
+        }
+        match self.check_not_denied(need) {
+            // The handler reports a dangling link.
+            Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => Ok(()),
+            checked => checked,
+        }
+    }
+
+    fn is_in(&self, group: &str) -> bool {
+        // A row that cannot be read grants nothing.
+        let read = || {
+            let Caller { principal, user, .. } = self.caller;
+            let rows = users::rows(self.ns, self.rules, principal, user).unwrap_or_default();
+            rows.into_iter().flat_map(|(_, row)| row.groups).collect()
+        };
+        self.caller.groups.include(self.caller.user, group)
+            || self.groups.get_or_init(read).iter().any(|own| own == group)
+    }
+
+    /// Checks a permission on a bucket, or on the link to it, if it exists.
+    pub(super) fn see_bucket(&self, need: &Need<'_>) -> Result<(), Failure> {
+        match self.pass(need) {
+            // The handler reports a missing volume or bucket.
+            Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => Ok(()),
+            passed => passed,
+        }
+    }
+
+    /// Checks that the caller has READ on every link in the chain that starts at this bucket.
+    pub(super) fn follow(&self, volume: &str, bucket: &str) -> Result<(), Failure> {
+        for (volume, bucket) in self.links(volume, bucket)? {
+            let is_owner = self.owns_volume(&volume)?;
+            self.grant(&on_bucket(&volume, &bucket, Right::Read), is_owner)?;
+        }
+        Ok(())
+    }
+
+    /// The chain of links that starts at this bucket. [`Namespace::resolve`] reports loops and
+    /// dangling links.
+    pub(super) fn links(
+        &self,
+        volume: &str,
+        bucket: &str,
+    ) -> Result<Vec<(String, String)>, Failure> {
+        let mut seen: Vec<(String, String)> = Vec::new();
+        let mut at = (volume.to_owned(), bucket.to_owned());
+        loop {
+            let info = match self.ns.bucket_row(&at.0, &at.1) {
+                Ok(info) => info,
+                Err(Failure::Rejected(_)) => return Ok(seen),
+                Err(failure) => return Err(failure),
+            };
+            let (Some(volume), Some(bucket)) = (&info.source_volume, &info.source_bucket) else {
+                return Ok(seen);
+            };
+            if seen.contains(&at) {
+                return Ok(seen);
+            }
+            seen.push(std::mem::replace(&mut at, (volume.clone(), bucket.clone())));
+        }
+    }
+
+    pub(super) fn owns_volume(&self, volume: &str) -> Result<bool, Failure> {
+        Ok(self.ns.volume(volume)?.owner_name == self.caller.user
+            || self.member(volume)?.is_some_and(|member| member.is_admin()))
+    }
+
+    /// The caller's membership in the tenant that owns a volume, if any.
+    pub(super) fn member(&self, volume: &str) -> Result<Option<Member>, Failure> {
+        if !self.rules.tenants || self.ns.volume(volume)?.ref_count() == 0 {
+            return Ok(None);
+        }
+        tenants::member_of_volume(self.ns, self.caller, volume)
+    }
+
+    fn pass_at(&self, need: &Need<'_>) -> Result<(), Failure> {
+        let Object { kind, volume, .. } = need.object;
+        let creates_volume = kind == ObjectType::Volume && need.right == Right::Create;
+        let owns_volume = !creates_volume && self.owns_volume(volume)?;
+        if kind == ObjectType::Volume || owns_volume {
+            return self.grant(need, owns_volume);
+        }
+        if kind == ObjectType::Bucket
+            && need.right == Right::Create
+            && need.object.key.is_none()
+            && self.member(volume)?.is_some()
+        {
+            return self.grant(need, true);
+        }
+        let above =
+            if kind == ObjectType::Bucket { need.right.above_bucket() } else { Right::Read };
+        // The volume is checked first, but a denial names the whole object.
+        let object = Object { kind: ObjectType::Volume, ..need.object.clone() };
+        self.grant(&Need::new(object, above), false)?;
+        self.grant(need, self.owns_bucket(need)?)
+    }
+
+    pub(super) fn owns_bucket(&self, need: &Need<'_>) -> Result<bool, Failure> {
+        let creates = need.object.kind == ObjectType::Bucket && need.right == Right::Create;
+        let Some(bucket) = need.object.bucket.filter(|_| !creates) else { return Ok(false) };
+        let info = self.ns.bucket_row(need.object.volume, bucket)?;
+        Ok(info.owner.as_deref() == Some(self.caller.user))
+    }
+
+    fn grant(&self, need: &Need<'_>, is_owner: bool) -> Result<(), Failure> {
+        if self.allows(need, is_owner)? { Ok(()) } else { Err(self.permission_denied(need)) }
+    }
+
+    /// Describes each object along the path whose ACLs do not grant the required right.
+    pub(super) fn lacking(&self, need: &Need<'_>) -> Result<Vec<String>, Failure> {
+        let Need { object, right, .. } = need;
+        let mut lacking = Vec::new();
+        let mut look = |granted: bool, place: String, right: Right| {
+            if !granted {
+                lacking.push(format!("{place} does not grant {}", right.name()));
+            }
+        };
+        let volume = format!("volume /{}", object.volume);
+        if object.kind == ObjectType::Volume {
+            if *right == Right::Create {
+                return Ok(vec!["only administrators may create volumes".to_owned()]);
+            }
+            look(self.volume_grants(object.volume, *right)?, volume, *right);
+            return Ok(lacking);
+        }
+        let is_bucket = object.kind == ObjectType::Bucket;
+        let above = if is_bucket { right.above_bucket() } else { Right::Read };
+        look(self.volume_grants(object.volume, above)?, volume, above);
+        let name = object.bucket.unwrap_or_default();
+        let place = |volume: &str, name: &str| format!("bucket /{volume}/{name}");
+        if is_bucket {
+            let granted = *right == Right::Create
+                || self.granted(&self.ns.bucket_row(object.volume, name)?.acls, *right);
+            look(granted, place(object.volume, name), *right);
+            return Ok(lacking);
+        }
+        for (volume, name) in self.links(object.volume, name)? {
+            let granted = self.granted(&self.ns.bucket_row(&volume, &name)?.acls, Right::Read);
+            look(granted, format!("the link /{volume}/{name}"), Right::Read);
+        }
+        let bucket = self.ns.resolve(object.volume, name)?;
+        let (key, above) = (object.key.as_deref().unwrap_or_default(), right.above_key());
+        let (volume, name) = bucket.names();
+        look(self.granted(&bucket.info.acls, above), place(volume, name), above);
+        look(self.prefix_grants(&bucket, key, above)?, format!("prefix {key}"), above);
+        if object.kind == ObjectType::Key && *right != Right::Create {
+            look(self.key_grants(&bucket, key, *right)?, format!("key {key}"), *right);
+        }
+        Ok(lacking)
+    }
+
+    pub(super) fn permission_denied(&self, need: &Need<'_>) -> Failure {
+        Failure::new(Status::PermissionDenied, self.denial(need))
+    }
+
+    fn denial(&self, need: &Need<'_>) -> String {
+        let Need { object, right, .. } = need;
+        let (kind, volume) = (object.kind.as_str_name().to_lowercase(), object.volume);
+        let bucket = object.bucket.map(|name| format!("Bucket:{name} ")).unwrap_or_default();
+        let key = object.key.as_ref().map(|name| format!("Key:{name}")).unwrap_or_default();
+        let denial = format!(
+            "User {} doesn't have {} permission to access {kind} Volume:{volume} {bucket}{key}",
+            self.caller.user,
+            right.name()
+        );
+        if self.lacks_groups(*right) {
+            format!("{} ({GROUPS_UNKNOWN})", denial.trim_end())
+        } else {
+            denial
+        }
+    }
+
+    /// Whether a blacklist denies this right because the group lookup failed.
+    pub(super) fn lacks_groups(&self, right: Right) -> bool {
+        self.rules.blacklist.lists(self.caller).is_none()
+            || right.reads() && self.rules.read_blacklist.lists(self.caller).is_none()
+    }
+
+    fn allows(&self, need: &Need<'_>, is_owner: bool) -> Result<bool, Failure> {
+        let Need { object, right, .. } = need;
+        if let Some(allowed) = self.standing(*right) {
+            return Ok(allowed);
+        }
+        let creates = *right == Right::Create;
+        if object.kind == ObjectType::Volume {
+            return Ok(!creates && (is_owner || self.volume_grants(object.volume, *right)?));
+        }
+        if is_owner {
+            return Ok(true);
+        }
+        let name = object.bucket.unwrap_or_default();
+        if object.kind == ObjectType::Bucket {
+            let granted =
+                creates || self.granted(&self.ns.bucket_row(object.volume, name)?.acls, *right);
+            return Ok(granted && self.volume_grants(object.volume, right.above_bucket())?);
+        }
+        let bucket = self.ns.resolve(object.volume, name)?;
+        let key = object.key.as_deref().unwrap_or_default();
+        let above = right.above_key();
+        let own = if object.kind == ObjectType::Prefix {
+            creates || self.prefix_grants(&bucket, key, *right)?
+        } else {
+            let granted = creates || self.object_grants(&bucket, key, need)?;
+            granted && self.prefix_grants(&bucket, key, above)?
+        };
+        Ok(own
+            && self.granted(&bucket.info.acls, above)
+            && self.volume_grants(object.volume, Right::Read)?)
+    }
+
+    fn volume_grants(&self, volume: &str, right: Right) -> Result<bool, Failure> {
+        Ok(self.granted(&self.ns.volume(volume)?.volume_acls, right)
+            || right.reads() && self.member(volume)?.is_some())
+    }
+
+    /// Whether the ACLs of a prefix grant a right. A prefix without ACLs grants everything.
+    fn prefix_grants(&self, bucket: &Bucket, key: &str, right: Right) -> Result<bool, Failure> {
+        let prefix = self.ns.get(&tables::PREFIX, &bucket.flat_row(key))?;
+        Ok(prefix.is_none_or(|prefix| self.granted(&prefix.acls, right)))
+    }
+
+    /// Whether the affected object grants the right: the version, the key, or the bucket if neither
+    /// exists.
+    fn object_grants(&self, bucket: &Bucket, key: &str, need: &Need<'_>) -> Result<bool, Failure> {
+        let (right, by_bucket) = (need.right, |right| self.granted(&bucket.info.acls, right));
+        if need.purpose == Purpose::Locking {
+            return Ok(by_bucket(right));
+        }
+        if let Some(id) = need.version {
+            let found = versions::find(self.ns, bucket, &bucket.key_name(key), id)?;
+            // A delete marker has no ACLs.
+            let found = found.filter(|version| !versions::is_marker(version));
+            return Ok(found.map_or_else(|| by_bucket(right), |it| self.granted(&it.acls, right)));
+        }
+        if need.purpose == Purpose::Deleting {
+            let leaf = bucket.walk(self.ns, &bucket.key_name(key), false)?.leaf;
+            if matches!(leaf, Leaf::Free | Leaf::BelowFile(_)) {
+                return Ok(by_bucket(Right::Delete) || by_bucket(Right::Write));
+            }
+        }
+        if need.whole {
+            self.tree_grants(bucket, key, right)
+        } else {
+            self.key_grants(bucket, key, right)
+        }
+    }
+
+    fn key_grants(&self, bucket: &Bucket, key: &str, right: Right) -> Result<bool, Failure> {
+        if right == Right::Write {
+            // A write is checked against the open key's ACLs. FSO open keys are not found by name,
+            // and so pass.
+            let open = self.ns.get(&tables::OPEN_KEY, &bucket.flat_row(key))?;
+            // The open key's owner may always write: an owner's overwrite keeps the old ACL, which
+            // may not name them. Other overwrites get a new ACL.
+            let is_own = |open: &KeyInfo| {
+                self.ns.has_object_model() && open.owner_name() == self.caller.user
+            };
+            return Ok(open.is_none_or(|open| is_own(&open) || self.granted(&open.acls, right)));
+        }
+        let found = status::find(self.ns, bucket, &bucket.key_name(key))?;
+        match found {
+            Some((info, _)) => Ok(self.granted(&info.acls, right)),
+            None if right == Right::Read => Ok(true),
+            None => {
+                let row = bucket.flat_row(key);
+                let row = String::from_utf8_lossy(&row);
+                let message = format!("Key not found, checkAccess failed. Key:{row}");
+                Err(Failure::new(Status::KeyNotFound, message))
+            }
+        }
+    }
+
+    /// Whether a directory and everything below it grant a right. Stops at the first denial
+    /// (`KeyManagerImpl.checkChildrenAcls`).
+    fn tree_grants(&self, bucket: &Bucket, key: &str, right: Right) -> Result<bool, Failure> {
+        if !bucket.layout.is_tree() {
+            return self.key_grants(bucket, key, right);
+        }
+        let Some((info, is_folder)) = status::find(self.ns, bucket, &bucket.key_name(key))? else {
+            return Err(status::not_in_tree(bucket, key));
+        };
+        if !self.granted(&info.acls, right) {
+            return Ok(false);
+        }
+        let mut folders = if is_folder { vec![info.object_id.unwrap_or(0)] } else { Vec::new() };
+        while let Some(folder) = folders.pop() {
+            let below = bucket.rows_below(folder);
+            let granted = self.rows_grant(&tables::FILE, &below, right, |file| &file.acls)?
+                && self.rows_grant(&tables::DIRECTORY, &below, right, |folder| {
+                    folders.push(folder.object_id);
+                    &folder.acls
+                })?;
+            if !granted {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether every row with this prefix grants a right. `acls` is called for each row examined.
+    fn rows_grant<V: Message + Default>(
+        &self,
+        table: &Table<V>,
+        prefix: &[u8],
+        right: Right,
+        mut acls: impl FnMut(&V) -> &[OzoneAclInfo],
+    ) -> Result<bool, Failure> {
+        let mut verdict = Ok(true);
+        self.ns.scan_prefix(table.slot, prefix, None, &mut |key, value| {
+            verdict = table
+                .decode(key, Bytes::copy_from_slice(value))
+                .map(|row| self.granted(acls(&row), right));
+            if matches!(verdict, Ok(true)) {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        Ok(verdict?)
+    }
+
+    pub(super) fn granted(&self, acls: &[OzoneAclInfo], right: Right) -> bool {
+        acls.iter().any(|acl| {
+            let is_meant = match acl.r#type() {
+                OzoneAclType::User => acl.name == self.caller.user,
+                OzoneAclType::Group => self.is_in(&acl.name),
+                OzoneAclType::World | OzoneAclType::Anonymous | OzoneAclType::ClientIp => true,
+            };
+            is_meant
+                && (right.is_in(&acl.rights) || Right::All.is_in(&acl.rights))
+                && !Right::None.is_in(&acl.rights)
+        })
+    }
+}

@@ -1,0 +1,179 @@
+//! The configuration settings that govern the namespace.
+//!
+//! ```text
+//!  Rules    the leader consults them before a request is logged, and for queries
+//!  Agreed   apply consults them too: the leader's are in the entry, so that replicas which are configured
+//!           otherwise write the same rows
+//! ```
+
+use om_proto::Status;
+
+use crate::OmError;
+use crate::rows::agreed::Agreed;
+use crate::rules::caller::Caller;
+
+/// A list of users and groups, such as the administrators or a blacklist.
+#[derive(Clone, Debug, Default)]
+pub struct Admins {
+    /// Short user names; `*` matches all users.
+    pub users: Vec<String>,
+    /// The groups whose members are on the list.
+    pub groups: Vec<String>,
+}
+
+impl Admins {
+    /// Whether the caller is on the list, or the list contains `*`.
+    pub fn include(&self, caller: &Caller<'_>) -> bool {
+        self.users.iter().any(|user| user == "*") || self.lists(caller) == Some(true)
+    }
+
+    /// Whether this blacklist applies to the caller. It does if it names groups and the caller's cannot be looked up.
+    pub fn blocks(&self, caller: &Caller<'_>) -> bool {
+        self.lists(caller) != Some(false)
+    }
+
+    /// Whether the caller is listed by name or by a group; `None` if the group lookup failed.
+    pub(crate) fn lists(&self, caller: &Caller<'_>) -> Option<bool> {
+        if self.users.iter().any(|user| user == caller.user) {
+            return Some(true);
+        }
+        let mut found = self.groups.iter().map(|it| caller.groups.try_include(caller.user, it));
+        found.find(|found| *found != Some(false)).unwrap_or(Some(false))
+    }
+}
+
+/// The prefix of a stored secret that a [`Vault`] has encrypted.
+pub const SEALED: &str = "ozonide-sealed:";
+
+/// Encrypts the secrets of S3 users.
+pub trait Vault: std::fmt::Debug + Send + Sync {
+    /// Encrypts a secret into the text that is stored after [`SEALED`].
+    fn seal(&self, access_id: &str, secret: &str) -> Option<String>;
+
+    /// Decrypts a stored secret; `None` if its encryption key is missing.
+    fn open(&self, access_id: &str, sealed: &str) -> Option<String>;
+}
+
+impl Rules {
+    /// Returns the plaintext of a stored S3 secret, decrypting it if necessary.
+    ///
+    /// # Errors
+    /// The secret is encrypted with a key that this OM does not have.
+    pub fn open_secret(&self, access_id: &str, stored: String) -> Result<String, OmError> {
+        let Some(sealed) = stored.strip_prefix(SEALED) else { return Ok(stored) };
+        self.vault.as_ref().and_then(|vault| vault.open(access_id, sealed)).ok_or_else(|| {
+            let message = format!(
+                "Failed to decrypt the secret of '{access_id}': its key is not in ozonide.om.s3.secret.keys.file. Restore the \
+                 key, or set a new secret"
+            );
+            OmError::new(Status::InternalError, message)
+        })
+    }
+
+    /// Whether the caller is an Ozone administrator.
+    pub fn is_admin(&self, caller: &Caller<'_>) -> bool {
+        self.admins.include(caller)
+    }
+
+    /// Whether the caller may manage the S3 secrets of all users.
+    pub fn is_s3_admin(&self, caller: &Caller<'_>) -> bool {
+        self.s3_admins.include(caller)
+    }
+}
+
+/// Settings that the leader consults.
+#[derive(Clone, Debug)]
+pub struct Rules {
+    /// The settings that apply uses too.
+    pub agreed: Agreed,
+    /// `ozone.key.preallocation.max.blocks`: the most blocks allocated when a key is opened. A
+    /// block that is allocated only when needed goes to disks that are free at that time.
+    pub preallocated_blocks_max: u64,
+    /// `ozone.om.namespace.s3.strict`: names of volumes and buckets follow S3.
+    pub strict_s3_names: bool,
+    /// `ozone.om.keyname.character.check.enabled`.
+    pub key_characters_checked: bool,
+    /// `ozone.om.server.list.max.size`, in rows.
+    pub list_rows_max: usize,
+    /// `ozone.fs.listing.page.size.max`, in rows.
+    pub list_status_rows_max: usize,
+    /// `ozone.om.max.buckets`.
+    pub buckets_max: u64,
+    /// `ozone.s3g.volume.name`.
+    pub s3_volume: String,
+    /// `ozone.om.multitenancy.enabled`.
+    pub tenants: bool,
+    /// Encrypts stored S3 secrets with the keys in `ozonide.om.s3.secret.keys.file`.
+    pub vault: Option<std::sync::Arc<dyn Vault>>,
+    /// `hadoop.security.auth_to_local`, in a secure cluster.
+    pub names: Option<std::sync::Arc<dyn crate::rules::rights::UserNames>>,
+    /// `ozone.om.volume.listall.allowed`: whether non-administrators may list all volumes when ACLs
+    /// are checked.
+    pub list_all_volumes: bool,
+    /// Who may do everything; `ozone.administrators`, its groups, and the user of the OM.
+    pub admins: Admins,
+    /// Who may manage the S3 secrets of all users: `ozone.s3.administrators` and its groups, or
+    /// else the cluster's administrators.
+    pub s3_admins: Admins,
+    /// `ozone.readonly.administrators` and groups: who may see everything.
+    pub read_only_admins: Admins,
+    /// The user of `ozone.recon.kerberos.principal`, who may follow all changes of the database.
+    pub recon: Option<String>,
+    /// `ozone.blacklist.users` and groups: who may do nothing, administrators too.
+    pub blacklist: Admins,
+    /// `ozone.read.blacklist.users` and groups: who may see nothing.
+    pub read_blacklist: Admins,
+    /// Whether authorization is enforced: `ozone.acl.enabled`, in a secure cluster or with
+    /// `ozone.test.authorization.enabled`.
+    pub acls_enforced: bool,
+    /// Whether ACLs are checked: `ozone.acl.authorizer.class` is `OzoneNativeAuthorizer`. The
+    /// default class allows every request.
+    pub native_authorizer: bool,
+    /// Whether `hadoop.security.key.provider.path` names a KMS, so that buckets can be encrypted.
+    pub key_provider: bool,
+    /// `ozone.fs.hsync.enabled` and `ozone.hbase.enhancements.allowed`: open files may be read up to
+    /// their last hsync, and taken over by lease recovery.
+    pub hsync: bool,
+    /// `ozone.om.lease.soft.limit`, in ms: how long after its last update only the writer may close
+    /// an open file.
+    pub lease_soft_limit_ms: u64,
+    /// `ozone.filesystem.snapshot.enabled`: snapshots may be created.
+    pub snapshots_enabled: bool,
+    /// `ozone.om.fs.snapshot.max.limit`, of all buckets together.
+    pub snapshots_max: usize,
+    /// `ozone.om.snapshot.rename.allowed`.
+    pub snapshot_rename_allowed: bool,
+}
+
+impl Default for Rules {
+    fn default() -> Self {
+        Self {
+            agreed: Agreed::default(),
+            preallocated_blocks_max: 1,
+            strict_s3_names: true,
+            key_characters_checked: false,
+            list_rows_max: 1000,
+            list_status_rows_max: 5000,
+            buckets_max: 100_000,
+            s3_volume: "s3v".to_owned(),
+            tenants: false,
+            vault: None,
+            names: None,
+            list_all_volumes: true,
+            admins: Admins::default(),
+            s3_admins: Admins::default(),
+            read_only_admins: Admins::default(),
+            recon: None,
+            blacklist: Admins::default(),
+            read_blacklist: Admins::default(),
+            acls_enforced: false,
+            native_authorizer: false,
+            key_provider: false,
+            hsync: false,
+            lease_soft_limit_ms: 60_000,
+            snapshots_enabled: true,
+            snapshots_max: 10_000,
+            snapshot_rename_allowed: false,
+        }
+    }
+}
