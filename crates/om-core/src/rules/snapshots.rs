@@ -42,7 +42,7 @@ use ozone_db::{Batch, DbError, Store};
 
 pub use crate::namespace::catalog::{epoch_of, is_active};
 pub use crate::namespace::history::View;
-pub use crate::rows::records::BucketState;
+pub use crate::rows::records::{BlockReferences, BucketState, RowChange};
 pub use blocks::retained_keys;
 pub use step::Step;
 
