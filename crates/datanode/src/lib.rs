@@ -186,13 +186,15 @@ impl Datanode {
         self.node.tasks.close();
         if tokio::time::timeout(STOP_TIMEOUT, self.node.tasks.wait()).await.is_err() {
             tracing::warn!("timed out waiting for requests in progress; shutting down");
+            if self.node.services().is_none() {
+                // Opening large volumes takes minutes, and nothing has been served yet.
+                tokio::spawn(self.node.close_services());
+                return Ok(());
+            }
         }
-        let Some(services) = self.node.services() else { return Ok(()) };
-        services.raft.shutdown().await;
-        let closed = tokio::task::spawn_blocking(move || services.store.close()).await?;
+        let closed = self.node.close_services().await;
         anyhow::ensure!(has_disk, background::NO_DISK_LEFT);
-        closed?;
-        Ok(())
+        closed
     }
 }
 

@@ -1,4 +1,4 @@
-//! How the services of a datanode start.
+//! How the services of a datanode start and stop.
 //!
 //! As in Java Ozone, the first reply of an SCM opens the disks and starts the services: only then is it known which cluster
 //! the disks must belong to.
@@ -39,6 +39,16 @@ impl Node {
         cluster_id: &str,
         cluster_layout: Option<u32>,
     ) -> anyhow::Result<Arc<Services>> {
+        // In a task, because a start that is cancelled half way would leave Raft running and the disks open.
+        let (node, cluster_id) = (self.clone(), cluster_id.to_owned());
+        self.tasks.spawn(async move { node.start_once(&cluster_id, cluster_layout).await }).await?
+    }
+
+    async fn start_once(
+        self: &Arc<Self>,
+        cluster_id: &str,
+        cluster_layout: Option<u32>,
+    ) -> anyhow::Result<Arc<Services>> {
         let _one = self.starting.lock().await;
         if let Some(services) = self.services() {
             anyhow::ensure!(
@@ -48,6 +58,7 @@ impl Node {
             );
             return Ok(services);
         }
+        anyhow::ensure!(!self.stop.is_cancelled(), "the datanode is shutting down");
         let volumes = self.check_volumes().await?;
         let mut logs = self.settings.ratis_storage.clone();
         logs.retain(|log| !volumes.is_absent(log));
@@ -122,6 +133,14 @@ impl Node {
         let _ = services.operators.set(disk_balancer::start(self, &services).await?);
         tracing::info!(cluster = cluster_id, address = %self.address, "datanode is serving requests");
         Ok(self.services.get_or_init(|| services).clone())
+    }
+
+    /// Waits for a start in progress, then stops Raft and closes the volumes.
+    pub(crate) async fn close_services(self: Arc<Self>) -> anyhow::Result<()> {
+        drop(self.starting.lock().await);
+        let Some(services) = self.services() else { return Ok(()) };
+        services.raft.shutdown().await;
+        Ok(tokio::task::spawn_blocking(move || services.store.close()).await??)
     }
 
     async fn restrict_directories(&self) -> anyhow::Result<()> {

@@ -529,3 +529,25 @@ async fn a_datanode_whose_port_was_taken_starts_once_it_is_free() {
         datanode.shutdown().await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_datanode_that_is_stopped_while_it_starts_releases_its_disks() {
+    let cluster = Cluster::new().await;
+    let conf = cluster.conf(0);
+    let (opening, mut is_opening) = tokio::sync::watch::channel(false);
+    let rocks = datanode::node::rocks(1 << 20);
+    let open: container_store::OpenDatabase = Arc::new(move |path, tables| {
+        opening.send_replace(true);
+        rocks(path, tables)
+    });
+    let settings = datanode::settings::DatanodeSettings::load(&conf).unwrap();
+    let datanode = Datanode::start_with(settings, open).await.unwrap();
+    is_opening.changed().await.unwrap();
+    let node = datanode.node().clone();
+    datanode.shutdown().await.unwrap();
+    eventually("the start has ended", move || node.services().is_some()).await;
+
+    let again = Datanode::start(&conf).await.unwrap();
+    eventually("it serves again", || again.node().services().is_some()).await;
+    again.shutdown().await.unwrap();
+}

@@ -28,7 +28,8 @@ const FAILURE_POLL: Duration = Duration::from_secs(1);
 
 /// SCM, Ozone Managers, datanodes and an S3 gateway in this process.
 pub struct LocalCluster {
-    directory: Directory,
+    /// Holds the data directory, and the ports of stopped daemons.
+    plan: Plan,
     scms: Vec<Member<Scm>>,
     oms: Vec<Member<Om>>,
     datanodes: Vec<Member<Datanode>>,
@@ -109,8 +110,8 @@ impl LocalCluster {
             let addresses = (om.rpc_address(), om.http_address());
             oms.push(Member { name, conf, addresses, running: Mutex::new(Some(om)) });
         }
-        let (directory, client) = (plan.into_directory(), sites.client);
-        Ok(Self { directory, scms, oms, datanodes, s3, nbd, hdfs, console, client })
+        let client = sites.client;
+        Ok(Self { plan, scms, oms, datanodes, s3, nbd, hdfs, console, client })
     }
 
     /// Waits until keys can be written.
@@ -189,7 +190,7 @@ impl LocalCluster {
 
     /// The data directory.
     pub fn directory(&self) -> &Path {
-        self.directory.path()
+        self.plan.directory().path()
     }
 
     /// Settings for clients of this cluster.
@@ -244,7 +245,7 @@ impl LocalCluster {
 
     /// Returns the path of the cluster key file, if the cluster requires key authentication.
     pub fn keys(&self) -> Option<PathBuf> {
-        Some(self.directory.path().join(CLUSTER_KEYS)).filter(|keys| keys.exists())
+        Some(self.plan.directory().path().join(CLUSTER_KEYS)).filter(|keys| keys.exists())
     }
 
     /// Number of datanodes.
@@ -285,7 +286,7 @@ impl LocalCluster {
                 scm.shutdown().await.with_context(|| format!("failed to stop {}", member.name))?;
             }
         }
-        Ok(self.directory)
+        Ok(self.plan.into_directory())
     }
 }
 

@@ -240,7 +240,7 @@ fn probe(address: SocketAddr) -> std::io::Result<()> {
     socket.bind(address)
 }
 
-/// Keeps other local clusters off a port until its daemon listens. An abstract socket name belongs to the network namespace, as the
+/// Keeps other local clusters off a port while its daemon does not listen. An abstract socket name belongs to the network namespace, as the
 /// port does, and ends with its process.
 fn reserve(host: Ipv4Addr, port: u16) -> std::io::Result<UnixDatagram> {
     UnixDatagram::bind_addr(&SocketName::from_abstract_name(format!("ozone-local/{host}:{port}"))?)
