@@ -9,6 +9,7 @@ use std::process::Command;
 
 use ozone_client::OmAddress;
 use ozone_client::fs::{CreateOptions, Expunged, FileWriter, FsError, OzoneFileSystem};
+use ozone_client::key::Combine;
 use ozone_config::{Configuration, Sources};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -105,6 +106,26 @@ async fn the_lease_of_an_empty_file_is_recovered_before_its_container_exists() {
     drop(out);
     assert!(fs.recover_lease("/vol/buck/f", true).await.unwrap());
     expect(&fs, "/vol/buck/f", &[], 0).await;
+}
+
+#[tokio::test]
+async fn a_file_that_was_open_in_a_snapshot_has_the_checksum_of_its_bytes_there() {
+    let home = tempfile::tempdir().unwrap();
+    let (_cluster, conf) = start(home.path());
+    let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
+    for (name, more) in [("short", 0), ("log", 3000)] {
+        let (path, options) = (format!("/vol/buck/{name}"), CreateOptions::new(true, true));
+        let mut out = FileWriter::from(fs.create_file(&path, options).await.unwrap());
+        out.write_all(&[1; 5000]).await.unwrap();
+        out.hsync().await.unwrap();
+        fs.client().create_snapshot("vol", "buck", Some(name)).await.unwrap();
+        out.write_all(&vec![2; more]).await.unwrap();
+        out.shutdown().await.unwrap();
+    }
+    for combine in [Combine::CompositeCrc, Combine::Md5Md5Crc] {
+        let of = async |name| fs.client().key_checksum("vol", "buck", name, combine).await.unwrap();
+        assert_eq!(of(".snapshot/log/log").await, of("short").await);
+    }
 }
 
 async fn touch(fs: &OzoneFileSystem, path: &str) {

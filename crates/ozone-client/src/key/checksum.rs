@@ -2,7 +2,8 @@
 //! (`ReplicatedFileChecksumHelper`).
 
 use chunk_checksum::Algorithm;
-use hdds_client::block::any::data_chunks;
+use hdds_client::BlockLocation;
+use hdds_client::block::any::{Reader, data_chunks};
 use hdds_proto::datanode::ChunkInfo;
 use md5::{Digest, Md5};
 use ozone_config::{ConfigError, Configuration};
@@ -122,10 +123,40 @@ impl OzoneClient {
         Ok((size, sum))
     }
 
+    /// The chunks of a block up to its length in the key. Datanodes have more if the file was open in a snapshot, or if a write failed.
+    async fn chunks_in_key(
+        &self,
+        key: &Key,
+        location: &BlockLocation,
+    ) -> Result<Vec<ChunkInfo>, ClientError> {
+        let replication = key.summary.replication;
+        let (mut chunks, mut offset) = (Vec::new(), 0);
+        for mut chunk in data_chunks(&self.blocks, location, replication).await? {
+            let left = location.length - offset;
+            if left == 0 {
+                break;
+            }
+            if chunk.len > left {
+                let mut reader =
+                    Reader::open(&self.blocks, location, replication, offset, left).await?;
+                let mut data = Vec::new();
+                while let Some(piece) = reader.next().await? {
+                    data.extend_from_slice(&piece);
+                }
+                let step = chunk.checksum_data.bytes_per_checksum.max(1);
+                chunk.checksum_data = chunk_checksum::compute(crc_of(&chunk)?, step, &data);
+                chunk.len = left;
+            }
+            offset += chunk.len;
+            chunks.push(chunk);
+        }
+        Ok(chunks)
+    }
+
     async fn composite_crc(&self, key: &Key) -> Result<FileChecksum, ClientError> {
         let mut whole = (USUAL, Crc::default());
         for location in &key.locations {
-            for chunk in &data_chunks(&self.blocks, location, key.summary.replication).await? {
+            for chunk in &self.chunks_in_key(key, location).await? {
                 let (algorithm, part) = chunk_crc(chunk)?;
                 if whole.1.bytes > 0 && whole.0 != algorithm {
                     return Err(unusable("chunks with different checksum types"));
@@ -139,7 +170,7 @@ impl OzoneClient {
     async fn md5_md5_crc(&self, key: &Key) -> Result<FileChecksum, ClientError> {
         let (mut blocks, mut bytes_per_crc, mut algorithm) = (Vec::new(), 0, USUAL);
         for location in &key.locations {
-            let chunks = data_chunks(&self.blocks, location, key.summary.replication).await?;
+            let chunks = self.chunks_in_key(key, location).await?;
             // The CRC type and bytes per CRC of the last block are reported for the whole key.
             if let Some(first) = chunks.first() {
                 algorithm = crc_of(first)?;
