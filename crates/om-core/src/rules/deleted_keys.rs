@@ -9,7 +9,7 @@ use om_proto::{
 };
 use ozone_db::DbError;
 
-use crate::Namespace;
+use crate::namespace::Namespace;
 use crate::rows::{key, tables};
 use crate::rules::conversion;
 use crate::rules::snapshots::checkpoints::Needed;

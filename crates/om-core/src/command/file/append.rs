@@ -40,6 +40,12 @@ pub(in crate::command) fn prepare(
     let bucket = ns.resolve(&append.volume, &append.bucket)?;
     let (name, (volume, bucket_name)) = (bucket.new_key_name(&append.key)?, bucket.names());
     names::check_not_snapshot(&name, "create")?;
+    // Older members do not check this when they apply.
+    if !ns.has_level(FeatureLevel::INTEGRITY)
+        && let Leaf::File(file) = bucket.leaf(ns, &name)?
+    {
+        check_whole(&name, &file)?;
+    }
     let mut append = Append::new(volume, bucket_name, &name);
     (append.client_id, append.now) = (caller.unique_id, caller.now);
     Ok(append)
@@ -69,9 +75,8 @@ pub(in crate::command) fn apply(
         let message = format!("Failed to append to {name}: it is open for writing");
         return Err(Failure::new(Status::KeyUnderLeaseSoftLimitPeriod, message));
     }
-    if tx.ns.has_level(FeatureLevel::INTEGRITY) && !key::is_whole(&file) {
-        let message = format!("Failed to append to {name}: it is corrupt; run `ozone admin fsck`");
-        return Err(Failure::new(Status::InvalidRequest, message));
+    if tx.ns.has_level(FeatureLevel::INTEGRITY) {
+        check_whole(name, &file)?;
     }
     forget_content(&mut file);
     key::set_metadata(&mut file, mark::HSYNC_CLIENT, &append.client_id.cast_signed().to_string());
@@ -87,6 +92,15 @@ pub(in crate::command) fn apply(
         id: Some(append.client_id),
     }));
     Ok(())
+}
+
+/// Rejects a closed file that lacks blocks. Its writer would commit the sum of the blocks as the size, and so hide the loss.
+fn check_whole(name: &str, file: &KeyInfo) -> Result<(), Failure> {
+    if key::hsync_client(file).is_some() || key::is_whole(file) {
+        return Ok(());
+    }
+    let message = format!("Failed to append to {name}: it is corrupt; run `ozone admin fsck`");
+    Err(Failure::new(Status::InvalidRequest, message))
 }
 
 /// The reason why a file cannot be appended to, if there is one.
