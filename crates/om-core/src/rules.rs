@@ -11,6 +11,7 @@ pub(crate) mod extension;
 pub(crate) mod implicit_directories;
 pub(crate) mod key_table;
 pub mod lease;
+pub(crate) mod lease_recovery;
 pub mod lifecycle;
 pub mod limits;
 pub(crate) mod object_model;

@@ -3,6 +3,7 @@
 //! An error that is no [`crate::Violation`] is a rejection.
 
 mod conversion;
+mod java_recovery;
 mod names;
 mod recovery;
 mod services;
@@ -67,6 +68,7 @@ impl World {
             Hsync(slot, size) => self.write(slot, size, true).await?,
             Close(slot) => self.close(self.take_writer(slot)?).await?,
             Abandon(slot) => drop(self.take_writer(slot)?),
+            RecoverAsJava(path) => self.recover_as_java(path).await?,
             RecoverLease(path) => self.recover_lease(path).await?,
             Read(path) => self.read_slowly(path).await?,
 

@@ -62,6 +62,7 @@ const FEATURES: &[(usize, &[Choice])] = &[
     (
         50,
         &[
+            (4, |d| Some(RecoverAsJava(d.file(true)?)).filter(|_| d.is(&[Layout::Fso]))),
             (5, |d| Some(RecoverLease(d.file(true)?)).filter(|_| d.is(&[Layout::Fso]))),
             (1, |d| d.file(true).map(|_| ExpireLeases)),
         ],
@@ -234,16 +235,17 @@ impl<'a> Generator<'a> {
             self.planned.retain(|action| !self.without.contains(&action.name()));
             return self.next(world, tasks);
         }
-        let pause_percent = if matches!(action, RestoreSnapshot(..) | RecoverLease(_) | Read(_)) {
-            50
-        } else {
-            self.pause_percent
-        };
+        let pause_percent =
+            if matches!(action, RestoreSnapshot(..) | RecoverLease(_) | RecoverAsJava(_) | Read(_))
+            {
+                50
+            } else {
+                self.pause_percent
+            };
         let points = match action {
             RestoreSnapshot(..) | Release | Convert(_) => 9,
-            Put(..) | Hsync(..) | UploadPart(..) | RecoverLease(_) | Reclaim | RestoreListed(_) => {
-                5
-            }
+            Put(..) | Hsync(..) | UploadPart(..) | RecoverLease(_) | RecoverAsJava(_) | Reclaim
+            | RestoreListed(_) => 5,
             _ => 2,
         };
         Some(match draw.pick((0..SLOTS as Slot).filter(|slot| !tasks.contains(slot))) {

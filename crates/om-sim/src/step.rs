@@ -64,6 +64,8 @@ pub enum Action {
     /// Drops a writer.
     Abandon(Slot),
     RecoverLease(Path),
+    /// Recovers a lease with the requests of Java Ozone's client.
+    RecoverAsJava(Path),
     /// Reads a closed file block by block.
     Read(Path),
 

@@ -282,3 +282,25 @@ fn a_snapshot_holds_no_open_file_whose_directory_was_deleted_just_before() {
 fn a_release_that_an_om_restore_overtakes_does_not_fence_the_restored_om() {
     passes(Fso, &[Do(Backup(false)), Begin(1, 0, Release), Advance(1, 2), Do(RestoreOm(2))]);
 }
+
+#[test]
+fn a_java_recovery_after_an_abandoned_block_repeats_no_data() {
+    passes(Fso, &[Do(Open(1, "a")), Do(CloseContainers), Do(Hsync(1, 26)), Do(RecoverAsJava("a"))]);
+}
+
+#[test]
+fn a_java_recovery_keeps_synced_data_and_leaves_no_hole() {
+    for unsynced in 0..70 {
+        for between in [Flush, CloseContainers] {
+            let steps = [
+                Open(0, "a"),
+                Hsync(0, 1),
+                Hsync(0, 5),
+                between,
+                Write(0, unsynced),
+                RecoverAsJava("a"),
+            ];
+            passes(Fso, &steps.map(Do));
+        }
+    }
+}

@@ -208,7 +208,10 @@ impl Dispatcher {
         }
         let result = write::run(self, container, kind, request, origin);
         self.metrics.done(kind, begun.elapsed(), metrics::bytes_of(request), result.is_err());
-        if let Err(error) = &result {
+        // A lease recovery also finalizes a block that its writer has never committed.
+        if let Err(error) = &result
+            && !(kind == Type::FinalizeBlock && container_store::is_shared(error.code))
+        {
             self.doubt(container, error);
         }
         result

@@ -218,6 +218,15 @@ async fn rejections_carry_the_java_codes() {
 }
 
 #[tokio::test]
+async fn finalizing_a_block_that_was_never_committed_leaves_the_replica_writable() {
+    let disks = Disks::new();
+    let dn = disks.start();
+    ok(&dn.serve(put_small_file(1, b"one")).await);
+    assert_eq!(dn.serve(finalize(2)).await.result(), Code::NoSuchBlock);
+    ok(&dn.serve(put_small_file(3, b"three")).await);
+}
+
+#[tokio::test]
 async fn closed_containers_and_finalized_blocks_reject_writes() {
     let disks = Disks::new();
     let dn = disks.start();

@@ -44,7 +44,7 @@ pub(crate) fn visible_half(
 
 /// Whether the writer of `open` cannot add to a block of its visible key. An open key lists an allocated block with its capacity, and
 /// an inherited one with its length.
-fn is_closed(open: &KeyInfo, block: &KeyLocation) -> bool {
+pub(super) fn is_closed(open: &KeyInfo, block: &KeyLocation) -> bool {
     key::blocks(open).any(|it| block_of(it) == block_of(block) && it.length == block.length)
 }
 
@@ -92,19 +92,6 @@ pub(crate) fn show_to_reader(
     }
     for pair in file.metadata.iter_mut().filter(|pair| pair.key == mark::HSYNC_CLIENT) {
         pair.value.get_or_insert_default().push_str(LAST_BLOCK_CLOSED);
-    }
-    Ok(())
-}
-
-/// Takes back what the commit of a lease recovery adds to a closed block. Java's client reports the length on the datanodes.
-pub(crate) fn keep_closed_block(ns: &Namespace<'_>, args: &mut KeyArgs) -> Result<(), Failure> {
-    let bucket = ns.bucket(&args.volume_name, &args.bucket_name)?;
-    let Leaf::File(file) = bucket.leaf(ns, &args.key_name)? else { return Ok(()) };
-    let Some(closed) = closed_last_block(ns, &bucket, &file)? else { return Ok(()) };
-    for block in args.key_locations.iter_mut().filter(|it| block_of(it) == block_of(closed)) {
-        let rest = args.data_size.unwrap_or(0).saturating_sub(block.length);
-        args.data_size = Some(rest.saturating_add(closed.length));
-        block.clone_from(closed);
     }
     Ok(())
 }

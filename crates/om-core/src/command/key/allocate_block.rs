@@ -3,11 +3,13 @@
 use om_proto::{AllocateBlockRequest, AllocateBlockResponse, KeyInfo, KeyLocation, Status};
 
 use super::open;
+use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::key::{self, mark};
 use crate::rows::{replication, tables};
+use crate::rules::lease_recovery;
 use crate::rules::quota::{self, Amount};
 
 impl Write for AllocateBlockRequest {
@@ -57,6 +59,12 @@ impl Write for AllocateBlockRequest {
 
         key.modification_time = args.modification_time.unwrap_or(key.modification_time);
         key.update_id = Some(tx.at.index);
+        if skips_some
+            && key::hsync_client(&key) == Some(self.client_id)
+            && tx.ns.has_level(FeatureLevel::INTEGRITY)
+        {
+            lease_recovery::note_resent(&mut key, &block);
+        }
         let mut stored = block.clone();
         key::compact(&mut stored);
         open::append(&mut key, vec![stored]);

@@ -14,6 +14,7 @@ use crate::namespace::{At, Namespace};
 use crate::rows::key::{self, mark};
 use crate::rows::{names, tables};
 use crate::rules::key_table::{self, NewKey, Origin};
+use crate::rules::lease_recovery;
 use crate::rules::object_model::ObjectOperation;
 
 impl Write for CommitKeyRequest {
@@ -32,7 +33,10 @@ impl Write for CommitKeyRequest {
         let bucket = super::prepare_existing_checked(&mut self.key_args, ns, caller)?;
         key::strip_pipelines_and_tokens(&mut self.key_args);
         if self.recovery() {
-            crate::rules::lease::keep_closed_block(ns, &mut self.key_args)?;
+            let rows = Rows::read(self, ns, &bucket, At::UNLOGGED)?;
+            if let Some(visible) = rows.synced() {
+                lease_recovery::correct_commit(visible, &rows.open, &mut self.key_args);
+            }
         }
         // The expected generation is set when the key is opened; a client cannot set it at commit.
         self.key_args.expected_data_generation = None;

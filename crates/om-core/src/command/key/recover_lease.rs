@@ -11,6 +11,7 @@ use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Leaf};
 use crate::rows::key::{self, mark};
 use crate::rows::tables;
+use crate::rules::lease_recovery;
 
 /// An hsynced file: its visible key, its open key and the open key's row.
 struct OpenFile {
@@ -61,6 +62,7 @@ impl Write for RecoverLeaseRequest {
             open.update_id = Some(tx.at.index);
             tx.ns.put(bucket.layout.open_keys(), open_row, &open);
         }
+        lease_recovery::hide_other_blocks(&visible, &mut open);
         tx.reply.recover_lease_response = Some(Box::new(RecoverLeaseResponse {
             key_info: Some(latest(visible)),
             open_key_info: Some(latest(open)),

@@ -14,9 +14,12 @@ pub(crate) fn check(open: &KeyInfo, args: &KeyArgs, is_hsync: bool) -> Result<()
         let message = format!("Failed to commit key {}: {cause}", args.key_name);
         Err(OmError::new(Status::InvalidRequest, message))
     };
-    let allocated: FxHashSet<_> = key::latest_blocks(open).iter().map(block_of).collect();
+    let mut allocated: FxHashSet<_> = key::latest_blocks(open).iter().map(block_of).collect();
     let mut written = args.key_locations.iter().filter(|block| block.length > 0).map(block_of);
-    if let Some((container, local)) = written.find(|block| !allocated.contains(block)) {
+    if let Some((container, local)) = written.find(|block| !allocated.remove(block)) {
+        if key::latest_blocks(open).iter().any(|block| block_of(block) == (container, local)) {
+            return failed(format!("it lists block {local} of container {container} twice"));
+        }
         return failed(format!(
             "block {local} of container {container} is not allocated to it, as happens if the Ozone Manager was restored from a \
              backup meanwhile. Write the data again"

@@ -157,3 +157,39 @@ fn recovering_a_file_without_synced_data_frees_its_blocks() {
     om.ok(close);
     assert_eq!(om.deleted_blocks(), [1].into());
 }
+
+#[test]
+fn a_commit_that_lists_a_block_twice_is_rejected() {
+    let mut om = Om::with_bucket(TREE);
+    let open = om.ok(create_key("key", 10)).create_key_response.unwrap();
+    let twice = edited(commit_key("key", &open, 10), |it| {
+        it.key_args.key_locations.extend_from_within(..);
+        it.key_args.data_size = Some(20);
+    });
+    assert!(om.rejected(twice).1.contains("twice"));
+}
+
+#[test]
+fn a_recovery_is_not_offered_a_block_that_may_repeat_the_data_of_a_failed_one() {
+    for (container_ids, offered) in [(vec![], vec![1, 2]), (vec![1], vec![1])] {
+        let mut om = Om::with_hsync(TREE);
+        let open = om.ok(create_key("log", 10)).create_key_response.unwrap();
+        om.ok(hsync("log", &open, 4, None));
+        let exclude_list =
+            Some(hdds_proto::hdds::ExcludeListProto { container_ids, ..Default::default() });
+        let body = AllocateBlockRequest {
+            key_args: args("log"),
+            client_id: open.id(),
+            exclude_list,
+            key_location: None,
+        };
+        for _ in 0..2 {
+            om.ok(OmRequest {
+                allocate_block_request: Some(body.clone().into()),
+                ..kind(Type::AllocateBlock)
+            });
+        }
+        let reply = om.ok(recover("log", true)).recover_lease_response.unwrap();
+        assert_eq!(local_ids(&reply.open_key_info.unwrap()), offered);
+    }
+}

@@ -1,0 +1,56 @@
+//! The blocks with which a lease recovery closes a file: those of the visible key, and one more if it continues them without a gap.
+//!
+//! Java's client assumes that the open key lists just these. Given others, it repeats a block, skips one, or does not measure the last
+//! synced one. So it is shown only these, and the leader corrects its commit.
+
+use om_proto::{KeyArgs, KeyInfo, KeyLocation};
+use rustc_hash::FxHashSet;
+
+use crate::rows::key::{self, block_of, mark};
+use crate::rules::lease;
+
+/// Notes that the writer of an open file has got `block` after a failure. That block repeats what was not acknowledged, although the
+/// datanodes may have it in the block before.
+pub(crate) fn note_resent(open: &mut KeyInfo, block: &KeyLocation) {
+    key::set_metadata(open, mark::RESENT_BLOCK, &block_of(block).1.to_string());
+}
+
+/// The last block of the visible key as the open key lists it, and the block that may continue it.
+fn boundary<'k>(visible: &KeyInfo, open: &'k KeyInfo) -> [Option<&'k KeyLocation>; 2] {
+    let mut allocated = key::latest_blocks(open).iter();
+    let last = key::latest_blocks(visible)
+        .last()
+        .and_then(|last| allocated.find(|it| block_of(it) == block_of(last)));
+    let resent = key::metadata(open, mark::RESENT_BLOCK).and_then(|id| id.parse().ok());
+    let has_failed = allocated.clone().any(|it| Some(block_of(it).1) == resent);
+    [last, allocated.next().filter(|_| !has_failed)]
+}
+
+/// Removes the blocks that a recovery must not use from the copy of an open key that its client gets.
+pub(crate) fn hide_other_blocks(visible: &KeyInfo, open: &mut KeyInfo) {
+    let [_, next] = boundary(visible, open);
+    let shown: FxHashSet<_> =
+        key::latest_blocks(visible).iter().chain(next).map(block_of).collect();
+    for list in &mut open.key_location_list {
+        list.key_locations.retain(|block| shown.contains(&block_of(block)));
+    }
+}
+
+/// Takes back what the commit of a recovery adds to a closed block, or behind a block that is not full.
+pub(crate) fn correct_commit(visible: &KeyInfo, open: &KeyInfo, args: &mut KeyArgs) {
+    let (synced, blocks) = (key::latest_blocks(visible), &mut args.key_locations);
+    // The commit of a recovery that began with another file is rejected later.
+    let Some(last) = synced.last() else { return };
+    if !blocks.iter().take(synced.len()).map(block_of).eq(synced.iter().map(block_of)) {
+        return;
+    }
+    let reported = &mut blocks[synced.len() - 1];
+    if lease::is_closed(open, last) {
+        reported.clone_from(last);
+    }
+    let [listed, next] = boundary(visible, open);
+    let continues = listed.is_some_and(|it| it.length <= reported.length)
+        && next.map(block_of) == blocks.get(synced.len()).map(block_of);
+    blocks.truncate(synced.len() + usize::from(continues));
+    args.data_size = Some(key::length_of(blocks));
+}
