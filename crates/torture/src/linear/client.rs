@@ -21,6 +21,8 @@ use super::state::{Action, Name, Value};
 pub const VOLUME: &str = "linear";
 /// Names of a group.
 const NAMES: Name = 5;
+/// The name of a key's value in its metadata.
+const VALUE: &str = "value";
 /// Rows of a listing: more than a group has.
 const ROWS: i32 = 100;
 
@@ -164,8 +166,14 @@ impl Group {
     /// Number and content of a listed key.
     fn entry(&self, key: KeyInfo) -> Option<(Name, Value)> {
         let name = key.key_name.strip_prefix(&self.folder)?.strip_prefix('/')?.bytes().next()?;
-        Some((name.checked_sub(b'a')?, key.data_size))
+        Some((name.checked_sub(b'a')?, value_of(&key)))
     }
+}
+
+/// The value of a key; 0, which no client writes, if it has none.
+fn value_of(key: &KeyInfo) -> Value {
+    let pair = key.metadata.iter().find(|pair| pair.key == VALUE);
+    pair.and_then(|pair| pair.value().parse().ok()).unwrap_or(0)
 }
 
 fn kind(kind: Type) -> OmRequest {
@@ -236,7 +244,10 @@ async fn put(
         // Nothing is visible before the commit.
         Err(error) => return (Err(error.into()), false),
     };
-    let key_args = KeyArgs { data_size: Some(value), ..group.args(name) };
+    let mut key_args =
+        KeyArgs { data_size: Some(0), metadata: vec![Default::default()], ..group.args(name) };
+    key_args.metadata[0].key = VALUE.to_owned();
+    key_args.metadata[0].value = Some(value.to_string());
     let commit = CommitKeyRequest { key_args, client_id: open, ..Default::default() };
     let request = OmRequest { commit_key_request: Some(Box::new(commit)), ..kind(Type::CommitKey) };
     let no: &[Status] = if expected.is_some() { &[Status::AtomicWriteConflict] } else { &[] };
@@ -310,7 +321,7 @@ fn found(reply: OmResponse) -> Option<Value> {
         .and_then(|reply| reply.key_info)
         .or_else(|| reply.get_file_status_response.and_then(|reply| reply.status.key_info))
         .or_else(|| reply.get_key_info_response.and_then(|reply| reply.key_info));
-    key.map(|key| key.data_size)
+    key.map(|key| value_of(&key))
 }
 
 async fn list(

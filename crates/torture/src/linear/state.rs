@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// A name of a group, by its number.
 pub type Name = u8;
-/// What a key holds: the size it was written with, different for every write.
+/// What a key holds: a number in its metadata, different for every write.
 pub type Value = u64;
 
 /// Names that are there, with what they hold.
