@@ -115,7 +115,7 @@ impl Core {
         Ok(())
     }
 
-    /// Returns `false`, and changes nothing, while it is unknown whether the current epoch runs.
+    /// Returns `false`, and changes nothing, while it is unknown whether another epoch of the service runs.
     pub(super) fn activate_epoch(
         &mut self,
         state: &mut State,
@@ -132,7 +132,12 @@ impl Core {
         let observes_since = self.announcements.contact(now).max(self.leads_since);
         let heard = |number| self.announcements.heard.get(&(epoch.service.clone(), number));
         let began = heard(epoch.number).map_or(0, |(first, _)| *first);
-        if heard(current).is_some_and(|(_, last)| *last > began && now < last + RUNNING_MS) {
+        // The service that clients use may itself be a restored one whose hold has not been released.
+        let held = state.holds.iter().filter_map(|hold| hold.epoch.as_ref());
+        let rivals =
+            held.filter(|it| it.service == epoch.service && *it != epoch).map(|it| it.number);
+        let last_heard = rivals.chain([current]).filter_map(heard).map(|(_, last)| *last).max();
+        if last_heard.is_some_and(|last| last > began && now < last + RUNNING_MS) {
             return Err(rejected(format!(
                 "the Ozone Managers that this one would replace in {} are still running. Stop them, wait {} s and retry. \
                  If this one is a trial, stop it and release the hold through the others",
@@ -140,7 +145,7 @@ impl Core {
                 RUNNING_MS / 1_000
             )));
         }
-        let silent_since = heard(current).map_or(0, |(_, last)| *last).max(observes_since);
+        let silent_since = last_heard.unwrap_or(0).max(observes_since);
         if now < silent_since + RUNNING_MS {
             return Ok(false);
         }

@@ -158,6 +158,29 @@ fn a_trial_restore_cannot_delete_blocks_or_replace_the_running_service() {
 }
 
 #[test]
+fn no_order_of_restores_lets_an_activation_supersede_a_running_epoch() {
+    let epochs = [
+        original(),
+        epoch(500, Cause::Restore),
+        epoch(600, Cause::Restore),
+        epoch(700, Cause::Restore),
+    ];
+    for running in &epochs {
+        for trial in epochs[1..].iter().filter(|it| *it != running) {
+            let mut world = World::ready(3);
+            epochs.iter().for_each(|it| _ = world.standing(it));
+            world.now += 5_000;
+            world.standing(running);
+            let error = world.try_command(Command::Activate(trial.clone())).unwrap_err();
+            assert!(error.message.contains("still running"), "{error}");
+            world.now += 60_000;
+            world.release(trial);
+            assert_eq!(world.standing(running), Standing::Superseded);
+        }
+    }
+}
+
+#[test]
 fn a_release_right_after_a_trial_restore_waits_and_is_rejected_by_the_next_announcement() {
     let (mut world, trial) = (World::ready(3), epoch(500, Cause::Restore));
     world.standing(&original());
