@@ -58,3 +58,19 @@ pub fn blocks_acl(configuration: &str, acl: &str) -> bool {
             || grants_to("AllUsers")
             || grants_to("AuthenticatedUsers"))
 }
+
+/// The condition keys of a request whose headers set this ACL, which is stored as for [`blocks_acl`].
+pub fn acl_condition_keys(acl: &str) -> Vec<(String, String)> {
+    if !acl.starts_with('<') {
+        return vec![("s3:x-amz-acl".to_owned(), acl.to_owned())];
+    }
+    let of_grant = |grant: &str| {
+        let text = |element: &str| grant.split_once(element)?.1.split('<').next();
+        let permission = text("<Permission>")?.to_ascii_lowercase().replace('_', "-");
+        let grantee = text("<URI>")
+            .map(|uri| format!("uri={uri}"))
+            .or_else(|| Some(format!("id={}", text("<ID>")?)))?;
+        Some((format!("s3:x-amz-grant-{permission}"), grantee))
+    };
+    acl.split("<Grant>").skip(1).filter_map(of_grant).collect()
+}

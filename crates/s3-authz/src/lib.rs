@@ -13,7 +13,7 @@ mod action;
 mod decision;
 mod request;
 
-pub use acl::{Grant, Grantee, Permission, blocks_acl};
+pub use acl::{Grant, Grantee, Permission, acl_condition_keys, blocks_acl};
 pub use action::Action;
 pub use decision::{Decision, Denial, Ground, authorize, is_unnormalized};
 pub use request::{AccessModel, Bucket, Object, Principal, Request, Scope};

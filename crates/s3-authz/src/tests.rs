@@ -220,3 +220,12 @@ fn a_deny_of_snapshots_holds_for_a_session_that_is_limited_to_a_prefix() {
     request.bucket.policy = Some(&deny);
     assert_eq!(authorize(&request), Decision::Deny(Denial::BucketPolicy));
 }
+
+#[test]
+fn stored_grants_have_the_condition_keys_of_their_headers() {
+    let acl = "<AccessControlList><Grant><Grantee><URI>all</URI></Grantee><Permission>READ_ACP</Permission></Grant>\
+               <Grant><Grantee><ID>bob</ID></Grantee><Permission>READ</Permission></Grant></AccessControlList>";
+    let keys =
+        crate::acl_condition_keys(acl).into_iter().map(|(key, value)| format!("{key} {value}"));
+    assert!(keys.eq(["s3:x-amz-grant-read-acp uri=all", "s3:x-amz-grant-read id=bob"]));
+}

@@ -1,5 +1,6 @@
 //! The table of the permissions that each operation requires.
 
+use hdds_proto::hdds::KeyValue;
 use om_proto::extended::{Extended, Move};
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{KeyArgs, OmRequest, OzoneObj, Type};
@@ -43,6 +44,8 @@ pub(crate) struct Need<'a> {
     pub(super) moved_from: Option<&'a str>,
     /// The action in policies, where it does not follow from the right.
     pub(super) action: Option<Action>,
+    /// The S3 ACL and the tags that the request stores, for the conditions of policies.
+    pub(super) written: (Option<&'a str>, &'a [KeyValue]),
 }
 
 /// Distinguishes operations that need the same ACL right but are authorized differently.
@@ -76,6 +79,7 @@ impl<'a> Need<'a> {
             version: None,
             moved_from: None,
             action: None,
+            written: (None, &[]),
         }
     }
 

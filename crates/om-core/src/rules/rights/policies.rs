@@ -2,7 +2,7 @@
 //! [`s3_authz::authorize`].
 //!
 //! A user's policies hold in the volume of their S3 buckets; a Deny of a bucket policy holds wherever the bucket is. Conditions know the user,
-//! the time, the prefix of a listing, and the version and tags of a key.
+//! the time, the prefix of a listing, the version and tags of a key, and the ACL and tags that are written.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -235,6 +235,16 @@ impl Inquiry<'_> {
         let key = real.key_name(key);
         if let Some(version) = need.version {
             self.set("s3:versionid", version);
+        }
+        let (acl, tags) = need.written;
+        let of_tags = tags.iter().flat_map(|tag| {
+            [
+                (format!("s3:requestobjecttag/{}", tag.key), tag.value().to_owned()),
+                ("s3:requestobjecttagkeys".to_owned(), tag.key.clone()),
+            ]
+        });
+        for (name, value) in acl.into_iter().flat_map(s3_authz::acl_condition_keys).chain(of_tags) {
+            self.context.entry(name).or_default().push(value);
         }
         if !self.principal.policies.iter().chain(self.bucket.policy).any(Policy::asks_for_tags) {
             return self.of_name(ns, need, real, &key);

@@ -22,6 +22,10 @@ pub(super) fn needs(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
         Type::CommitKey => new_key!(commit_key_request),
         Type::InitiateMultiPartUpload => new_key!(initiate_multi_part_upload_request),
         Type::CompleteMultiPartUpload => new_key!(complete_multi_part_upload_request),
+        Type::PutObjectTagging => r.put_object_tagging_request.as_ref().map(|body| {
+            let need = on_key(&body.key_args, Right::Write).not_denied(Action::PutObjectTagging);
+            vec![Need { written: (None, &body.key_args.tags), ..need }]
+        }),
         Type::SetKeyProperties => r.set_key_properties_request.as_deref().map(of_change),
         Type::SetBucketProperty => r
             .set_bucket_property_request
@@ -46,20 +50,29 @@ fn of_lock<'a>(args: &'a KeyArgs, property: &KeyValue) -> Option<Need<'a>> {
 /// The extra permissions for the ACL, lock and tags of a new key. The writer may set the ACL and
 /// tags unless a policy denies that.
 pub(super) fn of_new_key(args: &KeyArgs) -> Vec<Need<'_>> {
-    let not_denied = |action| on_key(args, Right::Create).not_denied(action);
-    let of_property = |property: &KeyValue| match property.key.as_str() {
-        OBJECT_ACL => Some(not_denied(Action::PutObjectAcl)),
-        _ => of_lock(args, property),
+    let not_denied = |action, acl| Need {
+        written: (acl, &args.tags),
+        ..on_key(args, Right::Create).not_denied(action)
     };
-    let of_tags = (!args.tags.is_empty()).then(|| not_denied(Action::PutObjectTagging));
-    args.metadata.iter().filter_map(of_property).chain(of_tags).collect()
+    let mut needs: Vec<_> = args.metadata.iter().filter_map(|it| of_lock(args, it)).collect();
+    let mut acl = None;
+    for property in args.metadata.iter().filter(|it| it.key == OBJECT_ACL) {
+        acl = Some(property.value());
+        needs.extend([Action::PutObjectAcl, Action::PutObject].map(|it| not_denied(it, acl)));
+    }
+    if !args.tags.is_empty() {
+        needs.extend([Action::PutObjectTagging, Action::PutObject].map(|it| not_denied(it, acl)));
+    }
+    needs
 }
 
-fn of_change(request: &SetKeyPropertiesRequest) -> Vec<Need<'_>> {
+fn of_change<'a>(request: &'a SetKeyPropertiesRequest) -> Vec<Need<'a>> {
     let args = &request.key_args;
     let write = on_key(args, Right::Write);
-    let of_property = |property: &KeyValue| match property.key.as_str() {
-        OBJECT_ACL => on_key(args, Right::WriteAcl),
+    let of_property = |property: &'a KeyValue| match property.key.as_str() {
+        OBJECT_ACL => {
+            Need { written: (property.value.as_deref(), &[]), ..on_key(args, Right::WriteAcl) }
+        }
         _ => of_lock(args, property).unwrap_or_else(|| write.clone()),
     };
     let mut needs: Vec<_> = request.properties.iter().map(of_property).collect();
@@ -69,7 +82,7 @@ fn of_change(request: &SetKeyPropertiesRequest) -> Vec<Need<'_>> {
         } else {
             Action::PutObjectTagging
         };
-        needs.push(write.clone().with_action(action));
+        needs.push(Need { written: (None, &args.tags), ..write.clone().with_action(action) });
     }
     if needs.is_empty() {
         needs.push(write.clone());

@@ -136,6 +136,11 @@ fn restoring_an_acl_or_tags_needs_what_writing_them_needs() {
         set_user_policy(&cluster.om, "bob", statement("Deny", action, "buck/*", ""));
         assert_denied(&mut cluster);
     }
+    for (key, value) in [("x-amz-acl", "public-read"), ("RequestObjectTag/shared", "yes")] {
+        let condition = format!(r#","Condition":{{"StringEquals":{{"s3:{key}":"{value}"}}}}"#);
+        set_user_policy(&cluster.om, "bob", statement("Deny", "PutObject", "buck/*", &condition));
+        assert_denied(&mut cluster);
+    }
     cluster.om.rules.acls_enforced = false;
     let block = |is_on: bool| {
         let text = format!("<BlockPublicAcls>{is_on}</BlockPublicAcls>");
