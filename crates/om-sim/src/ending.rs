@@ -46,7 +46,7 @@ impl World {
         );
         self.owner.delete_bucket(VOLUME, BUCKET).await?;
         for (slot, table) in tables::ALL.iter().enumerate() {
-            let stays = [tables::USER.slot, tables::VOLUME.slot].contains(&slot);
+            let stays = [tables::USER.slot, tables::VOLUME.slot, tables::META_SLOT].contains(&slot);
             require!(
                 stays || self.cluster.lock().om.count(slot) == 0,
                 rule,

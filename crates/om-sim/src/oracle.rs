@@ -142,6 +142,8 @@ pub struct Restore {
     removed: Vec<String>,
     /// Another action may have changed its result or made it fail.
     is_disturbed: bool,
+    /// An OM restore may have undone its first steps.
+    is_outdated: bool,
     /// Set in its last step.
     result: Option<Result<(), String>>,
 }
@@ -413,6 +415,7 @@ impl Oracle {
             has_begun: false,
             removed: Vec::new(),
             is_disturbed: false,
+            is_outdated: false,
             result: None,
         };
         self.restores.entry(self.task).or_insert(restore)
@@ -457,6 +460,9 @@ impl Oracle {
         }
         self.backups[index + 1..].iter_mut().for_each(|later| later.promised.clear());
         self.streams.values_mut().for_each(|stream| stream.predates_restore = true);
+        for restore in self.restores.values_mut().filter(|it| it.has_begun && it.is_planned) {
+            (restore.is_outdated, restore.removed) = (true, Vec::new());
+        }
         self.expire_pins();
     }
 

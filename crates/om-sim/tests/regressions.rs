@@ -304,3 +304,48 @@ fn a_java_recovery_keeps_synced_data_and_leaves_no_hole() {
         }
     }
 }
+
+#[test]
+fn a_recovery_does_not_skip_a_block_that_an_om_restore_has_lost() {
+    for recovery in [RecoverAsJava("a"), RecoverLease("a")] {
+        let steps = [
+            Put("a", 4, Three),
+            Append(2, "a"),
+            Backup(false),
+            Hsync(2, 8),
+            RestoreOm(0),
+            Hsync(2, 16),
+            recovery,
+        ];
+        passes(Fso, &steps.map(Do));
+    }
+}
+
+#[test]
+fn a_snapshot_restore_deletes_nothing_after_an_om_restore() {
+    passes(
+        Fso,
+        &[
+            Do(Put("a/a", 4, Three)),
+            Do(CreateSnapshot),
+            Do(Rename("a", "b")),
+            Do(Backup(true)),
+            Begin(0, 6, RestoreSnapshot(0, "", true)),
+            Do(RestoreOm(0)),
+        ],
+    );
+}
+
+#[test]
+fn the_versions_of_a_name_with_nul_are_not_taken_for_those_of_its_prefix() {
+    passes(
+        Obs,
+        &[
+            Begin(2, 1, Put("a\0\0", 4, One)),
+            Do(Put("a", 32, Three)),
+            Do(Open(0, "a\0\0")),
+            Do(Close(0)),
+            Do(SetVersioning(true)),
+        ],
+    );
+}

@@ -1,22 +1,19 @@
 //! The row of `om.db` that names its history. Only `ozone repair` writes it, and other members get it with the leader's snapshot.
 
 use hdds_proto::recovery::{Cause, Epoch};
-use om_core::tables;
+use om_core::tables::{self, EPOCH_KEY};
 use ozone_db::{Batch, CodecError, DbError, Store};
 
 const TABLE: &str = tables::ALL[tables::META_SLOT];
-/// The key of the epoch row, whose value is `NUMBER CAUSE SERVICE`. The service name stays the same
-/// after a restore under another id.
-const KEY: &[u8] = b"#EPOCH";
 
 /// Reads the epoch from `om.db`. A database without the row is in epoch 0 of `service`.
 pub(crate) fn read(store: &dyn Store, service: &str) -> Result<Epoch, DbError> {
-    let Some(row) = store.get(TABLE, KEY)? else {
+    let Some(row) = store.get(TABLE, EPOCH_KEY)? else {
         return Ok(Epoch { service: service.to_owned(), number: 0, cause: Cause::Creation.into() });
     };
     parse(&row).ok_or_else(|| DbError::Codec {
         table: TABLE,
-        key: KEY.escape_ascii().to_string(),
+        key: EPOCH_KEY.escape_ascii().to_string(),
         source: CodecError("expected NUMBER CAUSE SERVICE".to_owned()),
     })
 }
@@ -28,5 +25,5 @@ fn parse(row: &[u8]) -> Option<Epoch> {
 }
 
 pub(crate) fn put(batch: &mut Batch, Epoch { service, number, cause }: &Epoch) {
-    batch.put(TABLE, KEY, format!("{number} {cause} {service}").into_bytes());
+    batch.put(TABLE, EPOCH_KEY, format!("{number} {cause} {service}").into_bytes());
 }

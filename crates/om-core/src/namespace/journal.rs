@@ -104,9 +104,10 @@ impl ChangedRow {
     /// The rows with a [`Role`] that the edits from position `first` on have changed, ordered by table and row.
     pub fn all(ns: &Namespace<'_>, first: usize) -> Result<Vec<Self>, DbError> {
         let edits = ns.edits().iter().skip(first);
-        let mut edits: Vec<&Change> = edits.filter(|edit| !edit.is_local).collect();
+        let mut edits: Vec<&Change> =
+            edits.filter(|edit| !edit.is_local && Role::of(edit.slot).is_some()).collect();
         edits.sort_by(|a, b| (a.slot, &a.key).cmp(&(b.slot, &b.key)));
-        let mut changes = Vec::with_capacity(edits.len());
+        let (mut changes, is_only_row) = (Vec::new(), edits.len() == 1);
         for edits in edits.chunk_by(|a, b| (a.slot, &a.key) == (b.slot, &b.key)) {
             let (first, last) = (edits[0], edits[edits.len() - 1]);
             let (slot, row, new) = (first.slot, &first.key, &last.value);
@@ -120,11 +121,15 @@ impl ChangedRow {
                 Some(known) => known.clone(),
                 None => ns.cache().get(slot, row)?,
             };
+            // A key that is only being opened has no name and no usage yet, and takes no block from another row.
+            if role == Role::OpenKey && old.is_none() && is_only_row {
+                continue;
+            }
             changes.push(Self {
                 slot,
                 role,
-                old_keys: KeySummary::of_row(slot, row, old.clone())?,
-                new_keys: KeySummary::of_row(slot, row, new.clone())?,
+                old_keys: KeySummary::of_row(slot, row, old.as_deref())?,
+                new_keys: KeySummary::of_row(slot, row, new.as_deref())?,
                 row: row.clone(),
                 old,
                 new: new.clone(),

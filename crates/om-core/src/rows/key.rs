@@ -100,11 +100,11 @@ pub mod mark {
     pub const DELETED: &str = "deletedHsyncKey";
     /// On an open key: another writer overwrote the key that its hsync made visible.
     pub const OVERWRITTEN: &str = "overwrittenHsyncKey";
-    /// On an hsynced open key: the local id of the latest block that was allocated after a failed write.
-    pub const RESENT_BLOCK: &str = "ozonide.resentBlock";
+    /// On an hsynced open key: the local id of the latest block that may not continue the one before it.
+    pub const DISCONTINUITY: &str = "ozonide.discontinuity";
     /// All metadata names that describe a lease.
     pub const OF_LEASES: [&str; 5] =
-        [HSYNC_CLIENT, LEASE_RECOVERY, DELETED, OVERWRITTEN, RESENT_BLOCK];
+        [HSYNC_CLIENT, LEASE_RECOVERY, DELETED, OVERWRITTEN, DISCONTINUITY];
     /// On a directory: it is implicit. The value names the API that created it.
     pub const IMPLICIT: &str = "Implicit-Directory";
     /// On a deleted key: it had been committed, so it counts in the bucket's usage until it is

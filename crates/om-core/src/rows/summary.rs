@@ -1,6 +1,5 @@
 //! The few fields of a stored row that say what it holds. They decode without copying names, ACLs and metadata.
 
-use bytes::Bytes;
 use hdds_proto::hdds::{BlockId, EcReplicationConfig};
 use hdds_types::{ReplicationConfig, ReplicationFactor};
 use ozone_db::DbError;
@@ -69,20 +68,20 @@ struct DeletedKeys {
 
 impl KeySummary {
     /// The keys or parts in a row of a table with a [`Role`]. A directory counts as an empty key.
-    pub fn of_row(slot: usize, row: &[u8], value: Option<Bytes>) -> Result<Vec<Self>, DbError> {
+    pub fn of_row(slot: usize, row: &[u8], value: Option<&[u8]>) -> Result<Vec<Self>, DbError> {
         let Some(value) = value else { return Ok(Vec::new()) };
         Ok(if slot == tables::DIRECTORY.slot {
-            let Directory { object_id } = Table::new(slot).decode(row, value)?;
+            let Directory { object_id } = Table::new(slot).decode_from(row, value)?;
             vec![Self { object_id, ..Self::default() }]
         } else if slot == tables::MULTIPART_INFO.slot {
-            let Upload { parts } = Table::new(slot).decode(row, value)?;
+            let Upload { parts } = Table::new(slot).decode_from(row, value)?;
             parts.into_iter().map(|part| part.key).collect()
         } else if slot == tables::PART.slot {
-            vec![Table::<Part>::new(slot).decode(row, value)?.key]
+            vec![Table::<Part>::new(slot).decode_from(row, value)?.key]
         } else if slot == tables::DELETED.slot {
-            Table::<DeletedKeys>::new(slot).decode(row, value)?.keys
+            Table::<DeletedKeys>::new(slot).decode_from(row, value)?.keys
         } else {
-            vec![Table::new(slot).decode(row, value)?]
+            vec![Table::new(slot).decode_from(row, value)?]
         })
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Keys are text; ids inside keys are **signed** decimals although messages carry them unsigned.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use om_proto::storage::PersistedUserVolumeInfo;
 use om_proto::{
     BucketInfo, DirectoryInfo, ExtendedUserAccessIdInfo, KeyInfo, MultipartKeyInfo, PartKeyInfo,
@@ -32,6 +32,10 @@ impl<V: Message + Default> Table<V> {
     /// # Errors
     /// The bytes are not a valid value.
     pub fn decode(&self, key: &[u8], value: Bytes) -> Result<V, DbError> {
+        self.decode_from(key, value)
+    }
+
+    pub(crate) fn decode_from(&self, key: &[u8], value: impl Buf) -> Result<V, DbError> {
         V::decode(value).map_err(|error| DbError::Codec {
             table: self.def.name,
             key: key.escape_ascii().to_string(),
@@ -121,6 +125,9 @@ pub static S3_SECRET: Table<S3Secret> = Table::new(14);
 pub const DELEGATION_TOKEN_SLOT: usize = 15;
 /// Slot of `metaTable`, whose values are texts.
 pub const META_SLOT: usize = 16;
+/// The key in `metaTable` of the epoch that a restore or recovery of the OM began: `NUMBER CAUSE SERVICE`, where the number is its
+/// first log index. The service name stays the same after a restore under another id.
+pub const EPOCH_KEY: &[u8] = b"#EPOCH";
 /// The key in `metaTable` of the layout version that the last finalization set.
 pub const LAYOUT_VERSION_KEY: &[u8] = b"#LAYOUTVERSION";
 /// The key in `metaTable` of the digests of all changes, which are stored as text like all values

@@ -9,10 +9,10 @@ use rustc_hash::FxHashSet;
 use crate::rows::key::{self, block_of, mark};
 use crate::rules::lease;
 
-/// Notes that the writer of an open file has got `block` after a failure. That block repeats what was not acknowledged, although the
-/// datanodes may have it in the block before.
-pub(crate) fn note_resent(open: &mut KeyInfo, block: &KeyLocation) {
-    key::set_metadata(open, mark::RESENT_BLOCK, &block_of(block).1.to_string());
+/// Notes that a new block of an open file may not continue the block before it. After a failed write it repeats what was not
+/// acknowledged, and after an OM restore the blocks between them may be unknown.
+pub(crate) fn note_discontinuity(open: &mut KeyInfo, block: &KeyLocation) {
+    key::set_metadata(open, mark::DISCONTINUITY, &block_of(block).1.to_string());
 }
 
 /// The last block of the visible key as the open key lists it, and the block that may continue it.
@@ -21,9 +21,9 @@ fn boundary<'k>(visible: &KeyInfo, open: &'k KeyInfo) -> [Option<&'k KeyLocation
     let last = key::latest_blocks(visible)
         .last()
         .and_then(|last| allocated.find(|it| block_of(it) == block_of(last)));
-    let resent = key::metadata(open, mark::RESENT_BLOCK).and_then(|id| id.parse().ok());
-    let has_failed = allocated.clone().any(|it| Some(block_of(it).1) == resent);
-    [last, allocated.next().filter(|_| !has_failed)]
+    let marked = key::metadata(open, mark::DISCONTINUITY).and_then(|id| id.parse().ok());
+    let is_broken = allocated.clone().any(|it| Some(block_of(it).1) == marked);
+    [last, allocated.next().filter(|_| !is_broken)]
 }
 
 /// Removes the blocks that a recovery must not use from the copy of an open key that its client gets.

@@ -358,6 +358,10 @@ fn newest(
     let floor = start.is_empty().then(|| ns.version_floors().get(&prefix));
     let from = floor.as_ref().map_or(&*start, |floor| &floor.row);
     ns.scan_prefix(tables::VERSION.slot, &prefix, Some(from), &mut |row, _| {
+        // A key from before versioning may have a NUL in its name, and so rows with this prefix.
+        if row.len() != null.len() && ns.has_level(FeatureLevel::INTEGRITY) {
+            return ControlFlow::Continue(());
+        }
         first.get_or_insert_with(|| row.to_vec());
         // A scan does not see what this transaction has changed.
         match ns.get(&tables::VERSION, row) {

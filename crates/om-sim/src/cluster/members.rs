@@ -126,6 +126,11 @@ impl Members {
         self.last.index += SKIPPED_ENTRIES;
         let (At { term, index }, mut batch) = (self.last, Batch::default());
         deletion::forget_open_keys(&backup.store, &mut batch).expect(IN_MEMORY);
+        batch.put(
+            tables::ALL[tables::META_SLOT],
+            tables::EPOCH_KEY,
+            format!("{index} 1 om").into_bytes(),
+        );
         usage::invalidate(&mut batch);
         snapshots::keep_valid(&backup.store, index, &mut batch).expect(IN_MEMORY);
         batch.put(

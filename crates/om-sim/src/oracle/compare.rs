@@ -129,6 +129,12 @@ impl Oracle {
         if let Some(mut restore) = self.restores.remove(&self.task) {
             self.bucket.was_restored = true;
             self.follow_restore(&mut restore, seen);
+            require!(
+                !restore.is_outdated || restore.removed.is_empty(),
+                Rule::RestoreGivesTheSnapshot,
+                "the restore has removed {:?} after an OM restore undid its beginning",
+                restore.removed
+            );
             match &restore.result {
                 None => _ = self.restores.insert(self.task, restore),
                 Some(_) if restore.is_disturbed => {}

@@ -57,14 +57,14 @@ impl Write for AllocateBlockRequest {
         let more = Amount { bytes: replication.replicated_size(size + 1).cast_signed(), names: 0 };
         quota::check(tx.ns, &bucket.info, more, open::replaced(&bucket, &walk.leaf))?;
 
+        if key::hsync_client(&key) == Some(self.client_id)
+            && tx.ns.has_level(FeatureLevel::INTEGRITY)
+            && (skips_some || tx.ns.was_restored_since(key.update_id())?)
+        {
+            lease_recovery::note_discontinuity(&mut key, &block);
+        }
         key.modification_time = args.modification_time.unwrap_or(key.modification_time);
         key.update_id = Some(tx.at.index);
-        if skips_some
-            && key::hsync_client(&key) == Some(self.client_id)
-            && tx.ns.has_level(FeatureLevel::INTEGRITY)
-        {
-            lease_recovery::note_resent(&mut key, &block);
-        }
         let mut stored = block.clone();
         key::compact(&mut stored);
         open::append(&mut key, vec![stored]);

@@ -14,8 +14,11 @@ pub(crate) fn check(open: &KeyInfo, args: &KeyArgs, is_hsync: bool) -> Result<()
         let message = format!("Failed to commit key {}: {cause}", args.key_name);
         Err(OmError::new(Status::InvalidRequest, message))
     };
-    let mut allocated: FxHashSet<_> = key::latest_blocks(open).iter().map(block_of).collect();
-    let mut written = args.key_locations.iter().filter(|block| block.length > 0).map(block_of);
+    let common = common_prefix(key::latest_blocks(open), &args.key_locations);
+    let mut allocated: FxHashSet<_> =
+        key::latest_blocks(open)[common..].iter().map(block_of).collect();
+    let mut written =
+        args.key_locations[common..].iter().filter(|block| block.length > 0).map(block_of);
     if let Some((container, local)) = written.find(|block| !allocated.remove(block)) {
         if key::latest_blocks(open).iter().any(|block| block_of(block) == (container, local)) {
             return failed(format!("it lists block {local} of container {container} twice"));
@@ -30,6 +33,11 @@ pub(crate) fn check(open: &KeyInfo, args: &KeyArgs, is_hsync: bool) -> Result<()
         return failed(format!("its size is {size} bytes, but its blocks have {length}"));
     }
     Ok(())
+}
+
+/// The number of blocks that were written in the order of their allocation. Usually those are all, and no set has to be built.
+fn common_prefix(allocated: &[KeyLocation], written: &[KeyLocation]) -> usize {
+    allocated.iter().zip(written).take_while(|(a, b)| block_of(a) == block_of(b)).count()
 }
 
 /// The open key with its final size and blocks, and the blocks that were not used.
@@ -57,20 +65,19 @@ pub(crate) fn finish(open: KeyInfo, args: KeyArgs, at: At) -> (KeyInfo, Vec<KeyL
         if allocated.is_empty() {
             return (key, Vec::new());
         }
-        let known: FxHashSet<(i64, i64)> = allocated.iter().map(block_of).collect();
-        latest.key_locations = args
-            .key_locations
-            .into_iter()
-            .filter(|block| known.contains(&block_of(block)))
-            .map(|mut block| {
-                block.create_version = Some(version);
-                block.part_number = Some(block.part_number());
-                key::complete(&mut block);
-                block
-            })
-            .collect();
-        let used: FxHashSet<(i64, i64)> = latest.key_locations.iter().map(block_of).collect();
-        unused.extend(allocated.into_iter().filter(|block| !used.contains(&block_of(block))));
+        let mut written = args.key_locations;
+        if common_prefix(&allocated, &written) < allocated.len().max(written.len()) {
+            let known: FxHashSet<_> = allocated.iter().map(block_of).collect();
+            written.retain(|block| known.contains(&block_of(block)));
+            let used: FxHashSet<_> = written.iter().map(block_of).collect();
+            unused.extend(allocated.into_iter().filter(|block| !used.contains(&block_of(block))));
+        }
+        for block in &mut written {
+            block.create_version = Some(version);
+            block.part_number = Some(block.part_number());
+            key::complete(block);
+        }
+        latest.key_locations = written;
     }
     (key, unused)
 }

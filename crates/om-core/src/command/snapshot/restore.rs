@@ -52,7 +52,8 @@ pub(in crate::command) fn prepare(
     let comparison = Comparison { live: ns, view: &view, bucket: &bucket };
     // Nothing can be checked before the snapshot is migrated. The client sends the names again.
     let names = restore.names.iter().filter(|_| !snapshot.is_checkpoint);
-    let names = names.map(|name| prepare_name(&restore, name, comparison, caller));
+    let mut authorized = BTreeSet::new();
+    let names = names.map(|name| prepare_name(&restore, name, comparison, caller, &mut authorized));
     restore.names = names.collect::<Result<_, _>>()?;
     let (volume, name) = bucket.names();
     (restore.volume, restore.bucket, restore.now) =
@@ -83,12 +84,13 @@ fn check_planning_level(operation: &str, ns: &Namespace<'_>) -> Result<(), Failu
 }
 
 /// Authorizes one name of a batch, and returns it for the log. A name that needs no change needs no permission, so it is logged as
-/// the empty name, which apply skips.
+/// the empty name, which apply skips. `authorized` has the names in a tree that have passed together with their parents.
 fn prepare_name(
     restore: &Restore,
     name: &str,
     comparison: Comparison<'_>,
     caller: &Caller<'_>,
+    authorized: &mut BTreeSet<String>,
 ) -> Result<String, Failure> {
     let Comparison { live: ns, bucket, .. } = comparison;
     let name = match restore.session == 0 && bucket.layout.normalizes() {
@@ -106,7 +108,11 @@ fn prepare_name(
                     ns,
                 )?;
             }
-            comparison.missing_parents(&name)?.into_iter().chain([own]).collect()
+            let is_known = bucket.layout.is_tree()
+                && names::parent(&name).is_some_and(|parent| !authorized.insert(parent.to_owned()));
+            let parents = if is_known { Vec::new() } else { comparison.missing_parents(&name)? };
+            authorized.insert(name.clone());
+            parents.into_iter().chain([own]).collect()
         }
         _ => return Ok(String::new()),
     };
@@ -218,6 +224,14 @@ fn update_pin(
             restore.snapshot
         );
         return Err(Failure::new(Status::FileNotFound, message));
+    }
+    // Its plan would go on to the deletions without the batches that were lost.
+    if session != 0 && !restore.ends && tx.ns.was_restored_since(session)? {
+        let message = format!(
+            "Failed to restore snapshot {}: the Ozone Manager was restored or recovered since this restore began. Run it again",
+            restore.snapshot
+        );
+        return Err(Failure::new(Status::InvalidSnapshotError, message));
     }
     if restore.ends {
         state.unpin(epoch, session, restore.now);

@@ -58,7 +58,7 @@ pub(crate) fn row_dropped(
     released: Amount,
 ) -> Result<(), DbError> {
     if applies(ns) {
-        let keys = KeySummary::of_row(slot, row, ns.get_bytes(slot, row)?)?;
+        let keys = KeySummary::of_row(slot, row, ns.get_bytes(slot, row)?.as_deref())?;
         add_excess(ns, bucket, || Amount::of_row(Role::Key, &keys) - released);
     }
     Ok(())

@@ -27,9 +27,6 @@ pub(super) fn check(
     changes: &[ChangedRow],
     intent: Intent,
 ) -> Result<(), Violation> {
-    if changes.iter().all(|change| change.role == Role::OpenKey && change.old.is_none()) {
-        return Ok(());
-    }
     let mut dropped = Vec::new();
     for (block, Holders { committed, open, queued, .. }) in holders(changes) {
         if committed[1] + open[1] + queued == 0 {

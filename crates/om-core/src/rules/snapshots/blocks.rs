@@ -144,7 +144,10 @@ pub(crate) fn of_key(key: &KeyInfo) -> BTreeSet<Block> {
 
 /// The blocks of the key in a row, each once; none for a directory.
 pub(crate) fn of_row(row: &RowKey, value: Option<Bytes>) -> Result<BTreeSet<Block>, DbError> {
-    Ok(KeySummary::of_row(row.slot, &row.row, value)?.iter().flat_map(KeySummary::blocks).collect())
+    Ok(KeySummary::of_row(row.slot, &row.row, value.as_deref())?
+        .iter()
+        .flat_map(KeySummary::blocks)
+        .collect())
 }
 
 /// How a transaction changes the numbers of live and old rows that refer to blocks.
