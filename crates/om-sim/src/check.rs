@@ -92,7 +92,12 @@ impl World {
 
         let rows = [tables::DELETED_DIRECTORY.slot, tables::SNAPSHOT.slot]
             .map(|slot| self.cluster.lock().om.count(slot));
-        let is_purged = rows == [0, names.len()] && !self.awaits_migration();
+        // A migration leaves an epoch without a snapshot, which is purged like one.
+        let bucket = self.cluster.look(|ns| ns.bucket(VOLUME, BUCKET))?;
+        let state = self.cluster.look(|ns| ns.get(&tables::SNAPSHOT_BUCKET, &bucket.rows()))?;
+        let is_purged = rows == [0, names.len()]
+            && state.is_none_or(|it| !it.has_boundary)
+            && !self.awaits_migration();
         if is_purged {
             let servers = self.cluster.lock();
             let waiting = [tables::DELETED.slot, tables::OPEN_KEY.slot, tables::OPEN_FILE.slot]

@@ -12,6 +12,20 @@ pub const SETTLE: [Action; 7] =
     [Wait(86_400), Release, Unprotect, ExpireLeases, ExpireOpenKeys, Reclaim, Flush];
 
 impl World {
+    /// After [`SETTLE`], no file or version can grow any more.
+    pub fn check_all_closed(&self) -> Result<()> {
+        let bucket = &self.oracle().bucket;
+        let versions = bucket.versions.iter().map(|((name, _), file)| (name, file));
+        for (name, file) in bucket.live.files.iter().chain(versions) {
+            require!(
+                file.stream.is_none() || file.is_lost,
+                Rule::EverythingIsFreed,
+                "{name} stays open"
+            );
+        }
+        Ok(())
+    }
+
     pub async fn delete_everything(&self) -> Result<()> {
         while !self.oracle().bucket.snapshots.is_empty() {
             Box::pin(self.perform(DeleteSnapshot(0))).await?;

@@ -144,6 +144,8 @@ pub struct Restore {
     is_disturbed: bool,
     /// An OM restore may have undone its first steps.
     is_outdated: bool,
+    /// Its next batch may have been prepared too long ago to renew the pin.
+    is_delayed: bool,
     /// Set in its last step.
     result: Option<Result<(), String>>,
 }
@@ -397,7 +399,7 @@ impl Oracle {
 
     /// The running restores were silent for so long, or the OM has forgotten so much, that they need not have a pin.
     pub fn expire_pins(&mut self) {
-        self.restores.values_mut().for_each(|restore| restore.has_begun = false);
+        self.restores.values_mut().for_each(|it| (it.has_begun, it.is_delayed) = (false, true));
     }
 
     pub fn begin_restore(
@@ -416,6 +418,7 @@ impl Oracle {
             removed: Vec::new(),
             is_disturbed: false,
             is_outdated: false,
+            is_delayed: false,
             result: None,
         };
         self.restores.entry(self.task).or_insert(restore)

@@ -170,6 +170,7 @@ impl<'a> Run<'a> {
             self.step(Step::Do(action)).await?;
         }
         self.world.reads.take();
+        self.world.check_all_closed()?;
         Box::pin(self.world.check()).await?;
         Box::pin(self.world.delete_everything()).await.context("failed to delete everything")
     }

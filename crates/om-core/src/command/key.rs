@@ -3,6 +3,7 @@
 
 pub mod abort;
 pub mod allocate_block;
+mod close_version;
 pub mod commit;
 pub mod create;
 pub mod delete;

@@ -13,6 +13,7 @@ use om_proto::extended::LAST_BLOCK_CLOSED;
 use om_proto::{CommitKeyRequest, DirectoryInfo, KeyArgs, KeyInfo, KeyLocation, Status};
 use ozone_db::DbError;
 
+use crate::FeatureLevel;
 use crate::error::Failure;
 use crate::namespace::layout::{Bucket, Leaf};
 use crate::namespace::{At, Namespace, each_row};
@@ -103,12 +104,28 @@ pub(crate) fn is_visible(
     open_row: &str,
     open: &KeyInfo,
 ) -> Result<bool, DbError> {
-    if !is_hsynced(open_row, open) || key::is_dead(open) {
+    if !is_hsynced(open_row, open) {
         return Ok(false);
+    }
+    if key::is_dead(open) {
+        return Ok(!is_tree && displaced_version(ns, open_row, open)?.is_some());
     }
     // In a flat bucket, another OM implementation may have renamed the visible key, so it is
     // assumed to exist.
     Ok(!is_tree || visible_half(ns, &tables::FILE, open_row)?.is_some())
+}
+
+/// The version that a versioned bucket keeps of an hsynced key which was deleted or overwritten, until the leader has closed it.
+pub(crate) fn displaced_version(
+    ns: &Namespace<'_>,
+    open_row: &str,
+    open: &KeyInfo,
+) -> Result<Option<KeyInfo>, DbError> {
+    if !key::is_dead(open) || !ns.has_level(FeatureLevel::INTEGRITY) {
+        return Ok(None);
+    }
+    let mut versions = sharing_blocks(ns, false, open_row, open)?.into_iter();
+    Ok(versions.find(|version| key::hsync_client(version) == key::hsync_client(open)))
 }
 
 /// The keys and versions that may have got blocks from an open key by an hsync.
@@ -204,7 +221,7 @@ impl ExpiredLease {
 }
 
 /// Finds hsynced files whose open key was last modified at or before `before` (ms since 1970): at
-/// most `limit` in flat buckets, and `limit` in FSO buckets.
+/// most `limit` in flat buckets, and `limit` in FSO buckets. A displaced version is due at once, since its writer cannot close it.
 ///
 /// # Errors
 /// The store failed.
@@ -219,13 +236,21 @@ pub fn expired(
     {
         let mut rows = Vec::new();
         each_row(ns, open_keys, b"/", b"", |row, open: KeyInfo| {
-            if is_hsynced(&row, &open) && !key::is_dead(&open) && open.modification_time <= before {
+            let is_due = match key::is_dead(&open) {
+                true => keys.slot == tables::KEY.slot,
+                false => open.modification_time <= before,
+            };
+            if is_due && is_hsynced(&row, &open) {
                 rows.push((row, open));
             }
             if rows.len() >= limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         for (row, open) in rows {
-            let Some(mut visible) = visible_half(ns, keys, &row)? else { continue };
+            let visible = match key::is_dead(&open) {
+                true => displaced_version(ns, &row, &open)?,
+                false => visible_half(ns, keys, &row)?,
+            };
+            let Some(mut visible) = visible else { continue };
             let Some(client_id) = key::hsync_client(&visible) else { continue };
             visible.key_name = match current_name(ns, &visible, &open.key_name) {
                 Ok(Some(name)) => name,

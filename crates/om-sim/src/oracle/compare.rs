@@ -129,6 +129,9 @@ impl Oracle {
         if let Some(mut restore) = self.restores.remove(&self.task) {
             self.bucket.was_restored = true;
             self.follow_restore(&mut restore, seen);
+            if restore.has_begun && restore.is_delayed {
+                (restore.has_begun, restore.is_delayed) = (false, false);
+            }
             require!(
                 !restore.is_outdated || restore.removed.is_empty(),
                 Rule::RestoreGivesTheSnapshot,

@@ -5,7 +5,7 @@
 
 use om_proto::{CommitKeyRequest, CommitKeyResponse, KeyArgs, KeyInfo, KeyLocationList, Status};
 
-use super::written;
+use super::{close_version, written};
 use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
@@ -44,19 +44,22 @@ impl Write for CommitKeyRequest {
         if !ns.has_level(FeatureLevel::INTEGRITY)
             && let Ok(rows) = Rows::read(self, ns, &bucket, At::UNLOGGED)
         {
-            rows.check_data(self)?;
+            rows.check_data(self, &bucket)?;
         }
         Ok(None)
     }
 
     fn apply(mut self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let bucket = tx.ns.bucket(&self.key_args.volume_name, &self.key_args.bucket_name)?;
+        if close_version::apply(&self, &bucket, tx)? {
+            return Ok(());
+        }
         let mut rows = Rows::read(&self, tx.ns, &bucket, tx.at)?;
         let (lease, is_own) = (Lease::of(&self), rows.synced().is_some());
         rows.check_conditions(&self.key_args, tx.ns)?;
         let mut is_copy = ObjectOperation::is_copy(&rows.open, tx);
         if tx.ns.has_level(FeatureLevel::INTEGRITY) {
-            rows.check_data(&self)?;
+            rows.check_data(&self, &bucket)?;
             rows.refresh(&mut self, &bucket);
             if !tx.is_s3 {
                 rows.refresh_acl();
@@ -123,7 +126,12 @@ impl Rows {
     ) -> Result<Self, Failure> {
         let (args, lease) = (&commit.key_args, Lease::of(commit));
         let walk = bucket.walk(ns, &args.key_name, false)?;
-        check_path(ns, bucket, &walk, &args.key_name)?;
+        // A synced file can be closed even if the marker of its directory has been deleted.
+        let is_synced =
+            matches!(&walk.leaf, Leaf::File(file) if key::hsync_client(file) == Some(lease.client));
+        if !(is_synced && ns.has_level(FeatureLevel::INTEGRITY)) {
+            check_path(ns, bucket, &walk, &args.key_name)?;
+        }
         let row = walk.row(bucket, at);
         let existing = match walk.leaf {
             Leaf::File(existing) => Some(existing),
@@ -153,8 +161,19 @@ impl Rows {
     }
 
     /// Rejects a commit that would lose written or synced data.
-    fn check_data(&self, commit: &CommitKeyRequest) -> Result<(), OmError> {
+    fn check_data(&self, commit: &CommitKeyRequest, bucket: &Bucket) -> Result<(), OmError> {
         let (args, name) = (&commit.key_args, &commit.key_args.key_name);
+        // In a flat bucket, an open key's row has only the bucket's name. A new bucket of that name may have other owners and encryption.
+        let is_overwrite =
+            self.existing.as_ref().is_some_and(|key| key.object_id == self.open.object_id);
+        if !is_overwrite
+            && self.open.object_id() < bucket.id()
+            && self.open.creation_time <= bucket.info.creation_time()
+        {
+            let message =
+                format!("Failed to commit key {name}: its bucket was deleted after it was opened");
+            return Err(OmError::new(Status::KeyNotFound, message));
+        }
         if commit.recovery() && !self.is_recovered_by(commit) {
             let message = format!(
                 "Failed to recover key {name}: its lease has already ended, and another writer has opened it"

@@ -1,11 +1,14 @@
 //! `RenameKeys`: renames many keys of a flat bucket, and reports the keys that cannot be renamed.
 
+use std::collections::BTreeSet;
+
 use om_proto::{RenameKeysMap, RenameKeysRequest, RenameKeysResponse, Status};
 
+use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::namespace::layout::Versioning;
+use crate::namespace::layout::{Bucket, Versioning};
 use crate::rows::tables;
 use crate::rules::key_table::move_key;
 use crate::rules::{lease, rights, versions};
@@ -41,12 +44,18 @@ impl Write for RenameKeysRequest {
         volume.clone_into(&mut args.volume_name);
         name.clone_into(&mut args.bucket_name);
         self.denied = rights::denied_renames(args, ns, caller)?;
+        if !ns.has_level(FeatureLevel::INTEGRITY) {
+            self.denied.extend(repeating_a_name(&bucket, &args.rename_keys_map));
+        }
         Ok(None)
     }
 
-    fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
+    fn apply(mut self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = self.rename_keys_args;
         let bucket = tx.ns.bucket(&args.volume_name, &args.bucket_name)?;
+        if tx.ns.has_level(FeatureLevel::INTEGRITY) {
+            self.denied.extend(repeating_a_name(&bucket, &args.rename_keys_map));
+        }
         let now = tx.extension().now;
         let mut un_renamed_keys: Vec<RenameKeysMap> = Vec::new();
         for (at_pair, pair) in (0..).zip(args.rename_keys_map) {
@@ -72,4 +81,14 @@ impl Write for RenameKeysRequest {
         tx.reply.rename_keys_response = Some(Box::new(response));
         Ok(())
     }
+}
+
+/// The positions of the pairs that would give a name a second version. All versions of a transaction have the same id.
+fn repeating_a_name(bucket: &Bucket, pairs: &[RenameKeysMap]) -> Vec<u32> {
+    let mut seen = BTreeSet::new();
+    let pairs = (0..).zip(pairs).filter(|_| bucket.versioning != Versioning::Off);
+    let repeating = pairs.filter(|(_, pair)| {
+        [&pair.from_key_name, &pair.to_key_name].map(|name| seen.insert(name)).contains(&false)
+    });
+    repeating.map(|(position, _)| position).collect()
 }

@@ -148,7 +148,14 @@ fn authorize(
         let KeyInfo { metadata, tags, .. } = as_written(old.info.clone());
         KeyArgs { metadata, tags, ..args }
     });
-    for needs in deletion.into_iter().chain(written.as_ref().map(needs::to_create)) {
+    let live_tags = difference.live.as_ref().map_or(&[][..], |live| &live.info.tags);
+    let untagging =
+        written.as_ref().filter(|args| live_tags.iter().any(|tag| !args.tags.contains(tag)));
+    for needs in
+        [deletion, written.as_ref().map(needs::to_create), untagging.map(needs::to_revert_tags)]
+            .into_iter()
+            .flatten()
+    {
         match rights::require_links(&needs, ns, caller)
             .and_then(|()| rights::require(&needs, ns, caller))
         {
@@ -229,6 +236,15 @@ fn update_pin(
     if session != 0 && !restore.ends && tx.ns.was_restored_since(session)? {
         let message = format!(
             "Failed to restore snapshot {}: the Ozone Manager was restored or recovered since this restore began. Run it again",
+            restore.snapshot
+        );
+        return Err(Failure::new(Status::InvalidSnapshotError, message));
+    }
+    let is_known =
+        session == 0 || restore.begins || state.pins.iter().any(|pin| pin.session == session);
+    if !is_known && !restore.ends {
+        let message = format!(
+            "Failed to restore snapshot {}: this restore has timed out, or began in another bucket behind the same link. Run it again",
             restore.snapshot
         );
         return Err(Failure::new(Status::InvalidSnapshotError, message));

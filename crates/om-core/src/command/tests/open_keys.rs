@@ -142,6 +142,8 @@ fn a_noncurrent_version_that_was_hsynced_keeps_its_blocks() {
             false => versions::put(&mut om, "key", 5),
         };
         om.expire_open_keys(0);
+        om.write_own(om.plan_close(3));
+        om.expire_open_keys(0);
         assert!(om.rows(&tables::OPEN_KEY).is_empty());
         assert_eq!(om.deleted_blocks(), [].into());
     }
@@ -233,5 +235,46 @@ fn an_hsynced_key_is_neither_renamed_nor_rewritten_while_it_is_open() {
         assert_eq!(om.rejected(rewrite).0, Status::InvalidRequest);
         om.ok(commit_key("log", &open, 9));
         om.ok(rename_key("log", "other"));
+    }
+}
+
+#[test]
+fn a_version_that_is_displaced_while_open_is_closed_with_its_synced_data() {
+    for overwrites in [false, true] {
+        let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
+        om.ok(versions::set_bucket(&[(om_proto::s3::VERSIONING, om_proto::s3::VERSIONS_ON)]));
+        om.open_hsynced("log");
+        if overwrites {
+            om.put("log", 1);
+        } else {
+            om.ok(delete_key("log", false));
+        }
+        om.expire_open_keys(om.now);
+        om.write_own(om.plan_close(8));
+        om.expire_open_keys(om.now);
+        let oldest = om.row(&tables::VERSION, om.rows(&tables::VERSION).last().unwrap()).unwrap();
+        assert_eq!((oldest.data_size, crate::rows::key::hsync_client(&oldest)), (8, None));
+        assert!(om.rows(&tables::OPEN_KEY).is_empty() && om.deleted_blocks().is_empty());
+    }
+}
+
+#[test]
+fn a_synced_file_is_closed_although_the_marker_of_its_directory_is_gone() {
+    let mut om = Om::with_bucket(BucketLayoutProto::Legacy);
+    om.rules.agreed.filesystem_paths = true;
+    om.open_hsynced("dir/log");
+    om.edit(|ns| ns.remove(&tables::KEY, b"/vol/buck/dir/".to_vec()));
+    om.write_own(om.plan_close(8));
+    assert_eq!(om.key("dir/log").data_size, 8);
+}
+
+#[test]
+fn a_key_is_not_committed_into_a_new_bucket_of_the_same_name() {
+    for layout in LAYOUTS {
+        let mut om = Om::with_bucket(layout);
+        let open = om.open("key");
+        om.ok(delete_bucket());
+        om.ok(create_bucket("vol", "buck", layout));
+        assert_eq!(om.rejected(commit_key("key", &open, 9)).0, Status::KeyNotFound);
     }
 }

@@ -55,3 +55,26 @@ fn a_flat_key_is_not_renamed_if_an_hsync_overtakes_the_rename() {
     om.ok(hsync("log", &open, 5, None));
     assert_eq!(om.append(rename).status(), Status::RenameOpenFile);
 }
+
+#[test]
+fn a_batch_gives_no_name_of_a_versioned_bucket_two_versions() {
+    for level in [crate::FeatureLevel::SNAPSHOTS, crate::FeatureLevel::CURRENT] {
+        let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
+        om.rules.agreed.level = level;
+        om.ok(versions::set_bucket(&[(om_proto::s3::VERSIONING, om_proto::s3::VERSIONS_ON)]));
+        let pairs = [("log.1", "log.2"), ("log", "log.1")].map(|(from, to)| {
+            om.put(from, 1);
+            RenameKeysMap { from_key_name: from.into(), to_key_name: to.into() }
+        });
+        let rename_keys_args = RenameKeysArgs {
+            volume_name: "vol".into(),
+            bucket_name: "buck".into(),
+            rename_keys_map: pairs.into(),
+        };
+        let body = Some(Box::new(RenameKeysRequest { rename_keys_args, ..Default::default() }));
+        let (status, _) =
+            om.rejected(OmRequest { rename_keys_request: body, ..kind(Type::RenameKeys) });
+        assert_eq!(status, Status::PartialRename);
+        assert_eq!(om.rows(&tables::KEY), ["/vol/buck/log", "/vol/buck/log.2"]);
+    }
+}

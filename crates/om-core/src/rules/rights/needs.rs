@@ -147,6 +147,16 @@ pub(crate) fn to_create(args: &KeyArgs) -> Vec<Need<'_>> {
     [vec![on_key(args, Right::Create)], properties::of_new_key(args)].concat()
 }
 
+/// What no policy may deny if a key's tags are replaced with those of `args` while its data stay. Its tags may be what protects it.
+pub(crate) fn to_revert_tags(args: &KeyArgs) -> Vec<Need<'_>> {
+    let removal = args.tags.is_empty().then_some(Action::DeleteObjectTagging);
+    removal
+        .into_iter()
+        .chain([Action::GetObject])
+        .map(|action| on_key(args, Right::Create).not_denied(action))
+        .collect()
+}
+
 fn to_rename<'a>(volume: &'a str, bucket: &'a str, from: &'a str, to: &str) -> Vec<Need<'a>> {
     let target = match to {
         "" => in_bucket(volume, bucket, Some(""), Right::Create),

@@ -274,3 +274,28 @@ fn a_key_with_missing_blocks_is_rejected_before_anything_is_restored() {
     cluster.om.put("short", 1);
     cluster.assert_rejected("", true, Status::InvalidSnapshotError);
 }
+
+#[test]
+fn a_restore_does_not_remove_a_tag_that_protects_its_key() {
+    let mut om = owned_by_bob();
+    om.put("key", 1);
+    let mut cluster = Cluster::with_snapshot(om, &[]);
+    let tags = vec![KeyValue { key: "class".into(), value: Some("secret".into()) }];
+    let body =
+        Some(Box::new(PutObjectTaggingRequest { key_args: KeyArgs { tags, ..args("key") } }));
+    cluster.om.ok(OmRequest { put_object_tagging_request: body, ..kind(Type::PutObjectTagging) });
+    let if_secret = r#","Condition":{"StringEquals":{"s3:ExistingObjectTag/class":"secret"}}"#;
+    for (action, condition) in [("DeleteObjectTagging", ""), ("GetObject", if_secret)] {
+        set_user_policy(&cluster.om, "bob", statement("Deny", action, "buck/*", condition));
+        cluster.assert_rejected("", false, Status::PermissionDenied);
+    }
+}
+
+#[test]
+fn a_batch_of_a_restore_that_began_in_another_bucket_is_rejected() {
+    let mut cluster = Cluster::with_snapshot(with_paths(ObjectStore), &["a"]);
+    let mut batch = om_proto::snapshot::Restore::new("vol", "buck", "one");
+    batch.session = cluster.om.put("new", 1).update_id();
+    (batch.names, batch.deletes) = (names(&["new"]), true);
+    assert!(cluster.om.rejected(batch.into_request()).1.contains("another bucket"));
+}

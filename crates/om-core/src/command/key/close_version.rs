@@ -1,0 +1,44 @@
+//! Closes a version that was deleted or overwritten while it was open, at the length that the leader has got from the datanodes.
+
+use om_proto::CommitKeyRequest;
+
+use crate::command::Transaction;
+use crate::error::Failure;
+use crate::namespace::layout::Bucket;
+use crate::rows::key::{self, block_of, mark};
+use crate::rows::tables;
+use crate::rules::{lease, versions};
+
+/// Returns whether the commit was one for such a version.
+pub(super) fn apply(
+    commit: &CommitKeyRequest,
+    bucket: &Bucket,
+    tx: &mut Transaction<'_, '_>,
+) -> Result<bool, Failure> {
+    let args = &commit.key_args;
+    // Only the leader's commits have a generation.
+    if args.expected_data_generation.is_none() || bucket.layout.is_tree() {
+        return Ok(false);
+    }
+    let open_row = tables::with_id(&bucket.flat_row(&args.key_name), commit.client_id);
+    let Some(mut open) = tx.ns.get(&tables::OPEN_KEY, &open_row)? else { return Ok(false) };
+    let version = lease::displaced_version(tx.ns, &String::from_utf8_lossy(&open_row), &open)?;
+    let Some(mut version) = version else { return Ok(false) };
+    if !key::latest_blocks(&version)
+        .iter()
+        .map(block_of)
+        .eq(args.key_locations.iter().map(block_of))
+    {
+        return Ok(false);
+    }
+    let last = version.key_location_list.last_mut().and_then(|list| list.key_locations.last_mut());
+    if let Some((last, measured)) = last.zip(args.key_locations.last()) {
+        (last.length, last.block_id) = (last.length.max(measured.length), measured.block_id);
+    }
+    version.data_size = key::length_of(key::latest_blocks(&version));
+    version.metadata.retain(|pair| !mark::OF_LEASES.contains(&pair.key.as_str()));
+    // The open key expires with the blocks that are left.
+    key::remove_shared_blocks(&mut open, &version);
+    tx.ns.put(&tables::OPEN_KEY, open_row, &open);
+    versions::put_back(tx.ns, bucket, version).map(|()| true)
+}
