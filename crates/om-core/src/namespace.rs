@@ -80,7 +80,7 @@ pub struct Namespace<'a> {
     view: Option<View>,
     /// Set only during apply.
     pub(crate) journal: Option<Journal>,
-    /// Set by a batch of a planned restore. The plan has checked the quotas for the state after all batches.
+    /// Set by the end of a lease, and by a batch of a restore whose plan has checked the quotas for the state after all batches.
     pub(crate) is_quota_waived: bool,
 }
 

@@ -349,3 +349,8 @@ fn the_versions_of_a_name_with_nul_are_not_taken_for_those_of_its_prefix() {
         ],
     );
 }
+
+#[test]
+fn a_lease_expires_under_a_full_quota() {
+    passes(Obs, &[Open(2, "a"), Hsync(2, 4), Hsync(2, 4), SetQuota(Some(2), Some(3))].map(Do));
+}

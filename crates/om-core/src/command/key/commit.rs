@@ -77,6 +77,8 @@ impl Write for CommitKeyRequest {
         }
         let still_open = first_hsync.then(|| open.clone());
         let is_abandoned = lease.is_recovery || args.expected_data_generation.is_some();
+        // The datanodes have acknowledged its data already, so a full quota must not keep such a file open.
+        tx.ns.is_quota_waived = is_abandoned && is_own && tx.ns.has_level(FeatureLevel::INTEGRITY);
         let (mut key, unused) = written::finish(open, args, tx.at);
         if is_copy {
             ObjectOperation::Copy.strip_metadata(&mut key);
