@@ -151,19 +151,21 @@ impl World {
 
     pub(super) async fn expire_leases(&self) -> Result<()> {
         let (round, now) = (self.begin_round("open keys")?, self.cluster.now());
+        let mut result = Ok(());
         for file in self.cluster.look(|ns| lease::expired(ns, now, ROWS_MAX))? {
-            let mut last = file.last_block().cloned();
-            if let Some(block) = &mut last {
-                self.finalize(block).await?;
-            }
-            round
-                .write(OmRequest {
-                    commit_key_request: Some(Box::new(file.commit(last))),
-                    ..request(Type::CommitKey)
-                })
-                .await?;
+            // A file that fails does not hold up the others.
+            result = result.and(self.close_expired(&round, file).await);
         }
-        Ok(())
+        result
+    }
+
+    async fn close_expired(&self, round: &Round<'_>, file: lease::ExpiredLease) -> Result<()> {
+        let mut last = file.last_block().cloned();
+        if let Some(block) = &mut last {
+            self.finalize(block).await?;
+        }
+        let commit_key_request = Some(Box::new(file.commit(last)));
+        round.write(OmRequest { commit_key_request, ..request(Type::CommitKey) }).await
     }
 
     async fn finalize(&self, block: &mut KeyLocation) -> Result<()> {

@@ -144,7 +144,12 @@ pub(crate) fn to_delete<'a>(volume: &'a str, bucket: &'a str, key: &str) -> Need
 
 /// The permissions to create a key with the metadata and tags of `args`.
 pub(crate) fn to_create(args: &KeyArgs) -> Vec<Need<'_>> {
-    [vec![on_key(args, Right::Create)], properties::of_new_key(args)].concat()
+    let acl = args.metadata.iter().find(|it| it.key == s3_authz::OBJECT_ACL).map(KeyValue::value);
+    [
+        vec![Need { written: (acl, &args.tags), ..on_key(args, Right::Create) }],
+        properties::of_new_key(args),
+    ]
+    .concat()
 }
 
 /// What no policy may deny if a key's tags are replaced with those of `args` while its data stay. Its tags may be what protects it.

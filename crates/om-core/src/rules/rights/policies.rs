@@ -243,7 +243,12 @@ impl Inquiry<'_> {
                 ("s3:requestobjecttagkeys".to_owned(), tag.key.clone()),
             ]
         });
-        for (name, value) in acl.into_iter().flat_map(s3_authz::acl_condition_keys).chain(of_tags) {
+        for (name, value) in acl
+            .into_iter()
+            .flat_map(s3_authz::acl_condition_keys)
+            .flat_map(spellings)
+            .chain(of_tags)
+        {
             self.context.entry(name).or_default().push(value);
         }
         if !self.principal.policies.iter().chain(self.bucket.policy).any(Policy::asks_for_tags) {
@@ -296,6 +301,13 @@ impl Inquiry<'_> {
             _ => Verdict::Silent,
         })
     }
+}
+
+/// A policy names a grantee as its clients do: `id=bob` or `id="bob"`.
+fn spellings((key, value): (String, String)) -> impl Iterator<Item = (String, String)> {
+    let quoted =
+        value.split_once('=').map(|(kind, name)| (key.clone(), format!("{kind}=\"{name}\"")));
+    quoted.into_iter().chain([(key, value)])
 }
 
 /// The sets of tags with which a request for a key must be allowed. Those in a snapshot cannot be changed, so today's count too:

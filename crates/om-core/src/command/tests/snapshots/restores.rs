@@ -299,3 +299,23 @@ fn a_batch_of_a_restore_that_began_in_another_bucket_is_rejected() {
     (batch.names, batch.deletes) = (names(&["new"]), true);
     assert!(cluster.om.rejected(batch.into_request()).1.contains("another bucket"));
 }
+
+#[test]
+fn a_deny_of_a_grant_binds_a_restore_with_or_without_quotes() {
+    let acl = "<Grant><Grantee><ID>eve</ID></Grantee><Permission>READ</Permission></Grant>";
+    let mut om = owned_by_bob();
+    let mut key = om.put("key", 1);
+    crate::rows::key::set_metadata(&mut key, s3_authz::OBJECT_ACL, acl);
+    om.edit(|ns| ns.put(&tables::KEY, b"/vol/buck/key".to_vec(), &key));
+    let mut cluster = Cluster::with_snapshot(om, &[]);
+    cluster.om.ok(delete_key("key", false));
+    for grantee in ["id=eve", r#"id="eve""#] {
+        let condition =
+            format!(r#","Condition":{{"StringEquals":{{"s3:x-amz-grant-read":{grantee:?}}}}}"#);
+        set_user_policy(&cluster.om, "bob", statement("Deny", "PutObject", "buck/*", &condition));
+        cluster.assert_rejected("", false, Status::PermissionDenied);
+    }
+    let unless_granted = r#","Condition":{"Null":{"s3:x-amz-grant-read":"true"}}"#;
+    set_user_policy(&cluster.om, "bob", statement("Deny", "PutObject", "buck/*", unless_granted));
+    assert_eq!(cluster.restore_path("one", "", false), Ok(1));
+}
