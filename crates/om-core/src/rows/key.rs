@@ -101,7 +101,7 @@ pub mod mark {
     /// On an open key: another writer overwrote the key that its hsync made visible.
     pub const OVERWRITTEN: &str = "overwrittenHsyncKey";
     /// On an hsynced open key: the local id of the latest block that may not continue the one before it.
-    pub const DISCONTINUITY: &str = "ozonide.discontinuity";
+    pub const DISCONTINUITY: &str = "discontinuousBlock";
     /// All metadata names that describe a lease.
     pub const OF_LEASES: [&str; 5] =
         [HSYNC_CLIENT, LEASE_RECOVERY, DELETED, OVERWRITTEN, DISCONTINUITY];
