@@ -28,6 +28,7 @@ impl Settings {
             tls_directory.is_some() || !conf.boolean("ozone.security.enabled", false)?,
             "{TLS_DIRECTORY} must be set in a secure cluster, where NBD requires TLS with client certificates"
         );
+        conf.size("ozonide.nbd.memory.max", 1 << 30)?;
         let address = conf.string(ADDRESS, "127.0.0.1")?;
         let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
         let keys = HttpKeys {

@@ -36,6 +36,7 @@ impl Webhooks {
     /// # Errors
     /// An entry has no name, or no valid HTTP or HTTPS URL.
     pub fn start(conf: &Configuration) -> anyhow::Result<Self> {
+        conf.list("ozonide.s3.webhook.token.files")?;
         let mut targets = HashMap::new();
         for text in conf.list(KEY)? {
             let malformed =
