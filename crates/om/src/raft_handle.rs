@@ -97,6 +97,12 @@ impl RaftHandle {
                 format!("{} It is {reason}", not_leader_message(&self.node, None)),
             )
         })?;
+        // The Raft loop is blocked then, and cannot learn that another member leads.
+        if self.server.is_waiting_for_space()
+            && let Some(redirect) = self.giving_way("The disk of its Raft log is full")
+        {
+            return Err(redirect);
+        }
         let (role, leader) = {
             let leadership = self.leadership.borrow();
             (leadership.role, leadership.leader.clone())
@@ -129,6 +135,14 @@ impl RaftHandle {
         read.map(drop).map_err(|error| self.rpc_error(&error))
     }
 
+    /// Checks that `om.db` and the Raft log can be written.
+    ///
+    /// # Errors
+    /// The cause, as a message for the client.
+    pub fn check_disks(&self) -> Result<(), String> {
+        self.buffer.check().and_then(|()| self.server.check_log_space())
+    }
+
     /// Transfers leadership away while `om.db` cannot be written, since this OM would reject every
     /// write.
     pub async fn give_way_without_disk(self: Arc<Self>, stop: CancellationToken) {
@@ -154,7 +168,7 @@ impl RaftHandle {
     /// Not the ready leader; a rejection is in the response.
     pub async fn write_own(&self, mut request: OmRequest) -> Result<OmResponse, RpcError> {
         self.check_leader()?;
-        self.buffer.check().map_err(RpcError::io)?;
+        self.check_disks().map_err(RpcError::io)?;
         request.client_id = format!("om-{}", self.own_client);
         stamp_layout_version(&mut request);
         let bytes = self.propose(self.own_call(), Box::new(request)).await?;

@@ -30,7 +30,7 @@ impl Service {
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
         self.raft.check_leader()?;
-        if let Err(reason) = self.tables.buffer.check() {
+        if let Err(reason) = self.raft.check_disks() {
             if let Some(redirect) = self.raft.giving_way(&reason) {
                 return Err(redirect);
             }

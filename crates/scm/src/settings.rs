@@ -192,6 +192,7 @@ impl ScmSettings {
             snapshot_after_entries: Some(self.snapshot_after_entries),
             purge_gap: self.purge_gap,
             purge_up_to_snapshot: true,
+            waits_for_space: true,
             ..defaults
         }
     }
