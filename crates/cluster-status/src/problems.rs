@@ -85,7 +85,7 @@ fn disk_full(subject: &str, directory: &str) -> Problem {
         Severity::Warning,
         subject,
         &message,
-        "it stops serving when a write fails",
+        "it takes no writes while there is no room",
         "free space there",
     )
 }

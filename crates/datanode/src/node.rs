@@ -176,6 +176,8 @@ pub fn rocks(cache_bytes: u64) -> OpenDatabase {
         let settings = RocksSettings {
             block_cache_bytes: usize::try_from(cache_bytes).unwrap_or(usize::MAX),
             often_absent: &[container_store::tables::BLOCK_DATA],
+            // The last free space of a volume is needed to delete blocks.
+            preallocates: tables == container_store::tables::WITNESS,
             ..RocksSettings::default()
         };
         RocksStore::open(path, tables, &settings).map(|store| Arc::new(store) as Arc<dyn Store>)

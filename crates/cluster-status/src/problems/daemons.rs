@@ -142,7 +142,15 @@ fn of_disks(daemon: &Daemon<'_>) -> Vec<Problem> {
         );
         found.lasting(Some(it.for_seconds))
     });
-    errors.chain(full).chain(inodes).collect()
+    let deletions = daemon.findings.of(Kind::DeletionFailing).map(|it| {
+        let found = daemon.warning(
+            &format!("failed to delete blocks on {}: {}", it.object, it.error),
+            "it is retried; until it succeeds, deleted keys keep their space",
+            "remove the cause; on a full disk, delete other files or enlarge the file system",
+        );
+        found.lasting(Some(it.for_seconds))
+    });
+    errors.chain(full).chain(inodes).chain(deletions).collect()
 }
 
 fn of_identity(daemon: &Daemon<'_>) -> Vec<Problem> {
