@@ -100,7 +100,7 @@ pub struct RaftSettings {
 
 impl RaftSettings {
     /// The [`Self::promised_heartbeat`] for a service with one group: a hung leader is detected
-    /// after 1.5 s. It would be too costly with many groups on one machine.
+    /// after 1.5 s.
     pub const HEARTBEAT: Duration = Duration::from_millis(300);
 
     /// The [`Self::lease`] of a service with linearizable reads. It is as long as the shortest wait before an election
