@@ -381,6 +381,7 @@ impl OpenKey {
 
     async fn next_location(&mut self) -> Result<BlockLocation, ClientError> {
         while let Some(location) = self.reserved.pop_front() {
+            self.exclude_silent(&location);
             let excluded = location.pipeline.as_ref().is_some_and(|pipeline| {
                 // A block group needs all its datanodes.
                 self.exclude.covers(pipeline.id, location.block.container)
@@ -391,11 +392,20 @@ impl OpenKey {
                 return Ok(location);
             }
         }
-        match self.allocate().await {
-            // A Java SCM fails rather than allocate an excluded datanode.
-            Err(_) if self.exclude.tolerate_lag() => self.allocate().await,
-            allocated => allocated,
+        loop {
+            match self.allocate().await {
+                // A Java SCM fails rather than allocate an excluded datanode.
+                Err(_) if self.exclude.tolerate_lag() => {}
+                Ok(location) if self.exclude_silent(&location) => {}
+                allocated => return allocated,
+            }
         }
+    }
+
+    /// Excludes the silent datanodes of a block group, each once. A Raft pipeline goes on without them.
+    fn exclude_silent(&mut self, location: &BlockLocation) -> bool {
+        let group = location.pipeline.as_ref().filter(|_| self.is_striped());
+        group.is_some_and(|group| self.exclude.add_silent(&self.client.blocks, group))
     }
 
     async fn allocate(&mut self) -> Result<BlockLocation, ClientError> {
@@ -410,7 +420,10 @@ impl OpenKey {
             allocate_block_request: Some(Box::new(allocate)),
             ..Default::default()
         };
-        let response = self.client.om.submit_patiently(request).await?;
+        let response = match self.exclude.has_lagging() {
+            true => self.client.om.submit(request).await?,
+            false => self.client.om.submit_patiently(request).await?,
+        };
         response
             .allocate_block_response
             .and_then(|found| found.key_location)

@@ -334,6 +334,8 @@ impl StripeWriter {
             {
                 return response.map(drop);
             }
+            // Later keys avoid the datanode if it is silent.
+            self.datanodes.probe(&self.units[at].node);
             if began.elapsed() >= timeout {
                 break format!("timed out after {timeout:?}");
             }
