@@ -362,7 +362,7 @@ impl Service {
         if !wants_nearest_first(request) {
             return None;
         }
-        Some(self.topology.client_location(&context.remote_ip).await)
+        Some(self.topology.client_location(&context.remote_ip, self.locations.nodes()).await)
     }
 
     /// Asks SCM where the blocks of rows are.
