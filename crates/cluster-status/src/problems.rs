@@ -258,6 +258,14 @@ fn of_writes(storage: &Storage, scm: &Findings) -> Vec<Problem> {
             )
             .lasting(Some(full.for_seconds)),
         );
+    } else if storage.open_pipelines.contains_key(&2) {
+        problems.push(problem(
+            Severity::Warning,
+            "writes",
+            "degraded: only two datanodes are available, so new blocks get two replicas",
+            "writes continue; SCM adds the third replica once another datanode is available",
+            "start, repair or add a datanode; `ozone admin pipeline list --explain`",
+        ));
     } else if !storage.open_pipelines.contains_key(&copies) {
         problems.push(
             problem(

@@ -154,6 +154,14 @@ fn a_disk_error_is_reported_once_for_nested_directories() {
 }
 
 #[test]
+fn a_degraded_pipeline_is_a_warning() {
+    let (members, mut storage) = cluster();
+    storage.open_pipelines = [(2, 1)].into();
+    let problems = of(&members, Some(&Ok(storage)));
+    assert_eq!(problems.iter().map(|it| it.severity).collect::<Vec<_>>(), [Severity::Warning]);
+}
+
+#[test]
 fn the_problems_of_the_block_layer_are_dated_by_scm_and_the_datanodes() {
     let (mut members, mut storage) = cluster();
     storage.open_pipelines.clear();
