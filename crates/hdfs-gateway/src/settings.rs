@@ -33,7 +33,6 @@ pub struct View {
 
 impl View {
     pub fn read(conf: &Configuration) -> anyhow::Result<Self> {
-        conf.size("ozonide.hdfs.memory.max", 4 << 30)?;
         let root = conf.string(ROOT, "/")?;
         let root = match root.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>()[..] {
             [] => None,

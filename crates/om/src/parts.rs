@@ -62,6 +62,7 @@ pub(crate) struct Service {
     pub metrics: Arc<OmMetrics>,
     pub history: Arc<History>,
     pub audit: Option<Arc<AuditLog>>,
+    pub gateways: crate::gateways::GatewayRegistry,
 }
 
 /// The resources that startup opens before it builds the [`Service`].
@@ -117,6 +118,7 @@ impl Service {
             snapshot_signals: Arc::default(),
             diff_jobs: DiffJobs::new(settings.snapshot_diff, tables.clone()),
             topology: Topology::read(conf)?,
+            gateways: Default::default(),
             audit: AuditLog::open(conf, "om", "OMAudit", &settings.rpc.host)?,
             settings: settings.clone(),
             raft: raft.clone(),

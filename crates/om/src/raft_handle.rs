@@ -195,10 +195,10 @@ impl RaftHandle {
         call: RetryKey,
         request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
-        let kind = kind_of(&request);
+        let (kind, is_s3) = (kind_of(&request), request.s3_authentication.is_some());
         let entries = [self.entry(call, request)];
         match self.upgrade.prepared.pass(kind, || self.server.propose_all(self.group, entries)) {
-            Ok([outcome]) => self.response(kind, outcome.await),
+            Ok([outcome]) => self.response(kind, is_s3, outcome.await),
             Err(error) => Ok(unlogged_response(kind, error)),
         }
     }
@@ -209,12 +209,13 @@ impl RaftHandle {
         writes: [(RetryKey, Box<OmRequest>); 2],
     ) -> [Result<Bytes, RpcError>; 2] {
         let kinds = writes.each_ref().map(|(_, request)| kind_of(request));
+        let is_s3 = writes[1].1.s3_authentication.is_some();
         let entries = writes.map(|(call, request)| self.entry(call, request));
         match self.upgrade.prepared.pass(kinds[0], || self.server.propose_all(self.group, entries))
         {
             Ok([first, second]) => {
                 let (first, second) = (first.await, second.await);
-                [self.response(kinds[0], first), self.response(kinds[1], second)]
+                [self.response(kinds[0], false, first), self.response(kinds[1], is_s3, second)]
             }
             Err(error) => kinds.map(|kind| Ok(unlogged_response(kind, error.clone()))),
         }
@@ -232,12 +233,17 @@ impl RaftHandle {
         ClientRequest { client, call, message, context: Some(context) }
     }
 
-    fn response(&self, kind: Type, outcome: Result<Reply, RaftError>) -> Result<Bytes, RpcError> {
+    fn response(
+        &self,
+        kind: Type,
+        is_s3: bool,
+        outcome: Result<Reply, RaftError>,
+    ) -> Result<Bytes, RpcError> {
         if kind == Type::Prepare && outcome.is_err() {
             self.upgrade.prepared.reopen();
         }
         match outcome {
-            Ok(reply) => Ok(reply.message),
+            Ok(reply) => Ok(crate::submit::logged_response(reply, is_s3)),
             Err(RaftError::StateMachine(error)) => {
                 Ok(unlogged_response(kind, OmError::new(Status::InternalError, error.message)))
             }

@@ -28,7 +28,7 @@ use super::gdpr::Encryptor;
 use super::location;
 use super::retries::Retries;
 use super::small::Session;
-use super::writer::put_replication;
+use super::writer::{SHORT_CHUNK_BYTES, put_replication};
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
 
@@ -277,6 +277,41 @@ impl OpenKey {
             Secret::Gdpr(_) => Ok(()),
             _ => self.send_rest().await,
         }
+    }
+
+    pub fn gathered_bytes(&self) -> u64 {
+        match &self.current {
+            Some(Writer::Striped(group)) => group.gathered_bytes(),
+            _ => self.buffer.len() as u64,
+        }
+    }
+
+    pub async fn flush(&mut self) -> Result<(), ClientError> {
+        while let Some(block) = &mut self.current
+            && let Err(error) = block.flush().await
+        {
+            // The gathered bytes may not fit into the block that replaces this one.
+            let gathered = Bytes::copy_from_slice(&std::mem::take(&mut self.buffer));
+            self.recover(error, VecDeque::new()).await?;
+            self.append(gathered).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn flush_gathered(&mut self) -> Result<(), ClientError> {
+        if self.is_striped() {
+            return self.finish_block().await;
+        }
+        if self.buffer.len() >= SHORT_CHUNK_BYTES {
+            let gathered = std::mem::take(&mut self.buffer);
+            let (chunk, rest) =
+                gathered.split_at(gathered.len() / SHORT_CHUNK_BYTES * SHORT_CHUNK_BYTES);
+            let (chunk, rest) = (Chunk::from(chunk), Bytes::copy_from_slice(rest));
+            drop(gathered);
+            self.send(chunk, false).await?;
+            self.append(rest).await?;
+        }
+        self.flush().await
     }
 
     async fn send_rest(&mut self) -> Result<(), ClientError> {

@@ -3,6 +3,7 @@
 pub mod cluster;
 mod failover;
 mod follower;
+mod gateways;
 mod targets;
 
 use hadoop_rpc::trace;
@@ -28,6 +29,7 @@ use prost::Message;
 use crate::settings::FailoverSettings;
 use crate::{ClientError, OmError};
 use failover::{Failover, Next, Outcome};
+pub use gateways::LogObserver;
 pub use targets::{OmAddress, OmTarget};
 
 /// A method of a protocol on the wire.
@@ -104,6 +106,7 @@ pub struct OmClient {
     inner: Arc<Inner>,
     /// The S3 identity on whose behalf requests are sent, if any.
     s3: Option<Arc<S3Authentication>>,
+    log_observer: Option<LogObserver>,
 }
 
 struct Inner {
@@ -173,7 +176,7 @@ impl OmClient {
             observer: RwLock::new(own.observer.read().clone()),
             pipeline_timeout: RwLock::new(*own.pipeline_timeout.read()),
         };
-        Self { inner: Arc::new(inner), s3: None }
+        Self { inner: Arc::new(inner), s3: None, log_observer: None }
     }
 
     /// Checks that a leader responds within a second, for a gateway's readiness probe. Both results
@@ -198,7 +201,7 @@ impl OmClient {
     }
 
     fn for_s3(&self, caller: S3Authentication) -> Self {
-        Self { inner: Arc::clone(&self.inner), s3: Some(Arc::new(caller)) }
+        Self { s3: Some(Arc::new(caller)), ..self.clone() }
     }
 
     /// A client of the service at `address`. Connects on first use.
@@ -238,6 +241,7 @@ impl OmClient {
                 pipeline_timeout: RwLock::new(ALLOCATION_TIMEOUT),
             }),
             s3: None,
+            log_observer: None,
         })
     }
 
@@ -359,7 +363,11 @@ impl OmClient {
             Type::TransferLeadership => Method { search_delay: ADMIN_SEARCH_DELAY, ..SUBMIT },
             _ => SUBMIT,
         };
-        Box::pin(self.ask_leader(method, body, anywhere))
+        let response = self.ask_leader(method, body, anywhere);
+        match &self.log_observer {
+            Some(observer) => Box::pin(gateways::observed(observer, request, response)),
+            None => Box::pin(response),
+        }
     }
 
     async fn ask_extended(&self, body: Bytes) -> Result<Bytes, ClientError> {
