@@ -456,7 +456,7 @@ mod tests {
         let reason = error(&path, "IO error: a test".to_owned());
         assert!(store.reopen(0, &reason).unwrap_err().is_lasting());
         // A second thread met the same error, and finds the database reopened.
-        *store.opened.trouble.lock() = Trouble::default();
+        *store.opened.tried.lock() = None;
         assert!(store.reopen(0, &reason).unwrap_err().is_lasting());
         assert!(store.flush().unwrap_err().is_lasting());
     }
