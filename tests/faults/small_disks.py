@@ -82,9 +82,12 @@ class SmallDisks(Machines):
         """Writes until at least `bytes_min` are stored and writes are rejected. Returns the stored bytes."""
 
         def is_full() -> bool:
+            before = self.stored()
             with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
                 list(pool.map(lambda _: all(map(self.put, itertools.cycle(sizes))), range(CLIENTS)))
-            return self.stored() >= bytes_min and "out of space" in self.problems()
+            # Status covers only replicated writes.
+            is_rejected = "out of space" in self.problems() or self.stored() == before and "out of space" in self.log("s3g")
+            return self.stored() >= bytes_min and is_rejected
 
         self.until(f"the cluster is full with {bytes_min / MB:.0f} MB or more", is_full, self.describe)
         return self.stored()
@@ -96,6 +99,16 @@ class SmallDisks(Machines):
             self.sizes.pop(name, None)
             self.objects.s3_objects.pop(name, None)
         self.unacknowledged.clear()
+
+    def verify(self) -> str:
+        """Every acknowledged object reads back. The time limit is per object, since there are thousands."""
+
+        def read(name: str) -> None:
+            data = self.until(f"{name} can be read", lambda: self.objects.s3("GET", f"/{name}"))
+            require(digest(data) == self.objects.s3_objects[name], f"{name} has wrong bytes")
+
+        with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
+            return f"all {len(list(pool.map(read, self.sizes)))} acknowledged objects read back"
 
     def slowest_write(self, sizes: list[int], seconds: float) -> float:
         """Writes for some time, without a failure. Returns the longest duration in seconds."""

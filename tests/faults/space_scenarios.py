@@ -27,30 +27,31 @@ def of_datanodes(directory: str, count: int = 3) -> list[str]:
     return [f"dn{number}{directory}" for number in range(1, count + 1)]
 
 
-def cycles(options: Options, sizes: list[int], datanodes: int = 3, *bucket_options: str) -> str:
-    with small_disks(options, of_datanodes("/hdds", datanodes), DISK_BYTES, datanodes) as it:
+def cycles(options: Options, sizes: list[int], container_bytes: int, datanodes: int = 3, *bucket_options: str) -> str:
+    disk_bytes = 12 * container_bytes
+    settings: dict[str, object] = {"ozone.scm.container.size": f"{container_bytes}B", "ozone.scm.block.size": f"{container_bytes // 4}B"}
+    with small_disks(options, of_datanodes("/hdds", datanodes), disk_bytes, datanodes, settings) as it:
         it.serve(*bucket_options)
-        stored = [it.fill(sizes, DISK_BYTES / 2)]
+        stored = [it.fill(sizes, disk_bytes / 2)]
         for _ in range(CYCLES):
             it.delete_a_third()
             stored.append(it.fill(sizes, REFILLED_SHARE_MIN * stored[0]))
-            read = it.objects.verify()
-        return f"full at {', '.join(str(size // MB) for size in stored)} MB; {read}"
+        return f"full at {', '.join(str(size // MB) for size in stored)} MB; {it.verify()}"
 
 
 def small_objects(options: Options) -> str:
     """Fills the cluster with packed objects; then deletes a third and fills it again, five times."""
-    return cycles(options, SMALL)
+    return cycles(options, SMALL, 4 * MB)
 
 
 def large_objects(options: Options) -> str:
     """The same with objects that have block files."""
-    return cycles(options, LARGE)
+    return cycles(options, LARGE, 8 * MB)
 
 
 def erasure_coded_objects(options: Options) -> str:
     """The same with erasure-coded objects."""
-    return cycles(options, [3 * MB, 3 * MB - 1000, 50_000], 5, "--type", "EC", "--replication", "rs-3-2-1024k")
+    return cycles(options, [3 * MB, 3 * MB - 1000, 50_000], 8 * MB, 5, "--type", "EC", "--replication", "rs-3-2-1024k")
 
 
 def open_containers(options: Options) -> str:
@@ -64,7 +65,7 @@ def open_containers(options: Options) -> str:
             it.disks.fill(disk, 0)
         it.delete_a_third()
         it.until("the space is free", lambda: min(map(it.free, disks)) > 7 * MB, it.describe)
-        return it.objects.verify()
+        return it.verify()
 
 
 def left_at_zero(options: Options) -> str:
@@ -88,19 +89,20 @@ def left_at_zero(options: Options) -> str:
         it.up(*it.datanodes)
         it.delete_a_third()
         it.delete_a_third()
-        it.fill([60_000], it.stored() + 30 * MB)
-        it.objects.verify()
+        wanted = it.stored() + 30 * MB
+        it.until("writes resume", lambda: all(it.put(MB) for _ in range(10)) and it.stored() >= wanted, it.describe)
+        it.verify()
         it.down(*it.datanodes)
         it.binary = previous
         it.up(*it.datanodes)
-        return f"{it.objects.verify()}, also with {previous.name}"
+        return f"{it.verify()}, also with {previous.name}"
 
 
 def failing_deletion(options: Options) -> str:
     """Block files cannot be removed. Status reports that until they can."""
     with small_disks(options, ["dn1/hdds"], DISK_BYTES) as it:
         it.serve()
-        it.slowest_write([200_000], 1)
+        require(all(it.put(200_000, options.patience) for _ in range(9)), it.last_error)
         it.close_containers()
         files = list(it.disks.points["dn1/hdds"].rglob("*.block"))
         run("chattr", "+i", *files)
@@ -108,7 +110,7 @@ def failing_deletion(options: Options) -> str:
         it.until("status reports it", lambda: "failed to delete blocks" in it.problems(), it.problems)
         run("chattr", "-i", *files)
         it.until("status is clean", lambda: "failed to delete blocks" not in it.problems(), it.problems)
-        return it.objects.verify()
+        return it.verify()
 
 
 def survives_full(options: Options, disks: list[str], settings: dict[str, object] | None = None, restarts: bool = False) -> str:
@@ -132,15 +134,15 @@ def survives_full(options: Options, disks: list[str], settings: dict[str, object
         if all(map(it.put, [10_000] * 200)) and not restarts:
             it.until("writes fail, and a log names the cause", is_rejected, it.describe)
         it.until("status names the cause", lambda: "is full" in it.problems(), it.problems)
-        it.objects.verify()
+        it.verify()
         for disk in disks:
             it.disks.empty(disk)
         it.until("writes resume", lambda: all(map(it.put, MIXED * 5)), it.describe)
-        it.objects.verify()
+        it.verify()
         everybody = [*it.managers, *it.datanodes]
         it.disks.cut_power(disks, [it.processes.pop(name).child for name in everybody])
         it.up(*everybody)
-        return f"{it.objects.verify()}, also after a power cut"
+        return f"{it.verify()}, also after a power cut"
 
 
 def datanode_log_full(options: Options) -> str:
@@ -166,7 +168,7 @@ def om_log_full(options: Options) -> str:
 
 def scm_full(options: Options) -> str:
     """The same for the disk of the only SCM."""
-    return survives_full(dataclasses.replace(options, ha=False), ["scm1"], {"ozone.scm.ha.dbtransactionbuffer.flush.interval": "2s"})
+    return survives_full(dataclasses.replace(options, ha=False), ["scm1"], {"ozone.scm.ha.ratis.segment.preallocated.size": "1KB"})
 
 
 def leaders_full(options: Options) -> str:
@@ -190,7 +192,7 @@ def leaders_full(options: Options) -> str:
         it.down(*leaders())
         it.admin.close_containers()
         it.slowest_write(MIXED, 2)
-        return f"the slowest write took {slowest:.1f} s; {it.objects.verify()}"
+        return f"the slowest write took {slowest:.1f} s; {it.verify()}"
 
 
 def hands_over(options: Options, directory: str, fault: Callable[[pathlib.Path], contextlib.AbstractContextManager[None]]) -> str:
@@ -202,7 +204,7 @@ def hands_over(options: Options, directory: str, fault: Callable[[pathlib.Path],
         after = it.slowest_write(MIXED, 8)
         times = f"the slowest write took {slowest:.1f} s, and {after:.1f} s when the disk was back"
         require(max(slowest, after) <= WRITE_SECONDS_MAX, times)
-        return f"{times}; {it.objects.verify()}"
+        return f"{times}; {it.verify()}"
 
 
 def pipeline_leader(it: SmallDisks) -> str:
