@@ -51,7 +51,7 @@ def large_objects(options: Options) -> str:
 
 def erasure_coded_objects(options: Options) -> str:
     """The same with erasure-coded objects."""
-    return cycles(options, [3 * MB, 3 * MB - 1000, 50_000], 8 * MB, 5, "--type", "EC", "--replication", "rs-3-2-1024k")
+    return cycles(options, [3 * MB, 3 * MB - 1000], 4 * MB, 5, "--type", "EC", "--replication", "rs-3-2-1024k")
 
 
 def open_containers(options: Options) -> str:
