@@ -64,8 +64,9 @@ TURNS = [
     Step("planted-bugs/block-layer", f"{CARGO_TEST} -p hdds-sim --features hdds-sim/planted-bugs --test seeds planted_bugs_are_found", 600),
 ]
 
-# Each needs a build of its own, which never fits the time limit. They run with --all, or by name.
+# Each needs a build of its own or a long wait, which never fits the time limit. They run with --all, or by name.
 ON_REQUEST = [
+    Step("degraded-java", "tests/faults/degraded --seed 1 --java short-timeouts default-timeouts"),
     Step("fuzz", 'CARGO_TARGET_DIR="$CARGO_TARGET_DIR/fuzz" fuzz/run all 10 -seed=1'),
     Step(
         "installed-packages",
