@@ -80,7 +80,7 @@ pub struct Namespace<'a> {
     view: Option<View>,
     /// Set only during apply.
     pub(crate) journal: Option<Journal>,
-    /// Set by a batch of a planned restore. The plan has checked the quotas for the state after all batches.
+    /// Set by the end of a lease, and by a batch of a restore whose plan has checked the quotas for the state after all batches.
     pub(crate) is_quota_waived: bool,
 }
 
@@ -131,6 +131,14 @@ impl<'a> Namespace<'a> {
     /// Whether all members apply the rules of this level.
     pub fn has_level(&self, level: FeatureLevel) -> bool {
         self.agreed.level >= level
+    }
+
+    /// Whether the OM was restored or recovered after this log index, so that acknowledged entries after it may be lost.
+    pub(crate) fn was_restored_since(&self, index: u64) -> Result<bool, DbError> {
+        let row = self.get_bytes(tables::META_SLOT, tables::EPOCH_KEY)?.unwrap_or_default();
+        let number =
+            str::from_utf8(&row).ok().and_then(|text| text.split(' ').next()?.parse().ok());
+        Ok(number.is_some_and(|number: u64| index <= number))
     }
 
     /// The rows before this transaction.

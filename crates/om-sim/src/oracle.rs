@@ -142,6 +142,10 @@ pub struct Restore {
     removed: Vec<String>,
     /// Another action may have changed its result or made it fail.
     is_disturbed: bool,
+    /// An OM restore may have undone its first steps.
+    is_outdated: bool,
+    /// Its next batch may have been prepared too long ago to renew the pin.
+    is_delayed: bool,
     /// Set in its last step.
     result: Option<Result<(), String>>,
 }
@@ -395,7 +399,7 @@ impl Oracle {
 
     /// The running restores were silent for so long, or the OM has forgotten so much, that they need not have a pin.
     pub fn expire_pins(&mut self) {
-        self.restores.values_mut().for_each(|restore| restore.has_begun = false);
+        self.restores.values_mut().for_each(|it| (it.has_begun, it.is_delayed) = (false, true));
     }
 
     pub fn begin_restore(
@@ -413,6 +417,8 @@ impl Oracle {
             has_begun: false,
             removed: Vec::new(),
             is_disturbed: false,
+            is_outdated: false,
+            is_delayed: false,
             result: None,
         };
         self.restores.entry(self.task).or_insert(restore)
@@ -457,6 +463,9 @@ impl Oracle {
         }
         self.backups[index + 1..].iter_mut().for_each(|later| later.promised.clear());
         self.streams.values_mut().for_each(|stream| stream.predates_restore = true);
+        for restore in self.restores.values_mut().filter(|it| it.has_begun && it.is_planned) {
+            (restore.is_outdated, restore.removed) = (true, Vec::new());
+        }
         self.expire_pins();
     }
 

@@ -1,5 +1,6 @@
 //! The table of the permissions that each operation requires.
 
+use hdds_proto::hdds::KeyValue;
 use om_proto::extended::{Extended, Move};
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{KeyArgs, OmRequest, OzoneObj, Type};
@@ -43,6 +44,8 @@ pub(crate) struct Need<'a> {
     pub(super) moved_from: Option<&'a str>,
     /// The action in policies, where it does not follow from the right.
     pub(super) action: Option<Action>,
+    /// The S3 ACL and the tags that the request stores, for the conditions of policies.
+    pub(super) written: (Option<&'a str>, &'a [KeyValue]),
 }
 
 /// Distinguishes operations that need the same ACL right but are authorized differently.
@@ -76,6 +79,7 @@ impl<'a> Need<'a> {
             version: None,
             moved_from: None,
             action: None,
+            written: (None, &[]),
         }
     }
 
@@ -140,7 +144,22 @@ pub(crate) fn to_delete<'a>(volume: &'a str, bucket: &'a str, key: &str) -> Need
 
 /// The permissions to create a key with the metadata and tags of `args`.
 pub(crate) fn to_create(args: &KeyArgs) -> Vec<Need<'_>> {
-    [vec![on_key(args, Right::Create)], properties::of_new_key(args)].concat()
+    let acl = args.metadata.iter().find(|it| it.key == s3_authz::OBJECT_ACL).map(KeyValue::value);
+    [
+        vec![Need { written: (acl, &args.tags), ..on_key(args, Right::Create) }],
+        properties::of_new_key(args),
+    ]
+    .concat()
+}
+
+/// What no policy may deny if a key's tags are replaced with those of `args` while its data stay. Its tags may be what protects it.
+pub(crate) fn to_revert_tags(args: &KeyArgs) -> Vec<Need<'_>> {
+    let removal = args.tags.is_empty().then_some(Action::DeleteObjectTagging);
+    removal
+        .into_iter()
+        .chain([Action::GetObject])
+        .map(|action| on_key(args, Right::Create).not_denied(action))
+        .collect()
 }
 
 fn to_rename<'a>(volume: &'a str, bucket: &'a str, from: &'a str, to: &str) -> Vec<Need<'a>> {

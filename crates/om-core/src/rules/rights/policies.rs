@@ -2,7 +2,7 @@
 //! [`s3_authz::authorize`].
 //!
 //! A user's policies hold in the volume of their S3 buckets; a Deny of a bucket policy holds wherever the bucket is. Conditions know the user,
-//! the time, the prefix of a listing, and the version and tags of a key.
+//! the time, the prefix of a listing, the version and tags of a key, and the ACL and tags that are written.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -236,6 +236,21 @@ impl Inquiry<'_> {
         if let Some(version) = need.version {
             self.set("s3:versionid", version);
         }
+        let (acl, tags) = need.written;
+        let of_tags = tags.iter().flat_map(|tag| {
+            [
+                (format!("s3:requestobjecttag/{}", tag.key), tag.value().to_owned()),
+                ("s3:requestobjecttagkeys".to_owned(), tag.key.clone()),
+            ]
+        });
+        for (name, value) in acl
+            .into_iter()
+            .flat_map(s3_authz::acl_condition_keys)
+            .flat_map(spellings)
+            .chain(of_tags)
+        {
+            self.context.entry(name).or_default().push(value);
+        }
         if !self.principal.policies.iter().chain(self.bucket.policy).any(Policy::asks_for_tags) {
             return self.of_name(ns, need, real, &key);
         }
@@ -286,6 +301,13 @@ impl Inquiry<'_> {
             _ => Verdict::Silent,
         })
     }
+}
+
+/// A policy names a grantee as its clients do: `id=bob` or `id="bob"`.
+fn spellings((key, value): (String, String)) -> impl Iterator<Item = (String, String)> {
+    let quoted =
+        value.split_once('=').map(|(kind, name)| (key.clone(), format!("{kind}=\"{name}\"")));
+    quoted.into_iter().chain([(key, value)])
 }
 
 /// The sets of tags with which a request for a key must be allowed. Those in a snapshot cannot be changed, so today's count too:

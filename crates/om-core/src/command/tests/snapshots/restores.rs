@@ -136,6 +136,11 @@ fn restoring_an_acl_or_tags_needs_what_writing_them_needs() {
         set_user_policy(&cluster.om, "bob", statement("Deny", action, "buck/*", ""));
         assert_denied(&mut cluster);
     }
+    for (key, value) in [("x-amz-acl", "public-read"), ("RequestObjectTag/shared", "yes")] {
+        let condition = format!(r#","Condition":{{"StringEquals":{{"s3:{key}":"{value}"}}}}"#);
+        set_user_policy(&cluster.om, "bob", statement("Deny", "PutObject", "buck/*", &condition));
+        assert_denied(&mut cluster);
+    }
     cluster.om.rules.acls_enforced = false;
     let block = |is_on: bool| {
         let text = format!("<BlockPublicAcls>{is_on}</BlockPublicAcls>");
@@ -268,4 +273,49 @@ fn a_key_with_missing_blocks_is_rejected_before_anything_is_restored() {
     cluster.om.put("a", 1);
     cluster.om.put("short", 1);
     cluster.assert_rejected("", true, Status::InvalidSnapshotError);
+}
+
+#[test]
+fn a_restore_does_not_remove_a_tag_that_protects_its_key() {
+    let mut om = owned_by_bob();
+    om.put("key", 1);
+    let mut cluster = Cluster::with_snapshot(om, &[]);
+    let tags = vec![KeyValue { key: "class".into(), value: Some("secret".into()) }];
+    let body =
+        Some(Box::new(PutObjectTaggingRequest { key_args: KeyArgs { tags, ..args("key") } }));
+    cluster.om.ok(OmRequest { put_object_tagging_request: body, ..kind(Type::PutObjectTagging) });
+    let if_secret = r#","Condition":{"StringEquals":{"s3:ExistingObjectTag/class":"secret"}}"#;
+    for (action, condition) in [("DeleteObjectTagging", ""), ("GetObject", if_secret)] {
+        set_user_policy(&cluster.om, "bob", statement("Deny", action, "buck/*", condition));
+        cluster.assert_rejected("", false, Status::PermissionDenied);
+    }
+}
+
+#[test]
+fn a_batch_of_a_restore_that_began_in_another_bucket_is_rejected() {
+    let mut cluster = Cluster::with_snapshot(with_paths(ObjectStore), &["a"]);
+    let mut batch = om_proto::snapshot::Restore::new("vol", "buck", "one");
+    batch.session = cluster.om.put("new", 1).update_id();
+    (batch.names, batch.deletes) = (names(&["new"]), true);
+    assert!(cluster.om.rejected(batch.into_request()).1.contains("another bucket"));
+}
+
+#[test]
+fn a_deny_of_a_grant_binds_a_restore_with_or_without_quotes() {
+    let acl = "<Grant><Grantee><ID>eve</ID></Grantee><Permission>READ</Permission></Grant>";
+    let mut om = owned_by_bob();
+    let mut key = om.put("key", 1);
+    crate::rows::key::set_metadata(&mut key, s3_authz::OBJECT_ACL, acl);
+    om.edit(|ns| ns.put(&tables::KEY, b"/vol/buck/key".to_vec(), &key));
+    let mut cluster = Cluster::with_snapshot(om, &[]);
+    cluster.om.ok(delete_key("key", false));
+    for grantee in ["id=eve", r#"id="eve""#] {
+        let condition =
+            format!(r#","Condition":{{"StringEquals":{{"s3:x-amz-grant-read":{grantee:?}}}}}"#);
+        set_user_policy(&cluster.om, "bob", statement("Deny", "PutObject", "buck/*", &condition));
+        cluster.assert_rejected("", false, Status::PermissionDenied);
+    }
+    let unless_granted = r#","Condition":{"Null":{"s3:x-amz-grant-read":"true"}}"#;
+    set_user_policy(&cluster.om, "bob", statement("Deny", "PutObject", "buck/*", unless_granted));
+    assert_eq!(cluster.restore_path("one", "", false), Ok(1));
 }
