@@ -25,9 +25,14 @@ TURNS = [
     *scenarios("erasure-coding", 300, "power-cut", "conversion conversion-without-sync", "hung-datanode", "secure s3"),
     *scenarios("erasure-coding", 300, "replaced-datanodes empty-replica", "bit-errors-without-spare bit-errors-in-sources", "undecodable-block"),
     *scenarios("erasure-coding", 360, "java-datanodes", "java-scm"),
+    *scenarios("space", 360, "small-objects large-objects", "erasure-coded-objects open-containers failing-deletion"),
+    *scenarios("space", 360, "left-at-zero", "datanode-log-full datanode-metadata-full", "om-full om-log-full scm-full leaders-full"),
+    *scenarios("space", 180, "leader-disk-frozen leader-volume-frozen leader-volume-gone"),
     *scenarios("snapshots", 420, "export", "mixed-group", "distcp", "left-by-java"),
     *scenarios("recovery", 240, "one-om-lost all-oms-lost former-members corrupt-om", "one-scm-lost two-scms-lost scm-without-backup corrupt-scm"),
     *scenarios("recovery", 240, "torn-log full-disk lost-disk datanode-lost", "becomes-secure key-rotation stops-without-leader"),
+    *scenarios("service", 300, "slow-s3-clients slow-webhdfs-clients webhooks", "datanodes-down datanodes-dead gateways-down"),
+    *scenarios("degraded", 420, "survivors-restart"),
     # With default timings, these mostly wait.
     *scenarios("operations", 420, "local-becomes-secure", "s3-volume-agrees", "full-host-names", "roles-name-failed-members", "quorum-lost"),
     *scenarios("operations", 420, "kerberos-host-names", "kerberos-trusted-realm", "kerberos-users"),
@@ -59,8 +64,9 @@ TURNS = [
     Step("planted-bugs/block-layer", f"{CARGO_TEST} -p hdds-sim --features hdds-sim/planted-bugs --test seeds planted_bugs_are_found", 600),
 ]
 
-# Each needs a build of its own, which never fits the time limit. They run with --all, or by name.
+# Each needs a build of its own or a long wait, which never fits the time limit. They run with --all, or by name.
 ON_REQUEST = [
+    Step("degraded-java", "tests/faults/degraded --seed 1 --java short-timeouts default-timeouts"),
     Step("fuzz", 'CARGO_TARGET_DIR="$CARGO_TARGET_DIR/fuzz" fuzz/run all 10 -seed=1'),
     Step(
         "installed-packages",

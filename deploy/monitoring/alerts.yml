@@ -73,6 +73,26 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} containers are stuck in QUASI_CLOSED"}
+      - alert: ContainersUnreadable
+        expr: max(scm_availability_unreadable_containers and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} containers have too few responding datanodes"}
+      - alert: NoWritablePipeline
+        expr: max(scm_availability_unwritable_replications and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "Writes fail because too few datanodes respond"}
+      - alert: GatewayThrottles
+        expr: rate(gateway_memory_throttled_requests[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} rejects requests for lack of memory"}
+      - alert: EventsLost
+        expr: increase(s3_gateway_events_lost[15m]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has dropped event notifications"}
       - alert: BackupTooOld
         expr: max by (service) (scm_recovery_metrics_newest_backup_age_seconds and on(instance) scmha_metrics_scmha_leader_state == 1) > 2 * 86400
         for: 15m

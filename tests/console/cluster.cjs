@@ -144,9 +144,9 @@ describe("the console", () => {
       await rows(early, "Replicas", 3);
 
       await local.ozone("local", "stop", "dn3");
-      await early.getByText(/^(Heartbeats of 1 datanode are overdue|Replicas on dead datanodes)/).waitFor();
+      await early.getByText(/^(No response from 1 datanode|Replicas on dead datanodes)/).waitFor();
       await early.close();
-      const problem = page.locator(".problems li", { hasText: /datanode .*: (missed a heartbeat|STALE|DEAD)/ });
+      const problem = page.locator(".problems li", { hasText: /datanode .*: (not responding|missed a heartbeat|STALE|DEAD)/ });
       await problem.getByText("start ozone datanode there").waitFor();
       await problem.getByText(/^for \d+ /).waitFor();
       await problem.getByText("DEAD", { exact: false }).first().waitFor();

@@ -54,7 +54,7 @@ class Deployed(Operated):
             common |= {f"ozone.{kind}.service.ids": service, f"ozone.{kind}.nodes.{service}": ",".join(members)}
             common |= {f"ozone.{kind}.address.{service}.{name}": self.host(name) for name in members}
         cluster.write_site(self.conf, common)
-        for name in [*daemons_of(*MACHINES), GATEWAY]:
+        for name in [*self.scms, *self.oms, *self.datanodes, GATEWAY]:
             own = {"ozone.metadata.dirs": self.metadata(name), "hdds.datanode.dir": self.metadata(name).with_name("hdds")}
             cluster.write_site(self.root / "conf" / name, common | own)
 
@@ -68,7 +68,7 @@ class Deployed(Operated):
         return f"{self.host(name)}:{SCM_CLIENT_PORT}"
 
     def http_address(self, name: str) -> str:
-        return f"{self.host(name)}:{HTTP_PORTS[name.rstrip('123')]}"
+        return f"{self.host(name)}:{HTTP_PORTS[name.rstrip('12345')]}"
 
     def disk(self, name: str) -> str:
         return machine_of(name)

@@ -41,9 +41,10 @@ def remove(paths: list[pathlib.Path]) -> None:
 
 class Operated(Machines):
     BASE_SETTINGS = Machines.BASE_SETTINGS | {"hdds.pipeline.report.interval": "3s"}
+    DATANODES = 3
 
     def __init__(self, options: Options, settings: dict[str, object] | None = None) -> None:
-        super().__init__(dataclasses.replace(options, ha=True), 3, settings or {})
+        super().__init__(dataclasses.replace(options, ha=True), self.DATANODES, settings or {})
         self.objects = Objects(self)
         self.backup = self.root / "backup"
         self.key_file = self.root / "cluster.keys"

@@ -198,7 +198,7 @@ def addresses_change_in_turn(options: Options) -> str:
 def small_disk_fills(options: Options) -> str:
     """In a cluster with space for few containers, a data disk is full for 80 s. Writes resume soon after space is freed."""
     sizes = {"ozone.scm.container.size": "32MB", "ozone.scm.block.size": "4MB", "hdds.datanode.volume.min.free.space": "10MB"}
-    with deployed(options, sizes) as it:
+    with deployed(options, sizes | {"ozonide.scm.pipeline.degraded.enabled": "false"}) as it:
         for name in daemons_of(*MACHINES):
             it.configure(name, {"ozone.metadata.dirs": it.root / "metadata" / machine_of(name)})
         with it.running(secure=False, disk_bytes=400 << 20):

@@ -276,7 +276,7 @@ def torn_log(options: Options) -> str:
 
 
 def full_disk(options: Options) -> str:
-    """The disks of the leading OM, an SCM and a datanode fill up. Reads go on, and status names all three."""
+    """The disks of the leading OM, an SCM and a datanode fill up. No request fails, status names all three, and none needs a restart."""
     with operated(options, disk_bytes=DISK_BYTES) as it:
         om = it.leader("ozoneManagers")
         # The daemons of a machine share its disk.
@@ -285,21 +285,13 @@ def full_disk(options: Options) -> str:
         for disk in full:
             it.disks.fill(disk, 0)
         it.await_problem("datanode", "full")
-        # A Raft log has preallocated space. The OM's is used up by writes, none of which may fail; SCM gets too few for that.
-        ended = it.processes.pop(om)
-        try:
-            it.until(f"{om} ends", lambda: it.admin.run("freon", "omkg", "-n", "2000", "-v", "vol1", "-b", "filler") and not ended.alive())
-        finally:
-            ended.kill()
-        require(NO_SPACE in ended.log.read_text().splitlines()[-1], f"{om} did not name the cause")
-        it.crash(scm)
+        it.admin.run("freon", "omkg", "-n", "4000", "-v", "vol1", "-b", "filler")
         for name in (om, scm):
-            require(NO_SPACE in it.on(name, KINDS[name[0]], fails=True), f"the start of {name} did not name the cause")
-            it.await_problem(name, "down")
+            it.await_problem(name, "full")
+            require(NO_SPACE in it.log(name), f"{name} did not name the cause")
         it.objects.verify()
         for disk in full:
             it.disks.empty(disk)
-        it.follow("A full disk", scm, om)
         return it.verify()
 
 

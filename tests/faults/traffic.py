@@ -177,8 +177,11 @@ class Worker(threading.Thread):
         self.operations += 1
         self.slowest = max(self.slowest, (time.monotonic() - began, step))
 
+    def size(self) -> int:
+        return self.random.choice(SIZES) if self.random.randrange(LARGE_ONE_IN) else PART_BYTES + 1000
+
     def write(self, name: str) -> None:
-        data = self.random.randbytes(self.random.choice(SIZES) if self.random.randrange(LARGE_ONE_IN) else PART_BYTES + 1000)
+        data = self.random.randbytes(self.size())
         # After a failed write, either content is valid.
         self.objects.pop(name, None)
         self.client.put(name, data)

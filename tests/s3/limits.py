@@ -103,17 +103,16 @@ class Limits(Raw):
         for up in ("../", "%2e%2e/", "..%2f"):
             self.assertEqual(self.ask("GET", f"/{self.bucket}-open/{up}{self.bucket}/own"), (404, "NoSuchKey"))
 
-    def test_without_room_large_uploads_are_put_off_and_readers_and_small_objects_go_on(self):
+    def test_uploads_and_parts_that_send_little_put_off_no_other_transfer(self):
         data, path = os.urandom(9 << 20), f"/{self.bucket}/slow"
+        upload = self.alice.create_multipart_upload(Bucket=self.bucket, Key="slow")["UploadId"]
+        for slow in [path, f"{path}?partNumber=1&uploadId={upload}"] * 20:
+            connection = self.begin("PUT", slow, self.signed("PUT", slow) | {"Content-Length": 100 << 20, "Expect": "100-continue"})
+            self.assertIn(b" 100 ", connection.recv(99))
+            connection.sendall(bytes(10_000))
         self.alice.put_object(Bucket=self.bucket, Key="large", Body=data)
-        headers = self.signed("PUT", path) | {"Content-Length": 1 << 30, "Expect": "100-continue"}
-        first = self.begin("PUT", path, headers)
-        self.assertIn(b" 100 ", first.recv(99))
-        self.assertEqual(self.ask("PUT", path, headers), (503, "SlowDown"))
         self.alice.put_object(Bucket=self.bucket, Key="small", Body=b"1")
         self.assertTrue(self.alice.get_object(Bucket=self.bucket, Key="large", Range="bytes=7-9000000")["Body"].read() == data[7:9000001])
-        first.close()
-        self.assertIn(b" 100 ", self.begin("PUT", path, headers).recv(99))
 
     def test_neither_a_log_nor_the_settings_show_a_secret(self):
         pages, key = os.environ["S3_PAGES"], uuid.uuid4().hex

@@ -6,6 +6,7 @@ import os
 import queue
 import threading
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import urllib3
 from botocore.exceptions import ClientError
@@ -109,6 +110,44 @@ class Notifications(Case):
         self.s3.delete_object(**at)
         for name in ("ObjectTagging:Put", "ObjectTagging:Delete", "ObjectAcl:Put", "ObjectRemoved:Delete"):
             self.expect(name)
+
+    def objects_of_events(self, count):
+        return [self.told.get(timeout=SECONDS_MAX)[1]["Records"][0]["s3"]["object"] for _ in range(count)]
+
+    def test_the_highest_sequencer_of_concurrent_changes_is_that_of_the_stored_object(self):
+        self.failures.clear()
+        self.ask_for("arn:minio:sqs::audit:webhook", ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"])
+        self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
+        self.s3.put_object(Bucket=self.bucket, Key="source", Body=b"1")
+        changes = [
+            *[lambda key: self.s3.put_object(Bucket=self.bucket, Key=key, Body=b"small")] * 4,
+            lambda key: self.s3.put_object(Bucket=self.bucket, Key=key, Body=bytes(100_000)),
+            lambda key: self.s3.copy_object(Bucket=self.bucket, Key=key, CopySource=f"{self.bucket}/source"),
+            lambda key: self.s3.delete_object(Bucket=self.bucket, Key=key),
+            lambda key: self.s3.delete_objects(Bucket=self.bucket, Delete={"Objects": [{"Key": key}]}),
+        ]
+        with ThreadPoolExecutor(len(changes)) as pool:
+            for key in (f"in/{number:02}" for number in range(30)):
+                for done in [pool.submit(change, key) for change in changes]:
+                    done.result()
+                events = sorted(self.objects_of_events(len(changes)), key=lambda it: it["sequencer"], reverse=True)
+                pages = self.s3.get_paginator("list_object_versions").paginate(Bucket=self.bucket, Prefix=key, PaginationConfig={"PageSize": 1})
+                stored = [it["VersionId"] for page in pages for it in page.get("Versions", []) + page.get("DeleteMarkers", [])]
+                self.assertEqual([it["versionId"] for it in events], stored)
+
+    def test_a_repeated_completion_keeps_its_sequencer_and_later_changes_follow_it(self):
+        self.failures.clear()
+        self.ask_for("arn:minio:sqs::audit:webhook", ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"])
+        at = {"Bucket": self.bucket, "Key": "in/a"}
+        upload = at | {"UploadId": self.s3.create_multipart_upload(**at)["UploadId"]}
+        parts = [{"PartNumber": 1, "ETag": self.s3.upload_part(**upload, PartNumber=1, Body=b"1")["ETag"]}]
+        for _ in range(2):
+            self.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+        for _ in range(2):
+            self.s3.copy_object(**at, CopySource=at, MetadataDirective="REPLACE")
+        self.s3.delete_object(**at)
+        first, *others = (it["sequencer"] for it in self.objects_of_events(5))
+        self.assertEqual((first, others), (others[0], sorted(set(others))))
 
     def test_only_webhooks_that_an_administrator_has_listed_count(self):
         with self.assertRaisesRegex(ClientError, "ozonide.s3.webhooks"):

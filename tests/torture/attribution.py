@@ -56,6 +56,8 @@ class Window:
     daemons: list[str]
     began: float
     ended: float = math.inf
+    # `Fault.is_clean`.
+    is_clean: bool = False
 
     def overlaps(self, error: dict[str, Any]) -> bool:
         return self.began <= error["at"] and error["at"] - error["took"] <= self.ended + GRACE_SECONDS

@@ -37,6 +37,8 @@ class Fault:
     effect = attribution.UNAVAILABLE
     # Takes replicas away: comes only when every container has all of them.
     takes_replicas = False
+    # The daemons are wholly gone or silent, so the others must take over in the times of `latency.py`.
+    is_clean = False
 
     def __init__(self, place, target, random):
         self.place = place
@@ -58,6 +60,7 @@ class Fault:
 
 class Kill(Fault):
     name = "kill -9"
+    is_clean = True
 
     def begin(self):
         self.place.kill(self.target)
@@ -68,6 +71,7 @@ class Kill(Fault):
 
 class Restart(Fault):
     name = "stop and start"
+    is_clean = True
 
     def begin(self):
         self.place.terminate(self.target)
@@ -114,6 +118,7 @@ class KillTwice(Fault):
 
 class PowerCut(Fault):
     name = "power cut"
+    is_clean = True
     needs = "disks"
 
     def begin(self) -> None:
@@ -130,6 +135,7 @@ class PowerCutTwice(PowerCut):
     """After `kill -9` a daemon finds in the page cache what it never synced, and must not take that for durable."""
 
     name = "power cut while starting"
+    is_clean = False
     hold = (1, 4)
 
     def begin(self) -> None:
@@ -215,6 +221,7 @@ class ChangedPacking(Restart):
 
 class Hang(Fault):
     name = "SIGSTOP"
+    is_clean = True
     hold = (1, 20)
 
     def begin(self):
@@ -252,10 +259,12 @@ class FullDisk(Fault):
     def begin(self):
         leave = self.random.choice((0, 4096, 300_000, 5 << 20))
         self.note = f"{leave} bytes left"
-        self.place.disks.fill(self.target, leave)
+        for name in self.hits:
+            self.place.disks.fill(name, leave)
 
     def end(self):
-        self.place.disks.empty(self.target)
+        for name in self.hits:
+            self.place.disks.empty(name)
 
 
 class ReadOnly(Fault):
@@ -308,14 +317,17 @@ class LastingErrors(PassingErrors):
 
 class Cut(Fault):
     name = "cut from all"
+    is_clean = True
     needs = "network"
     hold = (1, 20)
 
     def begin(self):
-        self.place.network.cut(self.target)
+        for name in self.hits:
+            self.place.network.cut(name)
 
     def end(self):
-        self.place.network.join(self.target)
+        for name in self.hits:
+            self.place.network.join(name)
 
 
 class Deaf(Fault):
@@ -340,10 +352,36 @@ class Slow(Fault):
     def begin(self):
         rate = self.random.choice(("64kbit", "512kbit", "4mbit"))
         self.note = rate
-        self.place.network.slow(self.target, rate)
+        for name in self.hits:
+            self.place.network.slow(name, rate)
 
     def end(self):
-        self.place.network.unslow(self.target)
+        for name in self.hits:
+            self.place.network.unslow(name)
+
+
+class OfMachine(Fault):
+    """Hits the datanode, the OM and the SCM with one number, as if they shared a machine."""
+
+    targets = ("machine",)
+
+    def choose_hits(self) -> list[str]:
+        number = self.random.choice(self.place.datanodes).removeprefix("dn")
+        self.target = f"m{number}"
+        return [name for name in (f"scm{number}", f"om{number}", f"dn{number}") if name in self.place.names]
+
+
+class SilentMachine(OfMachine, Cut):
+    name = "silent machine"
+    hold = (8, 16)
+
+
+class SlowMachine(OfMachine, Slow):
+    name = "slow machine"
+
+
+class FullMachine(OfMachine, FullDisk):
+    name = "full machine"
 
 
 class ClockJump(Fault):
@@ -580,6 +618,9 @@ ALL = (
     Cut,
     Deaf,
     Slow,
+    SilentMachine,
+    SlowMachine,
+    FullMachine,
     ClockJump,
     FlipBlock,
     FlipLog,

@@ -26,6 +26,8 @@ class Load:
         self.log = root / "load.log"
         self.violations = []
         self.errors = []
+        # Requests that succeeded after a noticeable time.
+        self.slow = []
         self.status = {}
         # Longest time without an acknowledged write since somebody set it to 0, in seconds.
         self.stall = 0
@@ -63,6 +65,8 @@ class Load:
                 self.violations.append(message)
             elif "error" in message:
                 self.errors.append(message["error"] | {"at": time.monotonic()})
+            elif "slow" in message:
+                self.slow.append(message["slow"] | {"at": time.monotonic()})
             elif "status" in message:
                 self.status = message["status"]
                 self.stall = max(self.stall, self.status["stall"])

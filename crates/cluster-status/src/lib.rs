@@ -3,11 +3,14 @@
 //! ```text
 //!  members: every OM and SCM at once, one try each ─┐
 //!  findings: each daemon about itself ──────────────┤
+//!  gateways: their heartbeats at the OMs ───────────┤
 //!  storage: the leading SCM ────────────────────────┴─► problems (pure) ─► Report: text or JSON
 //! ```
 //! Nothing is retried, so that a report comes quickly when it is needed most. Start reading at [`report`].
 
+mod availability;
 mod findings;
+mod gateways;
 mod members;
 mod problems;
 mod recovery;
@@ -18,6 +21,8 @@ use futures_util::future::try_join;
 use ozone_config::Configuration;
 use serde::Serialize;
 
+pub use availability::Availability;
+pub use gateways::{Gateway, GatewayState};
 pub use members::{Member, Members, Prober, Role};
 pub use problems::{Problem, Severity};
 pub use recovery::{Recovery, hold_causes};
@@ -37,6 +42,8 @@ pub struct Report {
     pub members: Members,
     /// Datanodes and containers; `None` without a leading SCM.
     pub storage: Option<Storage>,
+    /// Those that have run since the Ozone Managers started.
+    pub gateways: Vec<Gateway>,
     /// Running daemons whose HTTP port returned no diagnosis.
     pub not_diagnosed: Vec<String>,
 }
@@ -60,13 +67,19 @@ pub async fn report(
         };
         anyhow::Ok((scms, storage))
     };
-    let (ozone_managers, (scms, storage)) =
-        try_join(prober.ozone_managers(om_service), Box::pin(block_layer)).await?;
+    let namespace = async {
+        let oms = prober.ozone_managers(om_service).await?;
+        anyhow::Ok((gateways::examine(&oms).await, oms))
+    };
+    let ((gateways, ozone_managers), (scms, storage)) =
+        try_join(Box::pin(namespace), Box::pin(block_layer)).await?;
     let members = Members { ozone_managers, scms };
-    let problems = problems::of(&members, storage.as_ref());
+    let mut problems = problems::of(&members, storage.as_ref());
+    problems.extend(problems::of_gateways(&gateways));
+    problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
     let status = problems.first().map_or(Severity::Ok, |worst| worst.severity);
     let storage = storage.and_then(Result::ok);
     let datanodes = storage.as_ref().map(|it| it.datanodes.as_slice()).unwrap_or_default();
     let not_diagnosed = problems::Daemons::new(&members, datanodes).not_diagnosed();
-    Ok(Report { status, problems, members, storage, not_diagnosed })
+    Ok(Report { status, problems, members, storage, gateways, not_diagnosed })
 }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use anyhow::bail;
-use futures_util::future::{join, join_all, try_join};
+use anyhow::{Context, bail, ensure};
+use futures_util::future::{join, join_all, join3, try_join};
 use hadoop_rpc::client::{CallError, ClientSettings, RpcClient};
 use hdds_client::addresses::{self, HostPort, ScmPort};
 use hdds_proto::container::{self, ScmContainerLocationRequest};
 use hdds_proto::hdds::GetScmInfoRequestProto;
+use om_proto::gateways::{self, Gateway, Gateways};
 use om_proto::{OmRequest, ServiceListRequest};
 use ozone_config::Configuration;
 use ozone_http::health::{Condition, Readiness};
@@ -67,6 +68,9 @@ pub struct Member {
     /// What the findings of other daemons call it.
     #[serde(skip)]
     pub(crate) peer_names: Vec<String>,
+    /// Those that an Ozone Manager knows.
+    #[serde(skip)]
+    pub(crate) gateways: Vec<Gateway>,
 }
 
 impl Member {
@@ -190,6 +194,35 @@ impl<'a> Prober<'a> {
         Ok(join_all(scms).await)
     }
 
+    /// Makes the running Ozone Managers forget the gateways that are not running.
+    ///
+    /// # Errors
+    /// None is running, or one denies it.
+    pub async fn forget_gateways(&self, om_service: Option<&str>) -> anyhow::Result<()> {
+        let mut oms = self.ozone_managers(om_service).await?;
+        oms.retain(|om| om.role != Role::Down);
+        ensure!(!oms.is_empty(), "failed to forget the gateways: no Ozone Manager is running");
+        for om in &oms {
+            let called = self.call_gateways(om, gateways::FORGET).await;
+            called.with_context(|| format!("failed to forget the gateways at {}", om.rpc))?;
+        }
+        Ok(())
+    }
+
+    async fn call_gateways(
+        &self,
+        om: &Member,
+        method: &'static str,
+    ) -> anyhow::Result<Vec<Gateway>> {
+        let call = async {
+            let (address, id) = (om.rpc.resolve().await?, self.rpc.next_call());
+            let response =
+                self.rpc.call(address, OM_PROTOCOL, method, id, Vec::new().into()).await?;
+            Ok(Gateways::decode(response)?.gateways)
+        };
+        tokio::time::timeout(PROBE_TIMEOUT, call).await.context("timed out")?
+    }
+
     /// `suffix` is its service id and node id.
     fn member(
         &self,
@@ -221,6 +254,7 @@ impl<'a> Prober<'a> {
             cluster_id: None,
             findings: Findings::default(),
             peer_names: Vec::new(),
+            gateways: Vec::new(),
         })
     }
 
@@ -249,11 +283,17 @@ impl<'a> Prober<'a> {
             let readiness = Readiness::fetch(http, &member.http, PROBE_TIMEOUT);
             join(readiness, Findings::fetch(http, &member.http, PROBE_TIMEOUT)).await
         };
-        let (called, (readiness, findings)) =
-            join(tokio::time::timeout(PROBE_TIMEOUT, call), health).await;
+        let gateways = async {
+            if self.http.is_none() || protocol != OM_PROTOCOL {
+                return Vec::new();
+            }
+            Box::pin(self.call_gateways(&member, gateways::LIST)).await.unwrap_or_default()
+        };
+        let (called, (readiness, findings), gateways) =
+            join3(tokio::time::timeout(PROBE_TIMEOUT, call), health, gateways).await;
         let (role, error) = called.unwrap_or_else(|_| (Role::Down, Some("timed out".to_owned())));
         let cluster_id = cluster_id.or_else(|| findings.diagnosis.cluster_id.clone());
-        Member { role, error, readiness, cluster_id, findings, ..member }
+        Member { role, error, readiness, cluster_id, findings, gateways, ..member }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod daemons;
 mod recovery;
+mod service;
 #[cfg(test)]
 mod tests;
 
@@ -10,6 +11,7 @@ use ozone_http::health::Condition;
 use serde::Serialize;
 
 pub(crate) use self::daemons::Daemons;
+pub(crate) use self::service::of_gateways;
 use crate::findings::Findings;
 use crate::members::{common_cluster, leading_scm};
 use crate::{Datanode, Member, Members, Role, Storage};
@@ -85,7 +87,7 @@ fn disk_full(subject: &str, directory: &str) -> Problem {
         Severity::Warning,
         subject,
         &message,
-        "it stops serving when a write fails",
+        "it takes no writes while there is no room",
         "free space there",
     )
 }
@@ -105,6 +107,7 @@ pub(crate) fn of(members: &Members, storage: Option<&anyhow::Result<Storage>>) -
             let scm = leader.map(|scm| scm.findings.clone()).unwrap_or_default();
             let datanodes = storage.datanodes.iter().chain(&storage.unregistered);
             problems.extend(datanodes.flat_map(of_empty_volumes));
+            problems.extend(service::of_availability(storage));
             problems.extend(of_writes(storage, &scm));
             problems.extend(storage.datanodes.iter().flat_map(of_datanode));
             problems.extend(of_containers(storage, &scm));
@@ -258,6 +261,14 @@ fn of_writes(storage: &Storage, scm: &Findings) -> Vec<Problem> {
             )
             .lasting(Some(full.for_seconds)),
         );
+    } else if storage.open_pipelines.contains_key(&2) {
+        problems.push(problem(
+            Severity::Warning,
+            "writes",
+            "degraded: only two datanodes are available, so new blocks get two replicas",
+            "writes continue; SCM adds the third replica once another datanode is available",
+            "start, repair or add a datanode; `ozone admin pipeline list --explain`",
+        ));
     } else if !storage.open_pipelines.contains_key(&copies) {
         problems.push(
             problem(
@@ -315,8 +326,8 @@ fn of_datanode(node: &Datanode) -> Vec<Problem> {
             START_DATANODE,
         )),
         _ if node.is_silent => Some(warning(
-            "missed a heartbeat",
-            "clients use other replicas and pipelines",
+            if node.is_only_unreachable { "not responding" } else { "missed a heartbeat" },
+            "clients use other replicas and pipelines, if there are any",
             START_DATANODE,
         )),
         _ => None,

@@ -18,8 +18,8 @@ use ozone_config::{Configuration, Unit};
 use ozone_http::PageClient;
 use serde::Serialize;
 
-use crate::Recovery;
 use crate::findings::Findings;
+use crate::{Availability, Recovery};
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// For all datanodes together. The report does without the details that take longer.
@@ -46,8 +46,10 @@ pub struct Datanode {
     pub operational_state: &'static str,
     /// Java Ozone's SCM does not report it.
     pub seconds_since_heartbeat: Option<u64>,
-    /// A heartbeat is overdue.
+    /// A heartbeat is overdue, or it does not respond to SCM's probes.
     pub is_silent: bool,
+    #[serde(skip)]
+    pub(crate) is_only_unreachable: bool,
     /// For data and for Raft logs.
     pub failed_volumes: Vec<String>,
     /// They are down to the space that must stay free.
@@ -142,6 +144,8 @@ pub struct Storage {
     pub replication_manager_running: bool,
     /// `None` under an SCM of Java Ozone or of an earlier release.
     pub recovery: Option<Recovery>,
+    /// Likewise.
+    pub availability: Option<Availability>,
 }
 
 impl Storage {
@@ -181,8 +185,10 @@ impl Storage {
                 scm.call_extension::<recovery::Response>(recovery::METHOD, &state),
             )
         };
-        let (nodes, usage, pipelines, report, in_safe_mode, rules, is_running, recovery) =
-            tokio::time::timeout(QUERY_TIMEOUT, Box::pin(queries)).await.context("timed out")??;
+        let queries = Box::pin(join(queries, Availability::query(&scm)));
+        let (results, availability) =
+            tokio::time::timeout(QUERY_TIMEOUT, queries).await.context("timed out")?;
+        let (nodes, usage, pipelines, report, in_safe_mode, rules, is_running, recovery) = results?;
 
         let sum = |of: fn(&hdds_proto::hdds::DatanodeUsageInfoProto) -> i64| {
             usage.info.iter().map(|node| of(node).max(0).cast_unsigned()).sum()
@@ -197,14 +203,24 @@ impl Storage {
         for node in &nodes {
             unregistered_datanodes.remove(node.node_id.uuid());
         }
+        let members: BTreeMap<_, _> =
+            pipelines.iter().flat_map(|it| &it.members).map(|it| (it.uuid(), it)).collect();
         let unregistered = unregistered_datanodes.iter().filter_map(|(id, host)| {
-            let member = pipelines.iter().flat_map(|it| &it.members).find(|it| it.uuid() == id)?;
+            let member = members.get(id.as_str())?;
             let http = Some(http_address(member, http.scheme(), by_name)?);
             Some(Datanode { id: id.clone(), host: host.clone(), http, ..Datanode::default() })
         });
         let unregistered = unregistered.collect();
         let datanode = |node: Node| {
-            Datanode::of(http_address(&node.node_id, http.scheme(), by_name), node, heartbeat)
+            let node =
+                Datanode::of(http_address(&node.node_id, http.scheme(), by_name), node, heartbeat);
+            let is_unreachable =
+                availability.as_ref().is_some_and(|it| it.unreachable_datanodes.contains(&node.id));
+            Datanode {
+                is_silent: node.is_silent || is_unreachable,
+                is_only_unreachable: is_unreachable && !node.is_silent,
+                ..node
+            }
         };
         let counts = report.report.stat.into_iter().filter(|line| line.value() > 0);
         let samples = report.report.stat_sample.into_iter();
@@ -226,6 +242,7 @@ impl Storage {
             safe_mode: in_safe_mode.then(|| failing.collect()),
             replication_manager_running: is_running,
             recovery: recovery.map(Recovery::from),
+            availability,
         };
         Box::pin(storage.add_details(&scm, http)).await;
         Ok(storage)

@@ -47,7 +47,15 @@ impl Display for Report {
         }
         write!(f, "\nOzone Managers  {}", members(&self.members.ozone_managers))?;
         write!(f, "\nSCMs            {}", members(&self.members.scms))?;
-        self.storage.iter().try_for_each(|storage| write!(f, "\n{storage}"))
+        self.storage.iter().try_for_each(|storage| write!(f, "\n{storage}"))?;
+        let mut gateways = BTreeMap::<String, u64>::new();
+        for gateway in &self.gateways {
+            *gateways.entry(format!("{} {}", gateway.kind, upper(gateway.state))).or_default() += 1;
+        }
+        if !gateways.is_empty() {
+            write!(f, "\nGateways        {}", counts(&gateways))?;
+        }
+        Ok(())
     }
 }
 
@@ -56,8 +64,13 @@ impl Display for Storage {
         let mut states = BTreeMap::<&str, u64>::new();
         for node in &self.datanodes {
             let is_in_service = node.operational_state == "IN_SERVICE";
+            let health = if node.is_silent && node.health == "HEALTHY" {
+                "not responding"
+            } else {
+                node.health
+            };
             *states
-                .entry(if is_in_service { node.health } else { node.operational_state })
+                .entry(if is_in_service { health } else { node.operational_state })
                 .or_default() += 1;
         }
         writeln!(f, "Datanodes       {}", counts(&states))?;

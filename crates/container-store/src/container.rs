@@ -109,6 +109,12 @@ pub struct Container {
     pub(crate) swept: AtomicBool,
     /// The container's packs may hold deleted blocks that no pending deletion accounts for.
     pub(crate) repack_due: AtomicBool,
+    /// Its packs have dead records that are worth a compaction only when space is short.
+    pub(crate) repack_deferred: AtomicBool,
+    /// A write of rows that point into the newest pack has failed, and may yet take effect.
+    pub(crate) newest_pack_in_doubt: AtomicBool,
+    /// Raised before any part of a pack is removed, for readers that have an outdated row.
+    pub(crate) pack_removals: AtomicU64,
     /// The replica was open at startup and has not been verified since.
     pub(crate) was_open_at_start: AtomicBool,
     /// The replica accepts entries of its Raft log although it is UNHEALTHY.
@@ -159,6 +165,9 @@ impl Container {
             salvaging: AtomicBool::new(false),
             tree_update: Mutex::new(()),
             repack_due: AtomicBool::new(layout == ChunkLayout::Packed),
+            repack_deferred: AtomicBool::new(false),
+            newest_pack_in_doubt: AtomicBool::new(false),
+            pack_removals: AtomicU64::new(0),
             log_end: Mutex::default(),
             unsynced: Unsynced::default(),
             state: RwLock::new(descriptor.state),

@@ -158,6 +158,7 @@ impl ContainerStore {
         // Record the container only after its files exist, so that it can be created again after a
         // crash in between.
         let create = || {
+            let _running = container.volume().begin_write();
             self.create_files(container, &descriptor).and_then(|()| {
                 let (state, replica_index) = (descriptor.state, descriptor.replica_index);
                 let listed = self.witness.created(

@@ -17,11 +17,12 @@ use hdds_proto::hdds::DeletedBlocksTransaction;
 use hdds_types::ContainerId;
 use ozone_db::{Batch, Durability};
 
+use crate::deletion_failures::DeletionStep;
 use crate::rows::{Deletion, Rows, UNCOMMITTED_TRANSACTION};
 use crate::scanner::tree;
 use crate::tables::{self, DELETE_TXNS};
 use crate::{
-    ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, block,
+    ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume, block,
 };
 
 /// Transactions of one container (in schema 1: blocks) that one round takes on, unless it has a large tree.
@@ -119,6 +120,17 @@ impl ContainerStore {
         if let Some(reason) = container.doubt() {
             return Err(StoreError::new(Code::ContainerUnhealthy, reason));
         }
+        container.volume().make_room();
+        let recorded = self.record_deletion(&container, transaction);
+        container.volume().deletion_failures.note(id, DeletionStep::Record, &recorded);
+        recorded
+    }
+
+    fn record_deletion(
+        &self,
+        container: &Container,
+        transaction: &DeletedBlocksTransaction,
+    ) -> Result<DeleteOutcome, StoreError> {
         let counters = &container.counters;
         let rows = container.rows()?;
         let _commit = container.volume().commit.lock();
@@ -132,7 +144,7 @@ impl ContainerStore {
         let noted = rows.note_deletion(&mut batch, transaction, |id| unreferenced.push(id))?;
         // Remove blocks that were written but never committed.
         for local_id in unreferenced {
-            self.remove_block_files(&container, local_id, None)?;
+            self.remove_block_files(container, local_id, None)?;
         }
         let bytes = match noted {
             0 => 0,
@@ -148,9 +160,9 @@ impl ContainerStore {
         counters.delete_transaction.fetch_max(tx, Ordering::AcqRel);
         let was_idle = counters.pending_deletes.swap(pending, Ordering::AcqRel) == 0;
         counters.pending_delete_bytes.store(pending_bytes, Ordering::Release);
-        if was_idle && takes_deletions(&container) {
+        if was_idle && takes_deletions(container) {
             // SCM must not take the blocks that wait here for a difference between replicas.
-            self.changed(&container);
+            self.changed(container);
         }
         Ok(DeleteOutcome::Accepted)
     }
@@ -205,7 +217,7 @@ impl ContainerStore {
         let mut candidates: Vec<Arc<Container>> = self
             .containers()
             .into_iter()
-            .filter(|c| pending(c) > 0 || c.repack_due.load(Ordering::Acquire))
+            .filter(|c| pending(c) > 0 || self.wants_repack(c))
             .filter(|c| takes_deletions(c) && may_delete(c))
             .collect();
         candidates.sort_by_key(|container| std::cmp::Reverse(pending(container)));
@@ -215,36 +227,69 @@ impl ContainerStore {
             if left == 0 {
                 break;
             }
-            match self.delete_blocks_of(&container, left) {
-                Ok(done) => {
-                    round += done;
-                    if done.blocks > 0 {
-                        self.changed(&container);
-                    }
-                }
-                Err(error) => {
-                    tracing::warn!(container = %container.id(), %error, "failed to delete blocks");
-                }
+            let done = self.delete_blocks_of(&container, left);
+            round += done;
+            if done.blocks > 0 {
+                self.changed(&container);
             }
         }
         round
     }
 
-    fn delete_blocks_of(
+    fn wants_repack(&self, container: &Container) -> bool {
+        container.repack_due.load(Ordering::Acquire)
+            || container.repack_deferred.load(Ordering::Acquire)
+                && self.is_short_of_space(container.volume())
+    }
+
+    /// Whether a volume has no room for another container, so that deletions are no longer gathered.
+    pub(crate) fn is_short_of_space(&self, volume: &Volume) -> bool {
+        volume.usage().is_some_and(|usage| usage.usable() <= self.settings.container_bytes_max)
+    }
+
+    fn delete_blocks_of(&self, container: &Container, blocks_max: usize) -> DeletionRound {
+        let mut round = DeletionRound::default();
+        // The replica is in use, for example by an export; retry in the next round.
+        let Some(_content) = container.content.try_write() else { return round };
+        if !takes_deletions(container) {
+            return round;
+        }
+        let volume = container.volume();
+        volume.make_room();
+        let mut result = Ok(());
+        for _ in 0..2 {
+            result = self.delete_batch(container, blocks_max, &mut round);
+            if !result.as_ref().is_err_and(|error| error.code == Code::DiskOutOfSpace) {
+                break;
+            }
+            // Also after the last attempt, whose partial files would keep the space from other containers.
+            volume.make_room();
+            if let Err(error) = self.free_in_place(container) {
+                tracing::warn!(container = %container.id(), %error, "failed to free space in place");
+            }
+        }
+        volume.space.forget_measurement();
+        volume.deletion_failures.note(container.id(), DeletionStep::Remove, &result);
+        if let Err(error) = result {
+            tracing::warn!(container = %container.id(), %error, "failed to delete blocks");
+        }
+        round
+    }
+
+    /// Carries out some transactions, adds them to `total`, and compacts the packs.
+    fn delete_batch(
         &self,
         container: &Container,
         blocks_max: usize,
-    ) -> Result<DeletionRound, StoreError> {
+        total: &mut DeletionRound,
+    ) -> Result<(), StoreError> {
         let mut round = DeletionRound::default();
-        // The replica is in use, for example by an export; retry in the next round.
-        let Some(_content) = container.content.try_write() else { return Ok(round) };
-        if !takes_deletions(container) {
-            return Ok(round);
-        }
         let pending = container.counters.pending_deletes.load(Ordering::Acquire);
         let (tree_bytes, tree_age) = tree::size_and_age(container);
+        let tree_age =
+            if self.is_short_of_space(container.volume()) { Duration::MAX } else { tree_age };
         let Some(count) = batch_size(pending, container.blocks(), tree_bytes, tree_age) else {
-            return Ok(round);
+            return Ok(());
         };
         let rows = container.rows()?;
         let deletions = rows.deletions(count)?;
@@ -270,7 +315,7 @@ impl ContainerStore {
             container.sync_chunks_dir()?;
         }
         // Mark the blocks as deleted in the checksum tree, or a replica that was offline would
-        // bring them back. On a full disk, removing the files has freed space for this.
+        // bring them back.
         if !buried.is_empty() {
             self.bury(container, &buried.into_iter().collect::<Vec<_>>())?;
         }
@@ -279,9 +324,10 @@ impl ContainerStore {
             let _commit = container.volume().commit.lock();
             self.settle_deletion(container, &rows, deletion, removed)?;
         }
+        *total += round;
         self.repack(container, &rows)?;
         container.repack_due.store(false, Ordering::Release);
-        Ok(round)
+        Ok(())
     }
 
     /// Removes the files of a transaction. `buried` has the blocks of this round, which may be named twice.

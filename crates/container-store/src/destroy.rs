@@ -13,26 +13,35 @@
 //! | block file | it is in a pack | read back from there |
 //! | block file | a reconstruction wrote only some of its cells | it has no row |
 //! | pack | it was rewritten | no row names it |
+//! | end of a pack | it was rewritten, or its blocks were deleted | no row refers to it |
+//! | pages of a pack | the disk is too full for a compaction | only rows of deleted blocks refer to them |
 //! | scratch | | it lies below the volume's `tmp` |
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use hdds_types::ContainerId;
 use ozone_db::{Batch, Durability};
-use ozone_host::{Host, parent};
+use ozone_host::{File, Host, OpenMode, parent};
 
 use crate::container::Presence;
 use crate::create::is_bare;
 use crate::descriptor::Descriptor;
 use crate::pack::{self, PackLocation};
+use crate::pack_usage::{PackUsage, pack_sizes};
 use crate::pack_verify::verify_record;
 use crate::rows::Rows;
 use crate::{
     Code, Container, ContainerStore, ReplicaEvent, ReplicaState, Schema, StoreError, Volume, tables,
 };
+
+/// The unit in which file systems allocate space, in bytes.
+const PAGE_BYTES: u64 = 4096;
 
 /// Why SCM or a client wants a replica deleted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -281,11 +290,94 @@ pub(crate) fn packs(
     })?;
     let local_id = named.unwrap_or_default();
     ensure(named.is_none(), container.id(), &format!("block {local_id} is still in the pack"))?;
+    container.pack_removals.fetch_add(1, Ordering::SeqCst);
     for number in numbers {
         let path = pack::path(&container.chunks_dir(), *number);
         container.host().remove_file(&path).map_err(|error| failed(&path, &error))?;
     }
     container.sync_chunks_dir()
+}
+
+/// Truncates each pack after its last live record, and removes those that have none. The rows must be durable. Returns the
+/// packs that are left.
+pub(crate) fn pack_tails(
+    container: &Container,
+    rows: &Rows<'_>,
+) -> Result<BTreeMap<u32, PackUsage>, StoreError> {
+    let (host, mut packs) = (container.host(), PackUsage::of(container, rows)?);
+    for number in begin_pack_removal(container)?.into_keys() {
+        let Some(usage) = packs.get_mut(&number) else { continue };
+        let path = pack::path(&container.chunks_dir(), number);
+        if usage.live_end == 0 {
+            host.remove_file(&path).map_err(|error| failed(&path, &error))?;
+            packs.remove(&number);
+        } else if usage.live_end < usage.len {
+            usage.len = usage.live_end;
+            let truncate = |file: File| file.set_len(usage.len).and_then(|()| file.sync_all());
+            let truncated = host.open(&path, OpenMode::Write).and_then(truncate);
+            truncated.map_err(|error| failed(&path, &error))?;
+        }
+    }
+    container.sync_chunks_dir()?;
+    Ok(packs)
+}
+
+/// Punches holes where packs hold only dead records and blocks that are pending deletion, if the file system can. The rows must
+/// be durable.
+pub(crate) fn pack_pages(container: &Container, rows: &Rows<'_>) -> Result<(), StoreError> {
+    let deleted = rows.pending_deletions()?;
+    for (number, len) in begin_pack_removal(container)? {
+        let mut is_live = vec![false; (len / PAGE_BYTES) as usize];
+        rows.visit_rows(None, |local_id, row| {
+            let location = PackLocation::of_row(row).filter(|it| it.pack == number);
+            if let Some(it) = location.filter(|_| !deleted.contains(&local_id)) {
+                let end = (it.end().div_ceil(PAGE_BYTES) as usize).min(is_live.len());
+                let first = ((it.record_offset() / PAGE_BYTES) as usize).min(end);
+                is_live[first..end].fill(true);
+            }
+            ControlFlow::Continue(())
+        })?;
+        let path = pack::path(&container.chunks_dir(), number);
+        let file = container.host().open(&path, OpenMode::Write);
+        file.and_then(|file| punch_holes(&file, &is_live))
+            .map_err(|error| failed(&path, &error))?;
+    }
+    Ok(())
+}
+
+fn punch_holes(file: &File, is_live: &[bool]) -> io::Result<()> {
+    let Some(descriptor) = file.descriptor().map(AsRawFd::as_raw_fd) else { return Ok(()) };
+    let (mode, mut offset) = (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE, 0);
+    for pages in is_live.chunk_by(|a, b| a == b) {
+        let len = (pages.len() as u64 * PAGE_BYTES).cast_signed();
+        // SAFETY: the descriptor is open as long as `file` lives.
+        if !pages[0] && unsafe { libc::fallocate(descriptor, mode, offset, len) } != 0 {
+            tracing::debug!(error = %io::Error::last_os_error(), "failed to punch a hole");
+            break;
+        }
+        offset += len;
+    }
+    file.sync_all()
+}
+
+/// Warns readers, and returns the sizes of the packs whose rows are all known.
+fn begin_pack_removal(container: &Container) -> Result<BTreeMap<u32, u64>, StoreError> {
+    ensure(!container.accepts_writes(), container.id(), "it is open for writes")?;
+    ensure(container.doubt().is_none(), container.id(), "its rows may be missing")?;
+    container.volume().open_packs.forget(container.id());
+    container.pack_removals.fetch_add(1, Ordering::SeqCst);
+    let mut sizes = pack_sizes(container)?;
+    if container.newest_pack_in_doubt.load(Ordering::Acquire) {
+        sizes.pop_last();
+    }
+    Ok(sizes)
+}
+
+/// Removes what a failed write of the checksum tree has left.
+pub(crate) fn unfinished_tree(container: &Container) -> Result<(), StoreError> {
+    let _update = container.tree_update.lock();
+    let path = crate::scanner::tree::temporary_path(container);
+    ignore_missing(container.host().remove_file(&path)).map_err(|error| failed(&path, &error))
 }
 
 /// Removes the directory of a container whose creation was interrupted before its descriptor was written.
@@ -310,6 +402,14 @@ pub(crate) fn scratch(volume: &Volume, path: &Path) -> io::Result<()> {
 /// Removes the empty files that hold inodes back on a volume, which need not be open yet.
 pub(crate) fn inode_reserve(host: &ozone_host::Host, cluster_dir: &Path) -> io::Result<()> {
     host.remove_dir_all(&cluster_dir.join(crate::volume::INODE_RESERVE))
+}
+
+/// Removes the file that holds space back on a volume, which need not be open yet.
+pub(crate) fn space_reserve(host: &Host, cluster_dir: &Path) -> io::Result<()> {
+    let path = cluster_dir.join(crate::volume::SPACE_RESERVE);
+    host.remove_file(&path)?;
+    // A journaling file system reuses the space only after a commit.
+    host.sync_dir(parent(&path))
 }
 
 /// At the start: finishes deletions, and removes archives that were in transit.
@@ -349,6 +449,7 @@ fn move_to_trash(container: &Container) -> Result<PathBuf, StoreError> {
     }
     container.volume().open_blocks.close_all(container.id());
     container.volume().open_packs.forget(container.id());
+    container.volume().deletion_failures.forget(container.id());
     rename_to_trash(container.volume(), container.id(), container.dir())
 }
 

@@ -65,6 +65,7 @@ impl ContainerStore {
         event: ReplicaEvent,
         reason: Option<&str>,
     ) -> Result<(), StoreError> {
+        container.volume().make_room();
         self.ensure_on_disk(container)?;
         let next = |from: ReplicaState| from.on(event).map_err(|error| invalid(container, error));
         let from = container.state();

@@ -12,22 +12,20 @@ use ozone_db::{Batch, Durability};
 use prost::Message;
 
 use crate::chunk::SyncPoint;
-use crate::pack::{self, Pack, PackLocation};
+use crate::pack::{self, PackLocation};
 use crate::pack_verify::has_checksums_of;
 use crate::rows::{Rows, decode};
 use crate::tables::{self, BLOCK_DATA};
 use crate::{ChunkLayout, ChunkWrite, Container, ContainerStore, PutBlock, StoreError, destroy};
 
-/// Minimum dead bytes for which packs with live blocks are compacted.
-const DEAD_BYTES_MIN: i64 = 1 << 20;
 /// Bytes of packed blocks that are copied before their rows are updated.
 const STEP_BYTES: i64 = 8 << 20;
 
 /// A packed block on its way to another place.
-struct Moving {
-    local_id: i64,
-    block: BlockData,
-    location: PackLocation,
+pub(crate) struct Moving {
+    pub local_id: i64,
+    pub block: BlockData,
+    pub location: PackLocation,
 }
 
 impl Container {
@@ -233,8 +231,8 @@ impl ContainerStore {
         offset: u64,
         len: u64,
     ) -> Result<Bytes, StoreError> {
-        let mut before = None;
         loop {
+            let removals = container.pack_removals.load(Ordering::SeqCst);
             let Some(location) = container.rows_without_waiting()?.location(local_id)? else {
                 return self.read_block_file(container, local_id, offset, len);
             };
@@ -244,62 +242,13 @@ impl ContainerStore {
             } else {
                 container.volume().block_io.read(&path, location.offset + offset, len as usize)
             };
-            match read {
-                Ok(data) => return Ok(data),
-                // The pack was compacted after the row was read; look the block up again.
-                Err(error)
-                    if error.kind() == io::ErrorKind::NotFound && before != Some(location) =>
-                {
-                    before = Some(location);
-                }
-                Err(error) => {
-                    return Err(self.read_failed(container, &path, offset, len, &error));
-                }
+            // A compaction may have moved the block since its row was read. A read that overlaps with a truncation can
+            // succeed, with zeros.
+            if container.pack_removals.load(Ordering::SeqCst) == removals {
+                return read
+                    .map_err(|error| self.read_failed(container, &path, offset, len, &error));
             }
         }
-    }
-
-    /// Compacts the packs of a closed container to free the space of deleted blocks. The caller
-    /// holds the `content` lock.
-    pub(crate) fn repack(&self, container: &Container, rows: &Rows<'_>) -> Result<(), StoreError> {
-        if container.layout() != ChunkLayout::Packed {
-            return Ok(());
-        }
-        let chunks = container.chunks_dir();
-        let fail = |error: io::Error| self.write_failed(container, &chunks, &error);
-        let host = container.host();
-        let old = pack::numbers(&container.pack_dir()).map_err(fail)?;
-        let sizes = old.iter().map(|number| host.metadata(&pack::path(&chunks, *number)));
-        let sizes: Vec<u64> =
-            sizes.map(|found| Ok(found?.len)).collect::<io::Result<_>>().map_err(fail)?;
-        let live = container.counters.packed_bytes.load(Ordering::Acquire);
-        let dead = sizes.iter().sum::<u64>().cast_signed() - live;
-        if live > 0 && container.blocks() > 0 && dead < DEAD_BYTES_MIN.max(live / 4) {
-            return Ok(());
-        }
-        // Every packed block that has a row is copied, even if the counters are wrong.
-        let (next, mut left) = (old.iter().max().map_or(0, |newest| newest + 1), 0);
-        self.each_packed(container, rows, |moving| {
-            let mut pack = Pack::open(host, &chunks, next).map_err(fail)?;
-            let mut batch = Batch::default();
-            for Moving { local_id, block, location } in moving {
-                let data = read_location(container, location).map_err(fail)?;
-                let location = pack.append(local_id, &data).map_err(fail)?;
-                left += location.record_bytes();
-                rows.put_block(&mut batch, local_id, &block, Some(location));
-            }
-            pack.sync().map_err(fail)?;
-            rows.database.write(batch, Durability::Logged)
-        })?;
-        // The new rows must be durable before the old packs are removed.
-        let mut batch = Batch::default();
-        rows.put_counter(&mut batch, tables::PACKED_BYTES, left);
-        rows.database.write(batch, Durability::Synced)?;
-        container.counters.packed_bytes.store(left, Ordering::Release);
-        container.volume().open_packs.forget(container.id());
-        destroy::packs(container, rows, &old)?;
-        tracing::debug!(container = %container.id(), live, dead, "pack files compacted");
-        Ok(())
     }
 
     /// Moves each packed block of a container to its own file, as Java Ozone expects, and returns
@@ -392,6 +341,17 @@ impl ContainerStore {
         &self,
         container: &Container,
         rows: &Rows<'_>,
+        step: impl FnMut(Vec<Moving>) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        self.each_packed_where(container, rows, &|_| true, step)
+    }
+
+    /// As [`Self::each_packed`], for the blocks whose location `is_wanted`.
+    pub(crate) fn each_packed_where(
+        &self,
+        container: &Container,
+        rows: &Rows<'_>,
+        is_wanted: &dyn Fn(PackLocation) -> bool,
         mut step: impl FnMut(Vec<Moving>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let mut next = None;
@@ -402,7 +362,7 @@ impl ContainerStore {
                     return ControlFlow::Continue(());
                 }
                 last = Some(local_id);
-                let Some(location) = PackLocation::of_row(row) else {
+                let Some(location) = PackLocation::of_row(row).filter(|it| is_wanted(*it)) else {
                     return ControlFlow::Continue(());
                 };
                 match BlockData::decode(row) {

@@ -85,6 +85,7 @@ impl ContainerStore {
     /// # Errors
     /// I/O failed.
     pub fn begin_replay(&self, container: &Container) -> Result<(), StoreError> {
+        container.volume().make_room();
         let is_sealed = container.last_log_term().is_some();
         match container.state() {
             ReplicaState::QuasiClosed if !is_sealed => {

@@ -13,8 +13,9 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use hdds_proto::datanode::BlockData;
 use hdds_types::SMALL_BLOCK_BYTES_MAX;
-use ozone_db::{Batch, Durability};
+use ozone_db::Batch;
 
+use crate::compaction::write_locations;
 use crate::destroy::{self, BlockFileRemoval};
 use crate::pack;
 use crate::pack_verify::verify_record;
@@ -37,6 +38,7 @@ impl ContainerStore {
             container.swept.store(true, Ordering::Relaxed);
             self.sweep_container(container, goes_on).unwrap_or_else(|error| {
                 tracing::warn!(container = %container.id(), %error, "failed to pack small blocks; they stay in separate files");
+                container.repack_due.store(true, Ordering::Release);
                 0
             })
         });
@@ -49,6 +51,7 @@ impl ContainerStore {
             && container.replica_index() == 0
             && container.blocks().unsigned_abs() >= self.settings.sweep_files_min as u64
             && self.packs_into(container)
+            && has_room_for_step(container)
     }
 
     fn sweep_container(
@@ -114,7 +117,7 @@ impl ContainerStore {
         }
         pack.sync().map_err(fail)?;
         rows.put_counter(&mut batch, tables::PACKED_BYTES, bytes);
-        rows.database.write(batch, Durability::Synced)?;
+        write_locations(container, &rows, batch)?;
         container.counters.packed_bytes.store(bytes, Ordering::Release);
         for &local_id in &packed {
             let reason = BlockFileRemoval::Packed(&rows, local_id);
@@ -123,6 +126,12 @@ impl ContainerStore {
         container.sync_chunks_dir()?;
         Ok(packed.len())
     }
+}
+
+/// A step copies its files before it removes them, and must not take the last free space.
+fn has_room_for_step(container: &Container) -> bool {
+    let step = container.bytes_used().min((STEP_FILES * SMALL_BLOCK_BYTES_MAX) as u64);
+    container.volume().usage().is_some_and(|usage| usage.fs_available / 2 > step)
 }
 
 /// Returns the local ids of the blocks with small files, in ascending order.

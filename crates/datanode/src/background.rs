@@ -36,6 +36,7 @@ const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Starts all periodic services. They stop when the datanode does.
 pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     let settings = node.settings.clone();
+    node.tasks.spawn(crate::stalled_disks::watch(node.clone(), services.clone()));
     node.tasks.spawn(delete_blocks(node.clone(), services.clone()));
     every(node, services, settings.block_deleting_interval, |node, services| {
         let files = services.store.sweep(&|| !node.stop.is_cancelled());
@@ -56,6 +57,7 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     every(node, services, LOSS_INTERVAL, |_, services| services.store.check_suspect_volumes());
     every(node, services, CAPACITY_INTERVAL, |_, services| {
         services.store.volumes().iter().for_each(|volume| volume.manage_inode_reserve());
+        services.store.volumes().iter().for_each(|volume| volume.fill_space_reserve());
     });
     every(node, services, REMOVAL_RETRY_INTERVAL, |_, services| {
         tokio::runtime::Handle::current().block_on(services.raft.resume_removals());

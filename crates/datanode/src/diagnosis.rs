@@ -54,6 +54,8 @@ fn observe(node: &Node) -> Observation {
         .extend(invalid.map(|why| Finding::new(Kind::CertificateInvalid, "").because(why)));
     let Some(services) = node.services() else { return seen };
     for volume in services.store.volumes().iter().filter(|volume| !volume.is_failed()) {
+        let failing = Finding::new(Kind::DeletionFailing, volume.root().to_string_lossy());
+        seen.findings.extend(volume.deletion_error().map(|error| failing.because(error)));
         let directories = [Some(volume.root()), volume.database_path().parent()];
         seen.checks.extend(directories.into_iter().flatten().map(|it| Check::Directory(it.into())));
     }

@@ -32,6 +32,7 @@ pub mod scanner;
 mod security;
 mod services;
 pub mod settings;
+mod stalled_disks;
 mod throttle;
 pub mod unpack;
 

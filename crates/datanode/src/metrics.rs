@@ -59,7 +59,7 @@ impl CommandMetrics {
         outcome.inc();
     }
 
-    fn collect(&self, records: &mut Records, backlog: DeletionBacklog) {
+    fn collect(&self, records: &mut Records, backlog: DeletionBacklog, failures: u64) {
         let named = || {
             let slots = self.slots.iter().enumerate();
             slots.filter_map(|(number, slot)| {
@@ -92,6 +92,7 @@ impl CommandMetrics {
         deleting.context("dfs");
         deleting.counter("SuccessCount", self.blocks_deleted.get());
         deleting.counter("SuccessBytes", self.bytes_deleted.get());
+        deleting.counter("FailureCount", failures);
         let (recorded, failed) = (self.transactions_recorded.get(), self.transactions_failed.get());
         deleting.counter("ReceivedBlockCount", self.blocks_received.get());
         deleting.counter("ReceivedTransactionCount", recorded + failed);

@@ -84,6 +84,8 @@ pub struct Node {
     pub tasks: TaskTracker,
     /// Directories that were volumes, and were empty when the disks were last opened.
     pub(crate) absent_volumes: Mutex<Vec<PathBuf>>,
+    /// Remembers which other datanodes are silent.
+    peers: OnceLock<hdds_client::Datanodes>,
     listener: Mutex<Option<TcpListener>>,
     services: OnceLock<Arc<Services>>,
     starting: tokio::sync::Mutex<()>,
@@ -110,6 +112,7 @@ impl Node {
             block_deleting_limit: AtomicUsize::new(settings.store.deletions_per_round_max),
             block_deleting_interval: Interval::new(settings.block_deleting_interval),
             reconfig: OnceLock::new(),
+            peers: OnceLock::new(),
             settings: Arc::new(settings),
             identity: Mutex::new(identity),
             network: Mutex::default(),
@@ -150,6 +153,13 @@ impl Node {
         Ok(cluster.into_iter().fold(dialer.unwrap_or_default(), Dialer::to))
     }
 
+    /// Connections to other datanodes for one task, which fail early if a datanode is silent.
+    pub(crate) fn peers(&self) -> anyhow::Result<hdds_client::Datanodes> {
+        let dialer = self.dialer()?;
+        let new = || hdds_client::Datanodes::dialled_by(self.settings.peers.clone(), dialer);
+        Ok(self.peers.get_or_init(new).for_task())
+    }
+
     /// Where `datanode.id` lives.
     pub fn id_path(&self) -> PathBuf {
         self.settings.id_dir.join("datanode.id")
@@ -176,6 +186,8 @@ pub fn rocks(cache_bytes: u64) -> OpenDatabase {
         let settings = RocksSettings {
             block_cache_bytes: usize::try_from(cache_bytes).unwrap_or(usize::MAX),
             often_absent: &[container_store::tables::BLOCK_DATA],
+            // The last free space of a volume is needed to delete blocks.
+            preallocates: tables == container_store::tables::WITNESS,
             ..RocksSettings::default()
         };
         RocksStore::open(path, tables, &settings).map(|store| Arc::new(store) as Arc<dyn Store>)

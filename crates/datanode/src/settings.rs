@@ -122,6 +122,8 @@ pub struct DatanodeSettings {
 #[derive(Clone, Debug)]
 struct Tuning {
     election_timeout_min: Duration,
+    /// [`PIPELINE_HEARTBEAT`], unless the election timeout is configured.
+    promised_heartbeat: Option<Duration>,
     request_timeout: Duration,
     watch_timeout: Duration,
     /// `hdds.container.ratis.watch.silence.timeout`, 1 s; not in Java Ozone. Once a follower has
@@ -148,6 +150,8 @@ const LOG_BYTES_MAX: u64 = 32 << 20;
 /// How long the leader delays sending a new commit index to an idle follower, which saves a message
 /// per small block. Until then, readers of the block are sent to another replica.
 const COMMIT_NEWS_DELAY: Duration = Duration::from_millis(10);
+/// The heartbeat interval of an idle pipeline. Followers replace a silent leader after five intervals.
+const PIPELINE_HEARTBEAT: Duration = Duration::from_millis(200);
 /// The difference between the minimum and maximum election timeout.
 const ELECTION_TIMEOUT_SPREAD: Duration = Duration::from_millis(200);
 /// What a message may hold beside its payload, in bytes.
@@ -253,6 +257,7 @@ impl DatanodeSettings {
             admin_address: own(self.ports.ratis_admin),
             election_timeout_min: tuning.election_timeout_min,
             election_timeout_max: tuning.election_timeout_min + ELECTION_TIMEOUT_SPREAD,
+            promised_heartbeat: tuning.promised_heartbeat,
             request_timeout: tuning.request_timeout,
             watch_timeout: tuning.watch_timeout,
             watch_silence_timeout: Some(tuning.watch_silence_timeout).filter(|t| !t.is_zero()),
@@ -321,6 +326,8 @@ fn tuning(conf: &Configuration) -> anyhow::Result<Tuning> {
         |key, default: u64| conf.duration(key, Duration::from_secs(default), Unit::Milliseconds);
     Ok(Tuning {
         election_timeout_min: ms("hdds.ratis.leader.election.minimum.timeout.duration", 5)?,
+        promised_heartbeat: (!conf.is_set("hdds.ratis.leader.election.minimum.timeout.duration"))
+            .then_some(PIPELINE_HEARTBEAT),
         request_timeout: ms("hdds.ratis.raft.server.rpc.request.timeout", 60)?,
         watch_timeout: ms("hdds.ratis.raft.server.watch.timeout", 30)?,
         watch_silence_timeout: ms("hdds.container.ratis.watch.silence.timeout", 1)?,

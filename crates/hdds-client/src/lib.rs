@@ -8,7 +8,7 @@
 //! ```
 //! * A writer returns the data that no PutBlock has acknowledged, so that its owner can send it again to
 //!   another block; it never claims more than a majority has committed.
-//! * A reader verifies checksums and goes on with the next replica on any failure.
+//! * A reader verifies checksums and goes on with the next replica on any failure or silence.
 //!
 //! Start reading at [`Datanodes`], [`BlockWriter`] and [`BlockReader`].
 
@@ -18,6 +18,8 @@ mod datanode;
 pub mod disk_balancer;
 mod error;
 pub mod inventory;
+#[doc(hidden)]
+pub mod leader_search;
 pub mod raft_group;
 mod released;
 mod rpc_transport;

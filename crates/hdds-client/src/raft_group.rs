@@ -89,10 +89,13 @@ pub(crate) fn connect(
         outstanding_max: datanodes.settings().requests_per_node_max,
         ..datanodes.settings().ratis
     };
+    let first = pipeline.nodes.iter().min_by_key(|node| {
+        (datanodes.is_silent(node), Some(&node.uuid) != pipeline.leader.as_ref())
+    });
     let client = RaftClient::new(
         pipeline.id.0,
         peers.collect(),
-        pipeline.leader.as_deref(),
+        first.map(|node| node.uuid.as_str()),
         channels.clone(),
         settings,
     );

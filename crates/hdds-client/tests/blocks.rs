@@ -306,3 +306,38 @@ async fn a_narrow_reader_takes_small_pieces_over_streams_that_stay_open_as_long_
     assert!(found == text(200_000)[7..199_007]);
     assert!(2 * cluster.nodes[0].streams() < cluster.nodes[0].calls());
 }
+
+#[tokio::test]
+async fn a_request_does_not_inherit_the_connection_error_of_a_cancelled_one() {
+    let cluster = FakeCluster::start(1).await;
+    for steps in 0..8 {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let mut node = cluster.pipeline.nodes[0].clone();
+        node.standalone_port = Some(socket.local_addr().unwrap().port());
+        let datanodes = cluster.fresh_client();
+        let mut cancelled = Box::pin(datanodes.exchange(&node, Default::default()));
+        futures_util::FutureExt::now_or_never(&mut cancelled);
+        for _ in 0..steps {
+            tokio::spawn(async {}).await.unwrap();
+        }
+        drop(cancelled);
+        let listener = socket.listen(1).unwrap();
+        tokio::select! {
+            response = datanodes.exchange(&node, Default::default()) => panic!("{steps}: {response:?}"),
+            _ = listener.accept() => {}
+        }
+    }
+}
+
+#[tokio::test]
+async fn probes_tell_a_running_datanode_from_a_hung_and_a_stopped_one() {
+    let cluster = FakeCluster::start(3).await;
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (mut nodes, datanodes) = (cluster.pipeline.nodes.clone(), cluster.fresh_client());
+    nodes[1].standalone_port = Some(hung.local_addr().unwrap().port());
+    cluster.nodes[2].stop();
+    nodes.iter().for_each(|node| datanodes.probe(node));
+    fake::until(|| nodes.iter().map(|node| datanodes.is_silent(node)).eq([false, true, true]))
+        .await;
+}

@@ -182,6 +182,9 @@ impl World {
     fn begin_block(&mut self) -> Option<Writing> {
         let allocated = self.allocate(ReplicationConfig::DEFAULT)?;
         let group = convert::pipeline_id(&allocated.pipeline.id)?.0;
+        if allocated.pipeline.members.len() < 2 {
+            self.oracle.object(format!("pipeline {group} would acknowledge a single replica"));
+        }
         // Any member that takes itself for the leader, also one that is cut off from the others.
         let leaders = allocated.pipeline.members.iter().filter_map(|details| {
             let node = node_number(details.uuid());

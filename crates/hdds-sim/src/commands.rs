@@ -158,6 +158,10 @@ impl World {
             Some(target) => (node, number(target)),
             None => (number(self.random.pick(&command.sources)), node),
         };
+        // A machine that drops all packets can leave a transfer hanging.
+        if [source, target].iter().any(|it| self.nodes[*it].is_silent(self.now)) {
+            return;
+        }
         // As a datanode reports a transfer that failed at once.
         if !self.are_connected(source, target) {
             let (cmd_id, status) = (command.cmd_id, command_status::Status::Failed.into());

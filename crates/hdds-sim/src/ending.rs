@@ -18,7 +18,7 @@ const LOOKS_MAX: usize = 150;
 const LOOKS_UNTIL_OPERATOR: usize = 15;
 
 /// What is not as it should be yet.
-type Pending = Result<(), String>;
+pub type Pending = Result<(), String>;
 
 impl World {
     /// Ends all faults and repairs the machines that can be repaired.
@@ -117,7 +117,8 @@ impl World {
         }
     }
 
-    fn container_ids(&self) -> Vec<ContainerId> {
+    /// All containers that SCM knows.
+    pub fn container_ids(&self) -> Vec<ContainerId> {
         self.scms.core().ledger.containers_from(ContainerId(0)).map(|it| it.id).collect()
     }
 
@@ -161,7 +162,8 @@ impl World {
         });
     }
 
-    fn describe(&self, container: &Container) -> String {
+    /// The state of a container, for a violation.
+    pub fn describe(&self, container: &Container) -> String {
         let (core, id) = (self.scms.core(), container.id);
         let explained = core.explain_container(id, self.now).unwrap_or_default().join(" ");
         let (state, health, sequence) =

@@ -150,7 +150,7 @@ impl World {
         self.change_settings(number);
         self.after(outage.duration.unwrap_or(0), Event::Start(number));
         // The next fuse may blow while it recovers.
-        if self.is_turbulent && self.random.percent(10) {
+        if self.is_turbulent && self.has_random_faults && self.random.percent(10) {
             let duration = Some(self.draw_outage());
             self.nodes[number].outage =
                 Some(Outage { cuts_power: true, duration, loses_disk: None });
@@ -159,7 +159,7 @@ impl World {
     }
 
     fn change_settings(&mut self, node: usize) {
-        if self.random.percent(40) {
+        if self.has_random_faults && self.random.percent(40) {
             let volumes = self.nodes[node].settings.volumes;
             self.nodes[node].settings = Settings { volumes, ..self.draw_settings() };
         }
@@ -250,7 +250,8 @@ impl World {
         }));
     }
 
-    fn fail_over(&mut self) {
+    /// SCM restarts, or another one takes over.
+    pub fn fail_over(&mut self) {
         let restarts = self.random.percent(40);
         tracing::info!(restarts, "FAULT: SCM's leader changes");
         self.scms.fail_over(restarts, &mut self.random, self.now);

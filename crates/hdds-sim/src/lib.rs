@@ -28,6 +28,7 @@ mod machine;
 mod member;
 mod oracle;
 mod process;
+mod progress;
 mod random;
 mod reclaim;
 mod scm;
@@ -59,7 +60,7 @@ pub struct Summary {
 /// # Errors
 /// The violation that the oracle found.
 pub fn run(seed: u64) -> Result<Summary, String> {
-    simulate(World::new(seed, false))
+    simulate(World::new(seed, false, scm::rules))
 }
 
 /// Runs one seed in which most blocks are erasure coded.
@@ -67,7 +68,21 @@ pub fn run(seed: u64) -> Result<Summary, String> {
 /// # Errors
 /// The violation that the oracle found.
 pub fn run_erasure_coded(seed: u64) -> Result<Summary, String> {
-    simulate(World::new(seed, true))
+    simulate(World::new(seed, true, scm::rules))
+}
+
+/// Runs one seed in which a datanode falls silent, and writes and repairs must go on in time.
+///
+/// # Errors
+/// The violation that the oracle found.
+pub fn run_outage(seed: u64) -> Result<Summary, String> {
+    invariant::enable();
+    let mut world = World::new(seed, false, progress::rules);
+    match seed % 2 {
+        0 => world.lose_one_of_three(),
+        _ => world.decommission_beside_silent_node(),
+    }
+    conclude(world)
 }
 
 fn simulate(mut world: World) -> Result<Summary, String> {
@@ -84,6 +99,10 @@ fn simulate(mut world: World) -> Result<Summary, String> {
     world.after(6_000, Event::Fault);
     let duration = world.random.within(20_000..=120_000);
     world.run(duration);
+    conclude(world)
+}
+
+fn conclude(mut world: World) -> Result<Summary, String> {
     for phase in
         [World::end_faults, World::verify_recovery, World::verify_reads, World::verify_deletion]
     {

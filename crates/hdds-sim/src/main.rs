@@ -28,6 +28,9 @@ struct Options {
     /// Write erasure-coded blocks too.
     #[arg(long)]
     erasure_coded: bool,
+    /// Instead of random faults: one long outage, with time limits for writes and repairs.
+    #[arg(long, conflicts_with = "erasure_coded")]
+    outage: bool,
     /// Plant a bug.
     #[cfg(feature = "planted-bugs")]
     #[arg(long)]
@@ -41,6 +44,7 @@ fn main() -> ExitCode {
     }
     let [started, runs, blocks, reclaims, violations] = [0; 5].map(AtomicU64::new);
     let run = if options.erasure_coded { hdds_sim::run_erasure_coded } else { hdds_sim::run };
+    let run = if options.outage { hdds_sim::run_outage } else { run };
     let work = || {
         #[cfg(feature = "planted-bugs")]
         options.bug.into_iter().for_each(hdds_sim::bugs::Bug::plant);

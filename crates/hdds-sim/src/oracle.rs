@@ -122,6 +122,8 @@ pub struct Oracle {
 
     /// Blocks that were acknowledged.
     pub acknowledged: u64,
+    /// When a replicated block was last acknowledged, or writes became possible again.
+    pub progress_at: Millis,
     /// The first violation.
     pub violation: Option<String>,
 }
@@ -342,6 +344,7 @@ impl World {
         self.oracle.acknowledged += u64::from(block.acknowledged.is_none());
         (block.acknowledged, block.is_excused) = (Some((len, at.index)), holders.is_empty());
         block.holders = holders;
+        self.oracle.progress_at = self.now;
     }
 
     /// All datanodes of a group have committed these data.

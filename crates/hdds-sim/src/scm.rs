@@ -18,6 +18,7 @@ use crate::reclaim::Retired;
 /// Ozone's rules with times of seconds instead of minutes.
 pub fn rules(random: &mut Random) -> Rules {
     Rules {
+        silent_after_ms: 4_500,
         stale_after_ms: 10_000,
         dead_after_ms: 20_000,
         container_bytes: CONTAINER_BYTES,

@@ -9,6 +9,7 @@ use hdds_proto::datanode::ContainerCommandResponseProto;
 use hdds_types::{ContainerId, DatanodeId, OperationalState};
 use multiraft::GroupId;
 use ratis_core::{Millis, PeerId};
+use scm_core::Rules;
 use uuid::Uuid;
 
 use crate::client::Writer;
@@ -18,7 +19,7 @@ use crate::oracle::Oracle;
 use crate::process::{Process, Settings};
 use crate::random::Random;
 use crate::reclaim::MissedDeletions;
-use crate::scm::{self, Scms};
+use crate::scm::Scms;
 use crate::tasks::{Caller, DatanodeRequest, Tasks};
 
 /// When a run begins, in milliseconds since 1970.
@@ -113,6 +114,13 @@ pub struct Node {
     is_queued: [bool; 3],
 }
 
+impl Node {
+    /// Whether all packets to and from it are dropped.
+    pub fn is_silent(&self, now: Millis) -> bool {
+        self.isolated_until.iter().all(|until| *until > now)
+    }
+}
+
 /// Everything.
 pub struct World {
     /// The time.
@@ -133,6 +141,8 @@ pub struct World {
     pub missed: MissedDeletions,
     /// Clients write and faults occur.
     pub is_turbulent: bool,
+    /// Faults are drawn at random, instead of following a script.
+    pub has_random_faults: bool,
     /// Most blocks are erasure coded.
     pub is_erasure_coded: bool,
     /// Events so far.
@@ -153,9 +163,9 @@ pub fn node_number(id: &str) -> usize {
 
 impl World {
     /// SCMs without datanodes.
-    pub fn new(seed: u64, is_erasure_coded: bool) -> Self {
+    pub fn new(seed: u64, is_erasure_coded: bool, rules: fn(&mut Random) -> Rules) -> Self {
         let mut random = Random::new(seed);
-        let (rules, count) = (scm::rules(&mut random), 1 + random.below(2));
+        let (rules, count) = (rules(&mut random), 1 + random.below(2));
         let mut world = Self {
             now: START,
             scms: Scms::new(count, rules, &mut random, START),
@@ -166,6 +176,7 @@ impl World {
             oracle: Oracle::default(),
             missed: MissedDeletions::default(),
             is_turbulent: true,
+            has_random_faults: true,
             is_erasure_coded,
             steps: 0,
             clock: Arc::new(AtomicU64::new(START)),
@@ -405,6 +416,7 @@ impl World {
             self.post(to, delay, NodeEvent::Packet(from, group, Box::new(packet)));
         } else if let Packet::Request(stream, _) = packet
             && self.nodes[to].process.is_none()
+            && !self.nodes[to].is_silent(self.now)
         {
             let failed = Packet::Failed(stream, true);
             self.post(from, latency, NodeEvent::Packet(to, group, Box::new(failed)));

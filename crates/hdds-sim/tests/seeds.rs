@@ -30,6 +30,23 @@ fn erasure_coded_seeds_lose_nothing_and_leave_nothing() {
     assert!(acknowledged > 3 * SEEDS, "only {acknowledged} blocks were acknowledged");
 }
 
+fn assert_progress(first: u64) {
+    for seed in (first..(SEEDS / 10).max(10)).step_by(2) {
+        hdds_sim::run_outage(seed)
+            .unwrap_or_else(|error| panic!("--outage --seed {seed}: {error}"));
+    }
+}
+
+#[test]
+fn three_datanodes_keep_writing_and_deleting_with_one_away() {
+    assert_progress(0);
+}
+
+#[test]
+fn a_silent_datanode_delays_neither_new_pipelines_nor_replication() {
+    assert_progress(1);
+}
+
 #[test]
 fn a_seed_decides_the_whole_run() {
     for seed in 0..SEEDS / 20 {

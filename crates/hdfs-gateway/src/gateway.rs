@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use hadoop_rpc::server::{Protocol, RpcServer, ServerSettings};
 use ozone_config::Configuration;
+use ozone_gateway::{Heartbeats, Kind};
 use ozone_http::{HttpServer, Ports};
 use ozone_metrics::{Counter, Records};
 use tokio::net::TcpListener;
@@ -14,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::blocks::Blocks;
 use crate::leases::Leases;
+use crate::memory::Memory;
 use crate::namenode::{self, NameNode};
 use crate::security::{self, Security};
 use crate::settings::{self, Hdfs, View};
@@ -21,6 +23,7 @@ use crate::users::Users;
 use crate::{pages, transfer};
 
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a shutdown waits for open files to be closed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(6);
 /// No call of the client protocol carries file data.
@@ -31,6 +34,7 @@ pub struct Shared {
     pub users: Arc<Users>,
     pub blocks: Blocks,
     pub leases: Leases,
+    pub memory: Memory,
     pub bytes_read: Counter,
     pub bytes_written: Counter,
     pub failed_transfers: Counter,
@@ -41,6 +45,7 @@ pub struct HdfsGateway {
     shared: Arc<Shared>,
     rpc: RpcServer,
     web: HttpServer,
+    heartbeats: Heartbeats,
     stop: CancellationToken,
 }
 
@@ -60,6 +65,7 @@ impl HdfsGateway {
         let users = Arc::new(Users::new(conf, view, security.as_ref())?);
         let shared = Arc::new(Shared {
             blocks: Blocks::new(Arc::clone(&users), data.local_addr()?, &settings),
+            memory: Memory::new(conf, users.client.clone())?,
             users,
             leases: Leases::default(),
             bytes_read: Counter::default(),
@@ -107,7 +113,10 @@ impl HdfsGateway {
         ));
         let expiry = Arc::clone(&shared).expire_leases(settings.lease_hard_limit);
         tokio::spawn(stop.clone().run_until_cancelled_owned(expiry));
-        Ok(Self { shared, rpc, web, stop })
+        let idle = Arc::clone(&shared).release_idle_memory();
+        tokio::spawn(stop.clone().run_until_cancelled_owned(idle));
+        let heartbeats = Heartbeats::start(shared.users.client.om(), Kind::Hdfs, rpc.address());
+        Ok(Self { shared, rpc, web, heartbeats, stop })
     }
 
     /// The address for `hdfs://`.
@@ -123,6 +132,7 @@ impl HdfsGateway {
     /// Closes its ports, and the files that are open for writing.
     pub async fn shutdown(self) {
         self.stop.cancel();
+        self.heartbeats.stop().await;
         let leases = &self.shared.leases;
         let closed = async {
             self.rpc.shutdown().await;
@@ -152,7 +162,17 @@ impl Shared {
         }
     }
 
+    async fn release_idle_memory(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
+            for file in self.leases.idle_with_memory() {
+                tokio::spawn(async move { file.release_memory().await });
+            }
+        }
+    }
+
     fn collect(&self, records: &mut Records) {
+        self.memory.collect(records);
         records
             .record("HdfsGatewayMetrics")
             .gauge("OpenFiles", self.leases.count() as u64)

@@ -7,23 +7,28 @@ use std::time::Duration;
 use anyhow::Context;
 use hadoop_rpc::proxy_user::ProxyUsers;
 use ozone_config::Configuration;
+use ozone_gateway::{Heartbeats, Kind};
 use ozone_http::axum::Router;
 use ozone_http::{HttpServer, Limits, Ports};
 
+use crate::memory::Memory;
 use crate::security::Security;
 use crate::settings::{self, View};
 use crate::users::Users;
 use crate::{pages, webhdfs};
 
 const LIMITS: Limits = Limits {
-    connections: 1024,
+    connections: 4096,
     idle: Duration::from_secs(60),
     buffer: 256 << 10,
     drain: Duration::from_secs(5),
 };
 
 /// A running gateway for `webhdfs://`.
-pub struct HttpFs(HttpServer);
+pub struct HttpFs {
+    server: HttpServer,
+    heartbeats: Option<Heartbeats>,
+}
 
 impl HttpFs {
     /// Opens port 14000, which also has the web pages.
@@ -36,7 +41,11 @@ impl HttpFs {
         let settings = settings::HttpFs::read(conf, security.is_some())?;
         let users = Users::new(conf, View::read(conf)?, security.as_ref())?;
         let daemon = pages::daemon(conf, ("HttpFS", "HttpFS Gateway"), users.client.clone());
+        let (memory, om) = (Memory::new(conf, users.client.clone())?, users.client.om().clone());
+        let counted = memory.clone();
+        daemon.registry.register(move |records| counted.collect(records));
         let server = webhdfs::Server {
+            memory,
             users,
             proxy_users: ProxyUsers::from_conf(conf)?,
             access: settings.access,
@@ -46,16 +55,21 @@ impl HttpFs {
         let router = files.merge(daemon.router(&settings.http, Router::new()));
         let ports =
             Ports::open(&settings.http).await.context("failed to open the port of HttpFS")?;
-        Ok(Self(HttpServer::serve_router(ports, router, LIMITS)))
+        let address = ports.plain_address().or(ports.secure_address());
+        let heartbeats = address.map(|address| Heartbeats::start(&om, Kind::HttpFs, address));
+        Ok(Self { server: HttpServer::serve_router(ports, router, LIMITS), heartbeats })
     }
 
     /// The address for `webhdfs://`.
     pub fn address(&self) -> Option<SocketAddr> {
-        self.0.address()
+        self.server.address()
     }
 
     /// Closes the port and finishes the requests in progress.
     pub async fn shutdown(self) {
-        self.0.shutdown().await;
+        if let Some(heartbeats) = self.heartbeats {
+            heartbeats.stop().await;
+        }
+        self.server.shutdown().await;
     }
 }

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures_util::StreamExt;
-use hdds_types::ReplicationConfig;
-use ozone_client::key::KeyWriter;
+use ozone_gateway::{CHECK_INTERVAL, Upload};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -36,9 +35,11 @@ pub struct OpenFile {
 
 struct State {
     /// `None` once it is closed or a write has failed.
-    writer: Option<KeyWriter>,
+    writer: Option<Upload>,
     length: u64,
     is_synced: bool,
+    /// Since when the gateway has waited for the client.
+    idle_since: Instant,
     block: Option<OpenBlock>,
 }
 
@@ -117,18 +118,33 @@ impl OpenFile {
         data.advance(data.len().min(usize::try_from(known).unwrap_or(usize::MAX)));
         let (mut writer, count) =
             (state.writer.take().ok_or_else(|| self.lost())?, data.len() as u64);
+        writer.note_wait(state.idle_since.elapsed()).await?;
         writer.write(data).await?;
+        state.idle_since = Instant::now();
         (state.writer, state.length) = (Some(writer), state.length + count);
         state.is_synced &= count == 0;
         Ok(())
+    }
+
+    /// Writes out what an idle client has left in memory, as far as the budget needs it.
+    pub async fn release_memory(&self) {
+        let mut state = self.state.lock().await;
+        let Some(mut writer) = state.writer.take() else { return };
+        match writer.note_wait(state.idle_since.elapsed()).await {
+            Ok(()) => (state.writer, state.idle_since) = (Some(writer), Instant::now()),
+            Err(error) => {
+                tracing::warn!(path = self.path, %error, "failed to write the data of an idle client")
+            }
+        }
     }
 
     /// Makes the file and all its data durable and visible. As in HDFS, this does nothing for an erasure-coded file.
     pub async fn sync(&self) -> Result<()> {
         let mut state = self.state.lock().await;
         let mut writer = state.writer.take().ok_or_else(|| self.lost())?;
-        if !state.is_synced && !matches!(writer.replication(), ReplicationConfig::Ec(_)) {
+        if !state.is_synced && !writer.is_striped() {
             writer.hsync().await?;
+            state.idle_since = Instant::now();
         }
         (state.writer, state.is_synced) = (Some(writer), true);
         Ok(())
@@ -163,10 +179,16 @@ impl Leases {
         &self,
         holder: Holder,
         path: &str,
-        writer: KeyWriter,
+        writer: Upload,
         length: u64,
     ) -> Result<u64> {
-        let state = State { writer: Some(writer), length, is_synced: false, block: None };
+        let state = State {
+            writer: Some(writer),
+            length,
+            is_synced: false,
+            idle_since: Instant::now(),
+            block: None,
+        };
         let file = Arc::new(OpenFile {
             id: random_id(),
             path: path.to_owned(),
@@ -219,6 +241,21 @@ impl Leases {
         table.files.values().filter(|file| is_wanted(file, age(file))).cloned().collect()
     }
 
+    /// The files that hold a share of the budget while they wait for their clients.
+    pub fn idle_with_memory(&self) -> Vec<Arc<OpenFile>> {
+        let is_idle = |state: &State| {
+            state.writer.as_ref().is_some_and(Upload::holds_memory)
+                && state.idle_since.elapsed() >= CHECK_INTERVAL
+        };
+        self.0
+            .lock()
+            .files
+            .values()
+            .filter(|file| file.state.try_lock().is_ok_and(|it| is_idle(&it)))
+            .cloned()
+            .collect()
+    }
+
     pub fn forget(&self, file: &OpenFile) {
         let mut table = self.0.lock();
         if table.files.remove(&file.id).is_some()
@@ -236,7 +273,8 @@ impl Leases {
         let mut state = file.state.lock().await;
         file.check_last(&state, last)?;
         self.forget(file);
-        Ok(state.writer.take().ok_or_else(|| file.lost())?.close().await?)
+        state.writer.take().ok_or_else(|| file.lost())?.close().await?;
+        Ok(())
     }
 
     /// Closes files without their clients, with the data that has arrived. An erasure-coded file has promised nothing and is not
@@ -245,10 +283,7 @@ impl Leases {
         let close = |file: Arc<OpenFile>| async move {
             let mut state = file.state.lock().await;
             self.forget(&file);
-            let writer = state
-                .writer
-                .take()
-                .filter(|writer| !matches!(writer.replication(), ReplicationConfig::Ec(_)));
+            let writer = state.writer.take().filter(|writer| !writer.is_striped());
             if let Some(writer) = writer
                 && let Err(error) = writer.close().await
             {

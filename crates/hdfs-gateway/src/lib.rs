@@ -18,6 +18,7 @@ mod exception;
 mod gateway;
 mod httpfs;
 mod leases;
+mod memory;
 mod namenode;
 mod namespace;
 mod pages;

@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::apply::{Applier, Job};
 use crate::clock::Clock;
+use crate::disk_trouble::DISK_UNAVAILABLE;
 use crate::durability::Durability;
 use crate::error::RaftError;
 use crate::gate::Gathering;
@@ -97,6 +98,8 @@ pub(crate) struct Actor {
     /// The reason why the group has stopped on this node; `None` while it runs.
     pub broken: Option<String>,
     pub changed: bool,
+    /// A disk of the group completes no writes.
+    pub stalled: bool,
 }
 
 impl Actor {
@@ -140,6 +143,7 @@ impl Actor {
             log_start,
             broken: None,
             changed: true,
+            stalled: false,
         }
     }
 
@@ -222,6 +226,7 @@ impl Actor {
             return;
         }
         self.carry_out();
+        self.redirect_clients_without_disk();
         self.look_at_applied();
         // Evict after commits and replies too, or an idle group would keep its last burst in
         // memory.
@@ -269,6 +274,7 @@ impl Actor {
                 self.change(id, result, waiter);
             }
             Event::PauseElections(paused) => self.core.pause_elections(now, paused),
+            Event::Stalled(is_stalled) => self.set_stalled(now, is_stalled),
             Event::Info(waiter) => {
                 // The caller may have stopped waiting.
                 let _ = waiter.send(crate::info::describe(self));
@@ -381,7 +387,10 @@ impl Actor {
                     tracing::debug!(group = %self.group.id, %peer, reason, "AppendEntries stream failed");
                     let pause = self.links.broken(&peer, &reason);
                     self.core.stream_failed(now, &peer, call, now + pause);
-                    if self.links.is_first_failure(&peer) {
+                    if reason.contains(DISK_UNAVAILABLE) {
+                        self.core.follower_gone(now, &peer);
+                        self.serve_hopeless_watches();
+                    } else if self.links.is_first_failure(&peer) {
                         self.links.ask_whether_gone(peer, &self.core);
                     }
                 }

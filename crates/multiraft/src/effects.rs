@@ -163,7 +163,7 @@ impl Actor {
         }
     }
 
-    fn leadership(&mut self, new: ratis_core::Leadership) {
+    pub fn leadership(&mut self, new: ratis_core::Leadership) {
         let new =
             Leadership { group: self.group.id, term: new.term, role: new.role, leader: new.leader };
         let had_leader = self.group.leadership.borrow().leader.is_some();

@@ -54,7 +54,7 @@ pub(crate) struct Engine {
     /// A weak reference to this engine, for tasks that outlive the call that spawns them.
     this: Weak<Engine>,
     pub clock: Arc<Clock>,
-    disks: Vec<Disk>,
+    pub disks: Vec<Disk>,
     groups: RwLock<FxHashMap<GroupId, Running>>,
     /// Groups that have a directory but do not run: their log failed to open, or their removal has not finished.
     stopped: Mutex<FxHashMap<GroupId, Disk>>,
@@ -112,6 +112,7 @@ impl MultiRaft {
                     tracing::info!(%group, path = %path.display(), "skipped a raft group of another daemon");
                 }
             }
+            disk.space().set_waits(settings.waits_for_space);
             disks.push(disk);
         }
         if disks.is_empty() {
@@ -541,6 +542,7 @@ impl Engine {
     /// Stops all groups, the gRPC services, the ticker and the log writers.
     async fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
+        self.disks.iter().for_each(|disk| disk.space().set_waits(false));
         let _changing = self.changing.lock().await;
         let services = self.services.lock().take();
         let ticker = self.ticker.lock().take();

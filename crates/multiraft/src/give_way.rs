@@ -59,9 +59,22 @@ impl MultiRaft {
         Err(failures.join("; "))
     }
 
-    /// Transfers leadership away whenever this member is the leader and `is_unfit` returns true.
-    /// Never returns.
-    pub async fn give_way_while(&self, id: GroupId, is_unfit: impl Fn() -> bool) {
+    /// Transfers leadership away whenever this member is the leader and `is_unfit` returns true,
+    /// or the disk of its log is full. Never returns.
+    pub async fn give_way_while(&self, id: GroupId, is_unfit: impl Fn() -> bool + Sync) {
+        let measure = async {
+            loop {
+                self.measure_log_space().await;
+                tokio::time::sleep(LOOK_INTERVAL).await;
+            }
+        };
+        tokio::join!(
+            measure,
+            self.transfer_while(id, || is_unfit() || self.check_log_space().is_err())
+        );
+    }
+
+    async fn transfer_while(&self, id: GroupId, is_unfit: impl Fn() -> bool) {
         let (mut attempts, mut pause) = (0, PAUSE.0);
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;

@@ -52,6 +52,8 @@ pub(crate) enum Event {
     Transfer(Option<PeerId>, Millis, ChangeWaiter),
     /// Stop or resume campaigning.
     PauseElections(bool),
+    /// A disk of the group has stalled, or has recovered.
+    Stalled(bool),
     /// Build the reply to a `groupInfo` request.
     Info(oneshot::Sender<GroupInfoReplyProto>),
     /// List the peers that respond that they do not have the group.
@@ -195,6 +197,7 @@ pub(crate) struct Group {
     pub deadline: AtomicU64,
     /// Whether a tick is already queued in the mailbox.
     pub ticking: AtomicBool,
+    pub withdrawn: AtomicBool,
     pub metrics: Arc<GroupMetrics>,
     /// Counts queued writes, so that the event loop can wait for a larger batch.
     pub gate: Gate,
@@ -230,6 +233,7 @@ impl Group {
             leaderless_since: Mutex::new(Some(std::time::Instant::now())),
             deadline: AtomicU64::new(0),
             ticking: AtomicBool::new(false),
+            withdrawn: AtomicBool::new(false),
             metrics,
             gate: Gate::default(),
             mailbox,

@@ -24,6 +24,7 @@ use ratis_proto::common::{
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
+use crate::disk_trouble::DISK_UNAVAILABLE;
 use crate::engine::Engine;
 use crate::error::RaftError;
 use crate::group::{Event, Group, PeerRequest, Sink};
@@ -147,6 +148,9 @@ impl Engine {
                 meant.escape_ascii()
             );
             return future::ready(Err(Exception::GroupMismatch(message))).boxed();
+        }
+        if group.has_withdrawn() || self.disks.iter().any(|disk| disk.space().is_waiting()) {
+            return future::ready(Err(Exception::io(DISK_UNAVAILABLE))).boxed();
         }
         let (sink, reply) = oneshot::channel();
         group.send(Event::Request(Box::new(request(sink))));

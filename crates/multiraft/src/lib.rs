@@ -32,6 +32,7 @@ mod actor;
 mod apply;
 mod clients;
 mod clock;
+mod disk_trouble;
 mod durability;
 mod effects;
 mod engine;

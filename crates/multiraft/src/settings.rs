@@ -89,6 +89,8 @@ pub struct RaftSettings {
     /// entries. This minimizes thread switches and suits a process with one group. Otherwise loops
     /// are tasks, each disk has a writer thread, and entries are applied on the blocking pool.
     pub own_thread: bool,
+    /// Whether log writes wait while the disk is full. Otherwise the group fails, which suits one that can be replaced.
+    pub waits_for_space: bool,
     /// With [`Self::own_thread`]: how long writes may wait for others to share their sync, while
     /// several clients write. Zero never waits.
     pub gather_max: Duration,
@@ -98,7 +100,7 @@ pub struct RaftSettings {
 
 impl RaftSettings {
     /// The [`Self::promised_heartbeat`] for a service with one group: a hung leader is detected
-    /// after 1.5 s. It would be too costly with many groups on one machine.
+    /// after 1.5 s.
     pub const HEARTBEAT: Duration = Duration::from_millis(300);
 
     /// The [`Self::lease`] of a service with linearizable reads. It is as long as the shortest wait before an election
@@ -141,6 +143,7 @@ impl RaftSettings {
             purge_up_to_snapshot: false,
             message_bytes_max: 33 << 20,
             own_thread: false,
+            waits_for_space: false,
             gather_max: Duration::ZERO,
             delete_removed_groups: true,
         }

@@ -10,6 +10,7 @@
 //! Start reading at [`NbdServer`], then `transmission.rs`. `wire.rs` has the messages.
 
 mod exports;
+mod memory;
 mod metrics;
 mod negotiation;
 mod settings;
@@ -26,6 +27,7 @@ use anyhow::Context;
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
+use ozone_gateway::{Heartbeats, Kind, MemoryBudget};
 use ozone_http::{Bean, Daemon, HttpServer, Ports};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
@@ -47,6 +49,7 @@ const KEEPALIVE: Duration = Duration::from_secs(60);
 struct Server {
     exports: Arc<Exports>,
     metrics: Arc<Metrics>,
+    budget: MemoryBudget,
     tls: Option<Tls>,
     connections: TaskTracker,
     stop: CancellationToken,
@@ -57,6 +60,7 @@ pub struct NbdServer {
     address: SocketAddr,
     server: Arc<Server>,
     web: HttpServer,
+    heartbeats: Heartbeats,
 }
 
 impl NbdServer {
@@ -86,8 +90,16 @@ impl NbdServer {
         let audit = AuditLog::open(&conf, "nbd", "NBDAudit", &host)?;
         let (metrics, stop) = (Arc::new(Metrics::default()), CancellationToken::new());
         let exports = Exports::new(client.clone(), audit, Arc::clone(&metrics.disks), stop.clone());
-        let server =
-            Arc::new(Server { exports, metrics, tls, connections: TaskTracker::new(), stop });
+        let budget = MemoryBudget::new(settings.memory_bytes, settings::MEMORY, Duration::ZERO);
+        let heartbeats = Heartbeats::start(client.om(), Kind::Nbd, address);
+        let server = Arc::new(Server {
+            exports,
+            metrics,
+            budget,
+            tls,
+            connections: TaskTracker::new(),
+            stop,
+        });
 
         let daemon = Arc::clone(&server).web_pages(conf, &host, client);
         // Several servers may share a host.
@@ -98,7 +110,7 @@ impl NbdServer {
         let web = HttpServer::serve(ports, &settings.http, daemon, ozone_http::axum::Router::new());
         let accepting = Arc::clone(&server).accept(listener, settings.connections_max);
         tokio::spawn(server.stop.clone().run_until_cancelled_owned(accepting));
-        Ok(Self { address, server, web })
+        Ok(Self { address, server, web, heartbeats })
     }
 
     /// Where it listens for NBD clients.
@@ -121,6 +133,7 @@ impl NbdServer {
         let Server { exports, connections, stop, .. } = &*self.server;
         stop.cancel();
         connections.close();
+        self.heartbeats.stop().await;
         let drained = async {
             connections.wait().await;
             exports.closed().await;
@@ -161,7 +174,13 @@ impl Server {
             let negotiated = Box::pin(negotiation::negotiate(&self, stream, address));
             match self.stop.run_until_cancelled(negotiated).await.transpose()?.flatten() {
                 Some(session) => {
-                    transmission::serve(session, Arc::clone(&self.metrics), &self.stop).await
+                    transmission::serve(
+                        session,
+                        Arc::clone(&self.metrics),
+                        &self.budget,
+                        &self.stop,
+                    )
+                    .await
                 }
                 None => Ok(()),
             }
@@ -178,7 +197,10 @@ impl Server {
 
     fn web_pages(self: Arc<Self>, conf: Configuration, host: &str, client: OzoneClient) -> Daemon {
         let registry = ozone_http::registry("NbdServer", host);
-        registry.register(move |records| self.metrics.collect(records, self.exports.count()));
+        registry.register(move |records| {
+            self.metrics.collect(records, self.exports.count());
+            self.budget.collect("data", records);
+        });
         let bean = Bean {
             name: "Hadoop:service=NbdServer,name=NbdServerInfo,component=ServerRuntime".to_owned(),
             modeler: "NbdServer",

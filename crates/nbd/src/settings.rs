@@ -9,6 +9,7 @@ use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
 pub const ADDRESS: &str = "ozonide.nbd.address";
 pub const TLS_DIRECTORY: &str = "ozonide.nbd.tls.dir";
+pub const MEMORY: &str = "ozonide.nbd.memory.max";
 const PRINCIPAL: &str = "ozonide.nbd.kerberos.principal";
 const PORT: u16 = 10809;
 
@@ -17,6 +18,7 @@ pub struct Settings {
     pub address: String,
     pub tls_directory: Option<PathBuf>,
     pub connections_max: usize,
+    pub memory_bytes: u64,
     pub http: HttpSettings,
 }
 
@@ -48,6 +50,7 @@ impl Settings {
             address: if has_port { address } else { format!("{address}:{PORT}") },
             tls_directory,
             connections_max: conf.integer("ozonide.nbd.connections.max", 1_024)?,
+            memory_bytes: conf.size(MEMORY, 1 << 30)?,
             http: HttpSettings::read(conf, &keys)?,
         })
     }

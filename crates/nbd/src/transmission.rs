@@ -9,24 +9,22 @@ use std::time::Instant;
 
 use block_volume::{Disk, DiskError};
 use bytes::{BufMut, Bytes, BytesMut};
+use ozone_gateway::MemoryBudget;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use crate::memory::{ConnectionMemory, Reservation};
 use crate::metrics::Metrics;
 use crate::negotiation::{Session, violation};
 use crate::wire::{self, Command, Errno, Outcome, Request, command_flag};
 
-/// The memory of one connection's unanswered requests. At the limit, no further request is read.
-const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
-/// What each request counts for at least, which bounds their number.
-const REQUEST_BYTES_MIN: u32 = 256 << 10;
 const SOCKET_BUFFER_BYTES: usize = 128 << 10;
 
 struct Reply {
     head: Vec<u8>,
     data: Bytes,
-    _memory: OwnedSemaphorePermit,
+    _memory: Reservation,
 }
 
 #[derive(Clone)]
@@ -43,13 +41,14 @@ struct Connection {
 struct PendingRequest {
     request: Request,
     started: Instant,
-    memory: OwnedSemaphorePermit,
+    memory: Reservation,
 }
 
 /// Returns when the client has disconnected or `stop` is cancelled, and all requests that were read are answered.
 pub async fn serve(
     session: Session,
     metrics: Arc<Metrics>,
+    budget: &MemoryBudget,
     stop: &CancellationToken,
 ) -> io::Result<()> {
     let Session { stream, attachment, is_structured, has_block_status } = session;
@@ -57,8 +56,9 @@ pub async fn serve(
     let (replies, outbox) = mpsc::unbounded_channel();
     let disk = Arc::clone(&attachment.disk);
     let connection = Connection { disk, metrics, replies, is_structured, has_block_status };
-    let receive =
-        async { stop.run_until_cancelled(connection.receive(input)).await.unwrap_or(Ok(())) };
+    let receive = async {
+        stop.run_until_cancelled(connection.receive(input, budget)).await.unwrap_or(Ok(()))
+    };
     tokio::try_join!(receive, send(output, outbox)).map(drop)
 }
 
@@ -103,9 +103,9 @@ fn failure(command: Command, error: &DiskError) -> Outcome {
 }
 
 impl Connection {
-    async fn receive(self, input: impl AsyncRead + Unpin) -> io::Result<()> {
+    async fn receive(self, input: impl AsyncRead + Unpin, budget: &MemoryBudget) -> io::Result<()> {
         let mut input = BufReader::with_capacity(SOCKET_BUFFER_BYTES, input);
-        let budget = Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX));
+        let memory = ConnectionMemory::new(budget);
         loop {
             let mut head = [0; wire::REQUEST_BYTES];
             input.read_exact(&mut head).await?;
@@ -120,7 +120,7 @@ impl Connection {
             } else {
                 0
             };
-            let memory = Arc::clone(&budget).acquire_many_owned(bytes.max(REQUEST_BYTES_MIN)).await;
+            let memory = memory.reserve(bytes).await;
             let call = PendingRequest {
                 request,
                 started: Instant::now(),

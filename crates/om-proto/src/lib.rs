@@ -6,6 +6,7 @@ pub mod conversion;
 pub mod extended;
 pub mod fields;
 pub mod fsck;
+pub mod gateways;
 pub mod limits;
 pub mod listing;
 pub mod object;

@@ -107,6 +107,8 @@ fn readiness(service: &Service) -> Probe {
             return Err("its Raft group has stopped".to_owned()).into();
         };
         let database = buffer.check().map_err(|_| "om.db cannot be written".to_owned());
+        let log = raft.server.check_log_space();
+        let database = database.and(log.map_err(|_| "the disk of its Raft log is full".to_owned()));
         let state = raft.suspension.check().and(database).and_then(|()| info.readiness(&node));
         let condition = upgrade.finalization.is_required().then_some(Condition::NotFinalized);
         Readiness::from(state)

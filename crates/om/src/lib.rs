@@ -26,6 +26,7 @@ mod database;
 mod double_buffer;
 mod encryption;
 mod epoch;
+mod gateways;
 mod grpc;
 mod ha;
 mod history;

@@ -54,7 +54,7 @@ pub(crate) struct Service {
     pub conversions_changed: Arc<tokio::sync::Notify>,
     pub snapshot_signals: Arc<crate::service::snapshots::Signals>,
     pub diff_jobs: DiffJobs,
-    pub locations: Locations,
+    pub locations: Arc<Locations>,
     pub topology: Topology,
     pub scm: ScmClient,
     pub scm_blocks: ScmBlockClient,
@@ -62,6 +62,7 @@ pub(crate) struct Service {
     pub metrics: Arc<OmMetrics>,
     pub history: Arc<History>,
     pub audit: Option<Arc<AuditLog>>,
+    pub gateways: crate::gateways::GatewayRegistry,
 }
 
 /// The resources that startup opens before it builds the [`Service`].
@@ -112,11 +113,12 @@ impl Service {
                 history: opened.history.clone(),
             })),
             service_list: opened.service_list(conf)?,
-            locations: Locations::new(scm.clone(), entries_max, ttl),
+            locations: Arc::new(Locations::new(scm.clone(), entries_max, ttl)),
             conversions_changed: Arc::default(),
             snapshot_signals: Arc::default(),
             diff_jobs: DiffJobs::new(settings.snapshot_diff, tables.clone()),
             topology: Topology::read(conf)?,
+            gateways: Default::default(),
             audit: AuditLog::open(conf, "om", "OMAudit", &settings.rpc.host)?,
             settings: settings.clone(),
             raft: raft.clone(),

@@ -97,6 +97,12 @@ impl RaftHandle {
                 format!("{} It is {reason}", not_leader_message(&self.node, None)),
             )
         })?;
+        // The Raft loop is blocked then, and cannot learn that another member leads.
+        if self.server.is_waiting_for_space()
+            && let Some(redirect) = self.giving_way("The disk of its Raft log is full")
+        {
+            return Err(redirect);
+        }
         let (role, leader) = {
             let leadership = self.leadership.borrow();
             (leadership.role, leadership.leader.clone())
@@ -129,6 +135,14 @@ impl RaftHandle {
         read.map(drop).map_err(|error| self.rpc_error(&error))
     }
 
+    /// Checks that `om.db` and the Raft log can be written.
+    ///
+    /// # Errors
+    /// The cause, as a message for the client.
+    pub fn check_disks(&self) -> Result<(), String> {
+        self.buffer.check().and_then(|()| self.server.check_log_space())
+    }
+
     /// Transfers leadership away while `om.db` cannot be written, since this OM would reject every
     /// write.
     pub async fn give_way_without_disk(self: Arc<Self>, stop: CancellationToken) {
@@ -154,7 +168,7 @@ impl RaftHandle {
     /// Not the ready leader; a rejection is in the response.
     pub async fn write_own(&self, mut request: OmRequest) -> Result<OmResponse, RpcError> {
         self.check_leader()?;
-        self.buffer.check().map_err(RpcError::io)?;
+        self.check_disks().map_err(RpcError::io)?;
         request.client_id = format!("om-{}", self.own_client);
         stamp_layout_version(&mut request);
         let bytes = self.propose(self.own_call(), Box::new(request)).await?;
@@ -181,10 +195,10 @@ impl RaftHandle {
         call: RetryKey,
         request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
-        let kind = kind_of(&request);
+        let (kind, is_s3) = (kind_of(&request), request.s3_authentication.is_some());
         let entries = [self.entry(call, request)];
         match self.upgrade.prepared.pass(kind, || self.server.propose_all(self.group, entries)) {
-            Ok([outcome]) => self.response(kind, outcome.await),
+            Ok([outcome]) => self.response(kind, is_s3, outcome.await),
             Err(error) => Ok(unlogged_response(kind, error)),
         }
     }
@@ -195,12 +209,13 @@ impl RaftHandle {
         writes: [(RetryKey, Box<OmRequest>); 2],
     ) -> [Result<Bytes, RpcError>; 2] {
         let kinds = writes.each_ref().map(|(_, request)| kind_of(request));
+        let is_s3 = writes[1].1.s3_authentication.is_some();
         let entries = writes.map(|(call, request)| self.entry(call, request));
         match self.upgrade.prepared.pass(kinds[0], || self.server.propose_all(self.group, entries))
         {
             Ok([first, second]) => {
                 let (first, second) = (first.await, second.await);
-                [self.response(kinds[0], first), self.response(kinds[1], second)]
+                [self.response(kinds[0], false, first), self.response(kinds[1], is_s3, second)]
             }
             Err(error) => kinds.map(|kind| Ok(unlogged_response(kind, error.clone()))),
         }
@@ -218,12 +233,17 @@ impl RaftHandle {
         ClientRequest { client, call, message, context: Some(context) }
     }
 
-    fn response(&self, kind: Type, outcome: Result<Reply, RaftError>) -> Result<Bytes, RpcError> {
+    fn response(
+        &self,
+        kind: Type,
+        is_s3: bool,
+        outcome: Result<Reply, RaftError>,
+    ) -> Result<Bytes, RpcError> {
         if kind == Type::Prepare && outcome.is_err() {
             self.upgrade.prepared.reopen();
         }
         match outcome {
-            Ok(reply) => Ok(reply.message),
+            Ok(reply) => Ok(crate::submit::logged_response(reply, is_s3)),
             Err(RaftError::StateMachine(error)) => {
                 Ok(unlogged_response(kind, OmError::new(Status::InternalError, error.message)))
             }

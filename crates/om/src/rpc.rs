@@ -21,7 +21,7 @@ use om_proto::extended::{self, Extended};
 use om_proto::{
     FinalizeUpgradeProgressResponse, GetQuotaRepairStatusResponse, OmRequest, OmResponse,
     ReadConsistencyProto, RefetchSecretKeyResponse, SafeMode, SetSafeModeResponse, Status, Type,
-    partial,
+    gateways, partial,
 };
 use prost::Message;
 use uuid::Uuid;
@@ -101,7 +101,14 @@ impl OzoneManagerProtocol {
 #[async_trait]
 impl Protocol for OzoneManagerProtocol {
     fn methods(&self) -> &'static [&'static str] {
-        &["submitRequest", extended::METHOD, GET_CLUSTER_ID]
+        &[
+            "submitRequest",
+            extended::METHOD,
+            GET_CLUSTER_ID,
+            gateways::HEARTBEAT,
+            gateways::LIST,
+            gateways::FORGET,
+        ]
     }
 
     fn placement(&self, method: &str, request: &Bytes) -> Placement {
@@ -120,6 +127,9 @@ impl Protocol for OzoneManagerProtocol {
     ) -> Result<Bytes, RpcError> {
         if method == GET_CLUSTER_ID {
             return Ok(self.0.cluster_id.clone().into());
+        }
+        if matches!(method, gateways::HEARTBEAT | gateways::LIST | gateways::FORGET) {
+            return Box::pin(self.0.serve_gateways(&context, method, request)).await;
         }
         let mut request = parse(request)?;
         if method == extended::METHOD {
@@ -362,7 +372,7 @@ impl Service {
         if !wants_nearest_first(request) {
             return None;
         }
-        Some(self.topology.client_location(&context.remote_ip).await)
+        Some(self.topology.client_location(&context.remote_ip, self.locations.nodes()).await)
     }
 
     /// Asks SCM where the blocks of rows are.

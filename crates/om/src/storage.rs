@@ -147,6 +147,7 @@ async fn start_server(
     let raft_settings = RaftSettings {
         server_address: SocketAddr::new(rpc.ip(), settings.ratis_port),
         own_thread: true,
+        waits_for_space: true,
         tls,
         cluster_id: Some(cluster_id.to_owned()),
         gather_max: GATHER_MAX,

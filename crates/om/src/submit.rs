@@ -30,7 +30,7 @@ impl Service {
         mut request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
         self.raft.check_leader()?;
-        if let Err(reason) = self.tables.buffer.check() {
+        if let Err(reason) = self.raft.check_disks() {
             if let Some(redirect) = self.raft.giving_way(&reason) {
                 return Err(redirect);
             }
@@ -59,7 +59,7 @@ impl Service {
         if context.retry_count > 0
             && let Some(Ok(reply)) = self.raft.server.repeated(self.raft.group, client, call).await
         {
-            return Ok(reply.message);
+            return Ok(logged_response(reply, request.s3_authentication.is_some()));
         }
         let counted = Counted::of(&request, &self.tables);
         let reply = if small_keys::is_more(&request) {
@@ -149,6 +149,15 @@ impl Service {
 fn changes_conversion(request: &OmRequest) -> bool {
     let args = request.set_bucket_property_request.as_ref().and_then(|it| it.bucket_args.as_ref());
     args.is_some_and(|args| args.metadata.iter().any(|pair| pair.key == conversion::PROPERTY))
+}
+
+/// The response to a logged request. An S3 gateway also gets the log index, which orders its event notifications.
+pub(crate) fn logged_response(reply: multiraft::Reply, is_s3: bool) -> Bytes {
+    if is_s3 {
+        om_proto::gateways::with_log_index(&reply.message, reply.index)
+    } else {
+        reply.message
+    }
 }
 
 /// Encodes the response that rejects `request` with `error`.

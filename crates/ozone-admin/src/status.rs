@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::Args;
-use cluster_status::{Report, Severity};
+use cluster_status::{Prober, Report, Severity};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 use ozone_client::user;
@@ -24,6 +24,9 @@ pub struct StatusArgs {
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     watch: Option<u64>,
+    /// First forget the gateways that are stopped or down, because they were removed on purpose
+    #[arg(long)]
+    forget_gateways: bool,
     /// Service id of the Ozone Managers (default: the only one)
     #[arg(long = "om-service-id", value_name = "serviceID")]
     om_service: Option<String>,
@@ -34,6 +37,10 @@ pub struct StatusArgs {
 pub(super) fn run(session: &Session, args: &StatusArgs) -> Result<(), Failure> {
     let (conf, user) = (args.scm.configuration(session), user::current());
     session.block_on(async {
+        if args.forget_gateways {
+            Box::pin(Prober::new(&conf, &user)?.forget_gateways(args.om_service.as_deref()))
+                .await?;
+        }
         loop {
             let report = cluster_status::report(&conf, args.om_service.as_deref(), &user);
             let report = Box::pin(report).await?;

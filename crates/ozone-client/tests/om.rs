@@ -8,6 +8,8 @@ mod fake;
 mod listings;
 #[path = "om/old_servers.rs"]
 mod old_servers;
+#[path = "om/silence.rs"]
+mod silence;
 #[path = "om/small_keys.rs"]
 mod small_keys;
 #[path = "om/striped.rs"]

@@ -7,6 +7,7 @@
 //! A database that rejects writes after an I/O error is reopened: see `recovery.rs`.
 
 mod compaction;
+mod full_disk;
 mod recovery;
 mod statistics;
 
@@ -24,7 +25,7 @@ use rust_rocksdb::{
 };
 
 use crate::recovery::Opened;
-use crate::statistics::{JobListener, Statistics};
+use crate::statistics::Statistics;
 
 /// The newest table format that RocksDB 7.7.3 reads.
 const TABLE_FORMAT_VERSION: i32 = 5;
@@ -86,6 +87,8 @@ pub struct RocksSettings {
     pub often_absent: &'static [&'static str],
     /// Whether files are compacted in the background.
     pub compacts: bool,
+    /// Whether each write-ahead log takes the space of a whole memtable at once, or all that is left of it on the disk.
+    pub preallocates: bool,
 }
 
 impl Default for RocksSettings {
@@ -98,6 +101,7 @@ impl Default for RocksSettings {
             progress: None,
             often_absent: &[],
             compacts: true,
+            preallocates: true,
         }
     }
 }
@@ -127,7 +131,7 @@ impl RocksStore {
             .create_missing_dir_durably(path)
             .map_err(|e| error(path, e.to_string()))?;
         let statistics = Arc::default();
-        let db = open(path, tables, settings, &statistics)?;
+        let db = full_disk::open(path, tables, settings, &statistics)?;
         Ok(Self::new(Opened::new(db), path, tables, settings, statistics))
     }
 
@@ -468,22 +472,19 @@ pub fn column_families(path: &Path) -> Result<Vec<String>, DbError> {
     DB::list_cf(&Options::default(), path).map_err(|e| error(path, e.to_string()))
 }
 
-/// Opens a database for reading and writing, with `tables` and all others that it has.
-fn open(
+/// `tables`, and all other column families of the database.
+fn family_names(
     path: &Path,
     tables: &[&'static str],
-    settings: &RocksSettings,
-    statistics: &Arc<Statistics>,
-) -> Result<DB, DbError> {
+    options: &Options,
+) -> Result<BTreeSet<String>, DbError> {
     let engine = |e: rust_rocksdb::Error| error(path, e.to_string());
-    let mut options = options(settings);
-    options.add_event_listener(JobListener(Arc::clone(statistics)));
     let mut names: BTreeSet<String> = tables.iter().map(|name| (*name).to_owned()).collect();
     names.insert("default".to_owned());
     if path.join("CURRENT").exists() {
-        names.extend(DB::list_cf(&options, path).map_err(engine)?);
+        names.extend(DB::list_cf(options, path).map_err(engine)?);
     }
-    DB::open_cf_descriptors(&options, path, families(names, settings)).map_err(engine)
+    Ok(names)
 }
 
 fn families(
@@ -516,6 +517,7 @@ fn options(settings: &RocksSettings) -> Options {
     options.set_keep_log_file_num(3);
     options.set_max_log_file_size(8 << 20);
     options.set_max_total_wal_size(256 << 20);
+    options.set_allow_fallocate(settings.preallocates);
     options.set_bytes_per_sync(BYTES_PER_SYNC);
     options
 }

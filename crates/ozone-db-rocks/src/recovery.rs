@@ -1,7 +1,7 @@
 //! Reopens a database after an I/O error.
 //!
 //! After most I/O errors RocksDB rejects every write until it is reopened, even if the disk has
-//! recovered. The exception is a full disk, which it monitors itself (`db/error_handler.cc`). A
+//! recovered. It resumes by itself after a full disk, but only once there is room for whole memtables. A
 //! writer that hits such an error therefore probes the disk and, if it is writable, reopens the
 //! database. A transient fault costs one reopen, a permanent one fails each write immediately, and
 //! reads continue.
@@ -22,22 +22,24 @@ use ozone_db::{Batch, DbError, Edit};
 use parking_lot::{Mutex, RwLock};
 use rust_rocksdb::DB;
 
-use crate::{RocksStore, error, known, open};
+use crate::full_disk::{Handle, is_full_disk, open};
+use crate::{RocksStore, error, known};
 
 /// How long a reopen waits for readers to finish.
 const READERS_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The minimum interval between attempts to reopen the database.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// How long RocksDB is left to recover from a full disk by itself before the database is reopened.
-const OWN_RECOVERY_MAX: Duration = Duration::from_secs(20);
 /// The size of the test write that must succeed before a reopen, in bytes.
 const PROBE_BYTES: usize = 1 << 20;
+/// The same after a full disk: enough for a manifest and an options file.
+const FULL_DISK_PROBE_BYTES: usize = 128 << 10;
 
 /// A database handle that can be closed and reopened transparently to its users.
 pub(crate) struct Opened {
     state: RwLock<State>,
     is_read_only: bool,
-    trouble: Mutex<Trouble>,
+    /// When a reopen was last tried, unless a write has succeeded since.
+    tried: Mutex<Option<Instant>>,
     /// The number of writes that bypassed the write-ahead log. `unlogged_flushed` counts those
     /// already flushed.
     unlogged: AtomicU64,
@@ -63,22 +65,16 @@ struct State {
     times: u64,
     /// Writes were lost: no further ones may follow.
     has_gap: bool,
-}
-
-#[derive(Default)]
-struct Trouble {
-    /// When writes began to fail.
-    since: Option<Instant>,
-    /// When the disk was tried last.
-    tried: Option<Instant>,
+    /// Why the database is read-only for now.
+    no_space: Option<DbError>,
 }
 
 impl Opened {
-    pub fn new(db: DB) -> Self {
+    pub fn new(Handle { db, no_space }: Handle) -> Self {
         Self {
-            state: RwLock::new(State { db: Some(db), times: 0, has_gap: false }),
+            state: RwLock::new(State { db: Some(db), times: 0, has_gap: false, no_space }),
             is_read_only: false,
-            trouble: Mutex::default(),
+            tried: Mutex::default(),
             unlogged: AtomicU64::new(0),
             unlogged_flushed: AtomicU64::new(0),
             progress: Mutex::default(),
@@ -87,7 +83,7 @@ impl Opened {
     }
 
     pub fn read_only(db: DB) -> Self {
-        let mut opened = Self::new(db);
+        let mut opened = Self::new(Handle { db, no_space: None });
         opened.is_read_only = true;
         opened
     }
@@ -156,21 +152,22 @@ impl RocksStore {
             if state.has_gap {
                 return Err(self.gap());
             }
-            let written = state.db.as_ref().map_or_else(|| Err(self.closed()), &write);
+            let written = match &state.no_space {
+                Some(cause) => Err(cause.clone()),
+                None => state.db.as_ref().map_or_else(|| Err(self.closed()), &write),
+            };
             (state.times, written)
         };
         let written = match written {
             Err(error) if is_io_error(&error) => {
                 self.reopen(times, &error)?;
-                self.look(write)
+                let no_space = self.opened.state.read().no_space.clone();
+                no_space.map_or_else(|| self.look(write), Err)
             }
             other => other,
         };
         if written.is_ok() {
-            let mut trouble = self.opened.trouble.lock();
-            if trouble.since.is_some() {
-                *trouble = Trouble::default();
-            }
+            *self.opened.tried.lock() = None;
         }
         written
     }
@@ -180,15 +177,12 @@ impl RocksStore {
         if self.opened.is_read_only {
             return Err(reason.clone());
         }
+        // A full disk is probed each time, since the caller may just have made room. Readers do not wait for that.
+        let is_full = is_full_disk(reason);
+        if is_full && probe(&self.path, FULL_DISK_PROBE_BYTES).is_err()
+            || self.opened.tried.lock().is_some_and(|tried| tried.elapsed() < RETRY_INTERVAL)
         {
-            let mut trouble = self.opened.trouble.lock();
-            let since = *trouble.since.get_or_insert_with(Instant::now);
-            if is_full_disk(reason) && since.elapsed() < OWN_RECOVERY_MAX {
-                return Err(reason.clone());
-            }
-            if trouble.tried.is_some_and(|tried| tried.elapsed() < RETRY_INTERVAL) {
-                return Err(reason.clone());
-            }
+            return Err(reason.clone());
         }
         let Some(mut state) = self.opened.state.try_write_for(READERS_WAIT_MAX) else {
             return Err(reason.clone());
@@ -196,12 +190,12 @@ impl RocksStore {
         if state.times > times && state.db.is_some() {
             return if state.has_gap { Err(self.gap()) } else { Ok(()) };
         }
-        self.opened.trouble.lock().tried = Some(Instant::now());
+        *self.opened.tried.lock() = Some(Instant::now());
         let flushed = self.opened.unlogged_flushed.load(Ordering::Acquire);
         if state.db.is_some() && self.opened.unlogged() > flushed {
             return Err(reason.clone());
         }
-        if let Err(probe_error) = probe(&self.path) {
+        if !is_full && let Err(probe_error) = probe(&self.path, PROBE_BYTES) {
             tracing::warn!(path = %self.path.display(), %reason, refusal = %probe_error, "database recovery failed: the disk is not writable; check its free space and health");
             return Err(reason.clone());
         }
@@ -209,11 +203,11 @@ impl RocksStore {
             db.cancel_all_background_work(true);
         }
         let tables: Vec<&'static str> = self.tables.iter().copied().collect();
-        let db = open(&self.path, &tables, &self.settings, &self.statistics).inspect_err(|error| {
+        let Handle { db, no_space } = open(&self.path, &tables, &self.settings, &self.statistics).inspect_err(|error| {
             tracing::error!(path = %self.path.display(), %error, "failed to reopen the database after an I/O error");
         })?;
         let has_gap = !self.has_progress(&db)?;
-        *state = State { db: Some(db), times: state.times + 1, has_gap };
+        *state = State { db: Some(db), times: state.times + 1, has_gap, no_space };
         tracing::warn!(path = %self.path.display(), %reason, has_gap, "reopened the database after an I/O error");
         if has_gap { Err(self.gap()) } else { Ok(()) }
     }
@@ -265,10 +259,10 @@ impl RocksStore {
 }
 
 /// Tests that the directory is writable by writing, syncing and removing a file.
-fn probe(directory: &Path) -> std::io::Result<()> {
+fn probe(directory: &Path, bytes: usize) -> std::io::Result<()> {
     let path = directory.join("write-probe.tmp");
     let written = File::create(&path).and_then(|mut file| {
-        file.write_all(&vec![0; PROBE_BYTES])?;
+        file.write_all(&vec![0; bytes])?;
         file.sync_all()
     });
     // A leftover file is harmless: RocksDB ignores the name, and the next probe overwrites it.
@@ -279,10 +273,6 @@ fn probe(directory: &Path) -> std::io::Result<()> {
 /// Returns whether RocksDB reported an I/O error. Its messages start with the error kind.
 fn is_io_error(error: &DbError) -> bool {
     matches!(error, DbError::Engine { message, .. } if message.starts_with("IO error"))
-}
-
-fn is_full_disk(error: &DbError) -> bool {
-    matches!(error, DbError::Engine { message, .. } if message.contains("No space left"))
 }
 
 #[cfg(test)]
@@ -466,7 +456,7 @@ mod tests {
         let reason = error(&path, "IO error: a test".to_owned());
         assert!(store.reopen(0, &reason).unwrap_err().is_lasting());
         // A second thread met the same error, and finds the database reopened.
-        *store.opened.trouble.lock() = Trouble::default();
+        *store.opened.tried.lock() = None;
         assert!(store.reopen(0, &reason).unwrap_err().is_lasting());
         assert!(store.flush().unwrap_err().is_lasting());
     }

@@ -60,17 +60,32 @@ impl Redactor {
         Self(PATTERNS.into_iter().chain(own).map(Pattern::new).collect())
     }
 
-    /// Returns `value`, or [`REDACTED`] if `key` is sensitive.
+    /// Returns `value`, or [`REDACTED`] if `key` is sensitive or `value` has a URL with credentials.
     pub fn shown<'a>(&self, key: &str, value: &'a str) -> &'a str {
         let key = key.to_lowercase();
         let secret = !value.is_empty() && self.0.iter().any(|pattern| pattern.matches(&key));
-        if secret { REDACTED } else { value }
+        // A password may contain any delimiter, so no part of such a value is safe to show.
+        let lower = value.to_ascii_lowercase();
+        let marks: &[char] = if key.ends_with("webhooks") { &['@', '?'] } else { &['@'] };
+        let mut urls = ["http://", "https://"].into_iter().filter_map(|it| lower.split_once(it));
+        if secret || urls.any(|(_, rest)| rest.contains(marks)) { REDACTED } else { value }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn urls_with_credentials_are_not_shown() {
+        let redactor = Redactor::new(&Configuration::default());
+        for value in ["a=http://h/, b=HTTPS://u:p/,@h/", "a=http://h/?token=1"] {
+            assert_eq!(redactor.shown("ozonide.s3.webhooks", value), REDACTED);
+        }
+        for value in ["a=http://h/in", "kms://http@h/kms", "om/_HOST@REALM"] {
+            assert_eq!(redactor.shown("ozonide.s3.webhooks", value), value);
+        }
+    }
 
     #[test]
     fn secrets_are_not_shown() {

@@ -118,6 +118,10 @@ where
                     Ok(connection) => {
                         return Some((Ok(connection), (incoming, Some(tls), handshakes, failures)));
                     }
+                    // Liveness probes connect and close.
+                    Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                        tracing::debug!(%error, "the peer closed the connection during the TLS handshake");
+                    }
                     Err(error) => match failures.add(Instant::now()) {
                         Some(failures) => tracing::warn!(%error, failures, "TLS handshake failed"),
                         None => tracing::debug!(%error, "TLS handshake failed"),

@@ -113,6 +113,8 @@ pub struct Core {
     /// up.
     pub(crate) initialized: bool,
     pub(crate) elections_paused: bool,
+    /// This member's disk completes no writes.
+    pub(crate) stalled: bool,
     pub(crate) log: Log,
     pub(crate) configurations: Configurations,
     pub(crate) snapshot: Option<TermIndex>,
@@ -192,6 +194,7 @@ impl Core {
             hurry_until: 0,
             hurried_elections: 0,
             elections_paused: false,
+            stalled: false,
             log,
             configurations: confs,
             snapshot,

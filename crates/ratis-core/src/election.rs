@@ -233,7 +233,7 @@ impl Core {
         let me = &self.settings.id;
         let votes = conf.is_voter(me) || conf.old_voters.contains(me) || !self.is_settled(conf);
         let knows_members = !self.installation.members_unknown;
-        self.initialized && !self.elections_paused && votes && knows_members
+        self.initialized && !self.elections_paused && !self.stalled && votes && knows_members
     }
 
     /// Whether the configuration is committed.

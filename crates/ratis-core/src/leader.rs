@@ -499,7 +499,7 @@ impl Core {
         if peer.heartbeat.is_some_and(|heartbeat| heartbeat.call <= call) {
             peer.heartbeat = None;
         }
-        peer.spoke(now);
+        peer.spoke(now, heartbeat.is_some());
         let result = AppendResult::try_from(reply.result);
         if !matches!(result, Ok(AppendResult::NotLeader) | Err(_)) {
             // A successful append enables pipelining and a rejection disables it. The leader then

@@ -56,6 +56,7 @@ mod progress;
 mod read;
 mod settings;
 mod snapshot;
+mod stall;
 mod transfer;
 mod types;
 

@@ -134,12 +134,16 @@ impl Progress {
     }
 
     /// Records a reply from the follower, and restarts the wait for requests still in flight.
-    pub(crate) fn spoke(&mut self, now: Millis) {
+    /// A reply to a heartbeat does not restart that for entries: it needs no working disk.
+    pub(crate) fn spoke(&mut self, now: Millis, is_heartbeat: bool) {
         self.last_reply = now;
         self.slow_reported = false;
         self.gone = false;
         let waits = !self.in_flight.is_empty() || self.heartbeat.is_some();
-        self.silent_since = waits.then_some(now);
+        self.silent_since = match self.in_flight.front() {
+            Some(oldest) if is_heartbeat => self.silent_since.max(Some(oldest.sent_at)),
+            _ => waits.then_some(now),
+        };
     }
 
     /// Whether the follower is down, or has left a request unanswered for `silence_timeout`

@@ -142,7 +142,7 @@ impl Core {
         }
     }
 
-    fn start_transfer(&mut self, id: Option<RequestId>, to: PeerId, timeout: Millis) {
+    pub(crate) fn start_transfer(&mut self, id: Option<RequestId>, to: PeerId, timeout: Millis) {
         let (now, phase) = (self.now, self.catch_up_phase(self.now));
         let Some(leading) = self.leading_mut() else { return };
         if let Some(peer) = leading.progress.get_mut(&to) {
@@ -371,6 +371,9 @@ impl Core {
         let Phase::HandOver { asked_at: Some(_), deadline } = transfer.phase else { return };
         if reply.server_reply.as_ref().is_some_and(|header| header.success) {
             transfer.phase = Phase::Campaign { deadline };
+            if self.stalled {
+                self.become_follower(self.hard.term, None);
+            }
             return;
         }
         let (is_requested, declined) = (transfer.id.is_some(), transfer.declined);

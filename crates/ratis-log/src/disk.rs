@@ -17,6 +17,7 @@ use crate::metrics::{DiskMetrics, Workload};
 use crate::queue::Queue;
 use crate::reader::LogReader;
 use crate::recovery::Recovered;
+use crate::space::LogSpace;
 use crate::storage::{self, GroupPaths};
 use crate::writer::{GroupFiles, Operation, Writer};
 
@@ -42,6 +43,7 @@ struct Inner {
     queue: Queue<Operation>,
     next_slot: AtomicU64,
     metrics: Arc<DiskMetrics>,
+    space: Arc<LogSpace>,
     thread: Mutex<Option<JoinHandle<()>>>,
     /// The writer that callers run themselves; `None` if the disk has a writer thread.
     writer: Option<Mutex<Writer>>,
@@ -75,6 +77,7 @@ impl Disk {
             queue,
             next_slot: AtomicU64::new(0),
             metrics,
+            space: Arc::default(),
             thread: Mutex::new(Some(thread)),
             writer: None,
         };
@@ -106,6 +109,7 @@ impl Disk {
             queue,
             next_slot: AtomicU64::new(0),
             metrics,
+            space: Arc::default(),
             thread: Mutex::new(None),
             writer,
         };
@@ -126,6 +130,18 @@ impl Disk {
     /// The busy time and write latency of this disk's log writer.
     pub fn workload(&self) -> Workload {
         self.inner.metrics.workload()
+    }
+
+    /// Whether the disk is full.
+    pub fn space(&self) -> &LogSpace {
+        &self.inner.space
+    }
+
+    /// Measures the free space, and counts the disk as full below `free_bytes_min`. Blocks.
+    pub fn measure_space(&self, free_bytes_min: u64) {
+        // Some file systems report no sizes.
+        let fs = self.inner.host.capacity(self.path()).ok().filter(|fs| fs.capacity > 0);
+        self.space().set_low(self.path(), fs.is_some_and(|fs| fs.available < free_bytes_min));
     }
 
     pub(crate) fn metrics(&self) -> &DiskMetrics {
@@ -164,7 +180,8 @@ impl Disk {
         let paths = self.paths(group);
         let is_new = paths.create(members)?;
         let lock = paths.lock()?;
-        let (files, mut recovered) = LogFiles::open(Box::new(paths.folder()), settings)?;
+        let (mut files, mut recovered) = LogFiles::open(Box::new(paths.folder()), settings)?;
+        files.share_space(self.inner.space.clone());
         recovered.is_new = is_new;
         let slot = self.inner.next_slot.fetch_add(1, Ordering::Relaxed);
         let reader = LogReader { current: paths.folder(), segments: files.segments() };

@@ -14,6 +14,7 @@ use crate::format::{self, MAGIC};
 use crate::meta::{self, Metadata};
 use crate::recovery::{self, Recovered};
 use crate::segment::{Segment, Segments};
+use crate::space::LogSpace;
 
 /// The initial preallocation of a segment, in bytes; it grows with the segment's size.
 const ZEROS_BYTES_MIN: u64 = 64 << 10;
@@ -122,6 +123,10 @@ impl LogFiles {
             Self { dir, settings, segments, open: None, unsynced: false, used: 0, round_bytes: 0 },
             recovered,
         ))
+    }
+
+    pub(crate) fn share_space(&mut self, space: Arc<LogSpace>) {
+        self.dir.space = space;
     }
 
     pub(crate) fn segments(&self) -> Arc<Mutex<Segments>> {
@@ -379,9 +384,9 @@ impl LogFiles {
         while open.size < end {
             let count = (end - open.size).min(ZEROS.len() as u64);
             let zeros = ZEROS.get(..count as usize).unwrap_or_default();
-            if let Err(error) = open.write(zeros, open.size) {
+            if let Err(error) = open.pad(zeros) {
                 // The disk may be almost full. Entries may still fit, so this is not fatal.
-                tracing::warn!(%error, path = %open.path.display(), "failed to preallocate the raft log segment");
+                tracing::debug!(%error, path = %open.path.display(), "failed to preallocate the raft log segment");
                 break;
             }
             self.unsynced = true;

@@ -3,10 +3,12 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ozone_host::{File, Host, OpenMode};
 
 use crate::error::LogError;
+use crate::space::LogSpace;
 
 /// A file that is open for writing.
 pub trait WritableFile: Send {
@@ -177,15 +179,18 @@ impl Folder for HostFolder {
 }
 
 /// Wraps a [`Folder`] and adds the operation and file path to its errors.
-pub(crate) struct LogDir(Box<dyn Folder>);
+pub(crate) struct LogDir {
+    folder: Box<dyn Folder>,
+    pub space: Arc<LogSpace>,
+}
 
 impl LogDir {
     pub fn new(folder: Box<dyn Folder>) -> Self {
-        Self(folder)
+        Self { folder, space: Arc::default() }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.folder.path().join(name)
     }
 
     fn tried<T>(
@@ -198,46 +203,48 @@ impl LogDir {
     }
 
     pub fn list(&self) -> Result<Vec<String>, LogError> {
-        self.tried("list", "", self.0.list())
+        self.tried("list", "", self.folder.list())
     }
 
     pub fn read(&self, name: &str) -> Result<Vec<u8>, LogError> {
-        self.tried("read", name, self.0.read(name))
+        self.tried("read", name, self.folder.read(name))
     }
 
     pub fn read_durable(&self, name: &str) -> Result<Vec<u8>, LogError> {
-        self.tried("read", name, self.0.read_durable(name))
+        self.tried("read", name, self.folder.read_durable(name))
     }
 
     /// Reads a whole file; `None` if it does not exist.
     pub fn read_if_there(&self, name: &str) -> Result<Option<Vec<u8>>, LogError> {
-        match self.0.read(name) {
+        match self.folder.read(name) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             other => self.tried("read", name, other).map(Some),
         }
     }
 
     pub fn create(&self, name: &str) -> Result<OpenFile, LogError> {
-        let file = self.tried("create", name, self.0.create(name))?;
-        Ok(OpenFile { file, path: self.path(name), size: 0 })
+        let created = self.space.retry(self.folder.path(), || self.folder.create(name));
+        let file = self.tried("create", name, created)?;
+        Ok(OpenFile { file, path: self.path(name), size: 0, space: self.space.clone() })
     }
 
     pub fn open(&self, name: &str) -> Result<OpenFile, LogError> {
-        let file = self.tried("open", name, self.0.open(name))?;
+        let file = self.tried("open", name, self.folder.open(name))?;
         let size = self.tried("inspect", name, file.len())?;
-        Ok(OpenFile { file, path: self.path(name), size })
+        Ok(OpenFile { file, path: self.path(name), size, space: self.space.clone() })
     }
 
     pub fn rename(&self, from: &str, to: &str) -> Result<(), LogError> {
-        self.tried("rename", from, self.0.rename(from, to))
+        let renamed = self.space.retry(self.folder.path(), || self.folder.rename(from, to));
+        self.tried("rename", from, renamed)
     }
 
     pub fn remove(&self, name: &str) -> Result<(), LogError> {
-        self.tried("remove", name, self.0.remove(name))
+        self.tried("remove", name, self.folder.remove(name))
     }
 
     pub fn sync(&self) -> Result<(), LogError> {
-        self.tried("sync", "", self.0.sync())
+        self.tried("sync", "", self.folder.sync())
     }
 
     /// Replaces a file so that a crash leaves the old or the new content.
@@ -257,12 +264,21 @@ pub(crate) struct OpenFile {
     pub path: PathBuf,
     /// The file size in bytes, including preallocated zeros.
     pub size: u64,
+    space: Arc<LogSpace>,
 }
 
 impl OpenFile {
     pub fn write(&mut self, bytes: &[u8], offset: u64) -> Result<(), LogError> {
-        self.file.write_all_at(bytes, offset).map_err(LogError::io("write", &self.path))?;
+        let written = self.space.retry(&self.path, || self.file.write_all_at(bytes, offset));
+        written.map_err(LogError::io("write", &self.path))?;
         self.size = self.size.max(offset.saturating_add(bytes.len() as u64));
+        Ok(())
+    }
+
+    /// Appends padding, without waiting for space.
+    pub fn pad(&mut self, zeros: &[u8]) -> Result<(), LogError> {
+        self.file.write_all_at(zeros, self.size).map_err(LogError::io("write", &self.path))?;
+        self.size += zeros.len() as u64;
         Ok(())
     }
 

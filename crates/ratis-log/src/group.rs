@@ -159,6 +159,11 @@ impl GroupLog {
         &self.cache
     }
 
+    /// Whether the log's disk is full.
+    pub fn space(&self) -> &crate::LogSpace {
+        self.disk.space()
+    }
+
     /// The reader for entries on disk, including those evicted from the cache.
     pub fn reader(&self) -> &LogReader {
         &self.reader

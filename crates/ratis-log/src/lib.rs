@@ -48,6 +48,7 @@ mod queue;
 mod reader;
 mod recovery;
 mod segment;
+mod space;
 mod storage;
 mod writer;
 
@@ -60,3 +61,4 @@ pub use metrics::Workload;
 pub use reader::LogReader;
 pub use recovery::Recovered;
 pub use segment::parse_name as parse_segment_name;
+pub use space::LogSpace;

@@ -9,6 +9,17 @@ use tonic::Status;
 use crate::frames::{BulkPath, Messages};
 use crate::gather;
 
+/// Whether a gRPC server responds to a health check. Any response counts, also that it has no such service.
+pub async fn responds(channel: Channel) -> bool {
+    let (requests, queue) = mpsc::unbounded_channel();
+    // Sending cannot fail: the receiver is still held here.
+    let _ = requests.send(());
+    drop(requests);
+    let response = gather::open(channel, "/grpc.health.v1.Health/Check", queue).await;
+    // A status that the server sent has no local cause.
+    response.err().is_none_or(|status| std::error::Error::source(&status).is_none())
+}
+
 /// An open call; dropping it ends the call.
 pub struct StreamingCall<T, R> {
     requests: mpsc::UnboundedSender<T>,

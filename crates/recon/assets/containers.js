@@ -161,8 +161,9 @@ export async function containerPage({ cluster, id, query }) {
       ? { title: "Replica index", cell: (row) => String(row.index ?? "–"), isNumber: true }
       : { title: "BCSID", cell: (row) => row.sequenceId, isNumber: true },
   ];
+  const isUnreadable = view.explanation.some((line) => line.startsWith("It is UNREADABLE"));
   const content = [
-    heading(`Container ${container.id}`, state(container.state)),
+    heading(`Container ${container.id}`, state(container.state), isUnreadable && state("UNREADABLE")),
     html(
       "div",
       { class: "tiles" },

@@ -40,7 +40,7 @@ export function condition({ health, operationalState, isSilent, failedVolumes })
   const named = (/** @type {string} */ name) => ({ tone: toneOf(name), text: label(name) });
   if (["DECOMMISSIONED", "IN_MAINTENANCE"].includes(operationalState)) return named(operationalState);
   if (!health.startsWith("HEALTHY")) return named(health);
-  if (isSilent) return { tone: "warning", text: "Missed a heartbeat" };
+  if (isSilent) return { tone: "warning", text: "Not responding" };
   if (operationalState !== "IN_SERVICE") return named(operationalState);
   return failedVolumes.length > 0 ? { tone: "warning", text: counted(failedVolumes.length, "failed volume") } : named(health);
 }
@@ -60,7 +60,7 @@ export function isOverdue({ health, isSilent }) {
 export function overdueNote(datanodes) {
   const count = datanodes.filter((node) => isOverdue(node) && condition(node).tone !== "neutral").length;
   const rule = "SCM counts the replicas there until `ozone.scm.dead.node.interval` has passed, by default 10 minutes.";
-  return count > 0 ? [`Heartbeats of ${counted(count, "datanode")} are overdue. ${rule}`] : [];
+  return count > 0 ? [`No response from ${counted(count, "datanode")}. ${rule}`] : [];
 }
 
 /** @param {Datanode} node */

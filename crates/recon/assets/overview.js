@@ -10,6 +10,7 @@ import { badge, card, empty, here, meter, otherBytes, prose, state, switcher, ta
 const PROBLEMS_SHOWN = 5;
 /** More datanodes get the whole width. */
 const BESIDE_MAX = 60;
+const GATEWAYS_SHOWN = 20;
 const YEAR_SECONDS = 365 * 86_400;
 const UNKNOWN = "Unknown";
 const SPANS = [
@@ -47,6 +48,7 @@ export async function overviewPage({ cluster, query }) {
       card("Metadata services", null, members(cluster)),
       card("Datanodes by rack", html("a", { href: "#/datanodes" }, "All datanodes"), datanodes),
     ),
+    cluster.gateways.length > 0 && card("Gateways", null, gateways(cluster)),
   ];
   return { title: "Overview", content };
 }
@@ -172,4 +174,18 @@ function members({ ozoneManagers, scms }) {
     { title: "Lag (entries)", cell: (row) => row.lag, isNumber: true },
   ];
   return table("Ozone Managers and SCMs", columns, rows);
+}
+
+/** @type {(cluster: Cluster) => Content} */
+function gateways({ gateways: all }) {
+  const rows = [...all].sort((a, b) => a.state.localeCompare(b.state)).slice(0, GATEWAYS_SHOWN);
+  /** @type {Column<(typeof rows)[number]>[]} */
+  const columns = [
+    { title: "Protocol", cell: (row) => row.kind },
+    { title: "State", cell: (row) => state(row.state) },
+    { title: "Address", cell: (row) => row.address },
+    { title: "Host", isMinor: true, cell: (row) => row.host },
+  ];
+  const more = all.length - rows.length;
+  return [table("Gateways", columns, rows), more > 0 && empty(`${number(more)} more are not shown.`)];
 }

@@ -42,6 +42,7 @@ interface Cluster {
   notDiagnosed: number;
   ozoneManagers: Member[];
   scms: Member[];
+  gateways: { kind: string; host: string; address: string; state: string }[];
   keys: number | null;
   forecast: { observedSeconds: number; bytesPerDay: number; secondsUntilFull: number | null } | null;
   storage: BlockLayer | null;

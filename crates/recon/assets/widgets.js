@@ -36,9 +36,9 @@ export function badge(tone, text) {
 
 /** @type {[Tone, RegExp][]} */
 const TONES = [
-  ["critical", /CRITICAL|DOWN|DEAD|FAILED|MISSING/],
+  ["critical", /CRITICAL|DOWN|DEAD|FAILED|MISSING|UNREADABLE/],
   ["warning", /WARNING|UNKNOWN|STALE|UNHEALTHY|STUCK|_REPLICATED|DECOMMISSIONING|ENTERING|WITHOUT/],
-  ["ok", /^(OK|LEADER|HEALTHY|OPEN|NORMAL)$/],
+  ["ok", /^(OK|UP|LEADER|HEALTHY|OPEN|NORMAL)$/],
 ];
 
 /** @param {string} name */

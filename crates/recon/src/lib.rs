@@ -50,7 +50,8 @@ use crate::cluster::Cluster;
 use crate::objects::Objects;
 
 const LIMITS: Limits = Limits {
-    connections: 256,
+    // Each upload and download holds one for as long as it takes.
+    connections: 4096,
     idle: Duration::from_secs(30),
     buffer: 64 << 10,
     drain: Duration::from_secs(1),

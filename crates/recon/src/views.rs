@@ -44,6 +44,7 @@ async fn cluster(State(cluster): State<Arc<Cluster>>) -> Reply {
         "notDiagnosed": report.not_diagnosed.len(),
         "ozoneManagers": report.members.ozone_managers,
         "scms": report.members.scms,
+        "gateways": report.gateways,
         "keys": snapshot.om_metrics.as_ref().map(|it| it.keys),
         "forecast": cluster.growth.lock().forecast(),
         "storage": storage.as_ref().ok(),
@@ -53,14 +54,20 @@ async fn cluster(State(cluster): State<Arc<Cluster>>) -> Reply {
 
 fn of_storage(storage: &Storage, inventory: &Inventory) -> Value {
     let datanodes: Vec<_> = storage.datanodes.iter().map(|it| of_datanode(it, inventory)).collect();
+    let (mut containers, mut samples) =
+        (storage.containers.clone(), storage.container_samples.clone());
+    if let Some(found) = storage.availability.as_ref().filter(|it| it.unreadable_containers > 0) {
+        containers.insert("UNREADABLE".to_owned(), found.unreadable_containers);
+        samples.insert("UNREADABLE".to_owned(), found.unreadable_samples.clone());
+    }
     json!({
         "datanodes": datanodes,
         "capacityBytes": storage.capacity_bytes,
         "usedBytes": storage.used_bytes,
         "remainingBytes": storage.remaining_bytes,
         "pendingDeletionBytes": inventory.deletions.as_ref().map(|it| it.total_block_replicated_size()),
-        "containers": storage.containers,
-        "containerSamples": storage.container_samples,
+        "containers": containers,
+        "containerSamples": samples,
         "recovery": storage.recovery,
     })
 }

@@ -40,6 +40,7 @@ use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::host_name;
+use ozone_gateway::{Heartbeats, Kind};
 use ozone_http::{HttpServer, Limits, Ports};
 
 pub use crate::authz::explain;
@@ -72,6 +73,8 @@ pub struct Gateway {
     secure_address: Option<SocketAddr>,
     server: HttpServer,
     pages: HttpServer,
+    webhooks: Arc<Webhooks>,
+    heartbeats: Heartbeats,
     checks_keys: bool,
 }
 
@@ -97,10 +100,6 @@ impl Gateway {
         let host = address.ip().to_string();
         let audit = AuditLog::open(conf, "s3g", "S3GAudit", &host)?;
         let metrics = Arc::new(Metrics::new());
-        let pages =
-            pages::start(conf, &settings.pages, &host_name(), client.clone(), Arc::clone(&metrics))
-                .await;
-        let pages = pages.context("failed to start the admin HTTP server of the S3 gateway")?;
         let webhooks = Webhooks::start(conf)?;
         let service = Service::new(
             client,
@@ -110,6 +109,9 @@ impl Gateway {
             metrics,
             webhooks,
         );
+        let pages = pages::start(conf, &host_name(), &service).await;
+        let pages = pages.context("failed to start the admin HTTP server of the S3 gateway")?;
+        let (webhooks, om) = (Arc::clone(&service.webhooks), service.own_client().om().clone());
         let http_server = Arc::new(Server::new(service, audit)?);
         if !address.ip().is_loopback() && !is_guarded {
             tracing::warn!(
@@ -118,7 +120,16 @@ impl Gateway {
             );
         }
         let server = HttpServer::serve_router(ports, http_server.router(), LIMITS);
-        Ok(Self { address, secure_address, server, pages, checks_keys: is_guarded })
+        let heartbeats = Heartbeats::start(&om, Kind::S3, address);
+        Ok(Self {
+            address,
+            secure_address,
+            server,
+            pages,
+            webhooks,
+            heartbeats,
+            checks_keys: is_guarded,
+        })
     }
 
     /// The address of the S3 port: the HTTP one, or the HTTPS one if only that is open.
@@ -138,7 +149,8 @@ impl Gateway {
 
     /// Stops accepting requests, and waits for those in progress.
     pub async fn shutdown(self) {
-        self.server.shutdown().await;
+        tokio::join!(self.heartbeats.stop(), self.server.shutdown());
+        self.webhooks.shutdown().await;
         self.pages.shutdown().await;
     }
 }

@@ -12,10 +12,10 @@ use ozone_http::axum::extract::{Path, State};
 use ozone_http::axum::response::{IntoResponse, Response};
 use ozone_http::axum::routing::put;
 use ozone_http::axum::{Extension, Router};
-use ozone_http::{Administrators, Bean, Daemon, HttpServer, HttpSettings, Ports, Visitor};
+use ozone_http::{Administrators, Bean, Daemon, HttpServer, Ports, Visitor};
 use serde_json::json;
 
-use crate::metrics::Metrics;
+use crate::service::Service;
 
 /// Starts the admin HTTP server. If its port is in use, a warning is logged and the gateway runs
 /// without it.
@@ -24,13 +24,17 @@ use crate::metrics::Metrics;
 /// A setting is malformed.
 pub async fn start(
     conf: &Configuration,
-    settings: &HttpSettings,
     host: &str,
-    client: OzoneClient,
-    metrics: Arc<Metrics>,
+    service: &Service,
 ) -> anyhow::Result<HttpServer> {
+    let (settings, client) = (&service.settings.pages, service.own_client().clone());
+    let Service { metrics, budgets, webhooks, .. } = service.clone();
     let registry = ozone_http::registry("S3Gateway", host);
-    registry.register(move |records| metrics.collect(records));
+    registry.register(move |records| {
+        metrics.collect(records);
+        budgets.collect(records);
+        webhooks.collect(records);
+    });
     let attributes = [
         ("Version", json!(ozone_http::version())),
         ("SoftwareVersion", json!(ozone_http::OZONE_VERSION)),

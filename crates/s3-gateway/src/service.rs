@@ -15,10 +15,11 @@ use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use crate::authn::caller::Caller;
 use crate::authz::cache::KnownBuckets;
 use crate::http::context::RequestContext;
-use crate::http::memory_budget::MemoryBudget;
+use crate::http::memory_budget::Budgets;
 use crate::http::operation::Operation;
 use crate::invocation;
 use crate::metrics::Metrics;
+use crate::notify::events::Events;
 use crate::notify::webhooks::Webhooks;
 use crate::resource::Resource;
 use crate::settings::Settings;
@@ -34,7 +35,7 @@ pub struct Service {
     pub audit: Option<Arc<AuditLog>>,
     pub metrics: Arc<Metrics>,
     pub webhooks: Arc<Webhooks>,
-    pub budget: MemoryBudget,
+    pub budgets: Budgets,
     pub md5_lanes: Lanes<Md5State>,
 }
 
@@ -48,8 +49,10 @@ impl Service {
         metrics: Arc<Metrics>,
         webhooks: Webhooks,
     ) -> Self {
-        let (buckets, budget) =
-            (KnownBuckets::new(&settings.volume), MemoryBudget::new(settings.data_bytes));
+        let (buckets, budgets) = (
+            KnownBuckets::new(&settings.volume),
+            Budgets::new(settings.data_bytes, settings.document_bytes),
+        );
         let (settings, key_provider, webhooks) =
             (settings.into(), key_provider.into(), webhooks.into());
         let md5_lanes = Lanes::default();
@@ -61,7 +64,7 @@ impl Service {
             audit,
             metrics,
             webhooks,
-            budget,
+            budgets,
             md5_lanes,
         }
     }
@@ -97,7 +100,7 @@ impl Service {
     pub fn client<T>(&self, request: &S3Request<T>) -> S3Result<OzoneClient> {
         let caller = RequestContext::of(&request.extensions).caller.as_ref();
         let caller = caller.ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
-        Ok(self.client_of(caller))
+        Ok(Events::of(&request.extensions).observe(self.client_of(caller)))
     }
 }
 

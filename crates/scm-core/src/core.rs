@@ -14,7 +14,7 @@ use crate::balancer::Balancer;
 use crate::block::{Deletion, IdStock};
 use crate::ledger::Ledger;
 use crate::node::{Command, DecommissionProgress, NodeIndex, Nodes};
-use crate::pipeline::Tuning;
+use crate::pipeline::{Substitutes, Tuning};
 use crate::recovery::{Adoption, Announcements};
 use crate::replication::Manager;
 use crate::rng::Rng;
@@ -70,6 +70,9 @@ pub struct Core {
     pub(crate) next_load_scan: Millis,
     pub(crate) balancer: Balancer,
     pub(crate) tuning: Tuning,
+    pub(crate) substitutes: Substitutes,
+    /// When a datanode last registered that was unknown before, or else when this SCM started.
+    pub(crate) last_registration: Millis,
     /// The progress of the datanodes that are being decommissioned or entering maintenance.
     pub(crate) decommissions: BTreeMap<DatanodeId, DecommissionProgress>,
     /// The total bytes that datanodes report having sent for container replication.
@@ -157,6 +160,8 @@ impl Core {
             planted: None,
             balancer: Balancer::default(),
             tuning: Tuning::default(),
+            substitutes: Substitutes::default(),
+            last_registration: now,
             decommissions: BTreeMap::new(),
             bytes_sent: 0,
             burials: Vec::new(),
@@ -240,6 +245,7 @@ impl Core {
         self.replication.reset();
         self.balancer = Balancer::default();
         self.decommissions.clear();
+        self.substitutes = Substitutes::default();
         self.closing.clear();
         self.surplus.clear();
         self.removing.clear();
@@ -440,7 +446,8 @@ impl Core {
         };
         let wanted = ReplicationConfig::Ratis(factor);
         let open = self.ledger.pipelines().any(|pipeline| {
-            pipeline.replication == wanted && pipeline.state == PipelineState::Open
+            (pipeline.replication == wanted || pipeline.is_degraded())
+                && pipeline.state == PipelineState::Open
         });
         (!open).then(|| format!("no {wanted} pipeline is open yet"))
     }

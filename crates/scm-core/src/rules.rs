@@ -21,6 +21,9 @@ pub struct Rules {
     pub balancing: Balancing,
     /// The layers of the network (`ozone.scm.network.topology.schema.file`).
     pub network: hdds_types::network::Schema,
+    /// The time without a heartbeat after which a datanode gets no new work; derived from
+    /// `hdds.heartbeat.interval`.
+    pub silent_after_ms: Millis,
     /// The time without a heartbeat after which a datanode is stale
     /// (`ozone.scm.stale.node.interval`).
     pub stale_after_ms: Millis,
@@ -54,6 +57,9 @@ pub struct Rules {
     pub pipelines_max: u64,
     /// Whether RATIS/ONE pipelines are made ahead of use (`ozone.scm.pipeline.creation.auto.factor.one`).
     pub auto_factor_one: bool,
+    /// Whether RATIS/THREE pipelines may have two members while no third datanode is available
+    /// (`ozonide.scm.pipeline.degraded.enabled`).
+    pub degraded_pipelines: bool,
     /// Free bytes that a metadata volume needs for a pipeline
     /// (`ozone.scm.datanode.ratis.volume.free-space.min`).
     pub metadata_free_bytes_min: u64,
@@ -147,6 +153,7 @@ impl Default for Rules {
         Self {
             network: Default::default(),
             balancing: Balancing::default(),
+            silent_after_ms: 45 * SECOND,
             stale_after_ms: 5 * MINUTE,
             dead_after_ms: 10 * MINUTE,
             command_queue_max: 100_000,
@@ -161,6 +168,7 @@ impl Default for Rules {
             log_delay_max_ms: 15 * SECOND,
             pipelines_max: 0,
             auto_factor_one: true,
+            degraded_pipelines: true,
             metadata_free_bytes_min: 1 << 30,
             pipeline_allocated_timeout_ms: 5 * MINUTE,
             pipeline_destroy_timeout_ms: 66 * SECOND,

@@ -22,6 +22,8 @@ pub struct SafeMode {
     exited_ms: Option<Millis>,
     /// Whether the Raft log is applied and a leader is known.
     machine_ready: bool,
+    /// Whether two datanodes suffice, because the third of three is away.
+    is_degraded: bool,
     ratis: Containers,
     ec: Containers,
     /// RATIS/THREE pipelines that were open at start.
@@ -176,6 +178,8 @@ impl Core {
             return;
         }
         self.forget_deleted();
+        self.safe_mode.is_degraded = self.rules.safe_mode_datanodes_min == THREE.required_nodes()
+            && self.can_start_degraded(now);
         if !self.safe_mode.pre_checked && self.datanode_rule().holds {
             self.safe_mode.pre_checked = true;
             self.want_pipelines();
@@ -230,7 +234,8 @@ impl Core {
     }
 
     fn datanode_rule(&self) -> RuleStatus {
-        let (registered, required) = (self.nodes.len(), self.rules.safe_mode_datanodes_min);
+        let registered = self.nodes.len();
+        let required = self.rules.safe_mode_datanodes_min - usize::from(self.safe_mode.is_degraded);
         RuleStatus {
             name: "DataNodeSafeModeRule",
             holds: registered >= required,

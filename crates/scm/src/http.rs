@@ -118,6 +118,7 @@ pub async fn start(
     let tls = sources.tls.clone();
     let cluster_id = about.shared.read(|core| core.identity.cluster_id.clone());
     crate::metrics::register(&registry, &about, sources);
+    crate::availability::start(&about.shared, &registry, conf)?;
     let database = ozone_daemon::directories::metadata_directory(conf, crate::storage::DB_DIRS)?;
     let disks = [database, settings.ratis_directory.clone()];
     let readiness = readiness(about.clone(), machine.clone());

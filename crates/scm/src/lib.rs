@@ -20,6 +20,7 @@
 //! `machine.rs`, `rpc/`.
 
 mod authorization;
+mod availability;
 mod clock;
 mod database;
 mod diagnosis;

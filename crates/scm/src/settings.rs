@@ -192,6 +192,7 @@ impl ScmSettings {
             snapshot_after_entries: Some(self.snapshot_after_entries),
             purge_gap: self.purge_gap,
             purge_up_to_snapshot: true,
+            waits_for_space: true,
             ..defaults
         }
     }
@@ -246,6 +247,13 @@ fn millis(conf: &Configuration, key: &str, value: &mut u64) -> anyhow::Result<()
 fn node_and_container_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::Result<()> {
     millis(conf, "ozone.scm.stale.node.interval", &mut rules.stale_after_ms)?;
     millis(conf, "ozone.scm.dead.node.interval", &mut rules.dead_after_ms)?;
+    let mut heartbeat_ms: u64 = 30_000;
+    millis(conf, "hdds.heartbeat.interval", &mut heartbeat_ms)?;
+    // With frequent heartbeats, a short pause under load must not count as silence.
+    let pause_ms = (rules.stale_after_ms / 2).min(10_000);
+    rules.silent_after_ms = heartbeat_ms.saturating_add(heartbeat_ms / 2).max(pause_ms);
+    rules.degraded_pipelines =
+        conf.boolean("ozonide.scm.pipeline.degraded.enabled", rules.degraded_pipelines)?;
     millis(conf, "ozone.scm.close.container.wait.duration", &mut rules.close_wait_ms)?;
     millis(conf, "hdds.scm.replication.thread.interval", &mut rules.close_resend_ms)?;
     rules.examine_every_ms = rules.close_resend_ms;

@@ -9,6 +9,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::availability::Availability;
 use crate::clock::Clock;
 use crate::replicate::{Replicator, SubmitError};
 
@@ -20,6 +21,8 @@ const CALLS_UNDER_WAY_MAX: usize = 1_024;
 pub struct Shared {
     core: Mutex<Core>,
     clock: Clock,
+    /// What the probes of the datanodes have found.
+    pub availability: Mutex<Arc<Availability>>,
     changed: watch::Sender<u64>,
     calls: mpsc::UnboundedSender<ReplicatedCall>,
 }
@@ -30,7 +33,13 @@ impl Shared {
         // The channel is bounded in practice: the core does not repeat a proposal until it is
         // settled.
         let (calls, queue) = mpsc::unbounded_channel();
-        let shared = Self { core: Mutex::new(core), clock, changed: watch::Sender::new(0), calls };
+        let shared = Self {
+            core: Mutex::new(core),
+            clock,
+            availability: Mutex::default(),
+            changed: watch::Sender::new(0),
+            calls,
+        };
         (Arc::new(shared), queue)
     }
 

@@ -247,6 +247,7 @@ async fn a_full_datanode_is_named_with_a_retryable_status_and_gets_pipelines_wit
         };
         nodes[0].client.send_heartbeat(request).await.unwrap().commands
     };
+    scm.shared.with(|core, _| core.rules.degraded_pipelines = false);
     report(0).await;
     let error = blocks.allocate_blocks(three_blocks()).await.unwrap_err();
     assert_eq!(error.status(), Some(hdds_proto::block::Status::SafeModeException));

@@ -222,8 +222,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("s3-import", &["s3-signature", "ozone-config", "ozone-http"]),
     (
+        "ozone-gateway",
+        &["hdds-client", "hdds-types", "om-proto", "ozone-client", "ozone-daemon", "ozone-metrics"],
+    ),
+    (
         "s3-gateway",
         &[
+            "ozone-gateway",
             "hadoop-auth",
             "ozone-metrics",
             "hadoop-kms",
@@ -305,9 +310,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "hdfs-gateway",
         &[
+            "ozone-gateway",
             "hadoop-auth",
             "hadoop-rpc",
-            "hdds-types",
             "om-proto",
             "ozone-client",
             "ozone-config",
@@ -319,6 +324,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "nbd",
         &[
+            "ozone-gateway",
             "block-volume",
             "hadoop-auth",
             "ozone-client",

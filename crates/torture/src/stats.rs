@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+/// An operation that takes this long is printed, so that the caller can compare it with the limit of the current fault.
+const SLOW: Duration = Duration::from_millis(500);
+
 /// What a client does.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Op {
@@ -108,6 +111,10 @@ impl Stats {
     pub fn done(&self, op: Op, began: Instant, bytes: u64) {
         let now = Instant::now();
         let seconds = self.seconds();
+        if now - began >= SLOW {
+            let took = round((now - began).as_secs_f64());
+            println!("{}", json!({"slow": {"op": op.name(), "took": took, "bytes": bytes}}));
+        }
         let mut inner = self.inner.lock();
         let millis = u32::try_from((now - began).as_millis()).unwrap_or(u32::MAX);
         inner.ops.entry(op).or_default().millis.push(millis);

@@ -1,4 +1,4 @@
-# Three SCMs, three Ozone Managers, four datanodes and an S3 gateway. With the fourth datanode, writes continue after the loss of one.
+# Three SCMs, three Ozone Managers, four datanodes and an S3 gateway. With the fourth datanode, data keeps three replicas after the loss of one.
 # S3 is at http://127.0.0.1:9878 and accepts any access key. The services start in any order.
 name: ozonide-ha
 

@@ -141,7 +141,7 @@ impl Cluster {
     fn admit(&mut self, number: usize, ids: &[u64]) {
         let details = DatanodeDetailsProto {
             uuid: Some(node_id(number).to_string()),
-            ip_address: format!("10.{}.{}.{}", number >> 16, (number >> 8) & 255, number & 255),
+            ip_address: format!("127.{}.{}.{}", number >> 16, (number >> 8) & 255, number & 255),
             host_name: format!("dn{number}"),
             network_location: Some(format!("/rack{}", number % self.racks)),
             ..DatanodeDetailsProto::default()

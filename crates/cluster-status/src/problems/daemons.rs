@@ -1,5 +1,6 @@
 //! Problems that daemons report themselves: with their disks, their network, their clock and their background work.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use ozone_http::diagnosis::{Finding, Kind};
@@ -48,7 +49,7 @@ impl<'a> Daemons<'a> {
 
     pub fn problems(&self) -> Vec<Problem> {
         let disks = self.0.iter().flat_map(of_disks);
-        let network = self.0.iter().filter_map(|daemon| self.of_network(daemon));
+        let network = self.of_network();
         let work =
             self.0.iter().flat_map(|it| of_conversions(it).into_iter().chain(of_schedules(it)));
         let identities = self.0.iter().flat_map(of_identity);
@@ -65,16 +66,32 @@ impl<'a> Daemons<'a> {
         self.0.iter().filter_map(|daemon| daemon.seconds_without(names)).max()
     }
 
-    fn of_network(&self, daemon: &Daemon<'_>) -> Option<Problem> {
-        let mut others = self.0.iter().filter(|it| it.seconds_without(daemon.peer_names).is_some());
-        let first = &others.next()?.subject;
-        let message = match others.count() {
-            0 => format!("not reachable from {first}"),
-            more => format!("not reachable from {first} and {more} more"),
+    fn of_network(&self) -> Vec<Problem> {
+        // For each name, the positions of the daemons that cannot reach it.
+        let mut reporters = BTreeMap::<&str, Vec<usize>>::new();
+        for (at, daemon) in self.0.iter().enumerate() {
+            for finding in daemon.findings.of(Kind::Unreachable) {
+                reporters.entry(&finding.object).or_default().push(at);
+            }
+        }
+        let of_daemon = |daemon: &Daemon<'_>| {
+            let others = daemon.peer_names.iter().filter_map(|name| reporters.get(name.as_str()));
+            let others: BTreeSet<usize> = others.flatten().copied().collect();
+            let first = &self.0[*others.first()?].subject;
+            let message = match others.len() - 1 {
+                0 => format!("not reachable from {first}"),
+                more => format!("not reachable from {first} and {more} more"),
+            };
+            let advice = "check that it is running, and the network and firewall between them";
+            let seconds =
+                others.iter().filter_map(|at| self.0[*at].seconds_without(daemon.peer_names));
+            Some(
+                daemon
+                    .warning(&message, "the connection is retried", advice)
+                    .lasting(seconds.max()),
+            )
         };
-        let advice = "check that it is running, and the network and firewall between them";
-        let found = daemon.warning(&message, "the connection is retried", advice);
-        Some(found.lasting(self.seconds_unreachable(daemon.peer_names)))
+        self.0.iter().filter_map(of_daemon).collect()
     }
 
     /// Compares each clock with the median. This machine's clock only breaks a tie.
@@ -142,7 +159,15 @@ fn of_disks(daemon: &Daemon<'_>) -> Vec<Problem> {
         );
         found.lasting(Some(it.for_seconds))
     });
-    errors.chain(full).chain(inodes).collect()
+    let deletions = daemon.findings.of(Kind::DeletionFailing).map(|it| {
+        let found = daemon.warning(
+            &format!("failed to delete blocks on {}: {}", it.object, it.error),
+            "it is retried; until it succeeds, deleted keys keep their space",
+            "remove the cause; on a full disk, delete other files or enlarge the file system",
+        );
+        found.lasting(Some(it.for_seconds))
+    });
+    errors.chain(full).chain(inodes).chain(deletions).collect()
 }
 
 fn of_identity(daemon: &Daemon<'_>) -> Vec<Problem> {

@@ -16,6 +16,7 @@ fn service(roles: &[Role]) -> Vec<Member> {
         cluster_id: None,
         findings: Findings::default(),
         peer_names: vec![format!("m{n}")],
+        gateways: Vec::new(),
     };
     roles.iter().zip(1..).map(member).collect()
 }
@@ -72,6 +73,24 @@ fn a_dead_datanode_is_a_problem_unless_it_was_decommissioned() {
     assert_eq!(found(&[Role::Leader], storage.clone()), [(Severity::Warning, "DEAD".to_owned())]);
     storage.datanodes[0].operational_state = "DECOMMISSIONED";
     assert_eq!(found(&[Role::Leader], storage), []);
+}
+
+#[test]
+fn without_probes_a_cluster_whose_datanodes_all_miss_heartbeats_is_critical() {
+    let mut storage = healthy();
+    storage.datanodes.iter_mut().for_each(|node| node.is_silent = true);
+    assert_eq!(found(&[Role::Leader], storage)[0].0, Severity::Critical);
+}
+
+#[test]
+fn five_thousand_datanodes_that_cannot_reach_their_neighbors_are_each_named() {
+    let (members, mut storage) = cluster();
+    storage.datanodes.resize(5_000, storage.datanodes[0].clone());
+    for (node, number) in storage.datanodes.iter_mut().zip(0..) {
+        node.id = number.to_string();
+        add(&mut node.findings, Kind::Unreachable, &((number + 1) % 5_000).to_string(), 1);
+    }
+    assert_eq!(lines(&members, &storage).len(), 5_000);
 }
 
 #[test]
@@ -151,6 +170,14 @@ fn a_disk_error_is_reported_once_for_nested_directories() {
     let expected = ["/data/1", "/data/10"]
         .map(|it| format!("datanode host (c): failed to write to {it}:  Some(3)"));
     assert_eq!(lines(&members, &storage), expected);
+}
+
+#[test]
+fn a_degraded_pipeline_is_a_warning() {
+    let (members, mut storage) = cluster();
+    storage.open_pipelines = [(2, 1)].into();
+    let problems = of(&members, Some(&Ok(storage)));
+    assert_eq!(problems.iter().map(|it| it.severity).collect::<Vec<_>>(), [Severity::Warning]);
 }
 
 #[test]

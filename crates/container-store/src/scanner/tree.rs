@@ -126,6 +126,11 @@ fn path(container: &Container) -> PathBuf {
     container.dir().join(format!("metadata/{}.tree", container.id()))
 }
 
+/// Where a new tree is written before it replaces the old one.
+pub(crate) fn temporary_path(container: &Container) -> PathBuf {
+    path(container).with_extension("tree.tmp")
+}
+
 /// The tree beside a container; `None` where there is none, or none that can be read.
 pub(crate) fn read(container: &Container) -> Option<ContainerMerkleTree> {
     let file = container.host().read(&path(container)).ok()?;
@@ -153,5 +158,5 @@ pub(crate) fn write(container: &Container, tree: ContainerMerkleTree) -> io::Res
         container_merkle_tree: Some(tree),
     };
     let path = path(container);
-    container.host().replace(&path, &path.with_extension("tree.tmp"), &info.encode_to_vec())
+    container.host().replace(&path, &temporary_path(container), &info.encode_to_vec())
 }

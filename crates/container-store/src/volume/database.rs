@@ -17,7 +17,7 @@ use ozone_db::{
 use ozone_host::Host;
 use parking_lot::{Mutex, RwLock};
 
-use super::health::{FailureTracker, Health};
+use super::health::{FailureTracker, Health, WriteProgress};
 use crate::settings::OpenDatabase;
 
 /// Minimum pause between attempts to reopen the database.
@@ -155,6 +155,10 @@ impl Database {
         &self.path
     }
 
+    pub fn write_progress(&self) -> WriteProgress {
+        self.tracker.progress()
+    }
+
     /// Closes the database's files. Further reads and writes fail.
     pub fn close(&self) {
         self.now.write().store = None;
@@ -249,7 +253,7 @@ fn is_shortage(text: &str) -> bool {
     text.contains("Too many open files") || text.contains("Cannot allocate memory")
 }
 
-/// Whether the error means a full disk, from which RocksDB recovers by itself once space is free.
+/// Whether the error means a full disk, from which the engine recovers by itself once space is free.
 fn is_full(text: &str) -> bool {
     text.contains("No space left")
 }
@@ -270,6 +274,7 @@ impl Store for Database {
     }
 
     fn write(&self, batch: Batch, durability: Durability) -> Result<(), DbError> {
+        let _running = self.tracker.begin();
         let (count, is_due) = {
             let unsynced = self.unsynced.lock();
             (unsynced.count, unsynced.bytes >= UNSYNCED_BYTES_MAX)

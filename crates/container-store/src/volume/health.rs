@@ -11,7 +11,7 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use ozone_host::Host;
@@ -97,11 +97,47 @@ pub(crate) struct FailureTracker {
     what: &'static str,
     present: AtomicBool,
     since: Mutex<Option<Instant>>,
+    begun: AtomicU64,
+    finished: AtomicU64,
+}
+
+/// Distinguishes a busy disk from a stalled one, if it is sampled repeatedly.
+#[derive(Clone, Copy, Default, Debug)]
+#[non_exhaustive]
+pub struct WriteProgress {
+    /// The number of writes that have ended.
+    pub finished: u64,
+    /// A write is under way.
+    pub is_writing: bool,
+    /// A write is being retried, because the whole disk fails.
+    pub is_failing: bool,
+}
+
+/// Counts a write as under way until it is dropped.
+pub(crate) struct RunningWrite<'a>(&'a FailureTracker);
+
+impl Drop for RunningWrite<'_> {
+    fn drop(&mut self) {
+        self.0.finished.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 impl FailureTracker {
     pub fn new(health: Health, what: &'static str) -> Self {
-        Self { health, what, present: AtomicBool::new(false), since: Mutex::new(None) }
+        let (present, since, begun, finished) = Default::default();
+        Self { health, what, present, since, begun, finished }
+    }
+
+    pub fn begin(&self) -> RunningWrite<'_> {
+        self.begun.fetch_add(1, Ordering::Relaxed);
+        RunningWrite(self)
+    }
+
+    pub fn progress(&self) -> WriteProgress {
+        let finished = self.finished.load(Ordering::Relaxed);
+        let is_writing = self.begun.load(Ordering::Relaxed) > finished;
+        let is_failing = is_writing && self.present.load(Ordering::Acquire);
+        WriteProgress { finished, is_writing, is_failing }
     }
 
     /// Records a failed step, pauses, and returns whether to retry. `passes` marks a shortage of

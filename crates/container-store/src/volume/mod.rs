@@ -5,7 +5,7 @@
 //!  <root>/hdds/VERSION                          which cluster and datanode the disk belongs to
 //!  <root>/hdds/<cluster>/current/containerDir<N>/<container>/{metadata,chunks}
 //!  <root>/hdds/<cluster>/<storage id>/container.db       or on a disk for databases: see `home`
-//!  <root>/hdds/<cluster>/tmp/{deleted-containers,disk-check,inodes}
+//!  <root>/hdds/<cluster>/tmp/{deleted-containers,disk-check,inodes,reserve}
 //! ```
 
 mod choose;
@@ -16,6 +16,7 @@ mod home;
 mod inodes;
 mod open;
 mod probe;
+mod reserve;
 mod space;
 
 use std::io;
@@ -34,6 +35,7 @@ pub use choose::choose;
 pub(crate) use database::Database;
 pub use format::{FormatError, Version};
 pub(crate) use health::Health;
+pub use health::WriteProgress;
 pub use space::{Space, SpaceLimits, Usage};
 
 pub use crate::storage_type::StorageType;
@@ -41,6 +43,7 @@ pub use crate::storage_type::StorageType;
 use health::FailureTracker;
 
 use crate::block_file::BlockIo;
+use crate::deletion_failures::DeletionFailures;
 use crate::open_blocks::OpenBlocks;
 use crate::pack::OpenPacks;
 use crate::settings::{OpenDatabase, VolumeSettings};
@@ -53,6 +56,8 @@ const FAILED_CHECKS_MAX: u32 = 2;
 
 /// Empty files that hold inodes back, below the cluster's directory: see `inodes`.
 pub(crate) const INODE_RESERVE: &str = "tmp/inodes";
+/// The file that holds space back, below the cluster's directory: see `reserve`.
+pub(crate) const SPACE_RESERVE: &str = "tmp/reserve";
 /// The temporary directory of imports and exports. Its contents are useless after a crash.
 const COPIES: &str = "tmp/container-copy";
 /// Containers per directory, as a power of two.
@@ -109,6 +114,7 @@ pub struct Volume {
     settled: AtomicBool,
     failed_checks: AtomicU32,
     check_requested: AtomicBool,
+    pub(crate) deletion_failures: DeletionFailures,
 }
 
 impl Volume {
@@ -233,6 +239,7 @@ impl Volume {
     /// The last error of `step`.
     pub(crate) fn persist<T>(&self, mut step: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         let (mut has_failed, mut was_well) = (false, false);
+        let _running = self.tracker.begin();
         loop {
             let error = match step() {
                 Ok(done) => {
@@ -268,6 +275,16 @@ impl Volume {
                 }
             }
         }
+    }
+
+    /// Counts a write outside [`Self::persist`] in [`Self::write_progress`].
+    pub(crate) fn begin_write(&self) -> health::RunningWrite<'_> {
+        self.tracker.begin()
+    }
+
+    /// The progress of the writes to its files, and of those to its database, which may be on another disk. Does not block.
+    pub fn write_progress(&self) -> [WriteProgress; 2] {
+        [self.tracker.progress(), self.database.write_progress()]
     }
 
     /// Whether file I/O is being retried after a fault.
@@ -356,7 +373,7 @@ impl Volume {
     /// Walks the disk and takes the sum as used; slow.
     pub fn measure_used(&self) {
         let bytes = tree_bytes(&self.host, &self.root.join("hdds"));
-        self.space.set_used(bytes);
+        self.space.set_used(bytes.saturating_sub(self.reserve_bytes()));
         self.space.forget_measurement();
         self.save_used();
     }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::health::FailureTracker;
 use super::{
     COPIES, Database, FormatError, Health, IoStats, LAYOUT_SHARED_DATABASE, Space, SpaceLimits,
-    Volume, database, format, home, inodes, open_at,
+    Volume, database, format, home, inodes, open_at, reserve,
 };
 
 use crate::block_file::BlockIo;
@@ -40,6 +40,7 @@ impl Volume {
         let cluster_dir = format::cluster_dir(host, &hdds, cluster_id, settings.layout)?;
         let io = |source| FormatError::Io { path: cluster_dir.clone(), source };
         inodes::release_if_exhausted(host, &cluster_dir);
+        reserve::release_if_exhausted(host, &cluster_dir);
         // Also where they exist: a process may have been killed before it synced them.
         for dir in [&volume.root, &hdds, &cluster_dir] {
             host.create_dir_durably(dir).map_err(io)?;
@@ -83,6 +84,7 @@ impl Volume {
             file_system: Mutex::new(Some(file_system)),
             file_system_sync: SharedSync::default(),
             check_requested: AtomicBool::new(false),
+            deletion_failures: Default::default(),
             commit: Mutex::new(()),
             space,
             threads: DiskThreads::new(

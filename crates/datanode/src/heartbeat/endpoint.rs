@@ -22,6 +22,8 @@ use crate::node::{Network, Node, Services};
 
 /// Between urgent heartbeats, so that a burst of changes travels together.
 const URGENT_PAUSE: Duration = Duration::from_millis(20);
+/// Between heartbeats while a pipeline of this datanode is impaired.
+const IMPAIRED_INTERVAL: Duration = Duration::from_secs(3);
 
 enum State {
     GetVersion,
@@ -97,7 +99,26 @@ impl Endpoint {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = sleep(pause) => {}
+                () = self.pipeline_is_impaired(&state) => {}
                 () = urgent, if matches!(state, State::Heartbeat(_)) => {}
+            }
+        }
+    }
+
+    /// Completes once a pipeline has a silent follower, or only two members. SCM is then likely to
+    /// create another, and writes should not wait a whole interval for that command.
+    async fn pipeline_is_impaired(&self, state: &State) {
+        let (State::Heartbeat(services), false) = (state, self.passive) else {
+            return std::future::pending().await;
+        };
+        let raft = &services.raft;
+        loop {
+            sleep(IMPAIRED_INTERVAL).await;
+            let is_degraded = |group| raft.info(group).is_some_and(|info| info.peers.len() == 2);
+            if raft.groups().into_iter().any(is_degraded)
+                || !raft.silent_followers().await.is_empty()
+            {
+                return;
             }
         }
     }

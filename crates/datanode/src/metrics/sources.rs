@@ -18,7 +18,8 @@ pub fn register(registry: &Registry, node: &Arc<Node>) {
         heartbeats.counter("HeartbeatFailures", seen.heartbeats.failures.get());
         heartbeats.counter("LateCommands", seen.commands.late.get());
         let Some(services) = seen.services() else { return };
-        services.dispatcher.metrics.collect(records, services.store.deletion_backlog());
+        let failures = services.store.volumes().iter().map(|it| it.failed_deletions()).sum();
+        services.dispatcher.metrics.collect(records, services.store.deletion_backlog(), failures);
         seen.replication.collect(records);
         seen.scanner.collect(records);
         seen.disk_balancer.collect(records);

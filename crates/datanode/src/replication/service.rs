@@ -4,6 +4,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use container_store::{ContainerStore, is_corruption};
 use futures_util::{Stream, StreamExt, stream};
@@ -32,6 +33,8 @@ use super::{Compression, MESSAGE_BYTES_MAX, ReplicationSupervisor};
 const CALLS_PER_CONNECTION_MAX: u32 = 64;
 /// The HTTP/2 flow control window of one transfer, in bytes.
 const WINDOW_BYTES: u32 = 8 << 20;
+/// The interval and timeout of pings. An import from a silent sender would block the container's import from another.
+const KEEPALIVE: Duration = Duration::from_secs(10);
 
 /// Serves other datanodes until `stop`.
 pub fn serve(
@@ -50,6 +53,8 @@ pub fn serve(
     let served = Server::builder()
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(2 * WINDOW_BYTES)
+        .http2_keepalive_interval(Some(KEEPALIVE))
+        .http2_keepalive_timeout(Some(KEEPALIVE))
         .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
         .add_service(InterceptedService::new(service, cluster))
         .serve_with_incoming_shutdown(

@@ -7,6 +7,7 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use container_store::{Container, ContainerStore, StoreError};
 use futures_util::{Stream, StreamExt};
+use hdds_client::{Datanodes, Node};
 use hdds_proto::datanode::intra_datanode_protocol_service_client::IntraDatanodeProtocolServiceClient;
 use hdds_proto::datanode::{CopyContainerRequestProto, SendContainerRequest};
 use hdds_proto::hdds::DatanodeDetailsProto;
@@ -61,14 +62,32 @@ impl From<StoreError> for Failed {
 }
 
 /// The other datanode of a transfer, and how to reach it.
+#[derive(Clone, Copy)]
 pub(super) struct Peer<'a> {
     pub datanode: &'a DatanodeDetailsProto,
     pub by_name: bool,
     pub dialer: &'a Dialer,
+    pub probes: &'a Datanodes,
+}
+
+impl Peer<'_> {
+    /// Fails if the peer stops responding before `work` is done. A transfer has no timeout, since it may be throttled.
+    async fn unless_lost<T>(self, work: impl Future<Output = T>) -> io::Result<T> {
+        let node = Node::from_wire(self.datanode).filter(|node| node.standalone_port.is_some());
+        let Some(node) = node else { return Ok(work.await) };
+        tokio::select! {
+            biased;
+            done = work => Ok(done),
+            () = self.probes.until_lost(&node) => {
+                let message = format!("timed out: datanode {} does not respond to probes", node.host);
+                Err(io::Error::new(io::ErrorKind::TimedOut, message))
+            }
+        }
+    }
 }
 
 async fn connect(
-    Peer { datanode, by_name, dialer }: Peer<'_>,
+    Peer { datanode, by_name, dialer, .. }: Peer<'_>,
 ) -> anyhow::Result<IntraDatanodeProtocolServiceClient<Channel>> {
     let host = if by_name { &datanode.host_name } else { &datanode.ip_address };
     let port = datanode.ports.iter().find(|port| port.name == PORT).map(|port| port.value);
@@ -95,7 +114,7 @@ pub(super) async fn push(
 ) -> anyhow::Result<()> {
     let container = store.require(id)?;
     let size = store.check_export(&container)?.bytes;
-    let mut client = connect(target).await?;
+    let mut client = target.unless_lost(connect(target)).await??;
     let mut pieces = pack(store.clone(), container, compression);
     let (sender, messages) = mpsc::channel(1);
     let answer = client.upload(ReceiverStream::new(messages));
@@ -124,7 +143,8 @@ pub(super) async fn push(
         drop(sender);
         anyhow::Ok(())
     };
-    let (sent, answered) = (send, async { answer.await.map_err(transfer_error) });
+    let (sent, answered) =
+        (send, async { target.unless_lost(answer).await?.map_err(transfer_error) });
     tokio::pin!(sent, answered);
     tokio::select! {
         answered = &mut answered => {
@@ -167,7 +187,7 @@ pub(super) async fn pull(
     reserve_bytes: u64,
     transferred: &mut u64,
 ) -> anyhow::Result<()> {
-    let mut client = connect(source).await?;
+    let mut client = source.unless_lost(connect(source)).await??;
     let request = CopyContainerRequestProto {
         container_id: id.0.cast_signed(),
         read_offset: 0,
@@ -175,9 +195,12 @@ pub(super) async fn pull(
         compression: Some(compression.to_wire()),
         ..CopyContainerRequestProto::default()
     };
-    let parts = client.download(request).await.map_err(transfer_error)?.into_inner();
+    let parts = source.unless_lost(client.download(request)).await?.map_err(transfer_error)?;
+    let parts = futures_util::stream::unfold(parts.into_inner(), |mut parts| async move {
+        Some((source.unless_lost(parts.next()).await.transpose()?, parts))
+    });
     let pieces = parts.map(|part| {
-        let part = part.map_err(|status| io::Error::other(transfer_error(status).to_string()))?;
+        let part = part?.map_err(|status| io::Error::other(transfer_error(status).to_string()))?;
         *transferred += part.data.len() as u64;
         Ok(part.data)
     });

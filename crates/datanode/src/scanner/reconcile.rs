@@ -77,7 +77,7 @@ pub fn start_reconciliation(
         let id = ContainerId(command.container_id.cast_unsigned());
         let run = || -> anyhow::Result<()> {
             let container = services.store.require(id)?;
-            let datanodes = &Datanodes::dialled_by(node.settings.peers.clone(), node.dialer()?);
+            let datanodes = &node.peers()?;
             let peers = command.peers.iter().filter_map(PeerAddress::from_wire);
             let peers = peers.map(|address| Remote { node: &node, datanodes, address });
             let rate = node.settings.scanner.asked_bytes_per_second;

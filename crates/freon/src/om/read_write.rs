@@ -114,7 +114,7 @@ pub struct ObrwfArgs {
 
 /// The interface through which the bucket is used.
 enum Interface {
-    Keys { client: OzoneClient, bucket: BucketOptions, replication: Option<ReplicationConfig> },
+    Keys { client: Box<OzoneClient>, bucket: BucketOptions, replication: Option<ReplicationConfig> },
     Files(Box<Root>),
 }
 
@@ -147,7 +147,7 @@ pub fn keys(context: &Context<'_>, args: ObrwkArgs) -> Result<(), FreonError> {
         let client = target::client(context, &ServiceOptions { om_service_id })?;
         target::ensure_bucket(context, &client, &bucket).await?;
         let content = Content::new(mix.size, mix.buffer, client.settings().blocks.chunk_bytes);
-        let interface = Interface::Keys { client, bucket, replication };
+        let interface = Interface::Keys { client: Box::new(client), bucket, replication };
         let load = ReadWrite { interface, mix, content, count_for_read, count_for_write };
         engine::run(context, plan, load).await
     })

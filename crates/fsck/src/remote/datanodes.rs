@@ -27,7 +27,7 @@ const DATANODES_AT_ONCE: usize = 128;
 const PAGE_BLOCKS: u32 = 10_000;
 
 pub(super) struct Replicas<'a> {
-    datanodes: &'a Datanodes,
+    datanodes: Datanodes,
     scm: &'a ScmClient,
     needs_tokens: bool,
     /// All datanodes that SCM knew at the last probe, and whether they are decommissioned.
@@ -46,9 +46,9 @@ struct Holder {
 }
 
 impl<'a> Replicas<'a> {
-    pub fn new(datanodes: &'a Datanodes, scm: &'a ScmClient, needs_tokens: bool) -> Self {
+    pub fn new(datanodes: &Datanodes, scm: &'a ScmClient, needs_tokens: bool) -> Self {
         let (known, unreachable) = (Mutex::default(), Mutex::default());
-        Self { datanodes, scm, needs_tokens, known, unreachable }
+        Self { datanodes: datanodes.for_task(), scm, needs_tokens, known, unreachable }
     }
 
     /// All at once, so that datanodes that hang cost one timeout together.

@@ -294,6 +294,9 @@ async fn run(connection: Arc<Connection>, settings: ClientSettings, users: Users
     };
     let _ = stream.set_nodelay(true);
     let _ = socket2::SockRef::from(&stream).set_keepalive(true);
+    // TCP retransmits ever less often, so the connection would stay silent for minutes after the server's machine has returned.
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(settings.connect_timeout));
     let wrapped = match secure(connection, &mut stream, &settings, users).await {
         Ok(wrapped) => wrapped,
         Err(error) => return connection.fail(&error),

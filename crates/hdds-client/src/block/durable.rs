@@ -9,6 +9,7 @@ use hdds_proto::datanode::Result as Code;
 use hdds_proto::hdds::ReplicationType;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::writer::MEMBER_SILENCE_MAX;
 use super::{BlockLocation, Node};
 use crate::command::BlockCommands;
 use crate::{BlockError, Datanodes};
@@ -38,7 +39,11 @@ pub async fn sync_block(datanodes: &Datanodes, location: &BlockLocation) -> Resu
             None => return Err(last_error),
         }
     }
-    let _ = timeout(datanodes.settings().watch_all_wait, syncs.count()).await;
+    tokio::select! {
+        biased;
+        _ = timeout(datanodes.settings().watch_all_wait, syncs.count()) => {}
+        () = datanodes.until_silent(&pipeline.nodes, MEMBER_SILENCE_MAX) => {}
+    }
     Ok(())
 }
 

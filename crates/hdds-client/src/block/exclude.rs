@@ -4,6 +4,8 @@ use hdds_proto::convert;
 use hdds_proto::hdds::ExcludeListProto;
 use hdds_types::{ContainerId, PipelineId};
 
+use crate::{Datanodes, Pipeline};
+
 /// A datanode, container or pipeline on which no new block should be allocated.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Exclude {
@@ -38,6 +40,22 @@ impl ExcludeList {
     /// Excludes a lagging datanode for as long as blocks can be allocated without it.
     pub fn add_lagging(&mut self, node: String) {
         self.lagging.push(node);
+    }
+
+    /// Excludes the silent members of a pipeline as lagging. Returns whether that excluded another datanode.
+    pub fn add_silent(&mut self, datanodes: &Datanodes, pipeline: &Pipeline) -> bool {
+        let before = self.lagging.len();
+        for node in &pipeline.nodes {
+            if datanodes.is_silent(node) && self.may_replace(&node.uuid) {
+                self.lagging.push(node.uuid.clone());
+            }
+        }
+        self.lagging.len() > before
+    }
+
+    /// Whether a datanode is excluded for lag.
+    pub fn has_lagging(&self) -> bool {
+        !self.lagging.is_empty()
     }
 
     /// Stops avoiding datanodes for their lag, after an allocation has failed. True if there were any.

@@ -5,14 +5,15 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hdds_proto::datanode::{BlockData, Result as Code};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use super::source::NO_REPLICA;
 use super::{BlockLocation, Node};
 use crate::datanode::command::BlockCommands;
+use crate::datanode::{PROBE_AFTER, TICK};
 use crate::{BlockError, Datanodes};
 
-/// How long [`Replicas::Reachable`] waits for the remaining replicas once a majority has responded.
+/// How long [`Replicas::Reachable`] waits for the remaining replicas once a majority has responded, unless they are silent.
 const MINORITY_WAIT: Duration = Duration::from_secs(1);
 
 /// How much of a block is committed.
@@ -67,21 +68,35 @@ pub async fn longest_replica(
     if nodes.is_empty() {
         return Err(BlockError::Location { block, message: NO_REPLICA });
     }
-    let mut asked: FuturesUnordered<_> =
-        nodes.iter().map(|node| length_at(datanodes, location, node)).collect();
+    let ask = |node| async move { (node, length_at(datanodes, location, node).await) };
+    let mut asked: FuturesUnordered<_> = nodes.iter().map(ask).collect();
+    let (began, mut awaited) = (Instant::now(), Vec::from_iter(nodes));
     let (mut longest, mut failure, mut answers, mut deadline) = (None, None, 0, None);
     loop {
-        let answer = match deadline {
-            Some(deadline) => timeout_at(deadline, asked.next()).await.ok().flatten(),
-            None => asked.next().await,
-        };
-        match answer {
-            Some(Ok(length)) => (longest, answers) = (longest.max(length), answers + 1),
-            Some(Err(error)) => failure = Some(error),
-            None => break,
+        match timeout(TICK, asked.next()).await {
+            Ok(Some((node, answer))) => {
+                awaited.retain(|other| *other != node);
+                match answer {
+                    Ok(length) => (longest, answers) = (longest.max(length), answers + 1),
+                    Err(error) => failure = Some(error),
+                }
+            }
+            Ok(None) => break,
+            Err(_) if began.elapsed() < PROBE_AFTER => {}
+            Err(_) => awaited.iter().for_each(|node| datanodes.probe(node)),
         }
-        if needed != Replicas::All && longest.is_some() && answers > nodes.len() / 2 {
-            deadline.get_or_insert_with(|| Instant::now() + MINORITY_WAIT);
+        let is_done = if needed == Replicas::All || longest.is_none() {
+            false
+        } else if answers > nodes.len() / 2 {
+            Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + MINORITY_WAIT)
+                || awaited.iter().all(|node| datanodes.is_silent(node))
+        } else {
+            // A minority may lack acknowledged data, so the others get more time.
+            needed == Replicas::Reachable
+                && awaited.iter().all(|node| datanodes.is_lost(node, began.elapsed()))
+        };
+        if is_done {
+            break;
         }
     }
     match failure {

@@ -5,6 +5,7 @@ mod chunk;
 mod chunk_lists;
 mod durable;
 pub mod exclude;
+mod failover;
 mod finalize;
 mod length;
 pub mod location;

@@ -1,5 +1,4 @@
-//! Failover between the replicas of a block: a request goes to one replica after another until it
-//! succeeds.
+//! The requests that read a block from any of its replicas, and the verification of their responses.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -15,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::chunk_lists::ReplicaId;
+use super::failover::Failover;
 use super::{BlockLocation, Node};
 use crate::datanode::command::BlockCommands;
 use crate::{BlockError, Datanodes};
@@ -25,6 +25,9 @@ pub(super) const NO_REPLICA: &str =
 
 /// How long a reader waits for a datanode to accept the report of a checksum error.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The length of the read that tests whether a datanode is still slow, in bytes.
+const TEST_READ_BYTES: u64 = 256 << 10;
 
 /// The result of the first request of a block read: either the data itself, or the list of chunks
 /// to fetch.
@@ -96,9 +99,20 @@ impl Source {
         Ok(self.ask_any(|node| self.block_data_from(node)).await?.chunks)
     }
 
-    /// Returns an iterator over the replicas that starts with the one that last succeeded.
-    fn tries(&self) -> Tries<'_> {
-        Tries { source: self, first: self.preferred.load(Ordering::Relaxed), step: 0, last: None }
+    /// The datanode that responded last, or else the first.
+    pub fn node(&self) -> &Node {
+        &self.nodes[self.preferred.load(Ordering::Relaxed)]
+    }
+
+    /// Whether all replicas are on datanodes that are silent or slow.
+    pub fn is_avoided(&self) -> bool {
+        self.nodes.iter().all(|node| self.datanodes.is_avoided(node))
+    }
+
+    /// Avoids a datanode until it reads the beginning of this block in good time.
+    pub fn mark_slow(&self, node: &Node) {
+        let range = 0..self.location.length.clamp(1, TEST_READ_BYTES);
+        self.datanodes.mark_slow(node, self.commands(node).get_block_with_data(&range));
     }
 
     /// Calls `ask` on one replica after another, and returns the first successful response.
@@ -106,17 +120,16 @@ impl Source {
     where
         F: Future<Output = Result<T, BlockError>>,
     {
-        let mut tries = self.tries();
-        while let Some((index, node)) = tries.next() {
-            match ask(node).await {
-                Ok(answer) => {
-                    self.preferred.store(index, Ordering::Relaxed);
-                    return Ok(answer);
-                }
-                Err(error) => tries.failed(error)?,
-            }
+        let Self { datanodes, nodes, .. } = self;
+        let first = self.preferred.load(Ordering::Relaxed);
+        let failover = Failover { datanodes, block: self.location.block, nodes, first };
+        let served = failover.run(|at| ask(&nodes[at])).await?;
+        self.preferred.store(served.by, Ordering::Relaxed);
+        datanodes.hedging().record(served.latency);
+        if let Some(slow) = served.overtaken {
+            self.mark_slow(&nodes[slow]);
         }
-        Err(tries.exhausted())
+        Ok(served.value)
     }
 
     pub async fn open(&self, whole: bool) -> Result<Opened, BlockError> {
@@ -288,50 +301,6 @@ impl Source {
             let request = self.commands(node).report_corrupt(offset);
             // If the report is lost, the next reader or the scanner finds the corruption.
             let _ = timeout(REPORT_TIMEOUT, self.datanodes.exchange(node, request)).await;
-        }
-    }
-}
-
-/// One pass over the replicas of a block, which remembers the last error.
-struct Tries<'a> {
-    source: &'a Source,
-    first: usize,
-    step: usize,
-    last: Option<BlockError>,
-}
-
-impl<'a> Tries<'a> {
-    fn next(&mut self) -> Option<(usize, &'a Node)> {
-        let count = self.source.nodes.len();
-        if self.step == count {
-            return None;
-        }
-        let index = (self.first + self.step) % count;
-        self.step += 1;
-        self.source.nodes.get(index).map(|node| (index, node))
-    }
-
-    /// Records a replica's failure. A rejected block token ends the search, since every replica
-    /// would reject it.
-    fn failed(&mut self, error: BlockError) -> Result<(), BlockError> {
-        if error.is_token_refused() {
-            return Err(error);
-        }
-        let block = self.source.location.block;
-        if matches!(error, BlockError::Corrupt { .. }) {
-            tracing::warn!(%block, %error, "corrupt replica; reading from the others");
-        } else {
-            tracing::debug!(%block, %error, "failed to read a replica; trying the next one");
-        }
-        self.last = Some(error);
-        Ok(())
-    }
-
-    fn exhausted(self) -> BlockError {
-        let block = self.source.location.block;
-        match self.last {
-            Some(last) => BlockError::NoReplica { block, last: Box::new(last) },
-            None => BlockError::Location { block, message: NO_REPLICA },
         }
     }
 }

@@ -16,6 +16,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -26,22 +27,28 @@ use hdds_proto::datanode::{
 };
 use hdds_types::BlockId;
 use prost::Message;
+use tokio::time::{Instant, timeout};
 
 use super::{BlockLocation, Chunk, Exclude, Pipeline};
 use crate::datanode::command::{BlockCommands, ratis_message};
 use crate::raft_group::{RaftGroup, RaftGroupError, RaftGroupReply};
-use crate::{BlockError, BlockSettings, Datanodes, WatchLevel};
+use crate::{BlockError, Datanodes, WatchLevel};
 
 /// The first datanode version that accepts a PutBlock inside a WriteChunk
 /// (`DatanodeVersion.COMBINED_PUTBLOCK_WRITECHUNK_RPC`).
 const VERSION_PIGGYBACK: i32 = 2;
+
+/// A write does not wait for the last replica once that has been silent for this long.
+pub(super) const MEMBER_SILENCE_MAX: Duration = Duration::from_millis(800);
+/// The interval at which a write that is not acknowledged probes the members.
+const PROBE_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Writes one replicated block through its pipeline's Raft group.
 pub struct BlockWriter {
     commands: BlockCommands,
     pipeline: Arc<Pipeline>,
     raft_group: Arc<dyn RaftGroup>,
-    settings: BlockSettings,
+    datanodes: Datanodes,
     capacity: u64,
     chunks: Vec<ChunkInfo>,
     length: u64,
@@ -99,7 +106,7 @@ impl BlockWriter {
                 token: location.token.clone(),
             },
             raft_group: datanodes.raft_group(&pipeline),
-            settings: datanodes.settings().clone(),
+            datanodes: datanodes.clone(),
             capacity: location.length,
             pipeline,
             chunks: Vec::new(),
@@ -156,7 +163,7 @@ impl BlockWriter {
         let (length, message) = (data.len(), data.into_message(&header));
         self.kept.push_back(message.slice(message.len() - length..));
         self.queue(message, Type::WriteChunk, piggyback);
-        if !piggyback && self.length - self.flushed >= self.settings.flush_bytes {
+        if !piggyback && self.length - self.flushed >= self.datanodes.settings().flush_bytes {
             self.put_block(false);
         }
         Ok(())
@@ -234,12 +241,13 @@ impl BlockWriter {
     }
 
     fn can_piggyback(&self) -> bool {
-        self.settings.piggyback
+        self.datanodes.settings().piggyback
             && self.pipeline.nodes.iter().all(|node| node.version >= VERSION_PIGGYBACK)
     }
 
     fn describe(&self, data: &[u8]) -> ChunkInfo {
-        let (algorithm, bytes) = (self.settings.checksum, self.settings.bytes_per_checksum);
+        let (algorithm, bytes) =
+            (self.datanodes.settings().checksum, self.datanodes.settings().bytes_per_checksum);
         let checksums = chunk_checksum::compute(algorithm, bytes, data);
         let place = (self.chunks.len() as u64, self.length);
         chunk_info(self.commands.block, place, data.len() as u64, checksums)
@@ -268,7 +276,9 @@ impl BlockWriter {
         // Process the responses that have already arrived, to free the memory of acknowledged
         // chunks.
         while self.take_answer().now_or_never().transpose()? == Some(true) {}
-        while self.length + more - self.acknowledged > self.settings.unacknowledged_bytes_max {
+        while self.length + more - self.acknowledged
+            > self.datanodes.settings().unacknowledged_bytes_max
+        {
             if !self.take_answer().await? {
                 break;
             }
@@ -284,12 +294,19 @@ impl BlockWriter {
     /// is in flight.
     async fn take_answer(&mut self) -> Result<bool, BlockError> {
         let Some(oldest) = self.in_flight.front_mut() else { return Ok(false) };
-        let limit = self.settings.stall_timeout;
-        let reply = tokio::time::timeout(limit, &mut oldest.answer).await.unwrap_or_else(|_| {
-            Err(RaftGroupError::Unusable(format!(
-                "write timed out: no acknowledgement within {limit:?}"
-            )))
-        });
+        let limit = self.datanodes.settings().stall_timeout;
+        let began = Instant::now();
+        let reply = loop {
+            if let Ok(reply) = timeout(PROBE_INTERVAL.min(limit), &mut oldest.answer).await {
+                break reply;
+            }
+            if began.elapsed() >= limit {
+                let message = format!("write timed out: no acknowledgement within {limit:?}");
+                break Err(RaftGroupError::Unusable(message));
+            }
+            // If the leader is silent, the watch at its successor need not find that out again.
+            self.pipeline.nodes.iter().for_each(|node| self.datanodes.probe(node));
+        };
         let Some(request) = self.in_flight.pop_front() else { return Ok(false) };
         let outcome = match reply {
             Ok(reply) => self.accept(&request, reply),
@@ -340,13 +357,17 @@ impl BlockWriter {
     async fn watch(&mut self) -> Result<(), BlockError> {
         let Some(reply) = self.last_reply.take() else { return Ok(()) };
         let index = reply.log_index;
-        let level = self.settings.watch;
+        let level = self.datanodes.settings().watch;
         if has_all(&reply.commits, self.pipeline.nodes.len(), index) {
             return Ok(());
         }
         let watch = self.raft_group.watch(index, level);
         let first = match level {
-            WatchLevel::All => tokio::time::timeout(self.settings.watch_all_wait, watch).await,
+            WatchLevel::All => tokio::select! {
+                biased;
+                watched = timeout(self.datanodes.settings().watch_all_wait, watch) => watched.map_err(drop),
+                () = self.datanodes.until_silent(&self.pipeline.nodes, MEMBER_SILENCE_MAX) => Err(()),
+            },
             WatchLevel::Majority => Ok(watch.await),
         };
         let error = match first {
@@ -356,7 +377,7 @@ impl BlockWriter {
                 return Ok(());
             }
             Ok(Err(error)) => error,
-            Err(_) => RaftGroupError::Unusable("a replica is slow".to_owned()),
+            Err(()) => RaftGroupError::Unusable("a replica is slow".to_owned()),
         };
         if level == WatchLevel::All {
             tracing::debug!(pipeline = %self.pipeline.id, %error, "watch for ALL_COMMITTED failed; falling back to MAJORITY_COMMITTED");

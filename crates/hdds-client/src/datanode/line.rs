@@ -2,8 +2,9 @@
 //!
 //! Opening and ending a call costs both sides more than a small read. So the call of a read stays open for the next one.
 
+use std::error::Error;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response, Type,
@@ -24,6 +25,8 @@ const BULK_PATH: BulkPath = &[16, 4, 1];
 /// How long an idle gRPC call is kept for the next read. It is short because a Java datanode waits
 /// for all open calls when it stops.
 const IDLE_MAX: Duration = Duration::from_secs(1);
+/// A connection error that takes longer than this is not left over from an earlier request.
+const STALE_ERROR_DELAY_MAX: Duration = Duration::from_secs(1);
 
 pub(super) type CommandCall = ratis::call::StreamingCall<Request, Response>;
 
@@ -63,8 +66,23 @@ impl Line {
 
     /// Opens a call with its first command.
     pub async fn open(&self, first: Request) -> Result<CommandCall, Status> {
-        let channel = self.channel.clone();
-        Box::pin(CommandCall::open(channel, SEND_PATH, first, MESSAGE_BYTES_MAX, BULK_PATH)).await
+        let open = |first| {
+            Box::pin(CommandCall::open(
+                self.channel.clone(),
+                SEND_PATH,
+                first,
+                MESSAGE_BYTES_MAX,
+                BULK_PATH,
+            ))
+        };
+        let began = Instant::now();
+        match open(first.clone()).await {
+            // The channel reports the failed connection attempt of a cancelled request to the next one, however much later.
+            Err(status) if is_unsent(&status) && began.elapsed() < STALE_ERROR_DELAY_MAX => {
+                open(first).await
+            }
+            opened => opened,
+        }
     }
 
     fn keep(self: &Arc<Self>, call: CommandCall) {
@@ -74,6 +92,11 @@ impl Line {
         };
         self.idle.lock().get_or_insert_with(first).push(call);
     }
+}
+
+fn is_unsent(status: &Status) -> bool {
+    std::iter::successors(status.source(), |&cause| cause.source())
+        .any(|cause| cause.is::<tonic::ConnectError>())
 }
 
 async fn end_idle(line: Weak<Line>) {

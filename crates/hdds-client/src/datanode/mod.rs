@@ -1,6 +1,8 @@
 //! Connections to datanodes, and commands sent directly to one datanode on port 9859.
 
 pub mod command;
+mod health;
+mod hedging;
 mod line;
 mod stream;
 mod transport;
@@ -12,10 +14,13 @@ use futures_util::future::BoxFuture;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto, ContainerCommandResponseProto, Result as Code,
 };
-use ozone_transport::{Addressee, Dialer, FRAME_BYTES_MAX};
+use ozone_transport::{Addressee, Channel, Dialer, FRAME_BYTES_MAX};
 use parking_lot::Mutex;
 use tonic::transport::Endpoint;
 
+use self::health::Health;
+pub(crate) use self::health::{PROBE_AFTER, TICK};
+use self::hedging::Hedging;
 use self::line::Line;
 pub use self::stream::CommandStream;
 pub use self::transport::Transport;
@@ -28,6 +33,9 @@ use crate::{BlockError, BlockSettings, Node, Pipeline};
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// The HTTP/2 flow-control window of a connection, in bytes.
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+
+/// The error message for a datanode that a task no longer waits for.
+const LOST: &str = "timed out: the datanode does not respond to probes";
 
 /// The datanodes of a cluster: connections are made on first use and kept. Clones share them.
 #[derive(Clone)]
@@ -48,6 +56,27 @@ struct Inner {
     chunk_lists: ChunkLists,
     /// If set, commands use this transport instead of gRPC connections.
     transport: OnceLock<Arc<dyn Transport>>,
+    health: Health,
+    hedging: Hedging,
+    /// For a pool of [`Datanodes::for_task`], the pool whose `health` counts.
+    parent: Option<Arc<Inner>>,
+}
+
+impl Inner {
+    fn new(dialer: Dialer, parent: Option<Arc<Self>>) -> Arc<Self> {
+        Arc::new(Self {
+            channels: Mutex::default(),
+            raft_groups: Mutex::default(),
+            installed: Mutex::default(),
+            ratis: ratis::Channels::new(dialer.clone()),
+            dialer,
+            chunk_lists: ChunkLists::default(),
+            transport: parent.as_ref().map(|it| it.transport.clone()).unwrap_or_default(),
+            health: Health::default(),
+            hedging: Hedging::default(),
+            parent,
+        })
+    }
 }
 
 impl Datanodes {
@@ -58,17 +87,17 @@ impl Datanodes {
 
     /// Creates a pool that opens its connections with `dialer`, which adds TLS in a secure cluster.
     pub fn dialled_by(settings: BlockSettings, dialer: Dialer) -> Self {
+        Self { settings: Arc::new(settings), inner: Inner::new(dialer, None) }
+    }
+
+    /// Returns a pool for a task that can skip a datanode or be repeated, such as a repair. It has its own connections, and shares
+    /// what is known about silent datanodes. Its commands fail as soon as their datanode is [lost](Self::until_lost).
+    #[must_use]
+    pub fn for_task(&self) -> Self {
+        let parent = self.inner.parent.as_ref().unwrap_or(&self.inner).clone();
         Self {
-            settings: Arc::new(settings),
-            inner: Arc::new(Inner {
-                channels: Mutex::default(),
-                raft_groups: Mutex::default(),
-                installed: Mutex::default(),
-                ratis: ratis::Channels::new(dialer.clone()),
-                dialer,
-                chunk_lists: ChunkLists::default(),
-                transport: OnceLock::new(),
-            }),
+            settings: self.settings.clone(),
+            inner: Inner::new(parent.dialer.clone(), Some(parent)),
         }
     }
 
@@ -131,7 +160,24 @@ impl Datanodes {
         node: &'a Node,
         request: ContainerCommandRequestProto,
     ) -> BoxFuture<'a, Result<ContainerCommandResponseProto, BlockError>> {
+        if self.inner.parent.is_some() {
+            return Box::pin(self.ask_until_lost(node, request));
+        }
         Box::pin(self.ask(node, request))
+    }
+
+    async fn ask_until_lost(
+        &self,
+        node: &Node,
+        request: ContainerCommandRequestProto,
+    ) -> Result<ContainerCommandResponseProto, BlockError> {
+        tokio::select! {
+            biased;
+            response = self.ask(node, request) => response,
+            () = self.until_lost(node) => {
+                Err(BlockError::Unreachable { node: self.address(node), message: LOST.to_owned() })
+            }
+        }
     }
 
     async fn ask(
@@ -143,13 +189,17 @@ impl Datanodes {
         let unreachable =
             |message: String| BlockError::Unreachable { node: address.clone(), message };
         if let Some(transport) = self.inner.transport.get() {
-            return transport.exchange(node, request).await.map_err(unreachable);
+            let response = transport.exchange(node, request).await;
+            return response.inspect(|_| self.heard_from(node)).map_err(unreachable);
         }
         let line = self.line(node, &address)?;
         let _slot = line.slots.acquire().await.map_err(|error| unreachable(error.to_string()))?;
         let timeout = self.settings.read_timeout;
         match tokio::time::timeout(timeout, line.exchange(request)).await {
-            Ok(Ok(answer)) => Ok(answer),
+            Ok(Ok(answer)) => {
+                self.heard_from(node);
+                Ok(answer)
+            }
             Ok(Err(status)) => Err(unreachable(status_text(&status))),
             Err(_) => Err(unreachable(format!("timed out after {timeout:?}"))),
         }
@@ -200,6 +250,14 @@ impl Datanodes {
         if let Some(line) = channels.get(&key) {
             return Ok(line.clone());
         }
+        let line =
+            Arc::new(Line::new(self.channel(node, address)?, self.settings.requests_per_node_max));
+        channels.insert(key, line.clone());
+        Ok(line)
+    }
+
+    /// A new channel, which connects on first use.
+    fn channel(&self, node: &Node, address: &str) -> Result<Channel, BlockError> {
         let settings = &self.settings;
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| BlockError::Unreachable {
@@ -211,10 +269,7 @@ impl Datanodes {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES_MAX);
         let dialer = self.inner.dialer.clone().to(Addressee::datanode(&node.uuid));
-        let channel = dialer.bulk_channel(&endpoint);
-        let line = Arc::new(Line::new(channel, settings.requests_per_node_max));
-        channels.insert(key, line.clone());
-        Ok(line)
+        Ok(dialer.bulk_channel(&endpoint))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::Either;
+use futures_util::future::{Either, OptionFuture};
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response,
 };
@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::line::Line;
-use super::{status_text, succeeded, transport};
+use super::{LOST, status_text, succeeded, transport};
 use crate::{BlockError, Datanodes, Node};
 
 /// Sends commands without waiting for the responses to earlier ones. Its owner bounds how many are outstanding.
@@ -37,10 +37,19 @@ impl Datanodes {
             Some(transport) => Either::Left((transport.clone(), node.clone())),
             None => Either::Right(self.line(node, &address)?),
         };
+        let watched = self.inner.parent.is_some().then(|| (self.clone(), node.clone()));
         let task = AbortOnDropHandle::new(tokio::spawn(async move {
-            let forwarded = match way {
-                Either::Left(way) => transport::forward(way, queue, &sender).await,
-                Either::Right(line) => forward(line, queue, &sender).await,
+            let lost = watched.as_ref().map(|(pool, node)| pool.until_lost(node));
+            let forwarding = async {
+                match way {
+                    Either::Left(way) => transport::forward(way, queue, &sender).await,
+                    Either::Right(line) => forward(line, queue, &sender).await,
+                }
+            };
+            let forwarded = tokio::select! {
+                biased;
+                forwarded = forwarding => forwarded,
+                Some(()) = OptionFuture::from(lost) => Err(Status::unavailable(LOST)),
             };
             if let Err(status) = forwarded {
                 let _ = sender.send(Err(status));

@@ -17,6 +17,11 @@ pub trait Transport: Send + Sync {
     /// failure.
     fn exchange(&self, to: &Node, request: Request)
     -> BoxFuture<'static, Result<Response, String>>;
+
+    /// Returns whether a datanode responds to a liveness probe, which is not a command.
+    fn probe(&self, _to: &Node) -> BoxFuture<'static, bool> {
+        Box::pin(async { true })
+    }
 }
 
 /// Serves a [`super::CommandStream`], one command after the other.

@@ -15,6 +15,7 @@ use super::cluster::{self, Mismatches};
 use super::{Advice, Observer, ScmClientSettings, ScmError};
 use crate::RpcTransport;
 use crate::addresses::{self, AddressError, HostPort, ScmPort};
+use crate::leader_search::{self, LeaderSearch};
 
 /// The first pause after all SCMs were tried. It doubles up to [`PAUSE_SOON`].
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -27,7 +28,7 @@ const SOON: Duration = Duration::from_secs(5);
 const REPORTED_WAIT_MIN: Duration = Duration::from_millis(500);
 
 /// The timeout for each SCM in a broadcast request, after one SCM has served the request.
-const BROADCAST_TIMEOUT: Duration = Duration::from_secs(10);
+const BROADCAST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The RPC client for one protocol on all SCMs of a service. It remembers which SCM responded last,
 /// and clones share that state.
@@ -43,6 +44,7 @@ struct Shared {
     nodes: Vec<HostPort>,
     /// Index of the SCM to try first.
     current: AtomicUsize,
+    search: LeaderSearch,
     settings: ScmClientSettings,
     /// Whether the current SCM outage has been reported, so that it is reported only once.
     away: AtomicBool,
@@ -124,6 +126,7 @@ impl Channel {
             method,
             nodes,
             current,
+            search: LeaderSearch::default(),
             settings,
             away,
             observer,
@@ -205,10 +208,20 @@ impl Channel {
         request: Bytes,
     ) -> BoxFuture<'_, Result<Bytes, ScmError>> {
         // Boxed: compiled here once, and not again in every crate that awaits it.
-        Box::pin(self.exchange(method, request))
+        Box::pin(self.exchange(method, request, leader_search::DELAY))
     }
 
-    async fn exchange(&self, method: &'static str, request: Bytes) -> Result<Bytes, ScmError> {
+    /// As [`Self::call`], for a request that changes the leader. The new leader would execute it again, so it goes to one SCM at a time.
+    pub async fn call_exclusively(&self, request: Bytes) -> Result<Bytes, ScmError> {
+        self.exchange(self.shared.method, request, Duration::MAX).await
+    }
+
+    async fn exchange(
+        &self,
+        method: &'static str,
+        request: Bytes,
+        search_delay: Duration,
+    ) -> Result<Bytes, ScmError> {
         let shared = &*self.shared;
         if shared.nodes.is_empty() {
             return Err(ScmError::Unavailable { tries: 0, last: "no SCM is configured".into() });
@@ -218,8 +231,22 @@ impl Channel {
         // Tries since the last pause: each SCM is asked once before waiting, and that counts as one retry.
         let (mut round, mut pauses) = (0, 0);
         loop {
-            let at = shared.current.load(Ordering::Relaxed) % shared.nodes.len();
-            let error = match shared.try_once(at, method, id, request.clone()).await {
+            let first = shared.current.load(Ordering::Relaxed) % shared.nodes.len();
+            let call = |at| {
+                shared.try_once(
+                    at,
+                    method,
+                    if at == first { id } else { id.again() },
+                    request.clone(),
+                )
+            };
+            let is_final = |error: &CallError| Advice::after(error) == Advice::Fail;
+            let members = (first, shared.nodes.len());
+            let (at, response) = shared.search.call(members, search_delay, call, is_final).await;
+            if at != first {
+                shared.current.store(at, Ordering::Relaxed);
+            }
+            let error = match response {
                 Ok(response) => {
                     shared.mismatches.note(at, None);
                     shared.is_back(at);

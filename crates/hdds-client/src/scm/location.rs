@@ -594,6 +594,15 @@ impl ScmClient {
             Type::ForceExitSafeMode
             | Type::StartReplicationManager
             | Type::StopReplicationManager => Box::pin(self.channel.call_all(encoded)).await?,
+            Type::TransferLeadership => {
+                // This finds an SCM that responds.
+                let info = ScmContainerLocationRequest {
+                    get_scm_info_request: Some(Box::default()),
+                    ..envelope(Type::GetScmInfo)
+                };
+                self.channel.call(info.encode_to_vec().into()).await?;
+                Box::pin(self.channel.call_exclusively(encoded)).await?
+            }
             _ => self.channel.call(encoded).await?,
         };
         let response = ScmContainerLocationResponse::decode(bytes)

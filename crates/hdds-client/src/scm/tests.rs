@@ -296,3 +296,21 @@ async fn an_scm_of_another_cluster_is_skipped_and_sees_only_the_check() {
     assert_eq!(seen.calls.load(Ordering::SeqCst), before + 1);
     assert_eq!(client.cluster_mismatches()[0].0, other);
 }
+
+#[tokio::test]
+async fn a_silent_scm_is_left_for_its_successor() {
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let old: HostPort = silent.local_addr().unwrap().into();
+    let hint = old.clone();
+    let elected = move |nth, _: &CallContext, request| match nth {
+        0..3 => Err(not_leader(Some(&hint))),
+        _ => info(request),
+    };
+    let (_server, successor, fake) = scm(elected).await;
+    let client = ScmBlockClient::new(vec![old, successor], settings(), "om");
+    for _ in 0..2 {
+        let call = tokio::time::timeout(Duration::from_secs(20), client.get_scm_info());
+        call.await.unwrap().unwrap();
+    }
+    assert_eq!(fake.seen.lock().last(), Some(&(1, 0)), "the second call went there first");
+}

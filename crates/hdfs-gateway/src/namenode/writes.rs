@@ -44,7 +44,11 @@ impl NamenodeCall<'_> {
             group: user.to_owned(),
             ..FileStatus::default()
         };
-        let id = self.shared.leases.open(self.holder(client), path, writer, length).await?;
+        let id = self
+            .shared
+            .leases
+            .open(self.holder(client), path, self.shared.memory.upload(writer), length)
+            .await?;
         Ok(proto::FileStatus { file_id: Some(id), ..self.encode(status, "") })
     }
 

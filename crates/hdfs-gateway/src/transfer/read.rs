@@ -75,7 +75,8 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: ReadBlock) -> 
         let end = end.ok_or_else(|| {
             Class::Io.with(format!("The range is outside of a block of {} bytes", grant.length()))
         })?;
-        let mut reader = file.range(grant.start() + first_offset, end - first_offset).await?;
+        let reader = file.range(grant.start() + first_offset, end - first_offset).await?;
+        let mut reader = shared.memory.download(reader).await?;
         // Only a failure before the reply can be explained to the client.
         Ok::<_, Exception>((reader.next().await?, reader))
     };
@@ -98,6 +99,7 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: ReadBlock) -> 
             io::Error::other(format!("failed to read {}: {error}", grant.path()))
         })?;
     }
+    drop(reader);
     sender.finish().await?;
     // The client confirms the read when it has consumed it, and may then reuse the connection.
     let confirmed = within(IDLE_TIMEOUT, wire::receive::<Empty>(socket)).await;

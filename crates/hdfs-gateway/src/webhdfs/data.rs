@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use ozone_client::ClientError;
 use ozone_client::fs::CreateOptions;
-use ozone_client::key::KeyWriter;
+use ozone_gateway::Upload;
 use ozone_http::OverTls;
 use ozone_http::axum::body::Body;
 use ozone_http::axum::http::request::Parts;
@@ -16,6 +16,7 @@ use serde_json::json;
 use super::call::PREFIX;
 use super::{WebHdfsRequest, json_response};
 use crate::exception::{Class, Result};
+use crate::memory::Memory;
 use crate::namespace::Namespace;
 
 /// An upload fails when its client sends nothing for this long.
@@ -46,7 +47,12 @@ fn redirect(call: &WebHdfsRequest, head: &Parts) -> Result<Response> {
     })
 }
 
-pub async fn open(namespace: &Namespace, call: &WebHdfsRequest, head: &Parts) -> Result<Response> {
+pub async fn open(
+    namespace: &Namespace,
+    memory: &Memory,
+    call: &WebHdfsRequest,
+    head: &Parts,
+) -> Result<Response> {
     let (offset, length) =
         (call.number("offset")?.unwrap_or(0), call.number("length")?.unwrap_or(u64::MAX));
     let file = namespace.open(&call.path).await?;
@@ -60,11 +66,12 @@ pub async fn open(namespace: &Namespace, call: &WebHdfsRequest, head: &Parts) ->
     if call.flag("noredirect")? == Some(true) {
         return redirect(call, head);
     }
-    let mut reader = file.range(offset, length).await?;
+    let reader = file.range(offset, length).await?;
+    let (length, mut reader) = (reader.length(), memory.download(reader).await?);
     // A later failure can only cut the response short of its Content-Length.
-    let (length, first) = (reader.length(), reader.next().await?);
+    let first = reader.next().await?.map(|piece| reader.attach(piece));
     let rest = stream::try_unfold(reader, |mut reader| async move {
-        Ok::<_, ClientError>(reader.next().await?.map(|piece| (piece, reader)))
+        Ok::<_, ClientError>(reader.next().await?.map(|piece| (reader.attach(piece), reader)))
     });
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -73,10 +80,10 @@ pub async fn open(namespace: &Namespace, call: &WebHdfsRequest, head: &Parts) ->
     Ok((headers, Body::from_stream(stream::iter(first.map(Ok)).chain(rest))).into_response())
 }
 
-async fn copy(body: Body, writer: &mut KeyWriter) -> Result<()> {
+async fn copy(body: Body, writer: &mut Upload) -> Result<()> {
     let mut pieces = body.into_data_stream();
     loop {
-        match tokio::time::timeout(STALL_TIMEOUT, pieces.next()).await {
+        match writer.receive(tokio::time::timeout(STALL_TIMEOUT, pieces.next())).await? {
             Ok(Some(Ok(piece))) => writer.write(piece).await?,
             Ok(None) => return Ok(()),
             Ok(Some(Err(error))) => {
@@ -90,6 +97,7 @@ async fn copy(body: Body, writer: &mut KeyWriter) -> Result<()> {
 /// `CREATE` and `APPEND`. The data appear whole or not at all.
 pub async fn write(
     namespace: &Namespace,
+    memory: &Memory,
     call: &WebHdfsRequest,
     head: &Parts,
     body: Body,
@@ -99,10 +107,10 @@ pub async fn write(
         return redirect(call, head);
     }
     if call.operation == "APPEND" {
-        let (mut writer, _) = namespace.append(&call.path).await?;
+        let mut writer = memory.upload(namespace.append(&call.path).await?.0);
         let written = async {
             copy(body, &mut writer).await?;
-            Ok(writer.finish_blocks().await?)
+            Ok(writer.writer().finish_blocks().await?)
         };
         if let Err(error) = written.await {
             // Not a lease recovery, which would close the file of whoever writes at this path now.
@@ -121,7 +129,7 @@ pub async fn write(
         has_flag || call.flag("overwrite")?.unwrap_or(false),
         call.flag("createparent")?.unwrap_or(true),
     );
-    let mut writer = namespace.create(&call.path, options).await?;
+    let mut writer = memory.upload(namespace.create(&call.path, options).await?);
     copy(body, &mut writer).await?;
     writer.close().await?;
     let location =

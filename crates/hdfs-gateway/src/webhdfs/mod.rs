@@ -19,11 +19,13 @@ use serde_json::{Value, json};
 use self::call::PREFIX;
 pub use self::call::WebHdfsRequest;
 use crate::exception::{Class, Exception, Result};
+use crate::memory::Memory;
 use crate::settings::AccessMode;
 use crate::users::Users;
 
 pub struct Server {
     pub users: Users,
+    pub memory: Memory,
     pub proxy_users: ProxyUsers,
     pub access: AccessMode,
     /// Checks SPNEGO in a secure cluster.
@@ -120,9 +122,11 @@ impl Server {
             | ("PUT", "RENEWDELEGATIONTOKEN" | "CANCELDELEGATIONTOKEN") => {
                 self.delegate(&caller, &call, &head)?
             }
-            ("GET", "OPEN") => return Box::pin(data::open(&namespace, &call, &head)).await,
+            ("GET", "OPEN") => {
+                return Box::pin(data::open(&namespace, &self.memory, &call, &head)).await;
+            }
             ("PUT", "CREATE") | ("POST", "APPEND") => {
-                return Box::pin(data::write(&namespace, &call, &head, body)).await;
+                return Box::pin(data::write(&namespace, &self.memory, &call, &head, body)).await;
             }
             ("GET", "LISTSTATUS") => return Box::pin(metadata::list(namespace, call)).await,
             ("GET", _) => Box::pin(metadata::read(&namespace, &call, &head)).await?,

@@ -231,6 +231,23 @@ async fn our_client_gives_up_when_every_member_is_dead() {
     assert!(matches!(dead, Err(ClientError::TimedOut { .. })), "{dead:?}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn our_client_leaves_a_silent_member_for_the_leader_without_a_timeout() {
+    let root = tempfile::tempdir().unwrap();
+    let (nodes, mut peers) = start_group(root.path(), &["one"]).await;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap().to_string();
+    peers.push(RaftPeerProto { id: "silent".into(), address, ..Default::default() });
+    let settings = ClientSettings {
+        silence_timeout: Duration::from_secs(60),
+        write_deadline: Duration::from_secs(20),
+        ..ClientSettings::default()
+    };
+    let client = RaftClient::new(GROUP, peers, Some("silent"), Channels::default(), settings);
+    client.write(Bytes::from_static(b"first")).await.unwrap();
+    nodes[0].raft.shutdown().await;
+}
+
 fn client(peers: &[RaftPeerProto], leader: Option<&str>) -> RaftClient {
     let settings =
         ClientSettings { write_deadline: Duration::from_secs(30), ..ClientSettings::default() };

@@ -110,15 +110,29 @@ impl OzoneClient {
         key: &str,
         combine: Combine,
     ) -> Result<(u64, FileChecksum), ClientError> {
-        let key = self.key(volume, bucket, key, false).await?;
+        let found = self.key(volume, bucket, key, false).await?;
+        match self.checksum_of(&found, combine).await {
+            // The Ozone Manager's cached block locations may be stale.
+            Err(ClientError::Block(_)) => {
+                self.checksum_of(&self.key(volume, bucket, key, true).await?, combine).await
+            }
+            sum => sum,
+        }
+    }
+
+    async fn checksum_of(
+        &self,
+        key: &Key,
+        combine: Combine,
+    ) -> Result<(u64, FileChecksum), ClientError> {
         let size = key.summary.data_size;
         key.check_blocks(0, size)?;
         if size == 0 || key.locations.is_empty() {
             return Ok((size, FileChecksum::md5(0, USUAL, &[])));
         }
         let sum = match combine {
-            Combine::CompositeCrc => self.composite_crc(&key).await?,
-            Combine::Md5Md5Crc => self.md5_md5_crc(&key).await?,
+            Combine::CompositeCrc => self.composite_crc(key).await?,
+            Combine::Md5Md5Crc => self.md5_md5_crc(key).await?,
         };
         Ok((size, sum))
     }

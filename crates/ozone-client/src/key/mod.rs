@@ -43,7 +43,7 @@ pub use reader::KeyReader;
 pub(crate) use small::BlocksAhead;
 pub use small::SMALL_BYTES_MAX;
 pub(crate) use writer::ABSENT;
-pub use writer::{Condition, KeyWriter, NewKey};
+pub use writer::{Condition, KeyWriter, NewKey, SHORT_CHUNK_BYTES};
 
 use crate::volume::metadata;
 use crate::{Bucket, ClientError, OmError, OzoneClient, names, paging};

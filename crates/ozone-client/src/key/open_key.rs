@@ -28,7 +28,7 @@ use super::gdpr::Encryptor;
 use super::location;
 use super::retries::Retries;
 use super::small::Session;
-use super::writer::put_replication;
+use super::writer::{SHORT_CHUNK_BYTES, put_replication};
 use crate::bucket::pairs;
 use crate::{ClientError, OzoneClient};
 
@@ -279,6 +279,41 @@ impl OpenKey {
         }
     }
 
+    pub fn gathered_bytes(&self) -> u64 {
+        match &self.current {
+            Some(Writer::Striped(group)) => group.gathered_bytes(),
+            _ => self.buffer.len() as u64,
+        }
+    }
+
+    pub async fn flush(&mut self) -> Result<(), ClientError> {
+        while let Some(block) = &mut self.current
+            && let Err(error) = block.flush().await
+        {
+            // The gathered bytes may not fit into the block that replaces this one.
+            let gathered = Bytes::copy_from_slice(&std::mem::take(&mut self.buffer));
+            self.recover(error, VecDeque::new()).await?;
+            self.append(gathered).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn flush_gathered(&mut self) -> Result<(), ClientError> {
+        if self.is_striped() {
+            return self.finish_block().await;
+        }
+        if self.buffer.len() >= SHORT_CHUNK_BYTES {
+            let gathered = std::mem::take(&mut self.buffer);
+            let (chunk, rest) =
+                gathered.split_at(gathered.len() / SHORT_CHUNK_BYTES * SHORT_CHUNK_BYTES);
+            let (chunk, rest) = (Chunk::from(chunk), Bytes::copy_from_slice(rest));
+            drop(gathered);
+            self.send(chunk, false).await?;
+            self.append(rest).await?;
+        }
+        self.flush().await
+    }
+
     async fn send_rest(&mut self) -> Result<(), ClientError> {
         let rest = std::mem::take(&mut self.buffer);
         if !rest.is_empty() {
@@ -381,6 +416,7 @@ impl OpenKey {
 
     async fn next_location(&mut self) -> Result<BlockLocation, ClientError> {
         while let Some(location) = self.reserved.pop_front() {
+            self.exclude_silent(&location);
             let excluded = location.pipeline.as_ref().is_some_and(|pipeline| {
                 // A block group needs all its datanodes.
                 self.exclude.covers(pipeline.id, location.block.container)
@@ -391,11 +427,20 @@ impl OpenKey {
                 return Ok(location);
             }
         }
-        match self.allocate().await {
-            // A Java SCM fails rather than allocate an excluded datanode.
-            Err(_) if self.exclude.tolerate_lag() => self.allocate().await,
-            allocated => allocated,
+        loop {
+            match self.allocate().await {
+                // A Java SCM fails rather than allocate an excluded datanode.
+                Err(_) if self.exclude.tolerate_lag() => {}
+                Ok(location) if self.exclude_silent(&location) => {}
+                allocated => return allocated,
+            }
         }
+    }
+
+    /// Excludes the silent datanodes of a block group, each once. A Raft pipeline goes on without them.
+    fn exclude_silent(&mut self, location: &BlockLocation) -> bool {
+        let group = location.pipeline.as_ref().filter(|_| self.is_striped());
+        group.is_some_and(|group| self.exclude.add_silent(&self.client.blocks, group))
     }
 
     async fn allocate(&mut self) -> Result<BlockLocation, ClientError> {
@@ -410,7 +455,10 @@ impl OpenKey {
             allocate_block_request: Some(Box::new(allocate)),
             ..Default::default()
         };
-        let response = self.client.om.submit_patiently(request).await?;
+        let response = match self.exclude.has_lagging() {
+            true => self.client.om.submit(request).await?,
+            false => self.client.om.submit_patiently(request).await?,
+        };
         response
             .allocate_block_response
             .and_then(|found| found.key_location)

@@ -170,6 +170,14 @@ impl KeyReader {
         self.piece_bytes = Some(piece_bytes);
     }
 
+    /// Frees what was read ahead. The reader goes on from its position as after [`Self::narrow`], or with `None` reads ahead again.
+    pub fn restart(&mut self, piece_bytes: Option<NonZeroU64>) {
+        self.piece_bytes = piece_bytes;
+        if let Some((range, _)) = self.current.take().filter(|(range, _)| range.length > 0) {
+            self.pending.push_front(range);
+        }
+    }
+
     /// Prefetches the data if the range is no longer than a small key, and returns the reader.
     ///
     /// # Errors

@@ -22,6 +22,9 @@ use crate::{ClientError, OzoneClient, names, replication};
 /// The first version of Ozone Managers that heed the expected generation (`OzoneManagerVersion.ATOMIC_REWRITE_KEY`).
 const ATOMIC_REWRITE_VERSION: i32 = 6;
 
+/// [`KeyWriter::flush_gathered`] writes multiples of this many bytes, which keeps checksums aligned and chunk lists short.
+pub const SHORT_CHUNK_BYTES: usize = 256 << 10;
+
 /// The properties of a key to create.
 #[derive(Clone, Debug, Default)]
 pub struct NewKey {
@@ -345,6 +348,36 @@ impl KeyWriter {
                 State::Open(key) => return Box::pin(key.hsync()).await,
                 State::Small(_) => self.append(Bytes::new()).await?,
             }
+        }
+    }
+
+    /// The bytes that wait for their chunk or stripe to fill; 0 for a small key.
+    pub fn gathered_bytes(&self) -> u64 {
+        match &self.0 {
+            State::Open(key) => key.gathered_bytes(),
+            State::Small(_) => 0,
+        }
+    }
+
+    /// Waits until the complete chunks or stripes are acknowledged, which frees their memory. Nothing becomes visible.
+    ///
+    /// # Errors
+    /// Data could not be written although other blocks were tried.
+    pub async fn flush(&mut self) -> Result<(), ClientError> {
+        match &mut self.0 {
+            State::Open(key) => Box::pin(key.flush()).await,
+            State::Small(_) => Ok(()),
+        }
+    }
+
+    /// Like [`Self::flush`], but keeps less than [`SHORT_CHUNK_BYTES`]: it writes a short chunk, or ends the block group.
+    ///
+    /// # Errors
+    /// See [`Self::flush`].
+    pub async fn flush_gathered(&mut self) -> Result<(), ClientError> {
+        match &mut self.0 {
+            State::Open(key) => Box::pin(key.flush_gathered()).await,
+            State::Small(_) => Ok(()),
         }
     }
 

@@ -2,10 +2,11 @@
 
 pub mod cluster;
 mod failover;
+mod follower;
+mod gateways;
 mod targets;
 
 use hadoop_rpc::trace;
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use futures_util::future::BoxFuture;
 use hadoop_rpc::client::{CallError, CallId, ClientSettings as RpcSettings, RpcClient};
 use hdds_client::RpcTransport;
 use hdds_client::addresses::om_services;
+use hdds_client::leader_search::{self, LeaderSearch};
 use om_proto::extended::{self, Extended};
 use om_proto::{
     OmRequest, OmResponse, ReadConsistencyHint, ReadConsistencyProto, S3Authentication, Status,
@@ -27,6 +29,7 @@ use prost::Message;
 use crate::settings::FailoverSettings;
 use crate::{ClientError, OmError};
 use failover::{Failover, Next, Outcome};
+pub use gateways::LogObserver;
 pub use targets::{OmAddress, OmTarget};
 
 /// A method of a protocol on the wire.
@@ -34,12 +37,15 @@ pub use targets::{OmAddress, OmTarget};
 pub(crate) struct Method {
     protocol: &'static str,
     name: &'static str,
+    /// How long a call waits for one OM before it also goes to the others.
+    search_delay: Duration,
 }
 
 /// The RPC method that carries regular client requests.
 const SUBMIT: Method = Method {
     protocol: "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol",
     name: "submitRequest",
+    search_delay: leader_search::DELAY,
 };
 
 const SUBMIT_EXTENDED: Method = Method { name: extended::METHOD, ..SUBMIT };
@@ -47,7 +53,11 @@ const SUBMIT_EXTENDED: Method = Method { name: extended::METHOD, ..SUBMIT };
 impl Method {
     /// Returns the method `name` of `OMAdminProtocol`.
     pub(crate) const fn of_admins(name: &'static str) -> Self {
-        Self { protocol: "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol", name }
+        Self {
+            protocol: "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol",
+            name,
+            search_delay: ADMIN_SEARCH_DELAY,
+        }
     }
 }
 /// `ClientVersion.BUCKET_LAYOUT_SUPPORT`, the current one.
@@ -62,9 +72,8 @@ const READINESS_TIMEOUT: Duration = Duration::from_millis(900);
 
 /// Retry waits shorter than this are not reported to the observer.
 const REPORTED_WAIT_MIN: Duration = Duration::from_millis(500);
-/// How long an Ozone Manager may stay silent before the client suspects a hang and also tries
-/// another one.
-const SILENCE: Duration = Duration::from_millis(500);
+/// How long an administrative call waits before it also goes to the other OMs. It may itself change the leader.
+const ADMIN_SEARCH_DELAY: Duration = Duration::from_secs(1);
 
 /// Reads that any member may answer (`OmUtils.shouldSendToFollower`).
 const READS: [Type; 17] = [
@@ -97,6 +106,7 @@ pub struct OmClient {
     inner: Arc<Inner>,
     /// The S3 identity on whose behalf requests are sent, if any.
     s3: Option<Arc<S3Authentication>>,
+    log_observer: Option<LogObserver>,
 }
 
 struct Inner {
@@ -110,7 +120,9 @@ struct Inner {
     /// The configured OM service ids (`ozone.om.service.ids`), for error messages.
     services: Vec<String>,
     /// The index in `targets` of the last known leader.
-    leader: AtomicUsize,
+    leader: Arc<AtomicUsize>,
+    search: Arc<LeaderSearch>,
+    follower: Arc<follower::Follower>,
     /// Whether reads may go to followers (`ozone.client.follower.read.enabled`). Cleared once a
     /// follower rejects a read.
     follower_reads: AtomicBool,
@@ -155,14 +167,16 @@ impl OmClient {
             targets: own.targets.clone(),
             doubtful: own.doubtful.load(Ordering::Relaxed).into(),
             services: own.services.clone(),
-            leader: own.leader.load(Ordering::Relaxed).into(),
+            leader: own.leader.clone(),
+            search: own.search.clone(),
+            follower: own.follower.clone(),
             follower_reads: own.follower_reads.load(Ordering::Relaxed).into(),
             name: own.name.clone(),
             settings: own.settings.clone(),
             observer: RwLock::new(own.observer.read().clone()),
             pipeline_timeout: RwLock::new(*own.pipeline_timeout.read()),
         };
-        Self { inner: Arc::new(inner), s3: None }
+        Self { inner: Arc::new(inner), s3: None, log_observer: None }
     }
 
     /// Checks that a leader responds within a second, for a gateway's readiness probe. Both results
@@ -187,7 +201,7 @@ impl OmClient {
     }
 
     fn for_s3(&self, caller: S3Authentication) -> Self {
-        Self { inner: Arc::clone(&self.inner), s3: Some(Arc::new(caller)) }
+        Self { s3: Some(Arc::new(caller)), ..self.clone() }
     }
 
     /// A client of the service at `address`. Connects on first use.
@@ -215,7 +229,9 @@ impl OmClient {
                 targets,
                 doubtful: AtomicBool::new(doubtful),
                 services,
-                leader: AtomicUsize::new(0),
+                leader: Arc::default(),
+                search: Arc::default(),
+                follower: Arc::default(),
                 follower_reads: AtomicBool::new(
                     conf.boolean("ozone.client.follower.read.enabled", true)?,
                 ),
@@ -225,6 +241,7 @@ impl OmClient {
                 pipeline_timeout: RwLock::new(ALLOCATION_TIMEOUT),
             }),
             s3: None,
+            log_observer: None,
         })
     }
 
@@ -329,22 +346,28 @@ impl OmClient {
         let anywhere = self.inner.targets.len() > 1
             && !is_signed
             && self.inner.follower_reads.load(Ordering::Relaxed)
+            && !self.inner.follower.is_avoided()
             && READS.contains(&request.cmd_type());
         let consistency = if anywhere {
             ReadConsistencyProto::LinearizableAllowFollower
         } else {
             ReadConsistencyProto::Default
         };
-        request.read_consistency_hint = Some(Box::new(ReadConsistencyHint {
-            read_consistency: Some(consistency.into()),
-            local_lease_context: None,
-        }));
+        request.read_consistency_hint = hint(consistency);
         if Extended::from_request(&request).is_some() {
             request.set_cmd_type(Type::UnknownCommand);
             return Box::pin(self.ask_extended(request.encode_to_vec().into()));
         }
         let body = Bytes::from(request.encode_to_vec());
-        Box::pin(self.ask_leader(body, anywhere))
+        let method = match request.cmd_type() {
+            Type::TransferLeadership => Method { search_delay: ADMIN_SEARCH_DELAY, ..SUBMIT },
+            _ => SUBMIT,
+        };
+        let response = self.ask_leader(method, body, anywhere);
+        match &self.log_observer {
+            Some(observer) => Box::pin(gateways::observed(observer, request, response)),
+            None => Box::pin(response),
+        }
     }
 
     async fn ask_extended(&self, body: Bytes) -> Result<Bytes, ClientError> {
@@ -359,13 +382,18 @@ impl OmClient {
         }
     }
 
-    async fn ask_leader(&self, body: Bytes, anywhere: bool) -> Result<Bytes, ClientError> {
+    async fn ask_leader(
+        &self,
+        method: Method,
+        body: Bytes,
+        anywhere: bool,
+    ) -> Result<Bytes, ClientError> {
         self.check_name().await?;
-        let mut id = self.inner.rpc.next_call();
-        let read = if anywhere { self.read_anywhere(&mut id, &body).await } else { None };
-        match read {
-            Some(answer) => Ok(answer),
-            None => self.call(SUBMIT, id, body).await,
+        let id = self.inner.rpc.next_call();
+        if anywhere {
+            self.read_anywhere(id, body).await
+        } else {
+            self.call(method, id, body).await
         }
     }
 
@@ -423,35 +451,8 @@ impl OmClient {
         Ok(())
     }
 
-    /// Tries a read on this client's first target, which may be a follower. Returns `None` if the
-    /// read must go to the leader.
-    async fn read_anywhere(&self, id: &mut CallId, body: &Bytes) -> Option<Bytes> {
-        let inner = &*self.inner;
-        // Each client rotates its targets randomly, which spreads reads over the OMs.
-        let call = self.call_one(&inner.targets[0], SUBMIT, *id, body.clone());
-        let answer = tokio::time::timeout(SILENCE, call).await;
-        id.retry = id.retry.saturating_add(1);
-        let mut elsewhere = 1;
-        match answer {
-            Ok(Ok(answer)) => return Some(answer),
-            Ok(Err(error)) => {
-                if let Outcome::NotLeader { suggested } = failover::classify(&error, &inner.targets)
-                {
-                    // The service has follower reads disabled, so stop using them, as the Java
-                    // client does.
-                    inner.follower_reads.store(false, Ordering::Relaxed);
-                    elsewhere = suggested.unwrap_or(elsewhere);
-                }
-            }
-            Err(_) => {}
-        }
-        // Do not start the search for the leader at the OM that just failed.
-        let _ = inner.leader.compare_exchange(0, elsewhere, Ordering::Relaxed, Ordering::Relaxed);
-        None
-    }
-
     /// Calls the target `at`, and while it is silent sends the same call to the other OMs. A
-    /// follower names the leader, and a new leader knows what the old one has done. Returns the
+    /// follower rejects it, and a new leader knows what the old one has done. Returns the
     /// result with the index of the OM that responded.
     async fn call_or_find(
         &self,
@@ -461,37 +462,14 @@ impl OmClient {
         body: &Bytes,
     ) -> (usize, Result<Bytes, CallError>) {
         let targets = &self.inner.targets;
-        let mut first = pin!(self.call_one(&targets[at], method, call, body.clone()));
-        let mut other = at;
-        loop {
-            if targets.len() == 1 {
-                return (at, first.await);
-            }
-            if let Ok(answer) = tokio::time::timeout(SILENCE, &mut first).await {
-                return (at, answer);
-            }
-            other = (other + 1) % targets.len();
-            if other == at {
-                continue;
-            }
-            let again = CallId { retry: call.retry.saturating_add(1), ..call };
-            let asked = Box::pin(self.call_one(&targets[other], method, again, body.clone()));
-            let asked = tokio::select! {
-                answer = &mut first => return (at, answer),
-                asked = tokio::time::timeout(SILENCE, asked) => asked,
-            };
-            match asked {
-                Ok(Ok(answer)) => return (other, Ok(answer)),
-                Ok(Err(error)) => match failover::classify(&error, targets) {
-                    Outcome::NotLeader { suggested: Some(leader) } if leader != at => {
-                        return (other, Err(error));
-                    }
-                    Outcome::NotReady => return (other, Err(error)),
-                    _ => {}
-                },
-                Err(_) => {}
-            }
-        }
+        let ask = |to: usize| {
+            let id = if to == at { call } else { call.again() };
+            self.call_one(&targets[to], method, id, body.clone())
+        };
+        let is_final = |error: &CallError| {
+            matches!(failover::classify(error, targets), Outcome::Denied | Outcome::Unsupported)
+        };
+        self.inner.search.call((at, targets.len()), method.search_delay, ask, is_final).await
     }
 
     async fn call(&self, method: Method, id: CallId, body: Bytes) -> Result<Bytes, ClientError> {
@@ -596,6 +574,11 @@ impl Inner {
             first_line(error)
         )
     }
+}
+
+fn hint(consistency: ReadConsistencyProto) -> Option<Box<ReadConsistencyHint>> {
+    let read_consistency = Some(consistency.into());
+    Some(Box::new(ReadConsistencyHint { read_consistency, local_lease_context: None }))
 }
 
 /// Decodes an OM response, or the subset of its fields that `T` declares.

@@ -58,6 +58,8 @@ pub enum Kind {
     OtherCluster,
     /// A directory that was a volume of this datanode is empty.
     VolumeEmpty,
+    /// Blocks cannot be deleted on a datanode's volume.
+    DeletionFailing,
     /// The file system of a directory is nearly out of inodes.
     NoInodes,
     /// No block with a replication factor can be written, for lack of space.

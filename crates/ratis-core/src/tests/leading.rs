@@ -416,3 +416,13 @@ fn a_follower_that_serves_reads_gets_entries_at_once() {
     a.propose();
     assert_eq!(entries_to(&a, "c"), [2]);
 }
+
+#[test]
+fn a_follower_that_answers_heartbeats_but_no_entries_stays_silent() {
+    let mut a = ready();
+    a.propose();
+    a.wait(60);
+    let (heartbeat, _) = a.appends_to("b").pop().unwrap();
+    a.replied("b", &heartbeat, AppendResult::Success, None, 1);
+    assert!(a.core.peer(&PeerId::from("b")).unwrap().is_silent(a.now, 40));
+}

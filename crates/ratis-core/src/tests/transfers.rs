@@ -226,3 +226,31 @@ fn no_other_change_begins_during_a_transfer() {
     let transfer = a.core.transfer(a.now, RequestId(9), Some(PeerId::from("c")), 1_000);
     assert_eq!((change, transfer), (Err(ProposeError::Busy), Err(ProposeError::Busy)));
 }
+
+#[test]
+fn a_stalled_leader_hands_over_despite_its_priority_and_without_its_disk() {
+    let peers = vec![peer("a", 2), peer("b", 1), peer("c", 0)];
+    let mut a = Member::with(peers, Recovered::default()).lead();
+    a.replicate(&["b", "c"]);
+    a.apply();
+    a.act(|core, now| core.set_stalled(now, true));
+    a.takes("b");
+    assert!(a.asks_b_to_campaign());
+    let reply = StartLeaderElectionReplyProto { server_reply: granted().server_reply };
+    a.act(|core, now| core.start_election_reply(now, &PeerId::from("b"), &reply));
+    assert_eq!(a.core.leadership().role, crate::Role::Follower);
+    assert!(!a.did.iter().any(|effect| matches!(effect, Effect::SaveVote(_))));
+    a.wait(1_000);
+    assert!(a.asks().is_empty());
+    a.act(|core, now| core.set_stalled(now, false));
+    assert_eq!(a.asks().len(), 2);
+}
+
+#[test]
+fn a_stalled_leader_stays_if_a_follower_is_as_slow() {
+    let mut a = leader();
+    a.propose();
+    a.takes("b");
+    a.act(|core, now| core.set_stalled(now, true));
+    assert!(a.core.leading().unwrap().transfer.is_none());
+}

@@ -5,6 +5,7 @@
 //! | NotLeader | all that is on the way goes to the suggested leader, or to the next peer after a pause |
 //! | LeaderNotReady, SteppingDown, ResourceUnavailable | again at the same server after a pause |
 //! | stream broken, AlreadyClosed, no answer in time | again at the next peer after a pause |
+//! | no answer for a moment, and another member leads | again at that member |
 //! | StateMachine | only this request fails |
 //! | GroupMismatch | everything fails: the pipeline is gone |
 //! | nothing succeeds for a moment, and most members take no connection | everything fails |
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
+use futures_util::future::{BoxFuture, FutureExt, OptionFuture, select_all};
 use parking_lot::Mutex;
 use ratis_proto::common::{
     ClientMessageEntryProto, RaftClientReplyProto, RaftClientRequestProto, RaftPeerProto,
@@ -29,10 +30,10 @@ use tonic::Status;
 use uuid::Uuid;
 
 use crate::channel::{Channels, Lane};
-use crate::client::liveness_probe;
 use crate::client::search::{RetryReason, Search};
 use crate::client::stream::{Stream, StreamEvent};
 use crate::client::{Answer, ClientError, ClientReply, ClientSettings, Command, Known};
+use crate::client::{liveness_probe, successor};
 use crate::exception::{self, Exception};
 use crate::ids;
 
@@ -43,6 +44,8 @@ const REPLIED_CALLS_MAX: usize = 256;
 /// probe repeats at `LIVENESS_PROBE_INTERVAL`.
 const LIVENESS_PROBE_AFTER: Duration = Duration::from_millis(300);
 const LIVENESS_PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// The checks without a reply after which the other members are asked whether they lead.
+const SUCCESSOR_AFTER_CHECKS: u32 = 3;
 /// How often deadlines are looked at.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -126,6 +129,10 @@ pub(crate) struct Driver {
     /// When the next liveness probe is due, unless a request completes first.
     liveness_probe_due: Option<Instant>,
     liveness_probe: Option<BoxFuture<'static, Option<Vec<Bytes>>>>,
+    /// The checks since the target last replied or was chosen.
+    quiet_checks: u32,
+    /// Yields the id of another member that leads.
+    successor: Option<BoxFuture<'static, Bytes>>,
 }
 
 impl Driver {
@@ -168,6 +175,8 @@ impl Driver {
             silences: 0,
             liveness_probe_due: None,
             liveness_probe: None,
+            quiet_checks: 0,
+            successor: None,
         };
         driver.enqueue(Kind::Dummy, None, now);
         driver
@@ -191,6 +200,7 @@ impl Driver {
                 () = tokio::time::sleep_until(pause.unwrap_or_else(tokio::time::Instant::now)),
                     if pause.is_some() => {}
                 Some(absent) = OptionFuture::from(self.liveness_probe.as_mut()) => self.called(absent),
+                Some(leader) = OptionFuture::from(self.successor.as_mut()), if busy => self.follow(&leader),
                 _ = check.tick(), if busy => self.check(Instant::now()),
             }
             // Drain queued commands and events, so that one pass over the window covers them all.
@@ -360,6 +370,7 @@ impl Driver {
                 self.unreachable.clear();
                 self.unreachable_since = None;
                 self.heard = Instant::now();
+                (self.quiet_checks, self.successor) = (0, None);
                 self.reply(*reply);
             }
             StreamEvent::Ended(status) if ordered || unordered => {
@@ -504,12 +515,34 @@ impl Driver {
         self.give_up_streams(reason);
     }
 
+    fn look_for_successor(&mut self) {
+        let header = RaftRpcRequestProto {
+            requestor_id: self.id.clone(),
+            raft_group_id: Some(ids::group_to(self.group)),
+            call_id: self.call(),
+            to_leader: true,
+            ..Default::default()
+        };
+        let others = self.peers.iter().enumerate().filter(|(at, _)| *at != self.target);
+        let asked = others.map(|(_, peer)| {
+            successor::until_leads(self.channels.clone(), peer.clone(), header.clone()).boxed()
+        });
+        self.successor = Some(select_all(asked).map(|(leader, ..)| leader).boxed());
+    }
+
+    fn follow(&mut self, leader: &Bytes) {
+        self.target = self.peers.iter().position(|p| p.id == *leader).unwrap_or(self.target);
+        self.pause_until = None;
+        self.give_up_streams("timed out, and another member leads".to_owned());
+    }
+
     fn give_up_streams(&mut self, reason: String) {
         if !self.pending.is_empty() || !self.watches.is_empty() {
             self.leaderless_since.get_or_insert_with(Instant::now);
         }
         tracing::debug!(group = %self.group, reason, "retrying a raft request");
         self.last_failure = reason;
+        (self.quiet_checks, self.successor) = (0, None);
         self.ordered = None;
         self.unordered = None;
         self.primed = false;
@@ -557,6 +590,10 @@ impl Driver {
             self.liveness_probe_due = Some(now + LIVENESS_PROBE_INTERVAL);
             self.liveness_probe =
                 Some(liveness_probe::missed_for_a_majority(self.peers.clone()).boxed());
+        }
+        self.quiet_checks = self.quiet_checks.saturating_add(1);
+        if self.quiet_checks == SUCCESSOR_AFTER_CHECKS && self.peers.len() > 1 {
+            self.look_for_successor();
         }
         let all_unreachable = self.peers.iter().all(|p| self.unreachable.contains(&p.id));
         if all_unreachable

@@ -15,6 +15,7 @@ mod driver;
 mod liveness_probe;
 mod search;
 mod stream;
+mod successor;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,5 +1,7 @@
 //! One gRPC stream of a client to one server.
 
+use std::time::Duration;
+
 use futures_util::StreamExt;
 use ozone_transport::Channel;
 use ratis_proto::common::{RaftClientReplyProto, RaftClientRequestProto};
@@ -12,6 +14,8 @@ use crate::gather;
 /// Methods of the client's service.
 const ORDERED_PATH: &str = "/ratis.grpc.RaftClientProtocolService/ordered";
 const UNORDERED_PATH: &str = "/ratis.grpc.RaftClientProtocolService/unordered";
+/// How long a server may take to end a stream.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// What comes back on a stream.
 pub(crate) enum StreamEvent {
@@ -44,6 +48,12 @@ impl Stream {
             let _ = events.send((number, StreamEvent::Ended(status)));
         });
         Self { number, requests, task }
+    }
+
+    /// Ends the stream without cancelling it, which a Java server would log as a failure.
+    pub async fn close(mut self) {
+        self.requests = mpsc::unbounded_channel().0;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, &mut self.task).await;
     }
 
     /// Sends a request. On a broken stream it is lost, and the event that says so is on its way.

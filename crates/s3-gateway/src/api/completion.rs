@@ -45,6 +45,8 @@ struct Completed {
     version_id: Option<String>,
     /// The object's properties, with checksums decrypted.
     properties: Properties,
+    /// The generation of the object, if an earlier request has completed it.
+    repeats: Option<u64>,
 }
 
 /// Parses the parts that the request lists. A client that retried a part may list its number twice
@@ -252,7 +254,8 @@ impl Service {
     ) -> Option<Completed> {
         let etag = etag_of(named);
         let key = self.find(client, upload.bucket, upload.key).await.ok();
-        let mut properties = key.filter(|key| key.summary.etag.as_ref() == Some(&etag))?.metadata;
+        let key = key.filter(|key| key.summary.etag.as_ref() == Some(&etag))?;
+        let (mut properties, repeats) = (key.metadata, Some(key.generation));
         let is_of_upload = match properties.get(UPLOAD_ID) {
             Some(id) => id == upload.id,
             // A Java OM does not store the upload id, so the matching ETag has to suffice.
@@ -263,7 +266,12 @@ impl Service {
         }
         let secret = self.secret(&properties, customer).await.ok().flatten();
         decrypt_checksums(secret.as_ref(), &mut properties);
-        Some(Completed { etag, version_id: properties.get(VERSION_ID).cloned(), properties })
+        Some(Completed {
+            etag,
+            version_id: properties.get(VERSION_ID).cloned(),
+            properties,
+            repeats,
+        })
     }
 
     pub(crate) async fn complete_multipart_upload(
@@ -291,7 +299,7 @@ impl Service {
         added.insert(UPLOAD_ID.to_owned(), input.upload_id.clone());
         let parts = named.iter().map(|part| (part.number, part.etag.clone())).collect();
         let done = match client.complete_upload_version(upload, parts, condition, added).await {
-            Ok((etag, version_id)) => Completed { etag, version_id, properties },
+            Ok((etag, version_id)) => Completed { etag, version_id, properties, repeats: None },
             Err(error) if error.status() == Some(Status::NoSuchMultipartUploadError) => {
                 let before = self.completed_before(&client, upload, &named, customer.as_ref());
                 before.await.ok_or_else(|| errors::of(error))?
@@ -305,6 +313,9 @@ impl Service {
             let key = Box::pin(self.find(&client, &input.bucket, &input.key)).await.ok();
             let key = key.filter(|key| key.summary.etag.as_ref() == Some(&done.etag));
             size = key.map(|key| summary::of_key(&key).data_size);
+        }
+        if let Some(generation) = done.repeats {
+            events.repeats(generation);
         }
         events.created(
             events::COMPLETE_UPLOAD,

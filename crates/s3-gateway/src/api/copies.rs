@@ -292,18 +292,16 @@ impl Service {
         }
         let checksum = target.checksum.or_else(|| part_checksums::algorithm_of(&key.metadata));
         let sums = Sums::of(checksum.unwrap_or(checksums::DEFAULT));
-        let blocks = &client.settings().blocks;
-        let share = self.budget.for_copying(blocks, size).await?;
-        let reader = source.object.read(&source.client.verifying(), 0..size).await?;
+        let stored_size = target.new.size;
         let Target { new, tags, condition, secret, .. } = target;
         let start = Instant::now();
         let opened =
             client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
         let writer = opened.await.map_err(errors::of)?;
         self.metrics.copies.metadata.took(start.elapsed());
-        let (replication, length) = (writer.replication(), Some(size.cast_signed()));
-        let _share = self.budget.for_replication(share, blocks, replication, length).await?;
-        let writer = self.object_writer(writer, sums, secret, 0)?;
+        let mut writer = self.object_writer(writer, stored_size, sums, secret, 0)?;
+        let share = writer.reserve_for_copy().await?;
+        let reader = source.object.read(&source.client.verifying(), 0..size, share).await?;
         let bucket = self.bucket_of_request(&request, &input.bucket).await;
         let is_unversioned = bucket.is_ok_and(|bucket| !bucket.metadata.contains_key(VERSIONING));
         let delay = if is_unversioned { keep_alive::INTERVAL } else { VERSION_ID_WAIT };
@@ -341,20 +339,17 @@ impl Service {
         };
         let upload = self.upload(&input.bucket, &input.key, &input.upload_id);
         let length = range.end - range.start;
-        let blocks = &client.settings().blocks;
-        let share = self.budget.for_copying(blocks, length).await?;
         let start = Instant::now();
         let writer = client.create_part(upload, number, length).await.map_err(errors::of)?;
         self.metrics.copies.metadata.took(start.elapsed());
-        let (replication, declared) = (writer.replication(), Some(length.cast_signed()));
-        let _share = self.budget.for_replication(share, blocks, replication, declared).await?;
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
         let headers = source.headers(writer.upload_properties(), customer.as_ref());
         let wanted = Wanted::of_upload(writer.upload_properties());
         let sums =
             uploads::checksum_of_part(wanted, customer.as_ref()).map(Sums::of).unwrap_or_default();
-        let writer = self.object_writer(writer, sums, secret, number)?;
-        let reader = source.object.read(&source.client.verifying(), range).await?;
+        let mut writer = self.object_writer(writer, length, sums, secret, number)?;
+        let share = writer.reserve_for_copy().await?;
+        let reader = source.object.read(&source.client.verifying(), range, share).await?;
         keep_alive(&request.extensions, length, keep_alive::INTERVAL, &headers);
         let (mut summed, _) = Box::pin(writer.copy(reader)).await?;
         summed.checksums.retain(|_, _| wanted.is_some());

@@ -10,7 +10,8 @@ use om_proto::object::ETAG;
 use om_proto::object::{self, OF_UPLOAD};
 use om_proto::s3::NULL_VERSION;
 use ozone_client::OzoneClient;
-use ozone_client::key::{Key, KeyPart, KeyReader, KeyWriter};
+use ozone_client::key::{Key, KeyPart, KeySummary, KeyWriter};
+use ozone_gateway::{Download, Share, Upload};
 use ozone_metrics::Counter;
 use s3s::dto::StreamingBlob;
 use s3s::{S3Error, S3ErrorCode, S3Result};
@@ -42,8 +43,7 @@ pub(crate) struct Object {
     secret: Option<Secret>,
 }
 
-fn unreadable(key: &Key, cause: &str) -> S3Error {
-    let summary = &key.summary;
+fn unreadable(summary: &KeySummary, cause: &str) -> S3Error {
     tracing::error!(bucket = summary.bucket, key = summary.name, cause, "failed to decrypt object");
     S3Error::with_message(
         S3ErrorCode::InternalError,
@@ -70,7 +70,8 @@ impl Service {
         if let Some(secret @ Secret::Segmented { .. }) = &secret {
             secret::decrypt_checksums(Some(secret), &mut key.metadata);
             let plaintext = |stored| {
-                object::plaintext_size(stored).ok_or_else(|| unreadable(&key, "it is truncated"))
+                object::plaintext_size(stored)
+                    .ok_or_else(|| unreadable(&key.summary, "it is truncated"))
             };
             for part in &mut parts {
                 part.size = plaintext(part.size)?;
@@ -78,7 +79,7 @@ impl Service {
             size = match &parts[..] {
                 // An empty object has no segment to authenticate, but its ETag shows whether it was empty.
                 [] if size == 0 && key.summary.etag != Some(empty_etag(secret)) => {
-                    return Err(unreadable(&key, "it is truncated"));
+                    return Err(unreadable(&key.summary, "it is truncated"));
                 }
                 [] => plaintext(size)?,
                 parts => parts.iter().map(|part| part.size).sum(),
@@ -109,18 +110,26 @@ struct CounterMode {
 /// Reads a plaintext range of an object.
 pub(crate) struct ObjectReader {
     /// The reader of the stored bytes, which are ciphertext if the object is encrypted.
-    pub stored: KeyReader,
+    pub stored: Download,
     decoder: Decoder,
     fetched: Option<Bytes>,
 }
 
 impl Object {
     /// Opens a reader for a plaintext byte range, which must lie within the object.
-    pub async fn read(self, client: &OzoneClient, range: Range<u64>) -> S3Result<ObjectReader> {
+    pub async fn read(
+        self,
+        client: &OzoneClient,
+        range: Range<u64>,
+        share: Share,
+    ) -> S3Result<ObjectReader> {
         let Self { key, size, parts, secret } = self;
         let etag = key.summary.etag.as_deref().unwrap_or_default();
         if secret.is_some() && parts.is_empty() && size > 0 && object::is_multipart_etag(etag) {
-            return Err(unreadable(&key, "the sizes of its parts were lost when it was rewritten"));
+            return Err(unreadable(
+                &key.summary,
+                "the sizes of its parts were lost when it was rewritten",
+            ));
         }
         let (decoder, stored) = match secret {
             None => (Decoder::Plain, range),
@@ -144,6 +153,8 @@ impl Object {
             }
         };
         let stored = client.read(key, stored.start, stored.end - stored.start).await;
+        let stored =
+            Download::new(stored.map_err(errors::of)?, share, &client.settings().blocks).await;
         Ok(ObjectReader { stored: stored.map_err(errors::of)?, decoder, fetched: None })
     }
 }
@@ -169,10 +180,7 @@ impl ObjectReader {
     }
 }
 
-async fn next_segment(
-    stored: &mut KeyReader,
-    decryptor: &mut Decryptor,
-) -> S3Result<Option<Bytes>> {
+async fn next_segment(stored: &mut Download, decryptor: &mut Decryptor) -> S3Result<Option<Bytes>> {
     loop {
         let piece =
             decryptor.pull().map_err(|_| unreadable(stored.key(), "its data are corrupt"))?;
@@ -185,7 +193,7 @@ async fn next_segment(
 }
 
 impl CounterMode {
-    async fn next(&mut self, stored: &mut KeyReader) -> S3Result<Option<Bytes>> {
+    async fn next(&mut self, stored: &mut Download) -> S3Result<Option<Bytes>> {
         let Some(range) = self.withheld.take() else { return self.decrypt(stored).await };
         let mut whole = BytesMut::new();
         while let Some(piece) = self.decrypt(stored).await? {
@@ -199,7 +207,7 @@ impl CounterMode {
 
     /// Decrypts the next piece. The last piece is returned only if the plaintext matches the ETag,
     /// so that no client receives a complete response with wrong data.
-    async fn decrypt(&mut self, stored: &mut KeyReader) -> S3Result<Option<Bytes>> {
+    async fn decrypt(&mut self, stored: &mut Download) -> S3Result<Option<Bytes>> {
         let Some(piece) = stored.next().await.map_err(errors::of)? else { return Ok(None) };
         let piece = self.cipher.apply(piece);
         if self.check.as_mut().is_some_and(|check| check.update(&piece).is_err()) {
@@ -212,7 +220,7 @@ impl CounterMode {
 
 /// Writes an object or a part, computing its checksums and encrypting it if required.
 pub(crate) struct ObjectWriter {
-    writer: KeyWriter,
+    upload: Upload,
     sums: Sums,
     md5: Hasher<Md5State>,
     body_sum: Option<Postponed>,
@@ -225,16 +233,20 @@ pub(crate) struct ObjectWriter {
 pub(crate) type Written = (Summed, Option<String>);
 
 impl Service {
+    /// `size` is that with which the key was opened.
     pub(crate) fn object_writer(
         &self,
         writer: KeyWriter,
+        size: u64,
         sums: Sums,
         secret: Option<Secret>,
         part: u32,
     ) -> S3Result<ObjectWriter> {
         let encryptor = secret.as_ref().map(|secret| secret.encryptor(part)).transpose()?;
         let (md5, encryption) = (self.md5_lanes.hasher(), secret.zip(encryptor));
-        Ok(ObjectWriter { writer, sums, md5, body_sum: None, part, encryption })
+        let upload =
+            Upload::new(writer, &self.budgets.data, &self.own_client().settings().blocks, size);
+        Ok(ObjectWriter { upload, sums, md5, body_sum: None, part, encryption })
     }
 }
 
@@ -253,11 +265,9 @@ impl ObjectWriter {
         let mut written = 0;
         if let Some(mut body) = body {
             self.body_sum = self.sums.body_sum.take().map(BodySum::postpone);
-            while let Some(piece) = body.next().await {
+            while let Some(piece) = self.upload.receive(body.next()).await.map_err(errors::of)? {
                 let piece = piece.map_err(incomplete)?;
                 written += piece.len() as u64;
-                // Enforce the declared length, because the request's memory reservation is based on
-                // it.
                 if let Some(length) = length.filter(|length| length.cast_unsigned() < written) {
                     let text = format!(
                         "the body is longer than the declared content length of {length} bytes"
@@ -275,6 +285,11 @@ impl ObjectWriter {
         Ok((committed, written))
     }
 
+    /// Reserves the memory of a copy, and returns the share of its reader.
+    pub async fn reserve_for_copy(&mut self) -> S3Result<Share> {
+        self.upload.reserve_for_copy().await.map_err(errors::of)
+    }
+
     /// Writes all data that `source` reads from another object, and commits the key.
     pub async fn copy(mut self, mut source: ObjectReader) -> S3Result<Written> {
         while let Some(piece) = source.next().await? {
@@ -290,16 +305,16 @@ impl ObjectWriter {
             Some((_, encryptor)) => encryptor.update(piece),
             None => piece,
         };
-        self.writer.write(piece).await.map_err(errors::of)
+        self.upload.write(piece).await.map_err(errors::of)
     }
 
     async fn commit(mut self) -> S3Result<Written> {
         let (secret, encryptor) = self.encryption.unzip();
         if let Some(encryptor) = encryptor {
-            self.writer.write(encryptor.finish()).await.map_err(errors::of)?;
+            self.upload.write(encryptor.finish()).await.map_err(errors::of)?;
         }
         if self.md5.is_deferred() {
-            self.writer.finish_blocks().await.map_err(errors::of)?;
+            self.upload.writer().finish_blocks().await.map_err(errors::of)?;
         }
         if let Some(sum) = self.body_sum {
             sum.verify().await.map_err(incomplete)?;
@@ -310,11 +325,11 @@ impl ObjectWriter {
             summed.etag = secret.etag(self.part, summed.etag);
             secret.encrypt_checksums(&mut properties)?;
         }
-        self.writer.set_property(ETAG, summed.etag.clone());
+        self.upload.writer().set_property(ETAG, summed.etag.clone());
         for (name, sum) in properties {
-            self.writer.set_property(&name, sum);
+            self.upload.writer().set_property(&name, sum);
         }
-        let version = self.writer.close_version().await.map_err(errors::of)?;
+        let version = self.upload.close().await.map_err(errors::of)?;
         Ok((summed, version.filter(|id| id != NULL_VERSION)))
     }
 }

@@ -80,8 +80,6 @@ impl Service {
             let e_tag = Some(ETag::Strong(etag));
             return Ok(S3Response::new(PutObjectOutput { e_tag, ..PutObjectOutput::default() }));
         }
-        let (blocks, length) = (&client.settings().blocks, input.content_length);
-        let share = self.budget.for_writing(blocks, length).await?;
         let object = (&*input.key, new.size, &tags);
         let expiration =
             self.expiration(&input.bucket, object, Utc::now().timestamp_millis()).await;
@@ -92,9 +90,7 @@ impl Service {
             client.create_key_if(self.volume(), &input.bucket, &input.key, new, tags, condition);
         let writer = opened.await.map_err(errors::of)?;
         self.metrics.puts.metadata.took(start.elapsed());
-        let _share =
-            self.budget.for_replication(share, blocks, writer.replication(), length).await?;
-        let writer = self.object_writer(writer, sums, secret, 0)?;
+        let writer = self.object_writer(writer, size, sums, secret, 0)?;
         let ((summed, version_id), size) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
         context.events.created(event, &input.key, Some(size), &summed.etag, version_id.as_deref());

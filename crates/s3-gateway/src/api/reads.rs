@@ -4,7 +4,6 @@ use std::ops;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use chrono::DateTime;
 use futures_util::stream;
 use http::header::IF_RANGE;
@@ -21,34 +20,20 @@ use crate::api::data::{Object, ObjectReader};
 use crate::api::{properties, storage, versions};
 use crate::http::checksums;
 use crate::http::conditions::Conditions;
-use crate::http::memory_budget::Share;
 use crate::http::part_checksums;
 use crate::metrics::Metrics;
 use crate::service::{Service, time};
 use crate::sse::customer_keys::{self, CustomerKey};
 use crate::sse::encryption;
 
-/// A piece of response data that holds the download's memory reservation until it is sent. The last
-/// piece outlives the reader.
-struct Sent {
-    data: Bytes,
-    _share: Arc<Share>,
-}
-
-impl AsRef<[u8]> for Sent {
-    fn as_ref(&self) -> &[u8] {
-        &self.data
-    }
-}
-
 /// Builds a streaming response body that reads the object only as fast as the client consumes it.
-fn body(reader: ObjectReader, share: Share, metrics: Arc<Metrics>) -> StreamingBlob {
-    let state = (Box::new(reader), Arc::new(share), metrics);
-    let pieces = stream::try_unfold(state, |(mut reader, share, metrics)| async move {
+fn body(reader: ObjectReader, metrics: Arc<Metrics>) -> StreamingBlob {
+    let state = (Box::new(reader), metrics);
+    let pieces = stream::try_unfold(state, |(mut reader, metrics)| async move {
         let Some(data) = reader.next().await? else { return Ok::<_, S3Error>(None) };
         metrics.gets.bytes.add(data.len() as u64);
-        let piece = Bytes::from_owner(Sent { data, _share: Arc::clone(&share) });
-        Ok(Some((Frame::data(piece), (reader, share, metrics))))
+        let piece = reader.stored.attach(data);
+        Ok(Some((Frame::data(piece), (reader, metrics))))
     });
     Body::http_body_unsync(StreamBody::new(pieces)).into()
 }
@@ -256,13 +241,13 @@ impl Service {
         let summary = &object.key.summary;
         let storage_class = storage::response_header(summary.replication);
         let (etag, modified) = (summary.etag.clone(), summary.modification_time);
-        let mut reader = object.read(&client, selected.bytes.clone()).await?;
-        let share = self.budget.for_reading(&client.settings().blocks, &mut reader.stored).await?;
+        let reader =
+            object.read(&client, selected.bytes.clone(), self.budgets.data.share()).await?;
         let output = GetObjectOutput {
             accept_ranges: Some("bytes".to_owned()),
             expiration,
             storage_class,
-            body: Some(body(reader.prefetched().await?, share, Arc::clone(&self.metrics))),
+            body: Some(body(reader.prefetched().await?, Arc::clone(&self.metrics))),
             content_length: Some(selected.length()),
             content_range: selected.content_range,
             e_tag: etag.map(ETag::Strong),

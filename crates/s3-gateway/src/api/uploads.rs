@@ -160,13 +160,9 @@ impl Service {
         let number = number(input.part_number)?;
         let size = input.content_length.and_then(|l| u64::try_from(l).ok()).unwrap_or(0);
         let part = self.upload(&input.bucket, &input.key, &input.upload_id);
-        let (blocks, length) = (&client.settings().blocks, input.content_length);
-        let share = self.budget.for_writing(blocks, length).await?;
         let start = Instant::now();
         let writer = client.create_part(part, number, size).await.map_err(errors::of)?;
         self.metrics.puts.metadata.took(start.elapsed());
-        let _share =
-            self.budget.for_replication(share, blocks, writer.replication(), length).await?;
         let secret = self.secret(writer.upload_properties(), customer.as_ref()).await?;
         let (wanted, sent) = (
             Wanted::of_upload(writer.upload_properties()),
@@ -184,7 +180,7 @@ impl Service {
         let (server_side_encryption, ssekms_key_id) =
             encryption::response_headers(writer.upload_properties());
         let bucket_key_enabled = encryption::bucket_key_enabled(writer.upload_properties());
-        let writer = self.object_writer(writer, sums, secret, number)?;
+        let writer = self.object_writer(writer, size, sums, secret, number)?;
         let ((mut summed, _), _) =
             writer.upload(input.body, input.content_length, &self.metrics.puts.bytes).await?;
         summed.checksums.retain(|name, _| wanted.is_some() || sent.contains(&name.as_str()));

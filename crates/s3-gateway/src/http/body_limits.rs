@@ -11,16 +11,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Body as _, Frame, SizeHint};
+use ozone_gateway::{MemoryBudget, Share};
 use ozone_http::axum::{self, body::Body};
 use s3s::{S3Error, S3ErrorCode, S3Result};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
 
-use crate::http::memory_budget::{self, MemoryBudget};
+use crate::http::errors;
 
 /// The maximum size of a buffered request body in bytes. It fits 10,000 parts with all their
 /// checksums, or 1,000 keys of maximum length.
 pub const DOCUMENT_BYTES_MAX: u64 = 6 << 20;
+/// So much of a body needs no share, so that long, slow bodies cannot lock out usual ones. The connection limit bounds it.
+const FREE_BYTES: u64 = 128 << 10;
+/// The memory of a buffered frame besides its data.
+const FRAME_BYTES: u64 = 64;
 /// The timeout for receiving the next bytes of a request body.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
@@ -32,7 +36,8 @@ pub struct BodyLimits(Arc<Mutex<State>>);
 struct State {
     streams: bool,
     gathered: u64,
-    share: Option<OwnedSemaphorePermit>,
+    frames: u64,
+    share: Option<Share>,
     rejection: Option<S3Error>,
 }
 
@@ -97,10 +102,12 @@ impl Watched {
             );
             return Err(S3Error::with_message(S3ErrorCode::MaxMessageLengthExceeded, text));
         }
-        let more = self.budget.try_take(bytes).ok_or_else(memory_budget::full)?;
-        match &mut state.share {
-            Some(share) => share.merge(more),
-            None => state.share = Some(more),
+        state.frames += u64::from(bytes > 0);
+        let charged = (state.gathered + state.frames * FRAME_BYTES).saturating_sub(FREE_BYTES);
+        if charged > 0
+            && !state.share.get_or_insert_with(|| self.budget.share()).try_grow(charged, 100)
+        {
+            return Err(errors::of(self.budget.throttle().into()));
         }
         Ok(())
     }
@@ -167,8 +174,11 @@ mod tests {
             sleep(Duration::from_secs(pause)).await;
             std::io::Result::Ok(vec![0; 1 << 20])
         });
-        let (body_limits, body) =
-            BodyLimits::watch(Body::from_stream(pieces), &MemoryBudget::new(budget << 20), false);
+        let (body_limits, body) = BodyLimits::watch(
+            Body::from_stream(pieces),
+            &MemoryBudget::new(budget << 20, "", Duration::ZERO),
+            false,
+        );
         body_limits.iter().filter(|_| streams).for_each(BodyLimits::stream);
         body.collect().await.err().map(|_| body_limits.unwrap().rejection().unwrap().code().clone())
     }
@@ -177,6 +187,13 @@ mod tests {
     async fn an_object_may_be_long_and_slow_but_not_stand_still() {
         assert_eq!(rejection(9, 59, 2, true).await, None);
         assert_eq!(rejection(9, 61, 2, true).await, Some(S3ErrorCode::RequestTimeout));
+    }
+
+    #[tokio::test]
+    async fn a_short_document_that_arrives_byte_by_byte_needs_no_free_memory() {
+        let body = Body::from_stream(stream::iter(0..1_000).map(|_| std::io::Result::Ok(vec![0])));
+        let (_, body) = BodyLimits::watch(body, &MemoryBudget::new(0, "", Duration::ZERO), false);
+        assert!(body.collect().await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]

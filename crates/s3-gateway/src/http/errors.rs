@@ -41,6 +41,9 @@ pub fn bad_request(code: &'static str, text: impl Into<String>) -> S3Error {
 pub fn of(error: ClientError) -> S3Error {
     let code = match &error {
         ClientError::Om(om) => code_of(om.status),
+        ClientError::Io(io) if io.kind() == std::io::ErrorKind::OutOfMemory => {
+            S3ErrorCode::SlowDown
+        }
         ClientError::Invalid(_) => S3ErrorCode::InvalidArgument,
         ClientError::Rpc(..) | ClientError::Block(_) => S3ErrorCode::ServiceUnavailable,
         _ => S3ErrorCode::InternalError,

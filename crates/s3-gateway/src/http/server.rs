@@ -11,6 +11,7 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use ozone_client::OzoneClient;
 use ozone_daemon::audit::{AuditLog, operation};
+use ozone_http::axum::response::IntoResponse;
 use ozone_http::axum::{self, Router};
 use ozone_http::{OverTls, Remote};
 use s3_signature::SigningKey;
@@ -32,7 +33,6 @@ use crate::http::context::RequestContext;
 use crate::http::cors::CorsRules;
 use crate::http::error_response::{self, Subject};
 use crate::http::errors::{excerpt, invalid_argument};
-use crate::http::memory_budget::MemoryBudget;
 use crate::http::rate_limit::Rate;
 use crate::http::signed_body::{BodyRejection, ChunkGuard};
 use crate::http::unread_body::UnreadBody;
@@ -60,8 +60,6 @@ pub struct Server {
     keys: Option<Keys>,
     /// Whether access control is enabled, which IAM and STS requests require.
     has_policies: bool,
-    /// The memory budget for buffered XML and JSON bodies and form fields.
-    budget: MemoryBudget,
     rate: Rate,
     sha256_lanes: Lanes<Sha256State>,
     audit: Option<Arc<AuditLog>>,
@@ -80,7 +78,6 @@ impl Server {
         let has_policies = settings.access_control;
         let keys = settings.signatures.then(|| Keys::new(client.clone()));
         Ok(Self {
-            budget: MemoryBudget::new(settings.document_bytes),
             rate: Rate::new(settings.rate),
             sha256_lanes: Lanes::default(),
             adapter: Adapter::new(service.clone())?,
@@ -101,7 +98,17 @@ impl Server {
     pub fn router(self: Arc<Self>) -> Router {
         Router::new().fallback(move |request: Request<axum::body::Body>| {
             let server = Arc::clone(&self);
-            async move { server.answer(request).await.map(axum::body::Body::new) }
+            let has_events = !server.usual.webhooks.is_empty() && !request.method().is_safe();
+            let response =
+                move || async move { server.answer(request).await.map(axum::body::Body::new) };
+            async move {
+                if !has_events {
+                    return response().await;
+                }
+                // A task of its own, so that a change has its event even if the client disconnects during the commit.
+                let response = tokio::spawn(response()).await;
+                response.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
+            }
         })
     }
 
@@ -151,7 +158,8 @@ impl Server {
             return complete(Err(rejection), &id);
         }
         let boundary = post_object::boundary(&parts);
-        let (body_limits, body) = BodyLimits::watch(body, &self.budget, boundary.is_some());
+        let (body_limits, body) =
+            BodyLimits::watch(body, &self.usual.budgets.documents, boundary.is_some());
         let context = RequestContext {
             id: Arc::clone(&id),
             remote: parts.extensions.get().copied(),

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use chrono::{SecondsFormat, Utc};
 use http::Extensions;
+use ozone_client::OzoneClient;
 use ozone_http::Remote;
 use s3s::dto::NotificationConfiguration;
 use serde_json::json;
@@ -15,6 +16,7 @@ use crate::api::configuration;
 use crate::authn::caller::Caller;
 use crate::http::context::RequestContext;
 use crate::notify::configuration::{PROPERTY, asked};
+use crate::notify::sequencer::{self, LogIndexes};
 use crate::service::Service;
 
 pub const PUT: &str = "s3:ObjectCreated:Put";
@@ -39,6 +41,7 @@ pub struct Event {
     size: Option<u64>,
     etag: Option<String>,
     version: Option<String>,
+    sequencer: String,
 }
 
 /// The request that caused an event: its caller, client address and request ID.
@@ -51,7 +54,13 @@ pub struct Origin {
 
 /// The changes of one request. Clones share them. The default records nothing, for a gateway without webhooks.
 #[derive(Clone, Default)]
-pub struct Events(Option<Arc<Mutex<Vec<Event>>>>);
+pub struct Events(Option<Arc<Mutex<Recorded>>>);
+
+#[derive(Default)]
+struct Recorded {
+    events: Vec<Event>,
+    indexes: LogIndexes,
+}
 
 impl Events {
     pub fn recording() -> Self {
@@ -88,15 +97,36 @@ impl Events {
         self.record(|| Event::new(name, key, version));
     }
 
-    fn record(&self, event: impl FnOnce() -> Event) {
-        if let Some(events) = &self.0 {
-            events.lock().unwrap_or_else(PoisonError::into_inner).push(event());
+    /// Returns a client whose changes give the events their order.
+    pub fn observe(&self, client: OzoneClient) -> OzoneClient {
+        if !self.is_recording() {
+            return client;
         }
+        let events = self.clone();
+        client.observing_log(Arc::new(move |request, index| {
+            events.with(|it| it.indexes.record(request, index));
+        }))
+    }
+
+    /// Notes that this request repeats the change that gave an object its `generation`, so that its event overtakes no later one.
+    pub fn repeats(&self, generation: u64) {
+        self.with(|it| it.indexes.backdate(generation));
+    }
+
+    fn record(&self, event: impl FnOnce() -> Event) {
+        self.with(|it| {
+            let event = event();
+            let sequencer = sequencer::format(it.indexes.of(&event.key));
+            it.events.push(Event { sequencer, ..event });
+        });
     }
 
     pub fn take(&self) -> Vec<Event> {
-        let Some(events) = &self.0 else { return Vec::new() };
-        std::mem::take(&mut events.lock().unwrap_or_else(PoisonError::into_inner))
+        self.with(|it| std::mem::take(&mut it.events)).unwrap_or_default()
+    }
+
+    fn with<T>(&self, change: impl FnOnce(&mut Recorded) -> T) -> Option<T> {
+        Some(change(&mut self.0.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 
@@ -112,7 +142,7 @@ fn message(event: &Event, rule: &str, bucket: &str, owner: &str, origin: &Origin
     let caller = origin.caller.as_ref().map_or("anonymous", |caller| &*caller.id);
     let mut object = json!({
         "key": key,
-        "sequencer": format!("{:016X}", time.timestamp_nanos_opt().unwrap_or_default()),
+        "sequencer": event.sequencer,
     });
     if let Some(size) = event.size {
         object["size"] = size.into();
@@ -159,20 +189,24 @@ impl Service {
         let found = match self.bucket_for_all(bucket).await {
             Ok(found) => found,
             Err(error) => {
-                tracing::warn!(%error, bucket, "dropped event notifications: failed to look up the bucket");
+                self.webhooks.lose(
+                    events.len(),
+                    format_args!("failed to look up the bucket {bucket}: {error}"),
+                );
                 return;
             }
         };
-        let wanted: Option<NotificationConfiguration> = match configuration::read(
-            &found.metadata,
-            PROPERTY,
-        ) {
-            Ok(wanted) => wanted,
-            Err(error) => {
-                tracing::warn!(%error, bucket, "dropped event notifications: failed to parse the notification configuration");
-                return;
-            }
-        };
+        let wanted: Option<NotificationConfiguration> =
+            match configuration::read(&found.metadata, PROPERTY) {
+                Ok(wanted) => wanted,
+                Err(error) => {
+                    self.webhooks.lose(
+                        events.len(),
+                        format_args!("failed to parse the rules of {bucket}: {error}"),
+                    );
+                    return;
+                }
+            };
         let Some(wanted) = wanted else { return };
         let owner = found.owner.as_deref().unwrap_or_default();
         for event in &events {

@@ -2,158 +2,178 @@
 //! hangs does not delay the others.
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow};
 use bytes::Bytes;
-use http::{Request, StatusCode, Uri, header};
-use http_body_util::Full;
+use http::StatusCode;
 use ozone_config::Configuration;
-use ozone_http::PageClient;
-use tokio::sync::mpsc;
+use ozone_metrics::{Counter, Records};
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-/// The configuration key that lists the webhooks by name and URL: `audit=https://host/path, …`.
-const KEY: &str = "ozonide.s3.webhooks";
+use super::target::Target;
+
 /// The maximum number of notifications queued for one webhook. Further ones are dropped.
 const WAITING_MAX: usize = 10_000;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// How long a shutdown goes on delivering.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The webhooks that an administrator has configured, each with its delivery queue.
 #[derive(Default)]
 pub struct Webhooks {
-    targets: HashMap<String, mpsc::Sender<String>>,
+    queues: HashMap<String, mpsc::Sender<String>>,
+    tasks: Vec<AbortHandle>,
+    progress: Arc<Progress>,
+}
+
+/// Each notification is pending, delivered or lost.
+#[derive(Default)]
+struct Progress {
+    pending: watch::Sender<u64>,
+    delivered: Counter,
     lost: AtomicU64,
+    /// Ends the pauses between retries.
+    stopping: Notify,
+}
+
+impl Progress {
+    /// Logs whenever the total doubles, and at every thousand.
+    fn lose(&self, count: u64, cause: impl Display) {
+        let before = self.lost.fetch_add(count, Ordering::Relaxed);
+        let lost = before + count;
+        if before.checked_ilog2() != lost.checked_ilog2() || before / 1_000 != lost / 1_000 {
+            tracing::warn!(lost, "dropped event notifications: {cause}");
+        }
+    }
 }
 
 impl Webhooks {
     /// Reads the webhooks from the configuration, and starts a delivery task for each.
     ///
     /// # Errors
-    /// An entry has no name, or no valid HTTP or HTTPS URL.
+    /// An entry has no name or no valid HTTP or HTTPS URL, or its secret cannot be read.
     pub fn start(conf: &Configuration) -> anyhow::Result<Self> {
-        let mut targets = HashMap::new();
-        for text in conf.list(KEY)? {
-            let malformed =
-                || conf.malformed(KEY, &text, "NAME=http://host/path or NAME=https://…");
-            let (name, url) = text.split_once('=').with_context(malformed)?;
-            let url: Uri = url.trim().parse().ok().with_context(malformed)?;
-            let is_secure = match url.scheme_str() {
-                Some("http") => false,
-                Some("https") => true,
-                _ => return Err(malformed().into()),
-            };
-            let target = Target {
-                name: name.trim().to_owned(),
-                address: url.authority().with_context(malformed)?.to_string(),
-                path: url.path_and_query().map_or("/", |path| path.as_str()).to_owned(),
-                client: PageClient::new(conf, is_secure, None)?,
-            };
+        let mut this = Self::default();
+        for (name, target) in Target::read_all(conf)? {
             let (sender, messages) = mpsc::channel(WAITING_MAX);
-            targets.insert(target.name.clone(), sender);
-            tokio::spawn(target.serve(messages));
+            this.queues.insert(name.clone(), sender);
+            let delivery = Delivery { name, target, progress: Arc::clone(&this.progress) };
+            this.tasks.push(tokio::spawn(delivery.serve(messages)).abort_handle());
         }
-        Ok(Self { targets, lost: AtomicU64::new(0) })
+        Ok(this)
     }
 
     /// Whether no webhook is configured.
     pub fn is_empty(&self) -> bool {
-        self.targets.is_empty()
+        self.queues.is_empty()
     }
 
     /// Whether a webhook with this name is configured.
     pub fn has(&self, name: &str) -> bool {
-        self.targets.contains_key(name)
+        self.queues.contains_key(name)
     }
 
     /// Queues a notification for the webhook `name`, or drops it if the queue is full.
     pub fn send(&self, name: &str, message: String) {
-        let Some(target) = self.targets.get(name) else { return };
-        if target.try_send(message).is_err() {
-            let lost = self.lost.fetch_add(1, Ordering::Relaxed) + 1;
-            if lost.is_power_of_two() {
-                tracing::warn!(
-                    webhook = name,
-                    lost,
-                    "dropping event notifications: the webhook's queue is full ({WAITING_MAX} events)"
-                );
+        match self.queues.get(name).map(mpsc::Sender::try_reserve) {
+            Some(Ok(slot)) => {
+                self.progress.pending.send_modify(|count| *count += 1);
+                slot.send(message);
             }
+            Some(Err(_)) => self.lose(1, format_args!("the queue of the webhook {name} is full")),
+            None => self.lose(1, format_args!("this gateway has no webhook {name}")),
+        }
+    }
+
+    /// Counts notifications that will not be delivered.
+    pub fn lose(&self, count: usize, cause: impl Display) {
+        self.progress.lose(count as u64, cause);
+    }
+
+    pub fn collect(&self, records: &mut Records) {
+        let Progress { pending, delivered, lost, .. } = &*self.progress;
+        records
+            .record("S3GatewayEvents")
+            .gauge("Pending", *pending.borrow())
+            .counter("Delivered", delivered.get())
+            .counter("Lost", lost.load(Ordering::Relaxed));
+    }
+
+    /// Delivers what it can in a short time, and logs how many notifications are lost.
+    pub async fn shutdown(&self) {
+        let Progress { pending, lost, stopping, .. } = &*self.progress;
+        stopping.notify_waiters();
+        let _ = timeout(DRAIN_TIMEOUT, pending.subscribe().wait_for(|count| *count == 0)).await;
+        self.tasks.iter().for_each(AbortHandle::abort);
+        let undelivered = pending.send_replace(0);
+        let lost = lost.fetch_add(undelivered, Ordering::Relaxed) + undelivered;
+        if lost > 0 {
+            tracing::warn!(
+                "lost {lost} event notifications since the start, {undelivered} of them at this shutdown"
+            );
         }
     }
 
     #[cfg(test)]
     pub fn named(names: &[&str]) -> Self {
-        let target = |name: &&str| ((*name).to_owned(), mpsc::channel(1).0);
-        Self { targets: names.iter().map(target).collect(), lost: AtomicU64::new(0) }
+        let queue = |name: &&str| ((*name).to_owned(), mpsc::channel(1).0);
+        Self { queues: names.iter().map(queue).collect(), ..Self::default() }
     }
 }
 
-struct Target {
+struct Delivery {
     name: String,
-    address: String,
-    path: String,
-    client: PageClient,
+    target: Target,
+    progress: Arc<Progress>,
 }
 
-/// Why the delivery of a notification failed.
-enum Failure {
-    /// The webhook rejected the notification with a client error, so it is not retried.
-    Rejected(StatusCode),
-    /// The failure may be temporary, so the delivery is retried.
-    Away(anyhow::Error),
+/// Whether a retry would get the same response.
+fn is_rejection(status: StatusCode) -> bool {
+    status.is_client_error()
+        && ![StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status)
 }
 
-impl Target {
-    /// Delivers queued notifications in order, retrying with exponential backoff, until the gateway
-    /// stops.
+impl Delivery {
+    /// Delivers queued notifications in order, until the gateway stops.
     async fn serve(self, mut messages: mpsc::Receiver<String>) {
         while let Some(message) = messages.recv().await {
-            let message = Arc::<str>::from(message);
-            let mut pause = PAUSE_MIN;
-            loop {
-                match self.post(&message).await {
-                    Ok(()) => break,
-                    Err(Failure::Rejected(status)) => {
-                        tracing::warn!(webhook = self.name, %status, "failed to deliver an event notification: the webhook rejected it; not retrying");
-                        break;
-                    }
-                    Err(Failure::Away(error)) => {
-                        tracing::warn!(
-                            webhook = self.name,
-                            ?pause,
-                            "failed to deliver an event notification; retrying: {error:#}"
-                        );
-                        sleep(pause).await;
-                        pause = (pause * 2).min(PAUSE_MAX);
-                    }
-                }
+            match self.deliver(message.into()).await {
+                status if status.is_success() => self.progress.delivered.inc(),
+                status => self
+                    .progress
+                    .lose(1, format_args!("the webhook {} returned {status}", self.name)),
             }
+            self.progress.pending.send_modify(|count| *count = count.saturating_sub(1));
         }
     }
 
-    async fn post(&self, message: &str) -> Result<(), Failure> {
-        let request = Request::post("/").header(header::CONTENT_TYPE, "application/json");
-        let request = request.body(Full::new(Bytes::from(message.to_owned())));
-        let sent = async {
-            let answer = self.client.send(&self.address, &self.path, request?).await?;
-            anyhow::Ok(answer.status())
-        };
-        let answered =
-            timeout(ANSWER_TIMEOUT, sent).await.context("the request timed out").flatten();
-        let status = answered.map_err(Failure::Away)?;
-        let is_final = status.is_client_error()
-            && ![StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
-        if is_final {
-            return Err(Failure::Rejected(status));
+    /// Retries with exponential backoff until the webhook accepts or rejects the message.
+    async fn deliver(&self, message: Bytes) -> StatusCode {
+        let mut pause = PAUSE_MIN;
+        loop {
+            let response = timeout(ANSWER_TIMEOUT, self.target.post(message.clone())).await;
+            let error = match response.context("the request timed out").flatten() {
+                Ok(status) if status.is_success() || is_rejection(status) => return status,
+                Ok(status) => anyhow!("the webhook returned {status}"),
+                Err(error) => error,
+            };
+            tracing::warn!(
+                webhook = self.name,
+                ?pause,
+                "failed to deliver an event notification; retrying: {error:#}"
+            );
+            tokio::select! {
+                () = sleep(pause) => pause = (pause * 2).min(PAUSE_MAX),
+                () = self.progress.stopping.notified() => {}
+            }
         }
-        let taken = || {
-            ensure!(status.is_success(), "the webhook returned {status}");
-            Ok(())
-        };
-        taken().map_err(Failure::Away)
     }
 }

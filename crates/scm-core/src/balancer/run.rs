@@ -209,6 +209,7 @@ impl Core {
                     .container(*id)
                     .is_some_and(|container| container.replica(node).is_some())
             };
+            let is_silent = |node| self.nodes.at(node).is_none_or(|node| node.is_silent);
             match (has(way.from), has(way.to)) {
                 (false, true) => {
                     iteration.moved += 1;
@@ -216,6 +217,8 @@ impl Core {
                 }
                 (false, false) => iteration.failed += 1,
                 _ if now >= way.until => iteration.late += 1,
+                // The next iteration must not wait until that datanode is dead.
+                _ if is_silent(way.from) || is_silent(way.to) => iteration.failed += 1,
                 // Both replicas exist, and the replication manager will delete the surplus one.
                 (true, true) => return true,
                 // The replicate command failed or timed out.
@@ -437,7 +440,7 @@ impl Run {
             names.iter().any(|name| *name == details.host_name || *name == details.ip_address)
         };
         let rules = &self.rules;
-        node.is_usable()
+        node.takes_work()
             && (rules.only_nodes.is_empty() || is_named(&rules.only_nodes))
             && !is_named(&rules.other_nodes)
     }

@@ -166,3 +166,17 @@ fn senseless_rules_are_rejected_with_what_is_wrong() {
     }
     assert_eq!(Ending::Balanced.name(), "CAN_NOT_BALANCE_ANY_MORE");
 }
+
+#[test]
+fn an_iteration_does_not_wait_for_moves_to_a_silent_datanode() {
+    let (mut world, _) = lopsided();
+    world.core.start_balancer(rules(), world.now).unwrap();
+    while world.core.balance(world.now) {}
+    assert!(world.core.replication.copies_under_way() > 0);
+    world.pass(world.core.rules.silent_after_ms);
+    (1..=3).for_each(|number| drop(world.beat_plain(number)));
+    while world.core.check_nodes(world.now) {}
+    assert_eq!(world.core.replication.copies_under_way(), 0);
+    world.core.balance(world.now);
+    assert!(world.core.balancer().is_none());
+}

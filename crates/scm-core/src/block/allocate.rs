@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use hdds_proto::block::Status;
 use hdds_proto::hdds;
-use hdds_types::{ContainerId, DatanodeId, PipelineId, PipelineState, ReplicationConfig};
+use hdds_types::{ContainerId, DatanodeId, PipelineId, ReplicationConfig};
 
 use crate::container::Choice;
 use crate::ledger::{Pipeline, sequence};
@@ -18,6 +18,16 @@ use crate::{Core, Millis, ScmError};
 /// plus `SLOWER_MS` milliseconds.
 const SLOWER: u64 = 3;
 const SLOWER_MS: u64 = 10;
+
+/// The reasons to prefer another pipeline, the weightiest first. None of them fails an allocation.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Drawbacks {
+    lacks_quorum: bool,
+    is_excluded: bool,
+    /// The other members cannot purge their Raft logs, and clients may wait for the silent one.
+    has_silent_member: bool,
+    is_degraded: bool,
+}
 
 /// A request to allocate blocks.
 #[derive(Clone, Debug)]
@@ -87,6 +97,8 @@ impl Core {
             return Allocation::Rejected(ScmError::new(Status::InvalidBlockSize, text));
         }
         let is_striped = matches!(request.replication, ReplicationConfig::Ec(_));
+        let striped = is_striped.then(|| self.avoiding_silent_nodes(request));
+        let request = striped.as_ref().unwrap_or(request);
         if is_striped && let Err(error) = self.add_ec_pipeline_below_limit(request, now) {
             return Allocation::Rejected(error);
         }
@@ -130,24 +142,20 @@ impl Core {
         if let Some(found) = self.likely_container(request, now) {
             return Ok(found);
         }
-        let mut candidates = self.candidate_pipelines(request);
-        let mut coming = false;
-        while !candidates.is_empty() {
-            let pipeline = candidates.swap_remove(self.rng.below(candidates.len()));
-            match self.choose_container(
-                pipeline,
-                &request.owner,
-                request.size,
-                &request.excluded_containers,
-                now,
-            ) {
-                Choice::Container(id) => return Ok((id, pipeline)),
-                Choice::Coming => coming = true,
-                Choice::None => {}
+        let (owner, excluded) = (&request.owner, &request.excluded_containers);
+        for equals in self.candidate_pipelines(request).chunk_by(|one, other| one.0 == other.0) {
+            let (mut candidates, mut coming) = (equals.to_vec(), false);
+            while !candidates.is_empty() {
+                let (_, pipeline) = candidates.swap_remove(self.rng.below(candidates.len()));
+                match self.choose_container(pipeline, owner, request.size, excluded, now) {
+                    Choice::Container(id) => return Ok((id, pipeline)),
+                    Choice::Coming => coming = true,
+                    Choice::None => {}
+                }
             }
-        }
-        if coming {
-            return Err(Allocation::Wait("creating a container".to_owned()));
+            if coming {
+                return Err(Allocation::Wait("creating a container".to_owned()));
+            }
         }
         Err(self.request_pipeline(request, now))
     }
@@ -175,7 +183,8 @@ impl Core {
         {
             pipeline = other;
         }
-        if self.has_full_member(pipeline) {
+        let drawbacks = self.drawbacks(self.ledger.pipeline(pipeline)?, request);
+        if self.has_full_member(pipeline) || drawbacks != Drawbacks::default() {
             return None;
         }
         let (owner, excluded) = (&request.owner, &request.excluded_containers);
@@ -198,32 +207,39 @@ impl Core {
         members.filter_map(|id| self.nodes.get(*id)).any(Node::is_full)
     }
 
-    /// Returns the OPEN pipelines that have no full member and are not excluded. If that leaves
-    /// none, the exclusions are ignored.
-    fn candidate_pipelines(&self, request: &BlockRequest) -> Vec<PipelineId> {
-        let mut open = self.ledger.open_pipelines(request.replication).to_vec();
-        open.retain(|id| !self.has_full_member(*id));
-        let allowed = |id: &&PipelineId| {
-            let members = self.ledger.pipeline(**id).map(|pipeline| &pipeline.members);
-            !request.excluded_pipelines.contains(*id)
-                && members.is_some_and(|m| !m.iter().any(|m| request.excluded_nodes.contains(m)))
-        };
-        let candidates: Vec<_> = open.iter().filter(allowed).copied().collect();
-        if candidates.is_empty() { open } else { candidates }
+    /// Returns the OPEN pipelines that have no full member, the best first.
+    fn candidate_pipelines(&self, request: &BlockRequest) -> Vec<(Drawbacks, PipelineId)> {
+        let open = self.ledger.open_pipelines(request.replication).iter();
+        let open = open
+            .filter(|id| !self.has_full_member(**id))
+            .filter_map(|id| self.ledger.pipeline(*id));
+        let mut candidates: Vec<_> = open.map(|it| (self.drawbacks(it, request), it.id)).collect();
+        candidates.sort_by_key(|(drawbacks, _)| *drawbacks);
+        candidates
+    }
+
+    fn drawbacks(&self, pipeline: &Pipeline, request: &BlockRequest) -> Drawbacks {
+        let silent = self.silent_members(pipeline);
+        Drawbacks {
+            lacks_quorum: 2 * silent >= pipeline.members.len(),
+            is_excluded: request.excluded_pipelines.contains(&pipeline.id)
+                || pipeline.members.iter().any(|id| request.excluded_nodes.contains(id)),
+            has_silent_member: silent > 0,
+            is_degraded: pipeline.is_degraded(),
+        }
     }
 
     /// Handles a request that no open pipeline can serve: waits for a pipeline that is being
     /// created, or creates one.
     fn request_pipeline(&mut self, request: &BlockRequest, now: Millis) -> Allocation {
         let replication = request.replication;
+        if replication == ReplicationConfig::DEFAULT && self.awaits_substitute(now) {
+            return Allocation::Wait(format!("creating a {replication} pipeline"));
+        }
         if let Some(shortage) = self.datanode_shortage(replication, now) {
             return Allocation::NoPipeline(no_container(request, shortage));
         }
-        let underway = self.is_pipeline_coming(replication)
-            || self.ledger.pipelines().any(|pipeline| {
-                pipeline.state == PipelineState::Allocated && pipeline.replication == replication
-            });
-        if underway {
+        if self.is_pipeline_opening(replication, now) {
             return Allocation::Wait(format!("creating a {replication} pipeline"));
         }
         match self.create_pipeline(replication, now) {

@@ -304,13 +304,29 @@ impl Core {
     }
 
     /// Returns the datanodes that must delete the container's blocks. `None` if the container is
-    /// under-replicated or being replicated, since the new replica may predate the deletion.
+    /// being replicated or about to be, since the new replica may predate the deletion.
     fn deletion_targets(&self, container: &Container) -> Option<SmallVec<[DatanodeId; 3]>> {
         let is_short = container.replicas.len() < container.replication.required_nodes();
-        if is_short && !is_beyond_reconstruction(container) || self.is_being_copied(container.id) {
+        let awaits_repair =
+            is_short && !is_beyond_reconstruction(container) && !self.stays_short(container);
+        if awaits_repair || self.is_being_copied(container.id) {
             return None;
         }
         container.replicas.iter().map(|replica| self.nodes.id(replica.node)).collect()
+    }
+
+    /// Whether a closed container has a majority of its full replicas, and no datanode can take
+    /// another. Its deletions free space meanwhile, and are kept for the missing replica.
+    fn stays_short(&self, container: &Container) -> bool {
+        let is_target = |node: &Node| {
+            node.takes_work()
+                && container.replica(node.index).is_none()
+                && node.largest_free_bytes() > self.space_needed_for(container.id)
+        };
+        matches!(container.replication, ReplicationConfig::Ratis(_))
+            && container.state == ContainerState::Closed
+            && 2 * container.replicas.len() > container.replication.required_nodes()
+            && !self.nodes.iter().any(is_target)
     }
 
     /// Whether a replica has yet to confirm the container's last transaction. One that all have confirmed stays in the table

@@ -1,6 +1,7 @@
 //! Reclaims the space of deleted blocks in open containers. Datanodes delete blocks only in closed
 //! containers, and a container that never fills up would stay open. So SCM closes one that mostly
 //! holds deleted blocks, and its writers get another.
+//! While writes fail for lack of space, it closes any container with deleted blocks.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -93,20 +94,29 @@ fn is_mostly_deleted(container: &Container, waiting: Waiting, share: f64) -> boo
 }
 
 impl Core {
+    /// Whether writes like those of an open container fail for lack of space. Until then it must stay open: its datanodes may have
+    /// no room for a successor.
+    fn needs_space_of(&self, id: ContainerId, now: Millis) -> bool {
+        let container = self.ledger.container(id).filter(|_| self.rules.close_deleted_share > 0.0);
+        container.is_some_and(|it| self.space_shortage(it.replication, now).is_some())
+    }
+
     /// Closes open containers that mostly hold deleted blocks, starting with those that free the
     /// most space.
     pub(super) fn close_mostly_deleted(&mut self, now: Millis) {
         let share = self.rules.close_deleted_share;
         let ripe = self.deletion.reclaim.waiting.iter().filter_map(|(id, waiting)| {
             let container = self.ledger.container(*id)?;
-            is_mostly_deleted(container, *waiting, share)
+            (is_mostly_deleted(container, *waiting, share) || self.needs_space_of(*id, now))
                 .then(|| (*id, *waiting, container.blocks_max().max(waiting.blocks)))
         });
         let mut ripe: Vec<_> = ripe.collect();
         ripe.sort_by_key(|(_, waiting, _)| std::cmp::Reverse((waiting.bytes, waiting.blocks)));
         for (id, waiting, held) in ripe.into_iter().take(CLOSED_PER_ROUND_MAX) {
             self.deletion.reclaim.waiting.remove(&id);
-            if self.deletion.reclaim.allows(waiting.bytes, self.rules.container_bytes, now) {
+            if self.needs_space_of(id, now)
+                || self.deletion.reclaim.allows(waiting.bytes, self.rules.container_bytes, now)
+            {
                 self.note(format!(
                     "closing container {id} to reclaim space: {} of its {held} blocks are deleted ({} bytes)",
                     waiting.blocks, waiting.bytes

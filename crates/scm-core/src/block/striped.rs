@@ -170,12 +170,12 @@ impl Core {
         }
     }
 
-    /// Whether an open EC pipeline has a member that has not registered with this leader within the
-    /// stale interval. Such a datanode never becomes stale, and no Raft group notices its absence.
-    pub(crate) fn lacks_ec_member(&self, pipeline: &Pipeline, now: Millis) -> bool {
-        is_open_ec(pipeline)
-            && now.saturating_sub(self.leads_since) >= self.rules.stale_after_ms
-            && pipeline.members.iter().any(|member| self.nodes.get(*member).is_none())
+    /// Returns the request with the silent datanodes excluded, since a block group needs all its members.
+    pub(super) fn avoiding_silent_nodes(&self, request: &BlockRequest) -> BlockRequest {
+        let mut request = request.clone();
+        let silent = self.nodes.iter().filter(|node| node.is_silent && node.is_usable());
+        request.excluded_nodes.extend(silent.map(|node| node.id));
+        request
     }
 }
 

@@ -386,6 +386,27 @@ fn an_open_container_closes_once_most_of_its_bytes_are_deleted() {
     }
 }
 
+fn fill_datanodes(world: &mut World) {
+    for number in 1..=3 {
+        let mut heartbeat = world.heartbeat(number);
+        heartbeat.node_report = Some(crate::test_world::node_report(0));
+        world.beat(&heartbeat);
+    }
+}
+
+#[test]
+fn a_full_cluster_closes_an_open_container_with_few_deleted_blocks() {
+    let mut world = World::ready(3);
+    let id = world.container();
+    world.core.ledger.container_mut(id).unwrap().expected_blocks = 100;
+    world.pass(world.core.rules.wait_after_safe_mode_ms);
+    deletion(&mut world, &blocks_of(id, 10, 1 << 10));
+    fill_datanodes(&mut world);
+    world.core.delete_blocks(world.now);
+    world.settle();
+    assert_eq!(state(&world, id), hdds_types::ContainerState::Closing);
+}
+
 #[test]
 fn blocks_that_were_just_given_out_count_before_they_are_reported() {
     let mut world = World::ready(3);

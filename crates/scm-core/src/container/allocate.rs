@@ -127,7 +127,7 @@ impl Core {
     }
 
     /// Whether every member of the pipeline has free space for one more container.
-    fn has_space_for_container(&self, pipeline: PipelineId, now: Millis) -> bool {
+    pub(crate) fn has_space_for_container(&self, pipeline: PipelineId, now: Millis) -> bool {
         let Some(record) = self.ledger.pipeline(pipeline) else { return false };
         let forget_before = now.saturating_sub(self.rules.pending_container_ms);
         record.members.iter().all(|id| {
@@ -187,12 +187,7 @@ impl Core {
             .copied()
             .collect();
         let Some(pipeline) = self.rng.pick(&open).copied() else {
-            let coming = self.is_pipeline_coming(replication)
-                || self
-                    .ledger
-                    .pipelines()
-                    .any(|p| p.state == PipelineState::Allocated && p.replication == replication);
-            if !coming {
+            if !self.is_pipeline_opening(replication, now) {
                 self.create_pipeline(replication, now).map_err(|error| ScmError::from(&error))?;
             }
             return Ok(None);

@@ -57,6 +57,10 @@ impl Loads {
     }
 
     pub(super) fn add(&mut self, pipeline: &Pipeline) {
+        // A degraded pipeline must not use up the limit of the pipelines that replace it.
+        if pipeline.is_degraded() {
+            return;
+        }
         self.in_all.add(pipeline.replication, false);
         for member in &pipeline.members {
             let carried = self.by_node.entry(*member).or_default();
@@ -65,6 +69,9 @@ impl Loads {
     }
 
     pub(super) fn remove(&mut self, pipeline: &Pipeline) {
+        if pipeline.is_degraded() {
+            return;
+        }
         let mut one = PipelineCounts::default();
         one.add(pipeline.replication, false);
         self.in_all = self.in_all.without(one);

@@ -7,6 +7,7 @@
 mod apply;
 mod carried;
 mod container;
+pub(crate) mod degraded;
 mod deleted;
 #[cfg(test)]
 mod golden_tests;
@@ -148,6 +149,7 @@ impl Ledger {
         for (id, pipeline) in &mut self.pipelines {
             let Some(known) = before.pipelines.remove(id) else { continue };
             pipeline.reported = known.reported;
+            pipeline.first_reported_ms = known.first_reported_ms;
             pipeline.leader = known.leader;
             pipeline.announced_ms = known.announced_ms;
             pipeline.last_used = known.last_used;

@@ -4,6 +4,7 @@ use hdds_proto::hdds;
 use hdds_types::{ContainerId, DatanodeId, PipelineId, PipelineState, ReplicationConfig};
 use smallvec::SmallVec;
 
+use super::degraded;
 use crate::{Millis, convert};
 
 /// SCM's record of a pipeline. Fields marked "Observed" are kept by each SCM itself and are not
@@ -24,6 +25,8 @@ pub struct Pipeline {
     pub wire: Box<hdds::Pipeline>,
     /// Observed: the members that have reported the pipeline.
     pub reported: SmallVec<[DatanodeId; 3]>,
+    /// Observed: when the first member reported the pipeline.
+    pub first_reported_ms: Option<Millis>,
     /// Observed: the datanode that leads the pipeline's Raft group.
     pub leader: Option<DatanodeId>,
     /// Observed: when the pipeline entered its current state.
@@ -46,14 +49,21 @@ impl Pipeline {
             wire.ec_replication_config.as_ref(),
         )?;
         let state = wire.state.unwrap_or(hdds::PipelineState::PipelineAllocated.into());
+        let id = convert::pipeline_id(&wire.id)?;
+        let mut members: SmallVec<[_; 3]> =
+            wire.members.iter().map(convert::datanode_id).collect::<Option<_>>()?;
+        if degraded::is_marked(id) && members.last() == Some(&degraded::PLACEHOLDER) {
+            members.pop();
+        }
         Some(Self {
-            id: convert::pipeline_id(&wire.id)?,
+            id,
             replication,
             state: convert::pipeline_state(state)?,
-            members: wire.members.iter().map(convert::datanode_id).collect::<Option<_>>()?,
+            members,
             created_ms: wire.creation_time_stamp.unwrap_or(0),
             wire: Box::new(wire.clone()),
             reported: SmallVec::new(),
+            first_reported_ms: None,
             leader: None,
             state_entered_ms: now,
             announced_ms: now,

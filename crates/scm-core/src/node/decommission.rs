@@ -358,7 +358,12 @@ impl Core {
     }
 
     fn follow_one(&mut self, id: DatanodeId, now: Millis) -> bool {
-        self.close_pipelines_of(id, now);
+        // The last writable pipelines stay open until their substitute is.
+        let began = self.decommissions.get(&id).map_or(now, |progress| progress.began);
+        let may_wait = now.saturating_sub(began) < self.rules.silent_after_ms.saturating_mul(2);
+        if !(may_wait && self.awaits_substitute(now)) {
+            self.close_pipelines_of(id, now);
+        }
         self.remove_closed_pipelines_of(id, now);
         let pipelines = self.ledger.pipelines_of(id).count();
         let Some(node) = self.nodes.get(id) else { return false };

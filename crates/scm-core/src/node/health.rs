@@ -52,7 +52,24 @@ impl Core {
         for id in &changed {
             self.check_node(*id, now);
         }
-        changed.len() == TURNS_PER_STEP_MAX
+        self.mark_silent_nodes(now) || changed.len() == TURNS_PER_STEP_MAX
+    }
+
+    /// Marks datanodes that have missed a heartbeat, and gives their replications to others.
+    /// Returns true if there may be more.
+    fn mark_silent_nodes(&mut self, now: Millis) -> bool {
+        let is_late = |node: &&Node| {
+            !node.is_silent && now.saturating_sub(node.last_heartbeat) >= self.rules.silent_after_ms
+        };
+        let late = self.nodes.iter().filter(is_late).take(TURNS_PER_STEP_MAX);
+        let late: SmallVec<[_; TURNS_PER_STEP_MAX]> = late.map(|node| node.index).collect();
+        for index in &late {
+            if let Some(node) = self.nodes.at_mut(*index) {
+                node.is_silent = true;
+            }
+            self.reassign_replications(*index);
+        }
+        late.len() == TURNS_PER_STEP_MAX
     }
 
     fn times_of(&self, node: &Node, layout: u32, now: Millis) -> NodeTimes {

@@ -52,6 +52,9 @@ impl Core {
         for report in &request.command_status_reports {
             self.take_command_status(id, report, now);
         }
+        if request.command_queue_report.is_some() {
+            self.retry_lost_replications(id, now);
+        }
         self.evaluate_safe_mode(now);
         true
     }
@@ -84,6 +87,7 @@ impl Core {
         let (is_leader, layout) = (self.leader_term.is_some(), self.ledger.layout_version());
         let Some(node) = self.nodes.get_mut(id) else { return false };
         node.last_heartbeat = now;
+        self.pipelines_wanted |= std::mem::take(&mut node.is_silent);
         if let Some(layout) = &request.data_node_layout_version {
             node.metadata_layout = layout.metadata_layout_version;
         }

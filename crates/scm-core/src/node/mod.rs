@@ -63,6 +63,10 @@ pub struct Node {
     pub metadata_layout: u32,
     /// When the datanode's last heartbeat arrived.
     pub last_heartbeat: Millis,
+    /// Whether the datanode has missed a heartbeat. It gets no new work, long before it is stale.
+    pub is_silent: bool,
+    /// Since when the datanode has reported that no replication is queued or running.
+    pub(crate) idle_since: Option<Millis>,
     /// The latest reports of the datanode's data volumes.
     pub storage: Vec<StorageReportProto>,
     /// The latest reports of the datanode's metadata volumes, which hold its Raft logs.
@@ -132,6 +136,11 @@ impl Node {
     /// containers.
     pub fn is_usable(&self) -> bool {
         self.health == NodeHealth::Healthy && self.operational == OperationalState::InService
+    }
+
+    /// Whether the datanode is usable and has missed no heartbeat.
+    pub fn takes_work(&self) -> bool {
+        self.is_usable() && !self.is_silent
     }
 
     /// Whether the datanode sends heartbeats, i.e. is neither stale nor dead.

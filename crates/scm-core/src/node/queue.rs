@@ -240,6 +240,15 @@ impl CommandQueue {
         });
     }
 
+    /// Drops a replicate or reconstruct command that has not been delivered yet.
+    pub(crate) fn drop_replication(&mut self, id: i64) {
+        self.waiting.retain(|command| {
+            let replicate = command.replicate_container_command_proto.as_ref();
+            let reconstruct = command.reconstruct_ec_containers_command_proto.as_ref();
+            replicate.map(|it| it.cmd_id).or(reconstruct.map(|it| it.cmd_id)) != Some(id)
+        });
+    }
+
     pub(crate) fn clear(&mut self) {
         self.waiting.clear();
         self.reported.clear();

@@ -107,6 +107,7 @@ impl Core {
             node.persisted = reported;
             node.metadata_layout = metadata_layout;
             node.last_heartbeat = now;
+            node.is_silent = false;
             node.health = health;
             let index = node.index;
             let (kept, kept_expiry) = (node.operational, node.operational_expiry);
@@ -117,6 +118,7 @@ impl Core {
             self.nodes.count(index);
             return;
         }
+        self.last_registration = now;
         let index = self.nodes.intern(id);
         self.nodes.insert(Node {
             index,
@@ -129,6 +131,8 @@ impl Core {
             rack,
             metadata_layout,
             last_heartbeat: now,
+            is_silent: false,
+            idle_since: None,
             storage: Vec::new(),
             metadata_storage: Vec::new(),
             sent: None,

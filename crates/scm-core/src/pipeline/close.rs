@@ -90,7 +90,7 @@ impl Core {
         }
     }
 
-    /// Closes pipelines that did not open in time or lack an EC member, and removes those that have
+    /// Closes pipelines that did not open in time or lack a member, and removes those that have
     /// been closed long enough (`ozone.scm.pipeline.scrub.interval`).
     pub fn scrub_pipelines(&mut self, now: Millis) {
         if self.leader_term.is_none() {
@@ -101,7 +101,7 @@ impl Core {
         for pipeline in self.ledger.pipelines() {
             if pipeline.state == PipelineState::Allocated
                 && since(pipeline.state_entered_ms) >= self.rules.pipeline_allocated_timeout_ms
-                || self.lacks_ec_member(pipeline, now)
+                || self.lacks_member(pipeline, now)
             {
                 timed_out.push(pipeline.id);
             }
@@ -112,6 +112,16 @@ impl Core {
         for id in self.spent_pipelines(self.ledger.pipelines(), now) {
             self.remove_pipeline(id);
         }
+    }
+
+    /// Whether an open pipeline has a member that has not registered with this leader within the
+    /// stale interval. Such a datanode never becomes stale, and Raft logs would grow for it.
+    fn lacks_member(&self, pipeline: &Pipeline, now: Millis) -> bool {
+        let is_erasure_coded = matches!(pipeline.replication, ReplicationConfig::Ec(_));
+        pipeline.state == PipelineState::Open
+            && (is_erasure_coded || pipeline.members.len() > 1 && !self.safe_mode.is_active())
+            && now.saturating_sub(self.leads_since) >= self.rules.stale_after_ms
+            && pipeline.members.iter().any(|member| self.nodes.get(*member).is_none())
     }
 
     /// Returns the closed pipelines that may be removed. A pipeline with CLOSING containers is kept

@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use thiserror::Error;
 
 use super::load::ClusterLoad;
-use crate::ledger::Pipeline;
+use crate::ledger::{Pipeline, degraded};
 use crate::node::{Command, Node, NodeIndex};
 use crate::{Core, Millis, ReplicatedCall, ScmError, convert};
 
@@ -95,6 +95,7 @@ impl Core {
     /// does so, and in safe mode only once enough datanodes have registered.
     pub fn create_pipelines(&mut self, now: Millis) {
         self.fill_limits(now);
+        self.ensure_writable_pipeline(now);
     }
 
     /// Proposes pipelines up to the limits. Returns the measured cluster load if no further
@@ -107,6 +108,7 @@ impl Core {
         if self.leader_term.is_none() || !allowed {
             return None;
         }
+        self.find_stragglers(now);
         let (mut cluster_load, mut made) = (self.measure_load(), 0);
         for replication in self.kinds_made_ahead() {
             while let Ok((members, leader)) = self.place(&mut cluster_load, replication) {
@@ -166,6 +168,8 @@ impl Core {
         {
             self.create_pipelines(now);
         }
+        self.ensure_writable_pipeline(now);
+        self.retire_substitutes(now);
     }
 
     fn announce_again(&mut self, id: PipelineId, now: Millis) {
@@ -226,11 +230,11 @@ impl Core {
             ReplicationConfig::Ec(_) => (1..).take(members.len()).collect(),
             _ => vec![0; members.len()],
         };
-        let id = PipelineId(self.rng.uuid());
+        let mut id = PipelineId(self.rng.uuid());
         let leader = leader.and_then(|leader| self.nodes.id(leader));
         let details = members.iter().filter_map(|node| self.nodes.at(*node));
         let (kind, factor, ec) = convert::replication_proto(replication);
-        let wire = hdds::Pipeline {
+        let mut wire = hdds::Pipeline {
             members: details.map(|node| (*node.details).clone()).collect(),
             state: Some(state.into()),
             r#type: Some(kind.into()),
@@ -243,6 +247,9 @@ impl Core {
             suggested_leader_datanode_id: leader.map(convert::datanode_id_proto),
             ..hdds::Pipeline::default()
         };
+        if members.len() < replication.required_nodes() {
+            id = degraded::mark(&mut wire, id);
+        }
         self.propose(ReplicatedCall::AddPipeline(Box::new(wire)));
         id
     }
@@ -271,7 +278,7 @@ impl Core {
     /// Chooses random usable datanodes for a STAND_ALONE pipeline (`SimplePipelineProvider`).
     fn place_any(&mut self, required: usize) -> Result<SmallVec<[NodeIndex; 3]>, PlacementError> {
         let mut usable: SmallVec<[NodeIndex; 3]> =
-            self.nodes.iter().filter(|node| node.is_usable()).map(|node| node.index).collect();
+            self.nodes.iter().filter(|node| node.takes_work()).map(|node| node.index).collect();
         if usable.len() < required {
             return Err(PlacementError::Nodes { required, found: usable.len() });
         }
@@ -297,7 +304,7 @@ pub(super) fn create_command(pipeline: &Pipeline) -> Option<CreatePipelineComman
         pipeline_id: convert::pipeline_id_proto(pipeline.id),
         r#type: hdds::ReplicationType::Ratis.into(),
         factor: factor.count() as i32,
-        datanode: pipeline.wire.members.clone(),
+        datanode: pipeline.wire.members.iter().take(pipeline.members.len()).cloned().collect(),
         cmd_id: 0,
         priority: pipeline.members.iter().map(priority).collect(),
     })

@@ -66,7 +66,8 @@ impl Core {
             racks: 0,
         };
         let coming = self.coming_pipelines();
-        for pipeline in coming.filter_map(|wire| Pipeline::from_proto(wire, 0)) {
+        let coming = coming.filter_map(|wire| Pipeline::from_proto(wire, 0));
+        for pipeline in coming.filter(|pipeline| !pipeline.is_degraded()) {
             cluster_load.in_all.add(pipeline.replication, false);
             for member in &pipeline.members {
                 if let Some(node) = self.nodes.get(*member) {
@@ -85,12 +86,17 @@ impl Core {
                 continue;
             }
             node_load.limit = limits.of(node);
-            let is_alone = node_load.carried.ones == 0;
-            cluster_load.suitable += 1;
-            cluster_load.alone.extend(is_alone.then_some(node.index));
+            // The rack of a silent datanode still counts, or a pause would leave pipelines in one rack.
             if !racks.contains(&node.rack) {
                 racks.push(node.rack);
             }
+            if node.is_silent || self.substitutes.stragglers.contains(&node.id) {
+                continue;
+            }
+            let is_alone = node_load.carried.ones == 0;
+            cluster_load.suitable += 1;
+            cluster_load.alone.extend(is_alone.then_some(node.index));
+
             let entry = cluster_load.rank_node(Candidate::new(node, 0), chance.next_u64());
             cluster_load.unranked.extend(entry);
         }

@@ -11,7 +11,7 @@ impl Core {
         &mut self,
         node: DatanodeId,
         reports: &PipelineReportsProto,
-        _now: Millis,
+        now: Millis,
     ) {
         for report in &reports.pipeline_report {
             let Some(id) = convert::pipeline_id(&report.pipeline_id) else { continue };
@@ -25,6 +25,7 @@ impl Core {
             };
             if !pipeline.reported.contains(&node) {
                 pipeline.reported.push(node);
+                pipeline.first_reported_ms.get_or_insert(now);
             }
             if let Some(at) = pipeline.members.iter().position(|member| *member == node) {
                 pipeline.delays.resize(pipeline.members.len(), 0);

@@ -78,6 +78,7 @@ impl Core {
             let containers = self.ledger.open_containers(pipeline.id);
             let mut containers = containers.filter_map(|id| self.ledger.container(id));
             containers.any(|container| self.takes_block(pipeline, container, size))
+                || pipeline.is_degraded() && self.has_space_for_container(pipeline.id, now)
         });
         (shortage.code == Status::FailedToFindNodesWithSpace && !is_writable)
             .then_some(shortage.message)
@@ -145,6 +146,7 @@ mod tests {
     #[test]
     fn open_containers_of_a_full_datanode_get_no_blocks_until_it_has_space_again() {
         let mut world = World::ready(3);
+        world.core.rules.degraded_pipelines = false;
         world.allocate(20);
         report(&mut world, 2, node_report(0));
         let error = rejection(&mut world);
@@ -203,6 +205,7 @@ mod tests {
     #[test]
     fn a_container_that_a_member_lacks_space_to_create_gets_no_blocks() {
         let mut world = World::ready(3);
+        world.core.rules.degraded_pipelines = false;
         let shortage =
             |world: &World| world.core.space_shortage(ReplicationConfig::DEFAULT, world.now);
         let written = world.allocate(1)[0].container;

@@ -41,6 +41,7 @@ impl Core {
         copy: fn(&DatanodeDetailsProto) -> DatanodeDetailsProto,
     ) -> hdds::Pipeline {
         let mut view = pipeline.without_members();
+        view.member_replica_indexes.truncate(pipeline.members.len());
         let known = pipeline.members.iter().zip(&pipeline.wire.members);
         view.members = known
             .map(|(id, then)| copy(self.nodes.details(*id).map_or(then, |details| &**details)))

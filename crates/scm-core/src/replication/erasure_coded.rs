@@ -82,7 +82,8 @@ fn healthy<'a, 'b>(copies: &'a Copies<'b>, index: u8) -> impl Iterator<Item = &'
 /// The replica that an index is read from: closed, reachable, and the one with the most blocks.
 fn source(copies: &Copies<'_>, index: u8) -> Option<NodeIndex> {
     let able = healthy(copies, index).filter(|copy| copy.can_send() && is_closed(copy.replica));
-    able.max_by_key(|copy| (copy.replica.keys, copy.serves())).map(|copy| copy.replica.node)
+    able.max_by_key(|copy| (copy.replica.keys, !copy.node.is_silent, copy.serves()))
+        .map(|copy| copy.replica.node)
 }
 
 fn is_closed(replica: &Replica) -> bool {

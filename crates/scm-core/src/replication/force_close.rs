@@ -67,7 +67,7 @@ impl Core {
         copies: &Copies<'_>,
         are_lost: bool,
     ) -> SmallVec<[NodeIndex; 3]> {
-        let required = container.replication.required_nodes();
+        let required = container.origin_count();
         let settled = || copies.iter().map(|copy| copy.replica).filter(|it| it.is_settled());
         let may_skip_origins = !planted!(self, WaitsForEveryOrigin);
         let has_all = origins(settled()) >= required || are_lost && may_skip_origins;

@@ -729,7 +729,7 @@ impl Core {
 
     /// Returns the free bytes that a target needs for a replica: for the archive and for its
     /// unpacked content.
-    pub(super) fn space_needed_for(&self, id: ContainerId) -> u64 {
+    pub(crate) fn space_needed_for(&self, id: ContainerId) -> u64 {
         let used = self.ledger.container(id).map_or(0, |container| container.used_bytes);
         match self.rules.push_copies {
             true => used.saturating_mul(2),
@@ -754,7 +754,8 @@ impl Core {
             !is_taken
                 && self.nodes.at(candidate.node).is_some_and(|node| {
                     let coming = self.replication.pending.incoming_bytes(candidate.node);
-                    node.largest_free_bytes() > space_needed.saturating_add(coming)
+                    !node.is_silent
+                        && node.largest_free_bytes() > space_needed.saturating_add(coming)
                 })
         };
         // The targets of pending replications, even those just scheduled, count for their racks.
@@ -773,7 +774,10 @@ impl Core {
             compared: TARGETS_COMPARED,
         };
         if copying.index == 0 {
-            return choose(candidates, wanted).first().copied();
+            // A replica that only adds a rack is useless elsewhere, so it waits for a silent datanode.
+            let strict = copying.beside.len() >= container.replication.required_nodes()
+                && self.nodes.iter().any(|node| node.is_usable() && node.is_silent);
+            return choose(candidates, Wanted { strict, ..wanted }).first().copied();
         }
         // An EC replica whose datanode stays in service moves only to a less crowded rack.
         let mut sources = copying.sources.iter().filter_map(|source| self.nodes.at(*source));

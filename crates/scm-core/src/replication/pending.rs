@@ -183,6 +183,14 @@ impl Pending {
         ids
     }
 
+    /// The container and command id of each pending replication from or to a datanode.
+    pub(crate) fn copies_with(&self, node: NodeIndex) -> Vec<(ContainerId, i64)> {
+        let ops = self.ops.iter().flat_map(|(id, ops)| ops.iter().map(move |op| (*id, op)));
+        ops.filter(|(_, op)| op.kind == Kind::Copy && (op.node == node || op.source == Some(node)))
+            .map(|(id, op)| (id, op.command))
+            .collect()
+    }
+
     /// Removes and returns the timed-out commands of the container with the earliest timeout, if
     /// any.
     pub(crate) fn next_late(

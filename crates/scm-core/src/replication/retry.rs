@@ -1,7 +1,8 @@
 //! Retries of replicate commands that failed or timed out. A retry uses other datanodes where
 //! possible.
 
-use hdds_types::ContainerId;
+use hdds_proto::hdds::scm_command_proto::Type;
+use hdds_types::{ContainerId, DatanodeId};
 use smallvec::SmallVec;
 
 use super::{Copying, Kind, PendingOp};
@@ -38,6 +39,57 @@ impl Core {
             }
         }
         self.suspect(id, None);
+    }
+
+    /// Plans the replications and reconstructions again that involve a silent datanode. One that
+    /// completes after all leaves a surplus replica.
+    pub(crate) fn reassign_replications(&mut self, silent: NodeIndex) {
+        for (id, command) in self.replication.pending.copies_with(silent) {
+            let ops = self.replication.pending.end(id, |op| op.command == command);
+            for node in ops.iter().flat_map(|op| op.source.into_iter().chain([op.node])) {
+                if let Some(node) = self.nodes.at_mut(node) {
+                    node.queue.drop_replication(command);
+                }
+            }
+            self.suspect(id, None);
+        }
+    }
+
+    /// Fails the pending replications of a datanode that keeps reporting that it has none. Their
+    /// commands were lost with a heartbeat response or a restart, or failed without a status.
+    pub(crate) fn retry_lost_replications(&mut self, id: DatanodeId, now: Millis) {
+        let Some(node) = self.nodes.get_mut(id) else { return };
+        let (index, pending) = (node.index, &self.replication.pending);
+        let kinds = [Type::ReplicateContainerCommand, Type::ReconstructEcContainersCommand];
+        if pending.sending(index) == 0 && pending.incoming_bytes(index) == 0
+            || kinds.into_iter().any(|kind| node.queue.total(kind) > 0)
+        {
+            node.idle_since = None;
+            return;
+        }
+        // The target of a replication that has just ended needs time to report.
+        let idle_since = *node.idle_since.get_or_insert(now);
+        if now.saturating_sub(idle_since) < self.rules.silent_after_ms {
+            return;
+        }
+        node.idle_since = Some(now);
+        for (container, command) in self.replication.pending.copies_with(index) {
+            let is_lost = |op: &PendingOp| {
+                op.command == command
+                    && op.since < idle_since
+                    && self.reporter_of(container, op) == Some(index)
+            };
+            if self.replication.pending.of(container).iter().any(is_lost) {
+                self.replication_failed(command, now);
+            }
+        }
+    }
+
+    /// The datanode whose queue report counts a replication. None counts the balancer's moves.
+    fn reporter_of(&self, id: ContainerId, op: &PendingOp) -> Option<NodeIndex> {
+        let source = op.source.filter(|source| !self.replication.is_moved(id, *source))?;
+        let is_reconstruction = self.ledger.container(id)?.replica(source).is_none();
+        Some(if self.rules.push_copies || is_reconstruction { source } else { op.node })
     }
 
     pub(super) fn note_failure(&mut self, id: ContainerId, op: &PendingOp) -> &mut Failures {
@@ -84,13 +136,15 @@ impl Core {
         Some(other.filter(|other| adds_rack(*other) || !adds_rack(usual)).unwrap_or(usual))
     }
 
-    /// The sources that have not failed, or else the one that failed longest ago.
+    /// The responsive sources that have not failed, or else the one that failed longest ago.
     pub(super) fn preferred_sources(
         &self,
         id: ContainerId,
         sources: &[NodeIndex],
     ) -> SmallVec<[NodeIndex; 3]> {
-        let least = sources.iter().map(|node| self.last_failure(id, *node)).min();
-        sources.iter().copied().filter(|node| Some(self.last_failure(id, *node)) == least).collect()
+        let responds = |node: &NodeIndex| self.nodes.at(*node).is_some_and(|node| !node.is_silent);
+        let sources = sources.iter().copied().filter(responds);
+        let least = sources.clone().map(|node| self.last_failure(id, node)).min();
+        sources.filter(|node| Some(self.last_failure(id, *node)) == least).collect()
     }
 }

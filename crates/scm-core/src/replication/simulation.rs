@@ -407,7 +407,7 @@ impl Cluster {
                 .collect();
             let container = core.ledger.container(id);
             let is_free = |node: &&Node| {
-                node.is_usable()
+                node.takes_work()
                     && !racks.contains(&node.rack)
                     && container.is_some_and(|container| container.replica(node.index).is_none())
             };

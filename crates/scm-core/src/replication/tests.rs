@@ -346,6 +346,10 @@ fn a_datanode_is_decommissioned_once_all_it_has_is_elsewhere() {
             world.report(to, replica(copy.container_id as u64, State::Closed, SEQUENCE, 100));
         }
     }
+    // They close once their substitute is open.
+    world.open_pipelines();
+    while world.core.monitor_decommission(world.now) {}
+    world.settle();
     assert_eq!(task_of(&world, 1), OperationalState::Decommissioning, "its pipelines are there");
     world.pass(world.core.rules.pipeline_destroy_timeout_ms);
     let mut heartbeat = world.heartbeat(1);
@@ -502,4 +506,24 @@ fn a_replica_goes_only_where_there_is_space_for_it() {
     closed(&mut world, 900, &[1, 2]);
     let scheduled = copies(&turn(&mut world));
     assert!(matches!(scheduled[..], [(_, 3 | 5)]), "{scheduled:?}");
+}
+
+#[test]
+fn a_replication_is_retried_early_only_if_its_source_does_not_have_the_command() {
+    for (running, retries) in [(0, 1), (1, 0)] {
+        let mut world = cluster(&["/a"; 4]);
+        closed(&mut world, 900, &[1, 2]);
+        let (source, _) = copies(&turn(&mut world))[0];
+        let mut heartbeat = world.heartbeat(source);
+        heartbeat.command_queue_report = Some(hdds_proto::hdds::CommandQueueReportProto {
+            command: vec![Type::ReplicateContainerCommand.into()],
+            count: vec![running],
+        });
+        for _ in 0..3 {
+            assert_eq!(copies(&turn(&mut world)), []);
+            world.pass(30_000);
+            world.beat(&heartbeat);
+        }
+        assert_eq!(copies(&turn(&mut world)).len(), retries);
+    }
 }

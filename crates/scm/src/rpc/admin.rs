@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::location::no_container;
 use super::{LocationProtocol, finalize, need, permanent_error, view};
+use crate::availability;
 
 /// The query prefix of Ozonide's extra beans, which explain SCM's decisions about a container, a
 /// datanode or the pipelines.
@@ -21,6 +22,10 @@ impl LocationProtocol {
         if let Some(what) = query.strip_prefix(EXPLAIN) {
             let lines = self.explain(what)?;
             return Ok(json!({ "beans": [{ "name": query, "lines": lines }] }).to_string());
+        }
+        if query == availability::BEAN {
+            let found = self.0.shared.availability.lock().clone();
+            return Ok(json!({ "beans": [found.bean()] }).to_string());
         }
         let pages = self.0.pages.lock().clone();
         let pages = pages.ok_or_else(|| permanent_error("SCM is still starting"))?;
@@ -36,7 +41,8 @@ impl LocationProtocol {
                 let id = ContainerId(
                     id.parse().map_err(|_| permanent_error("the container id must be a number"))?,
                 );
-                let lines = shared.with(|core, now| core.explain_container(id, now));
+                let found = shared.availability.lock().clone();
+                let lines = shared.with(|core, now| found.explain_container(core, id, now));
                 lines.ok_or_else(|| no_container(id))
             }
             Some(("datanode", id)) => {

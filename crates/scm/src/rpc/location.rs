@@ -289,7 +289,7 @@ impl LocationProtocol {
             let open = container.state == ContainerState::Open;
             if open
                 && core.safe_mode.is_active()
-                && container.replicas.len() < container.replication.required_nodes()
+                && container.replicas.len() < container.origin_count()
             {
                 let text = format!(
                     "Open container {id} doesn't have enough replicas to service this operation \

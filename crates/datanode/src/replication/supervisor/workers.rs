@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use hdds_client::Datanodes;
 use hdds_proto::hdds::{DatanodeDetailsProto, ReconstructEcContainersCommandProto};
 use hdds_types::{ContainerId, OperationalState};
 use rand::seq::SliceRandom;
@@ -92,7 +91,7 @@ impl ReplicationSupervisor {
                     }
                 }
             };
-            self.carry_out(node, services, &job).await;
+            Box::pin(self.carry_out(node, services, &job)).await;
             self.state.lock().finish(&job);
         }
     }
@@ -164,7 +163,7 @@ impl ReplicationSupervisor {
         command: &ReconstructEcContainersCommandProto,
         written: &mut u64,
     ) -> anyhow::Result<()> {
-        let datanodes = Datanodes::dialled_by(node.settings.peers.clone(), node.dialer()?);
+        let datanodes = node.peers()?;
         let mut task = Reconstruction::new(command, services.store.clone(), datanodes)?;
         (task.security, task.pace) = (node.security.clone(), self.pace());
         task.run(written).await
@@ -180,7 +179,7 @@ impl ReplicationSupervisor {
     ) -> anyhow::Result<()> {
         let (by_name, compression) = (node.settings.use_host_names, self.settings.compression);
         let (store, dialer) = (&services.store, node.dialer()?);
-        let peer = Peer { datanode: target, by_name, dialer: &dialer };
+        let peer = Peer { datanode: target, by_name, dialer: &dialer, probes: &node.peers()? };
         push(store, id, peer, compression, self.pace.clone(), transferred).await
     }
 
@@ -201,12 +200,16 @@ impl ReplicationSupervisor {
         }
         let mut sources: Vec<&DatanodeDetailsProto> = sources.iter().collect();
         sources.shuffle(&mut rand::rng());
+        let probes = node.peers()?;
+        sources.sort_by_cached_key(|it| {
+            hdds_client::Node::from_wire(it).is_some_and(|it| probes.is_silent(&it))
+        });
         let (by_name, compression) = (node.settings.use_host_names, self.settings.compression);
         let reserve_bytes = node.settings.store.container_bytes_max;
         let dialer = node.dialer()?;
         let mut last = anyhow::anyhow!("the command lists no source datanode");
         for source in sources {
-            let peer = Peer { datanode: source, by_name, dialer: &dialer };
+            let peer = Peer { datanode: source, by_name, dialer: &dialer, probes: &probes };
             match pull(&services.store, id, peer, compression, reserve_bytes, transferred).await {
                 Ok(()) => return Ok(true),
                 Err(error) => last = error.context(format!("from {}", source.host_name)),

@@ -1,11 +1,14 @@
 //! Stripe checksums: the checksums of all cells of a stripe, one unit after the other. Each unit that has a cell in every stripe stores
 //! them, so they outlive the loss of any cell that can be decoded.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use hdds_proto::datanode::{ChecksumData, ChunkInfo};
 
 use super::{BlockGroup, failure};
 use crate::BlockError;
+use crate::block::failover::Failover;
 use crate::block::writer::chunk_info;
 
 pub(super) fn stripe_checksum(cells: &[ChecksumData]) -> Bytes {
@@ -102,33 +105,47 @@ impl BlockGroup {
     }
 
     async fn recorded(&self, stripe: u64) -> Result<Recorded, BlockError> {
-        let mut found = Err(failure(self.block, "no replica with stripe checksums is known"));
         let units = self.preferred_units().into_iter();
-        for unit in units.filter(|unit| self.layout.is_in_every_stripe(*unit)) {
-            match self.chunk(stripe, unit).await {
-                // With a wrong cell size no stripe checksum fits either, and nothing else would verify the decoded cells.
-                Ok(chunk) if chunk.len > self.layout.cell_bytes() => {
-                    let cause = format!(
-                        "a chunk of {} bytes does not fit the replication config",
-                        chunk.len
-                    );
-                    found = found.or(Err(failure(self.block, cause)));
+        let (units, nodes): (Vec<_>, Vec<_>) = units
+            .filter(|unit| self.layout.is_in_every_stripe(*unit))
+            .filter_map(|unit| Some((unit, self.source(unit).ok()?.node().clone())))
+            .unzip();
+        let unverified = OnceLock::new();
+        let failover =
+            Failover { datanodes: &self.datanodes, block: self.block, nodes: &nodes, first: 0 };
+        let found = failover.run(|at| self.recorded_by(stripe, units[at], &unverified)).await;
+        match (found, unverified.into_inner()) {
+            (Ok(served), _) => {
+                if let Some(slow) = served.overtaken {
+                    self.source(units[slow])?.mark_slow(&nodes[slow]);
                 }
-                Ok(chunk) => {
-                    let cells = self.split(stripe, unit, chunk);
-                    let is_valid = cells.is_some();
-                    found = Ok(Recorded { chunk: chunk.clone(), cells });
-                    if is_valid {
-                        break;
-                    }
-                }
-                Err(error) => {
-                    self.suspect(unit, true);
-                    found = found.or(Err(error));
-                }
+                Ok(served.value)
             }
+            (Err(_), Some(chunk)) => Ok(Recorded { chunk, cells: None }),
+            (Err(BlockError::NoReplica { last, .. }), None) => Err(*last),
+            (Err(error), None) => Err(error),
         }
-        found
+    }
+
+    /// Fails if the unit's stripe checksum does not fit its chunk, and then leaves the chunk in `unverified`.
+    async fn recorded_by(
+        &self,
+        stripe: u64,
+        unit: usize,
+        unverified: &OnceLock<ChunkInfo>,
+    ) -> Result<Recorded, BlockError> {
+        let chunk = self.chunk(stripe, unit).await.inspect_err(|_| self.suspect(unit, true))?;
+        // With a wrong cell size no stripe checksum fits either, and nothing else would verify the decoded cells.
+        if chunk.len > self.layout.cell_bytes() {
+            let cause =
+                format!("a chunk of {} bytes does not fit the replication config", chunk.len);
+            return Err(failure(self.block, cause));
+        }
+        let Some(cells) = self.split(stripe, unit, chunk) else {
+            unverified.get_or_init(|| chunk.clone());
+            return Err(failure(self.block, "the stripe checksum does not fit the chunk"));
+        };
+        Ok(Recorded { chunk: chunk.clone(), cells: Some(cells) })
     }
 
     /// The checksums of each cell, if those of this unit are among them.

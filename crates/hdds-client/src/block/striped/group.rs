@@ -4,11 +4,10 @@
 //!  wanted cells ─► read in parallel ─► all arrived ──────────────────────────────► done
 //!                        └─ one fails or is late ─► read further units ─► decode ─┘    whichever comes first
 //! ```
-//! A unit that failed or was late is suspect: later stripes decode its cell at once, and read it only if too few others are left.
+//! A unit that failed, or whose datanode is silent or slow, is suspect: stripes decode its cell at once, and read it only if too few others are left.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use erasure_code::{Coder, Layout};
@@ -21,11 +20,8 @@ use tokio::time::{Instant, timeout};
 
 use super::{buffer, failure};
 use crate::block::source::{NO_REPLICA, Source};
+use crate::datanode::{PROBE_AFTER, TICK};
 use crate::{BlockError, BlockLocation, Datanodes};
-
-/// A read is late after so many times the latency of the last one that succeeded, but no sooner than [`LATE_MIN`].
-const LATE_FACTOR: u32 = 4;
-const LATE_MIN: Duration = Duration::from_millis(200);
 
 /// A unit, and a range within its cell.
 pub(super) type Slice = (usize, Range<u64>);
@@ -40,7 +36,7 @@ pub struct BlockGroup {
     stripes: Range<u64>,
     coder: Coder,
     units: Vec<Unit>,
-    latency_us: AtomicU64,
+    pub(super) datanodes: Datanodes,
 }
 
 struct Unit {
@@ -52,8 +48,9 @@ struct Unit {
 
 /// What became of the read of a slice.
 enum Fetch {
-    Running,
-    Late,
+    /// Since when it runs, and when it was found to be late.
+    Running(Instant),
+    Late(Instant, Instant),
     Done(Bytes),
     Failed,
 }
@@ -82,12 +79,13 @@ impl Fetches {
 
     /// Starts as many of these as it takes to have `count` of them done or running in time.
     fn start(&mut self, slices: &[Slice], count: usize) {
-        let is_expected =
-            |it: &&Slice| self.data(it).is_some() || matches!(self.get(it), Some(Fetch::Running));
+        let is_expected = |it: &&Slice| {
+            self.data(it).is_some() || matches!(self.get(it), Some(Fetch::Running(_)))
+        };
         let missing = count.saturating_sub(slices.iter().filter(is_expected).count());
         let new: Vec<Slice> =
             slices.iter().filter(|it| self.is_new(it)).take(missing).cloned().collect();
-        self.0.extend(new.into_iter().map(|slice| (slice, Fetch::Running)));
+        self.0.extend(new.into_iter().map(|slice| (slice, Fetch::Running(Instant::now()))));
     }
 }
 
@@ -118,7 +116,7 @@ impl BlockGroup {
             stripes: 0..layout.stripes(length),
             coder: Coder::new(layout).map_err(|error| failure(block, error))?,
             units: (1..=ec.data + ec.parity).map(unit).collect(),
-            latency_us: AtomicU64::new(0),
+            datanodes: datanodes.clone(),
         })
     }
 
@@ -143,7 +141,8 @@ impl BlockGroup {
     }
 
     fn is_suspect(&self, unit: usize) -> bool {
-        self.units[unit].is_suspect.load(Ordering::Relaxed)
+        let Unit { is_suspect, source, .. } = &self.units[unit];
+        is_suspect.load(Ordering::Relaxed) || source.as_ref().is_some_and(Source::is_avoided)
     }
 
     /// The units that can be decoded from: data before parity, suspects last.
@@ -154,7 +153,7 @@ impl BlockGroup {
         units
     }
 
-    fn source(&self, unit: usize) -> Result<&Source, BlockError> {
+    pub(super) fn source(&self, unit: usize) -> Result<&Source, BlockError> {
         let message = "a replica index is on no known datanode; check `ozone admin status`";
         self.units[unit].source.as_ref().ok_or(BlockError::Location { block: self.block, message })
     }
@@ -177,12 +176,9 @@ impl BlockGroup {
     }
 
     async fn fetch(&self, stripe: u64, (unit, range): Slice) -> Result<Bytes, BlockError> {
-        let begun = Instant::now();
         let chunk = self.chunk(stripe, unit).await?;
         let (from, until) = (chunk.offset + range.start, chunk.offset + range.end);
-        let data = self.source(unit)?.read(chunk, from, until).await?;
-        self.latency_us.store(begun.elapsed().as_micros() as u64, Ordering::Relaxed);
-        Ok(data)
+        self.source(unit)?.read(chunk, from, until).await
     }
 
     /// The bytes of these slices of a stripe.
@@ -206,6 +202,7 @@ impl BlockGroup {
             }
             let readable = inputs.iter().filter(|slice| fetches.data(slice).is_some()).count();
             if is_degraded && readable >= needed {
+                self.mark_overtaken(&fetches);
                 return self.decode(wanted, &span, &inputs, &fetches);
             }
             let known = fetches.0.len();
@@ -221,8 +218,7 @@ impl BlockGroup {
                 let fetch = Box::pin(self.fetch(stripe, slice.clone()));
                 running.push(async move { (at, fetch.await) });
             }
-            let latency = Duration::from_micros(self.latency_us.load(Ordering::Relaxed));
-            match timeout((latency * LATE_FACTOR).max(LATE_MIN), running.next()).await {
+            match timeout(TICK, running.next()).await {
                 Ok(Some((_, Err(error)))) if error.is_token_refused() => return Err(error),
                 Ok(Some((at, result))) => {
                     let ((unit, _), fetch) = &mut fetches.0[at];
@@ -239,15 +235,32 @@ impl BlockGroup {
                     );
                 }
                 Ok(None) => return Err(self.unreadable(readable, last)),
-                Err(_) => {
-                    is_degraded = true;
-                    for ((unit, _), fetch) in &mut fetches.0 {
-                        if matches!(fetch, Fetch::Running) {
-                            self.suspect(*unit, true);
-                            *fetch = Fetch::Late;
-                        }
-                    }
-                }
+                Err(_) => is_degraded |= self.find_late(&mut fetches),
+            }
+        }
+    }
+
+    /// Marks the reads that are to be hedged, and returns whether there are any.
+    fn find_late(&self, fetches: &mut Fetches) -> bool {
+        let mut is_any = false;
+        for ((unit, _), fetch) in &mut fetches.0 {
+            if let (Fetch::Running(since), Ok(source)) = (&*fetch, self.source(*unit))
+                && since.elapsed() >= PROBE_AFTER
+                && self.datanodes.should_hedge(source.node(), since.elapsed())
+            {
+                (*fetch, is_any) = (Fetch::Late(*since, Instant::now()), true);
+            }
+        }
+        is_any
+    }
+
+    /// Avoids the datanodes that were far slower than those that replaced them.
+    fn mark_overtaken(&self, fetches: &Fetches) {
+        for ((unit, _), fetch) in &fetches.0 {
+            if let (Fetch::Late(since, hedged), Ok(source)) = (fetch, self.source(*unit))
+                && since.elapsed() > 2 * hedged.elapsed()
+            {
+                source.mark_slow(source.node());
             }
         }
     }

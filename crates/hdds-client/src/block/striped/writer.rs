@@ -135,6 +135,11 @@ impl StripeWriter {
         Some(self.units[*unit].node.uuid.clone())
     }
 
+    /// The length of the incomplete stripe, in bytes.
+    pub fn gathered_bytes(&self) -> u64 {
+        self.stripe.len() as u64
+    }
+
     /// Data bytes that still fit.
     pub fn remaining(&self) -> u64 {
         let unsent: usize = self.unsent.iter().map(Bytes::len).sum();
@@ -334,6 +339,8 @@ impl StripeWriter {
             {
                 return response.map(drop);
             }
+            // Later keys avoid the datanode if it is silent.
+            self.datanodes.probe(&self.units[at].node);
             if began.elapsed() >= timeout {
                 break format!("timed out after {timeout:?}");
             }

@@ -1,5 +1,11 @@
 //! Caches the pipeline of each container (`ScmClient.containerLocationCache`).
 
+mod cache;
+mod nodes;
+#[cfg(test)]
+mod tests;
+mod watch;
+
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,6 +21,9 @@ use ozone_daemon::racks::{ClientRacks, Racks};
 use parking_lot::Mutex;
 use prost::Message;
 
+use cache::Cache;
+use nodes::NodeTable;
+
 /// Ports of a datanode that clients need (`DatanodeDetails.IO_PORTS`).
 const CLIENT_PORTS: [&str; 3] = ["RATIS", "STANDALONE", "RATIS_DATASTREAM"];
 
@@ -23,15 +32,12 @@ const SAFE_MODE_WAIT: Duration = Duration::from_secs(20);
 /// The interval at which a waiting read polls an SCM in safe mode.
 const SAFE_MODE_POLL: Duration = Duration::from_millis(250);
 
-/// Cached pipelines by container id, with the time at which SCM returned each.
-type Remembered = HashMap<i64, (Instant, Arc<Known>)>;
-
 /// A cache from container id to pipeline, filled from SCM.
 pub struct Locations {
     scm: ScmClient,
     entries_max: usize,
     ttl: Duration,
-    known: Mutex<Remembered>,
+    cache: Mutex<Cache>,
 }
 
 /// The network topology, as far as it places clients.
@@ -49,8 +55,9 @@ impl Topology {
     }
 
     /// Returns the position of the client at `ip` in the network topology.
-    pub async fn client_location(&self, ip: &Arc<str>) -> ClientLocation {
+    pub async fn client_location(&self, ip: &Arc<str>, nodes: Arc<NodeTable>) -> ClientLocation {
         ClientLocation {
+            nodes,
             ip: ip.clone(),
             rack: self.racks.of(ip).await,
             network: self.network.clone(),
@@ -76,16 +83,16 @@ impl Known {
 impl Locations {
     /// Remembers up to `entries_max` containers for `ttl`.
     pub fn new(scm: ScmClient, entries_max: usize, ttl: Duration) -> Self {
-        Self { scm, entries_max, ttl, known: Mutex::default() }
+        Self { scm, entries_max, ttl, cache: Mutex::default() }
     }
 
     /// Fills in the pipelines of all blocks from the cache. Returns false on a miss, which needs
     /// [`Self::fill`].
     pub fn fill_known(&self, keys: Vec<&mut KeyInfo>) -> bool {
         let now = Instant::now();
-        let known = self.known.lock();
+        let mut cache = self.cache.lock();
         blocks_of(keys).all(|block| {
-            let found = self.fresh(&known, container_of(block), now);
+            let found = cache.get(container_of(block), self.ttl, now);
             found.is_some_and(|known| {
                 block.pipeline = Some(known.pipeline.clone());
                 true
@@ -127,9 +134,9 @@ impl Locations {
             return Some(HashMap::new());
         }
         let now = Instant::now();
-        let known = self.known.lock();
+        let mut cache = self.cache.lock();
         let pipeline = |container: &i64| {
-            self.fresh(&known, *container, now).map(|known| (*container, known.encoded.clone()))
+            cache.get(*container, self.ttl, now).map(|known| (*container, known.encoded.clone()))
         };
         containers.iter().map(pipeline).collect()
     }
@@ -149,15 +156,9 @@ impl Locations {
         Ok(found.into_iter().map(|(container, known)| (container, known.encoded.clone())).collect())
     }
 
-    /// Returns the cached pipeline of a container, unless it has expired.
-    fn fresh<'a>(
-        &self,
-        known: &'a Remembered,
-        container: i64,
-        now: Instant,
-    ) -> Option<&'a Arc<Known>> {
-        let (since, found) = known.get(&container)?;
-        (now - *since < self.ttl).then_some(found)
+    /// The current health of the datanodes.
+    pub(crate) fn nodes(&self) -> Arc<NodeTable> {
+        self.cache.lock().nodes.clone()
     }
 
     async fn find(
@@ -169,9 +170,9 @@ impl Locations {
         let mut found = HashMap::with_capacity(containers.len());
         let mut missing = Vec::new();
         {
-            let known = self.known.lock();
+            let mut cache = self.cache.lock();
             for container in containers {
-                match self.fresh(&known, container, now).filter(|_| !refresh) {
+                match cache.get(container, self.ttl, now).filter(|_| !refresh) {
                     Some(pipeline) => {
                         found.insert(container, pipeline.clone());
                     }
@@ -183,20 +184,15 @@ impl Locations {
             return Ok(found);
         }
         let answers = self.ask(missing).await?;
-        let mut known = self.known.lock();
-        if known.len() + answers.len() > self.entries_max {
+        let mut cache = self.cache.lock();
+        if cache.entries.len() + answers.len() > self.entries_max {
             // Clearing the cache is rare, and one call to SCM restores the entries still in use.
-            known.clear();
+            cache.entries.clear();
         }
         for answer in answers {
             let container = answer.container_info.container_id;
-            let pipeline = Arc::new(Known::new(answer.pipeline));
-            if lacks_data_replicas(&pipeline.pipeline) {
-                known.remove(&container);
-            } else {
-                known.insert(container, (now, pipeline.clone()));
-            }
-            found.insert(container, pipeline);
+            // A client asks for a refresh after a failed read, and then needs every replica that may exist.
+            found.insert(container, cache.insert(answer, now, refresh));
         }
         Ok(found)
     }
@@ -233,12 +229,6 @@ fn blocks_of(keys: Vec<&mut KeyInfo>) -> impl Iterator<Item = &mut KeyLocation> 
         .flat_map(|list| list.key_locations.iter_mut())
 }
 
-/// Readers decode around a missing replica and never ask again, so such a location must not be cached beyond the reconstruction.
-fn lacks_data_replicas(pipeline: &Pipeline) -> bool {
-    let data = pipeline.ec_replication_config.as_ref().map_or(0, |ec| ec.data.unsigned_abs());
-    (1..=data).any(|index| !pipeline.member_replica_indexes.contains(&index))
-}
-
 fn is_of(answer: &ContainerWithPipeline, container: ContainerId) -> bool {
     answer.container_info.container_id.cast_unsigned() == container.0
 }
@@ -262,6 +252,8 @@ pub struct ClientLocation {
     pub rack: Arc<str>,
     /// The topology costs from which distances between racks are computed.
     pub network: Arc<Schema>,
+    /// The health of the datanodes, which counts more than their distance.
+    pub nodes: Arc<NodeTable>,
 }
 
 /// Sorts the members of every pipeline by distance from the client, in `memberOrders`
@@ -291,7 +283,7 @@ fn order_members(pipeline: &mut Pipeline, client: &ClientLocation, draw: [u8; 32
     order.sort_by_key(|&at| {
         let distance =
             if here == Some(at) { 0 } else { client.network.distance(rack, rack_of(at)) };
-        (distance, draw[at % draw.len()])
+        (client.nodes.health(&members[at]), distance, draw[at % draw.len()])
     });
     pipeline.member_orders = order.into_iter().filter_map(|at| u32::try_from(at).ok()).collect();
 }
@@ -305,44 +297,4 @@ fn for_clients(pipeline: &mut Pipeline) {
 
 fn container_of(block: &KeyLocation) -> i64 {
     block.block_id.container_block_id.container_id
-}
-
-#[cfg(test)]
-mod tests {
-    use hdds_proto::hdds::DatanodeDetailsProto;
-
-    use super::*;
-
-    #[test]
-    fn members_are_sorted_from_near_to_far_and_equals_at_random() {
-        let member = |ip: &str, rack: &str| DatanodeDetailsProto {
-            ip_address: ip.into(),
-            network_location: Some(rack.into()),
-            ..Default::default()
-        };
-        let members =
-            ["10.0.0.1 /far", "10.0.0.2 /near", "10.0.0.3 /near", "10.0.0.4 /default-rack"];
-        let members = members.map(|text| text.split_once(' ').unwrap());
-        let order = |client: &str, draw: [u8; 32]| {
-            let (ip, rack) = client.split_once(' ').unwrap_or((client, DEFAULT_RACK));
-            let client =
-                ClientLocation { ip: ip.into(), rack: rack.into(), network: Arc::default() };
-            let members = members.iter().map(|(ip, rack)| member(ip, rack)).collect();
-            let pipeline = Some(Pipeline { members, ..Default::default() });
-            let block = KeyLocation { pipeline, ..Default::default() };
-            let list =
-                om_proto::KeyLocationList { key_locations: vec![block], ..Default::default() };
-            let mut key = KeyInfo { key_location_list: vec![list], ..Default::default() };
-            nearest_first(vec![&mut key], &client, draw);
-            key.key_location_list[0].key_locations[0].pipeline.take().unwrap().member_orders
-        };
-        let mut reversed = [0; 32];
-        reversed[..4].copy_from_slice(&[3, 2, 1, 0]);
-        assert_eq!(order("10.0.0.3", [0; 32]), [2, 1, 0, 3]);
-        assert_eq!(order("10.0.0.3", reversed), [2, 1, 3, 0]);
-        assert_eq!(order("10.0.0.1", reversed), [0, 3, 2, 1]);
-        // A stranger is in the default rack.
-        assert_eq!(order("10.9.9.9", [0; 32]), [3, 0, 1, 2]);
-        assert_eq!(order("10.9.9.9 /near", [0; 32]), [1, 2, 0, 3]);
-    }
 }

@@ -1,0 +1,31 @@
+//! What clients can read and write, by SCM's probes of the datanodes. The operator's machine need not reach those.
+
+use std::collections::BTreeSet;
+
+use hdds_client::scm::ScmClient;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// What unreachable datanodes mean for clients.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Availability {
+    /// Their UUIDs.
+    pub unreachable_datanodes: BTreeSet<String>,
+    /// The containers with too few reachable replicas.
+    pub unreadable_containers: u64,
+    /// SCM has stopped counting.
+    pub has_more_unreadable: bool,
+    /// Some of those containers.
+    pub unreadable_samples: Vec<u64>,
+    /// The replication configs without a pipeline that can commit.
+    pub unwritable_replications: Vec<String>,
+}
+
+impl Availability {
+    pub(crate) async fn query(scm: &ScmClient) -> Option<Self> {
+        let beans = scm.metrics("Ozonide:name=Availability").await.ok()?;
+        Self::deserialize(serde_json::from_str::<Value>(&beans).ok()?.pointer("/beans/0")?).ok()
+    }
+}

@@ -1,0 +1,82 @@
+//! Whether clients are served: by the datanodes together, and by each kind of gateway.
+
+use std::collections::BTreeSet;
+
+use super::{Problem, Severity, problem};
+use crate::{Gateway, GatewayState, Storage};
+
+const START_DATANODES: &str = "start the datanodes that are down, or check their network";
+
+pub(super) fn of_availability(storage: &Storage) -> Vec<Problem> {
+    let Some(found) = &storage.availability else {
+        return of_heartbeats(storage).into_iter().collect();
+    };
+    let mut problems = Vec::new();
+    if let Some(id) = found.unreadable_samples.first() {
+        let more = if found.has_more_unreadable { " or more" } else { "" };
+        problems.push(problem(
+            Severity::Critical,
+            "containers",
+            &format!(
+                "{}{more} UNREADABLE: too few of their datanodes respond",
+                found.unreadable_containers
+            ),
+            "reads of their keys fail until those datanodes return",
+            &format!("{START_DATANODES}; `ozone admin container info --explain {id}`"),
+        ));
+    }
+    if !found.unwritable_replications.is_empty() {
+        let configs = found.unwritable_replications.join(", ");
+        problems.push(problem(
+            Severity::Critical,
+            "writes",
+            &format!("no writable pipeline for {configs}: too few datanodes respond"),
+            "these writes wait and then fail; SCM creates a pipeline if enough datanodes are left",
+            START_DATANODES,
+        ));
+    }
+    problems
+}
+
+/// For an SCM that does not probe.
+fn of_heartbeats(storage: &Storage) -> Option<Problem> {
+    let is_down =
+        !storage.datanodes.is_empty() && !storage.datanodes.iter().any(|it| it.is_running());
+    is_down.then(|| {
+        problem(
+            Severity::Critical,
+            "datanodes",
+            "none sends heartbeats",
+            "reads and writes fail",
+            START_DATANODES,
+        )
+    })
+}
+
+pub(crate) fn of_gateways(gateways: &[Gateway]) -> Vec<Problem> {
+    let served: BTreeSet<_> =
+        gateways.iter().filter(|it| it.state == GatewayState::Up).map(|it| it.kind).collect();
+    let of_gateway = |gateway: &Gateway| {
+        let Gateway { kind, address, command, .. } = gateway;
+        let message = match gateway.state {
+            GatewayState::Down => {
+                format!("down: {}", gateway.error.as_deref().unwrap_or("no heartbeat"))
+            }
+            GatewayState::Stopped if !served.contains(kind) => "stopped".to_owned(),
+            _ => return None,
+        };
+        let (severity, action) = match served.contains(kind) {
+            true => (Severity::Warning, format!("the other {kind} gateways serve")),
+            false => {
+                (Severity::Critical, format!("{kind} requests fail; no other gateway serves them"))
+            }
+        };
+        let advice = format!(
+            "start `ozone {command}` there. If it was removed on purpose: `ozone admin status --forget-gateways`"
+        );
+        let found =
+            problem(severity, &format!("{kind} gateway {address}"), &message, &action, &advice);
+        Some(found.lasting(Some(gateway.seconds_since_heartbeat)))
+    };
+    gateways.iter().filter_map(of_gateway).collect()
+}

@@ -1,0 +1,42 @@
+//! The memory budget for the file data of one gateway.
+
+use std::time::Duration;
+
+use ozone_client::key::{KeyReader, KeyWriter};
+use ozone_client::{ClientError, OzoneClient};
+use ozone_config::Configuration;
+use ozone_gateway::{Download, MemoryBudget, Upload};
+use ozone_metrics::Records;
+
+const KEY: &str = "ozonide.hdfs.memory.max";
+/// HDFS clients do not retry a throttled write, and time out after 60 s.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(50);
+
+#[derive(Clone)]
+pub struct Memory {
+    budget: MemoryBudget,
+    client: OzoneClient,
+}
+
+impl Memory {
+    pub fn new(conf: &Configuration, client: OzoneClient) -> anyhow::Result<Self> {
+        let bytes = conf.size(KEY, 4 << 30)?;
+        anyhow::ensure!(
+            bytes >= 64 << 20,
+            conf.malformed(KEY, &format!("{bytes}B"), "64MB or more")
+        );
+        Ok(Self { budget: MemoryBudget::new(bytes, KEY, ADMISSION_TIMEOUT), client })
+    }
+
+    pub fn upload(&self, writer: KeyWriter) -> Upload {
+        Upload::new(writer, &self.budget, &self.client.settings().blocks, 0)
+    }
+
+    pub async fn download(&self, reader: KeyReader) -> Result<Download, ClientError> {
+        Download::new(reader, self.budget.share(), &self.client.settings().blocks).await
+    }
+
+    pub fn collect(&self, records: &mut Records) {
+        self.budget.collect("data", records);
+    }
+}

@@ -1,0 +1,126 @@
+//! The gateways that have sent heartbeats to this Ozone Manager since it started, for `ozone admin status`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use hadoop_rpc::server::{CallContext, RpcError};
+use om_proto::gateways::{self, Gateway, Gateways};
+use parking_lot::Mutex;
+use prost::Message;
+
+use crate::parts::Service;
+
+const GATEWAYS_MAX: usize = 20_000;
+const HEARTBEAT_BYTES_MAX: usize = 600;
+/// How long a gateway that is not running stays listed while another one of its kind runs. Orchestrators replace gateways under new names.
+const REPLACED_AFTER: Duration = Duration::from_hours(1);
+
+/// By [`Gateway::id`], with the time of the last heartbeat.
+type Known = BTreeMap<(i32, String, String), (Gateway, Instant)>;
+
+#[derive(Default)]
+pub(crate) struct GatewayRegistry(Mutex<Known>);
+
+impl GatewayRegistry {
+    fn record(&self, gateway: Gateway, now: Instant) {
+        let (mut known, id) = (self.0.lock(), gateway.id());
+        if !known.contains_key(&id) {
+            expire(&mut known, now);
+            if known.len() >= GATEWAYS_MAX {
+                return;
+            }
+        }
+        known.insert(id, (gateway, now));
+    }
+
+    fn list(&self, now: Instant) -> Vec<Gateway> {
+        let mut known = self.0.lock();
+        expire(&mut known, now);
+        known.values().map(|(gateway, _)| gateway.clone()).collect()
+    }
+
+    fn forget(&self, now: Instant) {
+        let mut known = self.0.lock();
+        expire(&mut known, now);
+        known.retain(|_, (gateway, _)| gateway.is_running());
+    }
+}
+
+/// Updates the silence of each gateway, and removes those that were replaced.
+fn expire(known: &mut Known, now: Instant) {
+    let mut served = BTreeSet::new();
+    for (gateway, seen) in known.values_mut() {
+        gateway.silence_ms = now.duration_since(*seen).as_millis() as u64;
+        served.extend(gateway.is_running().then_some(gateway.kind));
+    }
+    known.retain(|_, (it, seen)| {
+        !served.contains(&it.kind) || now.duration_since(*seen) < REPLACED_AFTER
+    });
+}
+
+impl Service {
+    /// Serves the methods of [`om_proto::gateways`].
+    pub(crate) async fn serve_gateways(
+        &self,
+        context: &CallContext,
+        method: &str,
+        request: Bytes,
+    ) -> Result<Bytes, RpcError> {
+        let mut response = Gateways::default();
+        if method == gateways::LIST {
+            response.gateways = self.gateways.list(Instant::now());
+        } else if !self.may_change_gateways(context, method).await {
+            let message = format!("{method} denied: {} is not an administrator", context.user);
+            return Err(RpcError::new(
+                "org.apache.hadoop.security.AccessControlException",
+                message,
+            ));
+        } else if method == gateways::FORGET {
+            self.gateways.forget(Instant::now());
+        } else {
+            let gateway = Some(request).filter(|it| it.len() <= HEARTBEAT_BYTES_MAX);
+            let gateway = gateway.and_then(|it| Gateway::decode(it).ok());
+            let gateway = gateway.filter(|it| !it.address.contains(char::is_control));
+            self.gateways.record(
+                gateway.ok_or_else(|| RpcError::io("malformed gateway heartbeat"))?,
+                Instant::now(),
+            );
+        }
+        Ok(response.encode_to_vec().into())
+    }
+
+    /// In a secure cluster, a user must not raise or silence alarms. A gateway has a service principal, or is an S3 administrator.
+    async fn may_change_gateways(&self, context: &CallContext, method: &str) -> bool {
+        if self.access.secured.is_none() {
+            return true;
+        }
+        self.access.resolve_groups(&context.user).await;
+        let (rules, caller) = (self.settings.current_rules(), self.access.caller(&context.user));
+        let is_gateway = context.principal.contains('/') || rules.is_s3_admin(&caller);
+        context.proof.is_own()
+            && (rules.is_admin(&caller) || is_gateway && method == gateways::HEARTBEAT)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use om_proto::gateways::Kind;
+
+    use super::*;
+
+    #[test]
+    fn a_silent_gateway_stays_listed_until_it_is_replaced_or_forgotten() {
+        let (registry, start) = (GatewayRegistry::default(), Instant::now());
+        let gateway = |kind, host: &str| Gateway::new(kind, host.to_owned(), ([0; 4], 1).into());
+        let later = start + REPLACED_AFTER;
+        let hosts = || registry.list(later).into_iter().map(|it| it.host).collect::<Vec<_>>();
+        registry.record(gateway(Kind::S3, "old"), start);
+        registry.record(gateway(Kind::Nbd, "only"), start);
+        assert_eq!(hosts(), ["old", "only"]);
+        registry.record(gateway(Kind::S3, "new"), later);
+        assert_eq!(hosts(), ["new", "only"]);
+        registry.forget(later);
+        assert_eq!(hosts(), ["new"]);
+    }
+}

@@ -1,0 +1,104 @@
+//! The cached locations. Each is revised at its first use after a change of the datanodes.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hdds_proto::hdds::{ContainerWithPipeline, LifeCycleState, Pipeline};
+
+use super::Known;
+use super::nodes::{Health, NodeTable};
+
+/// A location that lacks healthy replicas is fetched again at this age, if it is in use, to learn of new ones.
+pub(super) const DEGRADED_AGE_MAX: Duration = Duration::from_secs(5);
+/// The maximum number of locations that are fetched again in one request.
+const OUTDATED_MAX: usize = 1_000;
+
+#[derive(Default)]
+pub(super) struct Cache {
+    pub entries: HashMap<i64, Entry>,
+    pub nodes: Arc<NodeTable>,
+    /// The containers to fetch again in the background.
+    pub outdated: BTreeSet<i64>,
+}
+
+pub(super) struct Entry {
+    reported: Arc<Known>,
+    reported_at: Instant,
+    /// Whether members may be omitted. The replicas of a replicated container may differ until it is closed, and clients count them
+    /// to find the length of an open file.
+    may_omit: bool,
+    /// What readers get, as of this version of the [`NodeTable`].
+    revised: Arc<Known>,
+    version: u64,
+    is_degraded: bool,
+}
+
+impl Entry {
+    fn revise(&mut self, nodes: &NodeTable) {
+        let pipeline = &self.reported.pipeline;
+        let healthy = pipeline.members.iter().filter(|it| nodes.health(it) == Health::Healthy);
+        self.is_degraded =
+            healthy.count() < required_replicas(pipeline).max(pipeline.members.len());
+        (self.revised, self.version) = (self.for_readers(nodes, self.may_omit), nodes.version);
+    }
+
+    fn for_readers(&self, nodes: &NodeTable, may_omit: bool) -> Arc<Known> {
+        match nodes.revise(&self.reported.pipeline, self.reported_at, may_omit) {
+            same if same == self.reported.pipeline => self.reported.clone(),
+            other => Arc::new(Known::new(other)),
+        }
+    }
+}
+
+impl Cache {
+    /// Returns the location of a container, unless it is older than `ttl`.
+    pub fn get(&mut self, container: i64, ttl: Duration, now: Instant) -> Option<&Arc<Known>> {
+        let entry = self.entries.get_mut(&container).filter(|it| now - it.reported_at < ttl)?;
+        if entry.version != self.nodes.version {
+            entry.revise(&self.nodes);
+        }
+        if entry.is_degraded
+            && now - entry.reported_at >= DEGRADED_AGE_MAX
+            && self.outdated.len() < OUTDATED_MAX
+        {
+            self.outdated.insert(container);
+        }
+        Some(&entry.revised)
+    }
+
+    /// Caches a location that was requested at `reported_at`, and returns it: with all its members if `is_complete`.
+    pub fn insert(
+        &mut self,
+        container: ContainerWithPipeline,
+        reported_at: Instant,
+        is_complete: bool,
+    ) -> Arc<Known> {
+        let (info, reported) = (container.container_info, Arc::new(Known::new(container.pipeline)));
+        let may_omit = info.state() == LifeCycleState::Closed
+            || reported.pipeline.ec_replication_config.is_some();
+        let revised = reported.clone();
+        let mut entry =
+            Entry { reported, reported_at, may_omit, revised, version: 0, is_degraded: false };
+        entry.revise(&self.nodes);
+        let found =
+            if is_complete { entry.for_readers(&self.nodes, false) } else { entry.revised.clone() };
+        if lacks_data_replicas(&entry.reported.pipeline) {
+            self.entries.remove(&info.container_id);
+        } else {
+            self.entries.insert(info.container_id, entry);
+        }
+        found
+    }
+}
+
+fn required_replicas(pipeline: &Pipeline) -> usize {
+    let coded = pipeline.ec_replication_config.as_ref().map(|ec| ec.data.saturating_add(ec.parity));
+    coded.or(pipeline.factor).unwrap_or(1).unsigned_abs() as usize
+}
+
+/// Readers decode around a missing replica and never ask again, so such a location must not be cached beyond the reconstruction.
+fn lacks_data_replicas(pipeline: &Pipeline) -> bool {
+    let data = pipeline.ec_replication_config.as_ref().map_or(0, |ec| ec.data.unsigned_abs());
+    (1..=data).any(|index| !pipeline.member_replica_indexes.contains(&index))
+}

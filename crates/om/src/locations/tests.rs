@@ -1,0 +1,172 @@
+//! Locations against an SCM whose datanodes fail and move.
+
+use futures_util::future::BoxFuture;
+use hadoop_rpc::client::{CallError, CallId};
+use hdds_client::addresses::HostPort;
+use hdds_proto::container::{ScmContainerLocationResponse, scm_container_location_response};
+use hdds_proto::convert;
+use hdds_proto::hdds::NodeState::{self, Dead, Healthy, Stale};
+use hdds_proto::hdds::{self, DatanodeDetailsProto, EcReplicationConfig, LifeCycleState};
+
+use super::*;
+
+/// Responds to every request with its datanodes and its only container.
+#[derive(Default)]
+struct Scm {
+    nodes: Mutex<Vec<hdds::Node>>,
+    container: Mutex<ContainerWithPipeline>,
+}
+
+impl hdds_client::RpcTransport for Scm {
+    fn call(
+        &self,
+        _: &'static str,
+        _: CallId,
+        _: Bytes,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        let mut it = ScmContainerLocationResponse::default();
+        it.set_status(scm_container_location_response::Status::Ok);
+        it.in_safe_mode_response = Some(Default::default());
+        it.node_query_response.get_or_insert_default().datanodes = self.nodes.lock().clone();
+        let batch = it.get_exist_container_with_pipelines_in_batch_response.get_or_insert_default();
+        batch.container_with_pipelines = vec![self.container.lock().clone()];
+        Box::pin(std::future::ready(Ok(it.encode_to_vec().into())))
+    }
+}
+
+fn datanode(number: usize) -> DatanodeDetailsProto {
+    let uuid = Some(format!("00000000-0000-0000-0000-{number:012}"));
+    DatanodeDetailsProto { uuid, ip_address: number.to_string(), ..Default::default() }
+}
+
+struct Fixture(Arc<Scm>, Locations);
+
+impl Fixture {
+    /// With a cached container on datanodes 1 to `replicas`. Five replicas are erasure coded.
+    async fn new(state: LifeCycleState, replicas: usize) -> Self {
+        let mut container = ContainerWithPipeline::default();
+        container.container_info.set_state(state);
+        container.pipeline.members = (1..=replicas).map(datanode).collect();
+        if replicas == 5 {
+            let ec = EcReplicationConfig { data: 3, parity: 2, ..Default::default() };
+            container.pipeline.ec_replication_config = Some(ec);
+            container.pipeline.member_replica_indexes = (1..=5).collect();
+        }
+        let scm = Arc::new(Scm { container: container.into(), ..Scm::default() });
+        let address = HostPort { host: "scm".into(), port: 1 };
+        let client = ScmClient::new(vec![address], Default::default(), "om").over(scm.clone());
+        let this = Self(scm, Locations::new(client, 10, Duration::from_secs(3600)));
+        this.pipeline(false).await;
+        this
+    }
+
+    async fn set(&self, states: &[NodeState]) {
+        let node = |(number, state): (usize, &NodeState)| hdds::Node {
+            node_id: datanode(number),
+            node_states: vec![(*state).into()],
+            ..Default::default()
+        };
+        *self.0.nodes.lock() = (1..).zip(states).map(node).collect();
+        self.1.update().await.unwrap();
+    }
+
+    async fn pipeline(&self, refresh: bool) -> Pipeline {
+        let mut block = KeyLocation::default();
+        self.1.fill_blocks(vec![&mut block], refresh).await.unwrap();
+        block.pipeline.unwrap()
+    }
+
+    async fn addresses(&self, refresh: bool) -> String {
+        self.pipeline(refresh).await.members.into_iter().map(|it| it.ip_address).collect()
+    }
+}
+
+#[tokio::test]
+async fn stale_and_dead_replicas_are_omitted_unless_a_reader_may_need_them() {
+    let it = Fixture::new(LifeCycleState::Closed, 3).await;
+    it.set(&[Stale, Healthy, Dead]).await;
+    assert_eq!([it.addresses(false).await, it.addresses(true).await], ["2", "213"]);
+    for states in [[Stale; 3], [Healthy; 3]] {
+        it.set(&states).await;
+        assert_eq!(it.addresses(false).await, "123");
+    }
+    for state in [LifeCycleState::Open, LifeCycleState::QuasiClosed] {
+        let it = Fixture::new(state, 3).await;
+        it.set(&[Dead, Healthy, Healthy]).await;
+        assert_eq!(it.addresses(false).await, "231");
+    }
+}
+
+#[tokio::test]
+async fn an_erasure_coded_location_keeps_its_indexes_and_enough_replicas() {
+    let it = Fixture::new(LifeCycleState::Closed, 5).await;
+    it.set(&[Dead, Healthy, Stale, Healthy, Healthy]).await;
+    assert_eq!(it.addresses(false).await, "245");
+    assert_eq!(it.pipeline(false).await.member_replica_indexes, [2, 4, 5]);
+    it.set(&[Dead, Healthy, Stale, Stale, Healthy]).await;
+    assert_eq!(it.pipeline(false).await.member_replica_indexes, [2, 5, 1, 3, 4]);
+}
+
+#[tokio::test]
+async fn a_cached_location_follows_a_new_address_and_a_new_replica() {
+    let it = Fixture::new(LifeCycleState::Closed, 3).await;
+    it.set(&[Dead, Healthy, Healthy, Healthy]).await;
+    it.0.nodes.lock()[1].node_id.ip_address = "9".into();
+    it.1.update().await.unwrap();
+    assert_eq!(it.addresses(false).await, "93");
+    it.0.container.lock().pipeline.members = [3, 4].map(datanode).into();
+    it.1.cache.lock().get(0, Duration::MAX, Instant::now() + cache::DEGRADED_AGE_MAX);
+    it.1.update().await.unwrap();
+    assert_eq!(it.addresses(false).await, "34");
+}
+
+#[tokio::test]
+async fn a_silent_datanode_comes_last_even_if_it_is_nearest() {
+    let it = Fixture::new(LifeCycleState::Closed, 3).await;
+    it.1.set_silent(convert::datanode_id(&datanode(1)).into_iter().collect());
+    assert_eq!(it.addresses(false).await, "231");
+    let (mut pipeline, nodes) = (it.pipeline(false).await, it.1.nodes());
+    let client = ClientLocation {
+        ip: "1".into(),
+        rack: DEFAULT_RACK.into(),
+        network: Arc::default(),
+        nodes,
+    };
+    order_members(&mut pipeline, &client, [0; 32]);
+    assert_eq!(pipeline.member_orders, [0, 1, 2]);
+}
+
+#[test]
+fn members_are_sorted_from_near_to_far_and_equals_at_random() {
+    let member = |ip: &str, rack: &str| DatanodeDetailsProto {
+        ip_address: ip.into(),
+        network_location: Some(rack.into()),
+        ..Default::default()
+    };
+    let members = ["10.0.0.1 /far", "10.0.0.2 /near", "10.0.0.3 /near", "10.0.0.4 /default-rack"];
+    let members = members.map(|text| text.split_once(' ').unwrap());
+    let order = |client: &str, draw: [u8; 32]| {
+        let (ip, rack) = client.split_once(' ').unwrap_or((client, DEFAULT_RACK));
+        let client = ClientLocation {
+            ip: ip.into(),
+            rack: rack.into(),
+            network: Arc::default(),
+            nodes: Arc::default(),
+        };
+        let members = members.iter().map(|(ip, rack)| member(ip, rack)).collect();
+        let pipeline = Some(Pipeline { members, ..Default::default() });
+        let block = KeyLocation { pipeline, ..Default::default() };
+        let list = om_proto::KeyLocationList { key_locations: vec![block], ..Default::default() };
+        let mut key = KeyInfo { key_location_list: vec![list], ..Default::default() };
+        nearest_first(vec![&mut key], &client, draw);
+        key.key_location_list[0].key_locations[0].pipeline.take().unwrap().member_orders
+    };
+    let mut reversed = [0; 32];
+    reversed[..4].copy_from_slice(&[3, 2, 1, 0]);
+    assert_eq!(order("10.0.0.3", [0; 32]), [2, 1, 0, 3]);
+    assert_eq!(order("10.0.0.3", reversed), [2, 1, 3, 0]);
+    assert_eq!(order("10.0.0.1", reversed), [0, 3, 2, 1]);
+    // A stranger is in the default rack.
+    assert_eq!(order("10.9.9.9", [0; 32]), [3, 0, 1, 2]);
+    assert_eq!(order("10.9.9.9 /near", [0; 32]), [1, 2, 0, 3]);
+}

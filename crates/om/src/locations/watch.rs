@@ -1,0 +1,108 @@
+//! Keeps cached locations current in the background, so that no read waits for SCM because a datanode has failed.
+//!
+//! SCM lists the datanodes, with a request that Java's SCM serves too. It calls one stale only after minutes, so the OM also probes
+//! them. Both have a fixed cost per second: a larger cluster takes longer for a round.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hdds_client::scm::ScmError;
+use hdds_client::{Datanodes, Node};
+use hdds_types::{ContainerId, DatanodeId};
+use parking_lot::Mutex;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::{Locations, nodes};
+
+/// The interval between two requests for the list of datanodes: at least, and per datanode.
+const LIST_INTERVAL_MIN: Duration = Duration::from_secs(2);
+const LIST_INTERVAL_PER_NODE: Duration = Duration::from_millis(10);
+/// The interval between two batches of probes, and their size.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const PROBES_MAX: usize = 32;
+/// With more silent datanodes than this, the fault is probably in this OM's own network.
+const SILENT_MAX: usize = 256;
+
+impl Locations {
+    /// Runs until `stop`. It does nothing while the cache is empty.
+    pub(crate) async fn watch(self: Arc<Self>, datanodes: Datanodes, stop: CancellationToken) {
+        let live = Mutex::default();
+        let both = async { tokio::join!(self.follow_scm(&live), self.probe(&datanodes, &live)) };
+        stop.run_until_cancelled(both).await;
+    }
+
+    async fn follow_scm(&self, live: &Mutex<Vec<Node>>) {
+        loop {
+            let count = self.nodes().listed.len() as u32;
+            sleep(LIST_INTERVAL_MIN.max(LIST_INTERVAL_PER_NODE * count)).await;
+            if self.cache.lock().entries.is_empty() {
+                continue;
+            }
+            match self.update().await {
+                Ok(nodes) => *live.lock() = nodes,
+                Err(error) => tracing::debug!(%error, "failed to update container locations"),
+            }
+        }
+    }
+
+    /// Updates the datanodes and the outdated locations from SCM. Returns the datanodes that are neither stale nor dead.
+    pub(super) async fn update(&self) -> Result<Vec<Node>, ScmError> {
+        let now = Instant::now();
+        let all = self.scm.query_nodes(None, None).await?;
+        let listed = nodes::by_id(&all);
+        if *self.nodes().listed != listed {
+            self.change_nodes(|it| (it.listed, it.listed_at) = (listed.into(), Some(now)));
+        }
+        let outdated = std::mem::take(&mut self.cache.lock().outdated);
+        if !outdated.is_empty() {
+            let ids: Vec<_> = outdated.iter().map(|id| ContainerId(id.cast_unsigned())).collect();
+            let found = self.scm.get_existing_containers_with_pipeline(ids).await?;
+            // An SCM that has just started knows fewer replicas than the cache.
+            if !self.scm.in_safe_mode().await? {
+                let mut cache = self.cache.lock();
+                for container in found.into_iter().filter(|it| !it.pipeline.members.is_empty()) {
+                    cache.insert(container, now, false);
+                }
+            }
+        }
+        let live = all.iter().filter(|node| !nodes::is_stale_or_dead(node));
+        let mut live: Vec<_> = live.filter_map(|node| Node::from_wire(&node.node_id)).collect();
+        live.sort_by(|a, b| a.uuid.cmp(&b.uuid));
+        Ok(live)
+    }
+
+    async fn probe(&self, datanodes: &Datanodes, live: &Mutex<Vec<Node>>) {
+        let mut next = 0;
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            let live = live.lock();
+            let silent = live.iter().filter(|node| datanodes.is_silent(node));
+            let mut silent: BTreeSet<DatanodeId> =
+                silent.filter_map(|it| it.uuid.parse().ok()).collect();
+            if silent.len() > SILENT_MAX || silent.len() == live.len() {
+                silent.clear();
+            } else {
+                for _ in 0..PROBES_MAX.min(live.len()) {
+                    next = (next + 1) % live.len();
+                    datanodes.probe(&live[next]);
+                }
+            }
+            self.set_silent(silent);
+        }
+    }
+
+    pub(super) fn set_silent(&self, silent: BTreeSet<DatanodeId>) {
+        if self.nodes().silent != silent {
+            self.change_nodes(|it| it.silent = silent);
+        }
+    }
+
+    fn change_nodes(&self, change: impl FnOnce(&mut nodes::NodeTable)) {
+        let mut cache = self.cache.lock();
+        let nodes = Arc::make_mut(&mut cache.nodes);
+        change(nodes);
+        nodes.version += 1;
+    }
+}

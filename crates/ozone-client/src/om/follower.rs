@@ -1,0 +1,160 @@
+//! Follower reads. A client reads from its first target, which it has drawn at random.
+//!
+//! A read that this member leaves waiting is also sent to the leader. After a failure or a lost race, reads go to the leader until
+//! the member serves a probe in the background.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use hadoop_rpc::client::{CallError, CallId};
+use om_proto::{InfoVolumeRequest, OmRequest, ReadConsistencyProto, Type};
+use prost::Message;
+use tokio::time::{sleep, timeout};
+
+use super::failover::{self, Outcome};
+use super::{CLIENT_VERSION, OmClient, SUBMIT, hint};
+use crate::ClientError;
+
+/// Waits are counted in ticks, so that a pause of this process counts as one.
+const TICK: Duration = Duration::from_millis(50);
+/// The ticks that a read waits for a member that serves nothing, and for one that serves other reads.
+const SILENT_TICKS: u32 = 4;
+const BUSY_TICKS: u32 = 40;
+/// The pause before each probe, and its timeout.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// What the clients of all users know about the member that serves their reads.
+#[derive(Default)]
+pub(super) struct Follower {
+    is_avoided: AtomicBool,
+    served: AtomicU64,
+}
+
+impl Follower {
+    pub fn is_avoided(&self) -> bool {
+        self.is_avoided.load(Relaxed)
+    }
+}
+
+/// Ends the avoidance when the probing task ends, for whatever reason.
+struct Avoidance(Arc<Follower>);
+
+impl Drop for Avoidance {
+    fn drop(&mut self) {
+        self.0.is_avoided.store(false, Relaxed);
+    }
+}
+
+impl OmClient {
+    /// Sends a read that allows followers to serve it.
+    pub(super) async fn read_anywhere(
+        &self,
+        id: CallId,
+        body: Bytes,
+    ) -> Result<Bytes, ClientError> {
+        let (inner, served) = (&*self.inner, &self.inner.follower.served);
+        let mut read = pin!(self.call_one(&inner.targets[0], SUBMIT, id, body.clone()));
+        let (mut seen, mut silent_ticks) = (served.load(Relaxed), 0);
+        for _ in 0..BUSY_TICKS {
+            match timeout(TICK, &mut read).await {
+                Ok(Ok(response)) => {
+                    served.fetch_add(1, Relaxed);
+                    return Ok(response);
+                }
+                Ok(Err(error)) => {
+                    self.follower_failed(&error);
+                    return Box::pin(self.read_at_leader(id, body)).await;
+                }
+                Err(_) => silent_ticks += 1,
+            }
+            if served.load(Relaxed) != seen {
+                (seen, silent_ticks) = (served.load(Relaxed), 0);
+            } else if silent_ticks >= SILENT_TICKS {
+                break;
+            }
+        }
+        self.search_from(1);
+        match select(read, Box::pin(self.read_at_leader(id, body))).await {
+            Either::Left((Ok(response), _)) => {
+                served.fetch_add(1, Relaxed);
+                Ok(response)
+            }
+            Either::Left((Err(error), at_leader)) => {
+                self.follower_failed(&error);
+                at_leader.await
+            }
+            Either::Right((response, _)) => {
+                self.avoid_follower();
+                response
+            }
+        }
+    }
+
+    /// Another follower must reject the read, because it would wait for a silent leader as well.
+    async fn read_at_leader(&self, id: CallId, body: Bytes) -> Result<Bytes, ClientError> {
+        let mut request: OmRequest = super::decode(body)?;
+        request.read_consistency_hint = hint(ReadConsistencyProto::Default);
+        self.call(SUBMIT, id.again(), request.encode_to_vec().into()).await
+    }
+
+    fn follower_failed(&self, error: &CallError) {
+        match failover::classify(error, &self.inner.targets) {
+            Outcome::NotLeader { suggested } => {
+                // The service has follower reads disabled, so stop using them, as the Java client does.
+                self.inner.follower_reads.store(false, Relaxed);
+                self.search_from(suggested.unwrap_or(1));
+            }
+            Outcome::Unreachable => {
+                self.avoid_follower();
+                self.search_from(1);
+            }
+            _ => self.search_from(1),
+        }
+    }
+
+    /// Keeps the search for the leader from starting at the member that has just failed.
+    fn search_from(&self, target: usize) {
+        let _ = self.inner.leader.compare_exchange(0, target, Relaxed, Relaxed);
+    }
+
+    fn avoid_follower(&self) {
+        if self.inner.follower.is_avoided.swap(true, Relaxed) {
+            return;
+        }
+        let (avoidance, weak) =
+            (Avoidance(self.inner.follower.clone()), Arc::downgrade(&self.inner));
+        tokio::spawn(async move {
+            let _avoidance = avoidance;
+            loop {
+                sleep(PROBE_INTERVAL).await;
+                let Some(inner) = weak.upgrade() else { return };
+                if (Self { inner, s3: None, log_observer: None }).follower_serves().await {
+                    return;
+                }
+            }
+        });
+    }
+
+    /// The probe is a real read, which a follower without contact to the leader cannot serve. Its status does not matter.
+    async fn follower_serves(&self) -> bool {
+        let inner = &*self.inner;
+        let request = OmRequest {
+            cmd_type: Type::InfoVolume.into(),
+            info_volume_request: Some(Box::new(InfoVolumeRequest { volume_name: "s3v".into() })),
+            client_id: inner.name.clone(),
+            version: Some(CLIENT_VERSION),
+            read_consistency_hint: hint(ReadConsistencyProto::LinearizableAllowFollower),
+            ..OmRequest::default()
+        };
+        let (id, body) = (inner.rpc.next_call(), request.encode_to_vec().into());
+        match timeout(PROBE_TIMEOUT, self.call_one(&inner.targets[0], SUBMIT, id, body)).await {
+            Ok(Err(error)) => failover::classify(&error, &inner.targets) == Outcome::Denied,
+            response => response.is_ok(),
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Reports a gateway to every Ozone Manager, so that `ozone admin status` knows it.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use om_proto::Status;
+use om_proto::gateways::{Gateway, HEARTBEAT_INTERVAL, Kind};
+use ozone_client::om::{OmClient, OmTarget};
+use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// For an Ozone Manager that lacks the method, since it logs every such call.
+const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(600);
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Sends heartbeats until it is stopped or dropped.
+pub struct Heartbeats {
+    om: OmClient,
+    gateway: Gateway,
+    tasks: Vec<AbortOnDropHandle<()>>,
+}
+
+impl Heartbeats {
+    /// For a gateway that serves its clients at `address`.
+    pub fn start(om: &OmClient, kind: Kind, address: SocketAddr) -> Self {
+        let gateway = Gateway::new(kind, ozone_daemon::host_name(), address);
+        let spawn =
+            |target: &OmTarget| tokio::spawn(run(om.clone(), target.clone(), gateway.clone()));
+        let tasks = om.targets().iter().map(spawn).map(AbortOnDropHandle::new).collect();
+        Self { om: om.clone(), gateway, tasks }
+    }
+
+    /// Reports that the gateway was stopped on purpose.
+    pub async fn stop(self) {
+        let Self { om, mut gateway, tasks } = self;
+        drop(tasks);
+        gateway.is_stopped = true;
+        let reports: Vec<_> =
+            om.targets().iter().map(|target| om.report_gateway(target, &gateway)).collect();
+        let _ = timeout(STOP_TIMEOUT, join_all(reports)).await;
+    }
+}
+
+async fn run(om: OmClient, target: OmTarget, gateway: Gateway) {
+    loop {
+        let began = Instant::now();
+        let pause = match timeout(HEARTBEAT_INTERVAL, om.report_gateway(&target, &gateway)).await {
+            Ok(Err(error)) if error.status() == Some(Status::NotSupportedOperation) => {
+                UNSUPPORTED_INTERVAL
+            }
+            Ok(Err(error)) => {
+                tracing::debug!(om = target.node, %error, "failed to send a gateway heartbeat");
+                RETRY_INTERVAL
+            }
+            _ => HEARTBEAT_INTERVAL,
+        };
+        sleep_until(began + pause).await;
+    }
+}

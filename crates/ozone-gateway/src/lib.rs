@@ -1,0 +1,19 @@
+//! What the S3, HDFS and NBD gateways share.
+//!
+//! ```text
+//!  client ─► Upload ───► KeyWriter        each holds a Share of one MemoryBudget, which grows while its
+//!  client ◄─ Download ◄─ KeyReader        client is fast and memory is free, and shrinks otherwise
+//!  Heartbeats ─► every Ozone Manager ─► ozone admin status
+//! ```
+//! Invariant: a transfer never waits for memory while it holds some, so transfers cannot deadlock.
+
+mod budget;
+mod download;
+mod heartbeats;
+mod upload;
+
+pub use budget::{MemoryBudget, Share};
+pub use download::Download;
+pub use heartbeats::Heartbeats;
+pub use om_proto::gateways::Kind;
+pub use upload::{CHECK_INTERVAL, Sink, Upload};

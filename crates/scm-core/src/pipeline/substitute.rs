@@ -1,0 +1,203 @@
+//! Keeps one RATIS/THREE pipeline writable while datanodes are silent, full or draining.
+//!
+//! Pipelines with such a member use up the pipeline limit for minutes. If no other is left, SCM
+//! creates a substitute regardless of the limit: on three datanodes if it can, and otherwise a
+//! degraded one on two. A substitute is closed once a regular pipeline works again.
+
+use hdds_types::{DatanodeId, PipelineId, PipelineState, ReplicationConfig, ReplicationFactor};
+use rustc_hash::FxHashSet;
+use smallvec::SmallVec;
+
+use crate::ledger::{Pipeline, degraded};
+use crate::node::{Node, NodeIndex};
+use crate::placement::{Candidate, Wanted, choose};
+use crate::{Core, Millis};
+
+const THREE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::Three);
+/// The time from a new pipeline's first report until it counts as stalled. The first member adds
+/// the group to the others, which report at once, so this only has to cover an election.
+const STALLED_AFTER_MS: Millis = 10_000;
+/// The containers for which two datanodes need space to go on without a full third one. Datanodes
+/// that fill up together would gain little, and leave containers that cannot be replicated.
+const SPARE_CONTAINERS_MIN: u64 = 3;
+
+/// The leader's state for substitute pipelines.
+#[derive(Default)]
+pub(crate) struct Substitutes {
+    /// The members that have not reported a stalled pipeline. They get no other.
+    pub(super) stragglers: FxHashSet<DatanodeId>,
+    /// The substitutes with three members, which may exceed the pipeline limit.
+    extra: Vec<PipelineId>,
+}
+
+impl Core {
+    /// Proposes a substitute unless a viable RATIS/THREE pipeline exists or is being created.
+    pub(crate) fn ensure_writable_pipeline(&mut self, now: Millis) {
+        if self.leader_term.is_none()
+            || !self.safe_mode.allows_pipelines(self.rules.pipelines_in_safe_mode)
+            || self.is_pipeline_coming(THREE)
+            || self.viable_pipelines(now).any(|pipeline| !pipeline.is_degraded())
+        {
+            return;
+        }
+        self.find_stragglers(now);
+        let members = self.choose_substitute();
+        let ids: Vec<_> = members.iter().filter_map(|member| self.nodes.id(*member)).collect();
+        let is_same = |it: &Pipeline| {
+            it.members.len() == ids.len() && ids.iter().all(|id| it.members.contains(id))
+        };
+        if self.unclosed_pipelines().any(is_same) {
+            return;
+        }
+        let leader = members.first().copied();
+        if members.len() == degraded::MEMBERS && self.may_degrade(&members, now) {
+            let id = self.propose_pipeline(THREE, &members, leader, now);
+            self.note(format!("creating degraded pipeline {id}: only two datanodes are available, so new blocks get two replicas"));
+        } else if members.len() == THREE.required_nodes()
+            && self.unclosed_pipelines().next().is_some()
+        {
+            let id = self.propose_pipeline(THREE, &members, leader, now);
+            self.substitutes.extra.push(id);
+            self.note(format!("creating pipeline {id}: every other has an unavailable datanode"));
+        }
+    }
+
+    /// Closes the substitutes that are no longer needed.
+    pub(super) fn retire_substitutes(&mut self, now: Millis) {
+        let mut extra = std::mem::take(&mut self.substitutes.extra);
+        extra.retain(|id| self.is_coming(*id) || self.exceeds_limit(*id));
+        let is_replaced = |id: PipelineId| {
+            self.viable_pipelines(now).any(|it| {
+                it.id != id
+                    && it.state == PipelineState::Open
+                    && it.is_healthy()
+                    && !it.is_degraded()
+            })
+        };
+        // One at a time, since two substitutes would replace each other.
+        let needless = self.unclosed_pipelines().find(|it| match it.is_degraded() {
+            true => !self.rules.degraded_pipelines || is_replaced(it.id),
+            false => extra.contains(&it.id) && is_replaced(it.id),
+        });
+        if let Some(id) = needless.map(|pipeline| pipeline.id) {
+            self.note(format!("closing substitute pipeline {id}: it is no longer needed"));
+            self.close_pipeline(id, now);
+        }
+        self.substitutes.extra = extra;
+    }
+
+    /// Whether no viable pipeline is open, but one is about to open.
+    pub(crate) fn awaits_substitute(&mut self, now: Millis) -> bool {
+        self.ensure_writable_pipeline(now);
+        let has = |state| self.viable_pipelines(now).any(|pipeline| pipeline.state == state);
+        !has(PipelineState::Open)
+            && (self.is_pipeline_coming(THREE) || has(PipelineState::Allocated))
+    }
+
+    /// Whether a pipeline with this config is being created, and can be expected to open.
+    pub(crate) fn is_pipeline_opening(&self, replication: ReplicationConfig, now: Millis) -> bool {
+        self.is_pipeline_coming(replication)
+            || self.ledger.pipelines().any(|it| {
+                it.state == PipelineState::Allocated
+                    && it.replication == replication
+                    && self.is_viable(it, now)
+            })
+    }
+
+    /// Whether SCM has started in a cluster of three datanodes, and should not wait for the third.
+    pub(crate) fn can_start_degraded(&self, now: Millis) -> bool {
+        if !self.rules.degraded_pipelines || self.nodes.len() != degraded::MEMBERS {
+            return false;
+        }
+        let members = self.ledger.pipelines().flat_map(|it| it.members.iter().copied());
+        let known: FxHashSet<_> = members.chain(self.nodes.iter().map(|node| node.id)).collect();
+        let was_degraded =
+            self.unclosed_pipelines().any(|it| it.is_degraded() && self.silent_members(it) == 0);
+        known.len() <= THREE.required_nodes() && (was_degraded || self.misses_datanodes(now))
+    }
+
+    /// The number of members that have missed a heartbeat, or have not registered.
+    pub(crate) fn silent_members(&self, pipeline: &Pipeline) -> usize {
+        let is_silent = |id: &&DatanodeId| self.nodes.get(**id).is_none_or(|node| node.is_silent);
+        pipeline.members.iter().filter(is_silent).count()
+    }
+
+    pub(super) fn find_stragglers(&mut self, now: Millis) {
+        let stalled = self.ledger.pipelines().filter(|it| self.is_stalled(it, now));
+        let missing =
+            stalled.flat_map(|it| it.members.iter().filter(|id| !it.reported.contains(id)));
+        self.substitutes.stragglers = missing.copied().collect();
+    }
+
+    fn is_stalled(&self, pipeline: &Pipeline, now: Millis) -> bool {
+        let timeout = STALLED_AFTER_MS.min(self.rules.silent_after_ms);
+        pipeline.state == PipelineState::Allocated
+            && !pipeline.is_healthy()
+            && pipeline.first_reported_ms.is_some_and(|at| now.saturating_sub(at) >= timeout)
+    }
+
+    /// Whether all members of a pipeline can take new containers, as far as SCM can know yet.
+    fn is_viable(&self, pipeline: &Pipeline, now: Millis) -> bool {
+        let is_able = |id: &DatanodeId| match self.nodes.get(*id) {
+            Some(node) => self.is_able(node),
+            None => !self.are_registrations_overdue(now),
+        };
+        pipeline.members.iter().all(is_able) && !self.is_stalled(pipeline, now)
+    }
+
+    fn is_able(&self, node: &Node) -> bool {
+        node.takes_work() && node.has_disks_for_pipeline(&self.rules)
+    }
+
+    fn unclosed_pipelines(&self) -> impl Iterator<Item = &Pipeline> {
+        self.ledger
+            .pipelines()
+            .filter(|it| it.replication == THREE && it.state != PipelineState::Closed)
+    }
+
+    fn viable_pipelines(&self, now: Millis) -> impl Iterator<Item = &Pipeline> {
+        self.unclosed_pipelines().filter(move |pipeline| self.is_viable(pipeline, now))
+    }
+
+    fn exceeds_limit(&self, id: PipelineId) -> bool {
+        let members = self.ledger.pipeline(id).into_iter().flat_map(|it| &it.members);
+        let mut nodes = members.filter_map(|id| self.nodes.get(*id));
+        nodes.any(|node| self.ledger.carried_by(node.id).threes > self.limits().of(node))
+    }
+
+    /// Chooses up to three datanodes with the fewest pipelines, in two racks if possible.
+    fn choose_substitute(&self) -> SmallVec<[NodeIndex; 3]> {
+        let mut candidates: Vec<_> = (self.nodes.iter())
+            .filter(|node| self.is_able(node) && !self.substitutes.stragglers.contains(&node.id))
+            .map(|node| Candidate::new(node, self.ledger.carried_by(node.id).threes))
+            .collect();
+        candidates.sort_by_key(|candidate| candidate.load);
+        let (count, racks) = (THREE.required_nodes(), self.usable_racks());
+        choose(candidates.iter(), Wanted { count, beside: &[], racks, strict: false, compared: 1 })
+    }
+
+    fn may_degrade(&self, members: &[NodeIndex], now: Millis) -> bool {
+        let is_full = |node: &Node| {
+            node.takes_work()
+                && node.healthy_volumes() > 0
+                && node.largest_free_bytes() <= self.rules.container_bytes
+        };
+        let spare_bytes = SPARE_CONTAINERS_MIN.saturating_mul(self.rules.container_bytes);
+        let mut nodes = members.iter().filter_map(|member| self.nodes.at(*member));
+        self.rules.degraded_pipelines
+            && (self.nodes.len() > degraded::MEMBERS || self.misses_datanodes(now))
+            && (!self.nodes.iter().any(is_full)
+                || nodes.all(|node| node.usable_bytes() > spare_bytes))
+    }
+
+    /// Whether the cluster has had three datanodes, and all that run have had time to register.
+    fn misses_datanodes(&self, now: Millis) -> bool {
+        let pipelines = self.ledger.pipelines().map(|pipeline| pipeline.replication);
+        self.are_registrations_overdue(now)
+            && self.ledger.replications().chain(pipelines).any(|it| it == THREE)
+    }
+
+    fn are_registrations_overdue(&self, now: Millis) -> bool {
+        now.saturating_sub(self.last_registration) >= self.rules.silent_after_ms
+    }
+}

@@ -1,0 +1,103 @@
+"""The scenarios of `degraded`."""
+
+import contextlib
+import dataclasses
+import time
+from collections.abc import Callable, Iterator
+
+import machines
+from deployed import GATEWAY, Deployed, deployed
+from machines import Options
+from operated import SIZES, require
+from traffic import Client, JavaClient, LoadBalancer, S3Client, Worker
+
+# Containers fill and close during the outage.
+SMALL_CONTAINERS: dict[str, object] = {"ozone.scm.container.size": "32MB", "ozone.scm.block.size": "8MB"}
+SHORT_TIMEOUTS: dict[str, object] = {
+    **machines.SETTINGS,
+    "hdds.heartbeat.interval": "2s",
+    "ozone.scm.stale.node.interval": "20s",
+    "ozone.scm.dead.node.interval": "30s",
+    "hdds.scm.wait.time.after.safemode.exit": "5s",
+    **{f"{prefix}.block.deleting.service.interval": "2s" for prefix in ("ozone", "hdds.scm", "hdds.datanode")},
+}
+WARNING = "two replicas"
+
+
+@contextlib.contextmanager
+def traffic(it: Deployed, step: Callable[[], str]) -> Iterator[list[Worker]]:
+    it.add_gateway(secure=False)
+    clients: dict[str, Client] = {"s3": S3Client(LoadBalancer({GATEWAY: it.objects.s3_address}), "traffic", is_versioned=False)}
+    with contextlib.ExitStack() as cleanup:
+        if it.options.java:
+            clients["java"] = java = JavaClient(it)
+            cleanup.callback(java.kill)
+        workers = [Worker(name, client, it.options.seed, step) for name, client in clients.items()]
+        for worker in workers:
+            worker.start()
+            cleanup.callback(worker.stopped.set)
+        await_rounds(it, workers)
+        yield workers
+        for worker in workers:
+            worker.stopped.set()
+            worker.join()
+            worker.read_all()
+    failures = [failure for worker in workers for failure in worker.failures]
+    require(not failures, f"{len(failures)} requests failed: {failures[:3]}")
+
+
+def await_rounds(it: Deployed, workers: list[Worker]) -> None:
+    goals = {worker: worker.rounds + 10 for worker in workers}
+    it.until("every client makes progress", lambda: all(worker.rounds >= goal or worker.failures for worker, goal in goals.items()))
+
+
+def require_equal_replicas(it: Deployed) -> int:
+    def count_if_equal() -> int:
+        written = [rows for id in it.admin.containers() if (rows := it.admin.replicas(id).values())]
+        are_equal = all(len(rows) == 3 and len({(row["state"], row["sequenceId"], row["dataChecksum"]) for row in rows}) == 1 for rows in written)
+        return len(written) if are_equal else 0
+
+    it.close_containers()
+    return it.until("each container has three equal replicas", count_if_equal, it.replica_states)
+
+
+def one_away(options: Options, settings: dict[str, object], seconds: int, restarted: tuple[str, ...] = ()) -> str:
+    step = "before"
+    with deployed(options, SMALL_CONTAINERS | settings) as it, it.running(secure=False):
+        with traffic(it, lambda: step) as workers:
+            step = "away"
+            it.network.set_connected("m3", False)
+            time.sleep(seconds)
+            it.objects.put(SIZES)
+            it.await_problem(WARNING)
+            for name in restarted:
+                step = f"restart of {name}"
+                it.crash(name)
+                it.up(name)
+                it.await_ready(name)
+                await_rounds(it, workers)
+            step = "back"
+            it.network.set_connected("m3", True)
+            it.await_registration("dn3")
+            it.until("writes get three replicas", lambda: not any(WARNING in problem for problem in it.problems()), it.problems)
+            await_rounds(it, workers)
+        containers = require_equal_replicas(it)
+        return "; ".join([*(worker.summary() for worker in workers), f"{containers} containers with three equal replicas", it.verify()])
+
+
+def default_timeouts(options: Options) -> str:
+    """The machine is away for 15 minutes. Afterwards every container has three equal replicas."""
+    return one_away(dataclasses.replace(options, patience=max(options.patience, 900)), {}, 15 * 60)
+
+
+def short_timeouts(options: Options) -> str:
+    """The same in 45 seconds."""
+    return one_away(options, SHORT_TIMEOUTS, 45)
+
+
+def survivors_restart(options: Options) -> str:
+    """The same, and meanwhile the remaining SCMs and datanodes are killed and started in turn."""
+    return one_away(options, SHORT_TIMEOUTS, 45, ("scm1", "scm2", "dn1", "dn2"))
+
+
+ALL = (short_timeouts, survivors_restart, default_timeouts)

@@ -1,0 +1,116 @@
+"""Slow clients of the gateways, and the secrets and losses of webhooks."""
+
+import base64
+import http.client
+import http.server
+import queue
+import random
+import threading
+import time
+
+import hosts
+from machines import Options
+from operated import require
+from served import PORTS, S3_PAGES, Served, finish, served
+
+MB = 1 << 20
+USED = "gateway_memory_used_bytes"
+SMALL_BUDGETS: dict[str, object] = {"ozonide.s3.memory.max": "64MB", "ozonide.hdfs.memory.max": "64MB"}
+HOOK = (f"{hosts.SUBNET}.1", 8000)
+
+
+def stall_and_resume(it: Served, write_path: str, read_path: str, port: int, pages: int) -> str:
+    """Uploads and downloads stall, at once or after a fast start. Others pass meanwhile, and all data arrive in the end."""
+    data = random.Random(it.options.seed).randbytes(24 * MB)
+    short = data[: 6 * MB]
+
+    def begin(number: int, sent: int, length: int) -> http.client.HTTPConnection:
+        return it.send("PUT", write_path.format(number), data[:sent], {"Content-Length": str(length)}, port)
+
+    idle = [begin(number, 10_000, 100 * MB) for number in range(99)]
+    it.call("PUT", write_path.format("first"), data, port=port)
+    require(it.metric(USED, pages) == 0, "uploads that have sent little hold memory")
+    stalled = {sent: begin(sent, sent, len(short)) for sent in range(300_001, 6_000_000, 300_001)}
+    began = time.monotonic()
+    it.call("PUT", write_path.format("fast"), data, port=port)
+    took = time.monotonic() - began
+    for sent, connection in stalled.items():
+        connection.send(short[sent:])
+        finish(connection)
+        require(it.call("GET", read_path.format(sent), port=port) == short, f"wrong data after a stall at {sent}")
+
+    response = it.send("GET", read_path.format("fast"), port=port).getresponse()
+    first = response.read(MB)
+    it.until("a stalled download stops reading ahead", lambda: it.metric(USED, pages) <= 5 * MB)
+    require(first + response.read() == data, "wrong data in a stalled download")
+    for connection in idle:
+        connection.close()
+    it.until("all memory is released", lambda: it.metric(USED, pages) == 0)
+    return f"{took:.1f} s"
+
+
+def slow_s3_clients(options: Options) -> str:
+    """Stalled transfers of replicated and erasure-coded objects lock out no others."""
+    with served(options, SMALL_BUDGETS) as it:
+        times = [stall_and_resume(it, path, path, PORTS["s3g"], S3_PAGES) for path in ("/flat/{}", "/coded/{}")]
+        copies = [it.send("PUT", f"/coded/copy{number}", headers={"x-amz-copy-source": "/flat/300001"}) for number in range(10)]
+        require(all(b"<ETag>" in finish(copy) for copy in copies), "a copy failed")
+        return f"24 MB beside 118 stalled uploads: {', '.join(times)}"
+
+
+def slow_webhdfs_clients(options: Options) -> str:
+    """The same through HttpFS."""
+    with served(options, SMALL_BUDGETS) as it:
+        it.admin.run("sh", "bucket", "create", "/s3v/files")
+        it.serve("httpfs")
+        path = "/webhdfs/v1/s3v/files/{}?user.name=alice&op="
+        return stall_and_resume(it, path + "CREATE&data=true", path + "OPEN", PORTS["httpfs"], PORTS["httpfs"])
+
+
+def webhooks(options: Options) -> str:
+    """Webhooks get their secrets, nothing shows those, and lost events are counted."""
+    received: queue.Queue[tuple[str, str]] = queue.Queue()
+
+    class Hook(http.server.BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            received.put((self.path, self.headers["Authorization"]))
+            self.send_response(400 if b"rejected" in body else 200)
+            self.end_headers()
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    token, address = options.root / "token", f"{HOOK[0]}:{HOOK[1]}"
+    token.write_text("hush1\n")
+    urls = f"a=http://me:hush%40@{address}/a, b=http://{address}/b"
+    with served(options, {"ozonide.s3.webhooks": urls, "ozonide.s3.webhook.token.files": f"b={token}"}) as it:
+        rule = "<QueueConfiguration><Queue>arn:minio:sqs::{}:webhook</Queue><Event>s3:ObjectCreated:*</Event></QueueConfiguration>"
+        for bucket, name in (("flat", "a"), ("coded", "b")):
+            it.call("PUT", f"/{bucket}?notification", f"<NotificationConfiguration>{rule.format(name)}</NotificationConfiguration>".encode())
+
+        def expect(path: str, *wanted: str) -> None:
+            it.call("PUT", path, b"1")
+            found = received.get(timeout=options.patience)
+            require(found == wanted, f"the webhook got {found}")
+
+        with http.server.HTTPServer(HOOK, Hook) as server:
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+            expect("/flat/key", "/a", f"Basic {base64.b64encode(b'me:hush@').decode()}")
+            expect("/coded/key", "/b", "Bearer hush1")
+            token.write_text("Splunk hush2")
+            expect("/coded/rejected", "/b", "Splunk hush2")
+            server.shutdown()
+        for number in range(50):
+            it.call("PUT", f"/flat/{number}", b"1")
+        counts = [it.metric(f"s3_gateway_events_{name}") for name in ("delivered", "lost", "pending")]
+        require(counts == [2, 1, 50], f"delivered, lost and pending: {counts}")
+        shown = it.call("GET", "/conf", port=S3_PAGES).decode()
+        it.down("s3g")
+        shown += "".join(log.read_text(errors="replace") for log in options.root.glob("*.log"))
+        require("hush" not in shown, "a log or /conf shows a secret")
+        require("lost 51 event notifications since the start, 50 of" in shown, "the log does not count the lost events")
+        return "51 lost events are counted"
+
+
+ALL = [slow_s3_clients, slow_webhdfs_clients, webhooks]

@@ -1,0 +1,81 @@
+"""Five datanodes on a machine each (`hosts.py`). One more machine has the OM, the SCM and the gateways."""
+
+import contextlib
+import http.client
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import cluster
+import hosts
+from machines import Machines, Options
+from operated import require
+
+MASTER = "master"
+DATANODES = [f"dn{number}" for number in range(1, 6)]
+PORTS = {"s3g": 9878, "hdfs": 8020, "httpfs": 14000, "nbd": 10809, "recon": 9888}
+S3_PAGES = 19878
+
+
+class Served(Machines):
+    BASE_SETTINGS = {"hdds.datanode.volume.min.free.space": "256MB", "ozone.scm.container.size": "1GB", "ozonide.nbd.address": "0.0.0.0"}
+
+    def __init__(self, options: Options, network: hosts.Network, settings: dict[str, object]) -> None:
+        self.network = network
+        super().__init__(options, len(DATANODES), settings | {"hdds.scm.safemode.min.datanode": len(DATANODES)})
+
+    def host(self, name: str) -> str:
+        return self.network.addresses[name if name in DATANODES else MASTER]
+
+    def launcher(self, name: str) -> list[str]:
+        return self.network.prefix(name if name in DATANODES else MASTER)
+
+    def serve(self, command: str, name: str = "", port: int = 0) -> None:
+        """Starts a gateway or the console; with `port`, a further S3 gateway."""
+        own = ["-D", f"ozone.s3g.http-address=0.0.0.0:{port}"] if port else []
+        process = self.spawn(name or command, "--config", self.conf, command, *own)
+        self.wait_for(command, lambda: cluster.listens(f"{self.host(MASTER)}:{port or PORTS[command]}"), process)
+
+    def send(
+        self, method: str, path: str, body: bytes = b"", headers: dict[str, str] | None = None, port: int = PORTS["s3g"]
+    ) -> http.client.HTTPConnection:
+        connection = http.client.HTTPConnection(self.host(MASTER), port, timeout=self.options.patience)
+        usual = {"Authorization": "AWS alice:any", "Content-Type": "application/octet-stream"}
+        connection.request(method, path, body, usual | (headers or {}))
+        return connection
+
+    def call(self, method: str, path: str, body: bytes = b"", headers: dict[str, str] | None = None, port: int = PORTS["s3g"]) -> bytes:
+        return finish(self.send(method, path, body, headers, port))
+
+    def metric(self, name: str, port: int = S3_PAGES) -> float:
+        values = re.findall(rf"^{name}\{{.* (\S+)$", self.call("GET", "/prom", port=port).decode(), re.MULTILINE)
+        require(values, f"there is no metric {name}")
+        return sum(map(float, values))
+
+    def status(self, *words: str) -> dict[str, Any]:
+        return json.loads(self.admin.attempt("admin", "status", "--json", *words).stdout)
+
+
+def finish(connection: http.client.HTTPConnection) -> bytes:
+    with contextlib.closing(connection):
+        response = connection.getresponse()
+        body = response.read()
+    require(response.status < 300, f"a request failed with {response.status}: {body[:300]!r}")
+    return body
+
+
+@contextlib.contextmanager
+def served(options: Options, settings: dict[str, object]) -> Iterator[Served]:
+    """A running cluster with an S3 gateway, and the buckets `flat` and `coded`. The caller is on the client's machine."""
+    with hosts.network(options.root / "hosts", [MASTER, *DATANODES]) as network, network.entered():
+        it = Served(options, network, settings)
+        try:
+            it.start_new(len(DATANODES))
+            it.until("a pipeline opens", lambda: "3" in (it.status()["storage"] or {}).get("openPipelines", {}) and it.is_out_of_safe_mode())
+            it.serve("s3g")
+            it.call("PUT", "/flat")
+            it.admin.run("sh", "bucket", "create", "/s3v/coded", "--type", "EC", "--replication", "rs-3-2-1024k")
+            yield it
+        finally:
+            it.kill()

@@ -1,0 +1,260 @@
+"""The scenarios of `silence`. Each of five machines has a datanode, the first three also an OM and an SCM. Gateways run beside the clients."""
+
+import collections
+import concurrent.futures
+import contextlib
+import dataclasses
+import json
+import math
+import pathlib
+import subprocess
+import sys
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+
+import cluster
+import hadoop_jars
+import hosts
+import latency
+import report
+import traffic
+from deployed import GATEWAY, S3_PORT, Deployed, machine_of
+from machines import BUCKET, Options
+from operated import require
+from suite import Unavailable
+
+MACHINES = [f"m{number}" for number in range(1, 6)]
+HDFS = "hdfs"
+HDFS_ADDRESS = "127.0.0.1:8020"
+HDFS_PACKAGE = "hdfs-native==0.14.*"
+SETTINGS: dict[str, object] = {"ozone.fs.hsync.enabled": "true", "ozone.hbase.enhancements.allowed": "true", "hdds.scm.safemode.min.datanode": 5}
+# The phases of one fault, in seconds. The machine is silent in the second and third.
+PHASES = {"before": 20, "first 10 s": 10, "after": 20, "returned": 15}
+# A new process knows nothing, and may meet a silent OM and a silent datanode.
+NEW_PROCESS_SECONDS = 0.2 + latency.READ_SECONDS
+# A p99 of a few hundred requests varies by this much without any fault.
+P99_NOISE_SECONDS = 0.05
+DOUBLED_MAX = 0.02
+READ_COUNTERS = ("numGetBlock", "numGetSmallFile", "numReadChunk")
+
+
+class Five(Deployed):
+    DATANODES = len(MACHINES)
+    POLL_SECONDS = 1
+
+    def launcher(self, name: str) -> list[str]:
+        return [] if name in (GATEWAY, HDFS) else super().launcher(name)
+
+    def start_gateways(self) -> None:
+        for name, address in ((GATEWAY, f"127.0.0.1:{S3_PORT}"), (HDFS, HDFS_ADDRESS)):
+            process = self.spawn(name, *self.config(GATEWAY), name)
+            self.wait_for(name, lambda address=address: cluster.listens(address), process)
+
+    def served_reads(self) -> int:
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        pages = [json.load(opener.open(f"http://{self.http_address(name)}/jmx", timeout=30)) for name in self.datanodes]
+        return sum(bean.get(counter, 0) for page in pages for bean in page["beans"] for counter in READ_COUNTERS)
+
+    def roles(self) -> dict[str, list[str]]:
+        """What each machine leads."""
+        roles = collections.defaultdict(list)
+        for role, service in (("OM", "ozoneManagers"), ("SCM", "scms")):
+            roles[machine_of(self.leader(service))].append(role)
+        for row in self.admin.query("pipeline", "list", "--json", "--state", "OPEN"):
+            for node in row["nodes"]:
+                if len(row["nodes"]) == 3 and node["id"] == row.get("leaderId"):
+                    roles[machine_of(self.admin.name(node))].append("pipeline")
+        return roles
+
+
+class ShellClient:
+    """`ozone fs`, a new process for each request."""
+
+    def __init__(self, five: Five) -> None:
+        self.admin, self.local, self.directory = five.admin, five.root / "shell.data", f"ofs://{five.om}{BUCKET}"
+
+    def path(self, name: str) -> str:
+        return f"{self.directory}/shell-{name.replace('/', '-')}"
+
+    def put(self, name: str, data: bytes) -> None:
+        self.local.write_bytes(data)
+        self.admin.run("fs", "-put", "-f", self.local, self.path(name))
+
+    def get(self, name: str) -> bytes:
+        self.admin.run("fs", "-get", "-f", self.path(name), self.local.with_suffix(".read"))
+        return self.local.with_suffix(".read").read_bytes()
+
+    def delete(self, name: str) -> None:
+        self.admin.run("fs", "-rm", "-skipTrash", self.path(name))
+
+
+class HdfsClient(traffic.JavaClient):
+    def __init__(self, five: Five, python: pathlib.Path) -> None:
+        self.local = five.root / "hdfs.data"
+        command = [python, "-B", traffic.HERE / "hdfs_copy.py", f"hdfs://{HDFS_ADDRESS}", self.local]
+        self.child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
+
+    def request(self, operation: str, name: str) -> None:
+        super().request(operation, f"hdfs/{name}")
+
+
+def hdfs_python() -> pathlib.Path:
+    home = hadoop_jars.CACHE / "python"
+
+    def succeeds(*command: object) -> bool:
+        return not subprocess.run([*map(str, command)], capture_output=True, check=False).returncode
+
+    python = home / "bin/python"
+    if not (python.exists() and succeeds(python, "-c", "import hdfs_native")):
+        if not (succeeds(sys.executable, "-m", "venv", home) and succeeds(home / "bin/pip", "install", HDFS_PACKAGE)):
+            raise Unavailable(f"failed to install {HDFS_PACKAGE}")
+    return python
+
+
+@dataclasses.dataclass(frozen=True)
+class Request:
+    client: str
+    operation: str
+    began: float
+    ended: float
+
+
+class TimedWorker(traffic.Worker):
+    SIZES = (10_000, 10_000, 300_000, 2_000_000)
+
+    def __init__(self, kind: str, number: int, client: traffic.Client, seed: int) -> None:
+        super().__init__(f"{kind} {number}", client, seed, lambda: "under load")
+        self.kind = kind
+        self.requests: list[Request] = []
+
+    def size(self) -> int:
+        return self.random.choice(self.SIZES)
+
+    def attempt(self, operation: Callable[[str], None], name: str) -> None:
+        began = time.monotonic()
+        super().attempt(operation, name)
+        self.requests.append(Request(self.kind, "read" if operation == self.read else "write", began, time.monotonic()))
+
+
+def p99(seconds: list[float]) -> float:
+    return sorted(seconds)[math.ceil(0.99 * len(seconds)) - 1] if seconds else math.nan
+
+
+def s3_client(bucket: str) -> traffic.S3Client:
+    return traffic.S3Client(traffic.LoadBalancer({GATEWAY: f"127.0.0.1:{S3_PORT}"}), bucket, is_versioned=False)
+
+
+def doubled_share(five: Five) -> float:
+    """Of the requests to datanodes, while 32 clients read as fast as they can."""
+    client, names, rounds = s3_client("doubled"), [str(size) for size in {*TimedWorker.SIZES}], 200
+    for name in names:
+        client.put(name, bytes(int(name)))
+
+    def requests(rounds: int, threads: int) -> int:
+        before = five.served_reads()
+        with concurrent.futures.ThreadPoolExecutor(threads) as pool:
+            list(pool.map(lambda name: len(client.get(name)), names * rounds))
+        return five.served_reads() - before
+
+    needed = min(requests(1, 1) for _ in range(3))
+    require(needed, "the datanodes count no reads")
+    return requests(rounds, 32) / (rounds * needed) - 1
+
+
+@dataclasses.dataclass
+class Load:
+    five: Five
+    workers: list[TimedWorker]
+    starvation: latency.Starvation
+    problems: list[str]
+
+    def silence(self, choose: Callable[[dict[str, list[str]]], str]) -> None:
+        """`choose` picks the machine by what each leads."""
+        spans, began = {}, time.monotonic()
+        time.sleep(PHASES["before"])
+        roles = self.five.roles()
+        machine = choose(roles)
+        spans["before"] = (began, time.monotonic())
+        for phase, seconds in list(PHASES.items())[1:]:
+            began = time.monotonic()
+            self.five.network.set_connected(machine, phase == "returned")
+            time.sleep(seconds)
+            spans[phase] = (began, time.monotonic())
+        self.await_rounds(1)
+        print(f"\n{machine} was silent; it led: {', '.join(roles[machine]) or 'nothing'}. Milliseconds, as p99 / max:")
+        groups = collections.defaultdict(lambda: {phase: [] for phase in PHASES})
+        for request in (request for worker in self.workers for request in worker.requests):
+            # A request that the fault has interrupted belongs to the fault.
+            at = max(request.began, min(request.ended, spans["first 10 s"][0]))
+            for phase in (phase for phase, (began, ended) in spans.items() if began <= at < ended):
+                groups[request.client, request.operation][phase].append(request)
+        rows = [self.judge(machine, bool({"OM", "SCM"} & {*roles[machine]}), *group, phases) for group, phases in sorted(groups.items())]
+        print(report.table(rows, ["client", "operation", "requests", *PHASES]), flush=True)
+
+    def judge(self, machine: str, has_led: bool, client: str, operation: str, phases: dict[str, list[Request]]) -> list[object]:
+        """Returns a row of the table."""
+        took = {phase: [it.ended - it.began for it in requests] for phase, requests in phases.items()}
+        net = {phase: [it.ended - it.began - self.starvation.discount(it.began, it.ended) for it in requests] for phase, requests in phases.items()}
+        usual = p99(took["before"])
+        delay = latency.FAILOVER_SECONDS if has_led else latency.READ_SECONDS if operation == "read" else latency.WRITE_SECONDS
+        discovery = NEW_PROCESS_SECONDS if client == "ozone fs" else 0
+        if client != "Java":
+            if not (longest := max(sum(net.values(), []))) <= usual + max(delay, discovery):
+                self.problems.append(f"{machine}: a {operation} through {client} took {longest:.2f} s, and may wait {delay} s")
+            if not p99(net["after"]) <= 2 * usual + P99_NOISE_SECONDS + discovery:
+                self.problems.append(f"{machine}: the p99 of a {operation} through {client} rose from {usual:.3f} to {p99(took['after']):.3f} s")
+        cells = [f"{p99(it) * 1000:.0f} / {max(it) * 1000:.0f}" if it else "-" for it in took.values()]
+        return [client, operation, sum(map(len, took.values())), *cells]
+
+    def await_rounds(self, count: int) -> None:
+        goals = [(worker, worker.rounds + count) for worker in self.workers]
+        self.five.until("every client makes progress", lambda: all(worker.rounds >= goal for worker, goal in goals))
+
+
+@contextlib.contextmanager
+def loaded(options: Options) -> Iterator[Load]:
+    python = hdfs_python()
+    with hosts.network(options.root / "hosts", MACHINES) as network, network.entered(), contextlib.ExitStack() as stack:
+        five = Five(options, network, SETTINGS)
+        stack.callback(five.kill)
+        five.begin(Five.DATANODES)
+        five.start_gateways()
+        doubled = doubled_share(five)
+        print(f"doubled reads without a fault: {doubled:.2%}", flush=True)
+        children = [("hdfs://", HdfsClient(five, python)), *([("Java", traffic.JavaClient(five))] if options.java else [])]
+        for _, child in children:
+            stack.callback(child.kill)
+        clients = [*(("S3", s3_client(f"load{number}")) for number in range(4)), ("ozone fs", ShellClient(five)), *children]
+        workers = [TimedWorker(kind, number, client, options.seed) for number, (kind, client) in enumerate(clients)]
+        load = Load(five, workers, latency.Starvation(options.root), [f"{doubled:.1%} of the reads were doubled"] * (doubled > DOUBLED_MAX))
+        stack.callback(load.starvation.stopped.set)
+        for worker in workers:
+            worker.start()
+            stack.callback(worker.stopped.set)
+        load.await_rounds(5)
+        yield load
+        for worker in workers:
+            worker.stopped.set()
+            worker.join()
+        problems = load.problems + [failure for worker in workers for failure in worker.failures]
+        require(not problems, "\n        ".join(problems))
+
+
+def leaders(options: Options) -> str:
+    """The leader of a pipeline falls silent, then that of the OMs, then that of the SCMs."""
+    with loaded(options) as load:
+        for role in ("pipeline", "OM", "SCM"):
+            load.silence(lambda roles, role=role: min(MACHINES, key=lambda machine: (role not in roles[machine], len({*roles[machine]}))))
+    return "no request failed or was late"
+
+
+def every_machine(options: Options) -> str:
+    """Each of the five machines falls silent in turn."""
+    with loaded(options) as load:
+        for machine in MACHINES:
+            load.silence(lambda _, machine=machine: machine)
+    return "no request failed or was late"
+
+
+ALL = (leaders, every_machine)

@@ -1,0 +1,144 @@
+"""A cluster on small disks, which S3 clients fill and empty."""
+
+import concurrent.futures
+import contextlib
+import http.client
+import itertools
+import json
+import random
+import shutil
+import time
+from collections.abc import Iterator
+
+import signed
+from machines import Machines, Options, mounted
+from objects import S3_BUCKET, Objects, digest
+from operated import require
+
+MB = 1 << 20
+CLIENTS = 4
+# A write to a full cluster waits for space. After this time, the client asks `status` why.
+PUT_SECONDS = 4
+SETTINGS: dict[str, object] = {
+    "ozone.scm.container.size": "8MB",
+    "ozone.scm.block.size": "2MB",
+    "ozone.scm.stale.node.interval": "5m",
+    "ozone.scm.dead.node.interval": "10m",
+    "hdds.datanode.volume.min.free.space": "0B",
+    "ozone.scm.datanode.ratis.volume.free-space.min": "8MB",
+    **{f"{daemon}.block.deleting.service.interval": "1s" for daemon in ("ozone", "hdds.scm", "hdds.datanode")},
+}
+
+
+class SmallDisks(Machines):
+    def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:
+        super().__init__(options, datanodes, SETTINGS | settings)
+        self.objects = Objects(self)
+        self.random = random.Random(options.seed)
+        self.sizes: dict[str, int] = {}
+        # A write that timed out may still be committed.
+        self.unacknowledged: list[str] = []
+        self.last_error = ""
+
+    def serve(self, *bucket_options: str) -> None:
+        self.begin(len(self.datanodes))
+        self.await_registration(*self.datanodes)
+        self.objects.start_gateway()
+        if bucket_options:
+            self.admin.run("sh", "bucket", "set-replication-config", *bucket_options, f"/s3v{S3_BUCKET}")
+
+    def request(self, method: str, name: str, body: bytes, seconds: float) -> bool:
+        try:
+            status, answer = signed.request(self.objects.s3_address, method, f"{S3_BUCKET}/{name}", "tester", "secret", body, seconds=seconds)
+        except (OSError, http.client.HTTPException) as error:
+            status, answer = 0, repr(error).encode()
+        if status not in (200, 204):
+            self.last_error = f"{method} {name}: {status} {answer[:400]!r}"
+        return status in (200, 204)
+
+    def put(self, size: int, seconds: float = PUT_SECONDS) -> bool:
+        name, data = self.objects.new("s3", size)
+        if not self.request("PUT", name, data, seconds):
+            self.unacknowledged.append(name)
+            return False
+        self.objects.s3_objects[name], self.sizes[name] = digest(data), size
+        return True
+
+    def stored(self) -> int:
+        return sum(self.sizes.values())
+
+    def free(self, disk: str) -> int:
+        return shutil.disk_usage(self.root / "data" / disk).free
+
+    def problems(self) -> str:
+        report = json.loads(self.admin.attempt("admin", "status", "--json").stdout)
+        return "; ".join(f"{it['subject']}: {it['message']}" for it in report["problems"])
+
+    def describe(self) -> str:
+        free = {disk: self.free(disk) // 1024 for disk in self.disks.points}
+        return f"{self.stored() // MB} MB stored, KB free: {free}; {self.last_error}; status: {self.problems()}"
+
+    def fill(self, sizes: list[int], bytes_min: float) -> int:
+        """Writes until at least `bytes_min` are stored and writes are rejected. Returns the stored bytes."""
+
+        def is_full() -> bool:
+            before = self.stored()
+            with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
+                list(pool.map(lambda _: all(map(self.put, itertools.cycle(sizes))), range(CLIENTS)))
+            # Status covers only replicated writes.
+            is_rejected = "out of space" in self.problems() or self.stored() == before and "out of space" in self.log("s3g")
+            return self.stored() >= bytes_min and is_rejected
+
+        self.until(f"the cluster is full with {bytes_min / MB:.0f} MB or more", is_full, self.describe)
+        return self.stored()
+
+    def delete_a_third(self) -> None:
+        by_size = sorted(self.sizes, key=lambda name: (self.sizes[name], self.random.random()))
+        for name in by_size[::3] + self.unacknowledged:
+            require(self.request("DELETE", name, b"", self.options.patience), self.last_error)
+            self.sizes.pop(name, None)
+            self.objects.s3_objects.pop(name, None)
+        self.unacknowledged.clear()
+
+    def verify(self) -> str:
+        """Every acknowledged object reads back. The time limit is per object, since there are thousands."""
+
+        def read(name: str) -> None:
+            data = self.until(f"{name} can be read", lambda: self.objects.s3("GET", f"/{name}"))
+            require(digest(data) == self.objects.s3_objects[name], f"{name} has wrong bytes")
+
+        with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
+            return f"all {len(list(pool.map(read, self.sizes)))} acknowledged objects read back"
+
+    def slowest_write(self, sizes: list[int], seconds: float) -> float:
+        """Writes for some time, without a failure. Returns the longest duration in seconds."""
+        end = time.monotonic() + seconds
+
+        def client(size: int) -> float:
+            slowest = 0.0
+            while (began := time.monotonic()) < end:
+                require(self.put(size, self.options.patience), self.last_error)
+                slowest = max(slowest, time.monotonic() - began)
+                time.sleep(0.05)
+            return slowest
+
+        with concurrent.futures.ThreadPoolExecutor(len(sizes)) as pool:
+            return max(pool.map(client, sizes))
+
+    def log(self, name: str) -> str:
+        return (self.root / f"{name}.log").read_text(errors="replace")
+
+
+@contextlib.contextmanager
+def small_disks(
+    options: Options, disks: list[str], disk_bytes: int, datanodes: int = 3, settings: dict[str, object] | None = None
+) -> Iterator[SmallDisks]:
+    """A cluster that is not started. `disks` are directories of its daemons, such as `om1` or `dn1/hdds`."""
+    made = SmallDisks(options, datanodes, settings or {})
+    (options.root / "disks").mkdir()
+    with mounted(options.root, disks, disk_bytes) as made.disks:
+        try:
+            yield made
+            made.check_alive()
+        finally:
+            made.kill()

@@ -1,0 +1,105 @@
+"""How long a request may take during each fault, as docs/failures.md promises."""
+
+import bisect
+import dataclasses
+import os
+import pathlib
+import threading
+import time
+from typing import Any
+
+from attribution import READS, WRITES, Window
+
+# Seconds for which a silent datanode may delay a read and a write, and a silent leader of the OMs or SCMs any request.
+READ_SECONDS = 0.5
+WRITE_SECONDS = 2
+FAILOVER_SECONDS = 3
+# Seconds for which a datanode with a slow link or a failing disk may delay a read.
+SLOW_READ_SECONDS = 5
+# Seconds after the end of an outage in which requests may still wait.
+RECOVERY_SECONDS = 16
+# What a request may take without any fault, on a machine that runs the whole cluster.
+SERVICE_SECONDS = 1
+SERVICE_BYTES_PER_SECOND = 4 << 20
+# Snapshots and restores wait for background work.
+JUDGED = (*READS, *WRITES, "delete", "rename", "list")
+
+
+class Starvation(threading.Thread):
+    """Measures how long this machine keeps a process waiting for a CPU and for a sync."""
+
+    INTERVAL_SECONDS = 0.1
+    # A request needs several daemons, one after the other.
+    FACTOR = 3
+
+    def __init__(self, directory: pathlib.Path) -> None:
+        super().__init__(daemon=True)
+        self.file = (directory / "starvation").open("wb", buffering=0)
+        # Times of `time.monotonic`, each with the total delay until then.
+        self.samples = [(time.monotonic(), 0.0)]
+        self.stopped = threading.Event()
+        self.start()
+
+    def run(self) -> None:
+        with self.file:
+            while not self.stopped.wait(self.INTERVAL_SECONDS):
+                os.pwrite(self.file.fileno(), b"x", 0)
+                os.fdatasync(self.file.fileno())
+                (then, total), now = self.samples[-1], time.monotonic()
+                self.samples.append((now, total + max(0, now - then - self.INTERVAL_SECONDS)))
+
+    def discount(self, began: float, ended: float) -> float:
+        """The seconds of a request that the machine may have caused."""
+        first = max(bisect.bisect(self.samples, (began,)) - 1, 0)
+        last = min(bisect.bisect(self.samples, (ended,)), len(self.samples) - 1)
+        return self.FACTOR * (self.samples[last][1] - self.samples[first][1])
+
+
+def kind(daemon: str) -> str:
+    return daemon.rstrip("0123456789")
+
+
+@dataclasses.dataclass
+class Promises:
+    windows: list[Window]
+    daemons: list[str]
+
+    def delay(self, window: Window, operation: str) -> float | None:
+        """The seconds that a fault may add to a request, or `None` if the request may wait for its end."""
+        # A daemon that has just returned may still be catching up.
+        recent = [other for other in self.windows if other.began <= window.ended and window.began <= other.ended + RECOVERY_SECONDS]
+        away = [kind(name) for name in {name for other in recent for name in other.daemons}]
+        if any(away.count(it) > 1 or [*map(kind, self.daemons)].count(it) < 3 for it in away):
+            return None
+        hits_managers = any(kind(name) != "dn" for name in window.daemons)
+        if all(other.is_clean for other in recent):
+            return FAILOVER_SECONDS if hits_managers else WRITE_SECONDS if operation in WRITES else READ_SECONDS
+        return None if hits_managers or operation in WRITES else SLOW_READ_SECONDS
+
+    def limit(self, request: dict[str, Any]) -> tuple[float, list[Window]]:
+        """The seconds that a request may take, and the faults of its time."""
+        began = start = request["at"] - request["took"]
+        active = [window for window in self.windows if window.began <= request["at"] and began <= window.ended + RECOVERY_SECONDS]
+        seconds = SERVICE_SECONDS + request.get("bytes", 0) / SERVICE_BYTES_PER_SECOND
+        for window in active:
+            if (delay := self.delay(window, request["op"])) is None:
+                start = max(start, window.ended + RECOVERY_SECONDS)
+            else:
+                seconds += delay
+        return start - began + seconds, active
+
+    def broken(self, requests: list[dict[str, Any]], starvation: Starvation, start: float) -> list[str]:
+        """A line for the worst request of each operation and set of faults. Before the first fault, the cluster is still starting."""
+        worst: dict[tuple[str, str], str] = {}
+        for request in sorted(requests, key=lambda it: it["took"]):
+            began = request["at"] - request["took"]
+            if request["op"] not in JUDGED or not self.windows or began < self.windows[0].began - SERVICE_SECONDS:
+                continue
+            (limit, active), discount = self.limit(request), starvation.discount(began, request["at"])
+            if request["took"] > limit + discount:
+                faults = ", ".join(f"{window.fault} ({' '.join(window.daemons)})" for window in active) or "none"
+                worst[request["op"], faults] = (
+                    f"a {request['op']} at {began - start:.1f} s took {request['took']:.1f} s; the limit is {limit:.1f} s, "
+                    f"and {discount:.1f} s for this machine's delays (faults then: {faults})"
+                )
+        return list(worst.values())
