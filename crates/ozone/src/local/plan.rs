@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use ozone_daemon::properties;
+use tokio::net::TcpSocket;
 
 use crate::local::RunArgs;
 use crate::local::directory::Directory;
@@ -86,6 +87,8 @@ pub struct Plan {
     first: u16,
     /// One for each chosen port: see [`reserve`].
     reservations: BTreeMap<u16, UnixDatagram>,
+    /// One for each port in use: see [`hold`].
+    held: BTreeMap<u16, TcpSocket>,
 }
 
 impl Plan {
@@ -114,6 +117,7 @@ impl Plan {
             random: args.scm_port == 0 || args.om_port == 0,
             first: (uuid::Uuid::new_v4().as_u128() % u128::from(PORTS.end - PORTS.start)) as u16,
             reservations: BTreeMap::new(),
+            held: BTreeMap::new(),
         })
     }
 
@@ -137,7 +141,7 @@ impl Plan {
 
     fn port_or(&mut self, name: &str, usual: Option<u16>) -> anyhow::Result<u16> {
         if let Some((port, option)) = self.asked.get(name) {
-            self.check(*port, option)?;
+            self.held.insert(*port, self.hold_asked(*port, option)?);
             self.ports.insert(name.to_owned(), *port);
             return Ok(*port);
         }
@@ -145,20 +149,21 @@ impl Plan {
         let usual = usual.filter(|_| !self.random);
         let (first, count) = (self.first, PORTS.end - PORTS.start);
         let any = (0..count).map(|n| PORTS.start + (first + n) % count);
-        let port = kept
+        let (port, socket) = kept
             .or(usual)
             .into_iter()
             .chain(any)
-            .find(|port| self.is_free(*port) && self.claim(*port))
+            .find_map(|port| Some((port, self.hold_if_free(port).filter(|_| self.claim(port))?)))
             .with_context(|| format!("failed to find a free port on {}", self.host))?;
+        self.held.insert(port, socket);
         self.ports.insert(name.to_owned(), port);
         Ok(port)
     }
 
-    fn is_free(&self, port: u16) -> bool {
-        !self.ports.values().any(|taken| *taken == port)
-            && !self.asked.values().any(|(taken, _)| *taken == port)
-            && probe((self.host, port).into()).is_ok()
+    fn hold_if_free(&self, port: u16) -> Option<TcpSocket> {
+        let is_planned = self.ports.values().any(|taken| *taken == port)
+            || self.asked.values().any(|(taken, _)| *taken == port);
+        if is_planned { None } else { hold((self.host, port).into()).ok() }
     }
 
     /// False if a cluster that is starting at the same time has chosen the port.
@@ -173,10 +178,10 @@ impl Plan {
         }
     }
 
-    fn check(&self, port: u16, option: &str) -> anyhow::Result<()> {
+    fn hold_asked(&self, port: u16, option: &str) -> anyhow::Result<TcpSocket> {
         let address = SocketAddr::from((self.host, port));
-        match probe(address) {
-            Ok(()) => Ok(()),
+        match hold(address) {
+            Ok(socket) => Ok(socket),
             Err(error) if error.kind() == ErrorKind::AddrInUse => bail!(
                 "port {port} of {} is already in use, perhaps by another cluster; stop that one, or choose \
                  another port with {option} (0: any free port)",
@@ -232,12 +237,14 @@ impl Plan {
     }
 }
 
-/// Fails if a server could not bind the address. The probe does not listen: a child process that inherits it for a
-/// moment must not keep the daemon off the port.
-fn probe(address: SocketAddr) -> std::io::Result<()> {
-    let socket = tokio::net::TcpSocket::new_v4()?;
+/// Fails if a server could not bind the address. While the socket exists, Linux gives the port to no outgoing
+/// connection; an option or a data directory of format 1 can name one in the ephemeral range. The socket does not
+/// listen, so the daemon can bind the port too.
+fn hold(address: SocketAddr) -> std::io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
-    socket.bind(address)
+    socket.bind(address)?;
+    Ok(socket)
 }
 
 /// Keeps other local clusters off a port while its daemon does not listen. An abstract socket name belongs to the network namespace, as the
@@ -308,6 +315,17 @@ mod tests {
         let [mut one, mut other] = homes.each_ref().map(|home| plan(home, &[]).unwrap());
         other.first = one.first;
         assert_ne!(one.port("om.http").unwrap(), other.port("om.http").unwrap());
+    }
+
+    #[test]
+    fn an_ephemeral_port_is_held_until_its_daemon_listens() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::write(home.path().join("ports"), format!("om.http={}\n", taken().1)).unwrap();
+        let mut plan = plan(&home, &[]).unwrap();
+        let address = SocketAddr::from((plan.host, plan.port("om.http").unwrap()));
+        let outgoing = TcpSocket::new_v4().unwrap();
+        assert_eq!(outgoing.bind(address).unwrap_err().kind(), ErrorKind::AddrInUse);
+        TcpListener::bind(address).unwrap();
     }
 
     #[test]
