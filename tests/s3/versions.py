@@ -201,3 +201,12 @@ class Locks(Case):
         self.assertEqual(holds, ["ON", None])
         versions = self.s3.list_object_versions(Bucket=self.bucket, Prefix="a")["Versions"]
         self.assertEqual([version["Owner"]["ID"] for version in versions], ["alice", "alice"])
+
+
+class UnversionedTree(Case):
+    layout = "FILE_SYSTEM_OPTIMIZED"
+
+    def test_a_directory_marker_is_read_by_its_listed_version(self):
+        self.s3.put_object(Bucket=self.bucket, Key="d/", Body=b"")
+        (version,) = self.s3.list_object_versions(Bucket=self.bucket)["Versions"]
+        self.assertEqual(self.get(version["Key"], VersionId=version["VersionId"]), b"")

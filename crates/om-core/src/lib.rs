@@ -29,7 +29,7 @@ pub use feature_level::FeatureLevel;
 pub use namespace::cache::{Applied, TableCache};
 pub use namespace::{At, Namespace, cache, layout};
 pub use rows::agreed::Agreed;
-pub use rows::{acl, key, names, replication, tables};
+pub use rows::{acl, epoch, key, names, replication, tables};
 pub use rules::operation::Operation;
 pub use rules::{
     Rules, conversion, deleted_keys, deletion, encryption, lease, lifecycle, limits, parts, quota,

@@ -136,9 +136,7 @@ impl<'a> Namespace<'a> {
     /// Whether the OM was restored or recovered after this log index, so that acknowledged entries after it may be lost.
     pub(crate) fn was_restored_since(&self, index: u64) -> Result<bool, DbError> {
         let row = self.get_bytes(tables::META_SLOT, tables::EPOCH_KEY)?.unwrap_or_default();
-        let number =
-            str::from_utf8(&row).ok().and_then(|text| text.split(' ').next()?.parse().ok());
-        Ok(number.is_some_and(|number: u64| index <= number))
+        Ok(crate::rows::epoch::parse(&row).is_some_and(|epoch| index <= epoch.number))
     }
 
     /// The rows before this transaction.

@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use hdds_client::addresses::{self, ScmPort};
 use hdds_client::scm::{ScmClient, ScmClientSettings, ScmError};
 use hdds_proto::recovery::{Cause, Command, Epoch, METHOD, Request, Response, Standing};
+use om_core::epoch;
 use ozone_config::Configuration;
 use ozone_daemon::{durable, removed};
 use ozone_db::{DbError, Store};
@@ -22,7 +23,7 @@ use crate::current::CurrentTables;
 use crate::raft_handle::RaftHandle;
 use crate::service::Stopped;
 use crate::settings::Settings;
-use crate::{epoch, users};
+use crate::users;
 
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay before the epoch is announced again after a failure, or while this OM is not the

@@ -25,7 +25,6 @@ mod current;
 mod database;
 mod double_buffer;
 mod encryption;
-mod epoch;
 mod gateways;
 mod grpc;
 mod ha;

@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use hdds_proto::recovery::{Cause, Epoch};
 use hdds_types::lost_ids;
 use multiraft::{Committed, StateMachine, TermIndex};
+use om_core::epoch;
 use om_core::{Agreed, Applied, deletion, tables};
 use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
@@ -23,7 +24,7 @@ use crate::settings::Settings;
 use crate::snapshots::FOLDER as SNAPSHOTS;
 pub use crate::snapshots::export::export as export_snapshots;
 use crate::storage::{Storage, group_id};
-use crate::{database, epoch, identity, init, takeover};
+use crate::{database, identity, init, takeover};
 
 /// An upper bound on the rate of log entries, used to skip past lost indexes. Object ids, update
 /// ids and upload ids derive from the log index.

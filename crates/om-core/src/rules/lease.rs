@@ -234,35 +234,44 @@ pub fn expired(
     for (open_keys, keys) in
         [(&tables::OPEN_KEY, &tables::KEY), (&tables::OPEN_FILE, &tables::FILE)]
     {
-        let mut rows = Vec::new();
+        let (full, mut failed) = (expired.len().saturating_add(limit), Ok(()));
         each_row(ns, open_keys, b"/", b"", |row, open: KeyInfo| {
             let is_due = match key::is_dead(&open) {
                 true => keys.slot == tables::KEY.slot,
                 false => open.modification_time <= before,
             };
             if is_due && is_hsynced(&row, &open) {
-                rows.push((row, open));
+                failed = lease_of(ns, keys, &row, &open).map(|lease| expired.extend(lease));
             }
-            if rows.len() >= limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            let is_done = failed.is_err() || expired.len() >= full;
+            if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        for (row, open) in rows {
-            let visible = match key::is_dead(&open) {
-                true => displaced_version(ns, &row, &open)?,
-                false => visible_half(ns, keys, &row)?,
-            };
-            let Some(mut visible) = visible else { continue };
-            let Some(client_id) = key::hsync_client(&visible) else { continue };
-            visible.key_name = match current_name(ns, &visible, &open.key_name) {
-                Ok(Some(name)) => name,
-                Ok(None) | Err(Failure::Rejected(_)) => continue,
-                Err(Failure::Store(error)) => return Err(error),
-            };
-            let is_under_recovery = key::metadata(&open, mark::LEASE_RECOVERY).is_some();
-            let is_growing = last_block(&visible).is_some_and(|last| !is_closed(&open, last));
-            expired.push(ExpiredLease { visible, client_id, is_under_recovery, is_growing });
-        }
+        failed?;
     }
     Ok(expired)
+}
+
+/// The lease of an hsynced open key; `None` if nothing is left to close.
+fn lease_of(
+    ns: &Namespace<'_>,
+    keys: &Table<KeyInfo>,
+    row: &str,
+    open: &KeyInfo,
+) -> Result<Option<ExpiredLease>, DbError> {
+    let visible = match key::is_dead(open) {
+        true => displaced_version(ns, row, open)?,
+        false => visible_half(ns, keys, row)?,
+    };
+    let Some(mut visible) = visible else { return Ok(None) };
+    let Some(client_id) = key::hsync_client(&visible) else { return Ok(None) };
+    visible.key_name = match current_name(ns, &visible, &open.key_name) {
+        Ok(Some(name)) => name,
+        Ok(None) | Err(Failure::Rejected(_)) => return Ok(None),
+        Err(Failure::Store(error)) => return Err(error),
+    };
+    let is_under_recovery = key::metadata(open, mark::LEASE_RECOVERY).is_some();
+    let is_growing = last_block(&visible).is_some_and(|last| !is_closed(open, last));
+    Ok(Some(ExpiredLease { visible, client_id, is_under_recovery, is_growing }))
 }
 
 /// The full name of a file that was opened as `opened_as`; `None` if a directory above it is deleted.

@@ -1,6 +1,6 @@
 //! The one way into a transaction: what a request or a log entry asks for.
 //!
-//! Ozonide's own operations travel under the types of Ozone's protocol. They are told apart once, here. The matches are exhaustive,
+//! Ozonide's own operations travel under the types of Ozone's protocol. They are distinguished once, here. The matches are exhaustive,
 //! so a new operation does not compile without its name, feature level, permissions (`rights/needs.rs`) and handler.
 
 use om_proto::abort::Abort;

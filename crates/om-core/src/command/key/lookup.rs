@@ -1,6 +1,7 @@
 //! `LookupKey`: returns a key with its blocks. Older clients use it instead of `GetKeyInfo`.
 
 use om_proto::fields::{lookup_key_response, om_response};
+use om_proto::s3::NULL_VERSION;
 use om_proto::{KeyArgs, KeyInfo, LookupKeyRequest, LookupKeyResponse, OmResponse};
 use prost::Message;
 
@@ -53,7 +54,9 @@ pub(crate) fn find(args: &KeyArgs, ns: &Namespace<'_>) -> Result<KeyInfo, Failur
     let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
     // Unlike a file lookup, a key lookup rejects invalid names.
     let name = bucket.new_key_name(&args.key_name)?;
-    let leaf = match args.version_id.as_deref().filter(|id| !id.is_empty()) {
+    let is_current =
+        |id: &str| id.is_empty() || id == NULL_VERSION && bucket.versioning == Versioning::Off;
+    let leaf = match args.version_id.as_deref().filter(|id| !is_current(id)) {
         Some(id) => versions::find(ns, &bucket, &name, id)?.map_or(Leaf::Free, Leaf::File),
         None => bucket.walk(ns, &name, false)?.leaf,
     };
