@@ -66,6 +66,8 @@ TURNS = [
 
 # Each needs a build of its own or a long wait, which never fits the time limit. They run with --all, or by name.
 ON_REQUEST = [
+    # It judges latencies, which needs an idle machine.
+    Step("silence", "tests/faults/silence --seed 1 --java"),
     Step("degraded-java", "tests/faults/degraded --seed 1 --java short-timeouts default-timeouts"),
     Step("fuzz", 'CARGO_TARGET_DIR="$CARGO_TARGET_DIR/fuzz" fuzz/run all 10 -seed=1'),
     Step(

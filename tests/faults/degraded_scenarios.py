@@ -66,7 +66,7 @@ def one_away(options: Options, settings: dict[str, object], seconds: int, restar
     with deployed(options, SMALL_CONTAINERS | settings) as it, it.running(secure=False):
         with traffic(it, lambda: step) as workers:
             step = "away"
-            it.network.set_connected("m3", False)
+            it.network.set_silent("m3", True)
             time.sleep(seconds)
             it.objects.put(SIZES)
             it.await_problem(WARNING)
@@ -77,7 +77,7 @@ def one_away(options: Options, settings: dict[str, object], seconds: int, restar
                 it.await_ready(name)
                 await_rounds(it, workers)
             step = "back"
-            it.network.set_connected("m3", True)
+            it.network.set_silent("m3", False)
             it.await_registration("dn3")
             it.until("writes get three replicas", lambda: not any(WARNING in problem for problem in it.problems()), it.problems)
             await_rounds(it, workers)

@@ -71,6 +71,19 @@ class Network:
         """Packets to a disconnected machine get no response, as if it were switched off."""
         self.run(CLIENT, "ip", "link", "set", f"to-{name}", "up" if connected else "down")
 
+    def set_silent(self, name: str, silent: bool) -> None:
+        """Drops the packets of a machine as a distant router would: no link goes down, and no ARP request fails."""
+        if silent:
+            self._pin_neighbors()
+        self.run(CLIENT, "ip", "link", "set", f"to-{name}", *(["nomaster"] if silent else ["master", BRIDGE]))
+
+    def _pin_neighbors(self) -> None:
+        devices = {name: BRIDGE if name == CLIENT else "eth0" for name in self.addresses}
+        macs = {name: self.run(name, "ip", "-brief", "link", "show", device).split()[2] for name, device in devices.items()}
+        for name, device in devices.items():
+            pins = (f"ip neighbor replace {self.addresses[other]} lladdr {mac} dev {device}" for other, mac in macs.items() if other != name)
+            self.run(name, "sh", "-ec", "; ".join(pins))
+
     def write_hosts(self, extra: Iterable[str] = (), without: Iterable[str] = ()) -> None:
         """Rewrites /etc/hosts everywhere, with `extra` lines. The machines in `without` resolve only on themselves."""
         common, hidden = ["127.0.0.1 localhost", *extra], set(without)

@@ -137,6 +137,19 @@ class TimedWorker(traffic.Worker):
         self.requests.append(Request(self.kind, "read" if operation == self.read else "write", began, time.monotonic()))
 
 
+class Reader(TimedWorker):
+    """Writes only at its start: an erasure code that spans all machines cannot be written while one is silent."""
+
+    SIZES = (2_000_000, 3_500_000)
+
+    def run(self) -> None:
+        for number in range(6):
+            self.attempt(self.write, f"key{number}")
+        while not self.stopped.wait(traffic.PAUSE_SECONDS):
+            self.attempt(self.read, self.random.choice(list(self.objects)))
+            self.rounds += 1
+
+
 def p99(seconds: list[float]) -> float:
     return sorted(seconds)[math.ceil(0.99 * len(seconds)) - 1] if seconds else math.nan
 
@@ -178,7 +191,7 @@ class Load:
         spans["before"] = (began, time.monotonic())
         for phase, seconds in list(PHASES.items())[1:]:
             began = time.monotonic()
-            self.five.network.set_connected(machine, phase == "returned")
+            self.five.network.set_silent(machine, phase != "returned")
             time.sleep(seconds)
             spans[phase] = (began, time.monotonic())
         self.await_rounds(1)
@@ -227,6 +240,8 @@ def loaded(options: Options) -> Iterator[Load]:
             stack.callback(child.kill)
         clients = [*(("S3", s3_client(f"load{number}")) for number in range(4)), ("ozone fs", ShellClient(five)), *children]
         workers = [TimedWorker(kind, number, client, options.seed) for number, (kind, client) in enumerate(clients)]
+        workers.append(Reader("S3, erasure-coded", 0, s3_client("coded"), options.seed))
+        five.admin.run("sh", "bucket", "set-replication-config", "--type", "EC", "--replication", "rs-3-2-1024k", "/s3v/coded")
         load = Load(five, workers, latency.Starvation(options.root), [f"{doubled:.1%} of the reads were doubled"] * (doubled > DOUBLED_MAX))
         stack.callback(load.starvation.stopped.set)
         for worker in workers:
@@ -257,4 +272,16 @@ def every_machine(options: Options) -> str:
     return "no request failed or was late"
 
 
-ALL = (leaders, every_machine)
+def back_to_back(options: Options) -> str:
+    """A machine is silent for a minute. Soon after its return the quorums need it, because another one falls silent."""
+    with loaded(options) as load:
+        roles = load.five.roles()
+        first, second = sorted(MACHINES[:3], key=lambda machine: "OM" in roles[machine])[:2]
+        load.five.network.set_silent(first, True)
+        time.sleep(60)
+        load.five.network.set_silent(first, False)
+        load.silence(lambda _: second)
+    return "no request failed or was late"
+
+
+ALL = (leaders, every_machine, back_to_back)

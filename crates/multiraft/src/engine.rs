@@ -39,6 +39,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// A disk whose write latency reaches this value is the last choice for a new group's log.
 const SLOW: Duration = Duration::from_secs(1);
 
+/// The TCP user timeout of connections to peers. It bounds how long a peer stays unused after its return.
+const PEER_USER_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A running Raft group, with the disk of its log and the task of its event loop.
 struct Running {
     group: Arc<Group>,
@@ -134,7 +137,7 @@ impl MultiRaft {
             this: this.clone(),
             settings: Arc::new(settings),
             machines,
-            channels: Channels::new(dialer),
+            channels: Channels::new(dialer.with_user_timeout(PEER_USER_TIMEOUT)),
             clock: Arc::new(Clock::new()),
             disks,
             groups: RwLock::default(),

@@ -43,6 +43,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 pub struct Dialer {
     tls: Option<Secure>,
     addressee: Option<Addressee>,
+    tcp: Tcp,
 }
 
 impl std::fmt::Debug for Dialer {
@@ -54,7 +55,7 @@ impl std::fmt::Debug for Dialer {
 impl Dialer {
     /// Creates a dialer that uses TLS. The default dialer does not.
     pub fn secure(tls: Arc<ClientConfig>) -> Self {
-        Self { tls: Some(Secure { tls, trust: None }), addressee: None }
+        Self { tls: Some(Secure { tls, trust: None, tcp: Tcp::default() }), ..Self::default() }
     }
 
     /// Creates a TLS dialer without a client certificate. It fetches roots from `trust` on first
@@ -65,7 +66,8 @@ impl Dialer {
     pub fn trusting(trust: Arc<dyn Trust>) -> Result<Self, rustls::Error> {
         let credentials = Credentials::default();
         let tls = credentials.client(Peers::Anybody)?;
-        Ok(Self { tls: Some(Secure { tls, trust: Some((credentials, trust)) }), addressee: None })
+        let secure = Secure { tls, trust: Some((credentials, trust)), tcp: Tcp::default() };
+        Ok(Self { tls: Some(secure), ..Self::default() })
     }
 
     /// Makes the dialer's channels name `addressee` in every request, so that other servers reject
@@ -75,6 +77,14 @@ impl Dialer {
         Self { addressee: Some(addressee), ..self }
     }
 
+    /// Makes a [`Self::channel`] reconnect once sent data has not been acknowledged for `timeout`. TCP doubles the
+    /// interval of its retransmissions up to two minutes, so a connection would stay silent long after its peer's return.
+    #[must_use]
+    pub fn with_user_timeout(self, timeout: Duration) -> Self {
+        let tcp = Tcp { user_timeout: Some(timeout) };
+        Self { tls: self.tls.map(|tls| Secure { tcp, ..tls }), tcp, ..self }
+    }
+
     fn wrap(&self, inner: tonic::transport::Channel) -> Channel {
         Channel { inner, addressee: self.addressee.clone() }
     }
@@ -82,7 +92,8 @@ impl Dialer {
     /// A channel that connects when it is used.
     pub fn channel(&self, endpoint: &Endpoint) -> Channel {
         self.wrap(match &self.tls {
-            None => endpoint.connect_lazy(),
+            None if self.tcp.user_timeout.is_none() => endpoint.connect_lazy(),
+            None => endpoint.connect_with_connector_lazy(self.tcp),
             Some(tls) => endpoint.connect_with_connector_lazy(tls.clone()),
         })
     }
@@ -125,19 +136,20 @@ impl Dialer {
 struct Secure {
     tls: Arc<ClientConfig>,
     trust: Option<(Credentials, Arc<dyn Trust>)>,
+    tcp: Tcp,
 }
 
 impl Secure {
     async fn connect(self, uri: Uri) -> io::Result<TlsStream<BufReader<TcpStream>>> {
-        let Some((credentials, trust)) = &self.trust else { return dial(&self.tls, &uri).await };
+        let Some((credentials, trust)) = &self.trust else { return dial(&self, &uri).await };
         if !credentials.has_roots() {
             credentials.set_roots(trust.roots().await?);
         }
-        match dial(&self.tls, &uri).await {
+        match dial(&self, &uri).await {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 // The cluster's root certificate may have been rotated.
                 credentials.set_roots(trust.roots().await?);
-                dial(&self.tls, &uri).await
+                dial(&self, &uri).await
             }
             connected => connected,
         }
@@ -148,25 +160,52 @@ fn host(uri: &Uri) -> &str {
     uri.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 
-async fn socket(uri: &Uri) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect((host(uri), uri.port_u16().unwrap_or(443))).await?;
-    stream.set_nodelay(true)?;
-    let probes = TcpKeepalive::new()
-        .with_time(PROBE_AFTER)
-        .with_interval(PROBE_INTERVAL)
-        .with_retries(PROBES_MAX);
-    // A failure to enable keepalive only delays the detection of a dead peer.
-    let _ = SockRef::from(&stream).set_tcp_keepalive(&probes);
-    Ok(stream)
+/// Opens TCP connections.
+#[derive(Clone, Copy, Default)]
+struct Tcp {
+    user_timeout: Option<Duration>,
 }
 
-async fn dial(tls: &Arc<ClientConfig>, uri: &Uri) -> io::Result<TlsStream<BufReader<TcpStream>>> {
-    let stream = buffered(socket(uri).await?);
+impl Tcp {
+    async fn connect(self, uri: &Uri) -> io::Result<TcpStream> {
+        let stream = TcpStream::connect((host(uri), uri.port_u16().unwrap_or(443))).await?;
+        stream.set_nodelay(true)?;
+        let probes = TcpKeepalive::new()
+            .with_time(PROBE_AFTER)
+            .with_interval(PROBE_INTERVAL)
+            .with_retries(PROBES_MAX);
+        // A failure to set these only delays the detection of a dead peer.
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&probes);
+        let _ = SockRef::from(&stream).set_tcp_user_timeout(self.user_timeout);
+        Ok(stream)
+    }
+}
+
+impl Service<Uri> for Tcp {
+    type Response = TokioIo<TcpStream>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let this = *self;
+        Box::pin(async move { Ok(TokioIo::new(this.connect(&uri).await?)) })
+    }
+}
+
+async fn dial(
+    Secure { tls, tcp, .. }: &Secure,
+    uri: &Uri,
+) -> io::Result<TlsStream<BufReader<TcpStream>>> {
+    let stream = buffered(tcp.connect(uri).await?);
     let name = ServerName::try_from(host(uri).to_owned()).map_err(io::Error::other)?;
     TlsConnector::from(tls.clone()).connect(name, stream).await
 }
 
-/// Connects without TLS.
+/// Connects without TLS, for responses with bulk data.
 struct Plain;
 
 impl Service<Uri> for Plain {
@@ -179,7 +218,9 @@ impl Service<Uri> for Plain {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        Box::pin(async move { Ok(TokioIo::new(Yielding::new(socket(&uri).await?))) })
+        Box::pin(
+            async move { Ok(TokioIo::new(Yielding::new(Tcp::default().connect(&uri).await?))) },
+        )
     }
 }
 

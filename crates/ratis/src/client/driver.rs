@@ -531,9 +531,17 @@ impl Driver {
     }
 
     fn follow(&mut self, leader: &Bytes) {
+        self.forget_connection();
         self.target = self.peers.iter().position(|p| p.id == *leader).unwrap_or(self.target);
         self.pause_until = None;
         self.give_up_streams("timed out, and another member leads".to_owned());
+    }
+
+    /// The connection to a silent target is in TCP's backoff, and would delay requests after the target's return.
+    fn forget_connection(&self) {
+        if let Some(peer) = self.peers.get(self.target) {
+            self.channels.forget(liveness_probe::address(peer));
+        }
     }
 
     fn give_up_streams(&mut self, reason: String) {
@@ -568,6 +576,9 @@ impl Driver {
     fn called(&mut self, absent: Option<Vec<Bytes>>) {
         self.liveness_probe = None;
         let Some(absent) = absent else { return };
+        for peer in self.peers.iter().filter(|peer| absent.contains(&peer.id)) {
+            self.channels.forget(liveness_probe::address(peer));
+        }
         let names: Vec<String> = absent.iter().map(|id| ids::peer_text(id)).collect();
         self.known.lock().absent.clone_from(&names);
         self.fail_all(&ClientError::NoMajority(names));
@@ -614,6 +625,7 @@ impl Driver {
         let heard = self.heard;
         if self.pending.values().any(|p| p.sent.is_some_and(|s| late(s.max(heard), timeout))) {
             self.silences += 1;
+            self.forget_connection();
             self.retry(RetryReason::Unreachable, format!("timed out after {timeout:?}"));
         }
         let expired: Vec<u64> = self

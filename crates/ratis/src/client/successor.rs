@@ -34,10 +34,14 @@ pub(super) async fn until_leads(
         r#type: Some(Type::Watch(Default::default())),
     };
     let began = Instant::now();
-    while timeout(REPLY_TIMEOUT, serves(&channels, &peer, request.clone())).await != Ok(true) {
+    loop {
+        match timeout(REPLY_TIMEOUT, serves(&channels, &peer, request.clone())).await {
+            Ok(true) => return peer.id,
+            Ok(false) => {}
+            Err(_) => channels.forget(address(&peer)),
+        }
         sleep((began.elapsed() / PAUSE_DIVISOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
-    peer.id
 }
 
 async fn serves(
