@@ -82,12 +82,9 @@ class SmallDisks(Machines):
         """Writes until at least `bytes_min` are stored and writes are rejected. Returns the stored bytes."""
 
         def is_full() -> bool:
-            before = self.stored()
             with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
                 list(pool.map(lambda _: all(map(self.put, itertools.cycle(sizes))), range(CLIENTS)))
-            # Status covers only replicated writes.
-            is_rejected = "out of space" in self.problems() or self.stored() == before and "out of space" in self.log("s3g")
-            return self.stored() >= bytes_min and is_rejected
+            return self.stored() >= bytes_min and "out of space" in self.problems()
 
         self.until(f"the cluster is full with {bytes_min / MB:.0f} MB or more", is_full, self.describe)
         return self.stored()

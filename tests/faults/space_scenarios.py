@@ -54,6 +54,11 @@ def erasure_coded_objects(options: Options) -> str:
     return cycles(options, [3 * MB, 3 * MB - 1000], 4 * MB, 5, "--type", "EC", "--replication", "rs-3-2-1024k")
 
 
+def mixed_objects(options: Options) -> str:
+    """The same with small objects in the erasure-coded bucket, which are replicated."""
+    return cycles(options, [3 * MB, 60_000, 3 * MB - 1000, 700], 4 * MB, 5, "--type", "EC", "--replication", "rs-3-2-1024k")
+
+
 def open_containers(options: Options) -> str:
     """Other software takes the last byte while all containers are open. Deleting a third frees its space."""
     disks = of_datanodes("/hdds")
@@ -251,6 +256,7 @@ ALL = [
     small_objects,
     large_objects,
     erasure_coded_objects,
+    mixed_objects,
     open_containers,
     left_at_zero,
     failing_deletion,

@@ -6,7 +6,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 
-use ozone_http::diagnosis::Kind;
+use ozone_http::diagnosis::{Finding, Kind};
 use ozone_http::health::Condition;
 use serde::Serialize;
 
@@ -251,16 +251,7 @@ fn of_writes(storage: &Storage, scm: &Findings) -> Vec<Problem> {
                 .lasting(seconds)
         }));
     } else if let Some(full) = scm.of(Kind::NoSpace).find(|it| it.object == copies.to_string()) {
-        problems.push(
-            problem(
-                Severity::Critical,
-                "writes",
-                &format!("out of space with replication factor {copies}. {}", full.error),
-                "writes wait and then fail; they resume once enough datanodes have space",
-                "delete data, or add a disk or a datanode; `ozone admin datanode usageinfo --most-used`",
-            )
-            .lasting(Some(full.for_seconds)),
-        );
+        problems.push(out_of_space(&format!("replication factor {copies}"), full));
     } else if storage.open_pipelines.contains_key(&2) {
         problems.push(problem(
             Severity::Warning,
@@ -281,6 +272,8 @@ fn of_writes(storage: &Storage, scm: &Findings) -> Vec<Problem> {
             .lasting(scm.seconds(Kind::NoPipeline, &copies.to_string())),
         );
     }
+    let erasure_codes = scm.of(Kind::NoSpace).filter(|it| it.object.parse::<usize>().is_err());
+    problems.extend(erasure_codes.map(|full| out_of_space(&full.object, full)));
     if !storage.replication_manager_running {
         let (action, advice) =
             ("lost replicas are not replaced", "`ozone admin replicationmanager start`");
@@ -288,6 +281,17 @@ fn of_writes(storage: &Storage, scm: &Findings) -> Vec<Problem> {
         problems.push(stopped.lasting(scm.seconds(Kind::ReplicationStopped, "")));
     }
     problems
+}
+
+fn out_of_space(replication: &str, finding: &Finding) -> Problem {
+    problem(
+        Severity::Critical,
+        "writes",
+        &format!("out of space with {replication}. {}", finding.error),
+        "writes wait and then fail; they resume once enough datanodes have space",
+        "delete data, or add a disk or a datanode; `ozone admin datanode usageinfo --most-used`",
+    )
+    .lasting(Some(finding.for_seconds))
 }
 
 fn of_empty_volumes(node: &Datanode) -> impl Iterator<Item = Problem> {

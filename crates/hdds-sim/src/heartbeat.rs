@@ -115,7 +115,7 @@ impl World {
         }
         self.scms.step(scm, now, |core| core.heartbeat(&request, now));
         let answer = self.scms.step(scm, now, |core| core.take_commands(id));
-        let is_lost = self.is_turbulent && self.has_random_faults && self.random.percent(1);
+        let is_lost = self.is_turbulent && self.random.percent(1);
         let process = self.process(node);
         if is_lost {
             return mailbox.put_back(mail);

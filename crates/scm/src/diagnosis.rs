@@ -54,9 +54,12 @@ fn findings(core: &Core, now: Millis) -> Vec<Finding> {
         .map(|health| Finding::new(Kind::Containers, health.name()));
     let stopped = (!core.replication.running).then(|| Finding::new(Kind::ReplicationStopped, ""));
     let factors = [ReplicationFactor::One, ReplicationFactor::Three];
-    let no_space = factors.map(ReplicationConfig::Ratis).into_iter().filter_map(|it| {
-        let finding = Finding::new(Kind::NoSpace, it.required_nodes().to_string());
-        Some(finding.because(core.space_shortage(it, now)?))
+    let replicated = factors.map(|it| (ReplicationConfig::Ratis(it), it.count().to_string()));
+    let erasure_coded =
+        core.ledger.replications().filter(|it| matches!(it, ReplicationConfig::Ec(_)));
+    let configs = replicated.into_iter().chain(erasure_coded.map(|it| (it, it.to_string())));
+    let no_space = configs.filter_map(|(it, name)| {
+        Some(Finding::new(Kind::NoSpace, name).because(core.space_shortage(it, now)?))
     });
     let (unknown, unreferenced) = core.unknown_containers();
     let counted = [

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use ozone_daemon::archive::{self, PIECES_MAX, Pieces};
 use ozone_daemon::pace::Pace;
 use ozone_transport::{Channel, Dialer};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 
@@ -25,6 +27,10 @@ type Piece = io::Result<Bytes>;
 
 /// The length with which Java Ozone requests a whole container.
 const ALL: u64 = u64::MAX;
+/// How long an upload may make no progress, as with a frozen disk at either end. SCM then chooses other datanodes.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The lowest rate at which a target imports an archive that it has received. A Java datanode unpacks it only then.
+const IMPORT_BYTES_PER_SECOND_MIN: u64 = 10 << 20;
 
 /// Exports a replica on a blocking thread and returns its archive as a stream of pieces. An error
 /// is the last piece.
@@ -71,7 +77,7 @@ pub(super) struct Peer<'a> {
 }
 
 impl Peer<'_> {
-    /// Fails if the peer stops responding before `work` is done. A transfer has no timeout, since it may be throttled.
+    /// Fails if the peer stops responding before `work` is done. A whole transfer has no timeout, since it may be throttled.
     async fn unless_lost<T>(self, work: impl Future<Output = T>) -> io::Result<T> {
         let node = Node::from_wire(self.datanode).filter(|node| node.standalone_port.is_some());
         let Some(node) = node else { return Ok(work.await) };
@@ -120,7 +126,9 @@ pub(super) async fn push(
     let answer = client.upload(ReceiverStream::new(messages));
     let send = async {
         let mut offset = 0;
-        while let Some(piece) = pieces.recv().await {
+        while let Some(piece) =
+            timeout(STALL_TIMEOUT, pieces.recv()).await.context("timed out reading the replica")?
+        {
             let data = piece.context(SuspectSource)?;
             let length = data.len() as u64;
             pace.take(data.len()).await;
@@ -132,7 +140,8 @@ pub(super) async fn push(
                 size: (offset == 0).then_some(size.cast_signed()),
                 ..SendContainerRequest::default()
             };
-            if sender.send(message).await.is_err() {
+            let sent = timeout(STALL_TIMEOUT, sender.send(message)).await;
+            if sent.context("timed out: the target datanode accepts no data")?.is_err() {
                 // The target ended the call; its response has the reason.
                 return std::future::pending().await;
             }
@@ -153,7 +162,8 @@ pub(super) async fn push(
         }
         sent = &mut sent => {
             sent?;
-            answered.await?;
+            let limit = STALL_TIMEOUT + Duration::from_secs(size / IMPORT_BYTES_PER_SECOND_MIN);
+            timeout(limit, answered).await.context("timed out waiting for the import")??;
             Ok(())
         }
     }

@@ -62,7 +62,7 @@ pub enum Kind {
     DeletionFailing,
     /// The file system of a directory is nearly out of inodes.
     NoInodes,
-    /// No block with a replication factor can be written, for lack of space.
+    /// No block with a replication factor or an erasure code can be written, for lack of space.
     NoSpace,
     /// The daemon's certificate has expired, or is not valid yet.
     CertificateInvalid,
