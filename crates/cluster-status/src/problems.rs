@@ -221,6 +221,7 @@ fn of_service(
             }
             (_, Some(readiness)) => {
                 let message = format!("not ready: {}", readiness.reason);
+                let severity = if member.role == Role::Leader { Severity::Critical } else { severity };
                 let unready = problem(severity, subject, &message, "it retries", "if this lasts, read its log");
                 let seen = member.findings.seconds(Kind::NotReady, "");
                 Some(unready.lasting(readiness.for_seconds.max(seen)))

@@ -81,6 +81,7 @@ impl ContainerStore {
             let mut batch = Batch::default();
             for Moving { local_id, block, location } in moving {
                 let data = read_location(container, location).map_err(|error| {
+                    self.suspect(container);
                     StoreError::io(format!("failed to read packed block {local_id}"), &error)
                 })?;
                 let location = pack.append(local_id, &data).map_err(fail)?;

@@ -68,7 +68,7 @@ impl Core {
     }
 
     /// The highest log index that has reached [`ReplicationLevel::All`] or
-    /// [`ReplicationLevel::AllCommitted`], ignoring voters that are down or have not replied for
+    /// [`ReplicationLevel::AllCommitted`], ignoring voters that are down, catch up after an absence, or have not replied for
     /// `silence_timeout` milliseconds. A watch for a higher index may never complete. The result
     /// never exceeds what a majority is known to have committed.
     ///
@@ -81,7 +81,9 @@ impl Core {
     ) -> Option<u64> {
         let leading = self.leading()?;
         let is_silent = |id: &PeerId| {
-            leading.progress.get(id).is_some_and(|peer| peer.is_silent(now, silence_timeout))
+            leading.progress.get(id).is_some_and(|peer| {
+                peer.is_silent(now, silence_timeout) || peer.rejoin.is_catching_up()
+            })
         };
         if !leading.progress.keys().any(is_silent) {
             return None;

@@ -499,6 +499,7 @@ impl Core {
         if peer.heartbeat.is_some_and(|heartbeat| heartbeat.call <= call) {
             peer.heartbeat = None;
         }
+        let absence = now.saturating_sub(peer.last_reply.max(leading.since));
         peer.spoke(now, heartbeat.is_some());
         let result = AppendResult::try_from(reply.result);
         if !matches!(result, Ok(AppendResult::NotLeader) | Err(_)) {
@@ -523,6 +524,7 @@ impl Core {
             }
             Err(_) => {}
         }
+        self.track_rejoin(from, absence);
         self.confirm_reads();
         self.check_staging();
         self.transfer_saw_reply(from);

@@ -54,6 +54,7 @@ mod membership;
 mod pacing;
 mod progress;
 mod read;
+mod rejoin;
 mod settings;
 mod snapshot;
 mod stall;

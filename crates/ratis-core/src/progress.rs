@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use crate::lease::Grant;
 use crate::pacing::Pacing;
+use crate::rejoin::Rejoin;
 use crate::types::{Millis, after};
 
 /// An append request with entries that is not answered yet.
@@ -70,6 +71,7 @@ pub(crate) struct Progress {
     /// Whether the follower's process is believed to be down.
     pub(crate) gone: bool,
     pub(crate) pacing: Pacing,
+    pub(crate) rejoin: Rejoin,
 }
 
 impl Progress {
@@ -99,6 +101,7 @@ impl Progress {
             silent_since: None,
             gone: false,
             pacing: Pacing::default(),
+            rejoin: Rejoin::default(),
         }
     }
 

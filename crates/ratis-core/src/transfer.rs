@@ -321,7 +321,7 @@ impl Core {
         let timeout = self.settings.election_timeout_min;
         let candidates = leading.progress.iter().filter(|(id, peer)| {
             let is_up = !peer.gone && self.now.saturating_sub(peer.last_reply) < timeout;
-            is_up && conf.priority(id) == highest
+            is_up && self.now >= peer.rejoin.settled_at && conf.priority(id) == highest
         });
         if let Some((target, _)) = candidates.max_by_key(|(_, peer)| peer.held()) {
             self.start_transfer(None, target.clone(), timeout.saturating_mul(2));

@@ -254,3 +254,48 @@ fn a_stalled_leader_stays_if_a_follower_is_as_slow() {
     a.act(|core, now| core.set_stalled(now, true));
     assert!(a.core.leading().unwrap().transfer.is_none());
 }
+
+/// Lets time pass in which only these followers respond. Returns whether a transfer has begun.
+fn yields_within(a: &mut Member, time: u64, followers: &[&str]) -> bool {
+    (0..time / 10).any(|_| {
+        a.wait(10);
+        a.replicate(followers);
+        a.core.leading().unwrap().transfer.is_some()
+    })
+}
+
+#[test]
+fn leadership_returns_to_a_preferred_member_only_some_time_after_its_return() {
+    let peers = vec![peer("a", 0), peer("b", 1), peer("c", 0)];
+    let mut a = Member::with(peers, Recovered::default()).lead();
+    a.replicate(&["c"]);
+    a.apply();
+    assert!(!yields_within(&mut a, 150, &["c"]));
+    a.fail_stream_to_b(5);
+    assert!(!yields_within(&mut a, 190, &["b", "c"]));
+    assert!(yields_within(&mut a, 200, &["b", "c"]));
+}
+
+#[test]
+fn a_watch_does_not_wait_for_a_follower_that_catches_up_after_an_absence() {
+    let mut a = leader();
+    let index = a.propose().index;
+    let (entries, _) = a.appends_to("b").pop().unwrap();
+    a.replicate(&["c"]);
+    yields_within(&mut a, 150, &["c"]);
+    a.wait(60);
+    let (heartbeat, _) = a.appends_to("c").pop().unwrap();
+    let call_id = heartbeat.server_request.unwrap().call_id;
+    let reply = |commit| AppendEntriesReplyProto {
+        server_reply: Some(RaftRpcReplyProto { call_id, ..RaftRpcReplyProto::default() }),
+        follower_commit: commit,
+        is_hearbeat: true,
+        ..AppendEntriesReplyProto::default()
+    };
+    a.act(|core, now| core.append_reply(now, &PeerId::from("c"), &reply(index)));
+    a.act(|core, now| core.append_reply(now, &PeerId::from("b"), &reply(0)));
+    let settled = |a: &Member| a.core.level_without_silent(ReplicationLevel::All, a.now, 60_000);
+    assert_eq!(settled(&a), Some(index));
+    a.replied("b", &entries, AppendResult::Success, Some(index), index + 1);
+    assert_eq!(settled(&a), None);
+}
