@@ -6,8 +6,10 @@ import time
 from collections.abc import Callable, Iterator
 
 import machines
+from clients import require_java
 from deployed import GATEWAY, Deployed, deployed
 from machines import Options
+from objects import HSYNC, HsyncedFile
 from operated import SIZES, require
 from traffic import Client, JavaClient, LoadBalancer, S3Client, Worker
 
@@ -100,4 +102,29 @@ def survivors_restart(options: Options) -> str:
     return one_away(options, SHORT_TIMEOUTS, 45, ("scm1", "scm2", "dn1", "dn2"))
 
 
-ALL = (short_timeouts, survivors_restart, default_timeouts)
+def lagging_survivor(options: Options) -> str:
+    """Only a replica that has missed an hsync is left. Neither a reader nor a lease recovery accepts its length."""
+    require_java()
+    with deployed(options, SHORT_TIMEOUTS | HSYNC | {"ozone.om.lease.soft.limit": "1s"}) as it, it.running(secure=False):
+        file = HsyncedFile(it)
+        try:
+            file.append(1000)
+            it.crash("dn3")
+            file.append(2000)
+        finally:
+            file.kill()
+        it.close_containers()
+        it.crash("dn1", "dn2")
+        it.until("SCM knows no replica", lambda: not any(map(it.admin.replicas, it.admin.containers())), it.replica_states)
+        it.up("dn3")
+        it.until("dn3 has reported", lambda: any(map(it.admin.replicas, it.admin.containers())))
+        path = f"ofs://{it.om}{file.PATH}"
+        recover = ("admin", "om", "lease", "recover", "--path", path)
+        require(it.admin.attempt("fs", "-get", path, options.root / "short").returncode, "a reader got a truncated file")
+        require(it.admin.attempt(*recover).returncode, "the lease was recovered from a replica that is behind")
+        it.up("dn1", "dn2")
+        it.until("the lease is recovered", lambda: not it.admin.attempt(*recover).returncode)
+        return file.verify()
+
+
+ALL = (short_timeouts, survivors_restart, lagging_survivor, default_timeouts)

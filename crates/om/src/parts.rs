@@ -90,6 +90,7 @@ impl Service {
         let scm = ScmClient::from_conf(conf, &users::process_user())?;
         scm.expect_cluster(opened.cluster_id);
         let (entries_max, ttl) = (settings.location_cache_entries, settings.location_cache_ttl);
+        let locations = Arc::new(Locations::new(scm.clone(), entries_max, ttl));
         Ok(Self {
             preparer: Arc::new(Preparer {
                 settings: settings.clone(),
@@ -99,7 +100,7 @@ impl Service {
                 access: access.clone(),
                 blocks: blocks.clone(),
                 lengths: Arc::new(SyncedLengths {
-                    scm: scm.clone(),
+                    locations: locations.clone(),
                     datanodes: opened.datanodes.clone(),
                     access: access.clone(),
                 }),
@@ -113,7 +114,7 @@ impl Service {
                 history: opened.history.clone(),
             })),
             service_list: opened.service_list(conf)?,
-            locations: Arc::new(Locations::new(scm.clone(), entries_max, ttl)),
+            locations,
             conversions_changed: Arc::default(),
             snapshot_signals: Arc::default(),
             diff_jobs: DiffJobs::new(settings.snapshot_diff, tables.clone()),

@@ -347,6 +347,11 @@ impl Service {
                         reply = unlocated(request, &error);
                     }
                 }
+                if let [key] = &mut command::keys_in(&mut reply)[..]
+                    && let Some(block) = self.locations.doubtful_block(key)
+                {
+                    Box::pin(self.locations.omit_incomplete(block)).await;
+                }
                 if let Some(client) = self.client_location(context, request).await {
                     let keys = command::keys_in(&mut reply);
                     locations::nearest_first(keys, &client, random_bytes());

@@ -129,8 +129,9 @@ impl Service {
         if blocks.is_empty() {
             return bytes;
         }
-        match self.locations.fill_blocks(blocks, true).await {
-            Ok(()) => {
+        let filled = blocks.into_iter().map(|block| self.locations.fill_complete(block));
+        match futures_util::future::try_join_all(filled).await {
+            Ok(_) => {
                 if let Some(secured) = &self.access.secured {
                     secured.security.let_recover(user, &mut reply);
                 }

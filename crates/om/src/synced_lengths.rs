@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use hdds_client::scm::ScmClient;
 use hdds_client::{
     BlockLength, BlockLocation, Datanodes, Replicas, finalize_in_pipeline, longest_replica,
 };
@@ -14,6 +13,7 @@ use om_core::snapshots::open_files::{self, OpenFile, Query};
 use om_core::{Failure, OmError};
 use om_proto::{KeyLocation, OmRequest, Status};
 
+use crate::locations::Locations;
 use crate::security::AccessControl;
 use crate::tables::Tables;
 
@@ -24,7 +24,7 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The clients that find the length of a block.
 pub(crate) struct SyncedLengths {
-    pub scm: ScmClient,
+    pub locations: Arc<Locations>,
     pub datanodes: Datanodes,
     pub access: Arc<AccessControl>,
 }
@@ -91,14 +91,15 @@ impl SyncedLengths {
         block: &mut KeyLocation,
     ) -> anyhow::Result<(LifeCycleState, BlockLocation, usize)> {
         let id = block.block_id.container_block_id.container_id;
-        let container = hdds_types::ContainerId(id.cast_unsigned());
-        let found = self.scm.get_existing_containers_with_pipeline([container]).await?;
-        let found = found.into_iter().find(|found| !found.pipeline.members.is_empty());
-        let found = found.with_context(|| format!("SCM has no location of container {id}"))?;
+        let state = self.locations.fill_complete(block).await?;
+        let pipeline = block.pipeline.take().filter(|it| !it.members.is_empty());
+        let pipeline =
+            pipeline.with_context(|| format!("SCM has no location of container {id}"))?;
         self.access.let_write(&crate::users::process_user(), std::slice::from_mut(block));
-        let (token, pipeline) = (block.token.as_ref(), Some(&found.pipeline));
+        let found = pipeline.members.len();
+        let (token, pipeline) = (block.token.as_ref(), Some(&pipeline));
         let location = BlockLocation::from_wire(&block.block_id, 0, block.length, token, pipeline);
-        Ok((found.container_info.state(), location, found.pipeline.members.len()))
+        Ok((state, location, found))
     }
 }
 

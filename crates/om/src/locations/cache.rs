@@ -67,6 +67,11 @@ impl Cache {
         Some(&entry.revised)
     }
 
+    /// Whether a container lacked healthy replicas at its last use.
+    pub fn is_degraded(&self, container: i64) -> bool {
+        self.entries.get(&container).is_some_and(|entry| entry.is_degraded)
+    }
+
     /// Caches a location that was requested at `reported_at`, and returns it: with all its members if `is_complete`.
     pub fn insert(
         &mut self,
@@ -92,7 +97,7 @@ impl Cache {
     }
 }
 
-fn required_replicas(pipeline: &Pipeline) -> usize {
+pub(super) fn required_replicas(pipeline: &Pipeline) -> usize {
     let coded = pipeline.ec_replication_config.as_ref().map(|ec| ec.data.saturating_add(ec.parity));
     coded.or(pipeline.factor).unwrap_or(1).unsigned_abs() as usize
 }

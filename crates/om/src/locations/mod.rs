@@ -2,6 +2,7 @@
 
 mod cache;
 mod nodes;
+mod synced;
 #[cfg(test)]
 mod tests;
 mod watch;

@@ -15,6 +15,7 @@ use super::*;
 struct Scm {
     nodes: Mutex<Vec<hdds::Node>>,
     container: Mutex<ContainerWithPipeline>,
+    replicas: Mutex<Vec<hdds::ScmContainerReplicaProto>>,
 }
 
 impl hdds_client::RpcTransport for Scm {
@@ -28,6 +29,8 @@ impl hdds_client::RpcTransport for Scm {
         it.set_status(scm_container_location_response::Status::Ok);
         it.in_safe_mode_response = Some(Default::default());
         it.node_query_response.get_or_insert_default().datanodes = self.nodes.lock().clone();
+        it.get_container_replicas_response.get_or_insert_default().container_replica =
+            self.replicas.lock().clone();
         let batch = it.get_exist_container_with_pipelines_in_batch_response.get_or_insert_default();
         batch.container_with_pipelines = vec![self.container.lock().clone()];
         Box::pin(std::future::ready(Ok(it.encode_to_vec().into())))
@@ -74,6 +77,25 @@ impl Fixture {
         let mut block = KeyLocation::default();
         self.1.fill_blocks(vec![&mut block], refresh).await.unwrap();
         block.pipeline.unwrap()
+    }
+
+    /// The replicas for a lease recovery, given the state, sequence id and origin of each. The container has reached 6.
+    async fn complete(&self, replicas: &[(&str, i64, &str)]) -> Option<String> {
+        self.0.container.lock().container_info.sequence_id = Some(6);
+        self.0.container.lock().pipeline.factor = Some(3);
+        let replicas = (1..).zip(replicas).map(|(number, &(state, sequence_id, origin))| {
+            hdds::ScmContainerReplicaProto {
+                datanode_details: datanode(number),
+                state: state.to_owned(),
+                place_of_birth: origin.to_owned(),
+                sequence_id,
+                ..Default::default()
+            }
+        });
+        *self.0.replicas.lock() = replicas.collect();
+        let mut block = KeyLocation::default();
+        self.1.fill_complete(&mut block).await.ok()?;
+        Some(block.pipeline?.members.into_iter().map(|it| it.ip_address).collect())
     }
 
     async fn addresses(&self, refresh: bool) -> String {
@@ -169,4 +191,27 @@ fn members_are_sorted_from_near_to_far_and_equals_at_random() {
     // A stranger is in the default rack.
     assert_eq!(order("10.9.9.9", [0; 32]), [3, 0, 1, 2]);
     assert_eq!(order("10.9.9.9 /near", [0; 32]), [1, 2, 0, 3]);
+}
+
+#[tokio::test]
+async fn the_length_of_an_hsynced_block_comes_from_complete_replicas_of_a_closed_container() {
+    let it = Fixture::new(LifeCycleState::Closed, 3).await;
+    let replicas = [("QUASI_CLOSED", 2, "a"), ("CLOSED", 6, "b"), ("CLOSED", 6, "c")];
+    assert_eq!(it.complete(&replicas).await.unwrap(), "23");
+    it.set(&[Healthy, Stale, Healthy]).await;
+    assert_eq!(it.complete(&replicas).await.unwrap(), "3");
+    it.set(&[Healthy, Stale, Stale]).await;
+    assert_eq!(it.complete(&replicas).await.unwrap(), "23");
+    assert_eq!(it.complete(&replicas[..1]).await, None);
+    let mut block = KeyLocation::default();
+    it.1.omit_incomplete(&mut block).await;
+    assert_eq!(block.pipeline.unwrap().members, []);
+}
+
+#[tokio::test]
+async fn the_length_in_a_quasi_closed_container_needs_a_majority_of_its_origins() {
+    let it = Fixture::new(LifeCycleState::QuasiClosed, 3).await;
+    assert_eq!(it.complete(&[("QUASI_CLOSED", 2, "a"); 3]).await, None);
+    let two = [("QUASI_CLOSED", 2, "a"), ("QUASI_CLOSED", 6, "b")];
+    assert_eq!(it.complete(&two).await.unwrap(), "21");
 }

@@ -1,0 +1,116 @@
+//! The replicas from which the length of an hsynced block may be taken.
+//!
+//! The OM does not know that length, so a replica that has missed an hsync would shorten the file without an error. SCM lists such
+//! replicas like all others, and omits those on dead datanodes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use hdds_proto::convert;
+use hdds_proto::hdds::{
+    ContainerWithPipeline, DatanodeDetailsProto, LifeCycleState, Pipeline, ScmContainerReplicaProto,
+};
+use hdds_types::ContainerId;
+use om_core::key;
+use om_proto::{KeyInfo, KeyLocation};
+
+use super::cache::required_replicas;
+use super::nodes::Health;
+use super::{Locations, container_of, for_clients};
+
+/// A reader keeps the cached location if SCM takes longer.
+const READER_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Locations {
+    /// Sets the pipeline from which the final length of a block is taken. Returns the state of its container.
+    pub(crate) async fn fill_complete(
+        &self,
+        block: &mut KeyLocation,
+    ) -> anyhow::Result<LifeCycleState> {
+        let (found, is_complete) = self.find_complete(block).await?;
+        ensure!(
+            is_complete,
+            "the available replicas of container {0} may lack hsynced data. Start its other datanodes, or see `ozone admin \
+             container info --explain {0}`",
+            container_of(block)
+        );
+        block.pipeline = Some(found.pipeline);
+        Ok(found.container_info.state())
+    }
+
+    /// The last block of a key, if readers take its length from the replicas and some of these are unavailable.
+    pub(crate) fn doubtful_block<'a>(&self, key: &'a mut KeyInfo) -> Option<&'a mut KeyLocation> {
+        key::hsync_client(key)?;
+        let last = key.key_location_list.last_mut()?.key_locations.last_mut()?;
+        self.cache.lock().is_degraded(container_of(last)).then_some(last)
+    }
+
+    /// Removes the replicas that are known to be behind from a reader's location, even if none is left.
+    pub(crate) async fn omit_incomplete(&self, block: &mut KeyLocation) {
+        let found = tokio::time::timeout(READER_TIMEOUT, self.find_complete(block)).await;
+        match found.context("timed out").flatten() {
+            Ok((found, _)) if found.container_info.state() == LifeCycleState::Closed => {
+                block.pipeline = Some(found.pipeline);
+            }
+            Ok(_) => {}
+            Err(error) => tracing::debug!(%error, "failed to check the replicas of an open file"),
+        }
+    }
+
+    /// Returns the location of a block, and whether its longest replica is known to have all acknowledged data.
+    async fn find_complete(
+        &self,
+        block: &KeyLocation,
+    ) -> anyhow::Result<(ContainerWithPipeline, bool)> {
+        let id = ContainerId(container_of(block).cast_unsigned());
+        let mut found = self.ask(vec![id]).await?.pop().ok_or_else(|| super::not_found(id))?;
+        let ContainerWithPipeline { container_info: info, pipeline } = &mut found;
+        for_clients(pipeline);
+        // The location of an open container lists all its datanodes. No length is taken from an empty or erasure-coded one.
+        if info.state() == LifeCycleState::Open
+            || pipeline.members.is_empty()
+            || pipeline.ec_replication_config.is_some()
+        {
+            return Ok((found, true));
+        }
+        let mut replicas = self.scm.get_container_replicas(id).await?;
+        replicas.retain(|replica| pipeline.members.iter().any(|member| is_on(replica, member)));
+        let origins = BTreeSet::from_iter(replicas.iter().map(|it| &it.place_of_birth)).len();
+        let mut is_complete = 2 * origins > required_replicas(pipeline);
+        if info.state() == LifeCycleState::Closed {
+            replicas.retain(|it| it.sequence_id >= info.sequence_id());
+            if replicas.is_empty() {
+                is_complete = false;
+            } else if prefer(&mut replicas, |it| it.state == "CLOSED") {
+                // They are equal, so nobody has to wait for a silent one.
+                let nodes = self.nodes();
+                prefer(&mut replicas, |it| nodes.health(&it.datanode_details) == Health::Healthy);
+                is_complete = true;
+            }
+        }
+        // Java's client takes the length from the first replica that responds.
+        replicas.sort_by_key(|it| std::cmp::Reverse(it.sequence_id));
+        restrict(pipeline, &replicas);
+        Ok((found, is_complete))
+    }
+}
+
+fn is_on(replica: &ScmContainerReplicaProto, member: &DatanodeDetailsProto) -> bool {
+    convert::datanode_id(&replica.datanode_details) == convert::datanode_id(member)
+}
+
+/// Keeps only the preferred items, if there are any. Returns whether there are.
+fn prefer<T>(items: &mut Vec<T>, is_preferred: impl Fn(&T) -> bool) -> bool {
+    let has_any = items.iter().any(&is_preferred);
+    items.retain(|item| !has_any || is_preferred(item));
+    has_any
+}
+
+/// For a replicated container, whose replica indexes are all 0.
+fn restrict(pipeline: &mut Pipeline, replicas: &[ScmContainerReplicaProto]) {
+    let member = |replica| pipeline.members.iter().find(|it| is_on(replica, it)).cloned();
+    pipeline.members = replicas.iter().filter_map(member).collect();
+    pipeline.member_replica_indexes.truncate(pipeline.members.len());
+    pipeline.member_orders.clear();
+}
