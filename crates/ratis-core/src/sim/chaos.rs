@@ -300,6 +300,7 @@ impl World {
         if self.rng.chance(self.plan.transfer) {
             self.transfer()?;
         }
+        self.report_stalls()?;
         if self.rng.chance(self.plan.snapshot) {
             self.snapshot()?;
         }
@@ -309,6 +310,21 @@ impl World {
             let next = self.nodes[node].log.next();
             let from = self.rng.range(self.nodes[node].log.start, next);
             self.with_core(node, |core, _| core.cached_from(from))?;
+        }
+        Ok(())
+    }
+
+    /// Tells members that their disks have stalled or recovered. The reports need not be true.
+    fn report_stalls(&mut self) -> Result<(), String> {
+        for node in 0..self.nodes.len() {
+            let Some(was) = self.nodes[node].core.as_ref().map(|core| core.stalled) else {
+                continue;
+            };
+            let is = self.rng.chance(if was { 700 } else { self.plan.transfer / 4 });
+            if was || is {
+                trace!(self, "n{node} stalled: {is}");
+                self.with_core(node, |core, now| core.set_stalled(now, is))?;
+            }
         }
         Ok(())
     }
@@ -413,6 +429,9 @@ impl World {
         self.plan.sync_max = self.plan.sync_max.min(10);
         for node in 0..self.nodes.len() {
             self.nodes[node].disk.heal();
+            if self.nodes[node].core.as_ref().is_some_and(|core| core.stalled) {
+                self.with_core(node, |core, now| core.set_stalled(now, false))?;
+            }
             if self.nodes[node].core.is_none() && !self.nodes[node].removed {
                 self.start(node)?;
             }
