@@ -256,7 +256,8 @@ impl Core {
         let count = open_three(&self.ledger).filter(healthy).count();
         let share = fraction_of(open, self.rules.safe_mode_healthy_pipelines);
         let least = self.rules.safe_mode_datanodes_min / ReplicationFactor::Three.count();
-        let required = share.max(least);
+        // The pipelines of the absent datanode are closed only after safe mode, and get a single substitute.
+        let required = if self.safe_mode.is_degraded { least } else { share.max(least) };
         RuleStatus {
             name: "HealthyPipelineSafeModeRule",
             holds: count >= required,

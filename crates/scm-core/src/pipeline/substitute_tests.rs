@@ -109,6 +109,15 @@ fn a_restarted_scm_leaves_safe_mode_with_two_of_three_datanodes() {
 }
 
 #[test]
+fn one_degraded_pipeline_ends_safe_mode_whatever_share_of_pipelines_is_required() {
+    let mut world = World::ready(3).restart();
+    world.core.rules.safe_mode_healthy_pipelines = 0.5;
+    (1..=2).for_each(|number| world.register(number));
+    run(&mut world, 50, &[1, 2]);
+    assert_eq!(written_to(&mut world, THREE), [1, 2]);
+}
+
+#[test]
 fn a_full_datanode_is_left_out_unless_the_others_are_nearly_full() {
     for (bytes, expected) in [(100 << 30, &[1, 2][..]), (12 << 30, &[])] {
         let mut world = World::ready(3);
