@@ -59,6 +59,10 @@ fn observe(node: &Node) -> Observation {
         let directories = [Some(volume.root()), volume.database_path().parent()];
         seen.checks.extend(directories.into_iter().flatten().map(|it| Check::Directory(it.into())));
     }
+    seen.findings.extend(node.stalls.lasting().into_iter().filter_map(|id| {
+        let members = services.raft.info(id)?.peers.len();
+        Some(Finding::new(Kind::PipelineStalled, id.to_string()).because(members.to_string()))
+    }));
     let report = reports::node_report(node, &services);
     for volume in report.storage_report {
         if volume.failed() {

@@ -52,6 +52,8 @@ pub struct Node {
     pub address: SocketAddr,
     /// Heartbeat metrics, summed over all SCMs and Recon.
     pub heartbeats: HeartbeatMetrics,
+    /// The pipelines for which a disk completes no writes.
+    pub(crate) stalls: crate::stalled_disks::Stalls,
     /// Ports of HTTP and HTTPS, when they are open.
     pub http_ports: [Option<u16>; 2],
     /// The reports and actions queued for the next heartbeats.
@@ -120,6 +122,7 @@ impl Node {
                 .local_addr()
                 .context("failed to get the port of the container service")?,
             heartbeats: HeartbeatMetrics::default(),
+            stalls: Default::default(),
             http_ports,
             outbox,
             commands,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use multiraft::GroupId;
+use parking_lot::Mutex;
 
 use crate::node::{Node, Services};
 
@@ -18,6 +19,30 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const PATIENCE_MAX: Duration = Duration::from_secs(5);
 /// How long a pause raises the patience.
 const PAUSE_MEMORY: Duration = Duration::from_secs(300);
+
+/// The stalled pipelines, each with the start of its stall.
+#[derive(Default)]
+pub(crate) struct Stalls(Mutex<BTreeMap<GroupId, Instant>>);
+
+impl Stalls {
+    /// Those that have lasted longer than a pause.
+    pub fn lasting(&self) -> Vec<GroupId> {
+        let stalls = self.0.lock();
+        stalls
+            .iter()
+            .filter(|(_, since)| since.elapsed() >= PATIENCE_MAX)
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// Returns those that were stalled before.
+    fn replace(&self, stalled: &BTreeSet<GroupId>, now: Instant) -> BTreeSet<GroupId> {
+        let mut stalls = self.0.lock();
+        let before = std::mem::take(&mut *stalls);
+        stalls.extend(stalled.iter().map(|id| (*id, before.get(id).copied().unwrap_or(now))));
+        before.into_keys().collect()
+    }
+}
 
 /// Decides whether one queue of writes has stalled.
 #[derive(Default)]
@@ -54,7 +79,6 @@ pub(crate) async fn watch(node: Arc<Node>, services: Arc<Services>) {
     let mut volumes: Vec<_> =
         store.volumes().iter().map(|it| (it, <[StallDetector; 2]>::default())).collect();
     let mut logs = BTreeMap::<GroupId, StallDetector>::new();
-    let mut before = BTreeSet::new();
     while node.stop.run_until_cancelled(tokio::time::sleep(SAMPLE_INTERVAL)).await.is_some() {
         let (now, groups, mut stalled) = (Instant::now(), raft.groups(), BTreeSet::new());
         logs.retain(|group, _| groups.contains(group));
@@ -74,11 +98,11 @@ pub(crate) async fn watch(node: Arc<Node>, services: Arc<Services>) {
                 stalled.extend(here.filter_map(|it| it.origin_pipeline().parse::<GroupId>().ok()));
             }
         }
+        let before = node.stalls.replace(&stalled, now);
         for pipeline in stalled.difference(&before) {
             tracing::warn!(%pipeline, "a disk of the pipeline has stalled; another datanode should lead it");
         }
         stalled.union(&before).for_each(|group| raft.set_stalled(*group, stalled.contains(group)));
-        before = stalled;
     }
 }
 

@@ -91,7 +91,8 @@ impl<'a> Daemons<'a> {
                     .lasting(seconds.max()),
             )
         };
-        self.0.iter().filter_map(of_daemon).collect()
+        // A stalled datanode rejects the requests of its peers.
+        self.0.iter().filter(|it| it.seconds_stalled().is_none()).filter_map(of_daemon).collect()
     }
 
     /// Compares each clock with the median. This machine's clock only breaks a tie.
@@ -121,6 +122,10 @@ impl<'a> Daemons<'a> {
 impl Daemon<'_> {
     fn warning(&self, message: &str, action: &str, advice: &str) -> Problem {
         problem(Severity::Warning, &self.subject, message, action, advice)
+    }
+
+    fn seconds_stalled(&self) -> Option<u64> {
+        self.findings.of(Kind::PipelineStalled).map(|it| it.for_seconds).max()
     }
 
     fn seconds_without(&self, names: &[String]) -> Option<u64> {
@@ -167,7 +172,15 @@ fn of_disks(daemon: &Daemon<'_>) -> Vec<Problem> {
         );
         found.lasting(Some(it.for_seconds))
     });
-    errors.chain(full).chain(inodes).chain(deletions).collect()
+    let stall = daemon.seconds_stalled().map(|seconds| {
+        let found = daemon.warning(
+            "a disk completes no writes",
+            "its pipelines continue without it if they have a quorum",
+            "check the mounts and `dmesg`; repair or replace the disk",
+        );
+        found.lasting(Some(seconds))
+    });
+    errors.chain(stall).chain(full).chain(inodes).chain(deletions).collect()
 }
 
 fn of_identity(daemon: &Daemon<'_>) -> Vec<Problem> {

@@ -1,6 +1,8 @@
 //! Whether clients are served: by the datanodes together, and by each kind of gateway.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use ozone_http::diagnosis::Kind;
 
 use super::{Problem, Severity, problem};
 use crate::{Gateway, GatewayState, Storage};
@@ -9,9 +11,9 @@ const START_DATANODES: &str = "start the datanodes that are down, or check their
 
 pub(super) fn of_availability(storage: &Storage) -> Vec<Problem> {
     let Some(found) = &storage.availability else {
-        return of_heartbeats(storage).into_iter().collect();
+        return of_heartbeats(storage).or_else(|| of_stalls(storage)).into_iter().collect();
     };
-    let mut problems = Vec::new();
+    let mut problems = Vec::from_iter(of_stalls(storage));
     if let Some(id) = found.unreadable_samples.first() {
         let more = if found.has_more_unreadable { " or more" } else { "" };
         problems.push(problem(
@@ -36,6 +38,27 @@ pub(super) fn of_availability(storage: &Storage) -> Vec<Problem> {
         ));
     }
     problems
+}
+
+/// Whether stalled disks leave no quorum in the pipelines that get new blocks.
+fn of_stalls(storage: &Storage) -> Option<Problem> {
+    let (members, open) =
+        [2, 3, 1].iter().find_map(|it| storage.open_pipelines.get_key_value(it))?;
+    let stalls = storage.datanodes.iter().flat_map(|it| it.findings.of(Kind::PipelineStalled));
+    let mut stalled_members = BTreeMap::<&str, usize>::new();
+    for stall in stalls.filter(|it| it.error == members.to_string()) {
+        *stalled_members.entry(&stall.object).or_default() += 1;
+    }
+    let blocked = stalled_members.into_values().filter(|count| 2 * count >= *members).count();
+    (blocked as u64 >= *open).then(|| {
+        problem(
+            Severity::Critical,
+            "writes",
+            "no writable pipeline: too many disks have stalled",
+            "writes wait and then fail",
+            "repair the disks that complete no writes, or add a datanode",
+        )
+    })
 }
 
 /// For an SCM that does not probe.

@@ -273,3 +273,16 @@ fn an_overdue_snapshot_schedule_is_a_warning_that_names_its_bucket() {
     assert_eq!((problem.severity, problem.for_seconds), (Severity::Warning, Some(7)));
     assert!(problem.message.starts_with("the snapshot schedule of /vol/buck is overdue"));
 }
+
+#[test]
+fn a_stalled_disk_is_critical_only_if_its_pipeline_needs_it() {
+    for (size, is_critical) in [(3, false), (2, true)] {
+        let (members, mut storage) = cluster();
+        storage.open_pipelines = [(size, 1)].into();
+        let stall = Finding::new(Kind::PipelineStalled, "p").because(size.to_string());
+        storage.datanodes[0].findings.diagnosis.findings.push(stall);
+        let problems = of(&members, Some(&Ok(storage)));
+        assert!(problems.iter().any(|it| it.message == "a disk completes no writes"));
+        assert_eq!(problems.iter().any(|it| it.severity == Severity::Critical), is_critical);
+    }
+}

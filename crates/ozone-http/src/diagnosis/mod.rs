@@ -60,6 +60,8 @@ pub enum Kind {
     VolumeEmpty,
     /// Blocks cannot be deleted on a datanode's volume.
     DeletionFailing,
+    /// A datanode's disk completes no writes for a pipeline. The error is the number of the pipeline's members.
+    PipelineStalled,
     /// The file system of a directory is nearly out of inodes.
     NoInodes,
     /// No block with a replication factor or an erasure code can be written, for lack of space.
