@@ -65,6 +65,8 @@ pub struct BlockPool {
     block_bytes: u64,
     pools: Arc<Mutex<HashMap<ReplicationConfig, Arc<Pool>>>>,
     outstanding: Arc<Mutex<Outstanding>>,
+    /// The datanodes that do not respond to this OM's probes.
+    silent: Arc<Mutex<ExcludeListProto>>,
 }
 
 #[derive(Default)]
@@ -105,7 +107,7 @@ impl BlockPool {
     pub fn new(scm: ScmBlockClient, owner: &str, block_bytes: u64) -> Self {
         let (pools, outstanding) =
             (Arc::default(), Arc::new(Mutex::new(Outstanding::new(block_bytes))));
-        Self { scm, owner: owner.into(), block_bytes, pools, outstanding }
+        Self { scm, owner: owner.into(), block_bytes, pools, outstanding, silent: Arc::default() }
     }
 
     /// Takes blocks for a session, in the form that `om_core::command::provide` needs.
@@ -184,6 +186,21 @@ impl BlockPool {
         for block in blocks {
             outstanding.committed(block.block_id.container_block_id.local_id, block.length, now);
         }
+    }
+
+    /// Avoids these datanodes where SCM has others. SCM needs most of a minute to notice them, and a Java client that writes to
+    /// a silent leader waits for minutes.
+    pub(crate) fn set_silent<'a>(&self, ids: impl Iterator<Item = &'a DatanodeId>) {
+        let datanodes = ids.take(SUSPECTS_MAX).map(ToString::to_string).collect();
+        let silent = ExcludeListProto { datanodes, ..Default::default() };
+        if std::mem::replace(&mut *self.silent.lock(), silent.clone()) != silent {
+            self.pools.lock().values().for_each(|pool| pool.drop_excluded(&silent));
+        }
+    }
+
+    /// Whether any block was requested since the start.
+    pub(crate) fn was_used(&self) -> bool {
+        !self.pools.lock().is_empty()
     }
 
     /// Stops counting `blocks` as load on their pipelines.
@@ -294,7 +311,10 @@ impl BlockPool {
             }
             pool.state.lock().no_other_since = Some(now);
         }
-        let blocks = self.ask(replication, count, None).await?;
+        // Java's SCM treats exclusions as a preference only for replicated blocks.
+        let is_replicated = !matches!(replication, ReplicationConfig::Ec(_));
+        let silent = is_replicated.then(|| self.silent.lock().clone());
+        let blocks = self.ask(replication, count, silent).await?;
         pool.add(blocks, Instant::now());
         Ok(())
     }

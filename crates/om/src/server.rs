@@ -125,7 +125,8 @@ impl Om {
         let rpc = serve_rpc(conf, &service, address).await?;
         let grpc = serve_grpc(&service, rpc.address(), tls.as_ref(), &stop).await?;
         let http = http::serve(http_ports, &service, &rpc, conf);
-        let locations = service.locations.clone().watch(datanodes.clone(), stop.clone());
+        let pool = service.blocks.pool.clone();
+        let locations = service.locations.clone().watch(datanodes.clone(), pool, stop.clone());
         let mut background = spawn_leader_services(&service, scm_blocks, datanodes, &stop);
         background.push(tokio::spawn(locations));
         background.extend(spawn_member_services(&service, &stop));

@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{Locations, nodes};
+use crate::blocks::BlockPool;
 
 /// The interval between two requests for the list of datanodes: at least, and per datanode.
 const LIST_INTERVAL_MIN: Duration = Duration::from_secs(2);
@@ -26,18 +27,25 @@ const PROBES_MAX: usize = 32;
 const SILENT_MAX: usize = 256;
 
 impl Locations {
-    /// Runs until `stop`. It does nothing while the cache is empty.
-    pub(crate) async fn watch(self: Arc<Self>, datanodes: Datanodes, stop: CancellationToken) {
+    /// Runs until `stop`. It does nothing until clients read or write.
+    pub(crate) async fn watch(
+        self: Arc<Self>,
+        datanodes: Datanodes,
+        pool: BlockPool,
+        stop: CancellationToken,
+    ) {
         let live = Mutex::default();
-        let both = async { tokio::join!(self.follow_scm(&live), self.probe(&datanodes, &live)) };
+        let both = async {
+            tokio::join!(self.follow_scm(&pool, &live), self.probe(&datanodes, &pool, &live))
+        };
         stop.run_until_cancelled(both).await;
     }
 
-    async fn follow_scm(&self, live: &Mutex<Vec<Node>>) {
+    async fn follow_scm(&self, pool: &BlockPool, live: &Mutex<Vec<Node>>) {
         loop {
             let count = self.nodes().listed.len() as u32;
             sleep(LIST_INTERVAL_MIN.max(LIST_INTERVAL_PER_NODE * count)).await;
-            if self.cache.lock().entries.is_empty() {
+            if !pool.was_used() && self.cache.lock().entries.is_empty() {
                 continue;
             }
             match self.update().await {
@@ -73,7 +81,7 @@ impl Locations {
         Ok(live)
     }
 
-    async fn probe(&self, datanodes: &Datanodes, live: &Mutex<Vec<Node>>) {
+    async fn probe(&self, datanodes: &Datanodes, pool: &BlockPool, live: &Mutex<Vec<Node>>) {
         let mut next = 0;
         loop {
             sleep(PROBE_INTERVAL).await;
@@ -89,6 +97,7 @@ impl Locations {
                     datanodes.probe(&live[next]);
                 }
             }
+            pool.set_silent(silent.iter());
             self.set_silent(silent);
         }
     }
