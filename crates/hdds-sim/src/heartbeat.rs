@@ -1,12 +1,14 @@
 //! Registration and heartbeats, as `datanode::heartbeat::endpoint` does them.
 
+use std::collections::BTreeMap;
+
 use datanode::heartbeat::endpoint::to_request;
 use hdds_proto::convert;
 use hdds_proto::hdds::scm_command_proto::Type;
 use hdds_proto::hdds::{
-    ContainerReportsProto, DatanodeDetailsProto, ExtendedDatanodeDetailsProto, LayoutVersionProto,
-    MetadataStorageReportProto, NodeReportProto, PipelineReport, PipelineReportsProto, Port,
-    ScmRegisterRequestProto,
+    CommandQueueReportProto, ContainerReportsProto, DatanodeDetailsProto,
+    ExtendedDatanodeDetailsProto, LayoutVersionProto, MetadataStorageReportProto, NodeReportProto,
+    PipelineReport, PipelineReportsProto, Port, ScmRegisterRequestProto,
 };
 use hdds_types::PipelineId;
 use ratis_core::Role;
@@ -109,6 +111,11 @@ impl World {
         request.node_report = (is_periodic || mail.node_due).then(|| node_report(process));
         request.pipeline_reports =
             (is_periodic || mail.pipelines_due).then(|| pipeline_report(process));
+        let running = process.reconstructions.len() as u32;
+        let mut queued = BTreeMap::from([(i32::from(Type::ReplicateContainerCommand), running)]);
+        process.commands.iter().for_each(|it| *queued.entry(it.command_type).or_default() += 1);
+        let (command, count) = queued.into_iter().unzip();
+        request.command_queue_report = Some(CommandQueueReportProto { command, count });
         if reports_all || mail.containers_due {
             let report = ContainerReportsProto { reports: process.store.container_reports() };
             self.scms.full_report(scm, id, &report, now);
