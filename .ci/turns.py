@@ -27,7 +27,7 @@ TURNS = [
     *scenarios("erasure-coding", 360, "java-datanodes", "java-scm"),
     *scenarios("space", 360, "small-objects large-objects", "erasure-coded-objects open-containers failing-deletion"),
     *scenarios("space", 360, "left-at-zero", "datanode-log-full datanode-metadata-full", "om-full om-log-full scm-full leaders-full"),
-    *scenarios("space", 180, "leader-disk-frozen leader-volume-frozen leader-volume-gone"),
+    *scenarios("space", 180, "leader-disk-frozen leader-volume-frozen leader-volume-gone", "leaders-frozen", "mixed-objects"),
     *scenarios("snapshots", 420, "export", "mixed-group", "distcp", "left-by-java"),
     *scenarios("recovery", 240, "one-om-lost all-oms-lost former-members corrupt-om", "one-scm-lost two-scms-lost scm-without-backup corrupt-scm"),
     *scenarios("recovery", 240, "torn-log full-disk lost-disk datanode-lost", "becomes-secure key-rotation stops-without-leader"),

@@ -20,6 +20,7 @@ MIXED = [10_000, 10_000, 200_000, 200_000]
 # Space is handed out in containers, each a tenth of a disk.
 REFILLED_SHARE_MIN = 0.85
 WRITE_SECONDS_MAX = 2
+MANAGERS = [f"{kind}{number}" for kind in ("om", "scm") for number in (1, 2, 3)]
 NO_SPACE = "No space left on device"
 
 
@@ -176,25 +177,36 @@ def scm_full(options: Options) -> str:
     return survives_full(dataclasses.replace(options, ha=False), ["scm1"], {"ozone.scm.ha.ratis.segment.preallocated.size": "1KB"})
 
 
+def leaders(it: SmallDisks) -> set[str]:
+    status = json.loads(it.admin.attempt("admin", "status", "--json").stdout)
+    return {member["id"] for member in status["ozoneManagers"] + status["scms"] if member["role"] == "LEADER"}
+
+
+def leaders_frozen(options: Options) -> str:
+    """The disk of the leading OM freezes, and then that of the leading SCM. Writes that need new containers go on."""
+    with small_disks(dataclasses.replace(options, ha=True), MANAGERS, 256 * MB) as it:
+        it.serve()
+        slowest = {}
+        for name in sorted(leaders(it)):
+            with frozen(it.disks.points[name]):
+                slowest[name] = round(it.slowest_write([MB, MB], 10), 1)
+                require(name not in leaders(it), f"{name} still leads")
+        return f"the slowest writes in seconds: {slowest}; {it.verify()}"
+
+
 def leaders_full(options: Options) -> str:
     """The disks of the leading OM and SCM fill up. No write fails, and both catch up once there is room."""
-    managers = [f"{kind}{number}" for kind in ("om", "scm") for number in (1, 2, 3)]
-    with small_disks(dataclasses.replace(options, ha=True), managers, 256 * MB) as it:
-
-        def leaders() -> set[str]:
-            status = json.loads(it.admin.attempt("admin", "status", "--json").stdout)
-            return {member["id"] for member in status["ozoneManagers"] + status["scms"] if member["role"] == "LEADER"}
-
+    with small_disks(dataclasses.replace(options, ha=True), MANAGERS, 256 * MB) as it:
         it.serve()
-        full = leaders()
+        full = leaders(it)
         for name in full:
             it.disks.fill(name, 0)
         slowest = it.slowest_write(MIXED, 10)
-        it.until("others lead", lambda: len(now := leaders()) == 2 and not now & full, leaders)
+        it.until("others lead", lambda: len(now := leaders(it)) == 2 and not now & full)
         for name in full:
             it.disks.empty(name)
         # The majorities now need the members whose disks were full.
-        it.down(*leaders())
+        it.down(*leaders(it))
         it.admin.close_containers()
         it.slowest_write(MIXED, 2)
         return f"the slowest write took {slowest:.1f} s; {it.verify()}"
@@ -266,6 +278,7 @@ ALL = [
     om_log_full,
     scm_full,
     leaders_full,
+    leaders_frozen,
     leader_disk_frozen,
     leader_volume_frozen,
     leader_volume_gone,

@@ -1,11 +1,11 @@
 //! Transfers leadership to another member, on an operator's request or when the leader cannot serve
 //! although its log is healthy.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ratis_proto::common::RaftPeerRole;
 
-use crate::{GroupId, MultiRaft, PeerId, RaftError, Role};
+use crate::{GroupId, MultiRaft, PeerId, RaftError, Role, StallDetector};
 
 /// The interval between checks whether this member is fit to be the leader.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
@@ -60,7 +60,7 @@ impl MultiRaft {
     }
 
     /// Transfers leadership away whenever this member is the leader and `is_unfit` returns true,
-    /// or the disk of its log is full. Never returns.
+    /// or the disk of its log is full or has stalled. Never returns.
     pub async fn give_way_while(&self, id: GroupId, is_unfit: impl Fn() -> bool + Sync) {
         let measure = async {
             loop {
@@ -70,8 +70,28 @@ impl MultiRaft {
         };
         tokio::join!(
             measure,
+            self.report_stalls(id),
             self.transfer_while(id, || is_unfit() || self.check_log_space().is_err())
         );
+    }
+
+    /// A group with its own thread needs no reports: its heartbeats stop with its log.
+    async fn report_stalls(&self, id: GroupId) {
+        if self.engine.settings.own_thread {
+            return;
+        }
+        let (mut detector, mut was_stalled) = (StallDetector::default(), false);
+        loop {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            let wait = self.workload(id).map_or(Duration::ZERO, |work| work.under_way);
+            let is_stalled = detector.sample_wait(wait, Instant::now());
+            if is_stalled && !was_stalled {
+                tracing::warn!("the disk of the Raft log has stalled");
+            }
+            if std::mem::replace(&mut was_stalled, is_stalled) || is_stalled {
+                self.set_stalled(id, is_stalled);
+            }
+        }
     }
 
     async fn transfer_while(&self, id: GroupId, is_unfit: impl Fn() -> bool) {

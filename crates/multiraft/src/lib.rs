@@ -55,7 +55,8 @@ mod retry_cache;
 mod settings;
 mod silence;
 mod snapshots;
-pub mod state_machine;
+pub mod stall_detector;
+mod state_machine;
 mod types;
 mod watches;
 
@@ -70,6 +71,7 @@ pub use ratis_log::Workload;
 pub use removal::FinalLog;
 pub use settings::RaftSettings;
 pub use silence::SilentFollower;
+pub use stall_detector::StallDetector;
 pub use state_machine::{
     Committed, Context, KnownReply, StateMachine, StateMachineError, StateMachines, Transaction,
 };

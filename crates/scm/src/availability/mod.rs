@@ -191,6 +191,8 @@ impl Availability {
                 let needed = ec.data as usize + ec.parity as usize;
                 (self.count_reachable(&in_service) + 1..=in_service.len()).contains(&needed)
             }
+            // SCM creates these pipelines on demand.
+            ReplicationConfig::StandAlone(_) => self.count_reachable(&in_service) == 0,
             _ => {
                 let mut own = open().filter(|it| it.replication == *config).peekable();
                 own.peek().is_some()

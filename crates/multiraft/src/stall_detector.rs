@@ -1,0 +1,74 @@
+//! Distinguishes a stalled disk from a busy one.
+//!
+//! A busy disk has long queues, but completes writes all the time. One that pauses and then recovers by itself is given more time
+//! for a while, so that leadership does not move back and forth.
+
+use std::time::{Duration, Instant};
+
+/// How long a disk may complete no write.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// The same for a disk that has paused before. A longer pause was a fault, and does not raise the patience.
+const PATIENCE_MAX: Duration = Duration::from_secs(5);
+/// How long a pause raises the patience.
+const PAUSE_MEMORY: Duration = Duration::from_secs(300);
+
+/// Decides whether one queue of writes has stalled.
+#[derive(Default)]
+pub struct StallDetector {
+    /// The number of finished writes, and since when a write has waited with that number unchanged.
+    waiting: Option<(u64, Instant)>,
+    last_wait: Duration,
+    /// The raised patience, and when it ends.
+    raised: Option<(Duration, Instant)>,
+}
+
+impl StallDetector {
+    /// Takes the number of finished writes if one is under way.
+    pub fn sample_count(&mut self, finished: Option<u64>, now: Instant) -> bool {
+        let unchanged = self.waiting.filter(|(count, _)| Some(*count) == finished);
+        self.waiting = unchanged.or(finished.map(|count| (count, now)));
+        self.sample_wait(unchanged.map_or(Duration::ZERO, |(_, since)| now - since), now)
+    }
+
+    /// Takes the time for which no write has finished. Returns whether that is a stall.
+    pub fn sample_wait(&mut self, wait: Duration, now: Instant) -> bool {
+        let before = std::mem::replace(&mut self.last_wait, wait);
+        let patience = self.raised.filter(|(_, end)| now < *end).map_or(PATIENCE, |(it, _)| it);
+        if wait < before && (PATIENCE..PATIENCE_MAX).contains(&before) {
+            self.raised = Some(((2 * before).clamp(patience, PATIENCE_MAX), now + PAUSE_MEMORY));
+        }
+        wait >= patience
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The samples of ten minutes at which a stall begins.
+    fn stalls(finished: impl Fn(u32) -> Option<u32>) -> Vec<u32> {
+        let (mut detector, start, mut was) = (StallDetector::default(), Instant::now(), false);
+        let begins = |sample: &u32| {
+            let now = start + *sample * Duration::from_millis(100);
+            let is = detector.sample_count(finished(*sample).map(u64::from), now);
+            !std::mem::replace(&mut was, is) && is
+        };
+        (0..6_000).filter(begins).collect()
+    }
+
+    #[test]
+    fn an_idle_disk_and_one_that_is_always_busy_never_stall() {
+        assert!(stalls(|_| None).is_empty());
+        assert!(stalls(|sample| Some(sample / 9)).is_empty());
+    }
+
+    #[test]
+    fn a_disk_that_often_pauses_stalls_once() {
+        assert_eq!(stalls(|sample| Some(sample / 25)), [10]);
+    }
+
+    #[test]
+    fn a_disk_that_freezes_twice_stalls_after_a_second_each_time() {
+        assert_eq!(stalls(|sample| Some((sample / 100).min(1))), [10, 110]);
+    }
+}
