@@ -284,4 +284,17 @@ def back_to_back(options: Options) -> str:
     return "no request failed or was late"
 
 
-ALL = (leaders, every_machine, back_to_back)
+def towards_clients(options: Options) -> str:
+    """A pipeline's leader is silent only towards the clients, so it keeps the leadership. Writes move to other pipelines."""
+    with loaded(options) as load:
+        network, roles = load.five.network, load.five.roles()
+        machine = min(MACHINES, key=lambda machine: ("pipeline" not in roles[machine], "OM" in roles[machine], len(roles[machine])))
+        network.run(machine, "ip", "route", "add", "blackhole", network.addresses[hosts.CLIENT])
+        time.sleep(PHASES["after"])
+        load.await_rounds(1)
+        slowest = max(it.ended - it.began for worker in load.workers if worker.kind != "Java" for it in worker.requests)
+        require(slowest <= 2 * latency.WRITE_SECONDS, f"a request took {slowest:.1f} s")
+    return f"the slowest request took {slowest:.1f} s"
+
+
+ALL = (leaders, every_machine, back_to_back, towards_clients)

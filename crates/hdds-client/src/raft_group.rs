@@ -58,7 +58,7 @@ pub trait RaftGroup: Send + Sync {
         level: WatchLevel,
     ) -> BoxFuture<'static, Result<Vec<(String, u64)>, RaftGroupError>>;
 
-    /// Returns the UUIDs of the unreachable members that cost the group its quorum at the last
+    /// Returns the UUIDs of the unreachable members that cost the group its quorum or leader at the last
     /// write failure.
     fn absent(&self) -> Vec<String> {
         Vec::new()

@@ -418,9 +418,8 @@ impl OpenKey {
         while let Some(location) = self.reserved.pop_front() {
             self.exclude_silent(&location);
             let excluded = location.pipeline.as_ref().is_some_and(|pipeline| {
-                // A block group needs all its datanodes.
                 self.exclude.covers(pipeline.id, location.block.container)
-                    || self.is_striped()
+                    || self.needs_replacement(pipeline)
                         && pipeline.nodes.iter().any(|node| self.exclude.has_node(&node.uuid))
             });
             if !excluded {
@@ -437,10 +436,16 @@ impl OpenKey {
         }
     }
 
-    /// Excludes the silent datanodes of a block group, each once. A Raft pipeline goes on without them.
+    /// Whether a pipeline is worth replacing for one member: a block group needs all, and a Raft pipeline its leader.
+    fn needs_replacement(&self, pipeline: &hdds_client::Pipeline) -> bool {
+        let leader = pipeline.nodes.iter().find(|it| Some(&it.uuid) == pipeline.leader.as_ref());
+        self.is_striped() || leader.is_some_and(|it| self.client.blocks.is_silent(it))
+    }
+
+    /// Excludes the silent datanodes of a pipeline that depends on them, each once.
     fn exclude_silent(&mut self, location: &BlockLocation) -> bool {
-        let group = location.pipeline.as_ref().filter(|_| self.is_striped());
-        group.is_some_and(|group| self.exclude.add_silent(&self.client.blocks, group))
+        let pipeline = location.pipeline.as_ref().filter(|it| self.needs_replacement(it));
+        pipeline.is_some_and(|it| self.exclude.add_silent(&self.client.blocks, it))
     }
 
     async fn allocate(&mut self) -> Result<BlockLocation, ClientError> {

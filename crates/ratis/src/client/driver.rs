@@ -8,7 +8,7 @@
 //! | no answer for a moment, and another member leads | again at that member |
 //! | StateMachine | only this request fails |
 //! | GroupMismatch | everything fails: the pipeline is gone |
-//! | nothing succeeds for a moment, and most members take no connection | everything fails |
+//! | nothing succeeds for a moment, and the leader or most members take no connection | everything fails |
 //!
 //! On a new stream the oldest request goes first and alone (`isFirst`); the others follow when it is
 //! answered. Otherwise a server that becomes ready in between could take a later one before it.
@@ -30,6 +30,7 @@ use tonic::Status;
 use uuid::Uuid;
 
 use crate::channel::{Channels, Lane};
+use crate::client::liveness_probe::Unreachable;
 use crate::client::search::{RetryReason, Search};
 use crate::client::stream::{Stream, StreamEvent};
 use crate::client::{Answer, ClientError, ClientReply, ClientSettings, Command, Known};
@@ -128,7 +129,7 @@ pub(crate) struct Driver {
     silences: u32,
     /// When the next liveness probe is due, unless a request completes first.
     liveness_probe_due: Option<Instant>,
-    liveness_probe: Option<BoxFuture<'static, Option<Vec<Bytes>>>>,
+    liveness_probe: Option<BoxFuture<'static, Unreachable>>,
     /// The checks since the target last replied or was chosen.
     quiet_checks: u32,
     /// Yields the id of another member that leads.
@@ -572,16 +573,27 @@ impl Driver {
         (self.liveness_probe_due, self.liveness_probe) = (None, None);
     }
 
-    /// Handles the result of a liveness probe: all requests fail if no quorum is reachable.
-    fn called(&mut self, absent: Option<Vec<Bytes>>) {
+    /// Handles the result of a liveness probe: all requests fail if no quorum is reachable, or if the target is silent and
+    /// has no successor yet. The other members may still reach it.
+    fn called(&mut self, Unreachable { all: absent, silent }: Unreachable) {
         self.liveness_probe = None;
-        let Some(absent) = absent else { return };
+        let has_quorum = 2 * absent.len() < self.peers.len();
+        if has_quorum && !self.peers.get(self.target).is_some_and(|it| silent.contains(&it.id)) {
+            return;
+        }
         for peer in self.peers.iter().filter(|peer| absent.contains(&peer.id)) {
             self.channels.forget(liveness_probe::address(peer));
         }
         let names: Vec<String> = absent.iter().map(|id| ids::peer_text(id)).collect();
         self.known.lock().absent.clone_from(&names);
-        self.fail_all(&ClientError::NoMajority(names));
+        self.fail_all(&match has_quorum {
+            true => ClientError::TimedOut {
+                after: liveness_probe::CONNECT_TIMEOUT,
+                last: "failed to connect to the leader".to_owned(),
+            },
+            false => ClientError::NoMajority(names),
+        });
+        self.leaderless_since = self.leaderless_since.filter(|_| !has_quorum);
     }
 
     /// A gRPC error without a call id is about the oldest request, as replies come in order.
@@ -599,8 +611,7 @@ impl Driver {
         let late = |since: Instant, limit: Duration| now.duration_since(since) > limit;
         if now >= *self.liveness_probe_due.get_or_insert(now + LIVENESS_PROBE_AFTER) {
             self.liveness_probe_due = Some(now + LIVENESS_PROBE_INTERVAL);
-            self.liveness_probe =
-                Some(liveness_probe::missed_for_a_majority(self.peers.clone()).boxed());
+            self.liveness_probe = Some(liveness_probe::run(self.peers.clone()).boxed());
         }
         self.quiet_checks = self.quiet_checks.saturating_add(1);
         if self.quiet_checks == SUCCESSOR_AFTER_CHECKS && self.peers.len() > 1 {

@@ -1,4 +1,4 @@
-//! Detects a lost quorum by opening a TCP connection to each group member.
+//! Detects a lost quorum or an unreachable leader by opening a TCP connection to each group member.
 //!
 //! A leader without followers is silent until its election timeout, and a follower only replies
 //! NotLeader. Probing the ports is faster and also works with Java servers.
@@ -11,22 +11,30 @@ use ratis_proto::common::RaftPeerProto;
 use tokio::net::TcpStream;
 
 /// The probe's connect timeout, long enough for TCP to retransmit a lost SYN.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Where a member serves clients.
 pub(super) fn address(peer: &RaftPeerProto) -> &str {
     if peer.client_address.is_empty() { &peer.address } else { &peer.client_address }
 }
 
-/// Returns the ids of the unreachable members if the rest are no quorum. Returns `None` if all are
-/// unreachable, since the fault may then be the client's.
-pub(super) async fn missed_for_a_majority(peers: Vec<RaftPeerProto>) -> Option<Vec<Bytes>> {
-    let members = peers.len();
-    let asked = peers.into_iter().map(|peer| async move {
-        let connecting = TcpStream::connect(address(&peer));
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
-        (!matches!(connected, Ok(Ok(_)))).then_some(peer.id)
-    });
-    let absent: Vec<Bytes> = join_all(asked).await.into_iter().flatten().collect();
-    (1..=members / 2).contains(&(members - absent.len())).then_some(absent)
+/// The members that took no connection.
+#[derive(Default)]
+pub(super) struct Unreachable {
+    pub all: Vec<Bytes>,
+    /// Those that did not even refuse it.
+    pub silent: Vec<Bytes>,
+}
+
+/// Probes all members. If none is reachable, the result is empty, since the fault may be the client's.
+pub(super) async fn run(peers: Vec<RaftPeerProto>) -> Unreachable {
+    let connect = |peer| tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address(peer)));
+    let attempts: Vec<_> = peers.iter().map(connect).collect();
+    let results = join_all(attempts).await;
+    let mut found = Unreachable::default();
+    for (peer, result) in peers.iter().zip(results).filter(|(_, it)| !matches!(it, Ok(Ok(_)))) {
+        found.all.push(peer.id.clone());
+        found.silent.extend(result.is_err().then(|| peer.id.clone()));
+    }
+    if found.all.len() == peers.len() { Unreachable::default() } else { found }
 }

@@ -229,7 +229,7 @@ impl RaftClient {
         self.known.lock().leader.as_ref().map(|id| ids::peer_text(id))
     }
 
-    /// Returns the ids of the unreachable members that caused a loss of quorum. A successful
+    /// Returns the ids of the unreachable members that caused the last failure. A successful
     /// request clears the list.
     pub fn absent(&self) -> Vec<String> {
         self.known.lock().absent.clone()
