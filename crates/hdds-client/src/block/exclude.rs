@@ -27,11 +27,16 @@ pub struct ExcludeList {
     /// Set once an allocation failed with the lagging datanodes excluded. Lag is tolerated from
     /// then on.
     tolerates_lag: bool,
+    /// The datanodes that have failed or lagged, the most recent last.
+    recent: Vec<String>,
 }
 
 impl ExcludeList {
     /// Adds an exclusion, ignoring duplicates.
     pub fn add(&mut self, item: Exclude) {
+        if let Exclude::Node(node) = &item {
+            self.note_recent(node);
+        }
         if !self.items.contains(&item) {
             self.items.push(item);
         }
@@ -39,7 +44,13 @@ impl ExcludeList {
 
     /// Excludes a lagging datanode for as long as blocks can be allocated without it.
     pub fn add_lagging(&mut self, node: String) {
+        self.note_recent(&node);
         self.lagging.push(node);
+    }
+
+    fn note_recent(&mut self, node: &str) {
+        self.recent.retain(|other| other != node);
+        self.recent.push(node.to_owned());
     }
 
     /// Excludes the silent members of a pipeline as lagging. Returns whether that excluded another datanode.
@@ -47,7 +58,7 @@ impl ExcludeList {
         let before = self.lagging.len();
         for node in &pipeline.nodes {
             if datanodes.is_silent(node) && self.may_replace(&node.uuid) {
-                self.lagging.push(node.uuid.clone());
+                self.add_lagging(node.uuid.clone());
             }
         }
         self.lagging.len() > before
@@ -91,12 +102,13 @@ impl ExcludeList {
         })
     }
 
-    /// Converts the list to the protobuf message for a block allocation request.
+    /// Converts the list to the protobuf message for a block allocation request. The datanode that failed last is last.
     pub fn to_wire(&self) -> ExcludeListProto {
-        let mut list = ExcludeListProto { datanodes: self.lagging.clone(), ..Default::default() };
+        let datanodes = self.recent.iter().filter(|it| self.has_node(it)).cloned().collect();
+        let mut list = ExcludeListProto { datanodes, ..Default::default() };
         for item in &self.items {
             match item {
-                Exclude::Node(id) => list.datanodes.push(id.clone()),
+                Exclude::Node(_) => {}
                 Exclude::Container(id) => list.container_ids.push(id.0.cast_signed()),
                 Exclude::Pipeline(id) => {
                     list.pipeline_ids.push(convert::pipeline_id_proto(*id));

@@ -448,11 +448,29 @@ impl OpenKey {
         pipeline.is_some_and(|it| self.exclude.add_silent(&self.client.blocks, it))
     }
 
+    /// SCM ignores all exclusions if they leave too few datanodes. A block group then does without the oldest, whose datanodes are
+    /// the most likely to have recovered.
     async fn allocate(&mut self) -> Result<BlockLocation, ClientError> {
+        let mut exclude = self.exclude.to_wire();
+        loop {
+            let location = self.allocate_without(exclude.clone()).await?;
+            let mut nodes = location.pipeline.iter().flat_map(|it| &it.nodes);
+            let is_ignored = nodes.any(|node| exclude.datanodes.contains(&node.uuid));
+            if !(self.is_striped() && is_ignored && exclude.datanodes.len() > 1) {
+                return Ok(location);
+            }
+            exclude.datanodes.remove(0);
+        }
+    }
+
+    async fn allocate_without(
+        &mut self,
+        exclude: hdds_proto::hdds::ExcludeListProto,
+    ) -> Result<BlockLocation, ClientError> {
         let allocate = AllocateBlockRequest {
             key_args: KeyArgs::clone(&self.args),
             client_id: self.session,
-            exclude_list: Some(self.exclude.to_wire()),
+            exclude_list: Some(exclude),
             key_location: None,
         };
         let request = OmRequest {

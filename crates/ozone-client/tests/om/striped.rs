@@ -114,3 +114,18 @@ async fn a_lagging_datanode_is_waited_for_if_there_is_no_other() {
     // A busy machine may hide the lag.
     assert!(matches!(tokio::join!(scenario(false), scenario(true)), (0 | 1, 0 | 2)));
 }
+
+#[tokio::test]
+async fn the_oldest_exclusion_is_dropped_if_too_few_datanodes_are_left() {
+    let cluster = FakeCluster::start(5).await;
+    let hung = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let [old, new] = hung.each_ref().map(|it| it.local_addr().unwrap().port());
+    let healthy = ports(&cluster);
+    let with = |port| group(&[&healthy[..LAGGING], &[port], &healthy[LAGGING + 1..]].concat());
+    let (first, second, last) = (with(old), with(new), group(&healthy));
+    let allocate = move |excluded: &[String]| {
+        Some(if excluded.contains(&uuid_of(old)) { second.clone() } else { last.clone() })
+    };
+    let (allocations, _) = put(vec![first], allocate).await;
+    assert_eq!(allocations.last().unwrap(), &[uuid_of(new)]);
+}
