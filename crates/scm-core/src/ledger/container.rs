@@ -279,6 +279,14 @@ impl Container {
             ReplicationConfig::Ec(ec) => ec.data,
             _ => 0,
         };
+        // Without a sequence id, replicas that never had a block would make the container look empty while enough others to
+        // read it are offline. The data checksum includes deleted blocks.
+        if let ReplicationConfig::Ec(ec) = self.replication
+            && self.replicas.len() <= ec.parity as usize
+            && self.replicas.iter().all(|it| it.empty && it.checksum == 0)
+        {
+            return;
+        }
         // In an EC container, only the first replica and the parity replicas hold a part of every
         // block.
         let counts = |r: &&Replica| r.index <= 1 || u32::from(r.index) > data;

@@ -366,6 +366,21 @@ fn a_deleted_container_is_restored_by_a_replica_that_missed_no_deletion() {
     assert_eq!(world.core.ledger.container(ID).unwrap().state, ContainerState::Closed);
 }
 
+#[test]
+fn a_replica_that_never_had_a_block_does_not_make_an_offline_container_empty() {
+    let mut world = with_container(&["/a"; 6]);
+    kill(&mut world, &[1, 2, 3, 4, 5]);
+    let empty = ContainerReplicaProto {
+        key_count: Some(0),
+        is_empty: Some(true),
+        data_checksum: Some(0),
+        ..unit(1, State::Closed)
+    };
+    world.report(6, empty);
+    turn(&mut world);
+    assert_eq!(world.core.ledger.container(ID).unwrap().state, ContainerState::Closed);
+}
+
 /// Datanodes execute SCM's commands late or never, while replicas are corrupted and datanodes die, return and leave.
 #[test]
 fn no_command_destroys_an_index_and_the_container_ends_complete_and_scattered() {
