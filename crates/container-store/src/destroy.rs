@@ -488,12 +488,15 @@ fn empty_trash(
 }
 
 /// Whether a file may hold committed data. Interrupted writes leave empty files, and block files that the whole log of a sealed
-/// replica has not committed.
+/// replica has not committed. An interrupted repair leaves block files too; a recorded deletion shows that no rows were lost.
 fn has_data(container: &Container) -> bool {
-    let (host, is_sealed) = (container.host(), container.last_log_term().is_some());
+    let has_deleted = container.counters.delete_transaction.load(Ordering::Acquire) > 0;
+    let has_all_rows = container.last_log_term().is_some()
+        || container.replica_index() > 0 && has_deleted && container.doubt().is_none();
+    let host = container.host();
     host.entries(&container.chunks_dir()).iter().any(|entry| {
         let is_empty = host.metadata(&entry.path).is_ok_and(|it| it.len == 0);
-        !(is_empty || is_sealed && crate::scanner::block_of(entry).is_some())
+        !(is_empty || has_all_rows && crate::scanner::block_of(entry).is_some())
     })
 }
 
