@@ -283,7 +283,7 @@ impl Container {
         // read it are offline. The data checksum includes deleted blocks.
         if let ReplicationConfig::Ec(ec) = self.replication
             && self.replicas.len() <= ec.parity as usize
-            && self.replicas.iter().all(|it| it.empty && it.checksum == 0)
+            && self.replicas.iter().all(|it| it.keys == 0 && it.checksum == 0)
         {
             return;
         }

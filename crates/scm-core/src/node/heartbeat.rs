@@ -87,7 +87,9 @@ impl Core {
         let (is_leader, layout) = (self.leader_term.is_some(), self.ledger.layout_version());
         let Some(node) = self.nodes.get_mut(id) else { return false };
         node.last_heartbeat = now;
-        self.pipelines_wanted |= std::mem::take(&mut node.is_silent);
+        if std::mem::take(&mut node.is_silent) {
+            (self.pipelines_wanted, node.returned_at) = (true, now);
+        }
         if let Some(layout) = &request.data_node_layout_version {
             node.metadata_layout = layout.metadata_layout_version;
         }

@@ -65,6 +65,8 @@ pub struct Node {
     pub last_heartbeat: Millis,
     /// Whether the datanode has missed a heartbeat. It gets no new work, long before it is stale.
     pub is_silent: bool,
+    /// When the datanode last registered, or ended a silence.
+    pub(crate) returned_at: Millis,
     /// Since when the datanode has reported that no replication is queued or running.
     pub(crate) idle_since: Option<Millis>,
     /// The latest reports of the datanode's data volumes.

@@ -107,7 +107,7 @@ impl Core {
             node.persisted = reported;
             node.metadata_layout = metadata_layout;
             node.last_heartbeat = now;
-            node.is_silent = false;
+            (node.is_silent, node.returned_at) = (false, now);
             node.health = health;
             let index = node.index;
             let (kept, kept_expiry) = (node.operational, node.operational_expiry);
@@ -132,6 +132,7 @@ impl Core {
             metadata_layout,
             last_heartbeat: now,
             is_silent: false,
+            returned_at: now,
             idle_since: None,
             storage: Vec::new(),
             metadata_storage: Vec::new(),

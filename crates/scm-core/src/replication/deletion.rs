@@ -70,6 +70,11 @@ impl Core {
                 self.propose(ReplicatedCall::UpdateContainerState { id, event, sequence });
                 Outcome::Done
             }
+            Ok(Permit::Replica { node, .. })
+                if reason == DeleteReason::MakesRoom(node) && self.may_be_alone(id, node) =>
+            {
+                Outcome::Later
+            }
             Ok(Permit::Replica { node, index, force, kept }) => {
                 let command = Command::DeleteContainer { container: id, force, index, kept };
                 self.send_deletion(id, (node, index), command, now)
@@ -81,6 +86,16 @@ impl Core {
                 Outcome::Done
             }
         }
+    }
+
+    /// Whether no other datanode with a replica has been heard since this one returned. They count as healthy for minutes after
+    /// they have failed.
+    fn may_be_alone(&self, id: ContainerId, node: NodeIndex) -> bool {
+        let returned_at = self.nodes.at(node).map_or(0, |it| it.returned_at);
+        let replicas = self.ledger.container(id).into_iter().flat_map(|it| &it.replicas);
+        let mut others =
+            replicas.filter(|it| it.node != node).filter_map(|it| self.nodes.at(it.node));
+        others.all(|other| other.is_silent || other.last_heartbeat < returned_at)
     }
 
     fn send_deletion(

@@ -527,3 +527,15 @@ fn a_replication_is_retried_early_only_if_its_source_does_not_have_the_command()
         assert_eq!(copies(&turn(&mut world)).len(), retries);
     }
 }
+
+#[test]
+fn a_returned_replica_makes_room_only_after_another_datanode_was_heard() {
+    let mut world = cluster(&["/a"; 3]);
+    let id = closed(&mut world, 900, &[1, 2, 3]);
+    world.pass(1_000);
+    world.register(1);
+    world.report(1, replica(id.0, State::Unhealthy, SEQUENCE, 100));
+    assert!(deletions(&turn(&mut world)).is_empty());
+    world.pass(30_000);
+    assert_eq!(deletions(&turn(&mut world)), [1]);
+}
