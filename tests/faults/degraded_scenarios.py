@@ -23,6 +23,8 @@ SHORT_TIMEOUTS: dict[str, object] = {
     "hdds.scm.wait.time.after.safemode.exit": "5s",
     **{f"{prefix}.block.deleting.service.interval": "2s" for prefix in ("ozone", "hdds.scm", "hdds.datanode")},
 }
+OM_NOTICES_SECONDS = 5
+RECOVER = ("admin", "om", "lease", "recover", "--path")
 WARNING = "two replicas"
 
 
@@ -102,10 +104,9 @@ def survivors_restart(options: Options) -> str:
     return one_away(options, SHORT_TIMEOUTS, 45, ("scm1", "scm2", "dn1", "dn2"))
 
 
-def lagging_survivor(options: Options) -> str:
-    """Only a replica that has missed an hsync is left. Neither a reader nor a lease recovery accepts its length."""
+def outlives_the_others(options: Options, settings: dict[str, object], is_closed: bool) -> str:
     require_java()
-    with deployed(options, SHORT_TIMEOUTS | HSYNC | {"ozone.om.lease.soft.limit": "1s"}) as it, it.running(secure=False):
+    with deployed(options, settings | HSYNC | {"ozone.om.lease.soft.limit": "1s"}) as it, it.running(secure=False):
         file = HsyncedFile(it)
         try:
             file.append(1000)
@@ -113,13 +114,16 @@ def lagging_survivor(options: Options) -> str:
             file.append(2000)
         finally:
             file.kill()
-        it.close_containers()
+        if is_closed:
+            it.close_containers()
         it.crash("dn1", "dn2")
-        it.until("SCM knows no replica", lambda: not any(map(it.admin.replicas, it.admin.containers())), it.replica_states)
+        if is_closed:
+            it.until("SCM knows no replica", lambda: not any(map(it.admin.replicas, it.admin.containers())), it.replica_states)
         it.up("dn3")
-        it.until("dn3 has reported", lambda: any(map(it.admin.replicas, it.admin.containers())))
+        it.await_ready("dn3")
+        time.sleep(OM_NOTICES_SECONDS)
         path = f"ofs://{it.om}{file.PATH}"
-        recover = ("admin", "om", "lease", "recover", "--path", path)
+        recover = (*RECOVER, path)
         require(it.admin.attempt("fs", "-get", path, options.root / "short").returncode, "a reader got a truncated file")
         require(it.admin.attempt(*recover).returncode, "the lease was recovered from a replica that is behind")
         it.up("dn1", "dn2")
@@ -127,4 +131,29 @@ def lagging_survivor(options: Options) -> str:
         return file.verify()
 
 
-ALL = (short_timeouts, survivors_restart, lagging_survivor, default_timeouts)
+def lagging_survivor(options: Options) -> str:
+    """Only a replica that has missed an hsync is left. Neither a reader nor a lease recovery accepts its length."""
+    return outlives_the_others(options, SHORT_TIMEOUTS, is_closed=True)
+
+
+def lagging_member(options: Options) -> str:
+    """The same while the container is open."""
+    return outlives_the_others(options, {}, is_closed=False)
+
+
+def closing_container(options: Options) -> str:
+    """A lease recovery fences the writer while its container waits to be closed, as it does after the failure of a datanode."""
+    require_java()
+    with deployed(options, HSYNC | {"ozone.om.lease.soft.limit": "1s"}) as it, it.running(secure=False), contextlib.ExitStack() as cleanup:
+        file = HsyncedFile(it)
+        cleanup.callback(file.kill)
+        file.append(1000)
+        file.append(1000)
+        it.admin.close_containers()
+        it.until("the lease is recovered", lambda: not it.admin.attempt(*RECOVER, f"ofs://{it.om}{file.PATH}").returncode)
+        with contextlib.suppress(RuntimeError):
+            file.append(1000)
+        return file.verify()
+
+
+ALL = (short_timeouts, survivors_restart, lagging_survivor, lagging_member, closing_container, default_timeouts)

@@ -350,7 +350,7 @@ impl Service {
                 if let [key] = &mut command::keys_in(&mut reply)[..]
                     && let Some(block) = self.locations.doubtful_block(key)
                 {
-                    Box::pin(self.locations.omit_incomplete(block)).await;
+                    Box::pin(self.preparer.lengths.guard_reader(block)).await;
                 }
                 if let Some(client) = self.client_location(context, request).await {
                     let keys = command::keys_in(&mut reply);

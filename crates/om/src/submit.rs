@@ -129,7 +129,7 @@ impl Service {
         if blocks.is_empty() {
             return bytes;
         }
-        let filled = blocks.into_iter().map(|block| self.locations.fill_complete(block));
+        let filled = blocks.into_iter().map(|block| self.preparer.lengths.guard(block));
         match futures_util::future::try_join_all(filled).await {
             Ok(_) => {
                 if let Some(secured) = &self.access.secured {
@@ -138,7 +138,7 @@ impl Service {
                 encode(&reply)
             }
             Err(error) => {
-                let error = OmError::new(Status::ScmGetPipelineException, error.to_string());
+                let error = OmError::new(Status::ScmGetPipelineException, format!("{error:#}"));
                 reply.recover_lease_response = None;
                 command::set_error(&mut reply, error);
                 encode(&reply)

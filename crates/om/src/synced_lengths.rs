@@ -1,4 +1,4 @@
-//! Asks datanodes how long the last blocks of hsynced files are, for snapshots and lease expiry.
+//! Asks datanodes how long the last blocks of hsynced files are, for snapshots, readers and lease recovery.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::tables::Tables;
 
 /// Files whose datanodes are asked at the same time.
 pub(crate) const CONCURRENT_FILES: usize = 16;
-/// How long a snapshot waits for the length of one file.
+/// How long a request waits for the length of one file.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The clients that find the length of a block.
@@ -68,6 +68,41 @@ impl SyncedLengths {
         extend(block, &location, longest_replica(&self.datanodes, &location, needed).await?)
     }
 
+    /// Locates a block whose length a client will take from any replica that responds. Fails if those that respond may be behind.
+    /// The block gets the latest BCSID, which such a replica rejects.
+    pub async fn guard(&self, block: &mut KeyLocation) -> anyhow::Result<()> {
+        let state = self.locations.fill_complete(block).await?;
+        let replicas = block.pipeline.as_ref().map_or(0, |it| it.members.len());
+        if state == LifeCycleState::Closed || replicas < 2 {
+            return Ok(());
+        }
+        let location = self.authorized(&mut block.clone());
+        let length = longest_replica(&self.datanodes, &location, Replicas::Majority);
+        let length = tokio::time::timeout(MEASURE_TIMEOUT, length).await.context("timed out");
+        let length = length.and_then(|it| Ok(it?)).with_context(|| {
+            format!(
+                "the hsynced length of block {} is unknown: most of its datanodes do not respond",
+                location.block
+            )
+        })?;
+        let bcsid = &mut block.block_id.block_commit_sequence_id;
+        *bcsid = length.map(|it| it.bcsid).max(*bcsid);
+        Ok(())
+    }
+
+    /// Like [`Self::guard`], but a failure only leaves the block without replicas: the caller may just want the file's status.
+    pub async fn guard_reader(&self, block: &mut KeyLocation) {
+        let guarded = tokio::time::timeout(MEASURE_TIMEOUT, self.guard(block)).await;
+        if let Err(error) = guarded.context("timed out").flatten()
+            && let Some(pipeline) = &mut block.pipeline
+        {
+            tracing::debug!("withholding the location of an open file: {error:#}");
+            pipeline.members.clear();
+            pipeline.member_orders.clear();
+            pipeline.member_replica_indexes.clear();
+        }
+    }
+
     /// Finalizes a block on its datanodes and sets its final length. `replicas` is the required replica count.
     pub async fn finalize(&self, block: &mut KeyLocation, replicas: usize) -> anyhow::Result<()> {
         let (state, location, found) = self.locate(block).await?;
@@ -92,14 +127,17 @@ impl SyncedLengths {
     ) -> anyhow::Result<(LifeCycleState, BlockLocation, usize)> {
         let id = block.block_id.container_block_id.container_id;
         let state = self.locations.fill_complete(block).await?;
-        let pipeline = block.pipeline.take().filter(|it| !it.members.is_empty());
-        let pipeline =
-            pipeline.with_context(|| format!("SCM has no location of container {id}"))?;
-        self.access.let_write(&crate::users::process_user(), std::slice::from_mut(block));
-        let found = pipeline.members.len();
-        let (token, pipeline) = (block.token.as_ref(), Some(&pipeline));
-        let location = BlockLocation::from_wire(&block.block_id, 0, block.length, token, pipeline);
+        let location = self.authorized(block);
+        let found = block.pipeline.take().map_or(0, |it| it.members.len());
+        ensure!(found > 0, "SCM has no location of container {id}");
         Ok((state, location, found))
+    }
+
+    /// Gives a block a token for this OM, and returns its location.
+    fn authorized(&self, block: &mut KeyLocation) -> BlockLocation {
+        self.access.let_write(&crate::users::process_user(), std::slice::from_mut(block));
+        let (token, pipeline) = (block.token.as_ref(), block.pipeline.as_ref());
+        BlockLocation::from_wire(&block.block_id, 0, block.length, token, pipeline)
     }
 }
 

@@ -32,14 +32,18 @@ pub(super) struct Entry {
     revised: Arc<Known>,
     version: u64,
     is_degraded: bool,
+    lacks_majority: bool,
+    /// Its replicas may all be copies of one that is behind.
+    is_quasi_closed: bool,
 }
 
 impl Entry {
     fn revise(&mut self, nodes: &NodeTable) {
         let pipeline = &self.reported.pipeline;
         let healthy = pipeline.members.iter().filter(|it| nodes.health(it) == Health::Healthy);
-        self.is_degraded =
-            healthy.count() < required_replicas(pipeline).max(pipeline.members.len());
+        let (healthy, required) = (healthy.count(), required_replicas(pipeline));
+        self.is_degraded = healthy < required.max(pipeline.members.len());
+        self.lacks_majority = 2 * healthy <= required;
         (self.revised, self.version) = (self.for_readers(nodes, self.may_omit), nodes.version);
     }
 
@@ -67,9 +71,9 @@ impl Cache {
         Some(&entry.revised)
     }
 
-    /// Whether a container lacked healthy replicas at its last use.
-    pub fn is_degraded(&self, container: i64) -> bool {
-        self.entries.get(&container).is_some_and(|entry| entry.is_degraded)
+    /// Whether the healthy replicas of a container may all have missed an acknowledged write.
+    pub fn may_be_behind(&self, container: i64) -> bool {
+        self.entries.get(&container).is_some_and(|it| it.lacks_majority || it.is_quasi_closed)
     }
 
     /// Caches a location that was requested at `reported_at`, and returns it: with all its members if `is_complete`.
@@ -83,8 +87,16 @@ impl Cache {
         let may_omit = info.state() == LifeCycleState::Closed
             || reported.pipeline.ec_replication_config.is_some();
         let revised = reported.clone();
-        let mut entry =
-            Entry { reported, reported_at, may_omit, revised, version: 0, is_degraded: false };
+        let mut entry = Entry {
+            reported,
+            reported_at,
+            may_omit,
+            revised,
+            version: 0,
+            is_degraded: false,
+            lacks_majority: false,
+            is_quasi_closed: info.state() == LifeCycleState::QuasiClosed,
+        };
         entry.revise(&self.nodes);
         let found =
             if is_complete { entry.for_readers(&self.nodes, false) } else { entry.revised.clone() };

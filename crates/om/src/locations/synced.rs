@@ -4,12 +4,12 @@
 //! replicas like all others, and omits those on dead datanodes.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use hdds_proto::convert;
 use hdds_proto::hdds::{
-    ContainerWithPipeline, DatanodeDetailsProto, LifeCycleState, Pipeline, ScmContainerReplicaProto,
+    ContainerWithPipeline, DatanodeDetailsProto, LifeCycleState, Pipeline, PipelineState,
+    ScmContainerReplicaProto,
 };
 use hdds_types::ContainerId;
 use om_core::key;
@@ -18,9 +18,6 @@ use om_proto::{KeyInfo, KeyLocation};
 use super::cache::required_replicas;
 use super::nodes::Health;
 use super::{Locations, container_of, for_clients};
-
-/// A reader keeps the cached location if SCM takes longer.
-const READER_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Locations {
     /// Sets the pipeline from which the final length of a block is taken. Returns the state of its container.
@@ -39,23 +36,11 @@ impl Locations {
         Ok(found.container_info.state())
     }
 
-    /// The last block of a key, if readers take its length from the replicas and some of these are unavailable.
+    /// The last block of a key, if readers take its length from the replicas and these may be behind.
     pub(crate) fn doubtful_block<'a>(&self, key: &'a mut KeyInfo) -> Option<&'a mut KeyLocation> {
         key::hsync_client(key)?;
         let last = key.key_location_list.last_mut()?.key_locations.last_mut()?;
-        self.cache.lock().is_degraded(container_of(last)).then_some(last)
-    }
-
-    /// Removes the replicas that are known to be behind from a reader's location, even if none is left.
-    pub(crate) async fn omit_incomplete(&self, block: &mut KeyLocation) {
-        let found = tokio::time::timeout(READER_TIMEOUT, self.find_complete(block)).await;
-        match found.context("timed out").flatten() {
-            Ok((found, _)) if found.container_info.state() == LifeCycleState::Closed => {
-                block.pipeline = Some(found.pipeline);
-            }
-            Ok(_) => {}
-            Err(error) => tracing::debug!(%error, "failed to check the replicas of an open file"),
-        }
+        self.cache.lock().may_be_behind(container_of(last)).then_some(last)
     }
 
     /// Returns the location of a block, and whether its longest replica is known to have all acknowledged data.
@@ -66,6 +51,16 @@ impl Locations {
         let id = ContainerId(container_of(block).cast_unsigned());
         let mut found = self.ask(vec![id]).await?.pop().ok_or_else(|| super::not_found(id))?;
         let ContainerWithPipeline { container_info: info, pipeline } = &mut found;
+        // The replicas of a closing container may take writes for minutes. Only their Raft group can fence the writer.
+        let closing = info.pipeline_id.as_ref().filter(|_| info.state() == LifeCycleState::Closing);
+        if let Some(group) = closing.and_then(convert::pipeline_id)
+            && let Ok(mut group) = self.scm.get_pipeline(group).await
+        {
+            for_clients(&mut group);
+            group.set_state(PipelineState::PipelineOpen);
+            *pipeline = group;
+            return Ok((found, true));
+        }
         for_clients(pipeline);
         // The location of an open container lists all its datanodes. No length is taken from an empty or erasure-coded one.
         if info.state() == LifeCycleState::Open
@@ -77,7 +72,9 @@ impl Locations {
         let mut replicas = self.scm.get_container_replicas(id).await?;
         replicas.retain(|replica| pipeline.members.iter().any(|member| is_on(replica, member)));
         let origins = BTreeSet::from_iter(replicas.iter().map(|it| &it.place_of_birth)).len();
-        let mut is_complete = 2 * origins > required_replicas(pipeline);
+        let open = replicas.iter().filter(|it| it.state == "OPEN").count();
+        let is_majority = |count| 2 * count > required_replicas(pipeline);
+        let mut is_complete = is_majority(origins) && !is_majority(open);
         if info.state() == LifeCycleState::Closed {
             replicas.retain(|it| it.sequence_id >= info.sequence_id());
             if replicas.is_empty() {

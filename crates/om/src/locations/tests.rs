@@ -203,9 +203,6 @@ async fn the_length_of_an_hsynced_block_comes_from_complete_replicas_of_a_closed
     it.set(&[Healthy, Stale, Stale]).await;
     assert_eq!(it.complete(&replicas).await.unwrap(), "23");
     assert_eq!(it.complete(&replicas[..1]).await, None);
-    let mut block = KeyLocation::default();
-    it.1.omit_incomplete(&mut block).await;
-    assert_eq!(block.pipeline.unwrap().members, []);
 }
 
 #[tokio::test]
