@@ -24,6 +24,8 @@ const SLOWER_MS: u64 = 10;
 struct Drawbacks {
     lacks_quorum: bool,
     is_excluded: bool,
+    /// The client has excluded the pipeline itself or its leader, and not just a follower.
+    has_failed_client: bool,
     /// The other members cannot purge their Raft logs, and clients may wait for the silent one.
     has_silent_member: bool,
     is_degraded: bool,
@@ -224,6 +226,8 @@ impl Core {
             lacks_quorum: 2 * silent >= pipeline.members.len(),
             is_excluded: request.excluded_pipelines.contains(&pipeline.id)
                 || pipeline.members.iter().any(|id| request.excluded_nodes.contains(id)),
+            has_failed_client: request.excluded_pipelines.contains(&pipeline.id)
+                || pipeline.leader.is_some_and(|id| request.excluded_nodes.contains(&id)),
             has_silent_member: silent > 0,
             is_degraded: pipeline.is_degraded(),
         }

@@ -113,7 +113,14 @@ impl Core {
             Err(NotComparable::Because(format!("Cannot force-close container {id}: {reason}.")))
         };
         if !self.is_undecided(container, &copies) {
+            let best = container.replicas.iter().map(Replica::last_sequence).max();
             return match container.state {
+                ContainerState::Closed if best.is_some_and(|it| it < container.sequence) => {
+                    rejected(format!(
+                        "it was closed at sequence id {}, which no available replica has reached",
+                        container.sequence
+                    ))
+                }
                 ContainerState::Closed => Ok(()),
                 state => rejected(format!("it is {state}, not QUASI_CLOSED")),
             };
