@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hdds_proto::convert;
 use hdds_proto::hdds::{ContainerWithPipeline, LifeCycleState, Pipeline};
 
 use super::Known;
@@ -34,7 +35,7 @@ pub(super) struct Entry {
     is_degraded: bool,
     lacks_majority: bool,
     /// Its replicas may all be copies of one that is behind.
-    is_quasi_closed: bool,
+    is_unverified: bool,
 }
 
 impl Entry {
@@ -73,7 +74,17 @@ impl Cache {
 
     /// Whether the healthy replicas of a container may all have missed an acknowledged write.
     pub fn may_be_behind(&self, container: i64) -> bool {
-        self.entries.get(&container).is_some_and(|it| it.lacks_majority || it.is_quasi_closed)
+        // The datanodes are watched only from the first request on.
+        self.nodes.listed_at.is_none()
+            || self.entries.get(&container).is_some_and(|it| it.lacks_majority || it.is_unverified)
+    }
+
+    /// Records that the datanodes in `complete` have all data of a closed container.
+    pub fn verify(&mut self, container: i64, complete: &[hdds_types::DatanodeId]) {
+        if let Some(entry) = self.entries.get_mut(&container) {
+            let mut ids = entry.reported.pipeline.members.iter().filter_map(convert::datanode_id);
+            entry.is_unverified = !ids.all(|id| complete.contains(&id));
+        }
     }
 
     /// Caches a location that was requested at `reported_at`, and returns it: with all its members if `is_complete`.
@@ -95,7 +106,10 @@ impl Cache {
             version: 0,
             is_degraded: false,
             lacks_majority: false,
-            is_quasi_closed: info.state() == LifeCycleState::QuasiClosed,
+            is_unverified: matches!(
+                info.state(),
+                LifeCycleState::QuasiClosed | LifeCycleState::Closed
+            ),
         };
         entry.revise(&self.nodes);
         let found =

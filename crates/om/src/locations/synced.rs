@@ -26,10 +26,12 @@ impl Locations {
         block: &mut KeyLocation,
     ) -> anyhow::Result<LifeCycleState> {
         let (found, is_complete) = self.find_complete(block).await?;
+        let is_closed = found.container_info.state() == LifeCycleState::Closed;
+        let remedy = if is_closed { "report --suppress" } else { "close --origins-lost" };
         ensure!(
             is_complete,
-            "the available replicas of container {0} may lack hsynced data. Start its other datanodes, or see `ozone admin \
-             container info --explain {0}`",
+            "the available replicas of container {0} may lack hsynced data. Start its other datanodes. If they are lost: `ozone admin \
+             container {remedy} {0}`",
             container_of(block)
         );
         block.pipeline = Some(found.pipeline);
@@ -76,10 +78,13 @@ impl Locations {
         let is_majority = |count| 2 * count > required_replicas(pipeline);
         let mut is_complete = is_majority(origins) && !is_majority(open);
         if info.state() == LifeCycleState::Closed {
-            replicas.retain(|it| it.sequence_id >= info.sequence_id());
-            if replicas.is_empty() {
-                is_complete = false;
+            if !prefer(&mut replicas, |it| it.sequence_id >= info.sequence_id()) {
+                // An operator suppresses a container to accept its loss.
+                is_complete = info.suppressed();
             } else if prefer(&mut replicas, |it| it.state == "CLOSED") {
+                let ids =
+                    replicas.iter().filter_map(|it| convert::datanode_id(&it.datanode_details));
+                self.cache.lock().verify(info.container_id, &Vec::from_iter(ids));
                 // They are equal, so nobody has to wait for a silent one.
                 let nodes = self.nodes();
                 prefer(&mut replicas, |it| nodes.health(&it.datanode_details) == Health::Healthy);

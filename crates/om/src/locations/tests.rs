@@ -203,6 +203,8 @@ async fn the_length_of_an_hsynced_block_comes_from_complete_replicas_of_a_closed
     it.set(&[Healthy, Stale, Stale]).await;
     assert_eq!(it.complete(&replicas).await.unwrap(), "23");
     assert_eq!(it.complete(&replicas[..1]).await, None);
+    it.0.container.lock().container_info.suppressed = Some(true);
+    assert_eq!(it.complete(&replicas[..1]).await.unwrap(), "1");
 }
 
 #[tokio::test]
@@ -211,4 +213,14 @@ async fn the_length_in_a_quasi_closed_container_needs_a_majority_of_its_origins(
     assert_eq!(it.complete(&[("QUASI_CLOSED", 2, "a"); 3]).await, None);
     let two = [("QUASI_CLOSED", 2, "a"), ("QUASI_CLOSED", 6, "b")];
     assert_eq!(it.complete(&two).await.unwrap(), "21");
+}
+
+#[tokio::test]
+async fn readers_of_an_open_file_distrust_a_closed_container_until_its_replicas_were_checked() {
+    let it = Fixture::new(LifeCycleState::Closed, 3).await;
+    it.set(&[Healthy; 3]).await;
+    for (replica, is_doubtful) in [(("QUASI_CLOSED", 2, "a"), true), (("CLOSED", 6, "b"), false)] {
+        it.complete(&[replica; 3]).await;
+        assert_eq!(it.1.cache.lock().may_be_behind(0), is_doubtful);
+    }
 }
