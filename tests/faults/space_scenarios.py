@@ -28,8 +28,8 @@ def of_datanodes(directory: str, count: int = 3) -> list[str]:
     return [f"dn{number}{directory}" for number in range(1, count + 1)]
 
 
-def cycles(options: Options, sizes: list[int], container_bytes: int, datanodes: int = 3, *bucket_options: str) -> str:
-    disk_bytes = 12 * container_bytes
+def cycles(options: Options, sizes: list[int], container_bytes: int, datanodes: int = 3, *bucket_options: str, per_disk: int = 12) -> str:
+    disk_bytes = per_disk * container_bytes
     settings: dict[str, object] = {"ozone.scm.container.size": f"{container_bytes}B", "ozone.scm.block.size": f"{container_bytes // 4}B"}
     with small_disks(options, of_datanodes("/hdds", datanodes), disk_bytes, datanodes, settings) as it:
         it.serve(*bucket_options)
@@ -57,7 +57,8 @@ def erasure_coded_objects(options: Options) -> str:
 
 def mixed_objects(options: Options) -> str:
     """The same with small objects in the erasure-coded bucket, which are replicated."""
-    return cycles(options, [3 * MB, 60_000, 3 * MB - 1000, 700], 4 * MB, 5, "--type", "EC", "--replication", "rs-3-2-1024k")
+    # Their open containers stay nearly empty but reserve their full size, which would be a quarter of the smaller disks.
+    return cycles(options, [3 * MB, 60_000, 3 * MB - 1000, 700], 4 * MB, 5, "--type", "EC", "--replication", "rs-3-2-1024k", per_disk=48)
 
 
 def open_containers(options: Options) -> str:
