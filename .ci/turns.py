@@ -32,7 +32,7 @@ TURNS = [
     *scenarios("recovery", 240, "one-om-lost all-oms-lost former-members corrupt-om", "one-scm-lost two-scms-lost scm-without-backup corrupt-scm"),
     *scenarios("recovery", 240, "torn-log full-disk lost-disk datanode-lost", "becomes-secure key-rotation stops-without-leader"),
     *scenarios("service", 300, "slow-s3-clients slow-webhdfs-clients webhooks", "datanodes-down datanodes-dead gateways-down"),
-    *scenarios("degraded", 420, "survivors-restart", "lagging-survivor lagging-member closing-container"),
+    *scenarios("degraded", 420, "survivors-restart", "lagging-survivor lagging-member closing-container unwritten-block"),
     # With default timings, these mostly wait.
     *scenarios("operations", 420, "local-becomes-secure", "s3-volume-agrees", "full-host-names", "roles-name-failed-members", "quorum-lost"),
     *scenarios("operations", 420, "kerberos-host-names", "kerberos-trusted-realm", "kerberos-users"),

@@ -156,4 +156,17 @@ def closing_container(options: Options) -> str:
         return file.verify()
 
 
-ALL = (short_timeouts, survivors_restart, lagging_survivor, lagging_member, closing_container, default_timeouts)
+def unwritten_block(options: Options) -> str:
+    """A writer dies with one datanode, before it has written to its block. The lease is recovered at the first attempt."""
+    require_java()
+    with deployed(options, HSYNC | {"ozone.om.lease.soft.limit": "1s"}) as it, it.running(secure=False), contextlib.ExitStack() as cleanup:
+        file = HsyncedFile(it)
+        cleanup.callback(file.kill)
+        file.append(0)
+        it.crash("dn3")
+        time.sleep(OM_NOTICES_SECONDS)
+        it.admin.run(*RECOVER, f"ofs://{it.om}{file.PATH}")
+    return "recovered"
+
+
+ALL = (short_timeouts, survivors_restart, lagging_survivor, lagging_member, closing_container, unwritten_block, default_timeouts)

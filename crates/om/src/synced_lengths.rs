@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hdds_client::{
     BlockLength, BlockLocation, Datanodes, Replicas, finalize_in_pipeline, longest_replica,
@@ -76,18 +77,47 @@ impl SyncedLengths {
         if state == LifeCycleState::Closed || replicas < 2 {
             return Ok(());
         }
-        let location = self.authorized(&mut block.clone());
-        let length = longest_replica(&self.datanodes, &location, Replicas::Majority);
-        let length = tokio::time::timeout(MEASURE_TIMEOUT, length).await.context("timed out");
-        let length = length.and_then(|it| Ok(it?)).with_context(|| {
+        let length = tokio::time::timeout(MEASURE_TIMEOUT, self.ask_majority(block, replicas));
+        let length = length.await.context("timed out").flatten().with_context(|| {
+            let id = block.block_id.container_block_id.container_id;
             format!(
-                "the hsynced length of block {} is unknown: most of its datanodes do not respond",
-                location.block
+                "the hsynced length is unknown: most datanodes of container {id} do not respond"
             )
         })?;
         let bcsid = &mut block.block_id.block_commit_sequence_id;
         *bcsid = length.map(|it| it.bcsid).max(*bcsid);
         Ok(())
+    }
+
+    /// The greatest length in the first majority that responds. Unlike [`Replicas::Majority`], this also accepts that none of them
+    /// has the block: a recovery includes blocks that were allocated and never written.
+    async fn ask_majority(
+        &self,
+        block: &KeyLocation,
+        replicas: usize,
+    ) -> anyhow::Result<Option<BlockLength>> {
+        let ask = |member: usize| {
+            let mut block = block.clone();
+            if let Some(pipeline) = &mut block.pipeline {
+                pipeline.members = vec![pipeline.members.swap_remove(member)];
+                pipeline.member_orders.clear();
+                pipeline.member_replica_indexes.truncate(1);
+            }
+            let location = self.authorized(&mut block);
+            async move { longest_replica(&self.datanodes, &location, Replicas::All).await }
+        };
+        let mut responses: FuturesUnordered<_> = (0..replicas).map(ask).collect();
+        let (mut lengths, mut failures) = (Vec::new(), 0);
+        while 2 * lengths.len() <= replicas
+            && let Some(response) = responses.next().await
+        {
+            failures += usize::from(response.is_err());
+            match response {
+                Err(error) if 2 * failures >= replicas => return Err(error.into()),
+                response => lengths.extend(response),
+            }
+        }
+        Ok(lengths.into_iter().flatten().max())
     }
 
     /// Like [`Self::guard`], but a failure only leaves the block without replicas: the caller may just want the file's status.
