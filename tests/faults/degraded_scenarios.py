@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable, Iterator
 
 import machines
-from clients import require_java
-from deployed import GATEWAY, Deployed, deployed
+from clients import java, require_java
+from deployed import GATEWAY, Deployed, daemons_of, deployed, machine_of
 from machines import Options
 from objects import HSYNC, HsyncedFile
 from operated import SIZES, require
@@ -34,8 +34,8 @@ def traffic(it: Deployed, step: Callable[[], str]) -> Iterator[list[Worker]]:
     clients: dict[str, Client] = {"s3": S3Client(LoadBalancer({GATEWAY: it.objects.s3_address}), "traffic", is_versioned=False)}
     with contextlib.ExitStack() as cleanup:
         if it.options.java:
-            clients["java"] = java = JavaClient(it)
-            cleanup.callback(java.kill)
+            clients["java"] = published = JavaClient(it)
+            cleanup.callback(published.kill)
         workers = [Worker(name, client, it.options.seed, step) for name, client in clients.items()]
         for worker in workers:
             worker.start()
@@ -141,6 +141,26 @@ def lagging_member(options: Options) -> str:
     return outlives_the_others(options, {}, is_closed=False)
 
 
+def lagging_member_moves(options: Options) -> str:
+    """A member misses an hsync, and returns with another address, which closes its pipeline. Java's recovery keeps all synced bytes."""
+    require_java()
+    with deployed(options, HSYNC | {"ozone.om.lease.soft.limit": "1s"}) as it, it.running(secure=False), contextlib.ExitStack() as cleanup:
+        file = HsyncedFile(it)
+        cleanup.callback(file.kill)
+        file.append(1000)
+        # Java's client asks the first replica, and SCM lists them in this order.
+        first = next(name for id in it.admin.containers() for name in it.admin.replicas(id))
+        machine = machine_of(first)
+        it.crash(*daemons_of(machine))
+        file.append(2000)
+        file.kill()
+        it.network.change_address(machine)
+        it.up(*daemons_of(machine))
+        it.await_ready(first)
+        it.until("the lease is recovered", lambda: not java(it.conf, *RECOVER, f"ofs://{it.om}{file.PATH}").code)
+        return file.verify()
+
+
 def closing_container(options: Options) -> str:
     """A lease recovery fences the writer while its container waits to be closed, as it does after the failure of a datanode."""
     require_java()
@@ -169,4 +189,4 @@ def unwritten_block(options: Options) -> str:
     return "recovered"
 
 
-ALL = (short_timeouts, survivors_restart, lagging_survivor, lagging_member, closing_container, unwritten_block, default_timeouts)
+ALL = (short_timeouts, survivors_restart, lagging_survivor, lagging_member, lagging_member_moves, closing_container, unwritten_block, default_timeouts)

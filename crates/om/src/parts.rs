@@ -102,7 +102,7 @@ impl Service {
                 lengths: Arc::new(SyncedLengths {
                     locations: locations.clone(),
                     datanodes: opened.datanodes.clone(),
-                    access: access.clone(),
+                    security: access.secured.as_ref().map(|it| it.security.clone()),
                 }),
                 key_provider: KeyProvider::new(conf, &settings.encryption).map(Arc::new),
             }),

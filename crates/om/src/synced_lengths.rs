@@ -1,10 +1,12 @@
 //! Asks datanodes how long the last blocks of hsynced files are, for snapshots, readers and lease recovery.
 
+#[cfg(test)]
+mod model;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hdds_client::{
     BlockLength, BlockLocation, Datanodes, Replicas, finalize_in_pipeline, longest_replica,
@@ -15,7 +17,7 @@ use om_core::{Failure, OmError};
 use om_proto::{KeyLocation, OmRequest, Status};
 
 use crate::locations::Locations;
-use crate::security::AccessControl;
+use crate::security::Security;
 use crate::tables::Tables;
 
 /// Files whose datanodes are asked at the same time.
@@ -27,7 +29,8 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct SyncedLengths {
     pub locations: Arc<Locations>,
     pub datanodes: Datanodes,
-    pub access: Arc<AccessControl>,
+    /// Issues block tokens in a secure cluster.
+    pub security: Option<Arc<Security>>,
 }
 
 impl SyncedLengths {
@@ -60,11 +63,9 @@ impl SyncedLengths {
     /// Sets the length that a file has now. Its writer may continue.
     async fn measure(&self, file: &mut OpenFile) -> anyhow::Result<()> {
         let Some(block) = &mut file.growing else { return Ok(()) };
-        let (state, location, found) = self.locate(block).await?;
+        let (state, location, _) = self.locate(block).await?;
         // An hsync is acknowledged by a majority, so a minority may lack it until the container is closed.
         let is_closed = state == LifeCycleState::Closed;
-        let replicas = file.replicas as usize;
-        ensure!(is_closed || found > replicas / 2, "SCM knows {found} of {replicas} replicas");
         let needed = if is_closed { Replicas::Reachable } else { Replicas::Majority };
         extend(block, &location, longest_replica(&self.datanodes, &location, needed).await?)
     }
@@ -77,47 +78,21 @@ impl SyncedLengths {
         if state == LifeCycleState::Closed || replicas < 2 {
             return Ok(());
         }
-        let length = tokio::time::timeout(MEASURE_TIMEOUT, self.ask_majority(block, replicas));
-        let length = length.await.context("timed out").flatten().with_context(|| {
-            let id = block.block_id.container_block_id.container_id;
-            format!(
-                "the hsynced length is unknown: most datanodes of container {id} do not respond"
-            )
-        })?;
+        let location = self.authorized(&mut block.clone());
+        let length = tokio::time::timeout(
+            MEASURE_TIMEOUT,
+            longest_replica(&self.datanodes, &location, Replicas::Majority),
+        );
+        let length =
+            length.await.context("timed out").and_then(|it| Ok(it?)).with_context(|| {
+                let id = block.block_id.container_block_id.container_id;
+                format!(
+                    "the hsynced length is unknown: most datanodes of container {id} do not respond"
+                )
+            })?;
         let bcsid = &mut block.block_id.block_commit_sequence_id;
         *bcsid = length.map(|it| it.bcsid).max(*bcsid);
         Ok(())
-    }
-
-    /// The greatest length in the first majority that responds. Unlike [`Replicas::Majority`], this also accepts that none of them
-    /// has the block: a recovery includes blocks that were allocated and never written.
-    async fn ask_majority(
-        &self,
-        block: &KeyLocation,
-        replicas: usize,
-    ) -> anyhow::Result<Option<BlockLength>> {
-        let ask = |member: usize| {
-            let mut block = block.clone();
-            if let Some(pipeline) = &mut block.pipeline {
-                pipeline.members = vec![pipeline.members.swap_remove(member)];
-                pipeline.member_orders.clear();
-                pipeline.member_replica_indexes.truncate(1);
-            }
-            let location = self.authorized(&mut block);
-            async move { longest_replica(&self.datanodes, &location, Replicas::All).await }
-        };
-        let mut responses: FuturesUnordered<_> = (0..replicas).map(ask).collect();
-        let (mut lengths, mut failures) = (Vec::new(), 0);
-        while 2 * lengths.len() <= replicas
-            && let Some(response) = responses.next().await
-        {
-            failures += usize::from(response.is_err());
-            match response {
-                Err(error) if 2 * failures >= replicas => return Err(error.into()),
-                response => lengths.extend(response),
-            }
-        }
-        Ok(lengths.into_iter().flatten().max())
     }
 
     /// Like [`Self::guard`], but a failure only leaves the block without replicas: the caller may just want the file's status.
@@ -165,7 +140,9 @@ impl SyncedLengths {
 
     /// Gives a block a token for this OM, and returns its location.
     fn authorized(&self, block: &mut KeyLocation) -> BlockLocation {
-        self.access.let_write(&crate::users::process_user(), std::slice::from_mut(block));
+        if let Some(security) = &self.security {
+            security.let_write(&crate::users::process_user(), std::slice::from_mut(block));
+        }
         let (token, pipeline) = (block.token.as_ref(), block.pipeline.as_ref());
         BlockLocation::from_wire(&block.block_id, 0, block.length, token, pipeline)
     }

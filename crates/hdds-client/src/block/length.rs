@@ -54,7 +54,7 @@ pub enum Replicas {
     Majority,
 }
 
-/// The length of the longest replica of a block; `None` if every replica says that it has no such block.
+/// The length of the longest replica of a block; `None` if all replicas have no such block, or for [`Replicas::Majority`] most.
 ///
 /// # Errors
 /// A replica that is needed does not answer.
@@ -85,16 +85,19 @@ pub async fn longest_replica(
             Err(_) if began.elapsed() < PROBE_AFTER => {}
             Err(_) => awaited.iter().for_each(|node| datanodes.probe(node)),
         }
-        let is_done = if needed == Replicas::All || longest.is_none() {
-            false
-        } else if answers > nodes.len() / 2 {
-            Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + MINORITY_WAIT)
-                || awaited.iter().all(|node| datanodes.is_silent(node))
-        } else {
-            // A minority may lack acknowledged data, so the others get more time.
-            needed == Replicas::Reachable
-                && awaited.iter().all(|node| datanodes.is_lost(node, began.elapsed()))
-        };
+        let is_done =
+            if needed == Replicas::All || needed == Replicas::Reachable && longest.is_none() {
+                false
+            } else if needed == Replicas::Majority && answers + awaited.len() <= nodes.len() / 2 {
+                true
+            } else if answers > nodes.len() / 2 {
+                Instant::now() >= *deadline.get_or_insert_with(|| Instant::now() + MINORITY_WAIT)
+                    || awaited.iter().all(|node| datanodes.is_silent(node))
+            } else {
+                // A minority may lack acknowledged data, so the others get more time.
+                needed == Replicas::Reachable
+                    && awaited.iter().all(|node| datanodes.is_lost(node, began.elapsed()))
+            };
         if is_done {
             break;
         }
@@ -102,7 +105,7 @@ pub async fn longest_replica(
     match failure {
         Some(error) if needed == Replicas::All => Err(error),
         Some(error) if needed == Replicas::Majority && answers <= nodes.len() / 2 => Err(error),
-        Some(last) if longest.is_none() => {
+        Some(last) if needed == Replicas::Reachable && longest.is_none() => {
             Err(BlockError::NoReplica { block, last: Box::new(last) })
         }
         _ => Ok(longest),

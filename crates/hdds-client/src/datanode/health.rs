@@ -1,4 +1,4 @@
-//! Which datanodes do not respond. A machine that loses power closes no port, so only a probe tells it from a busy one.
+//! Which datanodes do not respond. A machine that loses power closes no port, so only a probe distinguishes it from a busy one.
 //!
 //! ```text
 //!  a request waits ─► probe ─┬─ response ─► forgotten soon

@@ -73,10 +73,12 @@ impl Locations {
         }
         let mut replicas = self.scm.get_container_replicas(id).await?;
         replicas.retain(|replica| pipeline.members.iter().any(|member| is_on(replica, member)));
-        let origins = BTreeSet::from_iter(replicas.iter().map(|it| &it.place_of_birth)).len();
-        let open = replicas.iter().filter(|it| it.state == "OPEN").count();
-        let is_majority = |count| 2 * count > required_replicas(pipeline);
-        let mut is_complete = is_majority(origins) && !is_majority(open);
+        // An open replica takes writes for as long as it finds a quorum, perhaps with a datanode that SCM has declared dead.
+        let settled = replicas.iter().filter(|it| it.state != "OPEN").map(|it| &it.place_of_birth);
+        let mut is_complete = 2 * BTreeSet::from_iter(settled).len() > required_replicas(pipeline);
+        let nodes = self.nodes();
+        let is_healthy =
+            |it: &ScmContainerReplicaProto| nodes.health(&it.datanode_details) == Health::Healthy;
         if info.state() == LifeCycleState::Closed {
             if !prefer(&mut replicas, |it| it.sequence_id >= info.sequence_id()) {
                 // An operator suppresses a container to accept its loss.
@@ -85,14 +87,18 @@ impl Locations {
                 let ids =
                     replicas.iter().filter_map(|it| convert::datanode_id(&it.datanode_details));
                 self.cache.lock().verify(info.container_id, &Vec::from_iter(ids));
-                // They are equal, so nobody has to wait for a silent one.
-                let nodes = self.nodes();
-                prefer(&mut replicas, |it| nodes.health(&it.datanode_details) == Health::Healthy);
+                // They are equal, so no reader has to wait for a silent one.
+                prefer(&mut replicas, is_healthy);
                 is_complete = true;
             }
         }
         // Java's client takes the length from the first replica that responds.
-        replicas.sort_by_key(|it| std::cmp::Reverse(it.sequence_id));
+        replicas.sort_by_key(|it| std::cmp::Reverse((it.sequence_id, is_healthy(it))));
+        if info.state() != LifeCycleState::Closed {
+            // The replicas that were made from one that is behind must not form a majority.
+            let mut origins = BTreeSet::new();
+            replicas.retain(|it| origins.insert(it.place_of_birth.clone()));
+        }
         restrict(pipeline, &replicas);
         Ok((found, is_complete))
     }

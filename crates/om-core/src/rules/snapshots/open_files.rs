@@ -25,7 +25,7 @@ use crate::namespace::layout::Bucket;
 use crate::namespace::{Namespace, each_row};
 use crate::rows::key::{self, block_of, mark};
 use crate::rows::records::RowChange;
-use crate::rows::{replication, tables};
+use crate::rows::tables;
 use crate::rules::extension::Extension;
 use crate::rules::lease;
 use crate::rules::snapshots::blocks::{self, Deltas};
@@ -41,9 +41,6 @@ pub struct OpenFile {
     /// The block that may be longer on the datanodes. The leader raises its length and BCSID to theirs.
     #[prost(message, optional, tag = "3")]
     pub growing: Option<KeyLocation>,
-    /// The number of replicas that the block was written to.
-    #[prost(uint32, tag = "4")]
-    pub replicas: u32,
 }
 
 impl OpenFile {
@@ -54,8 +51,7 @@ impl OpenFile {
         name: Option<String>,
     ) -> Result<Self, DbError> {
         let growing = lease::growing_block(ns, bucket, key)?.filter(|_| name.is_some()).cloned();
-        let replicas = replication::of_stored(key).required_nodes() as u32;
-        Ok(Self { row: bucket.row_of(key), name, growing, replicas })
+        Ok(Self { row: bucket.row_of(key), name, growing })
     }
 
     /// Gives the last block the length that the datanodes reported, unless its writer has begun another block since.
