@@ -9,7 +9,7 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Self
 
 import manual
@@ -29,6 +29,12 @@ SECURE = dict.fromkeys(GUARDS, "true") | {
 def require(holds: object, message: str) -> None:
     if not holds:
         raise Failed(message)
+
+
+def seconds_of(action: Callable[[], object]) -> float:
+    began = time.monotonic()
+    action()
+    return time.monotonic() - began
 
 
 def remove(paths: list[pathlib.Path]) -> None:

@@ -14,7 +14,7 @@ import hosts
 from admin import Admin
 from deployed import GATEWAY, GATEWAY_MACHINE, MACHINES, Deployed, daemons_of, deployed, machine_of, registered_host
 from machines import BUCKET, Options
-from operated import SIZES, remove, require
+from operated import SIZES, remove, require, seconds_of
 from recovery_scenarios import STOP_SECONDS_MAX, write_to_new_containers
 
 HEARTBEAT_SECONDS = 30
@@ -43,12 +43,6 @@ def is_live(address: str) -> bool:
         return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/health/live", timeout=5).status == 200
     except OSError:
         return False
-
-
-def seconds_of(action: Callable[[], object]) -> float:
-    began = time.monotonic()
-    action()
-    return time.monotonic() - began
 
 
 @contextlib.contextmanager

@@ -87,7 +87,7 @@ fn disk_full(subject: &str, directory: &str) -> Problem {
         Severity::Warning,
         subject,
         &message,
-        "it takes no writes while there is no room",
+        "it takes no writes until space is freed",
         "free space there",
     )
 }

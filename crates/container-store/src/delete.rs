@@ -242,7 +242,7 @@ impl ContainerStore {
                 && self.is_short_of_space(container.volume())
     }
 
-    /// Whether a volume has no room for another container, so that deletions are no longer gathered.
+    /// Whether a volume has no space for another container, so that deletions are no longer gathered.
     pub(crate) fn is_short_of_space(&self, volume: &Volume) -> bool {
         volume.usage().is_some_and(|usage| usage.usable() <= self.settings.container_bytes_max)
     }

@@ -1,4 +1,4 @@
-//! Detects disks that fail or complete no writes, so that the pipelines on them get another leader.
+//! Detects disks that fail or complete no writes, so that the pipelines on them get another leader, and new containers go elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,23 +10,31 @@ use parking_lot::Mutex;
 use crate::node::{Node, Services};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
-/// A stall is reported to `status` once it has lasted this long.
-const LASTING: Duration = Duration::from_secs(5);
+/// A stall is reported to `status` and SCM once it has lasted this long.
+pub(crate) const LASTING: Duration = Duration::from_secs(5);
 
-/// The stalled pipelines, each with the start of its stall.
+/// What has stalled, and since when.
 #[derive(Default)]
-pub(crate) struct Stalls(Mutex<BTreeMap<GroupId, Instant>>);
+pub(crate) struct Stalls {
+    pipelines: Mutex<BTreeMap<GroupId, Instant>>,
+    all_volumes: Mutex<Option<Instant>>,
+}
 
 impl Stalls {
-    /// Those that have lasted longer than a pause.
+    /// For how long no data volume has completed a write.
+    pub fn of_all_volumes(&self) -> Duration {
+        self.all_volumes.lock().map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// The pipelines whose stalls have lasted longer than a pause.
     pub fn lasting(&self) -> Vec<GroupId> {
-        let stalls = self.0.lock();
+        let stalls = self.pipelines.lock();
         stalls.iter().filter(|(_, since)| since.elapsed() >= LASTING).map(|(id, _)| *id).collect()
     }
 
     /// Returns those that were stalled before.
     fn replace(&self, stalled: &BTreeSet<GroupId>, now: Instant) -> BTreeSet<GroupId> {
-        let mut stalls = self.0.lock();
+        let mut stalls = self.pipelines.lock();
         let before = std::mem::take(&mut *stalls);
         stalls.extend(stalled.iter().map(|id| (*id, before.get(id).copied().unwrap_or(now))));
         before.into_keys().collect()
@@ -46,18 +54,23 @@ pub(crate) async fn watch(node: Arc<Node>, services: Arc<Services>) {
             let wait = raft.workload(group).map_or(Duration::ZERO, |work| work.under_way);
             stalled.extend(logs.entry(group).or_default().sample_wait(wait, now).then_some(group));
         }
+        let mut has_working_volume = false;
         for (volume, detectors) in &mut volumes {
             let mut is_stalled = false;
             for (detector, writes) in detectors.iter_mut().zip(volume.write_progress()) {
                 let finished = writes.is_writing.then_some(writes.finished);
                 is_stalled |= detector.sample_count(finished, now) || writes.is_failing;
             }
+            volume.set_stalled(is_stalled);
+            has_working_volume |= !is_stalled && !volume.is_failed();
             if is_stalled {
                 let open = store.writable_containers();
                 let here = open.iter().filter(|it| Arc::ptr_eq(it.volume(), volume));
                 stalled.extend(here.filter_map(|it| it.origin_pipeline().parse::<GroupId>().ok()));
             }
         }
+        let since = node.stalls.all_volumes.lock().unwrap_or(now);
+        *node.stalls.all_volumes.lock() = (!has_working_volume).then_some(since);
         let before = node.stalls.replace(&stalled, now);
         for pipeline in stalled.difference(&before) {
             tracing::warn!(%pipeline, "a disk of the pipeline has stalled; another datanode should lead it");

@@ -23,7 +23,7 @@ impl MultiRaft {
         }
     }
 
-    /// Checks that the Raft log has room, as far as [`Self::give_way_while`] has measured it.
+    /// Checks that the Raft log has free space, as far as [`Self::give_way_while`] has measured it.
     ///
     /// # Errors
     /// A message for clients, with the directory and the remedy.
@@ -31,7 +31,7 @@ impl MultiRaft {
         let Some(full) = self.disks().iter().find(|it| it.space().is_full()) else { return Ok(()) };
         Err(format!(
             "Writes are rejected because the disk of the Raft log {} is full: No space left on device. They resume \
-             automatically when there is room",
+             automatically when space is freed",
             full.path().display()
         ))
     }

@@ -6,10 +6,10 @@
 use std::time::{Duration, Instant};
 
 /// How long a disk may complete no write.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// The same for a disk that has paused before. A longer pause was a fault, and does not raise the patience.
-const PATIENCE_MAX: Duration = Duration::from_secs(5);
-/// How long a pause raises the patience.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for a disk that has paused before. A longer pause was a fault, and does not raise the timeout.
+const TIMEOUT_MAX: Duration = Duration::from_secs(5);
+/// How long a pause raises the timeout.
 const PAUSE_MEMORY: Duration = Duration::from_secs(300);
 
 /// Decides whether one queue of writes has stalled.
@@ -18,7 +18,7 @@ pub struct StallDetector {
     /// The number of finished writes, and since when a write has waited with that number unchanged.
     waiting: Option<(u64, Instant)>,
     last_wait: Duration,
-    /// The raised patience, and when it ends.
+    /// The raised timeout, and when it ends.
     raised: Option<(Duration, Instant)>,
 }
 
@@ -33,11 +33,11 @@ impl StallDetector {
     /// Takes the time for which no write has finished. Returns whether that is a stall.
     pub fn sample_wait(&mut self, wait: Duration, now: Instant) -> bool {
         let before = std::mem::replace(&mut self.last_wait, wait);
-        let patience = self.raised.filter(|(_, end)| now < *end).map_or(PATIENCE, |(it, _)| it);
-        if wait < before && (PATIENCE..PATIENCE_MAX).contains(&before) {
-            self.raised = Some(((2 * before).clamp(patience, PATIENCE_MAX), now + PAUSE_MEMORY));
+        let timeout = self.raised.filter(|(_, end)| now < *end).map_or(TIMEOUT, |(it, _)| it);
+        if wait < before && (TIMEOUT..TIMEOUT_MAX).contains(&before) {
+            self.raised = Some(((2 * before).clamp(timeout, TIMEOUT_MAX), now + PAUSE_MEMORY));
         }
-        wait >= patience
+        wait >= timeout
     }
 }
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | as usual, but without the text logs if space is short | the rows of the write-ahead log, as SST files |
 //! | without flushing the write-ahead log | a manifest and an options file |
-//! | read-only, until a write finds room and reopens it | nothing |
+//! | read-only, until a write finds space and reopens it | nothing |
 
 use std::path::Path;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(crate) fn open(
     options.create_missing_column_families(false);
     let db = DB::open_cf_descriptors_read_only(&options, path, families(), false);
     let db = db.map_err(|_| cause.clone())?;
-    tracing::warn!(path = %path.display(), %cause, "the disk is full; the database is read-only until there is room");
+    tracing::warn!(path = %path.display(), %cause, "the disk is full; the database is read-only until space is freed");
     Ok(Handle { db, no_space: Some(cause) })
 }
 
@@ -73,7 +73,7 @@ fn empty_text_logs(path: &Path) {
     let host = Host::default();
     for entry in host.entries(path) {
         if entry.name() == "LOG" || entry.name().starts_with("LOG.old.") {
-            // A failure only leaves less room.
+            // A failure only leaves less space.
             let _ = host.open(&entry.path, OpenMode::Truncate).and_then(|file| file.sync_all());
         }
     }

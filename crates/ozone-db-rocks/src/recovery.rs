@@ -1,7 +1,7 @@
 //! Reopens a database after an I/O error.
 //!
 //! After most I/O errors RocksDB rejects every write until it is reopened, even if the disk has
-//! recovered. It resumes by itself after a full disk, but only once there is room for whole memtables. A
+//! recovered. It resumes by itself after a full disk, but only once there is space for whole memtables. A
 //! writer that hits such an error therefore probes the disk and, if it is writable, reopens the
 //! database. A transient fault costs one reopen, a permanent one fails each write immediately, and
 //! reads continue.
@@ -177,7 +177,7 @@ impl RocksStore {
         if self.opened.is_read_only {
             return Err(reason.clone());
         }
-        // A full disk is probed each time, since the caller may just have made room. Readers do not wait for that.
+        // A full disk is probed each time, since the caller may just have freed space. Readers do not wait for that.
         let is_full = is_full_disk(reason);
         if is_full && probe(&self.path, FULL_DISK_PROBE_BYTES).is_err()
             || self.opened.tried.lock().is_some_and(|tried| tried.elapsed() < RETRY_INTERVAL)

@@ -49,7 +49,7 @@ impl LogSpace {
                         && self.waits.load(Ordering::Acquire) =>
                 {
                     if !self.is_waiting.swap(true, Ordering::AcqRel) {
-                        tracing::error!(path = %path.display(), %error, "failed to write the raft log; retrying until the disk has room");
+                        tracing::error!(path = %path.display(), %error, "failed to write the raft log; retrying until the disk has free space");
                     }
                     std::thread::sleep(RETRY_INTERVAL);
                 }

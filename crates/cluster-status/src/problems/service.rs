@@ -34,7 +34,7 @@ pub(super) fn of_availability(storage: &Storage) -> Vec<Problem> {
             "writes",
             &format!("no writable pipeline for {configs}: too few datanodes respond"),
             "these writes wait and then fail; SCM creates a pipeline if enough datanodes are left",
-            START_DATANODES,
+            &format!("{START_DATANODES} and their disks"),
         ));
     }
     problems

@@ -225,6 +225,7 @@ impl IncomingReplica<'_> {
         let host = self.store.host();
         destroy::scratch(&self.volume, &self.dir).map_err(fail)?;
         for folder in [DATABASE, "container/metadata", "container/chunks"] {
+            let _running = self.volume.begin_write();
             host.create_dir_all(&self.dir.join(folder)).map_err(fail)?;
         }
         let mut descriptor = None;

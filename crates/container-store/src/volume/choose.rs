@@ -1,6 +1,7 @@
 //! Which disk gets a new container (`CapacityVolumeChoosingPolicy`).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::Volume;
 use super::space::Usage;
@@ -18,7 +19,8 @@ pub fn choose(volumes: &[Arc<Volume>], bytes: u64) -> Result<Arc<Volume>, StoreE
         working.filter_map(|volume| Some((volume.usage()?, volume))).collect();
     let most = disks.iter().map(|(usage, _)| usage.usable()).max().unwrap_or(0);
     disks.sort_by_cached_key(|(_, volume)| volume.host.random());
-    best(&disks, bytes).cloned().ok_or_else(|| {
+    let stalled = Vec::from_iter(disks.extract_if(.., |(_, volume)| volume.stalled.load(Relaxed)));
+    best(&disks, bytes).or_else(|| best(&stalled, bytes)).cloned().ok_or_else(|| {
         StoreError::new(
             Code::DiskOutOfSpace,
             format!(

@@ -114,6 +114,7 @@ pub struct Volume {
     settled: AtomicBool,
     failed_checks: AtomicU32,
     check_requested: AtomicBool,
+    stalled: AtomicBool,
     pub(crate) deletion_failures: DeletionFailures,
 }
 
@@ -280,6 +281,11 @@ impl Volume {
     /// Counts a write outside [`Self::persist`] in [`Self::write_progress`].
     pub(crate) fn begin_write(&self) -> health::RunningWrite<'_> {
         self.tracker.begin()
+    }
+
+    /// A volume that completes no writes gets a new container only if no other one has space.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.stalled.store(is_stalled, Ordering::Relaxed);
     }
 
     /// The progress of the writes to its files, and of those to its database, which may be on another disk. Does not block.

@@ -14,7 +14,7 @@ use crate::destroy;
 
 /// The size of the reserve in bytes, unless that is over 1% of the disk.
 const RESERVE_BYTES: u64 = 16 << 20;
-/// Its size once the disk is 90% full, unless that is over 0.25% of the disk: room for a large checksum tree and a flush.
+/// Its size once the disk is 90% full, unless that is over 0.25% of the disk: space for a large checksum tree and a flush.
 const LARGE_RESERVE_BYTES: u64 = 256 << 20;
 
 fn wanted_bytes(fs: Capacity) -> u64 {
@@ -23,7 +23,7 @@ fn wanted_bytes(fs: Capacity) -> u64 {
 }
 
 impl Volume {
-    /// Creates the reserve if there is room for it. Blocks.
+    /// Creates the reserve if there is space for it. Blocks.
     pub fn fill_space_reserve(&self) {
         let Ok(fs) = self.host.capacity(&self.root) else { return };
         let wanted = wanted_bytes(fs);

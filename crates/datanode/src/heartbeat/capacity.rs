@@ -3,6 +3,8 @@
 
 use hdds_proto::hdds::{MetadataStorageReportProto, NodeReportProto, StorageReportProto};
 
+use crate::stalled_disks::LASTING;
+
 /// Free space beyond this many containers on one volume makes no difference to SCM.
 const CONTAINERS_MAX: u64 = 16;
 
@@ -25,6 +27,8 @@ pub struct Capacity {
     volumes: Vec<Option<u64>>,
     /// For each directory of Raft logs, whether it can take a pipeline.
     logs: Vec<bool>,
+    /// The number of those directories whose writes have stalled.
+    stalled_logs: usize,
 }
 
 impl Capacity {
@@ -44,6 +48,11 @@ impl Capacity {
         Self {
             volumes: report.storage_report.iter().map(containers).collect(),
             logs: report.metadata_storage_report.iter().map(takes_pipeline).collect(),
+            stalled_logs: report
+                .metadata_storage_report
+                .iter()
+                .filter(|log| u128::from(log.delay()) >= LASTING.as_millis())
+                .count(),
         }
     }
 }

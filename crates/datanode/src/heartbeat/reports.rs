@@ -80,7 +80,8 @@ pub fn node_report(node: &Node, services: &Services) -> NodeReportProto {
             remaining: fs.map(|fs| if has_inodes { fs.available } else { 0 }),
             failed: Some(fs.is_none() || work.is_none()),
             worked: Some(work.map_or(0, |work| millis(work.worked))),
-            delay: work.map(|work| millis(work.delay)),
+            // An entry of the log is complete only with its data.
+            delay: work.map(|work| millis(work.delay.max(node.stalls.of_all_volumes()))),
         }
     });
     NodeReportProto {

@@ -95,7 +95,7 @@ fn is_mostly_deleted(container: &Container, waiting: Waiting, share: f64) -> boo
 
 impl Core {
     /// Whether writes like those of an open container fail for lack of space. Until then it must stay open: its datanodes may have
-    /// no room for a successor.
+    /// no space for a successor.
     fn needs_space_of(&self, id: ContainerId, now: Millis) -> bool {
         let container = self.ledger.container(id).filter(|_| self.rules.close_deleted_share > 0.0);
         container.is_some_and(|it| self.space_shortage(it.replication, now).is_some())

@@ -170,10 +170,10 @@ impl Core {
         }
     }
 
-    /// Returns the request with the silent datanodes excluded, since a block group needs all its members.
+    /// Returns the request with the silent and stalled datanodes excluded, since a block group needs all its members.
     pub(super) fn avoiding_silent_nodes(&self, request: &BlockRequest) -> BlockRequest {
         let mut request = request.clone();
-        let silent = self.nodes.iter().filter(|node| node.is_silent && node.is_usable());
+        let silent = self.nodes.iter().filter(|node| node.is_unresponsive() && node.is_usable());
         request.excluded_nodes.extend(silent.map(|node| node.id));
         request
     }

@@ -144,10 +144,15 @@ impl Core {
         }
         node.repairs_cells = report.repairs_cells();
         let had_disks = node.has_disks_for_pipeline(&self.rules);
+        let was_stalled = node.is_stalled();
         node.storage.clone_from(&report.storage_report);
         node.metadata_storage.clone_from(&report.metadata_storage_report);
+        let stalled = (node.is_stalled() && !was_stalled).then_some(node.index);
         if !had_disks && node.has_disks_for_pipeline(&self.rules) && self.lacks_pipelines(id) {
             self.want_pipelines();
+        }
+        if let Some(index) = stalled {
+            self.reassign_replications(index);
         }
     }
 

@@ -39,6 +39,9 @@ pub struct NodeIndex(pub u32);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Rack(pub u32);
 
+/// The write delay from which a datanode counts as stalled. It reports that at once.
+const STALLED_DELAY_MS: u64 = 5_000;
+
 /// A registered datanode.
 #[derive(Clone, Debug)]
 pub struct Node {
@@ -138,6 +141,16 @@ impl Node {
     /// containers.
     pub fn is_usable(&self) -> bool {
         self.health == NodeHealth::Healthy && self.operational == OperationalState::InService
+    }
+
+    /// Whether its disks complete no writes.
+    pub fn is_stalled(&self) -> bool {
+        self.log_delay() >= STALLED_DELAY_MS
+    }
+
+    /// Whether a write to the datanode would hang: it has missed a heartbeat, or its disks have stalled.
+    pub fn is_unresponsive(&self) -> bool {
+        self.is_silent || self.is_stalled()
     }
 
     /// Whether the datanode is usable and has missed no heartbeat.

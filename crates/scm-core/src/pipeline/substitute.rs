@@ -116,9 +116,9 @@ impl Core {
         known.len() <= THREE.required_nodes() && (was_degraded || self.misses_datanodes(now))
     }
 
-    /// The number of members that have missed a heartbeat, or have not registered.
+    /// The number of members that have missed a heartbeat, have stalled, or have not registered.
     pub(crate) fn silent_members(&self, pipeline: &Pipeline) -> usize {
-        let is_silent = |id: &&DatanodeId| self.nodes.get(**id).is_none_or(|node| node.is_silent);
+        let is_silent = |id: &&DatanodeId| self.nodes.get(**id).is_none_or(Node::is_unresponsive);
         pipeline.members.iter().filter(is_silent).count()
     }
 

@@ -169,3 +169,17 @@ fn block_groups_avoid_a_silent_datanode() {
     run(&mut world, 46, &[2, 3, 4, 5, 6]);
     assert_eq!(written_to(&mut world, coded), [2, 3, 4, 5, 6]);
 }
+
+#[test]
+fn blocks_avoid_a_datanode_while_its_disks_are_stalled() {
+    let coded = ReplicationConfig::parse("EC", "rs-3-2-1024k").unwrap();
+    let mut world = World::ready(6);
+    for (delay, is_used) in [(0, true), (5_000, false), (0, true)] {
+        let (mut heartbeat, mut report) = (world.heartbeat(1), node_report(1 << 40));
+        report.metadata_storage_report[0].delay = Some(delay);
+        heartbeat.node_report = Some(report);
+        world.beat(&heartbeat);
+        assert_eq!(written_to(&mut world, THREE).contains(&1), is_used);
+        assert!(!written_to(&mut world, coded).contains(&1) || is_used);
+    }
+}

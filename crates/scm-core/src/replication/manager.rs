@@ -754,7 +754,7 @@ impl Core {
             !is_taken
                 && self.nodes.at(candidate.node).is_some_and(|node| {
                     let coming = self.replication.pending.incoming_bytes(candidate.node);
-                    !node.is_silent
+                    !node.is_unresponsive()
                         && node.largest_free_bytes() > space_needed.saturating_add(coming)
                 })
         };
@@ -776,7 +776,7 @@ impl Core {
         if copying.index == 0 {
             // A replica that only adds a rack is useless elsewhere, so it waits for a silent datanode.
             let strict = copying.beside.len() >= container.replication.required_nodes()
-                && self.nodes.iter().any(|node| node.is_usable() && node.is_silent);
+                && self.nodes.iter().any(|node| node.is_usable() && node.is_unresponsive());
             return choose(candidates, Wanted { strict, ..wanted }).first().copied();
         }
         // An EC replica whose datanode stays in service moves only to a less crowded rack.

@@ -41,7 +41,7 @@ impl Core {
         self.suspect(id, None);
     }
 
-    /// Plans the replications and reconstructions again that involve a silent datanode. One that
+    /// Plans the replications and reconstructions again that involve a silent or stalled datanode. One that
     /// completes after all leaves a surplus replica.
     pub(crate) fn reassign_replications(&mut self, silent: NodeIndex) {
         for (id, command) in self.replication.pending.copies_with(silent) {

@@ -110,7 +110,10 @@ fn client_address(node: &Node) -> Option<(String, u16)> {
 impl Availability {
     async fn assess(shared: &Shared, unreachable: BTreeSet<DatanodeId>) -> Self {
         if unreachable.is_empty() {
-            return Self::default();
+            let has_stalls = |core: &Core| core.nodes.iter().any(Node::is_stalled);
+            let unwritable =
+                shared.read(|core| has_stalls(core).then(|| Self::default().find_unwritable(core)));
+            return Self { unwritable: unwritable.unwrap_or_default(), ..Self::default() };
         }
         let mut unreadable = shared.availability.lock().unreadable.clone();
         let this = Self { unreachable, ..Self::default() };
@@ -180,6 +183,10 @@ impl Availability {
             core.nodes.iter().filter(|it| it.operational == OperationalState::InService);
         let in_service: Vec<DatanodeId> = in_service.map(|it| it.id).collect();
         let open = || core.ledger.pipelines().filter(|it| it.state == PipelineState::Open);
+        let is_writable = |id: &&DatanodeId| {
+            !self.unreachable.contains(id) && !core.nodes.get(**id).is_some_and(Node::is_stalled)
+        };
+        let count_writable = |nodes: &[DatanodeId]| nodes.iter().filter(is_writable).count();
         let mut configs = Vec::new();
         for config in core.ledger.replications().chain(open().map(|it| it.replication)) {
             if !configs.contains(&config) {
@@ -189,14 +196,14 @@ impl Availability {
         configs.retain(|config| match config {
             ReplicationConfig::Ec(ec) => {
                 let needed = ec.data as usize + ec.parity as usize;
-                (self.count_reachable(&in_service) + 1..=in_service.len()).contains(&needed)
+                (count_writable(&in_service) + 1..=in_service.len()).contains(&needed)
             }
             // SCM creates these pipelines on demand.
-            ReplicationConfig::StandAlone(_) => self.count_reachable(&in_service) == 0,
+            ReplicationConfig::StandAlone(_) => count_writable(&in_service) == 0,
             _ => {
                 let mut own = open().filter(|it| it.replication == *config).peekable();
                 own.peek().is_some()
-                    && own.all(|it| 2 * self.count_reachable(&it.members) <= it.members.len())
+                    && own.all(|it| 2 * count_writable(&it.members) <= it.members.len())
             }
         });
         configs
