@@ -30,9 +30,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use hdds_proto::hdds::ExcludeListProto;
 use hdds_types::ReplicationConfig;
+use om_proto::disks::DiskRequest;
 use om_proto::{KeyInfo, KeyLocation, OmRequest, OmResponse, Status, Type};
 use ozone_db::{CodecError, DbError};
 
+use crate::FeatureLevel;
 use crate::error::{Failure, OmError};
 use crate::namespace::cache::Change;
 use crate::namespace::{At, Namespace};
@@ -263,6 +265,8 @@ pub fn apply(
     mut ns: Namespace<'_>,
 ) -> Result<Outcome, DbError> {
     settlement::begin(&mut ns, at);
+    ns.disk_request =
+        DiskRequest::of(&request.client_id).filter(|_| ns.has_level(FeatureLevel::INTEGRITY));
     let mut reply = reply_to(&request);
     let user = request.user_info.take().and_then(|info| info.user_name).unwrap_or_default();
     let agreed = request.agreed.take().unwrap_or_default();
@@ -276,7 +280,7 @@ pub fn apply(
         effect: None,
     };
     let operation = Operation::of_entry(request.cmd_type(), &tx);
-    let intent = operation.intent();
+    let intent = operation.intent(&tx);
     let applied = match operation {
         Operation::Ozone(_) | Operation::Abort(_) => apply_to(&mut request, &mut tx),
         Operation::Extended(extended) => extended::apply(&extended, &mut tx),

@@ -16,6 +16,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use om_proto::disks::DiskRequest;
 use om_proto::{BucketInfo, DirectoryInfo, OzoneAclInfo, Status, VolumeInfo};
 use ozone_db::{DbError, Range, prefix_end};
 use prost::Message;
@@ -82,6 +83,8 @@ pub struct Namespace<'a> {
     pub(crate) journal: Option<Journal>,
     /// Set by the end of a lease, and by a batch of a restore whose plan has checked the quotas for the state after all batches.
     pub(crate) is_quota_waived: bool,
+    /// Set while a request from a client of block volumes is applied.
+    pub(crate) disk_request: Option<DiskRequest>,
 }
 
 impl<'a> Namespace<'a> {
@@ -97,6 +100,7 @@ impl<'a> Namespace<'a> {
             view: None,
             journal: None,
             is_quota_waived: false,
+            disk_request: None,
         }
     }
 

@@ -6,6 +6,7 @@ pub mod conversion;
 pub mod deleted_keys;
 pub mod deletion;
 pub(crate) mod directories;
+pub(crate) mod disks;
 pub mod encryption;
 pub(crate) mod extension;
 pub(crate) mod implicit_directories;

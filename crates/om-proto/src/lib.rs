@@ -3,6 +3,7 @@
 
 pub mod abort;
 pub mod conversion;
+pub mod disks;
 pub mod extended;
 pub mod fields;
 pub mod fsck;

@@ -174,6 +174,14 @@ impl OzoneClient {
         Self { om, user, ..self.clone() }
     }
 
+    /// Returns a client that may change the keys of block volumes, which the Ozone Manager protects from all others.
+    #[must_use]
+    pub fn for_disks(&self, kind: om_proto::disks::DiskRequest) -> Self {
+        let mut client = self.clone();
+        client.om.disk_request = Some(kind);
+        client
+    }
+
     /// Returns a client whose newly written keys are owned by `owner`.
     #[must_use]
     pub fn writing_for(&self, owner: &str) -> Self {

@@ -7,6 +7,7 @@ mod buckets;
 mod commits;
 mod conversion;
 mod costs;
+mod disks;
 mod encryption;
 mod files;
 mod golden;

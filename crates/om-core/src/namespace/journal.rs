@@ -1,6 +1,6 @@
 //! What a transaction has read and changed, from which its end derives usage and checks integrity. Every write passes through here.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
 use bytes::Bytes;
@@ -23,6 +23,8 @@ pub(crate) struct Journal {
     recent_reads: RefCell<VecDeque<Read>>,
     /// The rows of the directories that the transaction has found by their paths, by object id.
     directories: RefCell<FxHashMap<u64, Bytes>>,
+    /// One of them may be the directory of the block volumes.
+    pub has_seen_disks: Cell<bool>,
     /// Removed rows below deleted directories, with the log index of that deletion. Later snapshots cannot reach such a row, and must
     /// not retain its blocks.
     pub orphans: FxHashMap<Bytes, u64>,
@@ -65,6 +67,7 @@ impl Journal {
     }
 
     pub fn note_directory(&self, id: u64, row: &[u8]) {
+        self.has_seen_disks.update(|it| it || row.ends_with(om_proto::disks::DIRECTORY.as_bytes()));
         self.directories.borrow_mut().entry(id).or_insert_with(|| Bytes::copy_from_slice(row));
     }
 

@@ -24,7 +24,7 @@ use crate::rules::versions::{self, Removal};
 use crate::rules::{lease, snapshots};
 
 /// The suffix under which Hadoop's shell writes a file before it renames it.
-const COPYING: &str = "._COPYING_";
+pub(crate) const COPYING: &str = "._COPYING_";
 
 /// A key that is about to become visible.
 pub(crate) struct NewKey<'a> {
@@ -215,6 +215,14 @@ pub(crate) fn remove_key(
     lease::mark_writer(ns, bucket, &row, &key, mark::DELETED, when.1)?;
     ns.remove(bucket.layout.keys(), row);
     let name = key.key_name.clone();
+    // A disk deletes log keys all the time, and their delete markers would hide nothing.
+    if ns.disk_request.is_some()
+        && bucket.versioning == Versioning::Suspended
+        && versions::id(&key) == NULL_VERSION
+        && !versions::has_noncurrent(ns, bucket, &name)?
+    {
+        return discard(ns, bucket, key, when.1).map(|()| None);
+    }
     hide(ns, bucket, &name, Some(key), when)
 }
 

@@ -17,6 +17,7 @@ use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Versioning};
 use crate::rows::tables::{self, Table};
 use crate::rules::conversion::Candidate;
+use crate::rules::disks::DiskKeys;
 use crate::rules::extension::Extension;
 use crate::rules::object_model::commit_time;
 use crate::rules::versions;
@@ -212,12 +213,15 @@ impl Wanted<'_> {
     fn keys(&self, from: &[u8]) -> Result<Page, Failure> {
         let (mut ended, mut transitions) = (Vec::new(), Vec::new());
         let prefix = self.bucket.flat_row("");
+        let disks = DiskKeys { ns: self.ns, bucket: self.bucket };
         let more = scan(self.ns, self.bucket.layout.keys(), &prefix, from, |_, key| {
             let tags = tags(&key);
             let object =
                 Object { name: &key.key_name, size: om_proto::object::size(&key), tags: &tags };
             let end = self.rules.expiry(object, commit_time(&key));
-            if is_due(end.map(|(end, _)| end), self.now) {
+            if is_due(end.map(|(end, _)| end), self.now)
+                && disks.protection(&key.key_name)?.is_none()
+            {
                 ended.push(expired(&key.key_name, &key, true));
             } else if is_due(self.rules.transition(object, commit_time(&key)), self.now) {
                 transitions.extend(transition(&key));

@@ -11,7 +11,7 @@ use crate::FeatureLevel;
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rules::extension::Extension;
-use crate::rules::settlement::Intent;
+use crate::rules::settlement::{DiskAccess, Intent};
 use crate::rules::transaction::Transaction;
 use crate::rules::{conversion, snapshots};
 
@@ -123,12 +123,22 @@ impl Operation {
     }
 
     /// What the integrity checks at the end of its transaction allow it.
-    pub(crate) fn intent(&self) -> Intent {
+    pub(crate) fn intent(&self, tx: &Transaction<'_, '_>) -> Intent {
         let restores = matches!(self.extended(), Some(Extended::Restore(_)));
         Intent {
             overwrites: restores
                 || matches!(self, Self::Ozone(Type::CommitKey | Type::CompleteMultiPartUpload)),
             reads_snapshots: restores || matches!(self, Self::SnapshotStep(_)),
+            disks: match self {
+                _ if tx.ns.disk_request.is_some() => DiskAccess::Any,
+                Self::ConversionStep(_)
+                | Self::SnapshotStep(_)
+                | Self::Ozone(Type::PurgeDirectories) => DiskAccess::Any,
+                Self::Ozone(Type::CommitKey | Type::DeleteKeys) if !tx.is_s3 => {
+                    DiskAccess::Unmarked
+                }
+                _ => DiskAccess::None,
+            },
         }
     }
 }

@@ -5,6 +5,7 @@
 
 pub(crate) mod legacy;
 
+use om_proto::disks::DiskRequest;
 use om_proto::{BucketInfo, Status};
 use ozone_db::DbError;
 
@@ -18,6 +19,8 @@ use crate::rows::tables;
 
 /// The quota value that means no limit.
 pub const UNLIMITED: i64 = -1;
+/// While block volumes free space, they may exceed a quota by an eighth and by this.
+const DISK_RESERVE: Amount = Amount { bytes: 512 << 20, names: 4_096 };
 
 /// Rejects a write if the bucket's usage plus `more`, minus `freed`, would exceed a quota. A write
 /// that does not increase the usage is always accepted.
@@ -45,9 +48,16 @@ pub(crate) struct Headroom<'a> {
 
 impl<'a> Headroom<'a> {
     pub fn of(ns: &Namespace<'_>, info: &'a BucketInfo) -> Result<Self, Failure> {
-        let limit = |quota: Option<i64>| quota.filter(|_| !ns.is_quota_waived).unwrap_or(UNLIMITED);
-        let quota =
-            Amount { bytes: limit(info.quota_in_bytes), names: limit(info.quota_in_namespace) };
+        let limit = |quota: Option<i64>, reserve: i64| match quota.filter(|_| !ns.is_quota_waived) {
+            Some(quota @ 0..) if ns.disk_request == Some(DiskRequest::WithReserve) => {
+                quota.saturating_add(quota / 8 + reserve)
+            }
+            quota => quota.unwrap_or(UNLIMITED),
+        };
+        let quota = Amount {
+            bytes: limit(info.quota_in_bytes, DISK_RESERVE.bytes),
+            names: limit(info.quota_in_namespace, DISK_RESERVE.names),
+        };
         let is_limited = quota.bytes > UNLIMITED || quota.names > UNLIMITED;
         let (used, has_snapshots) = if is_limited {
             (used(ns, info)?, has_snapshots(ns, info)?)

@@ -1,12 +1,13 @@
 //! The one way out of a transaction, which sees the old and new value of every changed row.
 //!
 //! ```text
-//!  edits ─► changed rows ─► integrity checks ─► old rows for snapshots ─► usage ─► table cache
+//!  edits ─► changed rows ─► block volumes ─► integrity checks ─► old rows for snapshots ─► usage ─► table cache
 //! ```
-//! Handlers reject bad requests with their own errors, so a failed check is a bug in a handler. It panics if invariants are checked.
+//! Handlers reject bad requests with their own errors, so a failed integrity check is a bug in a handler. It panics if invariants are checked.
 //! Otherwise every member rejects the transaction, since the checks read only replicated rows.
 
 mod blocks;
+mod disks;
 mod names;
 #[cfg(test)]
 mod tests;
@@ -16,6 +17,7 @@ use om_proto::Status;
 use ozone_db::DbError;
 use thiserror::Error;
 
+pub(crate) use self::disks::DiskAccess;
 use crate::FeatureLevel;
 use crate::error::Failure;
 use crate::namespace::journal::{ChangedRow, Journal};
@@ -31,6 +33,7 @@ pub(crate) struct Intent {
     pub overwrites: bool,
     /// It takes keys and blocks from the old rows of snapshots.
     pub reads_snapshots: bool,
+    pub disks: DiskAccess,
 }
 
 /// How a transaction would lose data.
@@ -66,10 +69,11 @@ pub(crate) fn begin(ns: &mut Namespace<'_>, at: At) {
 /// Checks the edits of a handler, and adds those that follow from them.
 ///
 /// # Errors
-/// INTERNAL_ERROR: the edits would lose data. The store failed.
+/// INTERNAL_ERROR: the edits would lose data. PERMISSION_DENIED: they would harm a block volume. The store failed.
 pub(crate) fn finish(ns: &mut Namespace<'_>, intent: Intent) -> Result<(), Failure> {
     let changes = ChangedRow::all(ns, 0)?;
     if ns.has_level(FeatureLevel::INTEGRITY) {
+        disks::check(ns, &changes, intent)?;
         let checked = check(ns, &changes, intent);
         invariant!(!matches!(checked, Err(Failure::Rejected(_))), "{checked:?}");
         checked?;

@@ -133,7 +133,10 @@ impl OmClient {
             loop {
                 sleep(PROBE_INTERVAL).await;
                 let Some(inner) = weak.upgrade() else { return };
-                if (Self { inner, s3: None, log_observer: None }).follower_serves().await {
+                if (Self { inner, s3: None, log_observer: None, disk_request: None })
+                    .follower_serves()
+                    .await
+                {
                     return;
                 }
             }

@@ -17,6 +17,7 @@ use hadoop_rpc::client::{CallError, CallId, ClientSettings as RpcSettings, RpcCl
 use hdds_client::RpcTransport;
 use hdds_client::addresses::om_services;
 use hdds_client::leader_search::{self, LeaderSearch};
+use om_proto::disks::DiskRequest;
 use om_proto::extended::{self, Extended};
 use om_proto::{
     OmRequest, OmResponse, ReadConsistencyHint, ReadConsistencyProto, S3Authentication, Status,
@@ -107,6 +108,7 @@ pub struct OmClient {
     /// The S3 identity on whose behalf requests are sent, if any.
     s3: Option<Arc<S3Authentication>>,
     log_observer: Option<LogObserver>,
+    pub(crate) disk_request: Option<DiskRequest>,
 }
 
 struct Inner {
@@ -176,7 +178,7 @@ impl OmClient {
             observer: RwLock::new(own.observer.read().clone()),
             pipeline_timeout: RwLock::new(*own.pipeline_timeout.read()),
         };
-        Self { inner: Arc::new(inner), s3: None, log_observer: None }
+        Self { inner: Arc::new(inner), s3: None, log_observer: None, disk_request: None }
     }
 
     /// Checks that a leader responds within a second, for a gateway's readiness probe. Both results
@@ -242,6 +244,7 @@ impl OmClient {
             }),
             s3: None,
             log_observer: None,
+            disk_request: None,
         })
     }
 
@@ -335,7 +338,8 @@ impl OmClient {
     /// compiled once here, not in every crate that awaits it.
     pub(crate) fn ask(&self, mut request: OmRequest) -> BoxFuture<'_, Result<Bytes, ClientError>> {
         request.trace_id = Some(trace::current());
-        request.client_id.clone_from(&self.inner.name);
+        request.client_id =
+            [self.disk_request.map_or("", DiskRequest::prefix), &self.inner.name].concat();
         request.version = Some(CLIENT_VERSION);
         if let Some(caller) = &self.s3 {
             request.s3_authentication = Some(Box::new(S3Authentication::clone(caller)));

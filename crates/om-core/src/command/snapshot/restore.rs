@@ -26,6 +26,7 @@ use crate::namespace::Namespace;
 use crate::namespace::history::View;
 use crate::namespace::layout::Bucket;
 use crate::rows::{key, names};
+use crate::rules::disks::DiskKeys;
 use crate::rules::rights::{self, needs};
 use crate::rules::snapshots::restore::{Comparison, Difference, Node, as_written};
 use crate::rules::snapshots::{self, BucketState, Snapshot, migration};
@@ -98,6 +99,12 @@ fn prepare_name(
         false => name.to_owned(),
     };
     let differences = match comparison.of_name(&name)? {
+        // A plan has left these out already.
+        _ if restore.session == 0
+            && (DiskKeys { ns, bucket }).is_reserved(comparison.view, &name)? =>
+        {
+            return Ok(String::new());
+        }
         Some(own) if restore.deletes && own.extraneous().is_some() => {
             vec![Difference { old: None, ..own }]
         }

@@ -10,6 +10,7 @@ use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::history::View;
+use crate::rules::disks::{self, DiskKeys};
 use crate::rules::rights::{self, needs};
 use crate::rules::snapshots::restore::{Comparison, Difference, Growth};
 
@@ -43,13 +44,20 @@ pub fn plan(
     let scope = comparison.scope(&query.snapshot, &query.path, query.is_literal)?;
     // A plan reveals names.
     rights::require(&[needs::to_list(named.0, named.1, &scope.below)], ns, caller)?;
+    let disks = DiskKeys { ns, bucket: &bucket };
+    if disks.is_reserved(&view, &scope.path)? {
+        return Err(disks::rejection(&scope.path));
+    }
 
     // The check of the first page covers the whole restore, during which the usage may exceed a quota.
     let mut growth = Growth::new(ns, &bucket)?.filter(|_| query.after.is_none());
     let mut page = Page::default();
     let mut add = |difference: Difference| {
         let step = RestoreStep::new(difference.old.is_none(), difference.name.clone());
-        if step.deletes && !query.deletes || Some(&step) <= query.after.as_ref() {
+        if step.deletes && !query.deletes
+            || Some(&step) <= query.after.as_ref()
+            || disks.is_reserved(&view, &step.name)?
+        {
             return Ok(());
         }
         if !step.deletes {

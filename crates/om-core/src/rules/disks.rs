@@ -1,0 +1,133 @@
+//! Which keys belong to block volumes. Other keys below `.disks/` are ordinary ones.
+
+use std::ops::ControlFlow;
+
+use om_proto::disks::{CONTROL, DIRECTORY, HEADER, HOME, MARK, is_id, is_name, mark};
+use om_proto::{KeyInfo, Status};
+
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::namespace::layout::{Bucket, Leaf};
+use crate::rows::{key, tables};
+
+/// How the keys of a disk are protected.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Protection {
+    /// Only requests that are marked as those of a disk may change them.
+    Full,
+    /// The disk is a copy, or has data format 4, whose servers do not mark their requests.
+    Partial,
+}
+
+/// The rejection of a change to `name`.
+pub(crate) fn rejection(name: &str) -> Failure {
+    let message = format!(
+        "Cannot change {name}: it belongs to a block volume. Use `ozone disk` to delete, rename or roll back a disk"
+    );
+    Failure::new(Status::PermissionDenied, message)
+}
+
+/// The disks of a bucket.
+#[derive(Clone, Copy)]
+pub(crate) struct DiskKeys<'a> {
+    pub ns: &'a Namespace<'a>,
+    pub bucket: &'a Bucket,
+}
+
+/// The directory in `.disks/` that a name is or is in, and the rest of the name.
+fn split(name: &str) -> Option<(&str, &str)> {
+    let below = name.strip_prefix(DIRECTORY)?.strip_prefix('/')?;
+    Some(below.split_once('/').unwrap_or((below, ""))).filter(|(disk, _)| is_name(disk))
+}
+
+impl DiskKeys<'_> {
+    /// `None` unless the name is a disk's header, or in its directory of data.
+    pub fn protection(&self, name: &str) -> Result<Option<Protection>, Failure> {
+        let Some((disk, rest)) = split(name) else { return Ok(None) };
+        let id = rest.split('/').next().filter(|id| is_id(id));
+        if id.is_none() && rest != HEADER {
+            return Ok(None);
+        }
+        let header = self.file(disk, HEADER)?;
+        let is_marked = match id {
+            Some(id) => self.is_marked(self.file(disk, &format!("{id}/{CONTROL}"))?.as_ref()),
+            None => self.is_marked(header.as_ref()),
+        };
+        if is_marked {
+            return Ok(Some(Protection::Full));
+        }
+        let is_disk = header.is_some()
+            && (id.is_some()
+                || self.any_directory(&format!("{DIRECTORY}/{disk}"), |it| Ok(is_id(it)))?);
+        Ok(is_disk.then_some(Protection::Partial))
+    }
+
+    /// Whether the name is a directory above the keys of a disk.
+    pub fn is_above_disk(&self, name: &str) -> Result<bool, Failure> {
+        match split(name) {
+            Some((disk, "")) => self.has_keys(disk),
+            _ => Ok(name.strip_suffix('/').unwrap_or(name) == DIRECTORY && self.exist()?),
+        }
+    }
+
+    /// Whether a restore from `snapshot` must skip the name. It may bring a deleted disk back, but only whole: not beside a later one
+    /// of its name, and not the former name of a disk that still exists.
+    pub fn is_reserved(&self, snapshot: &Namespace<'_>, name: &str) -> Result<bool, Failure> {
+        let Some((disk, _)) = split(name) else { return self.is_above_disk(name) };
+        let header = DiskKeys { ns: snapshot, bucket: self.bucket }.file(disk, HEADER)?;
+        let home =
+            header.as_ref().and_then(|it| key::metadata(it, HOME)).filter(|home| *home != disk);
+        Ok(self.has_keys(disk)? || home.map_or(Ok(false), |home| self.has_keys(home))?)
+    }
+
+    /// Whether the bucket has any disk.
+    pub fn exist(&self) -> Result<bool, Failure> {
+        self.any_directory(DIRECTORY, |disk| self.has_keys(disk))
+    }
+
+    /// A renamed disk has its header in one directory, and its data in another.
+    fn has_keys(&self, disk: &str) -> Result<bool, Failure> {
+        let path = format!("{DIRECTORY}/{disk}");
+        let is_protected = |child: &str| Ok(self.protection(&format!("{path}/{child}"))?.is_some());
+        Ok(is_protected(HEADER)? || self.any_directory(&path, is_protected)?)
+    }
+
+    fn file(&self, disk: &str, child: &str) -> Result<Option<KeyInfo>, Failure> {
+        let leaf = self.bucket.leaf(self.ns, &format!("{DIRECTORY}/{disk}/{child}"))?;
+        Ok(if let Leaf::File(file) = leaf { Some(file) } else { None })
+    }
+
+    fn is_marked(&self, file: Option<&KeyInfo>) -> bool {
+        let (volume, bucket) = self.bucket.names();
+        file.and_then(|file| key::metadata(file, MARK)) == Some(&mark(volume, bucket))
+    }
+
+    /// Whether `test` accepts the name of a directory in `path`.
+    fn any_directory(
+        &self,
+        path: &str,
+        test: impl Fn(&str) -> Result<bool, Failure>,
+    ) -> Result<bool, Failure> {
+        let is_tree = self.bucket.layout.is_tree();
+        let (slot, prefix) = match self.bucket.leaf(self.ns, path)? {
+            _ if !is_tree => (tables::KEY.slot, self.bucket.flat_row(&format!("{path}/"))),
+            Leaf::Folder(it) => (tables::DIRECTORY.slot, self.bucket.rows_below(it.object_id())),
+            _ => return Ok(false),
+        };
+        let mut start = prefix.clone();
+        loop {
+            let mut child = None;
+            self.ns.scan_prefix(slot, &prefix, Some(&start), &mut |row, _| {
+                let rest = &row[prefix.len()..];
+                let end = if is_tree { Some(rest.len()) } else { memchr::memchr(b'/', rest) };
+                child = end.map(|end| rest[..end].to_vec());
+                if child.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            })?;
+            let Some(child) = child else { return Ok(false) };
+            if test(&String::from_utf8_lossy(&child))? {
+                return Ok(true);
+            }
+            start = [&prefix, &child, &[if is_tree { 0 } else { b'/' + 1 }][..]].concat();
+        }
+    }
+}

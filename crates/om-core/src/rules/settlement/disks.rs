@@ -1,0 +1,124 @@
+//! Rejects a transaction that would harm a block volume. Unlike the other checks, this one is expected to fail: no handler knows disks.
+
+use om_proto::disks::{DIRECTORY, HEADER};
+use om_proto::{BucketInfo, Status};
+
+use super::{Intent, text};
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::namespace::journal::{ChangedRow, Journal};
+use crate::namespace::layout::{Bucket, Versioning, property};
+use crate::rows::summary::Role;
+use crate::rows::tables::{self, parent_of};
+use crate::rules::disks::{DiskKeys, Protection, rejection};
+use crate::rules::key_table::COPYING;
+
+/// What an operation may do to the keys of disks.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) enum DiskAccess {
+    #[default]
+    None,
+    /// It has a type with which the servers of data format 4 change their disks.
+    Unmarked,
+    /// A client of block volumes has sent it, or it keeps the content of every visible key.
+    Any,
+}
+
+pub(super) fn check(
+    ns: &Namespace<'_>,
+    changes: &[ChangedRow],
+    intent: Intent,
+) -> Result<(), Failure> {
+    let Some(journal) = ns.journal.as_ref().filter(|_| intent.disks != DiskAccess::Any) else {
+        return Ok(());
+    };
+    let before = &Namespace::new(ns.cache(), ns.agreed);
+    let named = || changes.iter().filter(|it| it.is_in_tree() || it.slot == tables::KEY.slot);
+    for change in named() {
+        let Some((bucket, name)) = locate(journal, change) else { continue };
+        let disks = DiskKeys { ns: before, bucket: &bucket };
+        let is_harmful = match disks.protection(&name)? {
+            _ if keeps_content(change)? => false,
+            Some(Protection::Full) => true,
+            // A copy is being made.
+            Some(Protection::Partial) if change.old.is_none() || name.ends_with(COPYING) => false,
+            Some(Protection::Partial) => {
+                intent.disks == DiskAccess::None
+                    || !is_routine(change, &name, named().nth(1).is_none())
+            }
+            None => change.role == Role::Directory && disks.is_above_disk(&name)?,
+        };
+        if is_harmful {
+            return Err(rejection(&name));
+        }
+    }
+    check_buckets(ns, before)
+}
+
+/// The bucket and the name of a row, if that may be in `.disks`. Every write passes here, and most allocate nothing.
+fn locate(journal: &Journal, change: &ChangedRow) -> Option<(Bucket, String)> {
+    let (row, accounts) = (&change.row, journal.accounts.borrow());
+    let mut buckets = accounts.iter().map(|account| &account.bucket);
+    if !change.is_in_tree() {
+        let name = row
+            .splitn(4, |byte| *byte == b'/')
+            .nth(3)
+            .filter(|it| it.starts_with(DIRECTORY.as_bytes()))?;
+        return Some((buckets.find(|it| it.has_flat_row(row))?.clone(), text(name)));
+    }
+    let bucket = buckets.find(|it| journal.has_seen_disks.get() && it.has_tree_row(row))?;
+    let (mut row, mut names) = (row.clone(), Vec::new());
+    while names.len() <= journal.directory_count() {
+        names.insert(0, text(row.rsplit(|byte| *byte == b'/').next()?));
+        match parent_of(&row)? {
+            [_, root, parent] if parent == root => return Some((bucket.clone(), names.join("/"))),
+            [_, _, parent] => row = journal.directory_row(parent)?,
+        }
+    }
+    None
+}
+
+/// Whether only ACLs, tags or times change.
+fn keeps_content(change: &ChangedRow) -> Result<bool, Failure> {
+    let Some((old, new)) = change.old.clone().zip(change.new.clone()) else { return Ok(false) };
+    if change.role == Role::Directory {
+        let [old, new] = [&change.old_keys, &change.new_keys].map(|it| Some(it.first()?.object_id));
+        return Ok(old == new);
+    }
+    let [old, new] = [old, new].map(|value| tables::KEY.decode(&change.row, value));
+    let [old, new] = [old?, new?].map(|it| (it.data_size, it.key_location_list, it.metadata));
+    Ok(old == new)
+}
+
+/// Whether a server or command of data format 4 makes such a change. It deletes a header alone, and never overwrites that or the log.
+fn is_routine(change: &ChangedRow, name: &str, is_alone: bool) -> bool {
+    let mut parts = name.split('/').skip(2);
+    match (parts.next(), parts.next()) {
+        _ if change.role == Role::Directory || name.ends_with('/') => false,
+        (Some(HEADER), _) => change.new.is_none() && is_alone,
+        (_, child) => change.new.is_none() || child != Some("log"),
+    }
+}
+
+/// The feature of a bucket with which a disk cannot be written.
+fn obstacle(info: &BucketInfo) -> Option<&'static str> {
+    let has_gdpr = property(info, "gdprEnabled").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    let has_versions = info.is_version_enabled || Versioning::of(info) == Versioning::On;
+    has_versions.then_some("versioning").or(has_gdpr.then_some("GDPR"))
+}
+
+fn check_buckets(ns: &Namespace<'_>, before: &Namespace<'_>) -> Result<(), Failure> {
+    for edit in ns.edits().iter().filter(|edit| edit.slot == tables::BUCKET.slot) {
+        let [old, new] = [before, ns].map(|ns| ns.get(&tables::BUCKET, &edit.key));
+        let Some((old, new)) = old?.zip(new?) else { continue };
+        let Some(feature) = obstacle(&new).filter(|_| obstacle(&old).is_none()) else { continue };
+        let (volume, name) = (&old.volume_name, &old.bucket_name);
+        if (DiskKeys { ns: before, bucket: &before.bucket(volume, name)? }).exist()? {
+            let message = format!(
+                "Cannot enable {feature}: the bucket holds block volumes. See `ozone disk list /{volume}/{name}`"
+            );
+            return Err(Failure::new(Status::InvalidRequest, message));
+        }
+    }
+    Ok(())
+}
