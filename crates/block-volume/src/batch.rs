@@ -8,7 +8,7 @@ use rangemap::RangeMap;
 use crate::format::{Event, Record, RecordExtent};
 
 /// A batch is sealed when it has taken this many bytes, or requests.
-const BYTES_MAX: usize = 4 << 20;
+pub const BYTES_MAX: usize = 4 << 20;
 const REQUESTS_MAX: usize = 8_192;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,11 +18,28 @@ pub enum Content {
     Data(usize),
 }
 
+/// What a client does to a range that is not empty.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Change {
+    Write(u64, Bytes),
+    Trim(Range<u64>),
+}
+
+impl Change {
+    pub fn range(&self) -> Range<u64> {
+        match self {
+            Self::Write(offset, data) => *offset..offset + data.len() as u64,
+            Self::Trim(range) => range.clone(),
+        }
+    }
+}
+
 #[derive(Default)]
 pub struct Batch {
     pub extents: RangeMap<u64, Content>,
     pub event: Option<Event>,
-    pub size: Option<u64>,
+    /// The bytes of committed data that its clients have overwritten.
+    pub overwritten_bytes: u64,
     /// Each with its offset on the disk.
     buffers: Vec<(u64, Bytes)>,
     bytes: usize,
@@ -31,25 +48,22 @@ pub struct Batch {
 
 impl Batch {
     pub fn is_empty(&self) -> bool {
-        self.requests == 0 && self.event.is_none() && self.size.is_none()
+        self.requests == 0 && self.event.is_none()
     }
 
     pub fn is_full(&self) -> bool {
         self.bytes >= BYTES_MAX || self.requests >= REQUESTS_MAX
     }
 
-    /// `data` must not be empty.
-    pub fn write(&mut self, offset: u64, data: Bytes) {
-        self.extents.insert(offset..offset + data.len() as u64, Content::Data(self.buffers.len()));
+    pub fn add(&mut self, change: Change) {
+        let range = change.range();
+        self.requests += 1;
+        let Change::Write(offset, data) = change else {
+            return self.extents.insert(range, Content::Hole);
+        };
+        self.extents.insert(range, Content::Data(self.buffers.len()));
         self.bytes += data.len();
-        self.requests += 1;
         self.buffers.push((offset, data));
-    }
-
-    /// `range` must not be empty.
-    pub fn punch_hole(&mut self, range: Range<u64>) {
-        self.extents.insert(range, Content::Hole);
-        self.requests += 1;
     }
 
     /// The bytes of a buffer at a range of the disk.
@@ -76,6 +90,6 @@ impl Batch {
             }
         }
         let event = self.event.unwrap_or(Event::None).into();
-        (Record { event, size: self.size, extents, ..Record::default() }, data)
+        (Record { event, extents, ..Record::default() }, data)
     }
 }

@@ -2,28 +2,63 @@
 
 mod log;
 mod maintenance;
-mod takeover;
+mod retry;
+mod session;
+mod space;
+mod state;
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::log::Log;
+use self::retry::{Retry, through_outages};
+use self::session::Session;
+use crate::batch::Change;
+use crate::control::Token;
 use crate::error::{DiskError, Result};
-use crate::format::Event;
-use crate::image::Image;
-use crate::layout::Directory;
+use crate::journal::{self, Journal, JournalFile};
+use crate::layout::{Directory, header_key};
+use crate::pins::Pinned;
 use crate::reading;
 
-pub(crate) use takeover::POLL_INTERVAL;
+pub(crate) use session::POLL_INTERVAL;
 
 /// A large write is split at multiples of this, so that no sector is in two batches.
-const PIECE_BYTES: u64 = 1 << 20;
-/// Extents that one call of [`Disk::allocation`] looks at.
-const ALLOCATION_EXTENTS_MAX: usize = 16_384;
+const PIECE_BYTES: u64 = journal::ENTRY_DATA_BYTES_MAX;
+/// Extents and holes that one call of [`Disk::allocation`] looks at.
+const ALLOCATION_STEPS_MAX: usize = 16_384;
+/// Data count as lost if no replica responds for this long while the cluster serves other keys.
+const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// How a disk is opened.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct OpenOptions {
+    /// Without it, a disk that was ever attached is read-only.
+    pub token: Option<Token>,
+    /// Without it, every write is [`Durability::NeedsFlush`].
+    pub journal: Option<JournalFile>,
+    /// What it counts into.
+    pub metrics: Arc<DiskMetrics>,
+    /// A command may write a detached disk without a token.
+    pub(crate) is_command: bool,
+}
+
+/// Whether a write survives the death of this process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub enum Durability {
+    /// Only after a flush, so it must not be acknowledged before one.
+    NeedsFlush,
+    /// It does.
+    Journaled,
+}
 
 /// A run of bytes that are all data or all a hole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,20 +88,22 @@ pub struct DiskMetrics {
     pub maintenance_failures: AtomicU64,
     /// Disks that another writer has taken over.
     pub fenced: AtomicU64,
+    /// Rounds of compaction that writes had to wait for.
+    pub throttled_rounds: AtomicU64,
+    /// Writes that waited for the cluster, because no journal could take them.
+    pub unjournaled_writes: AtomicU64,
 }
 
-/// An open disk or snapshot. Dropping it without [`Self::close`] loses the writes since the last flush.
+/// An open disk or snapshot. It disturbs no writer before its own first write, and its requests wait while the cluster is down.
+/// Dropping it without [`Self::close`] leaves the writes since the last flush in its journal.
 pub struct Disk {
     log: Arc<Log>,
-    size: u64,
-    is_read_only: bool,
-    /// Stops compaction.
-    maintenance: CancellationToken,
+    session: Arc<Session>,
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        self.log.fail(DiskError::Closed);
+        self.abandon();
     }
 }
 
@@ -76,34 +113,33 @@ fn is_zero(data: &[u8]) -> bool {
 }
 
 impl Disk {
-    /// Takes the disk over from any other writer.
-    pub(crate) async fn open(directory: Directory, metrics: Arc<DiskMetrics>) -> Result<Self> {
-        let (writer, replay) = takeover::take_over(&directory).await?;
-        let size = replay.image.size;
-        let log = Log::new(directory, writer, replay.image, replay.checkpoint, metrics);
-        let maintenance = CancellationToken::new();
-        log.spawn(takeover::watch(Arc::clone(&log)));
-        log.spawn(Arc::clone(&log).seal_periodically());
-        let work =
-            maintenance.clone().run_until_cancelled_owned(maintenance::run(Arc::clone(&log)));
-        log.spawn(work);
-        Ok(Self { log, size, is_read_only: false, maintenance })
+    pub(crate) async fn open(directory: Directory, options: OpenOptions) -> Result<Self> {
+        let (session, entries) = Session::open(directory, options).await?;
+        let disk = Self::new(session);
+        if let Some(entries) = entries {
+            disk.session.recover(entries).await?;
+        }
+        Ok(disk)
     }
 
-    pub(crate) fn read_only(directory: Directory, image: Image) -> Self {
-        let (size, maintenance) = (image.size, CancellationToken::new());
-        let log = Log::new(directory, 0, image, 0, Arc::default());
-        Self { log, size, is_read_only: true, maintenance }
+    pub(crate) fn of_snapshot(directory: Directory, snapshot: Pinned) -> Result<Self> {
+        Session::of_snapshot(directory, snapshot).map(Self::new)
     }
 
-    /// In bytes.
+    fn new(session: Session) -> Self {
+        let (log, session) = (Arc::clone(&session.log), Arc::new(session));
+        log.spawn(Arc::clone(&session).watch());
+        Self { log, session }
+    }
+
+    /// In bytes. It may grow.
     pub fn size(&self) -> u64 {
-        self.size
+        self.log.size()
     }
 
-    /// Whether it is a snapshot.
+    /// Whether it is a snapshot, or was opened without the token that it requires.
     pub fn is_read_only(&self) -> bool {
-        self.is_read_only
+        self.session.is_read_only
     }
 
     /// Whether it was fenced or closed. Every request then fails.
@@ -111,123 +147,170 @@ impl Disk {
         self.log.lock().is_err()
     }
 
+    /// Makes it as current for a further client as a newly opened one would be.
+    ///
+    /// # Errors
+    /// As opening it. It may have failed then.
+    pub async fn admit(&self) -> Result<()> {
+        self.session.admit().await
+    }
+
+    /// Completes when, after this call, an operator asks that its clients connect again.
+    pub fn reconnect_requested(&self) -> impl Future<Output = ()> + use<> {
+        let mut requests = self.session.reconnects.subscribe();
+        async move { drop(requests.changed().await) }
+    }
+
     fn range(&self, offset: u64, length: u64) -> Result<Range<u64>> {
-        let end = offset.checked_add(length).filter(|end| *end <= self.size);
+        let end = offset.checked_add(length).filter(|end| *end <= self.size());
         Ok(offset..end.ok_or(DiskError::OutOfRange)?)
     }
 
     fn range_to_write(&self, offset: u64, length: u64) -> Result<Range<u64>> {
-        if self.is_read_only { Err(DiskError::ReadOnly) } else { self.range(offset, length) }
+        if self.is_read_only() { Err(DiskError::ReadOnly) } else { self.range(offset, length) }
     }
 
     /// Reads what the latest writes have left.
     ///
     /// # Errors
-    /// The range ends past the disk, the disk is fenced, or its data cannot be read.
+    /// The range ends past the disk, the disk is fenced, or its data are lost.
     pub async fn read(&self, offset: u64, length: u32) -> Result<Bytes> {
         let range = self.range(offset, length.into())?;
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        let (sources, _guard) = {
-            let state = self.log.lock()?;
-            (reading::locate(state.pending(), &state.image, range.clone()), state.begin_read())
-        };
-        reading::read(&self.log.directory, sources, range).await
+        let sources = self.locate(&range)?;
+        match reading::read(&self.log.directory, sources, range.clone()).await {
+            Err(_) => Box::pin(self.read_again(range)).await,
+            data => data,
+        }
     }
 
-    /// Writes to memory, and waits only while too much is not yet stored. Zeroes take no space.
+    fn locate(&self, range: &Range<u64>) -> Result<reading::Sources> {
+        self.log.lock().map(|state| reading::locate(state.pending(), &state.image, range.clone()))
+    }
+
+    /// Retries while the cluster fails, and while compaction moves the data.
+    async fn read_again(&self, range: Range<u64>) -> Result<Bytes> {
+        let (directory, mut retry, mut last_outage) =
+            (&self.log.directory, Retry::default(), Instant::now());
+        loop {
+            let sources = self.locate(&range)?;
+            let segments = Vec::from_iter(sources.stored.iter().map(|it| it.at.segment));
+            let error = match reading::read(directory, sources, range.clone()).await {
+                Ok(data) => return Ok(data),
+                Err(error) => error,
+            };
+            if !error.is_transient() {
+                through_outages(directory, "reload a disk", || self.session.refresh(true)).await?;
+                let state = self.log.lock()?;
+                if segments.iter().all(|id| state.image.segments.contains_key(id)) {
+                    return Err(error);
+                }
+                continue;
+            }
+            if directory.store.get(&header_key(&directory.name)).await.is_err() {
+                last_outage = Instant::now();
+            } else if last_outage.elapsed() > UNAVAILABLE_TIMEOUT {
+                return Err(error);
+            }
+            retry.pause(directory, "read", &error).await;
+        }
+    }
+
+    /// Writes to memory and to the journal. It waits while too much is not yet stored or compacted. Zeroes take no space.
     ///
     /// # Errors
-    /// The range ends past the disk, the disk is fenced or read-only, or the cluster does not take earlier writes.
-    pub async fn write(&self, offset: u64, mut data: Bytes) -> Result<()> {
+    /// The range ends past the disk, the disk is fenced or read-only, a permission is missing, or a quota is full of live data.
+    pub async fn write(&self, offset: u64, mut data: Bytes) -> Result<Durability> {
         let Range { start: mut at, end } = self.range_to_write(offset, data.len() as u64)?;
+        let mut durability = Durability::Journaled;
         while at < end {
             let next = (at + 1).next_multiple_of(PIECE_BYTES).min(end);
             let piece = data.split_to((next - at) as usize);
-            if is_zero(&piece) {
-                self.log.append(|state| state.open.punch_hole(at..next)).await?;
-            } else {
-                self.log.append(|state| state.open.write(at, piece)).await?;
-            }
+            let change =
+                if is_zero(&piece) { Change::Trim(at..next) } else { Change::Write(at, piece) };
+            durability = durability.min(self.change(change).await?);
             at = next;
         }
-        Ok(())
+        Ok(durability)
     }
 
     /// Makes a range read as zeroes, and frees its space.
     ///
     /// # Errors
-    /// As [`Self::write`].
-    pub async fn zero(&self, offset: u64, length: u64) -> Result<()> {
+    /// As [`Self::write`], except for the quota.
+    pub async fn zero(&self, offset: u64, length: u64) -> Result<Durability> {
         let range = self.range_to_write(offset, length)?;
         if range.is_empty() {
-            return Ok(());
+            Ok(Durability::Journaled)
+        } else {
+            self.change(Change::Trim(range)).await
         }
-        self.log.append(|state| state.open.punch_hole(range)).await
+    }
+
+    async fn change(&self, change: Change) -> Result<Durability> {
+        self.session.become_writer().await?;
+        self.log.write(change).await
     }
 
     /// Returns when the cluster has every write that has returned, durably.
     ///
     /// # Errors
-    /// The disk is fenced, or the cluster does not take the writes. In the latter case they are kept and retried, so a
+    /// The disk is fenced, or the cluster rejects the writes. In the latter case they are kept and retried, so a
     /// later flush can succeed.
     pub async fn flush(&self) -> Result<()> {
         self.log.flush().await
     }
 
-    /// The runs of data and holes from `offset` on. They cover at most `length` bytes, and fewer if they are many.
+    /// The first runs of data and holes from `offset` on. They cover at most `length` bytes, and fewer if they are many.
     ///
     /// # Errors
     /// The range ends past the disk, or the disk is fenced.
-    pub fn allocation(&self, offset: u64, length: u64) -> Result<Vec<Allocation>> {
-        let mut range = self.range(offset, length)?;
+    pub fn allocation(&self, offset: u64, length: u64, runs_max: usize) -> Result<Vec<Allocation>> {
+        let (mut rest, mut runs) = (self.range(offset, length)?, Vec::<Allocation>::new());
         let state = self.log.lock()?;
-        if range.is_empty() {
-            return Ok(Vec::new());
+        for _ in 0..ALLOCATION_STEPS_MAX {
+            if rest.is_empty() || runs.len() > runs_max {
+                break;
+            }
+            let (end, is_hole) = reading::first_run(state.pending(), &state.image, rest.clone());
+            let length = end - std::mem::replace(&mut rest.start, end);
+            match runs.last_mut() {
+                Some(last) if last.is_hole == is_hole => last.length += length,
+                _ => runs.push(Allocation { length, is_hole }),
+            }
         }
-        if let Some((last, _)) = state.image.extents.overlapping(&range).nth(ALLOCATION_EXTENTS_MAX)
-        {
-            range.end = last.start;
-        }
-        let sources = reading::locate(state.pending(), &state.image, range.clone());
-        drop(state);
-        let in_memory = sources.in_memory.iter().map(|(at, data)| *at..at + data.len() as u64);
-        let data: rangemap::RangeSet<u64> =
-            in_memory.chain(sources.stored.into_iter().map(|(range, _)| range)).collect();
-        let holes = data.gaps(&range).map(|run| (run, true));
-        let mut runs: Vec<_> = holes.chain(data.iter().map(|run| (run.clone(), false))).collect();
-        runs.sort_unstable_by_key(|(run, _)| run.start);
-        Ok(runs
-            .into_iter()
-            .map(|(run, is_hole)| Allocation { length: run.end - run.start, is_hole })
-            .collect())
+        runs.truncate(runs_max);
+        Ok(runs)
     }
 
-    /// Changes the size and closes the disk.
-    pub(crate) async fn resize(self, size: u64) -> Result<()> {
-        self.maintenance.cancel();
-        self.log.flush().await?;
-        self.log.append(|state| state.open.size = Some(size)).await?;
-        self.close(&CancellationToken::new()).await
-    }
-
-    /// Flushes, compacts until that is done or `hurry` is cancelled, and records that the disk has no writer.
+    /// Flushes, records that the disk has no client, and compacts until that is done or `hurry` is cancelled.
+    ///
+    /// If its client `may_return`, as after a restart of the server, the empty journal stays to prove where the log has ended.
     ///
     /// # Errors
-    /// As [`Self::flush`]. The disk is closed all the same.
-    pub async fn close(&self, hurry: &CancellationToken) -> Result<()> {
-        self.maintenance.cancel();
+    /// As [`Self::flush`]. The disk is closed all the same, and the journal keeps the writes.
+    pub async fn close(&self, hurry: &CancellationToken, may_return: bool) -> Result<()> {
         let closed = async {
-            if !self.is_read_only {
-                self.log.commit_event(Event::Detach).await?;
-                hurry.run_until_cancelled(maintenance::finish(&self.log)).await;
-                self.log.commit_event(Event::Close).await?;
+            let was_writer = self.session.release().await?;
+            match self.log.lock()?.journal.take() {
+                Some(journal) if may_return => journal.shrink(),
+                journal => journal.into_iter().for_each(Journal::remove),
+            }
+            if was_writer && let Err(error) = self.session.finish(hurry).await {
+                // Mostly, the next writer has come first.
+                tracing::debug!(%error, "failed to end the log of a released disk");
             }
             Ok(())
         };
         let closed = closed.await;
-        self.log.fail(DiskError::Closed);
+        self.abandon();
         closed
+    }
+
+    /// Stops at once, as the death of the process would.
+    pub fn abandon(&self) {
+        self.log.fail(DiskError::Closed);
     }
 }

@@ -18,17 +18,19 @@ pub enum DiskError {
     /// The request reaches past the end of the disk.
     #[error("the request ends past the end of the disk")]
     OutOfRange,
-    /// A snapshot was written to.
-    #[error("a snapshot is read-only")]
+    /// A snapshot was written to, or a disk that requires a token.
+    #[error(
+        "the export is read-only: it is a snapshot, or lacks the token from `ozone disk attach`"
+    )]
     ReadOnly,
-    /// Another writer has taken the disk over, or it was deleted.
-    #[error("the disk was taken over by another server, or deleted")]
+    /// Another writer has taken the disk over, or a command has changed or deleted it.
+    #[error("the disk was taken over by another client, or was rolled back or deleted")]
     Fenced,
     /// The writer has closed the disk.
     #[error("the disk is closed")]
     Closed,
     /// A key that the disk needs is missing or cannot be decoded.
-    #[error("the disk is corrupt: {0}")]
+    #[error("the disk is corrupt: {0}; see `ozone disk repair`")]
     Corrupt(String),
     /// The bucket's or the volume's quota is exceeded.
     #[error("{0}")]
@@ -39,6 +41,21 @@ pub enum DiskError {
     /// The cluster failed. A write may have taken effect.
     #[error("{0}")]
     Store(String),
+    /// A key exists, but no replica of its data responds.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl DiskError {
+    /// Whether the same request may succeed once the cluster has recovered.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Store(_) | Self::Unavailable(_))
+    }
+
+    /// The OM has one status for both quotas.
+    pub(crate) fn is_namespace_quota(&self) -> bool {
+        matches!(self, Self::QuotaExceeded(message) if message.contains("namespace quota"))
+    }
 }
 
 pub(crate) type Result<T> = std::result::Result<T, DiskError>;

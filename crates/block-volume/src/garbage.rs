@@ -1,39 +1,71 @@
 //! Deletes the keys that a stored checkpoint has made obsolete.
 //!
-//! A log key that one checkpoint does not refer to is in no later state either. So this is safe for any checkpoint and
-//! in any process, even in a writer that was fenced.
+//! A log key that a checkpoint does not refer to comes back only by a rollback, which pins it until a newer checkpoint is stored.
+//! So this is safe in any process, even in a writer that was fenced, if its checkpoint is still the newest after it has read the pins.
 
-use crate::error::Result;
+use std::collections::BTreeSet;
+
+use crate::error::{DiskError, Result};
 use crate::format::Checkpoint;
-use crate::layout::Directory;
-use crate::pins::{self, PinCache};
+use crate::image::SegmentId;
+use crate::layout::{CHECKPOINTS, Directory, sequence_name};
+use crate::pins::{PinCache, ROLLBACKS};
 use crate::replay;
 
-/// `checkpoint` must be stored already.
-pub async fn collect(
-    directory: &Directory,
-    checkpoint: &Checkpoint,
-    cache: &mut PinCache,
-) -> Result<()> {
-    let mut kept = cache.pinned(directory).await?;
-    kept.extend(pins::own_segments(checkpoint).chain(checkpoint.fences.iter().copied()));
-    let older = |keys: Vec<(u64, u64)>| {
-        keys.into_iter()
-            .map(|(sequence, _)| sequence)
-            .filter(|sequence| *sequence < checkpoint.next)
-    };
-    let checkpoints = older(directory.sequences("checkpoints/", 0).await?);
-    let log = older(directory.sequences("log/", 0).await?).filter(|it| !kept.contains(it));
-    let obsolete = checkpoints.map(|sequence| directory.checkpoint_key(sequence));
-    directory.store.delete(obsolete.chain(log.map(|it| directory.log_key(it))).collect()).await
+/// Collects after each checkpoint of one writer. It lists the log only once.
+#[derive(Default)]
+pub struct Collector {
+    pub pins: PinCache,
+    /// The last checkpoint, and the log keys before it that were kept.
+    remaining: Option<(u64, Vec<SegmentId>)>,
+}
+
+impl Collector {
+    /// `checkpoint` must be stored already.
+    pub async fn collect(&mut self, directory: &Directory, checkpoint: &Checkpoint) -> Result<()> {
+        let pinned = self.pins.pinned(directory, checkpoint.next).await?;
+        if directory.newest_checkpoint().await? != Some(checkpoint.next) {
+            return Ok(());
+        }
+        let records =
+            checkpoint.fences.iter().copied().chain(checkpoint.last.map(|it| it.sequence));
+        let needed: BTreeSet<_> =
+            checkpoint.segment_ids().chain(records.map(SegmentId::own)).collect();
+        let mut stored: Vec<_> = match self.remaining.take() {
+            Some((first, kept)) => {
+                kept.into_iter().chain((first..checkpoint.next).map(SegmentId::own)).collect()
+            }
+            None => directory.stored_segments().await?.into_iter().map(|(id, _)| id).collect(),
+        };
+        stored.retain(|id| id.origin > 0 || id.sequence < checkpoint.next);
+        let mut obsolete = Vec::new();
+        for kind in [CHECKPOINTS, ROLLBACKS] {
+            let older =
+                directory.sequences(kind, 0).await?.into_iter().filter(|it| it.0 < checkpoint.next);
+            obsolete
+                .extend(older.map(|it| directory.key(&format!("{kind}{}", sequence_name(it.0)))));
+        }
+        let unused = stored.extract_if(.., |id| !needed.contains(id) && !pinned.contains(id));
+        obsolete.extend(unused.map(|id| directory.segment_key(id, 0)));
+        directory.store.delete(obsolete).await?;
+        self.remaining = Some((checkpoint.next, stored));
+        Ok(())
+    }
 }
 
 /// Collects by the newest checkpoint, after a pin was deleted.
 pub async fn collect_unpinned(directory: &Directory) -> Result<()> {
-    let Some(newest) = directory.newest_checkpoint().await? else { return Ok(()) };
-    match replay::read_checkpoint(directory, newest).await? {
-        Some(checkpoint) => collect(directory, &checkpoint, &mut PinCache::default()).await,
-        // The writer has just stored another one, and collects itself.
-        None => Ok(()),
+    let checkpoints = directory.sequences(CHECKPOINTS, 0).await?;
+    // With several, their writer has yet to collect. After a restore of the OM, a repair may need the older one.
+    let [(only, _)] = checkpoints[..] else { return Ok(()) };
+    let collect = async {
+        Collector::default()
+            .collect(directory, &replay::read_checkpoint(directory, only).await?)
+            .await
+    };
+    match collect.await {
+        // The writer has just stored another one, or a repair will.
+        Err(DiskError::NotFound(_) | DiskError::Corrupt(_)) => Ok(()),
+        collected => collected,
     }
 }

@@ -1,17 +1,20 @@
 //! The committed state of a disk: its extent map, and how much of each log key is still in use.
 
+mod checkpoint;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use rangemap::RangeMap;
 
+use self::checkpoint::Capture;
 use crate::error::{DiskError, Result};
-use crate::format::{Attachment, Checkpoint, CheckpointSegment, Event, Record};
+use crate::format::{Attachment, Event, JournalPosition, Record, RecordId};
+use crate::store::Identity;
 use crate::{DISK_BYTES_MAX, WINDOW};
 
-/// No log key is larger; this keeps sums of stored numbers from overflowing.
-const SEGMENT_BYTES_MAX: u64 = 1 << 30;
-const SEQUENCE_MAX: u64 = 1 << 62;
+/// Extents that a scan looks at while it holds the disk's lock.
+pub const SCAN_EXTENTS_MAX: usize = if cfg!(test) { 16 } else { 4_096 };
 
 /// A log key with data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -19,6 +22,12 @@ pub struct SegmentId {
     /// 0 for the disk itself, 1 for its parent, and so on.
     pub origin: u32,
     pub sequence: u64,
+}
+
+impl SegmentId {
+    pub fn own(sequence: u64) -> Self {
+        Self { origin: 0, sequence }
+    }
 }
 
 /// Where the data of an extent are.
@@ -40,26 +49,82 @@ impl Location {
     }
 }
 
-/// In bytes.
+/// How much of a log key is in use, in bytes.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Usage {
-    pub stored: u64,
+    pub identity: Identity,
     pub live: u64,
+    /// The size of its record, if that is known. Compaction would write as much again.
+    record_bytes: u64,
 }
 
-#[derive(Clone, Debug)]
-pub struct Image {
+impl Usage {
+    pub fn garbage(&self) -> u64 {
+        self.identity.bytes.saturating_sub(self.live + self.record_bytes)
+    }
+}
+
+/// The state at the end of the log, without the extents.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Head {
     pub size: u64,
     /// The sequence number of the next log record.
     pub next: u64,
+    pub last: Option<RecordId>,
     pub attachment: Attachment,
+    pub journaled: Option<JournalPosition>,
+    pub history: u64,
+}
+
+fn invalid(record: &Record) -> DiskError {
+    DiskError::Corrupt(format!("log record {} is invalid", record.sequence))
+}
+
+impl Head {
+    /// The next record of a writer, without any effect.
+    pub fn next_record(&self, writer: u64) -> Record {
+        Record { writer, sequence: self.next, committed: self.next, ..Record::default() }
+    }
+
+    pub fn advance(&mut self, record: &Record) -> Result<()> {
+        let event = Event::try_from(record.event).map_err(|_| invalid(record))?;
+        let size = record.size.unwrap_or(self.size);
+        let is_successor =
+            event == Event::Fence || self.last.is_none_or(|it| it.writer == record.writer);
+        if record.sequence != self.next || size > DISK_BYTES_MAX || !is_successor {
+            return Err(invalid(record));
+        }
+        *self = Self {
+            size,
+            next: self.next + if event == Event::Fence { WINDOW } else { 1 },
+            last: Some(record.id()),
+            attachment: match event {
+                Event::None => self.attachment,
+                Event::Fence => Attachment::Attached,
+                Event::Detach => Attachment::Detached,
+                Event::Close => Attachment::Closed,
+            },
+            journaled: record.journaled.or(self.journaled),
+            history: record.history.unwrap_or(self.history),
+        };
+        Ok(())
+    }
+}
+
+#[derive(Clone, Default, Debug)]
+pub struct Image {
+    pub head: Head,
     pub fences: Vec<u64>,
     /// What is not in the map reads as zeroes.
     pub extents: RangeMap<u64, Location>,
     /// The log keys that extents refer to.
     pub segments: BTreeMap<SegmentId, Usage>,
-    /// The bytes of own log keys that have fallen out of use since this value was made.
+    /// The bytes of log keys that have fallen out of use since this value was made.
     pub released_bytes: u64,
+    /// The number of the disk's ancestors.
+    ancestors: usize,
+    /// The checkpoint that is being taken.
+    capture: Option<Capture>,
 }
 
 pub fn intersect(a: &Range<u64>, b: &Range<u64>) -> Range<u64> {
@@ -73,15 +138,7 @@ fn range_within(offset: u64, length: u64, size: u64) -> Option<Range<u64>> {
 
 impl Image {
     pub fn new(size: u64) -> Self {
-        Self {
-            size,
-            next: 0,
-            attachment: Attachment::Closed,
-            fences: Vec::new(),
-            extents: RangeMap::new(),
-            segments: BTreeMap::new(),
-            released_bytes: 0,
-        }
+        Self { head: Head { size, ..Head::default() }, ..Self::default() }
     }
 
     /// The bytes that do not read as a hole.
@@ -89,123 +146,69 @@ impl Image {
         self.segments.values().map(|usage| usage.live).sum()
     }
 
-    /// Applies the next log record, whose data begin at `position` of its key.
-    pub fn apply(&mut self, record: &Record, mut position: u64) -> Result<()> {
-        let invalid = || DiskError::Corrupt(format!("log record {} is invalid", record.sequence));
-        let event = Event::try_from(record.event).map_err(|_| invalid())?;
-        let size = record.size.unwrap_or(self.size);
-        if record.sequence != self.next || size > DISK_BYTES_MAX {
-            return Err(invalid());
+    /// The same within a range.
+    pub fn allocated_in(&self, range: &Range<u64>) -> u64 {
+        let parts = self.extents.overlapping(range).map(|(extent, _)| intersect(extent, range));
+        parts.map(|part| part.end - part.start).sum()
+    }
+
+    /// The log keys that extents refer to.
+    pub fn identities(&self) -> impl Iterator<Item = (SegmentId, Identity)> {
+        self.segments.iter().map(|(id, usage)| (*id, usage.identity))
+    }
+
+    /// Applies the next log record, which takes the first `record_bytes` of its key.
+    pub fn apply(&mut self, record: &Record, record_bytes: u64) -> Result<()> {
+        let before = self.head;
+        self.head.advance(record)?;
+        if record.event() == Event::Fence && before.attachment != Attachment::Closed {
+            self.fences.push(record.sequence);
         }
-        if size < self.size {
-            self.remove(size..self.size);
+        if let Some(content) = &record.content {
+            let image = Self::from_checkpoint("a rollback", content, self.ancestors)?;
+            if image.head.size != self.head.size || image.head.next > record.sequence {
+                return Err(invalid(record));
+            }
+            (self.extents, self.segments) = (image.extents, image.segments);
         }
-        self.size = size;
-        let segment = SegmentId { origin: 0, sequence: record.sequence };
-        let (mut live, mut end) = (0, 0);
+        if self.head.size < before.size {
+            self.remove(self.head.size..before.size);
+        }
+        let (segment, mut live, mut end) = (SegmentId::own(record.sequence), 0, 0);
         for extent in &record.extents {
-            let range = range_within(extent.offset, extent.length, size);
-            let range = range.filter(|range| range.start >= end).ok_or_else(invalid)?;
+            let range = range_within(extent.offset, extent.length, self.head.size);
+            let range = range.filter(|range| range.start >= end).ok_or_else(|| invalid(record))?;
             end = range.end;
             self.remove(range.clone());
             if !extent.is_hole {
-                self.extents.insert(range, Location::new(segment, extent.offset, position));
-                (position, live) = (position + extent.length, live + extent.length);
+                self.extents
+                    .insert(range, Location::new(segment, extent.offset, record_bytes + live));
+                live += extent.length;
             }
         }
         if live > 0 {
-            self.segments.insert(segment, Usage { stored: position, live });
+            let identity = Identity { writer: Some(record.writer), bytes: record_bytes + live };
+            self.segments.insert(segment, Usage { identity, live, record_bytes });
         } else {
-            self.released_bytes += position;
+            self.released_bytes += record_bytes;
         }
-        self.next += if event == Event::Fence { WINDOW } else { 1 };
-        if event == Event::Fence && self.attachment != Attachment::Closed {
-            self.fences.push(record.sequence);
-        }
-        self.attachment = match event {
-            Event::None => self.attachment,
-            Event::Fence => Attachment::Attached,
-            Event::Detach => Attachment::Detached,
-            Event::Close => Attachment::Closed,
-        };
         Ok(())
     }
 
-    fn remove(&mut self, range: Range<u64>) {
+    /// Makes a range a hole.
+    pub fn remove(&mut self, range: Range<u64>) {
         for (extent, location) in self.extents.overlapping(&range) {
             let (id, removed) = (location.segment, intersect(extent, &range));
+            if let Some(capture) = &mut self.capture {
+                capture.add(&removed, *location);
+            }
             let Some(usage) = self.segments.get_mut(&id) else { continue };
             usage.live -= removed.end - removed.start;
             if usage.live == 0 {
-                self.released_bytes += if id.origin == 0 { usage.stored } else { 0 };
+                self.released_bytes += usage.identity.bytes;
                 self.segments.remove(&id);
             }
         }
         self.extents.remove(range);
-    }
-
-    pub fn to_checkpoint(&self) -> Checkpoint {
-        let mut checkpoint = Checkpoint {
-            size: self.size,
-            next: self.next,
-            attachment: self.attachment.into(),
-            fences: self.fences.clone(),
-            ..Checkpoint::default()
-        };
-        let ids: Vec<SegmentId> = self.segments.keys().copied().collect();
-        checkpoint.segments.extend(self.segments.iter().map(|(id, usage)| CheckpointSegment {
-            origin: id.origin,
-            sequence: id.sequence,
-            bytes: usage.stored,
-        }));
-        let mut end = 0;
-        for (extent, location) in self.extents.iter() {
-            checkpoint.extent_gaps.push(extent.start - end);
-            checkpoint.extent_lengths.push(extent.end - extent.start);
-            checkpoint
-                .extent_segments
-                .push(ids.partition_point(|id| *id < location.segment) as u64);
-            checkpoint.extent_positions.push(location.position(extent.start));
-            end = extent.end;
-        }
-        checkpoint
-    }
-
-    /// Reads the checkpoint in `key` of a disk with this many ancestors.
-    pub fn from_checkpoint(key: &str, checkpoint: &Checkpoint, ancestors: usize) -> Result<Self> {
-        Self::try_from_checkpoint(checkpoint, ancestors)
-            .ok_or_else(|| DiskError::Corrupt(format!("the extent map in {key} is invalid")))
-    }
-
-    fn try_from_checkpoint(checkpoint: &Checkpoint, ancestors: usize) -> Option<Self> {
-        let Checkpoint { extent_gaps, extent_lengths, extent_segments, extent_positions, .. } =
-            checkpoint;
-        let lists = [extent_lengths, extent_segments, extent_positions];
-        let is_valid = lists.iter().all(|list| list.len() == extent_gaps.len())
-            && checkpoint.size <= DISK_BYTES_MAX
-            && checkpoint.next <= SEQUENCE_MAX;
-        let mut image = Self {
-            next: is_valid.then_some(checkpoint.next)?,
-            attachment: Attachment::try_from(checkpoint.attachment).ok()?,
-            fences: checkpoint.fences.clone(),
-            ..Self::new(checkpoint.size)
-        };
-        let mut end = 0_u64;
-        for (at, gap) in extent_gaps.iter().enumerate() {
-            let (length, position) = (extent_lengths[at], extent_positions[at]);
-            let range = range_within(end.checked_add(*gap)?, length, image.size)?;
-            let segment = checkpoint.segments.get(usize::try_from(extent_segments[at]).ok()?)?;
-            let id = SegmentId { origin: segment.origin, sequence: segment.sequence };
-            let is_known =
-                id.origin as usize <= ancestors && (id.origin > 0 || id.sequence < image.next);
-            let usage =
-                image.segments.entry(id).or_insert(Usage { stored: segment.bytes, live: 0 });
-            range_within(position, length, usage.stored)
-                .filter(|_| is_known && usage.stored <= SEGMENT_BYTES_MAX)?;
-            usage.live += length;
-            end = range.end;
-            image.extents.insert(range.clone(), Location::new(id, range.start, position));
-        }
-        Some(image)
     }
 }

@@ -1,29 +1,38 @@
 //! The keys of a disk.
 //!
 //! ```text
-//!  .disks/NAME/header                    its id and ancestors; never changes
-//!  .disks/NAME/ID/checkpoints/SEQUENCE   the extent map before that log record
-//!  .disks/NAME/ID/log/SEQUENCE           one batch: a record, then its data
-//!  .disks/NAME/ID/writer                 who opened it last; an earlier writer that sees this stops
-//!  .disks/NAME/ID/snapshots/SNAPSHOT     an extent map whose log keys are kept
-//!  .disks/NAME/ID/clones/CLONE           the same for a clone
-//!  .disks/NAME/ID/deleting               no clone may be added
+//!  .disks/NAME/header                    its id, its ancestors and its HOME, which is the name that it was created with
+//!  .disks/HOME/ID/writer                 the control key: who may write
+//!  .disks/HOME/ID/checkpoints/SEQUENCE   the extent map before that log record
+//!  .disks/HOME/ID/log/SEQUENCE           one batch: a record, then its data
+//!  .disks/HOME/ID/log-N/SEQUENCE         a flattened clone's copy of a log key of its Nth ancestor
+//!  .disks/HOME/ID/snapshots/SNAPSHOT     an extent map whose log keys are kept
+//!  .disks/HOME/ID/clones/HOME@ID         the same for a clone
+//!  .disks/HOME/ID/rollbacks/SEQUENCE     the same for a rollback in that record, until a checkpoint has it
+//!  .disks/HOME/ID/deleting               no clone may be added
+//!  .disks/HOME/ID/probe                  tests the quota
 //! ```
 //! The id keeps a writer of a deleted disk away from a new disk of the same name.
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+
+use om_proto::disks::{HEADER, NAME_CHARS_MAX, is_id, is_name};
 
 use crate::error::{DiskError, Result, optional};
 use crate::format::{self, Header};
 use crate::image::SegmentId;
-use crate::store::Store;
+use crate::store::{Condition, Put, Store};
 
 pub const ROOT: &str = ".disks/";
-pub const WRITER: &str = "writer";
+pub const CHECKPOINTS: &str = "checkpoints/";
+pub const LOG: &str = "log/";
 pub const DELETING: &str = "deleting";
-const NAME_CHARS_MAX: usize = 128;
+pub const PROBE: &str = "probe";
+/// Only a clone with very many ancestors has a longer header.
+const NOTE_BYTES_MAX: usize = 2 << 10;
 
 /// A disk, `NAME`, or one of its snapshots, `NAME@SNAPSHOT`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -53,13 +62,8 @@ impl fmt::Display for VolumeName {
     }
 }
 
-/// Names need no escaping in a URL, a shell or QEMU's options.
 pub fn check_name(kind: &str, name: &str) -> Result<()> {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    if name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name.len() <= NAME_CHARS_MAX
-        && name.chars().all(is_allowed)
-    {
+    if is_name(name) {
         return Ok(());
     }
     let shown: String = name.chars().take(NAME_CHARS_MAX + 1).collect();
@@ -70,7 +74,17 @@ pub fn check_name(kind: &str, name: &str) -> Result<()> {
 }
 
 pub fn header_key(name: &str) -> String {
-    format!("{ROOT}{name}/header")
+    format!("{ROOT}{name}/{HEADER}")
+}
+
+/// The note repeats the header, so that a disk whose blocks are lost can still be found, repaired and deleted.
+pub fn header_put(header: &Header, condition: Condition) -> Put {
+    let frame = format::encode_header(header);
+    Put {
+        note: Some(frame.clone()).filter(|it| it.len() <= NOTE_BYTES_MAX),
+        ..Put::new(frame, condition)
+    }
+    .marked()
 }
 
 /// Sorts as the number does.
@@ -83,52 +97,123 @@ pub fn sequence_of(name: &str) -> Option<u64> {
     u64::from_str_radix(name, 16).ok().filter(|sequence| sequence_name(*sequence) == name)
 }
 
+fn log_of(origin: u32) -> String {
+    if origin == 0 { LOG.to_owned() } else { format!("log-{origin}/") }
+}
+
 /// The keys of one disk.
 #[derive(Clone)]
 pub struct Directory {
     pub store: Arc<dyn Store>,
     pub name: String,
     pub header: Header,
+    /// `HOME/ID`, as the headers of its clones name it.
+    pub path: String,
+    /// The nearest disk of its lineage in which a read has found a copy of an ancestor's key; 0 for itself.
+    pub flat_origin: Arc<AtomicU32>,
 }
 
 impl Directory {
+    pub fn new(store: &Arc<dyn Store>, name: &str, home: &str, header: Header) -> Self {
+        let (path, flat_origin) = (format!("{home}/{}", header.id), Arc::new(u32::MAX.into()));
+        Self { store: Arc::clone(store), name: name.to_owned(), header, path, flat_origin }
+    }
+
     pub async fn find(store: &Arc<dyn Store>, name: &str) -> Result<Self> {
         check_name("disk", name)?;
         let key = header_key(name);
-        let found = optional(store.get(&key).await)?;
-        let object = found.ok_or_else(|| DiskError::NotFound(format!("disk {name}")))?;
-        let header = format::decode(&key, &object.data)?;
-        Ok(Self { store: Arc::clone(store), name: name.to_owned(), header })
+        let frame = async {
+            match store.status(&key).await?.note {
+                Some(note) => Ok(note),
+                None => store.get(&key).await.map(|object| object.data),
+            }
+        };
+        let frame =
+            optional(frame.await)?.ok_or_else(|| DiskError::NotFound(format!("disk {name}")))?;
+        let header: Header = format::decode(&key, &frame)?;
+        let is_path = |path: &String| {
+            path.split_once('/').is_some_and(|(home, id)| is_name(home) && is_id(id))
+        };
+        let home = if header.home.is_empty() { name.to_owned() } else { header.home.clone() };
+        if !(is_name(&home) && is_id(&header.id) && header.ancestors.iter().all(is_path)) {
+            return Err(DiskError::Corrupt(format!("key {key} is invalid")));
+        }
+        // A disk that was copied key by key has its data beside its header.
+        let is_copy = home != name
+            && store.list(&format!("{ROOT}{name}/"), "").await?.directories.contains(&header.id);
+        Ok(Self::new(store, name, if is_copy { name } else { &home }, header))
     }
 
-    /// `NAME/ID`, as the headers of its clones name it.
-    pub fn path(&self) -> String {
-        format!("{}/{}", self.name, self.header.id)
+    pub fn home(&self) -> &str {
+        self.path.split('/').next().unwrap_or_default()
+    }
+
+    /// Whether the header still has data format 4.
+    pub fn is_legacy(&self) -> bool {
+        self.header.home.is_empty()
+    }
+
+    /// Makes the header name the home, so that it can be renamed and earlier releases reject the disk.
+    pub async fn upgrade_header(&self) -> Result<()> {
+        let key = header_key(&self.name);
+        let wanted = Header { home: self.home().to_owned(), ..self.header.clone() };
+        if wanted == self.header {
+            return Ok(());
+        }
+        loop {
+            let Some(object) = optional(self.store.get(&key).await)? else { return Ok(()) };
+            if format::decode::<Header>(&key, &object.data)? != self.header {
+                return Ok(());
+            }
+            let put = header_put(&wanted, Condition::Generation(object.generation));
+            match self.store.put(&key, put.with_reserve()).await {
+                Err(DiskError::AlreadyExists(_)) => {}
+                stored => return stored,
+            }
+        }
+    }
+
+    /// The disk that it was cloned from, under that disk's first name.
+    pub fn parent(&self) -> Option<Self> {
+        let (path, ancestors) = self.header.ancestors.split_first()?;
+        let (home, id) = path.split_once('/')?;
+        let header =
+            Header { id: id.to_owned(), ancestors: ancestors.to_vec(), ..Header::default() };
+        Some(Self::new(&self.store, home, home, header))
     }
 
     /// A key or a directory of this disk.
     pub fn key(&self, child: &str) -> String {
-        format!("{ROOT}{}/{}/{child}", self.name, self.header.id)
+        format!("{ROOT}{}/{child}", self.path)
     }
 
     pub fn log_key(&self, sequence: u64) -> String {
-        self.key(&format!("log/{}", sequence_name(sequence)))
+        self.segment_key(SegmentId::own(sequence), 0)
     }
 
     pub fn checkpoint_key(&self, sequence: u64) -> String {
-        self.key(&format!("checkpoints/{}", sequence_name(sequence)))
+        self.key(&format!("{CHECKPOINTS}{}", sequence_name(sequence)))
     }
 
-    /// The log key of this disk or of an ancestor.
-    pub fn segment_key(&self, segment: SegmentId) -> String {
-        match (segment.origin as usize).checked_sub(1).and_then(|at| self.header.ancestors.get(at))
-        {
-            Some(ancestor) => format!("{ROOT}{ancestor}/log/{}", sequence_name(segment.sequence)),
-            None => self.log_key(segment.sequence),
+    /// The key of a segment in a disk of the lineage. `holder` is its origin, or a later disk that has a copy.
+    pub fn segment_key(&self, segment: SegmentId, holder: u32) -> String {
+        let ancestor =
+            (holder as usize).checked_sub(1).and_then(|at| self.header.ancestors.get(at));
+        let (path, log) = (ancestor.unwrap_or(&self.path), log_of(segment.origin - holder));
+        format!("{ROOT}{path}/{log}{}", sequence_name(segment.sequence))
+    }
+
+    /// The log keys in this disk's own directory, with their sizes.
+    pub async fn stored_segments(&self) -> Result<Vec<(SegmentId, u64)>> {
+        let mut segments = Vec::new();
+        for origin in 0..=self.header.ancestors.len() as u32 {
+            let keys = self.sequences(&log_of(origin), 0).await?.into_iter();
+            segments.extend(keys.map(|(sequence, size)| (SegmentId { origin, sequence }, size)));
         }
+        Ok(segments)
     }
 
-    /// The sequence numbers and sizes of the keys in `log/` or `checkpoints/`, from `first` on.
+    /// The sequence numbers and sizes of the keys in a directory, from `first` on.
     pub async fn sequences(&self, directory: &str, first: u64) -> Result<Vec<(u64, u64)>> {
         let after = first.checked_sub(1).map(sequence_name).unwrap_or_default();
         let keys = self.store.list(&self.key(directory), &after).await?.keys;
@@ -136,6 +221,6 @@ impl Directory {
     }
 
     pub async fn newest_checkpoint(&self) -> Result<Option<u64>> {
-        Ok(self.sequences("checkpoints/", 0).await?.last().map(|(sequence, _)| *sequence))
+        Ok(self.sequences(CHECKPOINTS, 0).await?.last().map(|(sequence, _)| *sequence))
     }
 }

@@ -8,26 +8,47 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+
 use crate::error::{DiskError, Result, optional};
 use crate::format::{self, Checkpoint, Pin};
-use crate::layout::Directory;
+use crate::image::{Image, SegmentId};
+use crate::layout::{Directory, sequence_of};
 use crate::replay;
-use crate::store::Condition;
+use crate::store::{Condition, Put};
 
 pub const SNAPSHOTS: &str = "snapshots/";
 pub const CLONES: &str = "clones/";
+pub const ROLLBACKS: &str = "rollbacks/";
 
 /// A pin with its map.
 pub struct Pinned {
+    pub key: String,
     pub id: String,
     pub creation_time: i64,
     pub image: Checkpoint,
-    generation: u64,
+    pub generation: u64,
+}
+
+impl Pinned {
+    pub fn to_image(&self, directory: &Directory) -> Result<Image> {
+        Image::from_checkpoint(&self.key, &self.image, directory.header.ancestors.len())
+    }
+
+    /// Whether it was neither deleted nor taken again. An edit of its ACL changes only the generation.
+    pub async fn still_exists(&mut self, directory: &Directory) -> Result<bool> {
+        let status = optional(directory.store.status(&self.key).await)?;
+        if status.is_some_and(|it| it.generation == self.generation) {
+            return Ok(true);
+        }
+        let current = read(directory, &self.key).await?.filter(|it| it.id == self.id);
+        Ok(current.map(|it| self.generation = it.generation).is_some())
+    }
 }
 
 /// Creates a pin with this map, or with the disk's current one.
 pub async fn create(directory: &Directory, key: &str, pin: Pin) -> Result<Pinned> {
-    directory.store.put(key, vec![format::encode(&pin)], Condition::Absent).await?;
+    directory.store.put(key, Put::new(format::encode(&pin), Condition::Absent)).await?;
     let pinned = read(directory, key).await?.filter(|pinned| pinned.id == pin.id);
     pinned.ok_or_else(|| DiskError::Store(format!("key {key} was deleted while it was created")))
 }
@@ -40,11 +61,12 @@ pub async fn read(directory: &Directory, key: &str) -> Result<Option<Pinned>> {
         let pin: Pin = format::decode(key, &object.data)?;
         if let Some(image) = pin.image {
             let Pin { id, creation_time, .. } = pin;
-            return Ok(Some(Pinned { id, creation_time, image, generation }));
+            return Ok(Some(Pinned { key: key.to_owned(), id, creation_time, image, generation }));
         }
-        let image = Some(replay::load(directory, None).await?.image.to_checkpoint());
-        let complete = vec![format::encode(&Pin { image, ..pin })];
-        match directory.store.put(key, complete, Condition::Generation(generation)).await {
+        let image = Some(replay::load(directory).await?.to_checkpoint());
+        let complete =
+            Put::new(format::encode(&Pin { image, ..pin }), Condition::Generation(generation));
+        match directory.store.put(key, complete.with_reserve()).await {
             Ok(()) | Err(DiskError::AlreadyExists(_)) => {}
             Err(error) => return Err(error),
         }
@@ -57,32 +79,41 @@ pub async fn names(directory: &Directory, kind: &str) -> Result<Vec<String>> {
     Ok(keys.into_iter().map(|(name, _)| name).collect())
 }
 
-/// The disk's own log keys that a map refers to.
-pub fn own_segments(image: &Checkpoint) -> impl Iterator<Item = u64> {
-    image.segments.iter().filter(|segment| segment.origin == 0).map(|segment| segment.sequence)
+/// The keys of all pins, except rollbacks before the record `first`. Each kind is listed when the previous one has been consumed.
+///
+/// Snapshots come first: a clone of a snapshot, and a rollback to it, are pinned before it can be deleted.
+pub fn keys(directory: &Directory, first: u64) -> BoxStream<'_, Result<String>> {
+    let kinds = [SNAPSHOTS, CLONES, ROLLBACKS].map(str::to_owned);
+    let listings = stream::iter(kinds).then(move |kind| async move {
+        let mut names = names(directory, &kind).await?;
+        names.retain(|name| kind != ROLLBACKS || sequence_of(name) >= Some(first));
+        Result::Ok(stream::iter(names).map(move |name| Ok(directory.key(&format!("{kind}{name}")))))
+    });
+    listings.try_flatten().boxed()
 }
 
 /// The log keys that each pin holds, by the pin's key and with its generation, so that a map is read only once.
 #[derive(Default)]
-pub struct PinCache(BTreeMap<String, (u64, Arc<[u64]>)>);
+pub struct PinCache(BTreeMap<String, (u64, Arc<[SegmentId]>)>);
 
 impl PinCache {
-    /// The log keys that pins hold now.
-    pub async fn pinned(&mut self, directory: &Directory) -> Result<BTreeSet<u64>> {
+    /// The log keys that pins hold now, except rollbacks before the record `first`.
+    pub async fn pinned(
+        &mut self,
+        directory: &Directory,
+        first: u64,
+    ) -> Result<BTreeSet<SegmentId>> {
         let mut current = BTreeMap::new();
-        // Snapshots first: a clone of a snapshot is pinned before that snapshot can be deleted.
-        for kind in [SNAPSHOTS, CLONES] {
-            for name in names(directory, kind).await? {
-                let key = directory.key(&format!("{kind}{name}"));
-                let generation = optional(directory.store.generation(&key).await)?;
-                let entry = match self.0.get(&key).filter(|entry| Some(entry.0) == generation) {
-                    Some(entry) => Some(entry.clone()),
-                    None => read(directory, &key)
-                        .await?
-                        .map(|pin| (pin.generation, own_segments(&pin.image).collect())),
-                };
-                current.extend(entry.map(|entry| (key, entry)));
-            }
+        let mut keys = keys(directory, first);
+        while let Some(key) = keys.try_next().await? {
+            let generation = optional(directory.store.status(&key).await)?.map(|it| it.generation);
+            let entry = match self.0.get(&key).filter(|entry| Some(entry.0) == generation) {
+                Some(entry) => Some(entry.clone()),
+                None => read(directory, &key)
+                    .await?
+                    .map(|pin| (pin.generation, pin.image.segment_ids().collect())),
+            };
+            current.extend(entry.map(|entry| (key, entry)));
         }
         self.0 = current;
         Ok(self.0.values().flat_map(|(_, segments)| segments.iter().copied()).collect())

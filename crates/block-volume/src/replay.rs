@@ -6,92 +6,164 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::error::{DiskError, Result, optional};
-use crate::format::{self, Checkpoint, Record};
-use crate::image::Image;
-use crate::layout::Directory;
+use crate::format::{self, Checkpoint, Control, Record, RecordId};
+use crate::image::{Head, Image};
+use crate::layout::{Directory, LOG};
+use crate::{control, off_runtime};
 
 /// Most records fit into the first read of their key.
 const FIRST_READ_BYTES: u64 = 16 << 10;
 const READS_IN_FLIGHT: usize = 32;
 const ATTEMPTS_MAX: usize = 100;
 
+/// What brings an image up to date.
+#[derive(Default)]
 pub struct Replay {
-    pub image: Image,
-    /// The sequence number of the checkpoint that it began with.
+    /// The state after all of it.
+    pub head: Head,
+    /// The sequence number of the newest checkpoint.
     pub checkpoint: u64,
+    /// Replaces the image.
+    base: Option<Image>,
+    /// Each with its encoded size.
+    records: Vec<(Record, u64)>,
 }
 
 /// The record of a log key, and the position of its data.
 pub async fn read_record(directory: &Directory, sequence: u64) -> Result<(Record, u64)> {
     let key = directory.log_key(sequence);
-    let mut head = directory.store.read(&key, 0..FIRST_READ_BYTES).await?;
+    let mut head = directory.store.read_start(&key, FIRST_READ_BYTES).await?;
     let length = format::frame_length(&key, &head)?;
     if length > head.len() {
-        head = directory.store.read(&key, 0..length as u64).await?;
+        head = directory.store.read_start(&key, length as u64).await?;
     }
     Ok((format::decode(&key, &head)?, length as u64))
 }
 
-/// `None` if a newer checkpoint has replaced it.
-pub async fn read_checkpoint(directory: &Directory, sequence: u64) -> Result<Option<Checkpoint>> {
+pub async fn has_record(directory: &Directory, id: RecordId) -> Result<bool> {
+    let status = optional(directory.store.status(&directory.log_key(id.sequence)).await)?;
+    Ok(status.is_some_and(|status| status.writer().is_none_or(|writer| writer == id.writer)))
+}
+
+pub async fn read_checkpoint(directory: &Directory, sequence: u64) -> Result<Checkpoint> {
     let key = directory.checkpoint_key(sequence);
-    let object = optional(directory.store.get(&key).await)?;
-    object.map(|object| format::decode(&key, &object.data)).transpose()
+    format::decode(&key, &directory.store.get(&key).await?.data)
 }
 
-fn incomplete(directory: &Directory) -> DiskError {
-    DiskError::Invalid(format!(
-        "disk {} has no checkpoint: its creation or deletion was interrupted, or its keys were deleted",
-        directory.name
-    ))
-}
-
-/// A state that includes every flush which returned before this call. It continues from `earlier` if it can.
-pub async fn load(directory: &Directory, mut earlier: Option<Replay>) -> Result<Replay> {
-    let mut newest = directory.newest_checkpoint().await?;
-    for _ in 0..ATTEMPTS_MAX {
-        let checkpoint = newest.ok_or_else(|| incomplete(directory))?;
-        let start = match earlier.take().filter(|replay| replay.checkpoint == checkpoint) {
-            Some(replay) => Some(replay.image),
-            None => read_image(directory, checkpoint).await?,
-        };
-        let replayed = match start {
-            Some(image) => Some(replay_log(directory, image).await),
-            None => None,
-        };
-        newest = directory.newest_checkpoint().await?;
-        if let Some(image) = replayed.filter(|_| newest == Some(checkpoint)) {
-            return Ok(Replay { image: image?, checkpoint });
-        }
-    }
-    Err(DiskError::Store(format!("disk {} changes too fast to be loaded; retry", directory.name)))
-}
-
-async fn read_image(directory: &Directory, sequence: u64) -> Result<Option<Image>> {
+pub async fn read_image(directory: &Directory, sequence: u64) -> Result<Image> {
     let (key, ancestors) = (directory.checkpoint_key(sequence), directory.header.ancestors.len());
     let checkpoint = read_checkpoint(directory, sequence).await?;
-    checkpoint.map(|it| Image::from_checkpoint(&key, &it, ancestors)).transpose()
+    off_runtime(checkpoint.extent_gaps.len(), move || {
+        Image::from_checkpoint(&key, &checkpoint, ancestors)
+    })
+    .await?
 }
 
-/// Applies the records up to the first gap.
-async fn replay_log(directory: &Directory, mut image: Image) -> Result<Image> {
-    let listed = directory.sequences("log/", image.next).await?;
-    let mut records = stream::iter(listed)
-        .map(|(sequence, _)| read_record(directory, sequence))
-        .buffered(READS_IN_FLIGHT);
-    while let Some((record, position)) = records.try_next().await? {
-        // The listing is not atomic: it can miss a record that was committed before a listed one was written.
-        while image.next < record.committed {
-            let Some((missed, position)) = optional(read_record(directory, image.next).await)?
-            else {
-                let key = directory.log_key(image.next);
-                return Err(DiskError::Corrupt(format!("key {key} is missing")));
-            };
-            image.apply(&missed, position)?;
-        }
-        if record.sequence == image.next {
-            image.apply(&record, position)?;
-        }
-    }
+fn missing(directory: &Directory, sequence: u64) -> DiskError {
+    DiskError::Corrupt(format!("key {} is missing", directory.log_key(sequence)))
+}
+
+/// The error of a server that finds the log shorter than it has known it.
+pub fn log_went_back() -> DiskError {
+    let text = "its log has lost committed writes, as after a restore of the Ozone Manager; --force accepts that";
+    DiskError::Corrupt(text.to_owned())
+}
+
+/// A state that includes every flush which returned before this call.
+pub async fn load(directory: &Directory) -> Result<Image> {
+    let control = control::read(directory).await?.control;
+    let mut image = Replay::load(directory, &control).await?.into_image()?;
+    image.head.size = image.head.size.max(control.size);
     Ok(image)
+}
+
+impl Replay {
+    /// `control` must have been read before.
+    pub async fn load(directory: &Directory, control: &Control) -> Result<Self> {
+        let mut replay = Self::default();
+        replay.catch_up(directory).await?;
+        if replay.head.next < control.log_end {
+            return Err(missing(directory, replay.head.next));
+        }
+        Ok(replay)
+    }
+
+    /// For an image that has this head already.
+    pub fn after(head: Head) -> Self {
+        Self { head, ..Self::default() }
+    }
+
+    /// Adds what was committed since its head.
+    pub async fn catch_up(&mut self, directory: &Directory) -> Result<()> {
+        let mut newest = directory.newest_checkpoint().await?;
+        for _ in 0..ATTEMPTS_MAX {
+            let checkpoint = newest.ok_or_else(|| {
+                DiskError::Corrupt(format!(
+                    "disk {} has no checkpoint: its creation or deletion was interrupted, or its keys were deleted",
+                    directory.name
+                ))
+            })?;
+            let more = Self::read(directory, self.head, checkpoint).await;
+            newest = directory.newest_checkpoint().await?;
+            if newest != Some(checkpoint) {
+                continue;
+            }
+            let mut more = more?;
+            if more.base.is_none() {
+                self.records.append(&mut more.records);
+                (more.base, more.records) = (self.base.take(), std::mem::take(&mut self.records));
+            }
+            *self = more;
+            return Ok(());
+        }
+        Err(DiskError::Store(format!(
+            "disk {} changes too fast to be loaded; retry",
+            directory.name
+        )))
+    }
+
+    /// Reads the records up to the first gap, and the checkpoint unless `head` has passed it.
+    async fn read(directory: &Directory, head: Head, checkpoint: u64) -> Result<Self> {
+        let mut replay = Self { checkpoint, ..Self::after(head) };
+        match head.last.filter(|_| checkpoint < head.next) {
+            Some(last) if !has_record(directory, last).await? => return Err(log_went_back()),
+            Some(_) => {}
+            None if checkpoint == head.next && head.last.is_some() => {}
+            None => replay.head = replay.base.insert(read_image(directory, checkpoint).await?).head,
+        }
+        let listed = directory.sequences(LOG, replay.head.next).await?;
+        let mut records = stream::iter(listed)
+            .map(|(sequence, _)| read_record(directory, sequence))
+            .buffered(READS_IN_FLIGHT);
+        while let Some((record, bytes)) = records.try_next().await? {
+            // The listing is not atomic: it can miss a record that was committed before a listed one was written.
+            while replay.head.next < record.committed {
+                let missed = optional(read_record(directory, replay.head.next).await)?;
+                replay.push(missed.ok_or_else(|| missing(directory, replay.head.next))?)?;
+            }
+            if record.sequence == replay.head.next {
+                replay.push((record, bytes))?;
+            }
+        }
+        if replay.head.next < head.next { Err(log_went_back()) } else { Ok(replay) }
+    }
+
+    pub fn push(&mut self, record: (Record, u64)) -> Result<()> {
+        self.head.advance(&record.0)?;
+        self.records.push(record);
+        Ok(())
+    }
+
+    pub fn apply_to(self, image: &mut Image) -> Result<()> {
+        if let Some(base) = self.base {
+            *image = base;
+        }
+        self.records.iter().try_for_each(|(record, bytes)| image.apply(record, *bytes))
+    }
+
+    /// For a replay from [`Self::load`].
+    pub fn into_image(self) -> Result<Image> {
+        let mut image = Image::default();
+        self.apply_to(&mut image).map(|()| image)
+    }
 }

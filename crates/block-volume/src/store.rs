@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 pub use bucket::BucketStore;
 
-use crate::error::Result;
+use crate::error::{DiskError, Result};
 
 /// What must hold for a put to take effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,6 +21,78 @@ pub enum Condition {
     Absent,
     /// The key exists with this generation.
     Generation(u64),
+}
+
+/// A key to store.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Put {
+    /// Its data.
+    pub pieces: Vec<Bytes>,
+    /// If it does not hold, the put fails with [`DiskError::AlreadyExists`].
+    pub condition: Condition,
+    /// A few bytes that are kept with its name, so that they take no block.
+    pub note: Option<Bytes>,
+    /// It may exceed the bucket's quotas by a reserve.
+    pub uses_reserve: bool,
+    /// It makes the OM protect the disk.
+    pub is_marked: bool,
+}
+
+impl Put {
+    pub(crate) fn new(data: Bytes, condition: Condition) -> Self {
+        Self { pieces: vec![data], condition, note: None, uses_reserve: false, is_marked: false }
+    }
+
+    /// A log key. Its note is its writer.
+    pub(crate) fn log_key(writer: Option<u64>, pieces: Vec<Bytes>) -> Self {
+        let note = writer.map(|writer| writer.to_be_bytes().to_vec().into());
+        Self { pieces, condition: Condition::Absent, note, uses_reserve: false, is_marked: false }
+    }
+
+    pub(crate) fn with_reserve(self) -> Self {
+        Self { uses_reserve: true, ..self }
+    }
+
+    pub(crate) fn marked(self) -> Self {
+        Self { is_marked: true, ..self }
+    }
+}
+
+/// What the OM knows of a key.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct KeyStatus {
+    /// Grows whenever the key is written.
+    pub generation: u64,
+    /// See [`Put::note`]. A copy of a key may lack it.
+    pub note: Option<Bytes>,
+}
+
+impl KeyStatus {
+    /// The writer of a log key.
+    pub(crate) fn writer(&self) -> Option<u64> {
+        Some(u64::from_be_bytes(*self.note.as_ref()?.first_chunk()?))
+    }
+}
+
+/// Distinguishes a log key from others that have had its name.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct Identity {
+    /// Unknown in the extent maps of data format 4.
+    pub writer: Option<u64>,
+    /// The size of the key.
+    pub bytes: u64,
+}
+
+impl Identity {
+    pub(crate) fn check(self, key: &str, found: Self) -> Result<()> {
+        if self.bytes == found.bytes && (self.writer.is_none() || self.writer == found.writer) {
+            return Ok(());
+        }
+        Err(DiskError::Corrupt(format!("key {key} was replaced by other data")))
+    }
 }
 
 /// The content of a key.
@@ -43,24 +115,29 @@ pub struct Listing {
     pub directories: Vec<String>,
 }
 
-/// Keys with linearizable operations. A missing key is [`crate::DiskError::NotFound`].
+/// Keys with linearizable operations. A missing key is [`DiskError::NotFound`].
 #[async_trait]
 pub trait Store: Send + Sync {
-    /// Stores the pieces as one key, atomically and durably. A failed condition is
-    /// [`crate::DiskError::AlreadyExists`].
-    async fn put(&self, key: &str, pieces: Vec<Bytes>, condition: Condition) -> Result<()>;
+    /// Stores a key, atomically and durably.
+    async fn put(&self, key: &str, put: Put) -> Result<()>;
 
     /// Reads a whole key.
     async fn get(&self, key: &str) -> Result<Object>;
 
-    /// The generation of a key.
-    async fn generation(&self, key: &str) -> Result<u64>;
+    /// Looks a key up.
+    async fn status(&self, key: &str) -> Result<KeyStatus>;
 
-    /// Reads a range of a key that never changes; less at the key's end.
-    async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes>;
+    /// Reads at most so many bytes from the start of a key.
+    async fn read_start(&self, key: &str, bytes: u64) -> Result<Bytes>;
+
+    /// Reads a range of a log key, and fails if that has another identity. A deleted key may stay readable for a while.
+    async fn read(&self, key: &str, identity: Identity, range: Range<u64>) -> Result<Bytes>;
 
     /// The children of a directory, which ends with a slash, whose names sort after `after`. Not atomic.
     async fn list(&self, directory: &str, after: &str) -> Result<Listing>;
+
+    /// Gives a key a name that is free, atomically.
+    async fn rename(&self, from: &str, to: &str) -> Result<()>;
 
     /// Deletes keys. Missing ones are no error.
     async fn delete(&self, keys: Vec<String>) -> Result<()>;
@@ -68,6 +145,6 @@ pub trait Store: Send + Sync {
     /// Removes a directory if the bucket has directories and this one is empty.
     async fn remove_directory(&self, directory: &str) -> Result<()>;
 
-    /// Fails if the bucket's settings would expire or retain the keys below a directory, or cannot read their ranges.
-    async fn check_suitable(&self, directory: &str) -> Result<()>;
+    /// Fails if the bucket's settings would retain deleted keys, or cannot read their ranges.
+    async fn check_suitable(&self) -> Result<()>;
 }

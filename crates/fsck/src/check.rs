@@ -9,6 +9,7 @@ use om_proto::fsck::{BlockReference, Referrer, ReferrerKind, ServiceInfo};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::cluster::{BlockKey, Cluster, Datanode, Holdings, Unlisted};
+use crate::disks::{self, DiskPath};
 use crate::report::{BlockFinding, KeyFinding, Report, UnreachableDatanode, Unreferenced};
 use crate::verdict::{Need, Status, Verdict, evaluate};
 use crate::{FsckError, Options, Progress};
@@ -44,6 +45,7 @@ struct Reference {
 struct References {
     containers: FxHashMap<i64, FxHashMap<i64, Reference>>,
     keys: u64,
+    disks: Vec<DiskPath>,
 }
 
 /// A referenced block that is not fully replicated.
@@ -117,6 +119,7 @@ impl<C: Cluster> Check<'_, C> {
     async fn first_pass(&mut self) -> Result<(), FsckError> {
         let mut references = self.scan(References::add).await?;
         self.report.summary.keys = references.keys;
+        self.report.disks = std::mem::take(&mut references.disks);
         let mut owned = FxHashSet::default();
         if let Some(service) = self.service.clone()
             && self.options.scope.volume.is_empty()
@@ -469,6 +472,9 @@ impl References {
             _ => Claim::Retained,
         };
         self.keys += u64::from(claim == Claim::Readable);
+        self.disks.extend(
+            disks::of_header(&referrer.path).filter(|_| referrer.kind() == ReferrerKind::Key),
+        );
         for block in &referrer.blocks {
             let blocks = self.containers.entry(block.container).or_default();
             let reference = blocks.entry(block.local_id).or_default();

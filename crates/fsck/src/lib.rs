@@ -12,6 +12,7 @@
 
 mod check;
 mod cluster;
+mod disks;
 mod inconsistency;
 mod release;
 mod remote;
@@ -98,7 +99,10 @@ pub fn check<'a>(
 ) -> LocalBoxFuture<'a, Result<Report, FsckError>> {
     // Boxed, so that it is compiled here and not in its unoptimized caller.
     Box::pin(async move {
-        check::run(&remote::Remote::new(client, scm, conf, None)?, options, progress).await
+        let mut report =
+            check::run(&remote::Remote::new(client, scm, conf, None)?, options, progress).await?;
+        disks::check(client, &mut report).await;
+        Ok(report)
     })
 }
 

@@ -39,6 +39,9 @@ pub struct Report {
     /// Why the check is incomplete.
     pub(crate) problems: Vec<String>,
     pub(crate) notes: Vec<String>,
+    /// The block volumes in the scope.
+    #[serde(skip)]
+    pub(crate) disks: Vec<crate::disks::DiskPath>,
 }
 
 impl Report {

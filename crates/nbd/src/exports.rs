@@ -1,22 +1,29 @@
 //! The disks that this server has open.
 //!
-//! All connections of one user to one disk share an open [`Disk`], so a flush on any of them covers the writes of all.
-//! Another user opens the disk with their own rights, and so takes it over as another server would.
+//! All connections of one user to one export share an open [`Disk`], so a flush on any of them covers the writes of all.
+//! Another user opens the disk with their own rights, as another server would.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use block_volume::{BucketStore, Disk, DiskError, DiskMetrics, Disks, VolumeName};
+use block_volume::{
+    BucketStore, Disk, DiskError, DiskMetrics, Disks, JournalFile, JournalOwner, OpenOptions,
+    Token, VolumeName,
+};
 use ozone_client::volume::VolumeScope;
 use ozone_client::{ClientError, OzoneClient};
 use ozone_daemon::audit::{AuditLog, Entry};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+
+use crate::service::Tasks;
 
 /// A listing ends after this many exports, or buckets.
 pub const LISTED_MAX: usize = 1_000;
+const RECOVERY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The other end of a connection.
 pub struct Client {
@@ -25,24 +32,27 @@ pub struct Client {
     pub user: Option<String>,
 }
 
-#[derive(Clone, PartialEq, Eq, Hash)]
-struct Path {
-    volume: String,
-    bucket: String,
+struct Path<'a> {
+    volume: &'a str,
+    bucket: &'a str,
     name: VolumeName,
+    token: Option<Token>,
 }
 
-impl Path {
+impl<'a> Path<'a> {
     /// `nbd://host/a/b/c` names `a/b/c`, and `nbd://host//a/b/c` names `/a/b/c`.
-    fn parse(export: &str) -> Result<Self, DiskError> {
-        match export.trim_start_matches('/').split('/').collect::<Vec<_>>()[..] {
-            [volume, bucket, name] => Ok(Self {
-                volume: volume.to_owned(),
-                bucket: bucket.to_owned(),
+    fn parse(export: &'a str) -> Result<Self, DiskError> {
+        let (path, token) =
+            export.split_once(':').map_or((export, None), |(path, token)| (path, Some(token)));
+        match path.trim_start_matches('/').split('/').collect::<Vec<_>>()[..] {
+            [volume, bucket, name] if token.is_none() || !name.contains('@') => Ok(Self {
+                volume,
+                bucket,
                 name: name.parse()?,
+                token: token.map(str::parse).transpose()?,
             }),
             _ => Err(DiskError::Invalid(format!(
-                "an export name must be VOLUME/BUCKET/DISK or VOLUME/BUCKET/DISK@SNAPSHOT, got {export:?}"
+                "an export name must be VOLUME/BUCKET/DISK, with :TOKEN or @SNAPSHOT or neither, got {export:?}"
             ))),
         }
     }
@@ -54,6 +64,7 @@ struct Slot {
     /// Locked while the disk is opened or closed.
     open: tokio::sync::Mutex<Option<Arc<Disk>>>,
     users: Mutex<Users>,
+    write_order: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -64,15 +75,16 @@ struct Users {
     hurry: CancellationToken,
 }
 
-type SlotKey = (Option<String>, Path);
+/// The user with the export in its source bucket, and the id of the disk or snapshot, since names can come back.
+type SlotKey = (JournalOwner, String);
 
 pub struct Exports {
     client: OzoneClient,
     audit: Option<Arc<AuditLog>>,
     metrics: Arc<DiskMetrics>,
     slots: Mutex<HashMap<SlotKey, Arc<Slot>>>,
-    closing: TaskTracker,
-    stop: CancellationToken,
+    journals: Option<PathBuf>,
+    tasks: Tasks,
 }
 
 /// Counts a connection as a user of a slot. The last one closes the disk.
@@ -85,7 +97,14 @@ struct Membership {
 /// A connection's hold on a disk.
 pub struct Attachment {
     pub disk: Arc<Disk>,
-    _membership: Membership,
+    membership: Membership,
+}
+
+impl Attachment {
+    /// Held during a write. The lock is fair, so a write that waits is not overtaken on another connection.
+    pub fn write_order(&self) -> &tokio::sync::Mutex<()> {
+        &self.membership.slot.write_order
+    }
 }
 
 impl Drop for Membership {
@@ -93,9 +112,9 @@ impl Drop for Membership {
         let mut users = self.slot.users.lock();
         users.count -= 1;
         if users.count == 0 {
-            users.hurry = self.exports.stop.child_token();
+            users.hurry = self.exports.tasks.stop.child_token();
             let (exports, slot) = (Arc::clone(&self.exports), Arc::clone(&self.slot));
-            self.exports.closing.spawn(exports.close(self.key.clone(), slot, users.hurry.clone()));
+            self.exports.tasks.spawn(exports.close(self.key.clone(), slot, users.hurry.clone()));
         }
     }
 }
@@ -109,18 +128,18 @@ impl Exports {
         client: OzoneClient,
         audit: Option<Arc<AuditLog>>,
         metrics: Arc<DiskMetrics>,
-        stop: CancellationToken,
+        journals: Option<PathBuf>,
+        tasks: Tasks,
     ) -> Arc<Self> {
-        let (slots, closing) = Default::default();
-        Arc::new(Self { client, audit, metrics, slots, closing, stop })
+        Arc::new(Self { client, audit, metrics, slots: Mutex::default(), journals, tasks })
     }
 
     pub fn count(&self) -> usize {
         self.slots.lock().len()
     }
 
-    fn client_of(&self, client: &Client) -> OzoneClient {
-        let proxy = client.user.as_ref().map(|user| self.client.for_proxy_user(user));
+    fn client_of(&self, user: Option<&str>) -> OzoneClient {
+        let proxy = user.map(|user| self.client.for_proxy_user(user));
         proxy.unwrap_or_else(|| self.client.clone())
     }
 
@@ -130,14 +149,18 @@ impl Exports {
 
     /// The size of an export, and whether it is read-only.
     pub async fn describe(&self, client: &Client, export: &str) -> Result<(u64, bool), DiskError> {
-        let Path { volume, bucket, name } = Path::parse(export)?;
-        let size = Self::disks(self.client_of(client), &volume, &bucket).await?.size(&name).await?;
-        Ok((size, name.snapshot.is_some()))
+        let Path { volume, bucket, name, token } = Path::parse(export)?;
+        Self::disks(self.client_of(client.user.as_deref()), volume, bucket)
+            .await?
+            .find(&name)
+            .await?
+            .describe(token)
+            .await
     }
 
     /// The disks and snapshots in the buckets that the client may list.
     pub async fn list(&self, client: &Client) -> Result<Vec<String>, DiskError> {
-        let (client, page) = (self.client_of(client), LISTED_MAX as u32);
+        let (client, page) = (self.client_of(client.user.as_deref()), LISTED_MAX as u32);
         let (mut names, mut buckets) = (Vec::new(), Vec::new());
         for volume in client
             .list_volumes(&VolumeScope::Cluster, None, None, page)
@@ -177,7 +200,7 @@ impl Exports {
         client: &Client,
         export: &str,
     ) -> Result<Attachment, DiskError> {
-        let attached = self.try_attach(client, export).await;
+        let attached = self.try_attach(client.user.as_deref(), export).await;
         let (user, address) =
             (client.user.as_deref().unwrap_or(self.client.user()), client.address);
         match &attached {
@@ -196,24 +219,67 @@ impl Exports {
         attached
     }
 
+    /// The lookup checks the user's rights for each connection, also to a disk that is open.
     async fn try_attach(
         self: &Arc<Self>,
-        client: &Client,
+        user: Option<&str>,
         export: &str,
     ) -> Result<Attachment, DiskError> {
-        let path = Path::parse(export)?;
-        let membership = self.join((client.user.clone(), path.clone()));
-        let mut open = membership.slot.open.lock().await;
-        let disk = match open.as_ref().filter(|disk| !disk.has_failed()) {
-            Some(disk) => Arc::clone(disk),
-            None => {
-                let disks = Self::disks(self.client_of(client), &path.volume, &path.bucket).await?;
-                let disk = disks.open(&path.name, Arc::clone(&self.metrics)).await?;
-                Arc::clone(open.insert(Arc::new(disk)))
+        let Path { volume, bucket, name, token } = Path::parse(export)?;
+        let store = BucketStore::open(self.client_of(user), volume, bucket).await?;
+        let export = format!(
+            "{}/{name}{}",
+            store.path(),
+            token.map(|it| format!(":{it}")).unwrap_or_default()
+        );
+        let volume = Disks::new(Arc::new(store)).find(&name).await?;
+        let key = (JournalOwner::new(export, user.map(str::to_owned)), volume.id().to_owned());
+        loop {
+            let membership = self.join(key.clone());
+            let slot = Arc::clone(&membership.slot);
+            let mut open = slot.open.lock().await;
+            let Some(disk) = open.clone() else {
+                let mut options = OpenOptions::default();
+                (options.token, options.metrics) = (token, Arc::clone(&self.metrics));
+                options.journal =
+                    self.journals.as_ref().map(|it| JournalFile::new(it, &key.1, key.0));
+                let disk = Arc::clone(open.insert(Arc::new(volume.open(options).await?)));
+                return Ok(Attachment { disk, membership });
+            };
+            let admitted = disk.admit().await;
+            if !disk.has_failed() {
+                return admitted.map(|()| Attachment { disk, membership });
             }
-        };
-        drop(open);
-        Ok(Attachment { disk, _membership: membership })
+            // Its connections keep the failed disk, and get errors.
+            self.slots.lock().retain(|_, other| !Arc::ptr_eq(other, &slot));
+        }
+    }
+
+    /// Stores the writes that the previous process has acknowledged, whether or not their clients come back.
+    pub fn recover_journals(self: &Arc<Self>) -> std::io::Result<()> {
+        for journal in self.journals.as_deref().map_or(Ok(Vec::new()), JournalFile::list)? {
+            let recovery = self
+                .tasks
+                .stop
+                .clone()
+                .run_until_cancelled_owned(Box::pin(Arc::clone(self).recover(journal)));
+            self.tasks.spawn(async { recovery.await.unwrap_or_default() });
+        }
+        Ok(())
+    }
+
+    async fn recover(self: Arc<Self>, journal: JournalFile) {
+        let JournalOwner { export, user, .. } = journal.owner();
+        loop {
+            match self.try_attach(user.as_deref(), export).await {
+                Ok(attachment) if journal.is_of(&attachment.membership.key.1) => return,
+                Ok(_) | Err(DiskError::NotFound(_)) => return journal.remove_if_empty(),
+                Err(error) if error.is_transient() => tokio::time::sleep(RECOVERY_PAUSE).await,
+                Err(error) => {
+                    return tracing::warn!(export, %error, "failed to recover the journal of a disk");
+                }
+            }
+        }
     }
 
     fn join(self: &Arc<Self>, key: SlotKey) -> Membership {
@@ -230,10 +296,9 @@ impl Exports {
         let mut open = slot.open.lock().await;
         let is_unused = || slot.users.lock().count == 0;
         if let Some(disk) = open.take_if(|_| is_unused()).filter(|disk| !disk.has_failed())
-            && let Err(error) = disk.close(&hurry).await
+            && let Err(error) = disk.close(&hurry, self.tasks.stop.is_cancelled()).await
         {
-            let Path { volume, bucket, name } = &key.1;
-            tracing::warn!(volume, bucket, disk = %name, %error, "failed to close a disk; writes since its last flush may be lost");
+            tracing::warn!(export = key.0.export, %error, "failed to close a disk; the cluster may lack the writes since its last flush");
         }
         let mut slots = self.slots.lock();
         if open.is_none() && is_unused() && slots.get(&key).is_some_and(|it| Arc::ptr_eq(it, &slot))
@@ -242,9 +307,11 @@ impl Exports {
         }
     }
 
-    /// Waits until the disks without connections are closed.
-    pub async fn closed(&self) {
-        self.closing.close();
-        self.closing.wait().await;
+    /// Stops all disks without closing them.
+    pub async fn abandon(&self) {
+        let slots = std::mem::take(&mut *self.slots.lock());
+        for slot in slots.into_values() {
+            slot.open.lock().await.take().inspect(|disk| disk.abandon());
+        }
     }
 }

@@ -4,61 +4,52 @@
 //!  connection ─► negotiation (TLS, export name) ─► exports: one open disk for all connections of a user
 //!                     └─► transmission: requests ─► block_volume::Disk ─► ozone-client
 //! ```
-//! The server keeps no state of its own, so any server can take over any disk. With TLS it acts as a Hadoop proxy user for
+//! The server keeps only the journals of unflushed writes, so any server can take over any disk.
+//! With TLS it acts as a Hadoop proxy user for
 //! the user that the client's certificate names, and the Ozone Manager checks that user's rights on every key.
 //!
 //! Start reading at [`NbdServer`], then `transmission.rs`. `wire.rs` has the messages.
 
 mod exports;
+mod journals;
 mod memory;
 mod metrics;
 mod negotiation;
+mod service;
 mod settings;
 mod tls;
 mod transmission;
 mod wire;
 
-use std::io::ErrorKind;
+use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
-use ozone_gateway::{Heartbeats, Kind, MemoryBudget};
+use ozone_gateway::{Heartbeats, Kind};
 use ozone_http::{Bean, Daemon, HttpServer, Ports};
 use tokio::net::{TcpListener, TcpStream};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use crate::exports::Exports;
-use crate::metrics::Metrics;
+pub use crate::negotiation::Duplex;
+pub use crate::service::{HangupProbe, Service};
 use crate::settings::Settings;
 use crate::tls::Tls;
 
 /// After a failed `accept`, such as for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long a shutdown waits for requests in progress and for the flush of each disk.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(7);
 /// A client that has crashed or lost power would otherwise keep its disk in use.
 const KEEPALIVE: Duration = Duration::from_secs(60);
-
-/// What all connections share.
-struct Server {
-    exports: Arc<Exports>,
-    metrics: Arc<Metrics>,
-    budget: MemoryBudget,
-    tls: Option<Tls>,
-    connections: TaskTracker,
-    stop: CancellationToken,
-}
 
 /// A running server.
 pub struct NbdServer {
     address: SocketAddr,
-    server: Arc<Server>,
+    server: Arc<Service>,
     web: HttpServer,
     heartbeats: Heartbeats,
 }
@@ -88,18 +79,12 @@ impl NbdServer {
         }
         let client = OzoneClient::new(&conf, &OmAddress::default())?;
         let audit = AuditLog::open(&conf, "nbd", "NBDAudit", &host)?;
-        let (metrics, stop) = (Arc::new(Metrics::default()), CancellationToken::new());
-        let exports = Exports::new(client.clone(), audit, Arc::clone(&metrics.disks), stop.clone());
-        let budget = MemoryBudget::new(settings.memory_bytes, settings::MEMORY, Duration::ZERO);
+        let journals = journals::prepare(&settings.journal_directory, address)?;
+        let server = Service::start(client.clone(), journals, settings.memory_bytes, tls, audit);
+        let server = server.with_context(|| {
+            format!("failed to list the journals ({})", settings::JOURNAL_DIRECTORY)
+        })?;
         let heartbeats = Heartbeats::start(client.om(), Kind::Nbd, address);
-        let server = Arc::new(Server {
-            exports,
-            metrics,
-            budget,
-            tls,
-            connections: TaskTracker::new(),
-            stop,
-        });
 
         let daemon = Arc::clone(&server).web_pages(conf, &host, client);
         // Several servers may share a host.
@@ -109,7 +94,7 @@ impl NbdServer {
         });
         let web = HttpServer::serve(ports, &settings.http, daemon, ozone_http::axum::Router::new());
         let accepting = Arc::clone(&server).accept(listener, settings.connections_max);
-        tokio::spawn(server.stop.clone().run_until_cancelled_owned(accepting));
+        tokio::spawn(server.tasks.stop.clone().run_until_cancelled_owned(accepting));
         Ok(Self { address, server, web, heartbeats })
     }
 
@@ -130,69 +115,41 @@ impl NbdServer {
 
     /// Answers the requests in progress, closes the connections, and flushes and closes every disk.
     pub async fn shutdown(self) {
-        let Server { exports, connections, stop, .. } = &*self.server;
-        stop.cancel();
-        connections.close();
-        self.heartbeats.stop().await;
-        let drained = async {
-            connections.wait().await;
-            exports.closed().await;
-        };
-        if tokio::time::timeout(SHUTDOWN_TIMEOUT, drained).await.is_err() {
-            tracing::warn!(
-                "timed out closing the disks; writes that no client has flushed may be lost"
-            );
-        }
+        tokio::join!(self.server.shutdown(), self.heartbeats.stop());
         self.web.shutdown().await;
     }
 }
 
-impl Server {
+fn prepare_socket(stream: &TcpStream) -> io::Result<HangupProbe> {
+    stream.set_nodelay(true)?;
+    socket2::SockRef::from(stream)
+        .set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(KEEPALIVE))?;
+    let (socket, hangup) =
+        (stream.as_fd().try_clone_to_owned()?, PollFlags::from_bits_retain(libc::POLLRDHUP));
+    Ok(Box::new(move || {
+        poll(&mut [PollFd::new(socket.as_fd(), hangup)], PollTimeout::ZERO) == Ok(1)
+    }))
+}
+
+impl Service {
     async fn accept(self: Arc<Self>, listener: TcpListener, connections_max: usize) {
         loop {
             match listener.accept().await {
-                Ok((_, address)) if self.connections.len() >= connections_max => {
+                Ok((_, address)) if self.metrics.connections.get() as usize >= connections_max => {
                     tracing::warn!(%address, "rejected an NBD connection: ozonide.nbd.connections.max is reached");
                 }
-                Ok((stream, address)) => {
-                    drop(self.connections.spawn(Arc::clone(&self).serve(stream, address)))
-                }
+                Ok((stream, address)) => match prepare_socket(&stream) {
+                    Ok(has_hung_up) => self.serve(Box::new(stream), has_hung_up, address),
+                    Err(error) => {
+                        tracing::warn!(%address, %error, "failed to set up an NBD connection")
+                    }
+                },
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept an NBD connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
         }
-    }
-
-    async fn serve(self: Arc<Self>, stream: TcpStream, address: SocketAddr) {
-        self.metrics.connections.add(1);
-        let served = async {
-            stream.set_nodelay(true)?;
-            let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE);
-            socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-            let negotiated = Box::pin(negotiation::negotiate(&self, stream, address));
-            match self.stop.run_until_cancelled(negotiated).await.transpose()?.flatten() {
-                Some(session) => {
-                    transmission::serve(
-                        session,
-                        Arc::clone(&self.metrics),
-                        &self.budget,
-                        &self.stop,
-                    )
-                    .await
-                }
-                None => Ok(()),
-            }
-        };
-        let gone = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
-        match served.await {
-            Err(error) if !gone.contains(&error.kind()) => {
-                tracing::warn!(%address, %error, "an NBD connection failed")
-            }
-            _ => tracing::debug!(%address, "an NBD connection has ended"),
-        }
-        self.metrics.connections.sub(1);
     }
 
     fn web_pages(self: Arc<Self>, conf: Configuration, host: &str, client: OzoneClient) -> Daemon {

@@ -59,6 +59,8 @@ impl Metrics {
             .counter("CompactedBytes", disks.compacted_bytes.load(Relaxed))
             .counter("Checkpoints", disks.checkpoints.load(Relaxed))
             .counter("FailedCompactions", disks.maintenance_failures.load(Relaxed))
+            .counter("ThrottledRounds", disks.throttled_rounds.load(Relaxed))
+            .counter("UnjournaledWrites", disks.unjournaled_writes.load(Relaxed))
             .counter("FencedDisks", disks.fenced.load(Relaxed));
     }
 }

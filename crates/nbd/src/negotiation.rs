@@ -2,14 +2,12 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use block_volume::DiskError;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 
-use crate::Server;
+use crate::Service;
 use crate::exports::{Attachment, Client};
 use crate::wire::{self, ClientOption, answer};
 
@@ -19,6 +17,7 @@ const OPTION_BYTES_MAX: u32 = 64 << 10;
 /// Enough to ask about every export that a listing has.
 const OPTIONS_MAX: usize = 4 * crate::exports::LISTED_MAX;
 
+/// Both directions of a connection.
 pub trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
@@ -32,7 +31,7 @@ pub struct Session {
 }
 
 struct Negotiation<'a> {
-    server: &'a Arc<Server>,
+    server: &'a Service,
     stream: Box<dyn Duplex>,
     client: Client,
     is_encrypted: bool,
@@ -51,8 +50,8 @@ async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> 
 
 /// `None` if the client has left without an export.
 pub async fn negotiate(
-    server: &Arc<Server>,
-    mut stream: TcpStream,
+    server: &Service,
+    mut stream: Box<dyn Duplex>,
     address: SocketAddr,
 ) -> io::Result<Option<Session>> {
     let offered = wire::FIXED_NEWSTYLE | wire::NO_ZEROES;
@@ -63,7 +62,7 @@ pub async fn negotiate(
     }
     let mut it = Negotiation {
         server,
-        stream: Box::new(stream),
+        stream,
         client: Client { address, user: None },
         is_encrypted: false,
         is_structured: false,

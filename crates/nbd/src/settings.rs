@@ -10,6 +10,8 @@ use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 pub const ADDRESS: &str = "ozonide.nbd.address";
 pub const TLS_DIRECTORY: &str = "ozonide.nbd.tls.dir";
 pub const MEMORY: &str = "ozonide.nbd.memory.max";
+pub const MEMORY_BYTES: u64 = 1 << 30;
+pub const JOURNAL_DIRECTORY: &str = "ozonide.nbd.journal.dir";
 const PRINCIPAL: &str = "ozonide.nbd.kerberos.principal";
 const PORT: u16 = 10809;
 
@@ -19,6 +21,7 @@ pub struct Settings {
     pub tls_directory: Option<PathBuf>,
     pub connections_max: usize,
     pub memory_bytes: u64,
+    pub journal_directory: String,
     pub http: HttpSettings,
 }
 
@@ -50,7 +53,8 @@ impl Settings {
             address: if has_port { address } else { format!("{address}:{PORT}") },
             tls_directory,
             connections_max: conf.integer("ozonide.nbd.connections.max", 1_024)?,
-            memory_bytes: conf.size(MEMORY, 1 << 30)?,
+            memory_bytes: conf.size(MEMORY, MEMORY_BYTES)?,
+            journal_directory: conf.string(JOURNAL_DIRECTORY, "")?,
             http: HttpSettings::read(conf, &keys)?,
         })
     }

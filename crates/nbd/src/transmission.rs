@@ -2,24 +2,37 @@
 //!
 //! Writes only go to memory, so they are done in the order of their arrival, without a task. Whatever waits for the
 //! cluster gets a task, and its reply may overtake others.
+//!
+//! A client that gives a connection up sends its writes again on another one. So the unanswered writes of a closed connection are
+//! dropped, unless they end in a disconnect request: done late, they would overwrite newer data.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::Duration;
 
-use block_volume::{Disk, DiskError};
+use block_volume::{Disk, DiskError, Durability};
 use bytes::{BufMut, Bytes, BytesMut};
-use ozone_gateway::MemoryBudget;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::exports::Attachment;
 use crate::memory::{ConnectionMemory, Reservation};
 use crate::metrics::Metrics;
 use crate::negotiation::{Session, violation};
+use crate::service::{HangupProbe, Service};
 use crate::wire::{self, Command, Errno, Outcome, Request, command_flag};
 
 const SOCKET_BUFFER_BYTES: usize = 128 << 10;
+/// More than the buffers of a socket hold.
+const UNREAD_BYTES_MAX: u64 = 64 << 20;
+const HANGUP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// A client may have given up on a write that has waited this long. The end of its connection is then stuck behind its unsent
+/// requests, and shows only in the reset that the reply provokes.
+const LATE: Duration = Duration::from_secs(1);
+const RESET_DELAY_MAX: Duration = Duration::from_millis(100);
 
 struct Reply {
     head: Vec<u8>,
@@ -27,8 +40,9 @@ struct Reply {
     _memory: Reservation,
 }
 
-#[derive(Clone)]
 struct Connection {
+    /// Cancelled when no reply can be sent any more.
+    ended: CancellationToken,
     disk: Arc<Disk>,
     metrics: Arc<Metrics>,
     /// Bounded by the permits in the replies.
@@ -44,20 +58,46 @@ struct PendingRequest {
     memory: Reservation,
 }
 
-/// Returns when the client has disconnected or `stop` is cancelled, and all requests that were read are answered.
+/// The receiving side of a connection.
+struct Receiver<'a> {
+    connection: Arc<Connection>,
+    attachment: &'a Attachment,
+    input: BufReader<Box<dyn AsyncRead + Unpin + Send>>,
+    has_hung_up: HangupProbe,
+}
+
+/// Returns when the client has disconnected, or is to connect again, and the requests in progress are answered.
 pub async fn serve(
+    service: &Service,
     session: Session,
-    metrics: Arc<Metrics>,
-    budget: &MemoryBudget,
-    stop: &CancellationToken,
+    has_hung_up: HangupProbe,
 ) -> io::Result<()> {
     let Session { stream, attachment, is_structured, has_block_status } = session;
-    let (input, output) = tokio::io::split(stream);
-    let (replies, outbox) = mpsc::unbounded_channel();
-    let disk = Arc::clone(&attachment.disk);
-    let connection = Connection { disk, metrics, replies, is_structured, has_block_status };
+    let ((input, output), (replies, outbox)) =
+        (tokio::io::split(stream), mpsc::unbounded_channel());
+    let (disk, metrics, ended) =
+        (Arc::clone(&attachment.disk), Arc::clone(&service.metrics), CancellationToken::new());
+    let (_guard, reconnect) = (ended.clone().drop_guard(), disk.reconnect_requested());
+    let receiver = Receiver {
+        connection: Arc::new(Connection {
+            ended,
+            disk,
+            metrics,
+            replies,
+            is_structured,
+            has_block_status,
+        }),
+        attachment: &attachment,
+        input: BufReader::with_capacity(SOCKET_BUFFER_BYTES, Box::new(input)),
+        has_hung_up,
+    };
     let receive = async {
-        stop.run_until_cancelled(connection.receive(input, budget)).await.unwrap_or(Ok(()))
+        tokio::select! {
+            biased;
+            () = service.tasks.stop.cancelled() => Ok(()),
+            () = reconnect => Ok(()),
+            received = receiver.run(ConnectionMemory::new(&service.budget)) => received,
+        }
     };
     tokio::try_join!(receive, send(output, outbox)).map(drop)
 }
@@ -102,88 +142,159 @@ fn failure(command: Command, error: &DiskError) -> Outcome {
     Outcome::Failed(errno, error.to_string())
 }
 
-impl Connection {
-    async fn receive(self, input: impl AsyncRead + Unpin, budget: &MemoryBudget) -> io::Result<()> {
-        let mut input = BufReader::with_capacity(SOCKET_BUFFER_BYTES, input);
-        let memory = ConnectionMemory::new(budget);
+/// Whether these requests include a disconnect request.
+fn disconnects(mut requests: &[u8]) -> bool {
+    while let Some((head, rest)) = requests.split_first_chunk()
+        && let Some(request) = Request::parse(head)
+    {
+        if request.command == Command::Disconnect {
+            return true;
+        }
+        requests = rest.get(request.payload_bytes() as usize..).unwrap_or_default();
+    }
+    false
+}
+
+impl Receiver<'_> {
+    async fn run(mut self, memory: ConnectionMemory) -> io::Result<()> {
         loop {
             let mut head = [0; wire::REQUEST_BYTES];
-            input.read_exact(&mut head).await?;
+            self.input.read_exact(&mut head).await?;
             let request = Request::parse(&head)
                 .ok_or_else(|| violation("a request has a wrong magic number"))?;
             if request.command == Command::Disconnect {
+                // Its next connection may go to another server. No error can be reported any more.
+                let _ = self.connection.disk.flush().await;
                 return Ok(());
             }
-            let fault = self.fault(&request);
+            let fault = self.connection.fault(&request);
             let bytes = if request.command == Command::Read && fault.is_none() {
                 request.length
             } else {
                 0
             };
-            let memory = memory.reserve(bytes).await;
-            let call = PendingRequest {
-                request,
-                started: Instant::now(),
-                memory: memory.map_err(io::Error::other)?,
-            };
-            let payload_bytes = if request.command == Command::Write { request.length } else { 0 };
-            if let Some(fault) = fault {
-                let mut payload = (&mut input).take(payload_bytes.into());
-                tokio::io::copy(&mut payload, &mut tokio::io::sink()).await?;
-                self.answer(call, Outcome::Failed(Errno::Invalid, fault.to_owned()));
-            } else {
-                self.execute(call, read_payload(&mut input, payload_bytes).await?).await;
+            let memory = memory.reserve(bytes).await.map_err(io::Error::other)?;
+            let call = PendingRequest { request, started: Instant::now(), memory };
+            match (fault, request.command) {
+                (Some(fault), _) => {
+                    let mut payload = (&mut self.input).take(request.payload_bytes().into());
+                    tokio::io::copy(&mut payload, &mut tokio::io::sink()).await?;
+                    self.connection.answer(call, Outcome::Failed(Errno::Invalid, fault.to_owned()));
+                }
+                (_, Command::Write | Command::Trim | Command::WriteZeroes) => {
+                    self.write(call).await?
+                }
+                (_, Command::BlockStatus) => {
+                    self.connection.finish(call, self.connection.block_status(&request))
+                }
+                (_, Command::Read) => {
+                    self.connection.spawn(Arc::clone(&self.connection).read(call))
+                }
+                _ => self.connection.spawn(Arc::clone(&self.connection).flush(call)),
             }
         }
     }
 
+    async fn write(&mut self, call: PendingRequest) -> io::Result<()> {
+        let payload = read_payload(&mut self.input, call.request.payload_bytes()).await?;
+        let written = loop {
+            match write_unless_closed(
+                self.attachment,
+                &self.has_hung_up,
+                call.request,
+                payload.clone(),
+            )
+            .await
+            {
+                Some(written) => break written,
+                None => self.require_disconnect().await?,
+            }
+        };
+        let is_late = call.started.elapsed() >= LATE;
+        match written {
+            Ok(Durability::Journaled) if !call.request.has(command_flag::FUA) => {
+                self.connection.answer(call, Outcome::Done)
+            }
+            Ok(_) if is_late => Arc::clone(&self.connection).flush(call).await,
+            Ok(_) => self.connection.spawn(Arc::clone(&self.connection).flush(call)),
+            Err(error) => self.connection.finish(call, Err(error)),
+        }
+        if is_late {
+            sleep(RESET_DELAY_MAX).await;
+        }
+        Ok(())
+    }
+
+    /// After a hangup, fails unless the client has asked to disconnect, which obliges the server to do its earlier requests.
+    async fn require_disconnect(&mut self) -> io::Result<()> {
+        let mut unread = Vec::new();
+        // A reset, or the end of TLS without a notification, still leaves what was read before.
+        let _ = (&mut self.input).take(UNREAD_BYTES_MAX).read_to_end(&mut unread).await;
+        if !disconnects(&unread) {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        self.input = BufReader::new(Box::new(io::Cursor::new(unread)));
+        self.has_hung_up = Box::new(|| false);
+        Ok(())
+    }
+}
+
+async fn write_unless_closed(
+    attachment: &Attachment,
+    has_hung_up: &HangupProbe,
+    request: Request,
+    payload: Bytes,
+) -> Option<Result<Durability, DiskError>> {
+    let mut write = pin!(async {
+        let _turn = attachment.write_order().lock().await;
+        match request.command {
+            Command::Write => attachment.disk.write(request.offset, payload).await,
+            // Space cannot be reserved in a log, so NO_HOLE changes nothing.
+            _ => attachment.disk.zero(request.offset, request.length.into()).await,
+        }
+    });
+    loop {
+        // Checked before each step of the write, and regularly while it waits.
+        let checked = std::future::poll_fn(|context| match has_hung_up() {
+            true => std::task::Poll::Ready(None),
+            false => write.as_mut().poll(context).map(Some),
+        });
+        if let Ok(written) = timeout(HANGUP_CHECK_INTERVAL, checked).await {
+            return written;
+        }
+    }
+}
+
+impl Connection {
     fn fault(&self, request: &Request) -> Option<&'static str> {
         let lacks_context = request.command == Command::BlockStatus && !self.has_block_status;
         request.fault().or(lacks_context.then_some("base:allocation is not negotiated"))
     }
 
-    async fn execute(&self, call: PendingRequest, payload: Bytes) {
-        let Request { command, offset, length, .. } = call.request;
-        let written = match command {
-            Command::Write => self.disk.write(offset, payload).await,
-            // Space cannot be reserved in a log, so NO_HOLE changes nothing.
-            Command::Trim | Command::WriteZeroes => self.disk.zero(offset, length.into()).await,
-            Command::BlockStatus => {
-                let extents = self.block_status(&call.request);
-                return self.finish(call, extents);
-            }
-            Command::Read => {
-                let this = self.clone();
-                tokio::spawn(async move {
-                    let data = this.disk.read(offset, length).await;
-                    this.finish(call, data.map(Outcome::Data));
-                });
-                return;
-            }
-            _ => Ok(()),
-        };
-        if written.is_err() || !(command == Command::Flush || call.request.has(command_flag::FUA)) {
-            return self.finish(call, written.map(|()| Outcome::Done));
-        }
-        let this = self.clone();
-        tokio::spawn(async move {
-            let flushed = this.disk.flush().await;
-            this.finish(call, flushed.map(|()| Outcome::Done));
-        });
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(self.ended.clone().run_until_cancelled_owned(task));
+    }
+
+    async fn read(self: Arc<Self>, call: PendingRequest) {
+        let data = self.disk.read(call.request.offset, call.request.length).await;
+        self.finish(call, data.map(Outcome::Data));
+    }
+
+    async fn flush(self: Arc<Self>, call: PendingRequest) {
+        let flushed = self.disk.flush().await;
+        self.finish(call, flushed.map(|()| Outcome::Done));
     }
 
     fn block_status(&self, request: &Request) -> Result<Outcome, DiskError> {
-        let runs = self.disk.allocation(request.offset, request.length.into())?;
-        let count = if request.has(command_flag::REQUEST_ONE) { 1 } else { runs.len() };
-        Ok(Outcome::Extents(
-            runs.iter().take(count).map(|run| (run.length as u32, run.is_hole)).collect(),
-        ))
+        let runs_max = if request.has(command_flag::REQUEST_ONE) { 1 } else { usize::MAX };
+        let runs = self.disk.allocation(request.offset, request.length.into(), runs_max)?;
+        Ok(Outcome::Extents(runs.iter().map(|run| (run.length as u32, run.is_hole)).collect()))
     }
 
     fn finish(&self, call: PendingRequest, result: Result<Outcome, DiskError>) {
         let request = call.request;
         let outcome = result.unwrap_or_else(|error| {
-            if matches!(error, DiskError::Corrupt(_) | DiskError::Store(_)) {
+            if matches!(error, DiskError::Corrupt(_)) || error.is_transient() {
                 tracing::warn!(command = ?request.command, offset = request.offset, %error, "an NBD request failed");
             }
             failure(request.command, &error)

@@ -198,6 +198,11 @@ impl Request {
         Some(Self { flags, command, cookie, offset, length })
     }
 
+    /// The bytes that follow it.
+    pub fn payload_bytes(&self) -> u32 {
+        if self.command == Command::Write { self.length } else { 0 }
+    }
+
     pub fn has(&self, flag: u16) -> bool {
         self.flags & flag != 0
     }

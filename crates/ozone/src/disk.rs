@@ -1,88 +1,20 @@
 //! `ozone disk`: block volumes, which `ozone nbd` serves.
 
+mod args;
+mod diff;
+
 use std::sync::Arc;
 
-use block_volume::{BucketStore, DiskError, DiskInfo, Disks, VolumeName};
+use block_volume::{
+    BucketStore, DiskError, DiskInfo, Disks, RepairOptions, ResizeOptions, VolumeName,
+};
 use chrono::{DateTime, SecondsFormat};
-use clap::{Args, Subcommand};
 use ozone_cli::address::Address;
 use ozone_cli::{Failure, GlobalArgs, Session};
 use serde_json::{Value, json};
 
-const DISK: &str = "/VOLUME/BUCKET/NAME";
-const DISK_OR_SNAPSHOT: &str = "/VOLUME/BUCKET/NAME[@SNAPSHOT]";
-
-/// Options of `ozone disk`.
-#[derive(Args, Debug)]
-pub struct DiskArgs {
-    #[command(subcommand)]
-    command: DiskCommand,
-}
-
-#[derive(Subcommand, Debug)]
-enum DiskCommand {
-    /// Create an empty disk. It takes space only for what is written to it
-    Create {
-        #[arg(value_name = DISK)]
-        disk: String,
-        /// Its size, such as 10GB; units are binary
-        #[arg(long, value_parser = size)]
-        size: u64,
-    },
-    /// Describe the disks of a bucket
-    #[command(visible_alias = "ls")]
-    List {
-        #[arg(value_name = "/VOLUME/BUCKET")]
-        bucket: String,
-    },
-    /// Describe a disk, with its snapshots and clones
-    Info {
-        #[arg(value_name = DISK)]
-        disk: String,
-    },
-    /// Change the size of a disk that is not in use
-    Resize {
-        #[arg(value_name = DISK)]
-        disk: String,
-        /// Its new size, such as 20GB
-        #[arg(long, value_parser = size)]
-        size: u64,
-        /// Allow a smaller size, which discards the data behind it
-        #[arg(long)]
-        shrink: bool,
-        /// Take the disk away from its server if it is in use
-        #[arg(long)]
-        force: bool,
-    },
-    /// Delete a snapshot, or a disk that has no snapshots and clones
-    Delete {
-        #[arg(value_name = DISK_OR_SNAPSHOT)]
-        disk: String,
-        /// Delete the disk even if it is in use or corrupt
-        #[arg(long)]
-        force: bool,
-    },
-    /// Take a read-only snapshot of a disk, also while it is in use
-    Snapshot {
-        #[arg(value_name = DISK_OR_SNAPSHOT)]
-        disk: String,
-        /// The snapshot's name, unless the path has it [default: the time]
-        name: Option<String>,
-    },
-    /// Create a disk that shares the data of a disk or snapshot
-    Clone {
-        #[arg(value_name = DISK_OR_SNAPSHOT)]
-        source: String,
-        /// The new disk, in the same bucket: its name or its path
-        target: String,
-    },
-}
-
-fn size(text: &str) -> Result<u64, &'static str> {
-    // `GiB` is what other disk tools print.
-    let text = text.trim().to_ascii_lowercase().replace("ib", "b");
-    ozone_config::parse_size(&text).ok_or("a size is a number with a unit, such as 512MB or 10GB")
-}
+pub use self::args::DiskArgs;
+use self::args::{DISK, DiskCommand, EXPORT, SNAPSHOT};
 
 fn failure(error: DiskError) -> Failure {
     Failure::new(error.to_string())
@@ -106,17 +38,33 @@ async fn disks_of(session: &Session, address: &Address) -> Result<Disks, Failure
 /// The bucket of a path, and the disk or snapshot in it.
 async fn locate(session: &Session, path: &str) -> Result<(Address, Disks, VolumeName), Failure> {
     let address = parse(path, true)?;
+    if address.key.contains(':') {
+        return Err(Failure::usage(format!(
+            "The path must be {DISK} without a token, got '{path}'"
+        )));
+    }
     let name = address.key.parse().map_err(failure)?;
     let disks = disks_of(session, &address).await?;
     Ok((address, disks, name))
 }
 
-fn disk_name(name: VolumeName) -> Result<String, Failure> {
+async fn locate_disk(session: &Session, path: &str) -> Result<(Address, Disks, String), Failure> {
+    let (address, disks, name) = locate(session, path).await?;
     match name.snapshot {
-        None => Ok(name.disk),
+        None => Ok((address, disks, name.disk)),
         Some(_) => {
             Err(Failure::usage(format!("'{name}' names a snapshot, and this command takes a disk")))
         }
+    }
+}
+
+/// The snapshot that the path or a further argument names.
+fn snapshot_name(name: &VolumeName, given: Option<String>) -> Result<String, Failure> {
+    match (name.snapshot.clone(), given) {
+        (Some(_), Some(_)) => Err(Failure::usage("The snapshot's name is given twice")),
+        (in_path, given) => in_path
+            .or(given)
+            .ok_or_else(|| Failure::usage(format!("The path must be {SNAPSHOT}, got '{name}'"))),
     }
 }
 
@@ -138,6 +86,7 @@ fn describe(address: &Address, info: &DiskInfo) -> Value {
         "storedBytes": info.stored_bytes,
         "extents": info.extents,
         "inUse": info.is_in_use,
+        "attached": info.is_attached,
         "creationTime": time(info.creation_time),
         "parent": info.parent,
         "snapshots": snapshots.collect::<Vec<_>>(),
@@ -161,49 +110,105 @@ async fn list(session: &Session, bucket: &str) -> Result<(), Failure> {
 
 async fn snapshot(session: &Session, path: &str, given: Option<String>) -> Result<(), Failure> {
     let (address, disks, name) = locate(session, path).await?;
-    if name.snapshot.is_some() && given.is_some() {
-        return Err(Failure::usage("The snapshot's name is given twice"));
-    }
     let now = || chrono::Utc::now().format("s%Y%m%d-%H%M%S%.3f").to_string();
-    let snapshot = name.snapshot.or(given).unwrap_or_else(now);
+    let snapshot = snapshot_name(&name, given.or_else(|| name.snapshot.is_none().then(now)))?;
     disks.snapshot(&name.disk, &snapshot).await.map_err(failure)?;
     session.print(&format!("/{}/{}/{}@{snapshot}", address.volume, address.bucket, name.disk))
 }
 
-async fn clone(session: &Session, source: &str, target: &str) -> Result<(), Failure> {
-    let (address, disks, source) = locate(session, source).await?;
-    let target = match target.contains('/').then(|| parse(target, true)).transpose()? {
-        None => target.to_owned(),
-        Some(other) if (&other.volume, &other.bucket) == (&address.volume, &address.bucket) => {
-            other.key
+/// The name of a new disk beside `source`, from that name or its path.
+fn target_name(source: &Address, target: String, what: &str) -> Result<String, Failure> {
+    match target.contains('/').then(|| parse(&target, true)).transpose()? {
+        None => Ok(target),
+        Some(other) if (&other.volume, &other.bucket) == (&source.volume, &source.bucket) => {
+            Ok(other.key)
         }
-        Some(_) => return Err(Failure::new("a clone must be in the bucket of its source")),
+        Some(_) => Err(Failure::new(format!("{what} must be in the bucket of its source"))),
+    }
+}
+
+async fn detach(session: &Session, export: &str) -> Result<(), Failure> {
+    let Some((disk, token)) =
+        export.trim().rsplit_once(':').filter(|(_, token)| !token.contains('/'))
+    else {
+        return Err(Failure::usage(format!(
+            "The export name must be {EXPORT}, got '{export}'. If it is lost, `attach --force` prints a new one"
+        )));
     };
-    disks.clone_disk(&source, &target).await.map_err(failure)
+    let (_, disks, name) = locate_disk(session, disk).await?;
+    disks.detach(&name, token.parse().map_err(failure)?).await.map_err(failure)
+}
+
+async fn repair(session: &Session, disk: &str, options: RepairOptions) -> Result<(), Failure> {
+    let (_, disks, name) = locate_disk(session, disk).await?;
+    let it = Box::pin(disks.repair(&name, options)).await.map_err(failure)?;
+    session.print_json(&json!({
+        "corrupt": it.was_corrupt,
+        "repaired": it.was_corrupt && !options.dry_run,
+        "discardedBytes": it.discarded_bytes,
+        "zeroedBytes": it.zeroed_bytes,
+    }))
 }
 
 async fn execute(session: &Session, command: DiskCommand) -> Result<(), Failure> {
     match command {
         DiskCommand::Create { disk, size } => {
-            let (_, disks, name) = locate(session, &disk).await?;
-            disks.create(&disk_name(name)?, size).await.map_err(failure)
+            let (_, disks, name) = locate_disk(session, &disk).await?;
+            disks.create(&name, size).await.map_err(failure)
         }
         DiskCommand::List { bucket } => list(session, &bucket).await,
         DiskCommand::Info { disk } => {
-            let (address, disks, name) = locate(session, &disk).await?;
-            let info = disks.info(&disk_name(name)?).await.map_err(failure)?;
-            session.print_json(&describe(&address, &info))
+            let (address, disks, name) = locate_disk(session, &disk).await?;
+            session.print_json(&describe(&address, &disks.info(&name).await.map_err(failure)?))
         }
-        DiskCommand::Resize { disk, size, shrink, force } => {
-            let (_, disks, name) = locate(session, &disk).await?;
-            disks.resize(&disk_name(name)?, size, shrink, force).await.map_err(failure)
+        DiskCommand::Attach { disk, force } => {
+            let (address, disks, name) = locate_disk(session, &disk).await?;
+            let token = disks.attach(&name, force).await.map_err(failure)?;
+            session.print(&format!("/{}/{}/{name}:{token}", address.volume, address.bucket))
+        }
+        DiskCommand::Detach { export } => detach(session, &export).await,
+        DiskCommand::Resize { disk, size, shrink, force, reconnect } => {
+            let ((_, disks, name), mut options) =
+                (locate_disk(session, &disk).await?, ResizeOptions::default());
+            (options.shrink, options.force, options.reconnect) = (shrink, force, reconnect);
+            disks.resize(&name, size, options).await.map_err(failure)
         }
         DiskCommand::Delete { disk, force } => {
             let (_, disks, name) = locate(session, &disk).await?;
             disks.delete(&name, force).await.map_err(failure)
         }
         DiskCommand::Snapshot { disk, name } => snapshot(session, &disk, name).await,
-        DiskCommand::Clone { source, target } => clone(session, &source, &target).await,
+        DiskCommand::Clone { source, target } => {
+            let (address, disks, source) = locate(session, &source).await?;
+            disks
+                .clone_disk(&source, &target_name(&address, target, "a clone")?)
+                .await
+                .map_err(failure)
+        }
+        DiskCommand::Flatten { disk } => {
+            let (_, disks, name) = locate_disk(session, &disk).await?;
+            disks.flatten(&name).await.map_err(failure)
+        }
+        DiskCommand::Rollback { disk, name: given, force } => {
+            let (_, disks, name) = locate(session, &disk).await?;
+            disks.rollback(&name.disk, &snapshot_name(&name, given)?, force).await.map_err(failure)
+        }
+        DiskCommand::Rename { disk, target, force } => {
+            let (address, disks, name) = locate_disk(session, &disk).await?;
+            disks
+                .rename(&name, &target_name(&address, target, "a renamed disk")?, force)
+                .await
+                .map_err(failure)
+        }
+        DiskCommand::Diff(args) => diff::list(session, &args).await,
+        DiskCommand::ExportDiff { diff, file } => diff::export(session, &diff, &file).await,
+        DiskCommand::ImportDiff { file, disk } => diff::import(session, &file, &disk).await,
+        DiskCommand::Repair { disk, dry_run, zero_missing, include_unavailable, force } => {
+            let mut options = RepairOptions::default();
+            (options.dry_run, options.zero_missing) = (dry_run, zero_missing);
+            (options.include_unavailable, options.force) = (include_unavailable, force);
+            repair(session, &disk, options).await
+        }
     }
 }
 

@@ -262,6 +262,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "fsck",
         &[
+            "block-volume",
             "erasure-code",
             "ozone-client",
             "om-proto",
@@ -306,7 +307,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // build and test only
     ("test-kms", &["hadoop-kms"]),
     ("test-support", &["invariant"]),
-    ("block-volume", &["om-proto", "ozone-client", "s3-lifecycle"]),
+    ("block-volume", &["hdds-client", "hdds-proto", "om-proto", "ozone-client"]),
     (
         "hdfs-gateway",
         &[
@@ -357,6 +358,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "om-sim",
         &[
+            "block-volume",
+            "nbd",
+            "s3-lifecycle",
             "fsck",
             "hadoop-rpc",
             "hdds-client",

@@ -1,123 +1,54 @@
-//! The writer's end of the log: seals batches, stores them concurrently, and commits them in order.
+//! The writer's end of the log: admits writes, seals batches, stores them concurrently, and commits them in order.
 
-use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock};
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::DiskMetrics;
-use crate::batch::Batch;
+use super::retry::Retry;
+use super::state::{Progress, Role, State};
+use super::{DiskMetrics, Durability};
+use crate::batch::Change;
 use crate::error::{DiskError, Result};
-use crate::format::{self, Event, Record};
-use crate::image::Image;
+use crate::format::{self, RecordId};
 use crate::layout::Directory;
-use crate::store::Condition;
-use crate::{WINDOW, replay};
+use crate::store::Put;
+use crate::takeover::put_log_key;
+use crate::{control, replay};
 
 /// Writes that no flush asks for are stored after this time.
 const SEAL_INTERVAL: Duration = Duration::from_secs(1);
-/// Requests wait this long for a batch that the cluster fails to store. Then they fail until it is stored.
-const STALL_TIMEOUT: Duration = Duration::from_secs(120);
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The journal of a disk returns its memory after so many intervals without a write.
+const IDLE_INTERVALS: u32 = 30;
+/// Less than it takes to stop, restore and start an OM.
+const CONFIRMATION_LIFETIME: Duration = Duration::from_millis(100);
 
 pub struct Log {
     pub directory: Directory,
     pub writer: u64,
     pub metrics: Arc<DiskMetrics>,
+    /// Notified when a client waits for maintenance.
+    pub pressure: Notify,
     state: Mutex<State>,
-    /// Notified when a batch is committed or stalls, and when the disk fails.
+    /// Notified when something has changed that a request may wait for.
     changed: Notify,
     /// Cancelled when the disk fails.
     tasks: CancellationToken,
 }
 
-pub struct State {
-    pub image: Image,
-    pub open: Batch,
-    /// The image's `next` and `released_bytes` at the last checkpoint.
-    pub checkpointed: (u64, u64),
-    /// In the order of their sequence numbers, from the image's `next` on.
-    sealed: VecDeque<Sealed>,
-    /// The open batch is to be sealed as soon as the window has space.
-    must_seal: bool,
-    failure: Option<DiskError>,
-    /// Held by the reads that began since the last checkpoint.
-    readers: Arc<RwLock<()>>,
-}
-
-struct Sealed {
-    batch: Batch,
-    record: Record,
-    data_position: u64,
-    is_stored: bool,
-    /// Why it cannot be stored at present.
-    stall: Option<DiskError>,
-}
-
-impl State {
-    /// The batches that are not committed, newest first.
-    pub fn pending(&self) -> impl Iterator<Item = &Batch> {
-        std::iter::once(&self.open).chain(self.sealed.iter().rev().map(|sealed| &sealed.batch))
-    }
-
-    /// Keeps the log keys of the current image from being deleted.
-    pub fn begin_read(&self) -> Option<OwnedRwLockReadGuard<()>> {
-        Arc::clone(&self.readers).try_read_owned().ok()
-    }
-
-    /// Returns what the reads so far hold. Its write lock is free when they have ended.
-    pub fn replace_readers(&mut self) -> Arc<RwLock<()>> {
-        std::mem::take(&mut self.readers)
-    }
-
-    fn open_sequence(&self) -> u64 {
-        self.image.next + self.sealed.len() as u64
-    }
-
-    fn sealed_mut(&mut self, sequence: u64) -> Option<&mut Sealed> {
-        self.sealed.iter_mut().find(|sealed| sealed.record.sequence == sequence)
-    }
-}
-
-/// Creates a log key unless another writer has. Safe to repeat after a failure that may have taken effect.
-pub async fn put_record(directory: &Directory, record: &Record, pieces: Vec<Bytes>) -> Result<()> {
-    match directory.store.put(&directory.log_key(record.sequence), pieces, Condition::Absent).await
-    {
-        Err(DiskError::AlreadyExists(_)) => {
-            let (stored, _) = replay::read_record(directory, record.sequence).await?;
-            if stored.writer == record.writer { Ok(()) } else { Err(DiskError::Fenced) }
-        }
-        stored => stored,
-    }
-}
-
 impl Log {
-    pub fn new(
-        directory: Directory,
-        writer: u64,
-        image: Image,
-        checkpoint: u64,
-        metrics: Arc<DiskMetrics>,
-    ) -> Arc<Self> {
-        let state = Mutex::new(State {
-            image,
-            open: Batch::default(),
-            checkpointed: (checkpoint, 0),
-            sealed: VecDeque::new(),
-            must_seal: false,
-            failure: None,
-            readers: Arc::default(),
-        });
-        let (changed, tasks) = (Notify::new(), CancellationToken::new());
-        Arc::new(Self { directory, writer, metrics, state, changed, tasks })
+    pub fn new(directory: Directory, state: State, metrics: Arc<DiskMetrics>) -> Arc<Self> {
+        let (writer, state) = (format::random_number(), Mutex::new(state));
+        let (pressure, changed, tasks) = Default::default();
+        Arc::new(Self { directory, writer, metrics, pressure, state, changed, tasks })
     }
 
     /// The state, unless the disk has failed.
@@ -126,71 +57,169 @@ impl Log {
         state.failure.clone().map_or(Ok(state), Err)
     }
 
+    pub fn size(&self) -> u64 {
+        self.state.lock().size
+    }
+
+    /// Changes the state, and wakes those who wait for it.
+    pub fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> Result<T> {
+        let value = change(&mut *self.lock()?);
+        self.changed.notify_waiters();
+        Ok(value)
+    }
+
     /// Runs a task until the disk fails.
-    pub fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
-        tokio::spawn(self.tasks.clone().run_until_cancelled_owned(task));
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<Option<T>> {
+        let (failed, task) = (self.tasks.clone(), Box::pin(task));
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = failed.cancelled() => None,
+                value = task => Some(value),
+            }
+        })
     }
 
     /// Ends all work on the disk. The first reason is the one that requests get.
     pub fn fail(&self, reason: DiskError) {
         let Ok(mut state) = self.lock() else { return };
-        if reason != DiskError::Closed {
-            self.metrics.fenced.fetch_add(u64::from(reason == DiskError::Fenced), Relaxed);
+        let is_fenced = reason == DiskError::Fenced;
+        if reason != DiskError::Closed && !(is_fenced && state.role == Role::Released) {
+            self.metrics.fenced.fetch_add(u64::from(is_fenced), Relaxed);
             tracing::warn!(disk = self.directory.name, %reason, "stopped serving a disk");
+        }
+        if let Some(journal) = state.journal.take().filter(|_| is_fenced) {
+            journal.remove();
         }
         state.failure = Some(reason);
         self.tasks.cancel();
         self.changed.notify_waiters();
     }
 
-    /// Waits until `attempt` returns a value. Fails while a batch is stalled.
-    async fn wait_for<T>(&self, mut attempt: impl FnMut(&mut State) -> Option<T>) -> Result<T> {
+    async fn wait_until<T>(&self, mut attempt: impl FnMut(&mut State) -> Option<T>) -> Result<T> {
         loop {
             let changed = pin!(self.changed.notified());
-            {
-                let mut state = self.lock()?;
-                if let Some(value) = attempt(&mut state) {
-                    return Ok(value);
-                }
-                if let Some(stall) = state.sealed.iter().find_map(|sealed| sealed.stall.clone()) {
-                    return Err(stall);
-                }
+            if let Some(value) = attempt(&mut *self.lock()?) {
+                return Ok(value);
             }
             changed.await;
         }
     }
 
-    /// Lets `change` add to the open batch, once that has space.
-    pub async fn append(self: &Arc<Self>, change: impl FnOnce(&mut State)) -> Result<()> {
-        let mut change = Some(change);
-        self.wait_for(|state| {
-            change.take_if(|_| !state.open.is_full())?(state);
+    /// Waits until `attempt` returns a result. Fails instead of waiting while a batch is stalled.
+    async fn request<T>(
+        &self,
+        mut attempt: impl FnMut(&mut State) -> Option<Result<T>>,
+    ) -> Result<T> {
+        self.wait_until(|state| attempt(state).or_else(|| state.stall().map(Err))).await?
+    }
+
+    /// Adds a client's change to the journal and to the open batch.
+    pub async fn write(self: &Arc<Self>, change: Change) -> Result<Durability> {
+        let (mut rounds, mut change) = (None, Some(change));
+        self.request(|state| {
+            let rounds = *rounds.get_or_insert(state.quota.rounds);
+            let mut overwritten = 0;
+            match change.as_ref()? {
+                Change::Trim(_) => self.allow_reserve(state),
+                _ if state.quota.is_exceeded => return self.await_space(state, rounds),
+                write => overwritten = state.image.allocated_in(&write.range()),
+            }
+            if overwritten > 0 && state.credit == 0 {
+                state.is_throttled = true;
+                self.pressure.notify_one();
+                return None;
+            }
+            let change = change.take_if(|_| !state.open.is_full())?;
+            let journaled = state.journal.as_mut().and_then(|journal| journal.append(&change).ok());
+            self.metrics.unjournaled_writes.fetch_add(u64::from(journaled.is_none()), Relaxed);
+            state.journaled = journaled.or(state.journaled);
+            state.credit = state.credit.saturating_sub(overwritten);
+            state.open.overwritten_bytes += overwritten;
+            state.open.add(change);
             self.seal_if_due(state);
-            Some(())
+            Some(Ok(journaled.map_or(Durability::NeedsFlush, |_| Durability::Journaled)))
         })
         .await
     }
 
+    fn await_space<T>(&self, state: &State, rounds: u64) -> Option<Result<T>> {
+        let rejection = state.quota.rejection_after(rounds);
+        if rejection.is_none() {
+            self.pressure.notify_one();
+        }
+        rejection.map(Err)
+    }
+
+    /// Lets `change` add to the open batch, once that has space. Neither compaction nor a quota holds it back.
+    pub async fn append(self: &Arc<Self>, change: impl FnOnce(&mut State)) -> Result<()> {
+        let mut change = Some(change);
+        self.request(|state| {
+            self.allow_reserve(state);
+            change.take_if(|_| !state.open.is_full())?(state);
+            self.seal_if_due(state);
+            Some(Ok(()))
+        })
+        .await
+    }
+
+    /// Lets all pending batches exceed the quota.
+    pub fn allow_reserve(&self, state: &mut State) {
+        state.quota.reserve_end = state.open_sequence() + 1;
+        self.retry_over_quota(state);
+    }
+
+    pub fn retry_over_quota(&self, state: &mut State) {
+        for sealed in
+            state.sealed.iter_mut().filter(|it| matches!(it.progress, Progress::OverQuota(_)))
+        {
+            sealed.progress = Progress::Storing;
+            self.changed.notify_waiters();
+        }
+    }
+
     /// Waits until everything that was appended is committed.
     pub async fn flush(self: &Arc<Self>) -> Result<()> {
+        let rounds = self.lock()?.quota.rounds;
+        self.commit_pending(|state| {
+            state.over_quota().and_then(|_| self.await_space(state, rounds))
+        })
+        .await
+    }
+
+    /// As [`Self::flush`], for maintenance, which must not wait for itself: it fails as soon as a quota rejects a batch.
+    pub async fn settle(self: &Arc<Self>) -> Result<()> {
+        self.commit_pending(|state| state.over_quota().map(Err)).await
+    }
+
+    async fn commit_pending(
+        self: &Arc<Self>,
+        obstacle: impl Fn(&State) -> Option<Result<()>>,
+    ) -> Result<()> {
         let end = {
             let mut state = self.lock()?;
             let end = state.open_sequence() + u64::from(!state.open.is_empty());
             self.seal_soon(&mut state);
             end
         };
-        self.wait_for(|state| (state.image.next >= end).then_some(())).await
-    }
-
-    pub async fn commit_event(self: &Arc<Self>, event: Event) -> Result<()> {
-        self.append(|state| state.open.event = Some(event)).await?;
-        self.flush().await
+        self.request(
+            |state| if state.image.head.next >= end { Some(Ok(())) } else { obstacle(state) },
+        )
+        .await
     }
 
     pub async fn seal_periodically(self: Arc<Self>) -> Result<()> {
+        let (mut journaled, mut idle) = (None, 0_u32);
         loop {
             sleep(SEAL_INTERVAL).await;
-            self.seal_soon(&mut *self.lock()?);
+            let mut state = self.lock()?;
+            self.seal_soon(&mut state);
+            let is_idle = std::mem::replace(&mut journaled, state.journaled) == state.journaled;
+            idle = if is_idle && state.sealed.is_empty() { idle.saturating_add(1) } else { 0 };
+            state.journal.iter().filter(|_| idle == IDLE_INTERVALS).for_each(|it| it.shrink());
         }
     }
 
@@ -200,75 +229,102 @@ impl Log {
     }
 
     fn seal_if_due(self: &Arc<Self>, state: &mut State) {
-        if !(state.must_seal || state.open.is_full()) || state.sealed.len() as u64 >= WINDOW {
-            return;
-        }
-        state.must_seal = false;
-        let batch = std::mem::take(&mut state.open);
-        let (record, mut pieces) = batch.to_record();
-        let (sequence, committed) = (state.open_sequence(), state.image.next);
-        let record = Record { writer: self.writer, sequence, committed, ..record };
-        pieces.insert(0, format::encode(&record));
-        let data_position = pieces[0].len() as u64;
-        let identity = Record { writer: self.writer, sequence, ..Record::default() };
-        state.sealed.push_back(Sealed {
-            batch,
-            record,
-            data_position,
-            is_stored: false,
-            stall: None,
+        let Some((sequence, pieces)) = state.seal(self.writer) else { return };
+        let log = Arc::clone(self);
+        self.spawn(async move {
+            log.store(sequence, pieces).await.unwrap_or_else(|error| log.fail(error))
         });
-        self.spawn(Arc::clone(self).store(identity, pieces));
     }
 
     /// Retries until the batch is stored or the disk fails: dropping it would let a later flush lie.
-    async fn store(self: Arc<Self>, record: Record, pieces: Vec<Bytes>) {
-        let (started, mut pause) = (Instant::now(), RETRY_PAUSE_MIN);
-        let outcome = loop {
-            match put_record(&self.directory, &record, pieces.clone()).await {
-                Ok(()) => break self.commit(record.sequence),
-                Err(DiskError::Fenced) => break Err(DiskError::Fenced),
-                Err(error) => self.note_failure(record.sequence, error, started),
-            }
-            sleep(pause).await;
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
-        };
-        match outcome {
-            Ok(()) => {
-                let bytes = pieces.iter().map(|piece| piece.len() as u64).sum();
-                self.metrics.batches.fetch_add(1, Relaxed);
-                self.metrics.batch_bytes.fetch_add(bytes, Relaxed);
-            }
-            Err(error) => self.fail(error),
+    async fn store(self: &Arc<Self>, sequence: u64, pieces: Vec<Bytes>) -> Result<()> {
+        let (id, bytes) = (
+            RecordId { writer: self.writer, sequence },
+            pieces.iter().map(Bytes::len).sum::<usize>(),
+        );
+        let (mut put, mut retry) = (Put::log_key(Some(self.writer), pieces), Retry::default());
+        loop {
+            let stored = put_log_key(&self.directory, id, put.clone()).await;
+            let Err(error) = (if stored.is_ok() { self.confirm(Some(id)).await } else { stored })
+            else {
+                break;
+            };
+            self.metrics.batch_failures.fetch_add(1, Relaxed);
+            let progress = match error {
+                DiskError::Fenced | DiskError::Corrupt(_) => return Err(error),
+                DiskError::QuotaExceeded(_) if !put.uses_reserve => {
+                    put.uses_reserve = self.await_quota(sequence, error).await?;
+                    continue;
+                }
+                DiskError::QuotaExceeded(_) | DiskError::Denied(_) => {
+                    Progress::Stalled(error.clone())
+                }
+                _ => Progress::Storing,
+            };
+            self.update(|state| state.progress(sequence).map(|it| *it = progress))?;
+            retry.pause(&self.directory, "store a batch of writes", &error).await;
         }
+        self.metrics.batches.fetch_add(1, Relaxed);
+        self.metrics.batch_bytes.fetch_add(bytes as u64, Relaxed);
+        self.update(|state| {
+            state.progress(sequence).into_iter().for_each(|it| *it = Progress::Stored);
+            state.commit().map(|()| self.seal_if_due(state))
+        })?
     }
 
-    fn note_failure(&self, sequence: u64, error: DiskError, since: Instant) {
-        self.metrics.batch_failures.fetch_add(1, Relaxed);
-        let is_lasting = matches!(error, DiskError::QuotaExceeded(_) | DiskError::Denied(_));
-        let mut state = self.state.lock();
-        let Some(sealed) = state.sealed_mut(sequence) else { return };
-        if sealed.stall.is_none() {
-            let disk = &self.directory.name;
-            tracing::warn!(disk, sequence, %error, "failed to store a batch of writes; retrying");
-        }
-        if is_lasting || since.elapsed() >= STALL_TIMEOUT {
-            sealed.stall = Some(error);
-            self.changed.notify_waiters();
-        }
+    /// Waits until a batch that a quota has rejected is worth another attempt. Returns whether it may use the reserve.
+    async fn await_quota(&self, sequence: u64, error: DiskError) -> Result<bool> {
+        self.update(|state| {
+            if !std::mem::replace(&mut state.quota.is_exceeded, true) {
+                self.pressure.notify_one();
+            }
+            let progress = if sequence < state.quota.reserve_end {
+                Progress::Storing
+            } else {
+                Progress::OverQuota(error)
+            };
+            state.progress(sequence).map(|it| *it = progress)
+        })?;
+        self.wait_until(|state| {
+            (*state.progress(sequence)? == Progress::Storing)
+                .then_some(sequence < state.quota.reserve_end)
+        })
+        .await
     }
 
-    /// A batch is stored: commits it and its stored successors, if all before it are committed.
-    fn commit(self: &Arc<Self>, sequence: u64) -> Result<()> {
-        let mut state = self.lock()?;
-        if let Some(sealed) = state.sealed_mut(sequence) {
-            (sealed.is_stored, sealed.stall) = (true, None);
+    /// Checks that the log still has this writer's newest records. After a restore of the OM, a put would succeed behind a gap.
+    pub async fn confirm(&self, stored: Option<RecordId>) -> Result<()> {
+        loop {
+            let (began, last, known, records) = {
+                let state = self.lock()?;
+                if state.confirmed.is_some_and(|time| time.elapsed() < CONFIRMATION_LIFETIME) {
+                    return Ok(());
+                }
+                (
+                    Instant::now(),
+                    state.image.head.last,
+                    state.control_generation,
+                    Vec::from_iter(state.newest_records().chain(stored)),
+                )
+            };
+            let found =
+                try_join_all(records.into_iter().map(|id| replay::has_record(&self.directory, id)))
+                    .await?;
+            if !found.contains(&false) {
+                self.lock()?.confirmed = Some(began);
+                return Ok(());
+            }
+            // Otherwise they may have been collected meanwhile.
+            if self.lock()?.image.head.last == last {
+                let key = control::read(&self.directory).await?;
+                let observed = self.lock()?.observe(&key, known);
+                let reason = observed
+                    .and(key.of_writer(self.writer))
+                    .err()
+                    .unwrap_or_else(replay::log_went_back);
+                self.fail(reason.clone());
+                return Err(reason);
+            }
         }
-        while let Some(sealed) = state.sealed.pop_front_if(|sealed| sealed.is_stored) {
-            state.image.apply(&sealed.record, sealed.data_position)?;
-        }
-        self.seal_if_due(&mut state);
-        self.changed.notify_waiters();
-        Ok(())
     }
 }

@@ -10,46 +10,49 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use tokio::time::{Instant, sleep};
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::log::{Log, State};
+use super::log::Log;
+use super::space::{Space, Urgency, earned_credit};
+use super::state::State;
+use crate::batch::Change;
 use crate::error::{DiskError, Result};
-use crate::image::{Image, Location, SegmentId, Usage};
-use crate::pins::PinCache;
-use crate::store::Condition;
-use crate::{format, garbage, reading};
+use crate::garbage::Collector;
+use crate::image::{SCAN_EXTENTS_MAX, SegmentId, Usage, intersect};
+use crate::layout::PROBE;
+use crate::reading::{self, StoredExtent};
+use crate::store::{Condition, Put};
+use crate::{format, off_runtime};
 
-/// Compaction begins when the log takes this many percent of its live data, and goes on to the second figure.
-const START_PERCENT: u64 = 135;
-const GOAL_PERCENT: u64 = 125;
-/// Garbage that is not worth any work.
-const SLACK_BYTES: u64 = if cfg!(test) { 64 << 10 } else { 4 << 20 };
-/// What a key counts for beside its bytes, so that the small keys of frequent flushes are merged.
-const KEY_OVERHEAD_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 32 << 10 };
-/// One round moves at most this, or an eighth of the live data, before a checkpoint returns the space.
-const ROUND_BYTES: u64 = 256 << 20;
 const READS_IN_FLIGHT: usize = 4;
-/// A checkpoint is due after this many records, or after one for each [`EXTENTS_PER_RECORD`] extents if that is more.
-/// So the time to open a disk follows its extents, and checkpoints cost a constant per record.
-const RECORDS_MIN: u64 = if cfg!(test) { 24 } else { 512 };
-const EXTENTS_PER_RECORD: u64 = 256;
 const INTERVAL: Duration = Duration::from_millis(500);
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 /// How soon compaction notices that a snapshot is gone, or that a key is readable again.
 const EXCLUSIONS_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Works until it is cancelled.
-pub async fn run(log: Arc<Log>) {
+pub async fn run(log: Arc<Log>) -> Result<()> {
     let mut maintenance = Maintenance::new(&log);
     loop {
-        match maintenance.round(false).await {
-            Ok(true) => {}
-            Ok(false) => sleep(INTERVAL).await,
+        let is_over_quota = log.lock()?.quota.is_exceeded;
+        let worked = if is_over_quota {
+            maintenance.relieve_quota().await
+        } else {
+            maintenance.routine().await
+        };
+        let pause = match worked {
+            Ok(true) => continue,
+            Ok(false) | Err(DiskError::QuotaExceeded(_)) => INTERVAL,
             Err(error) => {
                 maintenance.report(&error);
-                sleep(FAILURE_PAUSE).await;
+                // Clients must not wait for a compaction that fails.
+                log.update(|state| state.credit = u64::MAX)?;
+                sleep(INTERVAL).await;
+                if error.is_transient() { INTERVAL } else { FAILURE_PAUSE }
             }
-        }
+        };
+        let _ = timeout(pause, log.pressure.notified()).await;
     }
 }
 
@@ -57,7 +60,7 @@ pub async fn run(log: Arc<Log>) {
 pub async fn finish(log: &Arc<Log>) {
     let mut maintenance = Maintenance::new(log);
     loop {
-        match maintenance.round(true).await {
+        match maintenance.round(Urgency::Closing).await {
             Ok(true) => {}
             Ok(false) => return,
             Err(error) => return maintenance.report(&error),
@@ -67,42 +70,18 @@ pub async fn finish(log: &Arc<Log>) {
 
 struct Maintenance<'a> {
     log: &'a Arc<Log>,
-    pins: PinCache,
+    collector: Collector,
+    /// Whether the collector knows of the keys that flattening has added.
+    is_flat: bool,
     /// Moving the data of these keys would free nothing.
-    pinned: BTreeSet<u64>,
-    unreadable: BTreeSet<u64>,
-    /// When both sets are cleared.
+    pinned: BTreeSet<SegmentId>,
+    unreadable: BTreeSet<SegmentId>,
+    /// When both sets are renewed.
     exclusions_expire: Instant,
-    /// The image's `next` when nothing was left to compact.
-    compacted_at: Option<u64>,
+    /// The image's `next` when nothing was left to do.
+    idle_at: Option<u64>,
     /// A checkpoint may be stored whose garbage is not collected.
     must_collect: bool,
-}
-
-fn cost(usage: &Usage) -> u64 {
-    usage.stored + KEY_OVERHEAD_BYTES
-}
-
-/// The own log keys to compact now, emptiest first.
-fn choose_victims(image: &Image, is_excluded: impl Fn(u64) -> bool) -> Vec<SegmentId> {
-    let own = image.segments.iter().filter(|(id, _)| id.origin == 0 && !is_excluded(id.sequence));
-    let (mut total, live) = own
-        .clone()
-        .fold((0, 0), |(total, live), (_, usage)| (total + cost(usage), live + usage.live));
-    if total <= live / 100 * START_PERCENT + SLACK_BYTES {
-        return Vec::new();
-    }
-    let mut candidates: Vec<_> = own.collect();
-    candidates.sort_by_key(|(_, usage)| usage.live * 1_000 / cost(usage));
-    let (mut victims, mut moved) = (Vec::new(), 0);
-    for (id, usage) in candidates {
-        if total <= live / 100 * GOAL_PERCENT || moved >= ROUND_BYTES.max(live / 8) {
-            break;
-        }
-        (total, moved) = (total - cost(usage).saturating_sub(usage.live), moved + usage.live);
-        victims.push(*id);
-    }
-    victims
 }
 
 /// Appends those parts of a victim's data that no write has replaced since they were read.
@@ -110,10 +89,12 @@ fn append_live(state: &mut State, victim: SegmentId, offset: u64, data: &Bytes) 
     let range = offset..offset + data.len() as u64;
     let current = reading::locate(state.pending(), &state.image, range).stored;
     let mut moved = 0;
-    for (Range { start, end }, _) in current.into_iter().filter(|(_, at)| at.segment == victim) {
+    for Range { start, end } in
+        current.into_iter().filter(|it| it.at.segment == victim).map(|it| it.range)
+    {
         // A copy, so that the batch does not hold the victim's dead bytes in memory.
         let part = &data[(start - offset) as usize..(end - offset) as usize];
-        state.open.write(start, Bytes::copy_from_slice(part));
+        state.open.add(Change::Write(start, Bytes::copy_from_slice(part)));
         moved += end - start;
     }
     moved
@@ -123,11 +104,12 @@ impl<'a> Maintenance<'a> {
     fn new(log: &'a Arc<Log>) -> Self {
         Self {
             log,
-            pins: PinCache::default(),
+            collector: Collector::default(),
+            is_flat: false,
             pinned: BTreeSet::new(),
-            exclusions_expire: Instant::now() + EXCLUSIONS_LIFETIME,
             unreadable: BTreeSet::new(),
-            compacted_at: None,
+            exclusions_expire: Instant::now() + EXCLUSIONS_LIFETIME,
+            idle_at: None,
             must_collect: false,
         }
     }
@@ -139,93 +121,202 @@ impl<'a> Maintenance<'a> {
         }
     }
 
-    /// Returns whether it has compacted anything. `is_last` asks for all space that a checkpoint can return.
-    async fn round(&mut self, is_last: bool) -> Result<bool> {
-        let compacted = self.compact().await;
-        if self.must_collect || compacted == Ok(true) || self.is_checkpoint_due(is_last)? {
-            self.checkpoint().await?;
-        }
-        compacted
+    fn space(&self) -> Result<Space> {
+        let mut space = Space::of(&*self.log.lock()?);
+        space.exclude(&self.pinned);
+        space.exclude(&self.unreadable);
+        Ok(space)
     }
 
-    fn is_checkpoint_due(&self, is_last: bool) -> Result<bool> {
-        let state = self.log.lock()?;
-        let (image, (next, released_bytes)) = (&state.image, state.checkpointed);
-        let (extents, released) =
-            (image.extents.len() as u64, image.released_bytes - released_bytes);
-        let is_worth_it = || released > SLACK_BYTES + image.allocated_bytes() / 16;
-        Ok(image.next - next >= RECORDS_MIN.max(extents / EXTENTS_PER_RECORD)
-            || released > SLACK_BYTES && (is_last || is_worth_it()))
+    async fn read_pins(&mut self) -> Result<()> {
+        self.pinned = self.collector.pins.pinned(&self.log.directory, 0).await?;
+        Ok(())
     }
 
-    fn victims(&self) -> Result<Vec<SegmentId>> {
-        let is_excluded = |it| self.pinned.contains(&it) || self.unreadable.contains(&it);
-        Ok(choose_victims(&self.log.lock()?.image, is_excluded))
-    }
-
-    async fn compact(&mut self) -> Result<bool> {
-        if Instant::now() > self.exclusions_expire {
-            (self.pinned, self.unreadable, self.compacted_at) = Default::default();
+    async fn renew_exclusions(&mut self, is_urgent: bool) -> Result<()> {
+        let is_due = Instant::now() > self.exclusions_expire;
+        if is_due {
+            (self.unreadable, self.idle_at) = Default::default();
             self.exclusions_expire = Instant::now() + EXCLUSIONS_LIFETIME;
         }
-        let next = Some(self.log.lock()?.image.next);
-        if self.compacted_at == next || self.victims()?.is_empty() {
-            self.compacted_at = next;
-            return Ok(false);
+        if (is_due || is_urgent) && !self.pinned.is_empty() {
+            self.read_pins().await
+        } else {
+            Ok(())
         }
-        self.pinned = self.pins.pinned(&self.log.directory).await?;
-        let victims = self.victims()?;
-        if victims.is_empty() {
-            return Ok(false);
-        }
-        self.move_live_data(victims).await?;
-        self.log.flush().await?;
-        Ok(true)
     }
 
-    async fn move_live_data(&mut self, victims: Vec<SegmentId>) -> Result<()> {
-        let log = self.log;
-        let mut extents: BTreeMap<SegmentId, Vec<(Range<u64>, Location)>> =
-            victims.into_iter().map(|victim| (victim, Vec::new())).collect();
-        for (range, location) in log.lock()?.image.extents.iter() {
-            if let Some(of_victim) = extents.get_mut(&location.segment) {
-                of_victim.push((range.clone(), *location));
-            }
+    /// Sets the credit of the clients, and runs a round. Returns whether another one should follow at once.
+    async fn routine(&mut self) -> Result<bool> {
+        self.renew_exclusions(false).await?;
+        let (next, is_throttled) = self
+            .log
+            .lock()
+            .map(|mut it| (it.image.head.next, std::mem::take(&mut it.is_throttled)))?;
+        if self.idle_at == Some(next) && !is_throttled {
+            return Ok(false);
         }
-        let read = |(victim, extents)| async move {
-            (victim, reading::read_segment(&log.directory, extents).await)
+        let (credit, slack) = self.space().map(|space| (space.credit(), space.slack))?;
+        self.log.update(|state| state.credit = credit)?;
+        if credit > 0 || !is_throttled {
+            let has_worked = self.round(Urgency::Routine).await?;
+            self.idle_at = (!has_worked).then_some(next);
+            return Ok(has_worked);
+        }
+        self.log.metrics.throttled_rounds.fetch_add(1, Relaxed);
+        self.log.settle().await?;
+        let worked = self.round(Urgency::Throttled).await;
+        if worked != Ok(true) {
+            // Clients go on if nothing can be freed, also if a full quota prevents the checkpoint.
+            self.log.update(|state| (state.credit, state.is_throttled) = (slack, false))?;
+            yield_now().await;
+        }
+        worked
+    }
+
+    /// Frees space while a quota is exceeded, and fails the waiting writes if there is none. Returns false in that case.
+    async fn relieve_quota(&mut self) -> Result<bool> {
+        let round = self.log.update(|state| {
+            state.quota.rounds += 1;
+            self.log.retry_over_quota(state);
+            state.quota.rounds
+        })?;
+        let rejection = match self.probe_quota().await {
+            Ok(()) => {
+                self.log.update(|state| {
+                    (state.quota.is_exceeded, state.quota.rejection) =
+                        (state.over_quota().is_some(), None)
+                })?;
+                return Ok(true);
+            }
+            Err(error) if error.is_transient() => return Err(error),
+            Err(error) => error,
         };
-        let mut reads = stream::iter(extents).map(read).buffered(READS_IN_FLIGHT);
-        while let Some((victim, pieces)) = reads.next().await {
-            let victim: SegmentId = victim;
-            let pieces = pieces.unwrap_or_else(|error| {
-                // The others are compacted all the same. A read of its extents fails as it would have.
-                self.report(&error);
-                self.unreadable.insert(victim.sequence);
-                Vec::new()
-            });
+        let urgency = if rejection.is_namespace_quota() {
+            Urgency::NamespaceQuota
+        } else {
+            Urgency::SpaceQuota
+        };
+        let worked =
+            async { self.renew_exclusions(true).await.and(self.round(urgency).await) }.await;
+        if worked.as_ref().map_or_else(|error| !error.is_transient(), |has_worked| !has_worked)
+            && self
+                .log
+                .update(|state| state.quota.rejection.replace((round, rejection.clone())))?
+                .is_none()
+        {
+            tracing::warn!(disk = self.log.directory.name, error = %rejection, "failed to free space; rejecting writes");
+        }
+        worked
+    }
+
+    /// Fails unless the pending batches and one more key fit.
+    async fn probe_quota(&self) -> Result<()> {
+        let (store, key) = (&self.log.directory.store, self.log.directory.key(PROBE));
+        self.log.settle().await?;
+        store.put(&key, Put::new(Bytes::from_static(b"\n"), Condition::None)).await?;
+        store.delete(vec![key]).await
+    }
+
+    /// Returns whether it may have freed anything. A due checkpoint comes first, since it frees space without taking any.
+    async fn round(&mut self, urgency: Urgency) -> Result<bool> {
+        let space = self.space()?;
+        if !self.must_collect && !space.is_checkpoint_due(urgency) {
+            if space.victims(urgency).is_empty() {
+                return Ok(false);
+            }
+            self.read_pins().await?;
+            let victims = self.space()?.victims(urgency);
+            if victims.is_empty() {
+                return Ok(false);
+            }
+            self.move_live_data(victims).await?;
+            self.log.update(|state| self.log.allow_reserve(state))?;
+            self.log.settle().await?;
+        }
+        self.checkpoint().await.map(|()| true)
+    }
+
+    /// Finds the extents of log keys, without holding the lock for long.
+    async fn extents_of(
+        &self,
+        victims: Vec<(SegmentId, Usage)>,
+    ) -> Result<BTreeMap<SegmentId, (Usage, Vec<StoredExtent>)>> {
+        let mut found: BTreeMap<_, _> =
+            victims.into_iter().map(|(id, usage)| (id, (usage, Vec::new()))).collect();
+        let mut rest = 0..u64::MAX;
+        loop {
+            let start = rest.start;
+            for (range, at) in
+                self.log.lock()?.image.extents.overlapping(rest.clone()).take(SCAN_EXTENTS_MAX)
+            {
+                if let Some((usage, extents)) = found.get_mut(&at.segment) {
+                    extents.push(StoredExtent {
+                        range: intersect(range, &rest),
+                        at: *at,
+                        identity: usage.identity,
+                    });
+                }
+                rest.start = range.end;
+            }
+            if rest.start == start {
+                return Ok(found);
+            }
+            yield_now().await;
+        }
+    }
+
+    async fn move_live_data(&mut self, victims: Vec<(SegmentId, Usage)>) -> Result<()> {
+        let log = self.log;
+        let read = |(victim, (usage, extents))| async move {
+            (victim, usage, reading::read_segment(&log.directory, extents).await)
+        };
+        let mut reads =
+            stream::iter(self.extents_of(victims).await?).map(read).buffered(READS_IN_FLIGHT);
+        while let Some((victim, usage, pieces)) = reads.next().await {
+            let pieces = match pieces {
+                Err(error @ (DiskError::Corrupt(_) | DiskError::Unavailable(_))) => {
+                    // The others are compacted all the same. A read of its extents fails as it would have.
+                    self.report(&error);
+                    self.unreadable.insert(victim);
+                    Vec::new()
+                }
+                pieces => pieces?,
+            };
             for (offset, data) in pieces {
                 let mut moved = 0;
                 log.append(|state| moved = append_live(state, victim, offset, &data)).await?;
                 log.metrics.compacted_bytes.fetch_add(moved, Relaxed);
             }
+            log.update(|state| state.credit = state.credit.saturating_add(earned_credit(&usage)))?;
         }
         Ok(())
     }
 
     async fn checkpoint(&mut self) -> Result<()> {
-        let (checkpoint, released_bytes, readers) = {
-            let mut state = self.log.lock()?;
-            (state.image.to_checkpoint(), state.image.released_bytes, state.replace_readers())
+        let (released_bytes, is_flat) = self.log.lock().map(|mut state| {
+            state.image.begin_capture();
+            (state.image.released_bytes, state.is_flat)
+        })?;
+        let capture = loop {
+            if let Some(capture) = self.log.lock()?.image.continue_capture() {
+                break capture;
+            }
+            yield_now().await;
         };
-        // Once the checkpoint is stored, any process may delete the keys that these reads use.
-        drop(readers.write().await);
-        let directory = &self.log.directory;
-        let key = directory.checkpoint_key(checkpoint.next);
+        let encode = off_runtime(capture.extent_count(), || {
+            let checkpoint = capture.into_checkpoint();
+            (Put::new(format::encode(&checkpoint), Condition::None), checkpoint)
+        });
+        let ((put, checkpoint), directory) = (encode.await?, &self.log.directory);
         self.must_collect = true;
-        directory.store.put(&key, vec![format::encode(&checkpoint)], Condition::None).await?;
+        directory.store.put(&directory.checkpoint_key(checkpoint.next), put.with_reserve()).await?;
         self.log.metrics.checkpoints.fetch_add(1, Relaxed);
-        garbage::collect(directory, &checkpoint, &mut self.pins).await?;
+        self.log.confirm(None).await?;
+        if std::mem::replace(&mut self.is_flat, is_flat) != is_flat {
+            self.collector = Collector::default();
+        }
+        self.collector.collect(directory, &checkpoint).await?;
         self.must_collect = false;
         self.log.lock()?.checkpointed = (checkpoint.next, released_bytes);
         Ok(())

@@ -3,18 +3,23 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
+use hdds_client::BlockError;
+use hdds_proto::datanode::Result as Code;
+use om_proto::disks::{self, DiskRequest};
 use om_proto::{BucketLayoutProto, Status};
 use ozone_client::key::listing::Query;
 use ozone_client::key::{self, Extent, Key, NewKey, gdpr};
 use ozone_client::{Bucket, ClientError, OzoneClient};
 use quick_cache::sync::Cache;
+use tokio::time::Instant;
 
-use super::{Condition, Listing, Object, Store};
+use super::{Condition, Identity, KeyStatus, Listing, Object, Put, Store};
 use crate::error::{DiskError, Result};
+use crate::format;
 
 /// Keys whose block locations are cached.
 const LOCATIONS_MAX: usize = 16_384;
@@ -24,19 +29,59 @@ const LIST_PAGE: u32 = 1_000;
 const DELETE_BATCH: usize = 1_000;
 /// Links that are followed to the bucket that holds the keys.
 const LINKS_MAX: usize = 64;
+/// The property that holds the note of a key, in hexadecimal.
+const NOTE: &str = "disk-note";
 
 /// A bucket, with the rights of one user.
 pub struct BucketStore {
     client: OzoneClient,
+    /// Never a link, which could be changed to another bucket.
     bucket: Bucket,
-    locations: Cache<String, Arc<(Instant, Key)>>,
+    locations: Cache<String, Arc<LogKey>>,
+}
+
+struct LogKey {
+    key: Key,
+    identity: Identity,
+    looked_up: Instant,
+}
+
+/// Whether a datanode has the block's container, but not its data.
+fn is_lost(error: &BlockError) -> bool {
+    match error {
+        BlockError::NoReplica { last, .. } => is_lost(last),
+        BlockError::Refused { code, .. } => {
+            matches!(code, Code::NoSuchBlock | Code::UnableToFindChunk)
+        }
+        other => matches!(other, BlockError::Corrupt { .. }),
+    }
+}
+
+fn read_error(key: &str, error: ClientError) -> DiskError {
+    let message = || format!("failed to read key {key}: {error}");
+    match &error {
+        ClientError::Block(block) if !is_lost(block) => DiskError::Unavailable(message()),
+        ClientError::Block(_) | ClientError::Io(_) | ClientError::Invalid(_) => {
+            DiskError::Corrupt(message())
+        }
+        _ => error_of(key, error),
+    }
+}
+
+fn status_of(key: &Key) -> KeyStatus {
+    let note = key.metadata.get(NOTE).map(|text| hex::decode(text).unwrap_or_default().into());
+    KeyStatus { generation: key.generation, note }
 }
 
 fn error_of(key: &str, error: ClientError) -> DiskError {
     match error.status() {
-        Some(Status::KeyNotFound | Status::FileNotFound | Status::DirectoryNotFound) => {
-            DiskError::NotFound(format!("key {key}"))
-        }
+        Some(
+            Status::KeyNotFound
+            | Status::FileNotFound
+            | Status::DirectoryNotFound
+            | Status::BucketNotFound
+            | Status::VolumeNotFound,
+        ) => DiskError::NotFound(format!("key {key}")),
         Some(Status::KeyAlreadyExists | Status::AtomicWriteConflict) => {
             DiskError::AlreadyExists(format!("key {key}"))
         }
@@ -54,8 +99,24 @@ impl BucketStore {
     /// # Errors
     /// It does not exist, or the user may not read it.
     pub async fn open(client: OzoneClient, volume: &str, bucket: &str) -> Result<Self> {
-        let found = async { client.with_source_layout(client.bucket(volume, bucket).await?).await };
-        let bucket = found.await.map_err(|error| match error.status() {
+        let client = client.for_disks(DiskRequest::WithinQuota);
+        let mut names = (volume.to_owned(), bucket.to_owned());
+        for _ in 0..LINKS_MAX {
+            match Self::find(&client, &names.0, &names.1).await? {
+                Bucket { source: Some(source), .. } => names = source,
+                bucket => return Ok(Self { client, bucket, locations: Cache::new(LOCATIONS_MAX) }),
+            }
+        }
+        Err(DiskError::Invalid("the bucket links form a loop".to_owned()))
+    }
+
+    /// `VOLUME/BUCKET` of the bucket that holds the keys.
+    pub fn path(&self) -> String {
+        format!("{}/{}", self.bucket.volume, self.bucket.name)
+    }
+
+    async fn find(client: &OzoneClient, volume: &str, bucket: &str) -> Result<Bucket> {
+        client.bucket(volume, bucket).await.map_err(|error| match error.status() {
             Some(Status::VolumeNotFound) => DiskError::NotFound(format!("volume /{volume}")),
             Some(Status::BucketNotFound) => {
                 DiskError::NotFound(format!("bucket /{volume}/{bucket}"))
@@ -64,8 +125,7 @@ impl BucketStore {
                 DiskError::Invalid(error.to_string())
             }
             _ => error_of("", error),
-        })?;
-        Ok(Self { client, bucket, locations: Cache::new(LOCATIONS_MAX) })
+        })
     }
 
     async fn look_up(&self, client: &OzoneClient, key: &str) -> Result<Key> {
@@ -88,46 +148,71 @@ impl BucketStore {
             }
             Ok(all.freeze())
         };
-        Box::pin(read).await.map_err(|error| error_of(&name, error))
+        Box::pin(read).await.map_err(|error| read_error(&name, error))
     }
 
-    /// The bucket that holds the keys, as it is now.
-    async fn source_bucket(&self) -> Result<Bucket> {
-        let mut names = (self.bucket.volume.clone(), self.bucket.name.clone());
-        for _ in 0..LINKS_MAX {
-            let found = self.client.bucket(&names.0, &names.1).await;
-            match found.map_err(|error| error_of("", error))? {
-                Bucket { source: Some(source), .. } => names = source,
-                bucket => return Ok(bucket),
+    async fn read_current(&self, key: &str, bytes_max: u64) -> Result<Object> {
+        loop {
+            let found = self.look_up(&self.client, key).await?;
+            let (generation, size) = (found.generation, found.summary.data_size);
+            let read = self.read_range(found, 0..size.min(bytes_max)).await;
+            // The blocks of a key that was replaced meanwhile may be gone.
+            if read.is_ok() || self.status(key).await?.generation == generation {
+                return read.map(|data| Object { generation, data });
             }
         }
-        Err(DiskError::Invalid("the bucket links form a loop".to_owned()))
+    }
+
+    async fn look_up_log_key(&self, name: &str) -> Result<Arc<LogKey>> {
+        let key = self.look_up(&self.client, name).await?;
+        let writer = match status_of(&key).writer() {
+            None => format::writer_of(
+                &self.read_range(key.clone(), 0..format::WRITER_END as u64).await?,
+            ),
+            noted => noted,
+        };
+        let identity = Identity { writer, bytes: key.summary.data_size };
+        Ok(Arc::new(LogKey { key, identity, looked_up: Instant::now() }))
+    }
+
+    async fn read_cached(&self, key: &str, identity: Identity, range: Range<u64>) -> Result<Bytes> {
+        self.locations.remove_if(key, |it| it.looked_up.elapsed() > LOCATION_LIFETIME);
+        let look_up = async { Box::pin(self.look_up_log_key(key)).await };
+        let found = self.locations.get_or_insert_async(key, look_up).await?;
+        identity.check(key, found.identity)?;
+        if range.is_empty() {
+            Ok(Bytes::new())
+        } else {
+            self.read_range(found.key.clone(), range).await
+        }
     }
 }
 
-/// Why a bucket with these properties cannot hold keys of a disk below `directory`.
-fn unsuitable(properties: &BTreeMap<String, String>, directory: &str) -> Option<String> {
+/// Why a bucket with these properties cannot hold a disk.
+fn unsuitable(properties: &BTreeMap<String, String>) -> Option<&'static str> {
     if properties.get(gdpr::FLAG).is_some_and(|flag| flag.eq_ignore_ascii_case("true")) {
-        return Some("it enforces GDPR, which rules out range reads".to_owned());
+        return Some("it enforces GDPR, which rules out range reads");
     }
-    if properties.get(om_proto::s3::VERSIONING).is_some_and(|it| it == om_proto::s3::VERSIONS_ON) {
-        return Some("it has versioning, which would keep all overwritten data".to_owned());
-    }
-    let text = properties.get(s3_lifecycle::PROPERTY).filter(|text| !text.is_empty())?;
-    let Ok(rules) = s3_lifecycle::Rules::read(text, s3_lifecycle::DAY) else {
-        return Some("its lifecycle rules cannot be read".to_owned());
-    };
-    let expiring = rules.rules.into_iter().find(|rule| {
-        let overlaps = directory.starts_with(&rule.prefix) || rule.prefix.starts_with(directory);
-        overlaps && rule.tags.is_empty() && rule.expires_after_days.or(rule.expires_from).is_some()
-    })?;
-    Some(format!("its lifecycle rule {:?} would expire the keys below {directory}", expiring.id))
+    let versioning = properties.get(om_proto::s3::VERSIONING)?;
+    (versioning == om_proto::s3::VERSIONS_ON)
+        .then_some("it has versioning, which would keep all overwritten data")
 }
 
 #[async_trait]
 impl Store for BucketStore {
-    async fn put(&self, key: &str, pieces: Vec<Bytes>, condition: Condition) -> Result<()> {
+    async fn put(&self, key: &str, put: Put) -> Result<()> {
         let Bucket { volume, name, .. } = &self.bucket;
+        let Put { pieces, condition, note, uses_reserve, is_marked } = put;
+        let mut metadata =
+            BTreeMap::from_iter(note.map(|note| (NOTE.to_owned(), hex::encode(note))));
+        if let Some(home) = key.split('/').nth(1).filter(|_| is_marked) {
+            metadata.extend([
+                (disks::MARK.to_owned(), disks::mark(volume, name)),
+                (disks::HOME.to_owned(), home.to_owned()),
+            ]);
+        }
+        let with_reserve = uses_reserve.then(|| self.client.for_disks(DiskRequest::WithReserve));
+        let client = with_reserve.as_ref().unwrap_or(&self.client);
         let size = pieces.iter().map(|piece| piece.len() as u64).sum();
         let on_key = match condition {
             Condition::None => key::Condition::None,
@@ -135,9 +220,8 @@ impl Store for BucketStore {
             Condition::Generation(generation) => key::Condition::Generation(generation),
         };
         let put = async {
-            let (new, tags) = (NewKey { size, ..NewKey::default() }, BTreeMap::new());
-            let mut writer =
-                self.client.create_key_if(volume, name, key, new, tags, on_key).await?;
+            let (new, tags) = (NewKey { size, metadata, ..NewKey::default() }, BTreeMap::new());
+            let mut writer = client.create_key_if(volume, name, key, new, tags, on_key).await?;
             for piece in pieces {
                 writer.write(piece).await?;
             }
@@ -152,28 +236,23 @@ impl Store for BucketStore {
     }
 
     async fn get(&self, key: &str) -> Result<Object> {
-        let found = self.look_up(&self.client, key).await?;
-        let (generation, size) = (found.generation, found.summary.data_size);
-        Ok(Object { generation, data: self.read_range(found, 0..size).await? })
+        self.read_current(key, u64::MAX).await
     }
 
-    async fn generation(&self, key: &str) -> Result<u64> {
-        Ok(self.look_up(&self.client.for_extent(Extent::Nothing), key).await?.generation)
+    async fn status(&self, key: &str) -> Result<KeyStatus> {
+        Ok(status_of(&self.look_up(&self.client.for_extent(Extent::Nothing), key).await?))
     }
 
-    async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
-        self.locations.remove_if(key, |entry| entry.0.elapsed() > LOCATION_LIFETIME);
-        let look_up = async {
-            let found = self.look_up(&self.client, key).await;
-            found.map(|found| Arc::new((Instant::now(), found)))
-        };
-        let entry = self.locations.get_or_insert_async(key, look_up).await?;
-        let read = self.read_range(entry.1.clone(), range.clone()).await;
-        if read.is_ok() {
-            return read;
+    async fn read_start(&self, key: &str, bytes: u64) -> Result<Bytes> {
+        Ok(self.read_current(key, bytes).await?.data)
+    }
+
+    async fn read(&self, key: &str, identity: Identity, range: Range<u64>) -> Result<Bytes> {
+        if let Ok(data) = self.read_cached(key, identity, range.clone()).await {
+            return Ok(data);
         }
         self.locations.remove(key);
-        self.read_range(self.look_up(&self.client, key).await?, range).await
+        self.read_cached(key, identity, range).await
     }
 
     async fn list(&self, directory: &str, after: &str) -> Result<Listing> {
@@ -196,6 +275,19 @@ impl Store for BucketStore {
                 None => return Ok(listing),
             }
         }
+    }
+
+    async fn rename(&self, from: &str, to: &str) -> Result<()> {
+        let Bucket { volume, name, layout, .. } = &self.bucket;
+        if let Some((parent, _)) =
+            to.rsplit_once('/').filter(|_| *layout == BucketLayoutProto::FileSystemOptimized)
+        {
+            match self.client.create_directory(volume, name, parent).await {
+                Err(error) if error.status() == Some(Status::DirectoryAlreadyExists) => {}
+                created => created.map_err(|error| error_of(parent, error))?,
+            }
+        }
+        self.client.rename_key(volume, name, from, to).await.map_err(|error| error_of(from, error))
     }
 
     async fn delete(&self, keys: Vec<String>) -> Result<()> {
@@ -222,11 +314,16 @@ impl Store for BucketStore {
         }
     }
 
-    async fn check_suitable(&self, directory: &str) -> Result<()> {
-        let Bucket { volume, name, metadata, .. } = self.source_bucket().await?;
-        unsuitable(&metadata, directory).map_or(Ok(()), |reason| {
-            Err(DiskError::Invalid(format!("bucket /{volume}/{name} cannot hold disks: {reason}")))
-        })
+    async fn check_suitable(&self) -> Result<()> {
+        let Bucket { volume, name, .. } = &self.bucket;
+        unsuitable(&Self::find(&self.client, volume, name).await?.metadata).map_or(
+            Ok(()),
+            |reason| {
+                Err(DiskError::Invalid(format!(
+                    "bucket /{volume}/{name} cannot hold disks: {reason}"
+                )))
+            },
+        )
     }
 }
 
@@ -234,8 +331,8 @@ impl Store for BucketStore {
 mod tests {
     use super::*;
 
-    fn reason(name: &str, value: &str) -> Option<String> {
-        unsuitable(&BTreeMap::from([(name.to_owned(), value.to_owned())]), ".disks/a/")
+    fn reason(name: &str, value: &str) -> Option<&'static str> {
+        unsuitable(&BTreeMap::from([(name.to_owned(), value.to_owned())]))
     }
 
     #[test]
@@ -243,19 +340,5 @@ mod tests {
         assert!(reason(gdpr::FLAG, "true").unwrap().contains("GDPR"));
         assert!(reason(om_proto::s3::VERSIONING, "Enabled").unwrap().contains("versioning"));
         assert_eq!(reason("owner", "alice"), None);
-    }
-
-    #[test]
-    fn only_lifecycle_rules_that_would_expire_keys_of_the_disk_are_unsuitable() {
-        for (rule, is_suitable) in [
-            (r#""expires-after-days":9"#, false),
-            (r#""prefix":".disks/a/1","expires-from":9"#, false),
-            (r#""prefix":"logs/","expires-after-days":9"#, true),
-            (r#""tags":{"a":"b"},"expires-after-days":9"#, true),
-            (r#""transitions-after-days":9"#, true),
-        ] {
-            let found = reason(s3_lifecycle::PROPERTY, &format!(r#"[{{"id":"r",{rule}}}]"#));
-            assert_eq!(found.is_none(), is_suitable, "{rule}: {found:?}");
-        }
     }
 }

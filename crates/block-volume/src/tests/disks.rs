@@ -1,53 +1,11 @@
 //! One behaviour of disks each.
 
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use bytes::Bytes;
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::DiskError;
 use crate::layout::sequence_name;
-
-const SIZE: u64 = 2 << 20;
-const BLOCK: u64 = 4096;
-
-async fn with_disk() -> (Arc<Bucket>, Disks) {
-    let bucket = Bucket::new(1);
-    let disks = Disks::new(bucket.process());
-    disks.create("vm", SIZE).await.unwrap();
-    (bucket, disks)
-}
-
-fn block(fill: u8) -> Bytes {
-    vec![fill; BLOCK as usize].into()
-}
-
-async fn write_flushed(disk: &Disk, index: u64, fill: u8) {
-    disk.write(index * BLOCK, block(fill)).await.unwrap();
-    disk.flush().await.unwrap();
-}
-
-async fn read_block(disk: &Disk, index: u64) -> Result<Bytes, DiskError> {
-    disk.read(index * BLOCK, BLOCK as u32).await
-}
-
-async fn overwrite_randomly(disk: &Disk, blocks: u64) {
-    let mut rng = StdRng::seed_from_u64(1);
-    for count in 0..blocks {
-        disk.write(rng.random_range(0..SIZE / BLOCK) * BLOCK, block(7)).await.unwrap();
-        if count % 32 == 0 {
-            disk.flush().await.unwrap();
-        }
-    }
-}
-
-fn message<T>(result: Result<T, DiskError>) -> String {
-    result.err().expect("it fails").to_string()
-}
 
 #[tokio::test(start_paused = true)]
 async fn requests_past_the_end_are_rejected_and_unaligned_ones_are_served() {
@@ -91,34 +49,23 @@ async fn a_missing_key_is_an_error_and_never_zeroes() {
     let corrupt = DiskError::Corrupt(format!("key {lost} is missing"));
     assert_eq!(read_block(&disk, 1).await, Err(corrupt.clone()));
     assert_eq!(read_block(&disk, 2).await, Ok(block(1)));
-    assert_eq!(disks.open(&name("vm"), Arc::default()).await.err(), Some(corrupt));
+    assert_eq!(try_open(&bucket, "vm", OpenOptions::default()).await.err(), Some(corrupt));
 
     bucket.keys.lock().objects.retain(|key, _| !key.contains("checkpoints"));
-    assert!(message(disks.open(&name("vm"), Arc::default()).await).contains("has no checkpoint"));
+    assert!(
+        message(try_open(&bucket, "vm", OpenOptions::default()).await)
+            .contains("has no checkpoint")
+    );
     drop(disk);
     disks.delete(&name("vm"), false).await.unwrap();
     assert_eq!(bucket.find(""), []);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flush_fails_while_the_quota_is_exceeded_and_succeeds_with_all_data_afterwards() {
-    let (bucket, _) = with_disk().await;
-    let (_, disk) = open(&bucket, "vm").await;
-    bucket.is_full.store(true, Relaxed);
-    disk.write(0, block(1)).await.unwrap();
-    for _ in 0..2 {
-        assert!(matches!(disk.flush().await, Err(DiskError::QuotaExceeded(_))));
-    }
-    bucket.is_full.store(false, Relaxed);
-    sleep(Duration::from_secs(5)).await;
-    disk.flush().await.unwrap();
-    assert_eq!(read_block(&open(&bucket, "vm").await.1, 0).await, Ok(block(1)));
-}
-
-#[tokio::test(start_paused = true)]
 async fn unflushed_writes_are_bounded_while_the_cluster_hangs() {
     let (bucket, _) = with_disk().await;
     let (process, disk) = open(&bucket, "vm").await;
+    write_flushed(&disk, 300, 1).await;
     process.is_paused.send_replace(true);
     let (data, mut megabytes) = (Bytes::from(vec![1; 1 << 20]), 0);
     while timeout(Duration::from_millis(1), disk.write(0, data.clone())).await.is_ok() {
@@ -128,25 +75,43 @@ async fn unflushed_writes_are_bounded_while_the_cluster_hangs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_writer_stops_reading_soon_after_a_takeover() {
+async fn a_disk_is_taken_by_the_first_write_and_its_idle_writer_soon_stops_reading() {
     let (bucket, _) = with_disk().await;
     let (_, first) = open(&bucket, "vm").await;
-    let _second = open(&bucket, "vm").await;
+    write_flushed(&first, 0, 1).await;
+    let (_, second) = open(&bucket, "vm").await;
+    write_flushed(&first, 0, 2).await;
+    sleep(Duration::from_secs(4)).await;
+    assert_eq!(read_block(&second, 0).await, Ok(block(2)));
+
+    write_flushed(&second, 0, 3).await;
     sleep(Duration::from_secs(3)).await;
     assert_eq!(read_block(&first, 0).await, Err(DiskError::Fenced));
 }
 
 #[tokio::test(start_paused = true)]
-async fn ten_times_the_size_in_overwrites_leaves_at_most_one_and_a_half_times_the_data() {
-    let (bucket, _) = with_disk().await;
-    let (_, disk) = open(&bucket, "vm").await;
-    overwrite_randomly(&disk, 10 * SIZE / BLOCK).await;
-    sleep(Duration::from_secs(20)).await;
-    assert!(bucket.bytes() <= SIZE * 3 / 2, "{} bytes", bucket.bytes());
-
-    disk.zero(0, SIZE).await.unwrap();
-    close(&disk).await;
-    assert!(bucket.bytes() < 4096, "{:?}", bucket.find(""));
+async fn an_attached_disk_without_a_connection_is_changed_only_by_force_or_after_its_detach() {
+    let (bucket, disks) = with_disk().await;
+    disks.snapshot("vm", "monday").await.unwrap();
+    let token = disks.attach("vm", false).await.unwrap();
+    for result in [
+        disks.attach("vm", false).await.map(drop),
+        disks.rollback("vm", "monday", false).await,
+        disks.rename("vm", "new", false).await,
+        disks.resize("vm", BLOCK, resizing(true, false)).await,
+    ] {
+        assert!(message(result).contains("is attached"));
+    }
+    disks.detach("vm", token).await.unwrap();
+    assert!(
+        message(
+            try_open(&bucket, "vm", OpenOptions { token: Some(token), ..OpenOptions::default() })
+                .await
+        )
+        .contains("not valid")
+    );
+    assert!(open(&bucket, "vm").await.1.is_read_only());
+    disks.rollback("vm", "monday", false).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -189,20 +154,24 @@ async fn snapshots_and_clones_copy_no_data_and_their_deletion_returns_space() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_in_use_is_resized_or_deleted_only_by_force_which_fences_its_writer() {
+async fn a_disk_in_use_grows_but_is_shrunk_or_deleted_only_by_force_which_fences_its_writer() {
     let (bucket, disks) = with_disk().await;
     let (_, disk) = open(&bucket, "vm").await;
-    assert!(disks.info("vm").await.unwrap().is_in_use);
-    assert!(message(disks.resize("vm", 2 * SIZE, false, false).await).contains("is in use"));
-    assert!(message(disks.delete(&name("vm"), false).await).contains("is in use"));
     write_flushed(&disk, 0, 1).await;
+    assert!(disks.info("vm").await.unwrap().is_in_use);
+    assert!(message(disks.resize("vm", BLOCK, resizing(true, false)).await).contains("is in use"));
+    assert!(message(disks.delete(&name("vm"), false).await).contains("is in use"));
+    disks.resize("vm", 2 * SIZE, resizing(false, false)).await.unwrap();
+    disk.admit().await.unwrap();
+    write_flushed(&disk, SIZE / BLOCK, 1).await;
 
-    disks.resize("vm", 2 * SIZE, false, true).await.unwrap();
+    disks.resize("vm", SIZE, resizing(true, true)).await.unwrap();
     let _ = disk.write(0, block(2)).await;
     assert_eq!(disk.flush().await, Err(DiskError::Fenced));
     let (_, disk) = open(&bucket, "vm").await;
-    assert_eq!((disk.size(), read_block(&disk, 0).await), (2 * SIZE, Ok(block(1))));
+    assert_eq!((disk.size(), read_block(&disk, 0).await), (SIZE, Ok(block(1))));
 
+    write_flushed(&disk, 0, 2).await;
     disks.delete(&name("vm"), true).await.unwrap();
     assert_eq!(disk.write(0, block(3)).await, Err(DiskError::Fenced));
     assert_eq!(bucket.find(""), []);
@@ -214,9 +183,9 @@ async fn data_behind_a_shrunk_end_do_not_come_back() {
     let (_, disk) = open(&bucket, "vm").await;
     write_flushed(&disk, 5, 1).await;
     close(&disk).await;
-    assert!(message(disks.resize("vm", BLOCK, false, false).await).contains("--shrink"));
-    disks.resize("vm", BLOCK, true, false).await.unwrap();
-    disks.resize("vm", SIZE, false, false).await.unwrap();
+    assert!(message(disks.resize("vm", BLOCK, resizing(false, false)).await).contains("--shrink"));
+    disks.resize("vm", BLOCK, resizing(true, false)).await.unwrap();
+    disks.resize("vm", SIZE, resizing(false, false)).await.unwrap();
     assert_eq!(read_block(&open(&bucket, "vm").await.1, 5).await, Ok(block(0)));
 }
 

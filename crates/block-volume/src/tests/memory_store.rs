@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,11 +14,20 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 
 use crate::error::{DiskError, Result};
-use crate::store::{Condition, Listing, Object, Store};
+use crate::store::{Condition, Identity, KeyStatus, Listing, Object, Put, Store};
+
+#[derive(Clone)]
+pub struct Key {
+    status: KeyStatus,
+    data: Bytes,
+}
 
 #[derive(Default)]
 pub struct Keys {
-    pub objects: BTreeMap<String, Object>,
+    pub objects: BTreeMap<String, Key>,
+    /// In bytes and in names. The reserve has no limit.
+    pub quota: Option<(u64, usize)>,
+    pub peak_bytes: u64,
     /// Puts of keys whose name contains this text never return.
     pub black_hole: Option<String>,
     pub reads: u64,
@@ -27,7 +36,6 @@ pub struct Keys {
 
 pub struct Bucket {
     pub keys: Mutex<Keys>,
-    pub is_full: AtomicBool,
     rng: Mutex<StdRng>,
 }
 
@@ -42,7 +50,7 @@ pub struct Process {
 impl Bucket {
     pub fn new(seed: u64) -> Arc<Self> {
         let rng = Mutex::new(StdRng::seed_from_u64(seed));
-        Arc::new(Self { keys: Mutex::default(), is_full: false.into(), rng })
+        Arc::new(Self { keys: Mutex::default(), rng })
     }
 
     pub fn process(self: &Arc<Self>) -> Arc<Process> {
@@ -58,7 +66,7 @@ impl Bucket {
     }
 
     pub fn bytes(&self) -> u64 {
-        self.find("").iter().map(|(_, bytes)| bytes).sum()
+        self.keys.lock().bytes()
     }
 
     fn latency(&self) -> Duration {
@@ -69,7 +77,38 @@ impl Bucket {
 }
 
 impl Keys {
-    fn object(&self, key: &str) -> Result<&Object> {
+    fn bytes(&self) -> u64 {
+        self.objects.values().map(|key| key.data.len() as u64).sum()
+    }
+
+    fn put(&mut self, key: String, put: Put) -> Result<()> {
+        let (current, data) = (
+            self.objects.get(&key).map(|it| it.status.generation),
+            Bytes::from(put.pieces.concat()),
+        );
+        let (bytes_max, names_max) =
+            self.quota.filter(|_| !put.uses_reserve).unwrap_or((u64::MAX, usize::MAX));
+        let bytes = self.bytes() + data.len() as u64;
+        match put.condition {
+            Condition::Absent if current.is_some() => Err(DiskError::AlreadyExists(key)),
+            Condition::Generation(it) if current != Some(it) => Err(DiskError::AlreadyExists(key)),
+            _ if bytes > bytes_max => Err(DiskError::QuotaExceeded("space quota".to_owned())),
+            _ if self.objects.len() >= names_max => {
+                Err(DiskError::QuotaExceeded("namespace quota".to_owned()))
+            }
+            _ => {
+                (self.generation, self.peak_bytes) =
+                    (self.generation + 1, self.peak_bytes.max(bytes));
+                self.objects.insert(
+                    key,
+                    Key { status: KeyStatus { generation: self.generation, note: put.note }, data },
+                );
+                Ok(())
+            }
+        }
+    }
+
+    fn object(&self, key: &str) -> Result<&Key> {
         self.objects.get(key).ok_or_else(|| DiskError::NotFound(format!("key {key}")))
     }
 }
@@ -117,45 +156,52 @@ impl Process {
 
 #[async_trait]
 impl Store for Process {
-    async fn put(&self, key: &str, pieces: Vec<Bytes>, condition: Condition) -> Result<()> {
-        let (key, data) = (key.to_owned(), Bytes::from(pieces.concat()));
-        if self.bucket.is_full.load(Relaxed) && !data.is_empty() {
-            return Err(DiskError::QuotaExceeded("the bucket is full".to_owned()));
-        }
+    async fn put(&self, key: &str, put: Put) -> Result<()> {
         if self.bucket.keys.lock().black_hole.as_ref().is_some_and(|part| key.contains(part)) {
             return std::future::pending().await;
         }
-        self.request(move |keys| {
-            let current = keys.objects.get(&key).map(|object| object.generation);
-            match condition {
-                Condition::Absent if current.is_some() => Err(DiskError::AlreadyExists(key)),
-                Condition::Generation(it) if current != Some(it) => {
-                    Err(DiskError::AlreadyExists(key))
-                }
-                _ => {
-                    keys.generation += 1;
-                    keys.objects.insert(key, Object { generation: keys.generation, data });
-                    Ok(())
-                }
-            }
-        })
-        .await
+        let key = key.to_owned();
+        self.request(move |keys| keys.put(key, put)).await
     }
 
     async fn get(&self, key: &str) -> Result<Object> {
         let key = key.to_owned();
-        self.request(move |keys| keys.object(&key).cloned()).await
+        self.request(move |keys| {
+            keys.object(&key)
+                .map(|it| Object { generation: it.status.generation, data: it.data.clone() })
+        })
+        .await
     }
 
-    async fn generation(&self, key: &str) -> Result<u64> {
-        Ok(self.get(key).await?.generation)
+    async fn status(&self, key: &str) -> Result<KeyStatus> {
+        let key = key.to_owned();
+        self.request(move |keys| keys.object(&key).map(|it| it.status.clone())).await
     }
 
-    async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+    async fn read_start(&self, key: &str, bytes: u64) -> Result<Bytes> {
         self.bucket.keys.lock().reads += 1;
         let data = self.get(key).await?.data;
-        let index = |at: u64| data.len().min(at as usize);
-        Ok(data.slice(index(range.start)..index(range.end)))
+        Ok(data.slice(..data.len().min(bytes as usize)))
+    }
+
+    async fn read(&self, key: &str, identity: Identity, range: Range<u64>) -> Result<Bytes> {
+        let data = self.get(key).await?.data;
+        identity.check(
+            key,
+            Identity { writer: crate::format::writer_of(&data), bytes: data.len() as u64 },
+        )?;
+        Ok(data.slice(range.start as usize..range.end as usize))
+    }
+
+    async fn rename(&self, from: &str, to: &str) -> Result<()> {
+        let (from, to) = (from.to_owned(), to.to_owned());
+        self.request(move |keys| {
+            let Key { status, data } = keys.object(&from)?.clone();
+            keys.put(to, Put { note: status.note, ..Put::new(data, Condition::Absent) })?;
+            keys.objects.remove(&from);
+            Ok(())
+        })
+        .await
     }
 
     /// A long listing has two pages, which are read at different times.
@@ -190,7 +236,7 @@ impl Store for Process {
         Ok(())
     }
 
-    async fn check_suitable(&self, _: &str) -> Result<()> {
+    async fn check_suitable(&self) -> Result<()> {
         Ok(())
     }
 }

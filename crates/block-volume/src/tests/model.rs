@@ -7,13 +7,12 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::{DiskError, SECTOR_BYTES};
+use crate::SECTOR_BYTES;
 
 const SECTORS: usize = 512;
 const SECTOR: usize = SECTOR_BYTES as usize;
@@ -32,13 +31,16 @@ fn bytes_of(version: u32, sectors: Range<usize>) -> Bytes {
     sectors.map(sector).collect::<Vec<_>>().concat().into()
 }
 
+/// Takes the disk by a write to its last sector, which the model leaves out.
+async fn open_to_write(bucket: &Arc<Bucket>, name: &str) -> (Arc<Process>, Disk) {
+    let (process, disk) = open(bucket, name).await;
+    disk.zero((SECTORS * SECTOR) as u64, SECTOR_BYTES).await.unwrap();
+    (process, disk)
+}
+
 async fn read(disk: &Disk, sectors: Range<usize>) -> Content {
-    let data = loop {
-        match disk.read((sectors.start * SECTOR) as u64, (sectors.len() * SECTOR) as u32).await {
-            Err(DiskError::Store(_)) => sleep(Duration::from_millis(1)).await,
-            data => break data.unwrap(),
-        }
-    };
+    let data =
+        disk.read((sectors.start * SECTOR) as u64, (sectors.len() * SECTOR) as u32).await.unwrap();
     let version = |(at, sector): (usize, &[u8])| {
         let version = u32::from_be_bytes(*sector.first_chunk().unwrap());
         assert!(*sector == bytes_of(version, at..at + 1), "sector {at} is torn or misplaced");
@@ -91,7 +93,7 @@ struct Run {
 
 impl Subject {
     async fn open(bucket: &Arc<Bucket>, name: String, history: &History) -> Self {
-        let (process, disk) = open(bucket, &name).await;
+        let (process, disk) = open_to_write(bucket, &name).await;
         let found = read(&disk, 0..SECTORS).await;
         history.check(&name, &found);
         Self { name, process, disk, history: History::of(&found), snapshots: BTreeMap::new() }
@@ -101,8 +103,8 @@ impl Subject {
         self.history.0[sectors.clone()].iter_mut().for_each(|versions| versions.push(version));
         let offset = (sectors.start * SECTOR) as u64;
         match version {
-            0 => self.disk.zero(offset, (sectors.len() * SECTOR) as u64).await,
-            _ => self.disk.write(offset, bytes_of(version, sectors)).await,
+            0 => self.disk.zero(offset, (sectors.len() * SECTOR) as u64).await.map(drop),
+            _ => self.disk.write(offset, bytes_of(version, sectors)).await.map(drop),
         }
     }
 
@@ -153,8 +155,11 @@ impl Run {
         let Subject { disk, history, name, .. } = &self.subjects[at];
         let expected = &history.latest()[sectors.clone()];
         assert_eq!(read(disk, sectors.clone()).await, expected, "{name} at {sectors:?}");
-        let runs =
-            disk.allocation((sectors.start * SECTOR) as u64, (sectors.len() * SECTOR) as u64);
+        let runs = disk.allocation(
+            (sectors.start * SECTOR) as u64,
+            (sectors.len() * SECTOR) as u64,
+            usize::MAX,
+        );
         let sectors_of = |run: crate::Allocation| vec![run.is_hole; run.length as usize / SECTOR];
         let holes: Vec<bool> = runs.unwrap().into_iter().flat_map(sectors_of).collect();
         assert_eq!(holes, expected.iter().map(|version| *version == 0).collect::<Vec<_>>());
@@ -182,7 +187,7 @@ impl Run {
             }
             Ok(())
         };
-        let (opened, raced) = tokio::join!(biased; open(&self.bucket, &name), race);
+        let (opened, raced) = tokio::join!(biased; open_to_write(&self.bucket, &name), race);
         assert!(matches!(raced, Ok(()) | Err(DiskError::Fenced)), "{raced:?}");
         let old = subject.replace(opened).await;
         self.zombies.extend((kind >= 2).then_some(old));
@@ -266,7 +271,7 @@ impl Run {
 async fn run(seed: u64) {
     let bucket = Bucket::new(seed);
     let disks = Disks::new(bucket.process());
-    disks.create("disk", (SECTORS * SECTOR) as u64).await.unwrap();
+    disks.create("disk", ((SECTORS + 1) * SECTOR) as u64).await.unwrap();
     let first = Subject::open(&bucket, "disk".to_owned(), &History::of(&vec![0; SECTORS])).await;
     let rng = StdRng::seed_from_u64(!seed);
     let mut run =

@@ -13,9 +13,10 @@ const LOCK_FILE: &str = "lock";
 /// Name of a listener to its port.
 const PORTS_FILE: &str = "ports";
 /// What a cluster makes beside `dn1`, `dn2`, …, `om2`, `scm2`, … and the lock.
-const OWN: [&str; 8] = [
+const OWN: [&str; 9] = [
     "scm",
     "om",
+    "nbd-journals",
     "conf/ozone-site.xml",
     "conf/core-site.xml",
     USER_KEYS,

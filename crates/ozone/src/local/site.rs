@@ -173,6 +173,10 @@ fn of_hdfs(plan: &mut Plan) -> anyhow::Result<Vec<(&'static str, String)>> {
 fn of_nbd(plan: &mut Plan) -> anyhow::Result<Vec<(&'static str, String)>> {
     Ok(vec![
         ("ozonide.nbd.address", plan.usual_address("nbd", 10809)?),
+        (
+            "ozonide.nbd.journal.dir",
+            plan.directory().path().join("nbd-journals").display().to_string(),
+        ),
         ("ozonide.nbd.http-address", plan.usual_address("nbd.http", 19809)?),
         ("ozonide.nbd.http-bind-host", plan.host.to_string()),
         ("ozonide.nbd.https-address", plan.usual_address("nbd.https", 19810)?),

@@ -1,0 +1,39 @@
+//! Tokens, which give a disk to one machine.
+
+use super::Disks;
+use super::exclusive::{Exclusive, await_release};
+use crate::Token;
+use crate::control::{self, ControlKey};
+use crate::error::{DiskError, Result};
+use crate::format::{self, Control};
+use crate::layout::Directory;
+
+impl Disks {
+    /// Returns a token, without which the disk can never be written again. A disk that is attached or in use needs `force`.
+    /// Once this returns, no earlier client can change it.
+    pub async fn attach(&self, name: &str, force: bool) -> Result<Token> {
+        let (directory, token) =
+            (Directory::find(&self.store, name).await?, Token(format::random_number()));
+        self.store.check_suitable().await?;
+        Exclusive::take(&directory, force, Some(token)).await?.close().await?;
+        Ok(token)
+    }
+
+    /// Gives a token back, once its client has disconnected.
+    pub async fn detach(&self, name: &str, token: Token) -> Result<()> {
+        let directory = Directory::find(&self.store, name).await?;
+        control::read(&directory).await?.check_token(name, token)?;
+        // The check that counts is the one below.
+        let _ = await_release(&directory).await;
+        let detach = |key: ControlKey| {
+            key.check_token(name, token)?;
+            if key.control.is_in_use {
+                return Err(DiskError::Invalid(format!(
+                    "disk {name} is in use, or its server failed while it was; disconnect its clients, or run `ozone disk attach --force`"
+                )));
+            }
+            Ok(Control { token: None, ..key.control })
+        };
+        control::update(&directory, detach).await.map(drop)
+    }
+}

@@ -1,0 +1,190 @@
+//! Clones, which share the log keys of their ancestors until they are flattened.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::rewriting::upgrade;
+use super::{Disks, TRANSFERS_IN_FLIGHT, Volume, initialize};
+use crate::control::{self, ControlKey};
+use crate::error::{DiskError, Result, optional};
+use crate::format::{self, Checkpoint, Control, Pin};
+use crate::image::SegmentId;
+use crate::layout::{DELETING, Directory, VolumeName};
+use crate::pins::{self, CLONES};
+use crate::store::{Identity, Put};
+use crate::{garbage, reading, replay};
+
+/// A clone's hold on its parent.
+pub struct ClonePin {
+    pub key: String,
+    /// The first name of the clone.
+    pub home: String,
+    pub id: String,
+}
+
+pub fn pin_key(parent: &Directory, clone: &Directory) -> String {
+    parent.key(&format!("{CLONES}{}@{}", clone.home(), clone.header.id))
+}
+
+pub async fn pins_of(parent: &Directory) -> Result<Vec<ClonePin>> {
+    let mut found = Vec::new();
+    for name in pins::names(parent, CLONES).await? {
+        let key = parent.key(&format!("{CLONES}{name}"));
+        if let Some((home, id)) = name.split_once('@') {
+            found.push(ClonePin { key, home: home.to_owned(), id: id.to_owned() });
+        } else if let Some(object) = optional(parent.store.get(&key).await)? {
+            // In data format 4, only its content has the id.
+            found.push(ClonePin {
+                id: format::decode::<Pin>(&key, &object.data)?.id,
+                key,
+                home: name,
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// The map of a parent as the first checkpoint of its clone.
+fn inherited(mut image: Checkpoint) -> Checkpoint {
+    image.segments.iter_mut().for_each(|segment| segment.origin = segment.origin.saturating_add(1));
+    Checkpoint { next: 0, attachment: 0, fences: Vec::new(), last: None, journaled: None, ..image }
+}
+
+/// The ancestors' keys that a disk, its snapshots and its clones refer to. No others can be needed later.
+pub async fn inherited_segments(directory: &Directory) -> Result<BTreeMap<SegmentId, Identity>> {
+    loop {
+        let image = replay::load(directory).await?;
+        let (mut segments, mut keys) =
+            (BTreeMap::from_iter(image.identities()), pins::keys(directory, 0));
+        while let Some(key) = keys.try_next().await? {
+            if let Some(pin) = pins::read(directory, &key).await? {
+                segments.extend(pin.image.segments.iter().map(|it| (it.id(), it.identity())));
+            }
+        }
+        // A rollback may have brought back the keys of a snapshot that was deleted before it was read.
+        if replay::load(directory).await?.head.history == image.head.history {
+            segments.retain(|id, _| {
+                (1..=directory.header.ancestors.len()).contains(&(id.origin as usize))
+            });
+            return Ok(segments);
+        }
+    }
+}
+
+impl Disks {
+    /// Creates a disk with the content of a disk or snapshot. The two share their data.
+    pub async fn clone_disk(&self, source: &VolumeName, name: &str) -> Result<()> {
+        let Volume { directory: parent, mut snapshot } = self.find(source).await?;
+        // The header comes first, so that an interrupted clone is a disk that can be listed and deleted.
+        let ancestors = std::iter::once(&parent.path).chain(&parent.header.ancestors).cloned();
+        let clone = self.create_header(name, ancestors.collect()).await?;
+        let pinned = async {
+            let image = snapshot.as_mut().map(|pinned| std::mem::take(&mut pinned.image));
+            let pin = Pin { id: clone.header.id.clone(), creation_time: format::now_ms(), image };
+            let pinned = pins::create(&parent, &pin_key(&parent, &clone), pin).await?;
+            // If the source still exists now, nothing of it was deleted before the pin was there.
+            let is_deleted = optional(self.store.status(&parent.key(DELETING)).await)?.is_some()
+                || parent.newest_checkpoint().await?.is_none() && snapshot.is_none();
+            let is_replaced = match &mut snapshot {
+                Some(snapshot) => !snapshot.still_exists(&parent).await?,
+                None => false,
+            };
+            if is_deleted || is_replaced {
+                return Err(DiskError::Invalid(format!("{source} is being deleted")));
+            }
+            Ok(pinned.image)
+        };
+        match pinned.await {
+            Ok(image) => initialize(&clone, inherited(image)).await,
+            Err(error) => {
+                if let Err(error) = self.remove(&clone).await {
+                    tracing::warn!(disk = name, %error, "failed to remove an incomplete clone");
+                }
+                Err(error)
+            }
+        }
+    }
+
+    pub(super) async fn clone_names(&self, parent: &Directory) -> Result<Vec<String>> {
+        let mut names = Vec::new();
+        for pin in pins_of(parent).await? {
+            names.push(self.current_name(&pin.home, &pin.id).await?);
+        }
+        names.sort();
+        Ok(names)
+    }
+
+    /// Copies what a clone, its snapshots and its own clones share with its parent, which can then be deleted. It does not disturb
+    /// their clients, and continues where an interrupted call has stopped.
+    pub async fn flatten(&self, name: &str) -> Result<()> {
+        let directory = &Directory::find(&self.store, name).await?;
+        if directory.parent().is_none() {
+            return Err(DiskError::Invalid(format!("disk {name} is not a clone")));
+        }
+        if !control::read(directory).await?.control.is_flat {
+            self.upgrade_descendants(directory).await?;
+            let mut segments = inherited_segments(directory).await?;
+            for (copied, _) in directory.stored_segments().await? {
+                segments.remove(&copied);
+            }
+            let copy = |(id, identity): (SegmentId, Identity)| async move {
+                let data = reading::read_key(directory, id, identity, 0..identity.bytes).await?;
+                match self
+                    .store
+                    .put(
+                        &directory.segment_key(id, 0),
+                        Put::log_key(format::writer_of(&data), vec![data]),
+                    )
+                    .await
+                {
+                    Err(DiskError::AlreadyExists(_)) => Ok(()),
+                    copied => copied,
+                }
+            };
+            stream::iter(segments)
+                .map(copy)
+                .buffer_unordered(TRANSFERS_IN_FLIGHT)
+                .try_collect::<()>()
+                .await?;
+            let mark = |key: ControlKey| {
+                key.check_exists(directory).map(|()| Control { is_flat: true, ..key.control })
+            };
+            control::update(directory, mark).await?;
+        }
+        self.unpin(directory).await
+    }
+
+    /// A server of data format 4 would not find the copies.
+    async fn upgrade_descendants(&self, directory: &Directory) -> Result<()> {
+        for disk in self
+            .scan()
+            .await?
+            .0
+            .iter()
+            .filter(|it| it.is_legacy() && it.header.ancestors.contains(&directory.path))
+        {
+            upgrade(disk, false).await?;
+        }
+        upgrade(directory, false).await
+    }
+
+    /// Ends a clone's hold on its parent, unless a key-by-key copy of the clone relies on it too.
+    pub(super) async fn unpin(&self, clone: &Directory) -> Result<()> {
+        let Some(parent) = clone.parent() else { return Ok(()) };
+        for copy in self
+            .scan()
+            .await?
+            .0
+            .iter()
+            .filter(|it| it.header.id == clone.header.id && it.path != clone.path)
+        {
+            if !control::read(copy).await?.control.is_flat {
+                return Ok(());
+            }
+        }
+        let own = pins_of(&parent).await?.into_iter().filter(|pin| pin.id == clone.header.id);
+        self.store.delete(own.map(|pin| pin.key).collect()).await?;
+        garbage::collect_unpinned(&parent).await
+    }
+}

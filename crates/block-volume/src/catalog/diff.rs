@@ -1,0 +1,250 @@
+//! Incremental backups: the extents that differ between two snapshots, and streams of them in the format of `rbd export-diff`.
+//!
+//! ```text
+//!  "rbd diff v1\n" | f NAME | t NAME | s SIZE | w OFFSET LENGTH DATA … | z OFFSET LENGTH … | e          (little-endian)
+//! ```
+//! A name has a length of 32 bits, and the numbers have 64. `f` is the snapshot that the stream starts from, and `t` the one it leads to.
+
+use std::io::{self, Read, Write};
+
+use bytes::BufMut;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use rangemap::RangeMap;
+use tokio_util::sync::CancellationToken;
+
+use super::exclusive::{Exclusive, await_unused};
+use super::{Disks, TRANSFERS_IN_FLIGHT, check_size, read_snapshot, snapshot_key};
+use crate::disk::{Disk, OpenOptions};
+use crate::error::{DiskError, Result, optional};
+use crate::image::{Image, intersect};
+use crate::layout::{Directory, check_name};
+use crate::{reading, replay};
+
+const MAGIC: &[u8; 12] = b"rbd diff v1\n";
+const PIECE_BYTES: u64 = 4 << 20;
+
+/// A range of a disk that was written or trimmed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ChangedExtent {
+    /// In bytes.
+    pub offset: u64,
+    /// In bytes.
+    pub length: u64,
+    /// It reads as zeroes now.
+    pub is_hole: bool,
+}
+
+/// Compaction leaves the keys of a snapshot alone, so an extent with another location has almost always been written.
+fn changes(from: &Image, to: &Image) -> Vec<ChangedExtent> {
+    let mut changed = RangeMap::new();
+    for (extent, _) in from.extents.overlapping(0..to.head.size) {
+        changed.extend(
+            to.extents.gaps(&intersect(extent, &(0..to.head.size))).map(|hole| (hole, true)),
+        );
+    }
+    for (extent, location) in to.extents.iter() {
+        let moved = from
+            .extents
+            .overlapping(extent)
+            .filter(|it| it.1 != location)
+            .map(|it| intersect(it.0, extent));
+        changed.extend(moved.chain(from.extents.gaps(extent)).map(|range| (range, false)));
+    }
+    changed
+        .into_iter()
+        .map(|(it, is_hole)| ChangedExtent { offset: it.start, length: it.end - it.start, is_hole })
+        .collect()
+}
+
+/// An empty image for `None`.
+async fn image_of(directory: &Directory, snapshot: Option<&str>) -> Result<Image> {
+    let Some(snapshot) = snapshot else { return Ok(Image::default()) };
+    check_name("snapshot", snapshot)?;
+    read_snapshot(directory, snapshot).await?.to_image(directory)
+}
+
+fn malformed(reason: impl std::fmt::Display) -> DiskError {
+    DiskError::Invalid(format!("failed to read the diff: {reason}"))
+}
+
+/// A stream after its first records.
+struct DiffReader<'a> {
+    input: &'a mut dyn Read,
+    from: Option<String>,
+    to: Option<String>,
+    size: Option<u64>,
+    /// Of the next record.
+    tag: u8,
+}
+
+impl<'a> DiffReader<'a> {
+    fn new(input: &'a mut dyn Read) -> Result<Self> {
+        let mut reader = Self { input, from: None, to: None, size: None, tag: 0 };
+        if reader.array()? != *MAGIC {
+            return Err(malformed(
+                "it does not begin with \"rbd diff v1\"; if it is compressed, decompress it first",
+            ));
+        }
+        loop {
+            [reader.tag] = reader.array()?;
+            match reader.tag {
+                b'f' => reader.from = Some(reader.name()?),
+                b't' => reader.to = Some(reader.name()?),
+                b's' => reader.size = Some(reader.number()?),
+                _ => return Ok(reader),
+            }
+        }
+    }
+
+    fn fill<B: AsMut<[u8]>>(&mut self, mut buffer: B) -> Result<B> {
+        match self.input.read_exact(buffer.as_mut()) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                Err(malformed("it is truncated"))
+            }
+            read => read.map(|()| buffer).map_err(malformed),
+        }
+    }
+
+    fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
+        self.fill([0; N])
+    }
+
+    fn number(&mut self) -> Result<u64> {
+        self.array().map(u64::from_le_bytes)
+    }
+
+    fn name(&mut self) -> Result<String> {
+        let length =
+            (u32::from_le_bytes(self.array()?) as usize).min(om_proto::disks::NAME_CHARS_MAX + 1);
+        let name = String::from_utf8_lossy(&self.fill(vec![0; length])?).into_owned();
+        check_name("snapshot", &name).map(|()| name)
+    }
+
+    async fn apply_to(&mut self, disk: &Disk) -> Result<()> {
+        while matches!(self.tag, b'w' | b'z') {
+            let (offset, length) = (self.number()?, self.number()?);
+            let end = offset.checked_add(length).filter(|end| *end <= disk.size());
+            let end = end.ok_or_else(|| malformed("an extent ends past the disk"))?;
+            if self.tag == b'z' {
+                disk.zero(offset, length).await?;
+            } else {
+                for at in (offset..end).step_by(PIECE_BYTES as usize) {
+                    disk.write(at, self.fill(vec![0; PIECE_BYTES.min(end - at) as usize])?.into())
+                        .await?;
+                }
+            }
+            [self.tag] = self.array()?;
+        }
+        let has_more = self.array::<1>().is_ok();
+        match self.tag {
+            b'e' if has_more => Err(malformed("data follow its end; import one diff at a time")),
+            b'e' => disk.flush().await,
+            tag => Err(malformed(format!("it has the unknown record type {tag:#04x}"))),
+        }
+    }
+}
+
+impl Disks {
+    /// What has changed between two snapshots of a disk, in the order of the offsets. Without `from`, all data.
+    pub async fn diff(
+        &self,
+        name: &str,
+        from: Option<&str>,
+        to: &str,
+    ) -> Result<Vec<ChangedExtent>> {
+        let directory = Directory::find(&self.store, name).await?;
+        Ok(changes(&image_of(&directory, from).await?, &image_of(&directory, Some(to)).await?))
+    }
+
+    /// Writes those changes with their data. It blocks while it writes to `output`.
+    pub async fn export_diff(
+        &self,
+        name: &str,
+        from: Option<&str>,
+        to: &str,
+        output: &mut dyn Write,
+    ) -> Result<()> {
+        let directory = &Directory::find(&self.store, name).await?;
+        let image = &image_of(directory, Some(to)).await?;
+        let changes = changes(&image_of(directory, from).await?, image);
+        let failed = |error| DiskError::Invalid(format!("failed to write the diff: {error}"));
+        let mut head = MAGIC.to_vec();
+        for (tag, name) in from.map(|from| (b'f', from)).into_iter().chain([(b't', to)]) {
+            head.put_u8(tag);
+            head.put_u32_le(name.len() as u32);
+            head.put_slice(name.as_bytes());
+        }
+        head.put_u8(b's');
+        head.put_u64_le(image.head.size);
+        output.write_all(&head).map_err(failed)?;
+        let pieces = changes.into_iter().flat_map(|ChangedExtent { offset, length, is_hole }| {
+            let step = if is_hole { length } else { PIECE_BYTES };
+            (offset..offset + length)
+                .step_by(step as usize)
+                .map(move |at| (at..(at + step).min(offset + length), is_hole))
+        });
+        let records = stream::iter(pieces).map(|(range, is_hole)| async move {
+            let mut record = vec![if is_hole { b'z' } else { b'w' }];
+            record.put_u64_le(range.start);
+            record.put_u64_le(range.end - range.start);
+            if !is_hole {
+                record.put(
+                    reading::read(
+                        directory,
+                        reading::locate(std::iter::empty(), image, range.clone()),
+                        range,
+                    )
+                    .await?,
+                );
+            }
+            Result::Ok(record)
+        });
+        let mut records = records.buffered(TRANSFERS_IN_FLIGHT);
+        while let Some(record) = records.try_next().await? {
+            output.write_all(&record).map_err(failed)?;
+        }
+        output.write_all(b"e").and_then(|()| output.flush()).map_err(failed)
+    }
+
+    /// Applies an exported diff to an unused disk that equals the snapshot it starts from, and takes the snapshot it leads to. A diff
+    /// without a start needs an empty disk, or creates one. It blocks while it reads `input`.
+    pub async fn import_diff(&self, name: &str, input: &mut dyn Read) -> Result<()> {
+        let mut diff = DiffReader::new(input)?;
+        let size = diff.size.ok_or_else(|| malformed("it lacks the size of the disk"))?;
+        check_size(size)?;
+        if diff.from.is_none() && optional(Directory::find(&self.store, name).await)?.is_none() {
+            self.create(name, size).await?;
+        }
+        let directory = Directory::find(&self.store, name).await?;
+        if let Some(to) = &diff.to
+            && optional(self.store.status(&snapshot_key(&directory, to)).await)?.is_some()
+        {
+            return Err(DiskError::AlreadyExists(format!("snapshot {name}@{to}")));
+        }
+        let start = image_of(&directory, diff.from.as_deref()).await?;
+        let check_start = |current: &Image| match &diff.from {
+            _ if current.extents == start.extents => Ok(()),
+            Some(from) => Err(DiskError::Invalid(format!(
+                "disk {name} has changed since the snapshot {from}, from which the diff starts; see `ozone disk rollback`"
+            ))),
+            None => Err(DiskError::Invalid(format!(
+                "disk {name} is not empty, and the diff has a whole disk; name a new one"
+            ))),
+        };
+        await_unused(&directory, false).await?;
+        check_start(&replay::load(&directory).await?)?;
+        let exclusive = Exclusive::take(&directory, false, None).await?;
+        check_start(&exclusive.image)?;
+        exclusive.resize(size).await?;
+        let disk =
+            Disk::open(directory, OpenOptions { is_command: true, ..OpenOptions::default() })
+                .await?;
+        let applied = diff.apply_to(&disk).await;
+        applied.and(disk.close(&CancellationToken::new(), false).await)?;
+        match &diff.to {
+            Some(to) => self.snapshot(name, to).await,
+            None => Ok(()),
+        }
+    }
+}

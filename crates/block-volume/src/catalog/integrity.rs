@@ -1,0 +1,326 @@
+//! Finds the disks and snapshots that lack data, and returns a corrupt disk to its last complete state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use om_proto::disks::is_id;
+use tokio::time::sleep;
+
+use super::clones::{inherited_segments, pin_key, pins_of};
+use super::exclusive::{Exclusive, await_unused};
+use super::{Disks, LOOKUPS_IN_FLIGHT, TRANSFERS_IN_FLIGHT, read_snapshot};
+use crate::disk::POLL_INTERVAL;
+use crate::error::{DiskError, Result, optional};
+use crate::format::{self, Checkpoint, CheckpointSegment, Control, Pin};
+use crate::image::{Image, SegmentId};
+use crate::layout::{CHECKPOINTS, DELETING, Directory, LOG, ROOT};
+use crate::pins::{self, SNAPSHOTS};
+use crate::store::{Condition, Identity};
+use crate::{control, reading, replay};
+
+/// What is wrong with a disk or one of its snapshots.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Problem {
+    /// `None` for the disk itself.
+    pub snapshot: Option<String>,
+    /// Such as the name of a missing key.
+    pub detail: String,
+    /// False if the data are only at risk.
+    pub is_data_missing: bool,
+}
+
+/// The flags of [`Disks::repair`].
+#[derive(Clone, Copy, Default, Debug)]
+#[non_exhaustive]
+pub struct RepairOptions {
+    /// Also if the disk is attached or in use, or looks intact.
+    pub force: bool,
+    /// Keeps the newest state that is known, with zeroes in place of the missing data.
+    pub zero_missing: bool,
+    /// Counts keys as missing whose replicas do not respond.
+    pub include_unavailable: bool,
+    /// Changes nothing.
+    pub dry_run: bool,
+}
+
+/// What a repair gives up.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct Repair {
+    /// Whether the disk was corrupt.
+    pub was_corrupt: bool,
+    /// The bytes of the log keys behind the state that the disk returns to.
+    pub discarded_bytes: u64,
+    /// The bytes of missing data that read as zeroes now.
+    pub zeroed_bytes: u64,
+}
+
+/// The log keys of an image that are missing or were replaced, each with its error.
+async fn missing_keys(directory: &Directory, image: &Image) -> Result<Vec<(SegmentId, String)>> {
+    let check = |(id, identity)| async move {
+        match reading::read_key(directory, id, identity, 0..0).await {
+            Err(DiskError::Corrupt(detail)) => Ok(Some((id, detail))),
+            checked => checked.map(|_| None),
+        }
+    };
+    let checks =
+        stream::iter(Vec::from_iter(image.identities())).map(check).buffered(LOOKUPS_IN_FLIGHT);
+    checks.try_filter_map(|missing| std::future::ready(Ok(missing))).try_collect().await
+}
+
+fn summary(image: &Image, mut missing: Vec<(SegmentId, String)>) -> Option<String> {
+    missing.retain(|(id, _)| image.segments.contains_key(id));
+    let bytes: u64 = missing.iter().map(|(id, _)| image.segments[id].live).sum();
+    missing.first().map(|(_, first)| format!("{bytes} bytes cannot be read: {first}"))
+}
+
+/// Describes what an image that does not change lacks.
+pub async fn missing_data(directory: &Directory, image: &Image) -> Result<Option<String>> {
+    Ok(summary(image, missing_keys(directory, image).await?))
+}
+
+async fn check_disk(directory: &Directory) -> Result<Option<String>> {
+    control::read(directory).await?.check_exists(directory)?;
+    let missing = missing_keys(directory, &replay::load(directory).await?).await?;
+    // Its writer may have compacted them meanwhile.
+    if missing.is_empty() {
+        Ok(None)
+    } else {
+        Ok(summary(&replay::load(directory).await?, missing))
+    }
+}
+
+async fn check_snapshot(directory: &Directory, name: &str) -> Result<Option<String>> {
+    let Some(mut snapshot) = optional(read_snapshot(directory, name).await)? else {
+        return Ok(None);
+    };
+    let missing = missing_data(directory, &snapshot.to_image(directory)?).await?;
+    Ok(if missing.is_some() && snapshot.still_exists(directory).await? { missing } else { None })
+}
+
+/// The parent of a clone, if that would not keep the clone's data, as after the clone was restored from a bucket snapshot.
+async fn unpinned_parent(directory: &Directory) -> Result<Option<Directory>> {
+    let Some(parent) = directory.parent() else { return Ok(None) };
+    let is_pinned = pins_of(&parent).await?.iter().any(|pin| pin.id == directory.header.id);
+    let is_needless = is_pinned
+        || control::read(directory).await?.control.is_flat
+        || parent.newest_checkpoint().await?.is_none();
+    Ok((!is_needless).then_some(parent))
+}
+
+async fn pin_again(directory: &Directory) -> Result<()> {
+    let Some(parent) = unpinned_parent(directory).await? else { return Ok(()) };
+    let segment = |(SegmentId { origin, sequence }, Identity { writer, bytes })| {
+        CheckpointSegment { origin: origin - 1, sequence, bytes, writer }
+    };
+    let segments = inherited_segments(directory).await?.into_iter().map(segment).collect();
+    let image = Some(Checkpoint { segments, ..Checkpoint::default() });
+    let pin = Pin { id: directory.header.id.clone(), creation_time: format::now_ms(), image };
+    pins::create(&parent, &pin_key(&parent, directory), pin).await.map(drop)
+}
+
+/// The search for the newest state of a disk whose data are all there.
+struct Salvage<'a> {
+    directory: &'a Directory,
+    options: RepairOptions,
+    /// The log keys that were read whole.
+    verified: BTreeMap<SegmentId, Identity>,
+}
+
+impl Salvage<'_> {
+    /// `None` for what is lost.
+    fn readable<T>(&self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(DiskError::Corrupt(_)) => Ok(None),
+            Err(DiskError::Unavailable(_)) if self.options.include_unavailable => Ok(None),
+            Err(DiskError::Unavailable(cause)) => Err(DiskError::Unavailable(format!(
+                "{cause}. Start its datanodes, or add --include-unavailable if they are lost"
+            ))),
+            other => optional(other),
+        }
+    }
+
+    async fn lost(
+        &mut self,
+        mut segments: BTreeMap<SegmentId, Identity>,
+    ) -> Result<BTreeSet<SegmentId>> {
+        segments.retain(|id, identity| self.verified.get(id) != Some(identity));
+        let (directory, mut lost) = (self.directory, BTreeSet::new());
+        let read = |(id, it): (SegmentId, Identity)| async move {
+            (id, it, reading::read_key(directory, id, it, 0..it.bytes).await)
+        };
+        let mut reads = stream::iter(segments).map(read).buffer_unordered(TRANSFERS_IN_FLIGHT);
+        while let Some((id, identity, result)) = reads.next().await {
+            match self.readable(result)? {
+                Some(_) => self.verified.extend([(id, identity)]),
+                None => lost.extend([id]),
+            }
+        }
+        Ok(lost)
+    }
+
+    async fn run(&mut self) -> Result<(Image, Repair)> {
+        for (age, (checkpoint, _)) in
+            self.directory.sequences(CHECKPOINTS, 0).await?.into_iter().rev().enumerate()
+        {
+            if let Some(image) =
+                self.readable(replay::read_image(self.directory, checkpoint).await)?
+                && let Some((image, mut repair)) = self.replay(image).await?
+            {
+                repair.was_corrupt |= age > 0;
+                repair.discarded_bytes = self
+                    .directory
+                    .sequences(LOG, image.head.next)
+                    .await?
+                    .iter()
+                    .map(|it| it.1)
+                    .sum();
+                return Ok((image, repair));
+            }
+        }
+        let remedy = if self.options.zero_missing {
+            ""
+        } else {
+            "add --zero-missing to keep the rest of its data, or "
+        };
+        Err(DiskError::Invalid(format!(
+            "disk {} has no complete state left; {remedy}return to a snapshot with `ozone disk rollback --force`",
+            self.directory.name
+        )))
+    }
+
+    /// The best state from a checkpoint up to the first gap behind it.
+    async fn replay(&mut self, mut image: Image) -> Result<Option<(Image, Repair)>> {
+        let (mut newest, mut records) = (image.clone(), Vec::new());
+        let mut segments = BTreeMap::from_iter(image.identities());
+        while let Some((record, bytes)) =
+            self.readable(replay::read_record(self.directory, newest.head.next).await)?
+            && newest.apply(&record, bytes).is_ok()
+        {
+            let own = SegmentId::own(record.sequence);
+            segments.extend(newest.segments.get(&own).map(|usage| (own, usage.identity)));
+            segments.extend(record.content.iter().flat_map(|_| newest.identities()));
+            records.push((record, bytes));
+        }
+        let lost = self.lost(segments).await?;
+        let is_complete = |image: &Image| !lost.iter().any(|id| image.segments.contains_key(id));
+        let (mut probe, mut complete) = (image.clone(), is_complete(&image).then_some(0));
+        for (index, (record, bytes)) in records.iter().enumerate() {
+            probe.apply(record, *bytes)?;
+            complete = is_complete(&probe).then_some(index + 1).or(complete);
+        }
+        let Some(count) = self.options.zero_missing.then_some(records.len()).or(complete) else {
+            return Ok(None);
+        };
+        records[..count].iter().try_for_each(|(record, bytes)| image.apply(record, *bytes))?;
+        let holes = Vec::from_iter(
+            image
+                .extents
+                .iter()
+                .filter(|(_, at)| lost.contains(&at.segment))
+                .map(|it| it.0.clone()),
+        );
+        let zeroed_bytes = holes.iter().map(|hole| hole.end - hole.start).sum();
+        holes.into_iter().for_each(|hole| image.remove(hole));
+        Ok(Some((
+            image,
+            Repair {
+                was_corrupt: complete != Some(records.len()),
+                zeroed_bytes,
+                ..Repair::default()
+            },
+        )))
+    }
+}
+
+impl Disks {
+    /// Checks that every key exists which a disk and its snapshots refer to. It reads no data, and does not disturb a writer.
+    pub async fn check(&self, name: &str) -> Result<Vec<Problem>> {
+        let first = self.check_once(name).await?;
+        if first.is_empty() {
+            return Ok(first);
+        }
+        // A disk is incomplete while it is created or deleted.
+        sleep(2 * POLL_INTERVAL).await;
+        self.check_once(name).await
+    }
+
+    async fn check_once(&self, name: &str) -> Result<Vec<Problem>> {
+        let problem = |snapshot, checked| match checked {
+            Ok(Some(detail)) | Err(DiskError::Corrupt(detail)) => {
+                Ok(Some(Problem { snapshot, detail, is_data_missing: true }))
+            }
+            other => other.map(|_| None),
+        };
+        let directory = match optional(Directory::find(&self.store, name).await) {
+            Ok(Some(found))
+                if optional(self.store.status(&found.key(DELETING)).await)?.is_none() =>
+            {
+                found
+            }
+            // An ordinary key that has the name of a header.
+            Err(_)
+                if !self
+                    .store
+                    .list(&format!("{ROOT}{name}/"), "")
+                    .await?
+                    .directories
+                    .iter()
+                    .any(|it| is_id(it)) =>
+            {
+                return Ok(Vec::new());
+            }
+            other => return problem(None, other.map(|_| None)).map(Vec::from_iter),
+        };
+        let mut problems = Vec::from_iter(problem(None, check_disk(&directory).await)?);
+        if problems.is_empty() && unpinned_parent(&directory).await?.is_some() {
+            let detail =
+                "its parent does not know the clone, and may delete their shared data".to_owned();
+            problems.push(Problem { snapshot: None, detail, is_data_missing: false });
+        }
+        for snapshot in pins::names(&directory, SNAPSHOTS).await? {
+            let checked = check_snapshot(&directory, &snapshot).await;
+            problems.extend(problem(Some(snapshot), checked)?);
+        }
+        Ok(problems)
+    }
+
+    /// Reads all data of a disk, and returns it to the last state that lacks none, as after a power cut at that time.
+    pub async fn repair(&self, name: &str, options: RepairOptions) -> Result<Repair> {
+        let directory = &Directory::find(&self.store, name).await?;
+        let mut salvage = Salvage { directory, options, verified: BTreeMap::new() };
+        let key = salvage.readable(
+            control::read(directory).await.and_then(|it| it.check_exists(directory).map(|()| it)),
+        )?;
+        let is_loadable = salvage.readable(replay::load(directory).await)?.is_some();
+        if is_loadable && !options.dry_run && key.is_some() {
+            await_unused(directory, options.force).await?;
+        }
+        let (_, mut repair) = salvage.run().await?;
+        repair.was_corrupt |= !is_loadable || key.is_none();
+        if options.dry_run {
+            return Ok(repair);
+        }
+        if key.is_none() {
+            // It may have been attached, and a fenced machine must stay fenced.
+            control::put(
+                directory,
+                &Control { requires_token: true, ..Control::default() },
+                Condition::None,
+            )
+            .await?;
+        }
+        if repair.was_corrupt || options.force {
+            let exclusive = match is_loadable {
+                true => Exclusive::take(directory, options.force, None).await?,
+                false => Exclusive::take_corrupt(directory).await?,
+            };
+            // Again, since a writer may have gone on until the fence.
+            let (mut image, _) = salvage.run().await?;
+            image.head.size = image.head.size.max(key.map_or(0, |it| it.control.size));
+            exclusive.replace_content(image.to_checkpoint(), None).await?;
+        }
+        pin_again(directory).await.map(|()| repair)
+    }
+}

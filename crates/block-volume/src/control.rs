@@ -1,0 +1,116 @@
+//! The control key, which decides who may write a disk.
+//!
+//! It changes only by compare-and-swap. It is empty and has its content in its note, so it needs neither datanodes nor free space.
+
+use std::fmt;
+use std::str::FromStr;
+
+use bytes::Bytes;
+use om_proto::disks::CONTROL;
+
+use crate::DISK_BYTES_MAX;
+use crate::error::{DiskError, Result, optional};
+use crate::format::{self, Control};
+use crate::layout::{Directory, sequence_of};
+use crate::store::{Condition, Put};
+
+/// Names one attachment of a disk. It fences the machines of earlier attachments, and is no secret.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Token(pub(crate) u64);
+
+impl fmt::Display for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl FromStr for Token {
+    type Err = DiskError;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let invalid = || {
+            DiskError::Invalid(format!(
+                "a token from `ozone disk attach` has 16 hexadecimal digits, got {text:?}"
+            ))
+        };
+        sequence_of(&text.to_ascii_lowercase()).map(Self).ok_or_else(invalid)
+    }
+}
+
+/// The control key as it was read.
+#[derive(Clone, Copy, Debug)]
+pub struct ControlKey {
+    pub control: Control,
+    /// `None` if the key does not exist.
+    pub generation: Option<u64>,
+    /// It has no note: the disk has data format 4, or is a copy. Only the log then shows whether it is in use.
+    pub is_blank: bool,
+}
+
+pub async fn read(directory: &Directory) -> Result<ControlKey> {
+    let key = directory.key(CONTROL);
+    let status = optional(directory.store.status(&key).await)?;
+    let note = status.as_ref().and_then(|status| status.note.as_ref());
+    let control: Control =
+        note.map_or(Ok(Control::default()), |note| format::decode(&key, note))?;
+    if control.size > DISK_BYTES_MAX {
+        return Err(DiskError::Corrupt(format!("key {key} is invalid")));
+    }
+    Ok(ControlKey { control, is_blank: note.is_none(), generation: status.map(|it| it.generation) })
+}
+
+pub async fn put(directory: &Directory, control: &Control, condition: Condition) -> Result<()> {
+    let put = Put { note: Some(format::encode(control)), ..Put::new(Bytes::new(), condition) };
+    directory.store.put(&directory.key(CONTROL), put.with_reserve().marked()).await
+}
+
+/// Stores what `change` makes of the current content, and returns that.
+pub async fn update(
+    directory: &Directory,
+    mut change: impl FnMut(ControlKey) -> Result<Control>,
+) -> Result<Control> {
+    loop {
+        let current = read(directory).await?;
+        let control = change(current)?;
+        if control == current.control {
+            return Ok(control);
+        }
+        match put(
+            directory,
+            &control,
+            current.generation.map_or(Condition::Absent, Condition::Generation),
+        )
+        .await
+        {
+            Err(DiskError::AlreadyExists(_)) => {}
+            stored => return stored.map(|()| control),
+        }
+    }
+}
+
+impl ControlKey {
+    /// Fails if the key is gone, which is how the deletion of a disk begins.
+    pub fn check_exists(&self, directory: &Directory) -> Result<()> {
+        if self.generation.is_some() || directory.is_legacy() {
+            return Ok(());
+        }
+        let key = directory.key(CONTROL);
+        Err(DiskError::Corrupt(format!(
+            "key {key} is missing, as after an interrupted creation or deletion"
+        )))
+    }
+
+    /// The content, if it names this writer.
+    pub fn of_writer(&self, writer: u64) -> Result<Control> {
+        if self.control.writer == writer { Ok(self.control) } else { Err(DiskError::Fenced) }
+    }
+
+    pub fn check_token(&self, disk: &str, Token(token): Token) -> Result<()> {
+        if self.control.token == Some(token) {
+            return Ok(());
+        }
+        Err(DiskError::Denied(format!(
+            "this token of disk {disk} is not valid: the disk was attached again or detached; see `ozone disk attach`"
+        )))
+    }
+}

@@ -1,0 +1,144 @@
+//! How much garbage a disk may have, and which log keys to compact.
+//!
+//! Compaction begins at [`START_PERCENT`]. At [`LIMIT_PERCENT`], clients may overwrite only half of what it frees. One round adds at
+//! most a sixteenth before its checkpoint returns the space, so the log stays within one and a half times its live data.
+
+use std::collections::BTreeSet;
+
+use super::state::State;
+use crate::batch;
+use crate::image::{SegmentId, Usage};
+
+/// Garbage, in percent of the live data.
+const GOAL_PERCENT: u64 = 25;
+const START_PERCENT: u64 = 30;
+const LIMIT_PERCENT: u64 = 40;
+const ROUND_FRACTION: u64 = 16;
+/// With a full quota, a key is compacted if this fraction of it is garbage.
+const QUOTA_FRACTION: u64 = 8;
+/// Garbage that is not worth any work. It is less on disks below 128 MB.
+const SLACK_BYTES: u64 = 4 << 20;
+/// What a key counts for beside its bytes, so that the small keys of frequent flushes are merged.
+const KEY_OVERHEAD_BYTES: u64 = 32 << 10;
+/// A checkpoint is due after this many records, or after one for each [`EXTENTS_PER_RECORD`] extents if that is more.
+/// So the time to open a disk follows its extents, and checkpoints cost a constant per record.
+const RECORDS_MIN: u64 = 512;
+const EXTENTS_PER_RECORD: u64 = 256;
+
+/// Why a round of maintenance runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Urgency {
+    Routine,
+    /// The last client has gone.
+    Closing,
+    /// Clients wait for credit.
+    Throttled,
+    SpaceQuota,
+    NamespaceQuota,
+}
+
+/// The space of a disk at one moment, in bytes.
+pub struct Space {
+    pub slack: u64,
+    /// The log keys that compaction could free.
+    candidates: Vec<(SegmentId, Usage)>,
+    live: u64,
+    /// In keys that the next checkpoint frees.
+    released: u64,
+    /// What becomes garbage when the pending batches are committed.
+    pending: u64,
+    extents: u64,
+    /// Since the last checkpoint.
+    records: u64,
+}
+
+impl Space {
+    pub fn of(state: &State) -> Self {
+        let (image, (next, released_bytes)) = (&state.image, state.checkpointed);
+        let own = image.segments.iter().filter(|(id, _)| id.origin == 0 || state.is_flat);
+        Self {
+            slack: (state.size / 32).clamp(SLACK_BYTES / 128, SLACK_BYTES),
+            candidates: own.map(|(id, usage)| (*id, *usage)).collect(),
+            live: image.allocated_bytes(),
+            released: image.released_bytes - released_bytes,
+            pending: state.pending().map(|batch| batch.overwritten_bytes).sum(),
+            extents: image.extents.len() as u64,
+            records: image.head.next - next,
+        }
+    }
+
+    pub fn exclude(&mut self, segments: &BTreeSet<SegmentId>) {
+        self.candidates.retain(|(id, _)| !segments.contains(id));
+    }
+
+    /// What clients may still overwrite.
+    pub fn credit(&self) -> u64 {
+        let garbage: u64 = self.candidates.iter().map(|(_, usage)| usage.garbage()).sum();
+        let limit = (self.live / 100 * LIMIT_PERCENT).max(2 * self.slack);
+        limit.saturating_sub(garbage + self.released + self.pending)
+    }
+
+    pub fn is_checkpoint_due(&self, urgency: Urgency) -> bool {
+        let released_max = match urgency {
+            Urgency::Routine => self.slack + self.live / ROUND_FRACTION,
+            Urgency::Closing => self.slack,
+            _ => 0,
+        };
+        let records_min = (RECORDS_MIN * self.slack / SLACK_BYTES).max(3 * crate::WINDOW);
+        self.released > released_max
+            || self.records >= records_min.max(self.extents / EXTENTS_PER_RECORD)
+    }
+
+    /// The log keys to compact in one round, emptiest first.
+    pub fn victims(mut self, urgency: Urgency) -> Vec<(SegmentId, Usage)> {
+        let overhead = KEY_OVERHEAD_BYTES.min(self.slack / 16);
+        let waste = |usage: &Usage| usage.garbage() + overhead;
+        let (total, live) = self
+            .candidates
+            .iter()
+            .fold((0, 0), |(total, live), (_, it)| (total + waste(it), live + it.live));
+        let mut excess = total.saturating_sub(live / 100 * GOAL_PERCENT);
+        match urgency {
+            Urgency::Routine | Urgency::Closing
+                if total <= live / 100 * START_PERCENT + self.slack =>
+            {
+                return Vec::new();
+            }
+            Urgency::Throttled if total <= self.slack => return Vec::new(),
+            Urgency::SpaceQuota => {
+                self.candidates
+                    .retain(|(_, it)| it.garbage() * QUOTA_FRACTION >= it.identity.bytes);
+                excess = u64::MAX;
+            }
+            Urgency::NamespaceQuota => {
+                self.candidates.retain(|(_, it)| it.live <= batch::BYTES_MAX as u64 / 2);
+                self.candidates.sort_by_key(|(_, it)| it.live);
+                let mut merged = 0;
+                self.candidates.retain(|(_, it)| {
+                    merged += it.live;
+                    merged <= (self.live / ROUND_FRACTION).max(batch::BYTES_MAX as u64)
+                });
+                return if self.candidates.len() > 1 { self.candidates } else { Vec::new() };
+            }
+            _ => {}
+        }
+        self.candidates.sort_by_key(|(_, it)| it.live * 1_000 / (it.live + waste(it)));
+        let (mut victims, mut growth) = (Vec::new(), 0);
+        for (id, usage) in self.candidates {
+            growth += usage.live + earned_credit(&usage);
+            if excess == 0
+                || !victims.is_empty() && growth > self.slack.max(self.live / ROUND_FRACTION)
+            {
+                break;
+            }
+            excess = excess.saturating_sub(waste(&usage));
+            victims.push((id, usage));
+        }
+        victims
+    }
+}
+
+/// What clients may overwrite once a key is compacted.
+pub fn earned_credit(usage: &Usage) -> u64 {
+    usage.garbage() / 2
+}

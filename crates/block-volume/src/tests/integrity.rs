@@ -1,0 +1,149 @@
+//! Keys that are lost or replaced, and the way back.
+
+use super::*;
+use crate::RepairOptions;
+
+/// A closed disk whose blocks 0 to 2 were each flushed in a key of their own. Returns those keys.
+async fn written(bucket: &Arc<Bucket>, disk: &str, fill: u8) -> Vec<String> {
+    let (_, opened) = open(bucket, disk).await;
+    for index in 0..3 {
+        write_flushed(&opened, index, fill).await;
+    }
+    close(&opened).await;
+    bucket
+        .find(&format!("/{disk}/"))
+        .into_iter()
+        .filter(|(_, size)| *size > BLOCK)
+        .map(|(key, _)| key)
+        .collect()
+}
+
+async fn blocks(bucket: &Arc<Bucket>, disk: &str) -> Result<[u8; 3], DiskError> {
+    let data =
+        try_open(bucket, disk, OpenOptions::default()).await?.read(0, 3 * BLOCK as u32).await?;
+    Ok([0, 1, 2].map(|index| data[index * BLOCK as usize]))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_lacks_a_key_or_its_end_is_corrupt_until_it_is_repaired() {
+    for loses_end in [false, true] {
+        let (bucket, disks) = with_disk().await;
+        let lost = written(&bucket, "vm", 1).await.remove(1);
+        bucket
+            .keys
+            .lock()
+            .objects
+            .retain(|key, _| !(*key == lost || loses_end && key.contains("/log/") && *key > lost));
+        assert_eq!(
+            blocks(&bucket, "vm").await,
+            Err(DiskError::Corrupt(format!("key {lost} is missing")))
+        );
+        assert!(
+            disks
+                .repair("vm", RepairOptions { dry_run: true, ..RepairOptions::default() })
+                .await
+                .unwrap()
+                .was_corrupt
+        );
+        assert!(disks.check("vm").await.unwrap()[0].detail.contains(&lost));
+
+        disks.repair("vm", RepairOptions::default()).await.unwrap();
+        assert_eq!(
+            (blocks(&bucket, "vm").await, disks.check("vm").await),
+            (Ok([1, 0, 0]), Ok(Vec::new()))
+        );
+        written(&bucket, "vm", 2).await;
+        assert!(!disks.repair("vm", RepairOptions::default()).await.unwrap().was_corrupt);
+        assert_eq!(blocks(&bucket, "vm").await, Ok([2; 3]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clone_does_not_read_another_key_of_the_same_name_and_size() {
+    let (bucket, disks) = with_disk().await;
+    let empty = bucket.keys.lock().objects.clone();
+    let first = written(&bucket, "vm", 1).await;
+    disks.clone_disk(&name("vm"), "copy").await.unwrap();
+    bucket.keys.lock().objects.retain(|key, _| key.contains("copy"));
+    bucket.keys.lock().objects.extend(empty);
+    assert_eq!(written(&bucket, "vm", 2).await, first);
+    assert!(message(blocks(&bucket, "copy").await).contains("was replaced"));
+
+    assert!(
+        message(disks.repair("copy", RepairOptions::default()).await).contains("--zero-missing")
+    );
+    let repair = disks
+        .repair("copy", RepairOptions { zero_missing: true, ..RepairOptions::default() })
+        .await;
+    assert_eq!(
+        (repair.unwrap().zeroed_bytes, blocks(&bucket, "copy").await),
+        (3 * BLOCK, Ok([0; 3]))
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_without_a_checkpoint_returns_to_its_snapshot() {
+    let (bucket, disks) = with_disk().await;
+    written(&bucket, "vm", 1).await;
+    disks.snapshot("vm", "monday").await.unwrap();
+    written(&bucket, "vm", 2).await;
+    bucket.keys.lock().objects.retain(|key, _| !key.contains("checkpoints"));
+    assert!(
+        message(disks.repair("vm", RepairOptions::default()).await).contains("rollback --force")
+    );
+    disks.rollback("vm", "monday", true).await.unwrap();
+    disks.delete(&name("vm@monday"), false).await.unwrap();
+    assert_eq!(blocks(&bucket, "vm").await, Ok([1; 3]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_pin_is_reported_and_restored_and_one_without_its_clone_yields_to_force() {
+    let (bucket, disks) = with_disk().await;
+    written(&bucket, "vm", 1).await;
+    disks.clone_disk(&name("vm"), "copy").await.unwrap();
+    bucket.keys.lock().objects.retain(|key, _| !key.contains("/clones/"));
+    assert!(!disks.check("copy").await.unwrap()[0].is_data_missing);
+    disks.repair("copy", RepairOptions::default()).await.unwrap();
+    assert!(message(disks.delete(&name("vm"), true).await).ends_with("first: copy"));
+
+    bucket.keys.lock().objects.retain(|key, _| !key.starts_with(".disks/copy/"));
+    assert!(message(disks.delete(&name("vm"), false).await).ends_with("first: copy"));
+    disks.delete(&name("vm"), true).await.unwrap();
+    assert_eq!(bucket.find(""), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_diff_has_only_the_changes_and_is_rejected_if_it_is_cut_or_meets_another_base() {
+    let (bucket, disks) = with_disk().await;
+    written(&bucket, "vm", 1).await;
+    disks.snapshot("vm", "a").await.unwrap();
+    let (_, disk) = open(&bucket, "vm").await;
+    disk.zero(0, BLOCK).await.unwrap();
+    write_flushed(&disk, 2, 2).await;
+    disks.snapshot("vm", "b").await.unwrap();
+    let changes = disks
+        .diff("vm", Some("a"), "b")
+        .await
+        .unwrap()
+        .into_iter()
+        .map(|it| (it.offset, it.length, it.is_hole));
+    assert_eq!(Vec::from_iter(changes), [(0, BLOCK, true), (2 * BLOCK, BLOCK, false)]);
+
+    let (mut full, mut changes) = (Vec::new(), Vec::new());
+    disks.export_diff("vm", None, "a", &mut full).await.unwrap();
+    disks.export_diff("vm", Some("a"), "b", &mut changes).await.unwrap();
+    disks.import_diff("copy", &mut &full[..]).await.unwrap();
+    assert!(
+        message(disks.import_diff("copy", &mut &changes[..changes.len() - 1]).await)
+            .contains("truncated")
+    );
+    assert!(
+        message(disks.import_diff("copy", &mut &changes[..]).await).contains("has changed since")
+    );
+    disks.rollback("copy", "a", false).await.unwrap();
+    disks.import_diff("copy", &mut &changes[..]).await.unwrap();
+    assert_eq!(
+        [blocks(&bucket, "copy@a").await, blocks(&bucket, "copy@b").await],
+        [Ok([1; 3]), Ok([0, 1, 2])]
+    );
+}
