@@ -72,7 +72,7 @@ SUITES = [
     Step("secure", "tests/interop/secure", 260, 2, SECURITY),
     Step("contract", "tests/contract/run", 110, 1.5, (*NAMESPACE, "tests/contract")),
     Step("hdfs", "tests/hdfs/run", 90, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs")),
-    Step("block-volumes", "tests/nbd/run", 90, 1, ("crates/nbd", "crates/block-volume", "tests/nbd")),
+    Step("block-volumes", "tests/nbd/run --jobs 2", 180, 1, ("crates/nbd", "crates/block-volume", "tests/nbd")),
     Step("console", "tests/console/run", 240, 1, ("crates/recon", "crates/cluster-status", "tests/console")),
     Step("our-client", "tests/interop/run --client ours", 160, 0.5, COMMANDS),
     Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 20, 1, (*NAMESPACE, *RAFT)),

@@ -1,4 +1,4 @@
-"""The scenarios of `run`."""
+"""The protocol, and the data of disks under real clients and failures of the cluster."""
 
 import contextlib
 import hashlib
@@ -17,16 +17,8 @@ from collections.abc import Iterator
 import cluster
 import served as nbd
 from machines import BUCKET, Failed, Options
-from served import Served, attempt, fails, image, need, require, run, served, wait_until
+from served import BLOCK, DISK, MB, Served, attempt, compare, fails, image, need, require, run, served, wait_until
 from suite import Unavailable
-
-DISK = f"{BUCKET}/vm"
-MB = 1 << 20
-BLOCK = 4096
-
-
-def compare(file: pathlib.Path, uri: str, *options: str) -> None:
-    run("qemu-img", "compare", "-f", "raw", "-F", "raw", *options, file, uri)
 
 
 def fio(it: Served, uri: str, *options: str) -> None:
@@ -79,7 +71,7 @@ def images(options: Options) -> str:
 
 
 def errors(options: Options) -> str:
-    """Malformed requests, a quota, a lost key and a takeover get NBD's errors, and the connection stays in step."""
+    """Malformed requests, a quota and a takeover get NBD's errors, and the connection stays in step."""
     with served(options) as it:
         it.disk("create", DISK, "--size", "64MB")
         client = nbd.Client(it.ports["nbd1"])
@@ -117,16 +109,11 @@ def errors(options: Options) -> str:
 
         it.start("nbd2")
         other = it.connect(DISK, "nbd2")
+        require(other.write(0, data) == 0, "the takeover")
         require(client.write(MB, b"late" * 1024, nbd.FUA) == nbd.EIO, "a fenced server acknowledges a write")
         require(other.request(nbd.READ, MB, 4) == (0, b"qqqq"), "the write that waited for the quota is lost")
         other.socket.sendall(bytes(28))
         require(other.input.read(1) == b"", "a request without the magic number does not end the connection")
-
-        log = sorted(name for name in it.key_names() if "/log/" in name and not name.endswith("/"))
-        run(*it.ozone, "fs", "-rm", "-skipTrash", f"{BUCKET}/{log[1]}")
-        it.kill()
-        it.start()
-        require(it.connect(f"{DISK}@one").request(nbd.READ, 0, BLOCK)[0] == nbd.EIO, "missing data read as zeroes")
     return "all answered as specified"
 
 
@@ -264,22 +251,23 @@ def ext4(options: Options) -> str:
         it.disk("create", DISK, "--size", "256MB")
         with as_file(it, it.uri(DISK)) as file:
             run("mkfs.ext4", "-q", "-F", file)
+        export = it.attach(DISK)
         for server, other, stop in (("nbd1", "nbd2", signal.SIGKILL), ("nbd2", "nbd3", signal.SIGSTOP)):
             it.start(other)
-            with as_file(it, it.uri(DISK, server)) as file, mounted(file, it.work / "mnt", "discard") as directory:
+            with as_file(it, it.uri(export, server)) as file, mounted(file, it.work / "mnt", "discard") as directory:
                 load, wanted = threading.Thread(target=write_files, args=(directory, synced, dice)), len(synced) + 60
                 load.start()
                 try:
                     wait_until("files are written", lambda wanted=wanted: len(synced) >= wanted)
                     it.daemons.processes[server].child.send_signal(stop)
-                    it.connect(DISK, other).close()
+                    export = it.attach(DISK, "--force")
                     it.daemons.processes[server].child.send_signal(signal.SIGCONT)
                     load.join(60)
                     require(not load.is_alive(), "the fenced server goes on taking writes")
                 finally:
                     it.kill(server)
                     load.join()
-            with as_file(it, it.uri(DISK, other)) as file:
+            with as_file(it, it.uri(export, other)) as file:
                 run("e2fsck", "-p", "-E", "journal_only", file)
                 run("e2fsck", "-f", "-n", file)
                 with mounted(file, it.work / "mnt", "ro") as directory:
@@ -289,31 +277,33 @@ def ext4(options: Options) -> str:
 
 
 def iscsi(options: Options) -> str:
-    """An iSCSI initiator writes and reads a disk through tgt."""
-    need("tgtd", "tgtadm", "iscsi-readcapacity16", "qemu-img")
-    if "iscsi" not in run("qemu-img", "--help"):
-        raise Unavailable("qemu-img lacks its iSCSI driver")
-    with served(options) as it:
+    """With the manual's commands, an iSCSI initiator keeps its disk through a crash of the server, and frees space by a discard."""
+    need("tgtd", "tgtadm", "iscsi-readcapacity16", "qemu-img", "qemu-storage-daemon")
+    if "iscsi" not in run("qemu-img", "--help") or os.geteuid() or not os.path.exists("/dev/fuse"):
+        raise Unavailable("this needs root, /dev/fuse and the iSCSI driver of qemu-img")
+    with served(options) as it, contextlib.ExitStack() as cleanup:
         it.disk("create", DISK, "--size", "32MB")
-        source, port, target = image(it.work / "source", 32 * MB, random.Random(options.seed)), cluster.free_ports(1), "iqn.2026-12.test:vm"
-        with as_file(it, it.uri(DISK)) as file:
-            daemon = cluster.Process(["tgtd", "-f", "-C", str(port), "--iscsi", f"portal={cluster.HOST}:{port}"], it.work / "tgtd.log")
-            try:
-                admin = ("tgtadm", "-C", port, "--lld", "iscsi")
-                wait_until("tgtd runs", lambda: attempt(*admin, "--op", "show", "--mode", "target").returncode == 0)
-                run(*admin, "--op", "new", "--mode", "target", "--tid", 1, "--targetname", target)
-                run(*admin, "--op", "new", "--mode", "logicalunit", "--tid", 1, "--lun", 1, "--backing-store", file)
-                run(*admin, "--op", "bind", "--mode", "target", "--tid", 1, "--initiator-address", cluster.HOST)
-                url = f"iscsi://{cluster.HOST}:{port}/{target}/1"
-                require(run("iscsi-readcapacity16", "-s", url).strip() == str(32 * MB), "the size differs")
-                run("qemu-img", "convert", "-n", "-t", "writeback", "-f", "raw", "-O", "raw", source, url)
-                compare(source, url)
-                # What the initiator has flushed is in the cluster.
-                it.kill()
-            finally:
-                daemon.kill()
-        it.start()
+        source, port, file = image(it.work / "source", 32 * MB, random.Random(options.seed)), cluster.free_ports(1), it.work / "web.disk"
+        recipe = nbd.MANUAL.read_text().split("### iSCSI")[1].split("```")[1].replace("$nbd", it.qemu_options(it.attach(DISK)))
+        recipe = recipe.replace("/run/web.disk", str(file)).replace("192.0.2.7", cluster.HOST).replace("tgtadm", f"tgtadm -C {port}")
+        _, touch, export, *administration = (line.removesuffix("&").split() for line in recipe.splitlines())
+        run(*touch)
+        cleanup.callback(attempt, "umount", "--lazy", file)
+        for daemon in (export, ["tgtd", "-f", "-C", str(port), "--iscsi", f"portal={cluster.HOST}:{port}"]):
+            cleanup.callback(cluster.Process(daemon, it.work / f"{daemon[0]}.log").kill)
+        wait_until("both run", lambda: file.stat().st_size and not attempt("tgtadm", "-C", port, "--op", "show", "--mode", "target").returncode)
+        for command in administration:
+            run(*command)
+        url = f"iscsi://{cluster.HOST}:{port}/{administration[0][-1]}/1"
+        require(run("iscsi-readcapacity16", "-s", url).strip() == str(32 * MB), "the size differs")
+        run("qemu-img", "convert", "-n", "-t", "writeback", "-f", "raw", "-O", "raw", source, url)
+        # What the initiator has flushed is in the cluster.
         compare(source, it.uri(DISK))
+        it.restart()
+        compare(source, url)
+        run("qemu-io", "-f", "raw", "--discard", "unmap", url, "-c", "discard 0 32M", "-c", "write -P 7 0 1M")
+        it.io(DISK, "read -P 7 0 1M")
+        require(it.info(DISK)["allocatedBytes"] == MB, f"the discard has freed too little: {it.info(DISK)}")
     return "32 MB both ways"
 
 
@@ -353,11 +343,14 @@ def secure(options: Options) -> str:
         run(*ozone, "sh", "volume", "create", "/vol")
         run(*ozone, "sh", "volume", "addacl", "/vol", "-a", "world::r")
         run(*ozone, "sh", "bucket", "create", "/vol/disks")
-        run(*ozone, "sh", "bucket", "addacl", "/vol/disks", "-a", "user:alice:a,user:alice:a[DEFAULT]")
+        run(*ozone, "sh", "bucket", "addacl", "/vol/disks", "-a", "user:alice:a,user:alice:a[DEFAULT],user:carol:rl,user:carol:rl[DEFAULT]")
         run(*ozone, "disk", "create", "/vol/disks/vm", "--size", "16MB")
         alice, bob, forged = (certificates(root, issuer, user, "client") for issuer, user in (("ca", "alice"), ("ca", "bob"), ("other", "alice")))
         run(*qemu_io(alice, "write -P 7 0 1M"))
         run(*qemu_io(alice, "read -P 7 0 1M"))
+        carol = certificates(root, "ca", "carol", "client")
+        fails("not permitted", *qemu_io(carol, "write -P 8 0 1M"))
+        run(*qemu_io(carol, "read -P 7 0 1M"))
         fails("PERMISSION_DENIED", *qemu_io(bob, "read 0 512"))
         (forged / "ca-cert.pem").write_bytes((root / "ca.pem").read_bytes() + (root / "other.pem").read_bytes())
         fails("", *qemu_io(forged, "read 0 512"))
@@ -370,7 +363,7 @@ def secure(options: Options) -> str:
             raise Failed(f"the log belongs to {owners}")
     finally:
         process.kill()
-    return "alice is served; bob, a foreign certificate and plain NBD are rejected"
+    return "alice writes and carol reads; bob, a foreign certificate and plain NBD are rejected"
 
 
 ALL = [images, errors, ext4, iscsi, secure, power_cut, cold_data]

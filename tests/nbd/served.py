@@ -3,10 +3,12 @@
 import contextlib
 import json
 import pathlib
+import re
 import shutil
 import socket
 import struct
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 
@@ -14,6 +16,10 @@ import cluster
 from machines import BUCKET, Failed, Machines, Options, machines
 from suite import Unavailable
 
+MANUAL = pathlib.Path(__file__).resolve().parents[2] / "docs" / "block-volumes.md"
+DISK = f"{BUCKET}/vm"
+MB = 1 << 20
+BLOCK = 4096
 COMMAND_SECONDS_MAX = 300
 READ, WRITE, DISCONNECT, FLUSH, TRIM, WRITE_ZEROES, BLOCK_STATUS = 0, 1, 2, 3, 4, 6, 7
 FUA = 1
@@ -47,6 +53,10 @@ def fails(text: str, *command: object) -> None:
     require(done.returncode and text in done.stdout + done.stderr, f"{' '.join(done.args)} should fail with {text!r}: {done}")
 
 
+def compare(first: object, second: object) -> None:
+    run("qemu-img", "compare", "-f", "raw", "-F", "raw", first, second)
+
+
 def wait_until(what: str, holds: Callable[[], object], seconds: float = 120) -> None:
     end = time.monotonic() + seconds
     while not holds():
@@ -57,19 +67,48 @@ def wait_until(what: str, holds: Callable[[], object], seconds: float = 120) -> 
 class Served:
     """`ozone disk` and `ozone nbd` on a running cluster."""
 
-    def __init__(self, daemons: Machines) -> None:
-        self.daemons, self.work = daemons, daemons.root
+    def __init__(self, daemons: Machines, journals: str) -> None:
+        self.daemons, self.work, self.journals = daemons, daemons.root, pathlib.Path(journals)
         self.ports: dict[str, int] = {}
         self.ozone = [daemons.binary, "--config", daemons.conf]
 
     def start(self, name: str = "nbd1") -> None:
         port = self.ports.setdefault(name, cluster.free_ports(2))
-        settings = (f"-Dozonide.nbd.address={cluster.HOST}:{port}", f"-Dozonide.nbd.http-address={cluster.HOST}:{port + 1}")
-        process = self.daemons.spawn(name, "--config", str(self.daemons.conf), *settings, f"-Dozonide.nbd.http-bind-host={cluster.HOST}", "nbd")
+        settings = [f"-Dozonide.nbd.address={cluster.HOST}:{port}", f"-Dozonide.nbd.http-address={cluster.HOST}:{port + 1}"]
+        settings += [f"-Dozonide.nbd.http-bind-host={cluster.HOST}", f"-Dozonide.nbd.journal.dir={self.journals}"]
+        process = self.daemons.spawn(name, "--config", str(self.daemons.conf), *settings, "nbd")
         self.daemons.wait_for(name, lambda: cluster.listens(f"{cluster.HOST}:{port + 1}"), process)
 
     def kill(self, name: str = "nbd1") -> None:
         self.daemons.processes.pop(name).kill()
+
+    def restart(self, loses_journals: bool = False) -> None:
+        self.kill()
+        for journal in self.journals.glob("*/*") if loses_journals else ():
+            journal.unlink()
+        self.start()
+
+    def attach(self, path: str, *options: str) -> str:
+        return self.disk("attach", path, *options).strip()
+
+    def io(self, path: str, *commands: str, server: str = "nbd1") -> None:
+        """Each write is flushed."""
+        need("qemu-io")
+        mode = ["-r"] if all(command.startswith("read") for command in commands) else []
+        run("qemu-io", *mode, "-f", "raw", self.uri(path, server), *(f"--cmd={command}" for command in commands))
+
+    def qemu_options(self, export: str, server: str = "nbd1", host: str = cluster.HOST) -> str:
+        """Those of the manual."""
+        (options,) = re.findall(r"(?m)^nbd=(\S+)$", MANUAL.read_text())
+        return options.replace("127.0.0.1", host).replace("10809", str(self.ports[server])).replace("$export", export)
+
+    @contextlib.contextmanager
+    def qemu(self, export: str, server: str = "nbd1", delay: int = 60) -> Iterator["Qemu"]:
+        need("qemu-io")
+        options = f"{self.qemu_options(export, server)},reconnect-delay={delay}"
+        command = ["timeout", str(COMMAND_SECONDS_MAX), "qemu-io", "-t", "writeback", "--image-opts", options]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, bufsize=0) as child:
+            yield Qemu(child)
 
     def disk(self, *words: object) -> str:
         return run(*self.ozone, "disk", *words)
@@ -92,11 +131,36 @@ class Served:
 
 @contextlib.contextmanager
 def served(options: Options, settings: dict[str, object] | None = None, datanodes: int = 3, on_images: bool = False) -> Iterator[Served]:
-    with machines(options, settings, datanodes, on_images) as daemons:
+    journals = tempfile.TemporaryDirectory(dir="/dev/shm", ignore_cleanup_errors=True)
+    with machines(options, settings, datanodes, on_images) as daemons, journals:
         daemons.begin(datanodes)
-        it = Served(daemons)
+        it = Served(daemons, journals.name)
         it.start()
         yield it
+
+
+class Qemu:
+    """QEMU's block layer, which reconnects by itself, and flushes only on request."""
+
+    def __init__(self, child: subprocess.Popen[bytes]) -> None:
+        self.child = child
+        self.await_prompt()
+
+    def await_prompt(self) -> None:
+        self.output = b""
+        while not self.output.endswith(b"qemu-io> "):
+            more = self.child.stdout.read(4096)
+            require(more, f"qemu-io has ended: {self.output!r}")
+            self.output += more
+
+    def succeeds(self, command: str) -> bool:
+        self.child.stdin.write(f"{command}\n".encode())
+        self.await_prompt()
+        return b"failed" not in self.output
+
+    def require(self, *commands: str) -> None:
+        for command in commands:
+            require(self.succeeds(command), f"{command}: {self.output!r}")
 
 
 class Client:
@@ -127,15 +191,29 @@ class Client:
     def go(self, name: str) -> tuple[int, bytes]:
         return self.option(7, struct.pack(">I", len(name.encode())) + name.encode() + b"\0\0")
 
-    def request(self, command: int, offset: int = 0, length: int = 0, data: bytes = b"", flags: int = 0) -> tuple[int, bytes]:
-        """The error, and the data of a read."""
+    def send(self, command: int, offset: int = 0, length: int = 0, data: bytes = b"", flags: int = 0) -> None:
         self.socket.sendall(struct.pack(">IHHQQI", 0x25609513, flags, command, 77, offset, length) + data)
+
+    def reply(self) -> int:
         magic, error, cookie = struct.unpack(">IIQ", self.receive(16))
         require((magic, cookie) == (0x67446698, 77), f"wrong reply {magic:#x} for {cookie}")
+        return error
+
+    def request(self, command: int, offset: int = 0, length: int = 0, data: bytes = b"", flags: int = 0) -> tuple[int, bytes]:
+        """The error, and the data of a read."""
+        self.send(command, offset, length, data, flags)
+        error = self.reply()
         return error, self.receive(length) if command == READ and not error else b""
 
     def write(self, offset: int, data: bytes, flags: int = 0) -> int:
         return self.request(WRITE, offset, len(data), data, flags)[0]
+
+    def disconnect(self) -> None:
+        """Without waiting for the replies first."""
+        self.send(DISCONNECT)
+        self.socket.shutdown(socket.SHUT_WR)
+        self.input.read()
+        self.close()
 
     def close(self) -> None:
         self.input.close()

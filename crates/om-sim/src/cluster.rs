@@ -4,6 +4,7 @@ mod datanodes;
 mod export;
 mod members;
 mod om;
+mod outages;
 mod scm;
 
 use std::cell::RefCell;
@@ -55,6 +56,7 @@ pub struct Servers {
     pub blocks: datanodes::BlockStore,
     /// The time that has passed in addition to tokio's paused clock.
     pub skipped_ms: u64,
+    pub outages: outages::Outages,
     pub loses_reply: bool,
     /// The successful requests that ended a write, with their users.
     pub repeatable: Vec<(&'static str, OmRequest)>,
@@ -136,6 +138,7 @@ impl Cluster {
             scm: scm::Scm::new(START_MS),
             blocks: datanodes::BlockStore::default(),
             skipped_ms: 0,
+            outages: outages::Outages::default(),
             loses_reply: false,
             repeatable: Vec::new(),
             internal_errors: Vec::new(),

@@ -9,10 +9,12 @@
 //! entry, and a step can leave it at any of them. The oracle is updated in the same step as the last request.
 //!
 //! To add an action: a variant in `step.rs`, an arm in `actions.rs`, a line in `generate.rs`, and its effect in `oracle.rs`.
+//! `disks.rs` runs block volumes in the same cluster.
 
 mod actions;
 mod check;
 mod cluster;
+mod disks;
 mod ending;
 mod generate;
 mod observe;
@@ -23,6 +25,7 @@ mod shrink;
 mod step;
 mod world;
 
+pub use disks::run_disks;
 pub use oracle::{Rule, Violation};
 pub use run::{Report, replay, run};
 pub use shrink::shrink;

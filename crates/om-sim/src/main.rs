@@ -30,12 +30,15 @@ struct Options {
     /// Actions to leave out, such as Rename,Hsync, to look past a known fault.
     #[arg(long, value_delimiter = ',')]
     without: Vec<String>,
+    /// Simulate block volumes, with their servers and guests.
+    #[arg(long, conflicts_with = "without")]
+    disks: bool,
 }
 
 fn main() -> ExitCode {
     let (options, began) = (Options::parse(), Instant::now());
     // A panic is reported as a violation, and shrinking would print it many times.
-    if std::env::var_os("RUST_BACKTRACE").is_none() {
+    if std::env::var_os("RUST_BACKTRACE").is_none() && !options.disks {
         std::panic::set_hook(Box::new(|_| {}));
     }
     let runs_max = options.runs.unwrap_or(if options.seconds.is_some() { u64::MAX } else { 1 });
@@ -46,6 +49,17 @@ fn main() -> ExitCode {
         && options.seconds.is_none_or(|limit| began.elapsed().as_secs() < limit)
     {
         let seed = options.seed.wrapping_add(runs);
+        if options.disks {
+            match om_sim::run_disks(seed) {
+                Ok(count) => steps += count,
+                Err(violation) => {
+                    violations += 1;
+                    println!("seed {seed}: {violation:#}");
+                }
+            }
+            runs += 1;
+            continue;
+        }
         let mut report = om_sim::run(seed, &options.without);
         (runs, steps) = (runs + 1, steps + report.steps.len());
         for (action, error) in &report.outcomes {
@@ -66,7 +80,9 @@ fn main() -> ExitCode {
             println!("{action:?}: {}", error.as_deref().unwrap_or("OK"));
         }
     }
-    println!("successful actions: {successes:?}");
+    if !options.disks {
+        println!("successful actions: {successes:?}");
+    }
     println!(
         "{runs} seeds, {steps} steps, {violations} violations, {} s",
         began.elapsed().as_secs()

@@ -27,3 +27,11 @@ fn the_steps_of_a_seed_replay_with_the_same_outcomes() {
         assert_eq!(om_sim::replay(report.setup, &report.steps), report, "seed {seed}");
     }
 }
+
+#[test]
+fn guests_keep_their_writes_through_crashes_takeovers_and_the_other_features() {
+    for seed in 0..SEEDS / 20 {
+        om_sim::run_disks(seed)
+            .unwrap_or_else(|violation| panic!("--disks --seed {seed}: {violation:#}"));
+    }
+}

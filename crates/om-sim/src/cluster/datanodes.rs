@@ -1,4 +1,4 @@
-//! Datanodes that never fail: blocks in memory behind the container protocol. `hdds-sim` covers the real ones.
+//! Datanodes that lose nothing: blocks in memory behind the container protocol. `hdds-sim` covers the real ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -258,6 +258,9 @@ impl Transport for Cluster {
     fn exchange(&self, _: &Node, request: Request) -> BoxFuture<'static, Result<Response, String>> {
         let cluster = self.clone();
         Box::pin(async move {
+            if cluster.are_datanodes_down() {
+                return Err("connection refused".to_owned());
+            }
             if request.get_block.is_some() {
                 pause::point().await;
             }

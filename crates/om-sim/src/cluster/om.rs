@@ -39,6 +39,7 @@ impl RpcTransport for Connection {
                 return Ok(reply);
             }
             pause::point().await;
+            self.cluster.transit().await;
             match method {
                 om_proto::recovery::METHOD => Ok(encode(&self.cluster.lock().epoch())),
                 om_proto::fsck::METHOD => Ok(encode(&self.cluster.lock().scan_references())),
@@ -48,7 +49,9 @@ impl RpcTransport for Connection {
                     if method == extended::METHOD {
                         request.set_cmd_type(extended::CARRIER);
                     }
-                    self.submit(id, request).await
+                    let reply = self.submit(id, request).await;
+                    self.cluster.transit().await;
+                    reply
                 }
             }
         })

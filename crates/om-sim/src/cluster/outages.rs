@@ -1,0 +1,39 @@
+//! Latency and outages, for runs whose clients work in the background. Runs with pause points have neither.
+
+use std::time::Duration;
+
+use scm_core::rng::Rng;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::Cluster;
+
+#[derive(Default)]
+pub struct Outages {
+    /// Draws the latency of each message to and from the OM.
+    pub latencies: Option<Rng>,
+    /// Requests wait until then.
+    pub om_down_until: Option<Instant>,
+    /// Reads fail until then.
+    pub datanodes_down_until: Option<Instant>,
+}
+
+impl Cluster {
+    /// Waits while a message travels to or from the OM.
+    pub(super) async fn transit(&self) {
+        let millis = self.lock().outages.latencies.as_mut().map(|rng| {
+            let longest = if rng.below(40) == 0 { 150 } else { 3 };
+            rng.below(longest) as u64
+        });
+        if let Some(millis) = millis {
+            sleep(Duration::from_millis(millis)).await;
+        }
+        let end = self.lock().outages.om_down_until;
+        if let Some(end) = end.filter(|end| *end > Instant::now()) {
+            sleep_until(end).await;
+        }
+    }
+
+    pub(super) fn are_datanodes_down(&self) -> bool {
+        self.lock().outages.datanodes_down_until.is_some_and(|end| end > Instant::now())
+    }
+}

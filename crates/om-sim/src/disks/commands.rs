@@ -1,0 +1,191 @@
+//! What an operator does with `ozone disk`, mostly while the guest runs.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use block_volume::{DiskError, ResizeOptions};
+use tokio::time::{sleep, timeout};
+
+use super::Run;
+use super::guest::Request;
+use super::history::{Content, History, SECTOR};
+
+const DISKS_MAX: usize = 4;
+/// Longer than the requests of an interrupted command take, and than a server needs to notice a command.
+const SETTLE: Duration = Duration::from_secs(3);
+
+impl Run {
+    fn any_snapshot(&mut self) -> Option<(String, Content)> {
+        let snapshots = Vec::from_iter(self.subject().snapshots.clone());
+        self.rng.pick(&snapshots).cloned()
+    }
+
+    /// The few names come back with other content.
+    pub(super) async fn snapshot(&mut self) -> Result<()> {
+        let snapshot = format!("s{}", self.rng.below(3));
+        self.remove_snapshot(&snapshot).await?;
+        match self.disks.snapshot(&self.name(), &snapshot).await {
+            Err(DiskError::QuotaExceeded(_)) if self.has_quota => return Ok(()),
+            taken => taken?,
+        }
+        let found = self.read_as_other(&format!("{}@{snapshot}", self.name())).await?;
+        self.subject().history.check(&found).context("a new snapshot")?;
+        self.subject().snapshots.insert(snapshot, found);
+        Ok(())
+    }
+
+    async fn remove_snapshot(&mut self, snapshot: &str) -> Result<()> {
+        let Some(content) = self.subject().snapshots.remove(snapshot) else { return Ok(()) };
+        let name = format!("{}@{snapshot}", self.name());
+        History::of(&content)
+            .check(&self.read_as_other(&name).await?)
+            .context("an old snapshot")?;
+        Ok(self.disks.delete(&name.parse()?, false).await?)
+    }
+
+    pub(super) async fn delete_snapshot(&mut self) -> Result<()> {
+        let Some((snapshot, _)) = self.any_snapshot() else { return Ok(()) };
+        self.remove_snapshot(&snapshot).await
+    }
+
+    pub(super) async fn clone_disk(&mut self) -> Result<()> {
+        if self.subjects.len() == DISKS_MAX {
+            return Ok(());
+        }
+        self.clear_quota().await?;
+        let (source, history) = match self.any_snapshot() {
+            Some((snapshot, content)) => {
+                (format!("{}@{snapshot}", self.name()), History::of(&content))
+            }
+            None => (self.name(), self.subject().history.clone()),
+        };
+        let name = self.free_name();
+        self.disks.clone_disk(&source.parse()?, &name).await?;
+        self.add_subject(name, history).await
+    }
+
+    /// Names come back too. A plain name then leads to the new disk, as it should.
+    fn free_name(&mut self) -> String {
+        let names = (0..=DISKS_MAX)
+            .map(|it| format!("d{it}"))
+            .filter(|name| self.subjects.iter().all(|it| it.name != *name));
+        let name = self.rng.pick(&Vec::from_iter(names)).cloned().unwrap_or_default();
+        self.fenced.retain(|guest| guest.export != super::export(&name));
+        name
+    }
+
+    /// It may be interrupted, and the guest writes meanwhile.
+    pub(super) async fn flatten(&mut self) -> Result<()> {
+        let name = self.name();
+        if self.disks.info(&name).await?.parent.is_none() {
+            return Ok(());
+        }
+        self.clear_quota().await?;
+        timeout(self.millis(1_000), self.disks.flatten(&name)).await.unwrap_or(Ok(()))?;
+        self.write().await?;
+        self.disks.flatten(&name).await?;
+        ensure!(self.disks.info(&name).await?.parent.is_none(), "it still has a parent");
+        Ok(())
+    }
+
+    /// Shuts the guest down as an operator should, or returns that the command needs to be forced.
+    async fn stop_or_force(&mut self) -> Result<bool> {
+        if self.rng.below(2) == 0 {
+            return Ok(true);
+        }
+        self.verify().await?;
+        self.subject().guest.stop().await;
+        sleep(SETTLE).await;
+        // A clean disconnect stores what was not flushed.
+        self.subject().history.end(&Request::Flush);
+        if let Some(token) = self.subject().guest.token() {
+            self.disks.detach(&self.name(), token).await?;
+        }
+        Ok(false)
+    }
+
+    /// An interrupted rollback has happened as a whole, or not at all.
+    pub(super) async fn rollback(&mut self) -> Result<()> {
+        let Some((snapshot, content)) = self.any_snapshot() else { return Ok(()) };
+        let (name, force) = (self.name(), self.stop_or_force().await?);
+        let ended = timeout(self.millis(1_500), self.disks.rollback(&name, &snapshot, force))
+            .await
+            .ok()
+            .transpose()?;
+        sleep(SETTLE).await;
+        if ended.is_some() || self.read_as_other(&name).await? == content {
+            self.subject().history = History::of(&content);
+        }
+        self.delete_snapshot().await?;
+        self.attach(ended.is_none()).await
+    }
+
+    pub(super) async fn rename(&mut self) -> Result<()> {
+        self.clear_quota().await?;
+        let (new_name, force) = (self.free_name(), self.stop_or_force().await?);
+        self.disks.rename(&self.name(), &new_name, force).await?;
+        self.subject().name = new_name;
+        self.attach(false).await
+    }
+
+    pub(super) async fn grow(&mut self) -> Result<()> {
+        let (sectors, mut options) = (self.subject().history.len() + 16, ResizeOptions::default());
+        options.reconnect = true;
+        self.disks.resize(&self.name(), (sectors * SECTOR) as u64, options).await?;
+        self.write().await?;
+        sleep(SETTLE).await;
+        self.subject().history.grow(sectors);
+        self.verify().await
+    }
+
+    /// Copies the snapshots to a new disk, each as the changes since the previous one.
+    pub(super) async fn back_up(&mut self) -> Result<()> {
+        self.clear_quota().await?;
+        let (snapshots, mut from) = (self.subject().snapshots.clone(), None);
+        for (to, content) in &snapshots {
+            let mut diff = Vec::new();
+            self.disks.export_diff(&self.name(), from.replace(to.as_str()), to, &mut diff).await?;
+            self.disks.import_diff("backup", &mut &diff[..]).await?;
+            History::of(content).check(&self.read_as_other(&format!("backup@{to}")).await?)?;
+        }
+        for name in snapshots
+            .keys()
+            .map(|it| format!("backup@{it}"))
+            .chain(from.map(|_| "backup".to_owned()))
+        {
+            self.disks.delete(&name.parse()?, false).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn delete(&mut self) -> Result<()> {
+        if self.subjects.len() > 1 { self.delete_unless_parent().await } else { Ok(()) }
+    }
+
+    pub(super) async fn delete_unless_parent(&mut self) -> Result<()> {
+        while !self.subject().snapshots.is_empty() {
+            self.delete_snapshot().await?;
+        }
+        let (name, clones) = (self.name().parse()?, self.disks.info(&self.name()).await?.clones);
+        ensure!(
+            clones.iter().all(|clone| self.subjects.iter().any(|it| it.name == *clone)),
+            "unknown clones: {clones:?}"
+        );
+        if !clones.is_empty() {
+            ensure!(self.disks.delete(&name, true).await.is_err(), "a parent was deleted");
+            return Ok(());
+        }
+        let force = self.stop_or_force().await?;
+        self.disks.delete(&name, force).await?;
+        self.fenced.push(self.subjects.remove(0).guest);
+        // They would bring it back.
+        self.delete_bucket_snapshots().await
+    }
+
+    /// As `fsck` does.
+    pub(super) async fn check(&mut self) -> Result<()> {
+        let problems = self.disks.check(&self.name()).await?;
+        ensure!(problems.is_empty(), "{problems:?}");
+        Ok(())
+    }
+}

@@ -1,0 +1,170 @@
+"""`ozone disk`, and the other features of a bucket with disks."""
+
+import json
+import random
+
+import served as nbd
+from machines import BUCKET, Options
+from objects import S3_BUCKET, Objects
+from served import BLOCK, DISK, MB, attempt, compare, fails, image, need, require, run, served, wait_until
+
+EXPIRE_ALL = b"<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>"
+VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+
+
+def weekly_work(options: Options) -> str:
+    """A disk grows in use, is backed up by its changes, rolled back, cloned, flattened and renamed."""
+    need("qemu-img")
+    with served(options) as it:
+        monday, backup, clone = image(it.work / "monday", 32 * MB, random.Random(options.seed)), f"{BUCKET}/backup", f"{BUCKET}/clone"
+        it.disk("create", DISK, "--size", "32MB")
+        run("qemu-img", "convert", "-n", "-f", "raw", "-O", "raw", monday, it.uri(DISK))
+        it.disk("snapshot", DISK, "monday")
+        with it.qemu(DISK) as vm:
+            vm.require("write -P 1 0 4k")
+            it.disk("resize", DISK, "--size", "64MB")
+            it.io(DISK, "write -P 2 60M 4k")
+            vm.require("write -f -P 3 4k 4k")
+        it.disk("snapshot", DISK, "tuesday")
+        changes = json.loads(it.disk("diff", f"{DISK}@tuesday", "--from", "monday"))
+        require([(row["offset"], row["length"]) for row in changes] == [(0, 2 * BLOCK), (60 * MB, BLOCK)], f"wrong changes: {changes}")
+        for snapshot, *start in (("monday",), ("tuesday", "--from", f"{DISK}@monday")):
+            it.disk("export-diff", f"{DISK}@{snapshot}", *start, it.work / f"{snapshot}.diff")
+            it.disk("import-diff", it.work / f"{snapshot}.diff", backup)
+            compare(it.uri(f"{DISK}@{snapshot}"), it.uri(backup))
+
+        export = it.attach(DISK)
+        fails("is attached", *it.ozone, "disk", "rollback", f"{DISK}@monday")
+        it.disk("detach", export)
+        it.disk("rollback", f"{DISK}@monday")
+        it.disk("clone", DISK, clone)
+        it.disk("snapshot", clone, "new")
+        it.disk("rename", DISK, "old")
+        require(it.info(clone)["parent"] == "old", "the clone does not follow its parent")
+        it.disk("flatten", clone)
+        for name in ("old@monday", "old@tuesday", "old"):
+            it.disk("delete", f"{BUCKET}/{name}")
+        it.disk("rename", clone, DISK)
+        for path in (DISK, f"{DISK}@new"):
+            compare(monday, it.uri(path))
+        run(*it.ozone, "admin", "fsck")
+    return "the same bytes"
+
+
+def quotas(options: Options) -> str:
+    """Overwrites go on within a quota of bytes or names. With a full one, a disk is read, trimmed and deleted."""
+    need("fio")
+    with served(options) as it:
+        disk = "/vol1/small/vm"
+        run(*it.ozone, "sh", "bucket", "create", "/vol1/small", "--type", "RATIS", "--replication", "ONE", "--space-quota", "96MB")
+        it.disk("create", disk, "--size", "1GB")
+        load = ("fio", "--name=load", "--ioengine=nbd", f"--uri={it.uri(disk)}", "--bs=64k", "--iodepth=32", "--end_fsync=1")
+        run(*load, "--size=64M", "--rw=write")
+        run(*load, "--size=64M", "--rw=randwrite", "--norandommap", "--io_size=200M")
+        client = it.connect(disk)
+        require(nbd.ENOSPC in (client.write(at * MB, b"x" * MB) for at in range(200)), "the quota does not apply")
+        require(client.request(nbd.READ, 0, 1) == (0, b"x"), "the full disk cannot be read")
+        require(client.request(nbd.TRIM, 0, 1024 * MB)[0] == client.write(0, b"y" * MB, nbd.FUA) == 0, "a trim frees nothing")
+
+        run(*it.ozone, "sh", "bucket", "setquota", "/vol1/small", "--namespace-quota", 40)
+        require(not any(client.write(at * BLOCK, b"z" * BLOCK, nbd.FUA) for at in range(200)), "flushes use up the names")
+        require(nbd.ENOSPC in (client.write(at * MB, b"x" * MB) for at in range(200)), "the quota does not apply")
+        it.disk("delete", "--force", disk)
+        run(*it.ozone, "sh", "bucket", "delete", "/vol1/small")
+    return "no way into a dead end"
+
+
+def bucket_restore(options: Options) -> str:
+    """A restore of a bucket snapshot leaves disks and their clones alone, and brings a deleted disk back."""
+    with served(options) as it:
+        restore, clone = (*it.ozone, "sh", "snapshot", "restore", BUCKET, "monday"), f"{BUCKET}/copy"
+        it.disk("create", DISK, "--size", "64MB")
+        it.io(DISK, "write -P 1 0 1M")
+        wait_until("the disk is released", lambda: not it.info(DISK)["inUse"])
+        run(*it.ozone, "sh", "snapshot", "create", BUCKET, "monday")
+        it.io(DISK, "write -P 2 0 1M")
+        it.disk("clone", DISK, clone)
+        rejection = attempt(*restore, ".disks/vm", "--delete")
+        it.io(DISK, "write -P 3 0 1M")
+        it.io(clone, "read -P 2 0 1M")
+        require("ozone disk" in rejection.stderr, f"{rejection}")
+        run(*restore, "--delete")
+        it.io(DISK, "read -P 3 0 1M")
+        for path in (clone, DISK):
+            it.disk("delete", path)
+        run(*restore)
+        it.io(DISK, "read -P 1 0 1M")
+    return "skipped"
+
+
+def guards(options: Options) -> str:
+    """The file system, S3, lifecycle rules and versioning cannot harm a disk."""
+    with served(options, {"ozonide.s3.lifecycle.day": "1s", "fs.trash.interval": 60}) as it:
+        (objects := Objects(it.daemons)).start_gateway()
+        run(*it.ozone, "sh", "bucket", "create", "/vol1/legacy", "--layout", "LEGACY")
+        buckets = (BUCKET, "/vol1/legacy", f"/s3v{S3_BUCKET}")
+        for bucket in buckets:
+            it.disk("create", f"{bucket}/vm", "--size", "64MB")
+            it.io(f"{bucket}/vm", "write -P 1 0 8M")
+        objects.s3("PUT", "/ordinary", b"x")
+        objects.s3("PUT", "?lifecycle", EXPIRE_ALL)
+        wait_until("the rule has run", lambda: "ordinary" not in it.key_names(buckets[2]))
+        it.io(f"{buckets[2]}/vm", "read -P 1 0 8M")
+        for request in (("PUT", "?versioning", VERSIONING), ("DELETE", "/.disks/vm/header"), ("PUT", "/.disks/vm/header", b"x")):
+            try:
+                response = objects.s3(*request).decode()
+            except RuntimeError as error:
+                response = str(error)
+            require("ozone disk" in response, f"{request}: {response}")
+        for bucket in buckets[:2]:
+            fails("ozone disk", *it.ozone, "fs", "-mv", f"{bucket}/.disks/vm", f"{bucket}/.disks/new")
+            for trash in ((), ("-skipTrash",)):
+                fails("ozone disk", *it.ozone, "fs", "-rm", "-r", *trash, f"{bucket}/.disks")
+        for bucket in buckets:
+            fails("ozone disk", *it.ozone, "sh", "bucket", "delete", "-r", "-y", bucket)
+            it.io(f"{bucket}/vm", "read -P 1 0 8M", "write -P 2 0 1M")
+    return "rejected or skipped"
+
+
+def lost_key(options: Options) -> str:
+    """A copy of a disk that lacks a log key gives I/O errors, `fsck` reports it, and `repair` returns it to the state before."""
+    with served(options) as it:
+        copy = f"{BUCKET}/copy"
+        it.disk("create", DISK, "--size", "64MB")
+        it.io(DISK, "write -P 1 0 1M", "write -P 2 1M 2M", "write -P 3 0 4k")
+        it.disk("snapshot", DISK, "one")
+        run(*it.ozone, "fs", "-get", f"{BUCKET}/.disks/vm", it.work / "keys")
+        max(it.work.glob("keys/*/log/*"), key=lambda key: key.stat().st_size).unlink()
+        run(*it.ozone, "fs", "-put", it.work / "keys", f"{BUCKET}/.disks/copy")
+        require(it.connect(f"{copy}@one").request(nbd.READ, MB, 2 * MB)[0] == nbd.EIO, "missing data read as zeroes")
+        fails(f"CORRUPT_DISK {copy}:", *it.ozone, "admin", "fsck")
+        it.disk("repair", copy)
+        it.io(copy, "read -P 1 0 1M")
+        it.disk("delete", f"{copy}@one")
+        run(*it.ozone, "admin", "fsck")
+        it.disk("delete", copy)
+        it.io(DISK, "read -P 2 1M 2M")
+    return "repaired"
+
+
+def om_restore(options: Options) -> str:
+    """A server whose writes a restore of the OM has undone acknowledges no flush. `repair` returns the disk to the backup."""
+    with served(options) as it:
+        it.disk("create", DISK, "--size", "64MB")
+        client = it.connect(DISK)
+        require(client.write(0, b"\1" * BLOCK, nbd.FUA) == 0, "the first write")
+        run(*it.ozone, "admin", "backup", it.work / "backup", "--protect", "1d")
+        require(client.write(0, b"\2" * BLOCK, nbd.FUA) == 0, "the second write")
+        it.kill("om1")
+        client.send(nbd.WRITE, BLOCK, BLOCK, b"\3" * BLOCK, nbd.FUA)
+        run(options.binary, *it.daemons.config("om1"), "repair", "restore", it.work / "backup", "--om")
+        it.daemons.up("om1")
+        require(client.reply() == nbd.EIO, "a flush succeeds although earlier writes are gone")
+        it.restart()
+        require(b"ozone disk repair" in nbd.Client(it.ports["nbd1"]).go(DISK)[1], "a client that reconnects is served")
+        it.disk("repair", DISK, "--force")
+        it.io(DISK, "read -P 1 0 4k", "read -P 0 4k 4k", "write 0 4k")
+    return "stopped and repaired"
+
+
+ALL = [weekly_work, quotas, bucket_restore, guards, lost_key, om_restore]
