@@ -142,8 +142,8 @@ pub trait Store: Send + Sync {
     /// Deletes keys. Missing ones are no error.
     async fn delete(&self, keys: Vec<String>) -> Result<()>;
 
-    /// Removes a directory if the bucket has directories and this one is empty.
-    async fn remove_directory(&self, directory: &str) -> Result<()>;
+    /// Removes a directory if the bucket has directories, and this one is empty or `is_recursive` is set. Listings omit empty ones.
+    async fn remove_directory(&self, directory: &str, is_recursive: bool) -> Result<()>;
 
     /// Fails if the bucket's settings would retain deleted keys, or cannot read their ranges.
     async fn check_suitable(&self) -> Result<()>;

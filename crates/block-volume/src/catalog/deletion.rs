@@ -165,7 +165,7 @@ impl Disks {
         self.store
             .delete(listing.keys.into_iter().map(|(name, _)| format!("{path}{name}")).collect())
             .await?;
-        self.store.remove_directory(path).await
+        self.store.remove_directory(path, true).await
     }
 
     async fn remove_name(&self, name: &str) -> Result<()> {
@@ -181,7 +181,7 @@ impl Disks {
     pub(super) async fn remove_if_empty(&self, path: &str) -> Result<()> {
         let listing = self.store.list(path, "").await?;
         if listing.keys.is_empty() && listing.directories.is_empty() {
-            self.store.remove_directory(path).await
+            self.store.remove_directory(path, false).await
         } else {
             Ok(())
         }

@@ -104,7 +104,7 @@ impl Space {
             {
                 return Vec::new();
             }
-            Urgency::Throttled if total <= self.slack => return Vec::new(),
+            Urgency::Throttled if excess <= self.slack / 2 => return Vec::new(),
             Urgency::SpaceQuota => {
                 self.candidates
                     .retain(|(_, it)| it.garbage() * QUOTA_FRACTION >= it.identity.bytes);
@@ -123,15 +123,16 @@ impl Space {
             _ => {}
         }
         self.candidates.sort_by_key(|(_, it)| it.live * 1_000 / (it.live + waste(it)));
-        let (mut victims, mut growth) = (Vec::new(), 0);
+        let (mut victims, mut growth, mut freed) = (Vec::new(), 0, 0);
         for (id, usage) in self.candidates {
             growth += usage.live + earned_credit(&usage);
-            if excess == 0
-                || !victims.is_empty() && growth > self.slack.max(self.live / ROUND_FRACTION)
+            // The round writes a key too. One that frees no more than that would be repeated for ever.
+            if freed > overhead
+                && (freed >= excess || growth > self.slack.max(self.live / ROUND_FRACTION))
             {
                 break;
             }
-            excess = excess.saturating_sub(waste(&usage));
+            freed += waste(&usage);
             victims.push((id, usage));
         }
         victims

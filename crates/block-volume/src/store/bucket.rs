@@ -299,14 +299,14 @@ impl Store for BucketStore {
         Ok(())
     }
 
-    async fn remove_directory(&self, directory: &str) -> Result<()> {
+    async fn remove_directory(&self, directory: &str, is_recursive: bool) -> Result<()> {
         let Bucket { volume, name, layout, .. } = &self.bucket;
         let key = match layout {
             BucketLayoutProto::ObjectStore => return Ok(()),
             BucketLayoutProto::FileSystemOptimized => directory.trim_end_matches('/'),
             BucketLayoutProto::Legacy => directory,
         };
-        match self.client.delete_key(volume, name, key, false).await {
+        match self.client.delete_key(volume, name, key, is_recursive).await {
             Err(error) if error.status() == Some(Status::DirectoryNotEmpty) => Ok(()),
             deleted => {
                 crate::error::optional(deleted.map_err(|error| error_of(key, error))).map(drop)

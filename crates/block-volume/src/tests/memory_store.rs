@@ -232,7 +232,7 @@ impl Store for Process {
         .await
     }
 
-    async fn remove_directory(&self, _: &str) -> Result<()> {
+    async fn remove_directory(&self, _: &str, _: bool) -> Result<()> {
         Ok(())
     }
 
