@@ -15,7 +15,7 @@ from suite import Unavailable
 
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-guest"
 PACKAGES = ("busybox-static", "nbd-client", "libnl-3-200", "libnl-genl-3-200")
-MODULES = "virtio virtio_ring virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci virtio_blk failover net_failover virtio_net nbd"
+MODULES = "virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci virtio_blk failover net_failover virtio_net nbd"
 # How the guest reaches the loopback interface of its host.
 HOST = "10.0.2.2"
 INIT = f"""#!/bin/busybox sh

@@ -13,6 +13,7 @@ mod access;
 mod cluster;
 mod compare;
 mod directories;
+mod disks;
 mod execute;
 mod generate;
 mod mkdir;
@@ -144,6 +145,24 @@ async fn what_once_differed_from_the_model_agrees() {
     for (behaviour, run) in regressions::all() {
         if let Err(Difference { steps, error }) = try_run(&cluster, &run).await {
             panic!("{behaviour}: step {steps}: {error:#}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_api_agrees_with_the_model_while_the_datanodes_stop_in_turn() {
+    let (cluster, first) = (Cluster::start().await.unwrap(), setting("MODEL_SEED").unwrap_or(0));
+    for seed in first..first + setting("MODEL_RUNS").unwrap_or(5) {
+        let (mut run, datanode) = (generate::run(seed), format!("dn{}", 1 + seed % 5));
+        // These write erasure-coded keys or a single replica, which need every datanode.
+        run.steps.retain(|it| !matches!(it.operation, Operation::Convert { .. } | Operation::Rewrite(_)));
+        let (mut session, mut model) = (Session::open(&cluster, &run).await.unwrap(), Model::new(&run));
+        for (index, step) in run.steps.iter().enumerate() {
+            if index == 8 || index == 24 {
+                Box::pin(cluster.local.switch(&datanode, index == 24)).await.unwrap();
+            }
+            let taken = Box::pin(take_step(&mut session, &mut model, step)).await;
+            taken.unwrap_or_else(|error| panic!("MODEL_SEED={seed}: step {index}, {step:?}: {error:#}"));
         }
     }
 }
