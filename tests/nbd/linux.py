@@ -90,7 +90,7 @@ class Linux:
             output = b""
             while output.count(b"(qemu)") < 2 and (more := connection.recv(4096)):
                 output += more
-        require(b"Error" not in output, f"{command}: {output[-200:]!r}")
+        require(b"Error" not in output, f"{command}: {output.splitlines()[-2:]}")
 
 
 @contextlib.contextmanager

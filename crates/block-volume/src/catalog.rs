@@ -262,9 +262,19 @@ impl Disks {
 
     /// Takes a snapshot, also of a disk that is in use. It has every write that was flushed before this call.
     pub async fn snapshot(&self, name: &str, snapshot: &str) -> Result<()> {
+        self.take_snapshot(name, snapshot, None).await
+    }
+
+    async fn take_snapshot(
+        &self,
+        name: &str,
+        snapshot: &str,
+        original: Option<String>,
+    ) -> Result<()> {
         check_name("snapshot", snapshot)?;
         let directory = Directory::find(&self.store, name).await?;
-        let pin = Pin { id: format::new_id(), creation_time: format::now_ms(), image: None };
+        let pin =
+            Pin { id: format::new_id(), creation_time: format::now_ms(), image: None, original };
         let created = pins::create(&directory, &snapshot_key(&directory, snapshot), pin).await;
         created.map(drop).map_err(exists(format!("snapshot {name}@{snapshot}")))
     }

@@ -293,7 +293,7 @@ impl Disk {
     /// As [`Self::flush`]. The disk is closed all the same, and the journal keeps the writes.
     pub async fn close(&self, hurry: &CancellationToken, may_return: bool) -> Result<()> {
         let closed = async {
-            let was_writer = self.session.release().await?;
+            let was_writer = self.session.release(may_return).await?;
             match self.log.lock()?.journal.take() {
                 Some(journal) if may_return => journal.shrink(),
                 journal => journal.into_iter().for_each(Journal::remove),

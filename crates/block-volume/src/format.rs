@@ -63,6 +63,9 @@ pub struct Control {
     /// The clone has copies of all keys that it needs from its ancestors.
     #[prost(bool, tag = "9")]
     pub is_flat: bool,
+    /// Its server has stopped under a client without a token, which may reconnect at any time.
+    #[prost(bool, tag = "10")]
+    pub expects_client: bool,
 }
 
 /// How much of a journal the log has.
@@ -214,6 +217,9 @@ pub struct Pin {
     /// Absent while it is being taken.
     #[prost(message, optional, tag = "3")]
     pub image: Option<Checkpoint>,
+    /// For an imported snapshot, the id of the original.
+    #[prost(string, optional, tag = "4")]
+    pub original: Option<String>,
 }
 
 pub fn encode(message: &impl Message) -> Bytes {

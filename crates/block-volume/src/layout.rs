@@ -19,6 +19,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
+pub use om_proto::disks::DELETING;
 use om_proto::disks::{HEADER, NAME_CHARS_MAX, is_id, is_name};
 
 use crate::error::{DiskError, Result, optional};
@@ -29,7 +30,6 @@ use crate::store::{Condition, Put, Store};
 pub const ROOT: &str = ".disks/";
 pub const CHECKPOINTS: &str = "checkpoints/";
 pub const LOG: &str = "log/";
-pub const DELETING: &str = "deleting";
 pub const PROBE: &str = "probe";
 /// Only a clone with very many ancestors has a longer header.
 const NOTE_BYTES_MAX: usize = 2 << 10;

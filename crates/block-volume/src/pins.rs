@@ -25,6 +25,7 @@ pub const ROLLBACKS: &str = "rollbacks/";
 pub struct Pinned {
     pub key: String,
     pub id: String,
+    pub original: Option<String>,
     pub creation_time: i64,
     pub image: Checkpoint,
     pub generation: u64,
@@ -60,8 +61,15 @@ pub async fn read(directory: &Directory, key: &str) -> Result<Option<Pinned>> {
         let generation = object.generation;
         let pin: Pin = format::decode(key, &object.data)?;
         if let Some(image) = pin.image {
-            let Pin { id, creation_time, .. } = pin;
-            return Ok(Some(Pinned { key: key.to_owned(), id, creation_time, image, generation }));
+            let Pin { id, original, creation_time, .. } = pin;
+            return Ok(Some(Pinned {
+                key: key.to_owned(),
+                id,
+                original,
+                creation_time,
+                image,
+                generation,
+            }));
         }
         let image = Some(replay::load(directory).await?.to_checkpoint());
         let complete =

@@ -71,6 +71,8 @@ struct Slot {
 struct Users {
     /// Connections that have the disk, or wait for it.
     count: usize,
+    /// False while only the recovery of its journal has opened it.
+    has_had_client: bool,
     /// Cancelled when a connection arrives, so that a close does not keep it waiting for compaction.
     hurry: CancellationToken,
 }
@@ -204,7 +206,10 @@ impl Exports {
         let (user, address) =
             (client.user.as_deref().unwrap_or(self.client.user()), client.address);
         match &attached {
-            Ok(_) => tracing::info!(export, user, %address, "a client has attached a disk"),
+            Ok(attachment) => {
+                attachment.membership.slot.users.lock().has_had_client = true;
+                tracing::info!(export, user, %address, "a client has attached a disk");
+            }
             Err(error) => tracing::warn!(export, user, %address, %error, "failed to attach a disk"),
         }
         if let Some(audit) = &self.audit {
@@ -294,9 +299,10 @@ impl Exports {
 
     async fn close(self: Arc<Self>, key: SlotKey, slot: Arc<Slot>, hurry: CancellationToken) {
         let mut open = slot.open.lock().await;
+        let may_return = self.tasks.stop.is_cancelled() || !slot.users.lock().has_had_client;
         let is_unused = || slot.users.lock().count == 0;
         if let Some(disk) = open.take_if(|_| is_unused()).filter(|disk| !disk.has_failed())
-            && let Err(error) = disk.close(&hurry, self.tasks.stop.is_cancelled()).await
+            && let Err(error) = disk.close(&hurry, may_return).await
         {
             tracing::warn!(export = key.0.export, %error, "failed to close a disk; the cluster may lack the writes since its last flush");
         }

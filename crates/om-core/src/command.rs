@@ -280,7 +280,7 @@ pub fn apply(
         effect: None,
     };
     let operation = Operation::of_entry(request.cmd_type(), &tx);
-    let intent = operation.intent(&tx);
+    let intent = operation.intent(&request);
     let applied = match operation {
         Operation::Ozone(_) | Operation::Abort(_) => apply_to(&mut request, &mut tx),
         Operation::Extended(extended) => extended::apply(&extended, &mut tx),

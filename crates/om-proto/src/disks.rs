@@ -6,7 +6,9 @@ pub const DIRECTORY: &str = ".disks";
 pub const HEADER: &str = "header";
 /// `.disks/NAME/ID/writer` records who may write the disk.
 pub const CONTROL: &str = "writer";
-/// A property of those two keys, with the value [`mark`]. Only the clients of block volumes may change a disk that has it.
+/// `.disks/NAME/ID/deleting` exists while the disk is deleted.
+pub const DELETING: &str = "deleting";
+/// A property of the header and the control key, with the value [`mark`]. Only the clients of block volumes may change a disk that has it.
 pub const MARK: &str = "disk-bucket";
 /// Another property of theirs: the name under which the disk has its data. A renamed header keeps it.
 pub const HOME: &str = "disk-home";
@@ -53,4 +55,12 @@ impl DiskRequest {
             .into_iter()
             .find(|it| client_id.starts_with(it.prefix()))
     }
+}
+
+/// Ends the ids of our clients, which mark all their changes to disks.
+pub const CLIENT_SUFFIX: &str = "-ozonide";
+
+/// Whether a request may be from `ozone disk` or `ozone nbd` of data format 4, which have ids like those of Java's clients.
+pub fn may_be_unmarked(client_id: &str) -> bool {
+    client_id.starts_with("client-") && !client_id.ends_with(CLIENT_SUFFIX)
 }

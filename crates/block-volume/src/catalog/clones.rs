@@ -81,7 +81,12 @@ impl Disks {
         let clone = self.create_header(name, ancestors.collect()).await?;
         let pinned = async {
             let image = snapshot.as_mut().map(|pinned| std::mem::take(&mut pinned.image));
-            let pin = Pin { id: clone.header.id.clone(), creation_time: format::now_ms(), image };
+            let pin = Pin {
+                id: clone.header.id.clone(),
+                creation_time: format::now_ms(),
+                image,
+                original: None,
+            };
             let pinned = pins::create(&parent, &pin_key(&parent, &clone), pin).await?;
             // If the source still exists now, nothing of it was deleted before the pin was there.
             let is_deleted = optional(self.store.status(&parent.key(DELETING)).await)?.is_some()

@@ -4,6 +4,7 @@
 //!  "rbd diff v1\n" | f NAME | t NAME | s SIZE | w OFFSET LENGTH DATA … | z OFFSET LENGTH … | e          (little-endian)
 //! ```
 //! A name has a length of 32 bits, and the numbers have 64. `f` is the snapshot that the stream starts from, and `t` the one it leads to.
+//! Names can come back, so an earlier `t` record has the ids of both snapshots. Other readers keep only the last one.
 
 use std::io::{self, Read, Write};
 
@@ -12,7 +13,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use rangemap::RangeMap;
 use tokio_util::sync::CancellationToken;
 
-use super::exclusive::{Exclusive, await_unused};
+use super::exclusive::{Exclusive, await_unused, without_force};
 use super::{Disks, TRANSFERS_IN_FLIGHT, check_size, read_snapshot, snapshot_key};
 use crate::disk::{Disk, OpenOptions};
 use crate::error::{DiskError, Result, optional};
@@ -21,6 +22,8 @@ use crate::layout::{Directory, check_name};
 use crate::{reading, replay};
 
 const MAGIC: &[u8; 12] = b"rbd diff v1\n";
+/// Begins the name `ozonide-ids.FROM.TO`.
+const IDS: &str = "ozonide-ids.";
 const PIECE_BYTES: u64 = 4 << 20;
 
 /// A range of a disk that was written or trimmed.
@@ -57,11 +60,22 @@ fn changes(from: &Image, to: &Image) -> Vec<ChangedExtent> {
         .collect()
 }
 
-/// An empty image for `None`.
-async fn image_of(directory: &Directory, snapshot: Option<&str>) -> Result<Image> {
-    let Some(snapshot) = snapshot else { return Ok(Image::default()) };
-    check_name("snapshot", snapshot)?;
-    read_snapshot(directory, snapshot).await?.to_image(directory)
+/// One of the two snapshots of a diff.
+#[derive(Default)]
+struct Side {
+    image: Image,
+    /// It is the same in all imported copies.
+    id: String,
+}
+
+impl Side {
+    /// An empty one for `None`.
+    async fn read(directory: &Directory, snapshot: Option<&str>) -> Result<Self> {
+        let Some(snapshot) = snapshot else { return Ok(Self::default()) };
+        check_name("snapshot", snapshot)?;
+        let pinned = read_snapshot(directory, snapshot).await?;
+        Ok(Self { image: pinned.to_image(directory)?, id: pinned.original.unwrap_or(pinned.id) })
+    }
 }
 
 fn malformed(reason: impl std::fmt::Display) -> DiskError {
@@ -73,6 +87,8 @@ struct DiffReader<'a> {
     input: &'a mut dyn Read,
     from: Option<String>,
     to: Option<String>,
+    /// Of those two snapshots.
+    ids: Option<(String, String)>,
     size: Option<u64>,
     /// Of the next record.
     tag: u8,
@@ -80,7 +96,7 @@ struct DiffReader<'a> {
 
 impl<'a> DiffReader<'a> {
     fn new(input: &'a mut dyn Read) -> Result<Self> {
-        let mut reader = Self { input, from: None, to: None, size: None, tag: 0 };
+        let mut reader = Self { input, from: None, to: None, ids: None, size: None, tag: 0 };
         if reader.array()? != *MAGIC {
             return Err(malformed(
                 "it does not begin with \"rbd diff v1\"; if it is compressed, decompress it first",
@@ -90,7 +106,14 @@ impl<'a> DiffReader<'a> {
             [reader.tag] = reader.array()?;
             match reader.tag {
                 b'f' => reader.from = Some(reader.name()?),
-                b't' => reader.to = Some(reader.name()?),
+                b't' => {
+                    let earlier = std::mem::take(&mut reader.to).unwrap_or_default();
+                    let ids = earlier.strip_prefix(IDS).and_then(|ids| ids.split_once('.'));
+                    (reader.ids, reader.to) = (
+                        ids.map(|(from, to)| (from.to_owned(), to.to_owned())),
+                        Some(reader.name()?),
+                    );
+                }
                 b's' => reader.size = Some(reader.number()?),
                 _ => return Ok(reader),
             }
@@ -154,7 +177,10 @@ impl Disks {
         to: &str,
     ) -> Result<Vec<ChangedExtent>> {
         let directory = Directory::find(&self.store, name).await?;
-        Ok(changes(&image_of(&directory, from).await?, &image_of(&directory, Some(to)).await?))
+        Ok(changes(
+            &Side::read(&directory, from).await?.image,
+            &Side::read(&directory, Some(to)).await?.image,
+        ))
     }
 
     /// Writes those changes with their data. It blocks while it writes to `output`.
@@ -166,11 +192,15 @@ impl Disks {
         output: &mut dyn Write,
     ) -> Result<()> {
         let directory = &Directory::find(&self.store, name).await?;
-        let image = &image_of(directory, Some(to)).await?;
-        let changes = changes(&image_of(directory, from).await?, image);
+        let (start, end) =
+            (Side::read(directory, from).await?, Side::read(directory, Some(to)).await?);
+        let (image, ids) = (&end.image, format!("{IDS}{}.{}", start.id, end.id));
+        let changes = changes(&start.image, image);
         let failed = |error| DiskError::Invalid(format!("failed to write the diff: {error}"));
         let mut head = MAGIC.to_vec();
-        for (tag, name) in from.map(|from| (b'f', from)).into_iter().chain([(b't', to)]) {
+        for (tag, name) in
+            from.map(|from| (b'f', from)).into_iter().chain([(b't', ids.as_str()), (b't', to)])
+        {
             head.put_u8(tag);
             head.put_u32_le(name.len() as u32);
             head.put_slice(name.as_bytes());
@@ -222,9 +252,16 @@ impl Disks {
         {
             return Err(DiskError::AlreadyExists(format!("snapshot {name}@{to}")));
         }
-        let start = image_of(&directory, diff.from.as_deref()).await?;
+        let start = Side::read(&directory, diff.from.as_deref()).await?;
+        if let (Some(from), Some((id, _))) = (&diff.from, &diff.ids)
+            && *id != start.id
+        {
+            return Err(DiskError::Invalid(format!(
+                "the diff starts from another snapshot than {name}@{from}: one of them was taken again, or belongs to another disk"
+            )));
+        }
         let check_start = |current: &Image| match &diff.from {
-            _ if current.extents == start.extents => Ok(()),
+            _ if current.extents == start.image.extents => Ok(()),
             Some(from) => Err(DiskError::Invalid(format!(
                 "disk {name} has changed since the snapshot {from}, from which the diff starts; see `ozone disk rollback`"
             ))),
@@ -232,9 +269,9 @@ impl Disks {
                 "disk {name} is not empty, and the diff has a whole disk; name a new one"
             ))),
         };
-        await_unused(&directory, false).await?;
+        await_unused(&directory, false).await.map_err(without_force)?;
         check_start(&replay::load(&directory).await?)?;
-        let exclusive = Exclusive::take(&directory, false, None).await?;
+        let exclusive = Exclusive::take(&directory, false, None).await.map_err(without_force)?;
         check_start(&exclusive.image)?;
         exclusive.resize(size).await?;
         let disk =
@@ -243,7 +280,7 @@ impl Disks {
         let applied = diff.apply_to(&disk).await;
         applied.and(disk.close(&CancellationToken::new(), false).await)?;
         match &diff.to {
-            Some(to) => self.snapshot(name, to).await,
+            Some(to) => self.take_snapshot(name, to, diff.ids.clone().map(|(_, to)| to)).await,
             None => Ok(()),
         }
     }

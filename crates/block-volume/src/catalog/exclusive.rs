@@ -20,9 +20,20 @@ use crate::{Token, takeover};
 pub const CLOSE_PAUSE: Duration = Duration::from_millis(100);
 pub const CLOSE_CHECKS: usize = 30;
 
+const OR_FORCE: &str = ", or add --force";
+
+/// For a command that has no such flag.
+pub fn without_force(error: DiskError) -> DiskError {
+    if let DiskError::Invalid(message) = &error {
+        DiskError::Invalid(message.replace(OR_FORCE, ""))
+    } else {
+        error
+    }
+}
+
 fn in_use(disk: &str) -> DiskError {
     DiskError::Invalid(format!(
-        "disk {disk} is in use, or its server failed while it was; disconnect its clients, or add --force"
+        "disk {disk} is in use, or its server failed while it was; disconnect its clients{OR_FORCE}"
     ))
 }
 
@@ -30,7 +41,7 @@ fn in_use(disk: &str) -> DiskError {
 fn check_unused(disk: &str, control: &Control) -> Result<()> {
     if control.token.is_some() {
         let message = format!(
-            "disk {disk} is attached; stop its client and run `ozone disk detach`, or add --force"
+            "disk {disk} is attached; stop its client and run `ozone disk detach`{OR_FORCE}"
         );
         return Err(DiskError::Invalid(message));
     }
@@ -73,7 +84,8 @@ async fn claim(directory: &Directory, force: bool, token: Option<Token>) -> Resu
     let claim = |key: ControlKey| {
         key.check_exists(directory)?;
         if !force && key.control.writer != writer {
-            check_unused(&directory.name, &key.control)?;
+            let is_in_use = key.control.is_in_use || key.control.expects_client;
+            check_unused(&directory.name, &Control { is_in_use, ..key.control })?;
         }
         let requires_token = key.control.requires_token || token.is_some();
         Ok(Control {
@@ -81,6 +93,7 @@ async fn claim(directory: &Directory, force: bool, token: Option<Token>) -> Resu
             token,
             requires_token,
             is_in_use: false,
+            expects_client: false,
             journal: None,
             ..key.control
         })
@@ -100,6 +113,10 @@ impl<'a> Exclusive<'a> {
     /// Takes a disk that is unused, or any if `force` is set. Its attachment is replaced by `token`.
     pub async fn take(directory: &'a Directory, force: bool, token: Option<Token>) -> Result<Self> {
         await_unused(directory, force).await?;
+        if !force && control::read(directory).await?.control.expects_client {
+            // It may just have come and gone.
+            sleep(crate::disk::POLL_INTERVAL).await;
+        }
         let mut replay = Replay::load(directory, &control::read(directory).await?.control).await?;
         let writer = claim(directory, force, token).await?;
         takeover::fence(directory, writer, &mut replay).await?;

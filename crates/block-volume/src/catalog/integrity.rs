@@ -116,7 +116,12 @@ async fn pin_again(directory: &Directory) -> Result<()> {
     };
     let segments = inherited_segments(directory).await?.into_iter().map(segment).collect();
     let image = Some(Checkpoint { segments, ..Checkpoint::default() });
-    let pin = Pin { id: directory.header.id.clone(), creation_time: format::now_ms(), image };
+    let pin = Pin {
+        id: directory.header.id.clone(),
+        creation_time: format::now_ms(),
+        image,
+        original: None,
+    };
     pins::create(&parent, &pin_key(&parent, directory), pin).await.map(drop)
 }
 

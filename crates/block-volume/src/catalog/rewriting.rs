@@ -1,6 +1,6 @@
 //! Changes the size, the content or the name of a disk.
 
-use super::exclusive::Exclusive;
+use super::exclusive::{Exclusive, await_release};
 use super::{Disks, check_size, exists, read_snapshot};
 use crate::control::{self, ControlKey};
 use crate::disk::POLL_INTERVAL;
@@ -24,6 +24,12 @@ pub struct ResizeOptions {
 /// Gives a disk of data format 4 its control key. A server of that format would stop, so the disk must be unused.
 pub async fn upgrade(directory: &Directory, force: bool) -> Result<()> {
     if control::read(directory).await?.is_blank {
+        if !force && let Err(DiskError::Invalid(_)) = await_release(directory).await {
+            return Err(DiskError::Invalid(format!(
+                "disk {} is in use through a server of an earlier release; upgrade that first, or disconnect its clients",
+                directory.name
+            )));
+        }
         Exclusive::take(directory, force, None).await?.close().await?;
     }
     directory.upgrade_header().await

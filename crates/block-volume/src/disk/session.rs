@@ -201,7 +201,9 @@ impl Session {
                 return self.update_control(record_end).await.map(drop);
             }
             let control = self.update_control(|key| Ok(key.control)).await?;
-            if is_exact || control.log_end > next {
+            // A server of data format 4 does not record the end.
+            let is_unrecorded = directory.is_legacy() && control.writer == 0;
+            if is_exact || is_unrecorded || control.log_end > next {
                 self.adopt(self.catch_up().await?)
             } else {
                 Ok(())
@@ -283,7 +285,13 @@ impl Session {
             other @ Some(_) if other != journal && control.token.is_some() => {
                 Err(DiskError::Fenced)
             }
-            _ => Ok(Control { writer: *writer, is_in_use: true, journal, ..control }),
+            _ => Ok(Control {
+                writer: *writer,
+                is_in_use: true,
+                expects_client: false,
+                journal,
+                ..control
+            }),
         };
         self.update_control(claim).await?;
         let is_over_quota = takeover::fence(directory, *writer, &mut replay).await?;
@@ -312,8 +320,18 @@ impl Session {
     }
 
     /// Stores all writes, and records that the disk has no client. Returns whether the session was its writer.
-    pub async fn release(&self) -> Result<bool> {
+    pub async fn release(&self, may_return: bool) -> Result<bool> {
         if self.log.lock()?.role == Role::Reader {
+            // The client that the last server left is taken to be the one that has gone.
+            if self.log.lock()?.expects_client && !may_return {
+                let _turn = self.turn.lock().await;
+                if let Err(error) = self
+                    .update_control(|key| Ok(Control { expects_client: false, ..key.control }))
+                    .await
+                {
+                    tracing::debug!(%error, "failed to release a disk after a reader");
+                }
+            }
             return Ok(false);
         }
         let turn = self.turn.lock().await;
@@ -329,6 +347,7 @@ impl Session {
             let own = key.of_writer(self.log.writer);
             Ok(own.map_or(key.control, |it| Control {
                 is_in_use: false,
+                expects_client: may_return && !it.requires_token,
                 journal: None,
                 log_end: next.max(it.log_end),
                 ..it

@@ -22,7 +22,7 @@ pub(crate) enum Protection {
 /// The rejection of a change to `name`.
 pub(crate) fn rejection(name: &str) -> Failure {
     let message = format!(
-        "Cannot change {name}: it belongs to a block volume. Use `ozone disk` to delete, rename or roll back a disk"
+        "Cannot change {name}: it belongs to a block volume. Use `ozone disk` of the Ozone Manager's release to delete, rename or roll back a disk"
     );
     Failure::new(Status::PermissionDenied, message)
 }
@@ -92,7 +92,7 @@ impl DiskKeys<'_> {
         Ok(is_protected(HEADER)? || self.any_directory(&path, is_protected)?)
     }
 
-    fn file(&self, disk: &str, child: &str) -> Result<Option<KeyInfo>, Failure> {
+    pub fn file(&self, disk: &str, child: &str) -> Result<Option<KeyInfo>, Failure> {
         let leaf = self.bucket.leaf(self.ns, &format!("{DIRECTORY}/{disk}/{child}"))?;
         Ok(if let Leaf::File(file) = leaf { Some(file) } else { None })
     }

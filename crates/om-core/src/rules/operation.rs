@@ -4,6 +4,7 @@
 //! so a new operation does not compile without its name, feature level, permissions (`rights/needs.rs`) and handler.
 
 use om_proto::abort::Abort;
+use om_proto::disks::{DiskRequest, may_be_unmarked};
 use om_proto::extended::{CARRIER, Extended};
 use om_proto::{OmRequest, Status, Type};
 
@@ -123,18 +124,21 @@ impl Operation {
     }
 
     /// What the integrity checks at the end of its transaction allow it.
-    pub(crate) fn intent(&self, tx: &Transaction<'_, '_>) -> Intent {
+    pub(crate) fn intent(&self, request: &OmRequest) -> Intent {
         let restores = matches!(self.extended(), Some(Extended::Restore(_)));
         Intent {
             overwrites: restores
                 || matches!(self, Self::Ozone(Type::CommitKey | Type::CompleteMultiPartUpload)),
             reads_snapshots: restores || matches!(self, Self::SnapshotStep(_)),
             disks: match self {
-                _ if tx.ns.disk_request.is_some() => DiskAccess::Any,
+                _ if DiskRequest::of(&request.client_id).is_some() => DiskAccess::Any,
                 Self::ConversionStep(_)
                 | Self::SnapshotStep(_)
                 | Self::Ozone(Type::PurgeDirectories) => DiskAccess::Any,
-                Self::Ozone(Type::CommitKey | Type::DeleteKeys) if !tx.is_s3 => {
+                Self::Ozone(Type::CommitKey | Type::DeleteKeys)
+                    if request.s3_authentication.is_none()
+                        && may_be_unmarked(&request.client_id) =>
+                {
                     DiskAccess::Unmarked
                 }
                 _ => DiskAccess::None,

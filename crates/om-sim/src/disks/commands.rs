@@ -23,6 +23,10 @@ impl Run {
     /// The few names come back with other content.
     pub(super) async fn snapshot(&mut self) -> Result<()> {
         let snapshot = format!("s{}", self.rng.below(3));
+        self.take_snapshot(snapshot).await
+    }
+
+    async fn take_snapshot(&mut self, snapshot: String) -> Result<()> {
         self.remove_snapshot(&snapshot).await?;
         match self.disks.snapshot(&self.name(), &snapshot).await {
             Err(DiskError::QuotaExceeded(_)) if self.has_quota => return Ok(()),
@@ -147,6 +151,16 @@ impl Run {
             self.disks.export_diff(&self.name(), from.replace(to.as_str()), to, &mut diff).await?;
             self.disks.import_diff("backup", &mut &diff[..]).await?;
             History::of(content).check(&self.read_as_other(&format!("backup@{to}")).await?)?;
+        }
+        if let Some(last) = from {
+            self.write().await?;
+            self.take_snapshot(last.to_owned()).await?;
+            self.take_snapshot("next".to_owned()).await?;
+            let mut diff = Vec::new();
+            self.disks.export_diff(&self.name(), from, "next", &mut diff).await?;
+            self.remove_snapshot("next").await?;
+            let imported = self.disks.import_diff("backup", &mut &diff[..]).await;
+            ensure!(imported.is_err(), "a diff was applied to another snapshot of the same name");
         }
         for name in snapshots
             .keys()

@@ -33,7 +33,14 @@ impl Run {
     }
 
     pub(super) async fn restart_server(&mut self) -> Result<()> {
-        Ok(self.subject().guest.server.restart(Ending::Shutdown).await?)
+        self.write().await?;
+        self.subject().guest.server.restart(Ending::Shutdown).await?;
+        // The guest has no connection now, but still owns the disk.
+        ensure!(
+            self.disks.rename(&self.name(), "other", false).await.is_err(),
+            "a disk was renamed under its guest"
+        );
+        Ok(())
     }
 
     /// The server's machine reboots, or its address moves to the other server. A guest with a token gets an error, or loses nothing.
@@ -87,7 +94,7 @@ impl Run {
         }
         match self.rng.below(4) {
             0 => self.kill_server().await?,
-            1 => self.write().await.and(self.restart_server().await)?,
+            1 => self.restart_server().await?,
             _ => self.write().await?,
         }
         self.verify().await?;

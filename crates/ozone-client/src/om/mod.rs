@@ -17,6 +17,7 @@ use hadoop_rpc::client::{CallError, CallId, ClientSettings as RpcSettings, RpcCl
 use hdds_client::RpcTransport;
 use hdds_client::addresses::om_services;
 use hdds_client::leader_search::{self, LeaderSearch};
+use om_proto::disks::CLIENT_SUFFIX;
 use om_proto::disks::DiskRequest;
 use om_proto::extended::{self, Extended};
 use om_proto::{
@@ -237,7 +238,10 @@ impl OmClient {
                 follower_reads: AtomicBool::new(
                     conf.boolean("ozone.client.follower.read.enabled", true)?,
                 ),
-                name: format!("client-{:012X}", rand::random::<u64>() & 0xffff_ffff_ffff),
+                name: format!(
+                    "client-{:012X}{CLIENT_SUFFIX}",
+                    rand::random::<u64>() & 0xffff_ffff_ffff
+                ),
                 settings: settings.clone(),
                 observer: RwLock::new(None),
                 pipeline_timeout: RwLock::new(ALLOCATION_TIMEOUT),

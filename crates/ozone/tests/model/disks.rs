@@ -17,14 +17,31 @@ const SECTOR: usize = 512;
 fn aim(operation: &mut Operation, names: &[&'static str]) -> bool {
     use Operation::*;
     let rename = |name: &mut &'static str| {
-        *name = FILES.iter().chain(&DIRECTORIES).zip(names).find(|(own, _)| *own == name).map_or(*name, |(_, new)| *new);
+        *name = FILES
+            .iter()
+            .chain(&DIRECTORIES)
+            .zip(names)
+            .find(|(own, _)| *own == name)
+            .map_or(*name, |(_, new)| *new);
     };
     match operation {
-        Copy { from, version: None, to, .. } | Rename(from, to) | Replace(from, to) | RenameDirectory(from, to) => {
+        Copy { from, version: None, to, .. }
+        | Rename(from, to)
+        | Replace(from, to)
+        | RenameDirectory(from, to) => {
             [from, to].into_iter().for_each(rename);
         }
-        Put(name, ..) | Delete(name) | DeleteRecursively(name) | MakeDirectory(name) | Rewrite(name) | SetTimes(name)
-        | SetTagged(name, _) | SetPublic(name, _) | AddKeyAcl(name, ..) | RestoreSnapshot(_, Some(name)) | Expire { prefix: name, .. } => rename(name),
+        Put(name, ..)
+        | Delete(name)
+        | DeleteRecursively(name)
+        | MakeDirectory(name)
+        | Rewrite(name)
+        | SetTimes(name)
+        | SetTagged(name, _)
+        | SetPublic(name, _)
+        | AddKeyAcl(name, ..)
+        | RestoreSnapshot(_, Some(name))
+        | Expire { prefix: name, .. } => rename(name),
         BeginUpload(name, _, properties) => {
             rename(name);
             *properties = Properties::default();
@@ -33,7 +50,12 @@ fn aim(operation: &mut Operation, names: &[&'static str]) -> bool {
             rename(name);
             *version = None;
         }),
-        SetBucketRights(_) | SetVersioning(_) | CreateSnapshot(_) | DeleteSnapshot(_) | RestoreSnapshot(..) | Convert { .. } => {}
+        SetBucketRights(_)
+        | SetVersioning(_)
+        | CreateSnapshot(_)
+        | DeleteSnapshot(_)
+        | RestoreSnapshot(..)
+        | Convert { .. } => {}
         _ => return false,
     }
     true
@@ -52,9 +74,18 @@ async fn run(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
     disk.write(0, expected.clone().into()).await?;
     disk.flush().await?;
     disks.snapshot("vm", "first").await?;
-    let log = store.list(&format!("{home}log/"), "").await?.keys.pop().context("the log is empty")?.0;
+    let log =
+        store.list(&format!("{home}log/"), "").await?.keys.pop().context("the log is empty")?.0;
     let key = |child: &str| &*format!("{home}{child}").leak();
-    let files = ["a", ".disks/vm/header", key("writer"), key(&format!("log/{log}")), key("log/0000000000000018"), key("checkpoints/0000000000000000"), key("snapshots/first")];
+    let files = [
+        "a",
+        ".disks/vm/header",
+        key("writer"),
+        key(&format!("log/{log}")),
+        key("log/0000000000000018"),
+        key("checkpoints/0000000000000000"),
+        key("snapshots/first"),
+    ];
     let names = [&files[..], &["a/", ".disks/", key("log/"), ".disks/vm/"]].concat();
 
     for mut step in run.steps {
@@ -64,7 +95,12 @@ async fn run(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
         let outcomes = Box::pin(session.execute(&step, &model)).await?;
         if let (Operation::BeginUpload(name, ..), [Ok(())]) = (&step.operation, &outcomes[..]) {
             let (id, parts) = &session.uploads[name];
-            session.s3(step.caller, http::Method::POST, name).query("uploadId", id).body(parts.clone()).send().await?;
+            session
+                .s3(step.caller, http::Method::POST, name)
+                .query("uploadId", id)
+                .body(parts.clone())
+                .send()
+                .await?;
         }
         let data = Bytes::from(vec![step.variation as u8; SECTOR]);
         let checked = async {
@@ -72,8 +108,15 @@ async fn run(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
             disk.flush().await?;
             expected.extend(data);
             let reader = disks.find(&name).await?.open(OpenOptions::default()).await?;
-            ensure!(reader.read(0, expected.len() as u32).await? == expected, "the disk has other bytes");
-            ensure!(disks.check("vm").await? == [] && disks.snapshot_names("vm").await? == ["first"], "the disk lacks keys");
+            ensure!(
+                reader.read(0, expected.len() as u32).await? == expected,
+                "the disk has other bytes"
+            );
+            ensure!(
+                disks.check("vm").await?.is_empty()
+                    && disks.snapshot_names("vm").await? == ["first"],
+                "the disk lacks keys"
+            );
             Ok(())
         };
         Box::pin(checked).await.with_context(|| format!("after {step:?} returned {outcomes:?}"))?;
@@ -86,6 +129,8 @@ async fn no_api_harms_a_disk() {
     let cluster = Cluster::start().await.unwrap();
     let first = crate::setting("MODEL_SEED").unwrap_or(0);
     for seed in first..first + crate::setting("MODEL_RUNS").unwrap_or(9) {
-        Box::pin(run(&cluster, seed)).await.unwrap_or_else(|error| panic!("MODEL_SEED={seed}: {error:#}"));
+        Box::pin(run(&cluster, seed))
+            .await
+            .unwrap_or_else(|error| panic!("MODEL_SEED={seed}: {error:#}"));
     }
 }

@@ -155,14 +155,19 @@ async fn every_api_agrees_with_the_model_while_the_datanodes_stop_in_turn() {
     for seed in first..first + setting("MODEL_RUNS").unwrap_or(5) {
         let (mut run, datanode) = (generate::run(seed), format!("dn{}", 1 + seed % 5));
         // These write erasure-coded keys or a single replica, which need every datanode.
-        run.steps.retain(|it| !matches!(it.operation, Operation::Convert { .. } | Operation::Rewrite(_)));
-        let (mut session, mut model) = (Session::open(&cluster, &run).await.unwrap(), Model::new(&run));
+        run.steps.retain(|it| {
+            !matches!(it.operation, Operation::Convert { .. } | Operation::Rewrite(_))
+        });
+        let (mut session, mut model) =
+            (Session::open(&cluster, &run).await.unwrap(), Model::new(&run));
         for (index, step) in run.steps.iter().enumerate() {
             if index == 8 || index == 24 {
                 Box::pin(cluster.local.switch(&datanode, index == 24)).await.unwrap();
             }
             let taken = Box::pin(take_step(&mut session, &mut model, step)).await;
-            taken.unwrap_or_else(|error| panic!("MODEL_SEED={seed}: step {index}, {step:?}: {error:#}"));
+            taken.unwrap_or_else(|error| {
+                panic!("MODEL_SEED={seed}: step {index}, {step:?}: {error:#}")
+            });
         }
     }
 }

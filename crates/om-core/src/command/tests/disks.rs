@@ -16,7 +16,7 @@ const LAYOUTS: [BucketLayoutProto; 3] = [
 ];
 
 fn sent_as(kind: Option<DiskRequest>, request: OmRequest) -> OmRequest {
-    OmRequest { client_id: format!("{}client", kind.map_or("", DiskRequest::prefix)), ..request }
+    OmRequest { client_id: format!("{}client-1", kind.map_or("", DiskRequest::prefix)), ..request }
 }
 
 fn delete_batch(keys: &[&str]) -> OmRequest {
@@ -31,12 +31,12 @@ fn delete_batch(keys: &[&str]) -> OmRequest {
             delete_keys,
             ..Default::default()
         })),
-        ..kind(Type::DeleteKeys)
+        ..sent_as(None, kind(Type::DeleteKeys))
     }
 }
 
 impl Om {
-    /// `None` stands for any other client, and for the servers of data format 4.
+    /// `None` stands for a Java client, and for the servers of data format 4.
     fn put_as(&mut self, kind: Option<DiskRequest>, key: &str, size: u64) -> Status {
         let mut create = sent_as(kind, create_key(key, size));
         let mark = kind.map(|_| KeyValue { key: MARK.into(), value: Some("vol/buck".into()) });
@@ -149,4 +149,20 @@ fn a_disk_may_exceed_a_quota_only_on_request_and_by_a_bounded_reserve() {
         put(DiskRequest::WithReserve, 3),
     ];
     assert_eq!(statuses, [Status::QuotaExceeded, Status::Ok, Status::QuotaExceeded]);
+}
+
+#[test]
+fn the_first_batch_of_a_recursive_deletion_is_rejected_for_a_disk_of_data_format_4() {
+    for layout in LAYOUTS {
+        let mut om = Om::with_disk(layout, None);
+        let [older, newest, deleting] =
+            ["checkpoints/1", "checkpoints/2", "deleting"].map(|it| CONTROL.replace("writer", it));
+        om.put(&older, 1);
+        om.put(&newest, 1);
+        om.rejected(delete_batch(&[&older, &newest, LOG]));
+        om.rejected(OmRequest { client_id: "client-1-ozonide".into(), ..delete_batch(&[LOG]) });
+        om.ok(delete_batch(&[&older, LOG]));
+        om.put(&deleting, 1);
+        om.ok(delete_batch(&[&newest]));
+    }
 }

@@ -1,6 +1,8 @@
 //! Rejects a transaction that would harm a block volume. Unlike the other checks, this one is expected to fail: no handler knows disks.
 
-use om_proto::disks::{DIRECTORY, HEADER};
+use std::ops::ControlFlow;
+
+use om_proto::disks::{DELETING, DIRECTORY, HEADER};
 use om_proto::{BucketInfo, Status};
 
 use super::{Intent, text};
@@ -18,7 +20,7 @@ use crate::rules::key_table::COPYING;
 pub(crate) enum DiskAccess {
     #[default]
     None,
-    /// It has a type with which the servers of data format 4 change their disks.
+    /// It may be from a server or command of data format 4.
     Unmarked,
     /// A client of block volumes has sent it, or it keeps the content of every visible key.
     Any,
@@ -44,7 +46,7 @@ pub(super) fn check(
             Some(Protection::Partial) if change.old.is_none() || name.ends_with(COPYING) => false,
             Some(Protection::Partial) => {
                 intent.disks == DiskAccess::None
-                    || !is_routine(change, &name, named().nth(1).is_none())
+                    || !is_routine(disks, change, &name, named().nth(1).is_none())?
             }
             None => change.role == Role::Directory && disks.is_above_disk(&name)?,
         };
@@ -90,14 +92,34 @@ fn keeps_content(change: &ChangedRow) -> Result<bool, Failure> {
     Ok(old == new)
 }
 
-/// Whether a server or command of data format 4 makes such a change. It deletes a header alone, and never overwrites that or the log.
-fn is_routine(change: &ChangedRow, name: &str, is_alone: bool) -> bool {
-    let mut parts = name.split('/').skip(2);
-    match (parts.next(), parts.next()) {
+/// Whether a server or command of data format 4 makes such a change. A recursive deletion begins with the newest checkpoint.
+fn is_routine(
+    disks: DiskKeys<'_>,
+    change: &ChangedRow,
+    name: &str,
+    is_alone: bool,
+) -> Result<bool, Failure> {
+    let is_removed = change.new.is_none();
+    Ok(match Vec::from_iter(name.split('/'))[..] {
         _ if change.role == Role::Directory || name.ends_with('/') => false,
-        (Some(HEADER), _) => change.new.is_none() && is_alone,
-        (_, child) => change.new.is_none() || child != Some("log"),
-    }
+        [_, _, HEADER] => is_removed && is_alone,
+        [_, _, _, "log", ..] => is_removed,
+        [_, disk, id, "checkpoints", leaf] if is_removed => {
+            let (siblings, mut has_newer) =
+                (&change.row[..change.row.len().saturating_sub(leaf.len())], false);
+            disks.ns.scan_prefix(
+                change.slot,
+                siblings,
+                Some(&[&change.row[..], &[0]].concat()),
+                &mut |_, _| {
+                    has_newer = true;
+                    ControlFlow::Break(())
+                },
+            )?;
+            has_newer || disks.file(disk, &format!("{id}/{DELETING}"))?.is_some()
+        }
+        _ => !is_removed || is_alone,
+    })
 }
 
 /// The feature of a bucket with which a disk cannot be written.
