@@ -15,27 +15,7 @@ from small_disks import MB, SmallDisks, small_disks
 
 CYCLES = 5
 DISK_BYTES = 96 * MB
-SMdef frozen_disk_avoided(options: Options) -> str:
-    """Erasure-coded writes need every datanode of a block group. They avoid a frozen disk, and `status` reports when too few are left."""
-    disks = [f"dn{number}/hdds" for number in range(1, 7)]
-    with small_disks(options, disks, 4096 * MB, len(disks), {"ozone.scm.container.size": "64MB"}) as it:
-        it.serve("--type", "EC", "--replication", "rs-3-2-1024k")
-        it.slowest_write([4 * MB], 1)
-        (sample := it.root / "sample").write_bytes(it.random.randbytes(4 * MB))
-        groups = (row["nodes"] for row in it.admin.query("pipeline", "list", "--json", "--state", "OPEN") if len(row["nodes"]) == 5)
-        first, second, *_ = map(it.admin.name, next(groups))
-        with frozen(it.disks.points[f"{first}/hdds"]):
-            noticing = it.slowest_write([4 * MB], 15)
-            # Each command is a new client, which knows nothing of the disk.
-            later = max(seconds_of(lambda: it.admin.run("sh", "key", "put", f"/s3v{S3_BUCKET}/new", sample)) for _ in range(10))
-            require(later <= WRITE_SECONDS_MAX, f"a write took {later:.1f} s")
-            with frozen(it.disks.points[f"{second}/hdds"]):
-                it.until("status reports it", lambda: not it.put(4 * MB) and "no writable pipeline for" in it.problems(), it.problems)
-        it.until("writes resume", lambda: it.put(4 * MB), it.describe)
-        return f"the slowest write took {noticing:.1f} s, and later {later:.1f} s; {it.verify()}"
-
-
-ALL = [60_000, 60_000, 45_000, 700]
+SMALL = [60_000, 60_000, 45_000, 700]
 LARGE = [300_000, 1_000_000, 2_500_000]
 MIXED = [10_000, 10_000, 200_000, 200_000]
 # Space is handed out in containers, each a tenth of a disk.
