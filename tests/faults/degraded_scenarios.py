@@ -189,4 +189,13 @@ def unwritten_block(options: Options) -> str:
     return "recovered"
 
 
-ALL = (short_timeouts, survivors_restart, lagging_survivor, lagging_member, lagging_member_moves, closing_container, unwritten_block, default_timeouts)
+ALL = (
+    short_timeouts,
+    survivors_restart,
+    lagging_survivor,
+    lagging_member,
+    lagging_member_moves,
+    closing_container,
+    unwritten_block,
+    default_timeouts,
+)
