@@ -89,7 +89,9 @@ fn snapshot_key(directory: &Directory, snapshot: &str) -> String {
 
 async fn read_snapshot(directory: &Directory, snapshot: &str) -> Result<Pinned> {
     let pinned = pins::read(directory, &snapshot_key(directory, snapshot)).await?;
-    pinned.ok_or_else(|| DiskError::NotFound(format!("snapshot {}@{snapshot}", directory.name)))
+    pinned
+        .filter(|it| !it.is_pending)
+        .ok_or_else(|| DiskError::NotFound(format!("snapshot {}@{snapshot}", directory.name)))
 }
 
 /// Replaces the name of a key by that of the disk or snapshot.
@@ -273,8 +275,12 @@ impl Disks {
     ) -> Result<()> {
         check_name("snapshot", snapshot)?;
         let directory = Directory::find(&self.store, name).await?;
-        let pin =
-            Pin { id: format::new_id(), creation_time: format::now_ms(), image: None, original };
+        let pin = Pin {
+            id: format::new_id(),
+            creation_time: format::now_ms(),
+            original,
+            ..Pin::default()
+        };
         let created = pins::create(&directory, &snapshot_key(&directory, snapshot), pin).await;
         created.map(drop).map_err(exists(format!("snapshot {name}@{snapshot}")))
     }

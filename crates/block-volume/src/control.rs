@@ -61,7 +61,10 @@ pub async fn read(directory: &Directory) -> Result<ControlKey> {
 
 pub async fn put(directory: &Directory, control: &Control, condition: Condition) -> Result<()> {
     let put = Put { note: Some(format::encode(control)), ..Put::new(Bytes::new(), condition) };
-    directory.store.put(&directory.key(CONTROL), put.with_reserve().marked()).await
+    directory
+        .store
+        .put(&directory.key(CONTROL), put.with_reserve().marked(directory.path.clone()))
+        .await
 }
 
 /// Stores what `change` makes of the current content, and returns that.

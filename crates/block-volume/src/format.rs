@@ -220,6 +220,9 @@ pub struct Pin {
     /// For an imported snapshot, the id of the original.
     #[prost(string, optional, tag = "4")]
     pub original: Option<String>,
+    /// Its creator has not confirmed it, so the map may be of any later time.
+    #[prost(bool, tag = "5")]
+    pub is_pending: bool,
 }
 
 pub fn encode(message: &impl Message) -> Bytes {

@@ -84,7 +84,7 @@ pub fn header_put(header: &Header, condition: Condition) -> Put {
         note: Some(frame.clone()).filter(|it| it.len() <= NOTE_BYTES_MAX),
         ..Put::new(frame, condition)
     }
-    .marked()
+    .marked(format!("{}/{}", header.home, header.id))
 }
 
 /// Sorts as the number does.

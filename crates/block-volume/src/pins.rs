@@ -3,7 +3,7 @@
 //! A pin is taken without the disk's writer, in two steps. It is created without a map, and then replaced by one with
 //! the map of a replay that began afterwards. Garbage collection lists the pins after its checkpoint is stored, so it
 //! either sees the pin, or the pin's replay starts from that checkpoint or a later one. Anyone who finds a pin without a
-//! map completes it, so an interrupted command blocks nothing.
+//! map completes it, so an interrupted command blocks nothing. It stays pending until its creator confirms it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,6 +29,7 @@ pub struct Pinned {
     pub creation_time: i64,
     pub image: Checkpoint,
     pub generation: u64,
+    pub is_pending: bool,
 }
 
 impl Pinned {
@@ -47,33 +48,51 @@ impl Pinned {
     }
 }
 
-/// Creates a pin with this map, or with the disk's current one.
+/// Creates a pin with this map, or with the disk's current one. It replaces a pending one.
 pub async fn create(directory: &Directory, key: &str, pin: Pin) -> Result<Pinned> {
-    directory.store.put(key, Put::new(format::encode(&pin), Condition::Absent)).await?;
-    let pinned = read(directory, key).await?.filter(|pinned| pinned.id == pin.id);
-    pinned.ok_or_else(|| DiskError::Store(format!("key {key} was deleted while it was created")))
+    let pin = Pin { is_pending: pin.image.is_none(), ..pin };
+    let pending = read(directory, key).await?.filter(|it| it.is_pending);
+    let condition = pending.map_or(Condition::Absent, |it| Condition::Generation(it.generation));
+    directory.store.put(key, Put::new(format::encode(&pin), condition)).await?;
+    let pinned =
+        complete(directory, key, Some(&pin.id)).await?.filter(|pinned| pinned.id == pin.id);
+    pinned.ok_or_else(|| {
+        DiskError::Store(format!("key {key} was deleted or replaced while it was created"))
+    })
 }
 
 /// Reads a pin, and completes it if it has no map yet.
 pub async fn read(directory: &Directory, key: &str) -> Result<Option<Pinned>> {
+    complete(directory, key, None).await
+}
+
+/// Also confirms the pin if it has the id `own`.
+async fn complete(directory: &Directory, key: &str, own: Option<&str>) -> Result<Option<Pinned>> {
     loop {
         let Some(object) = optional(directory.store.get(key).await)? else { return Ok(None) };
         let generation = object.generation;
         let pin: Pin = format::decode(key, &object.data)?;
-        if let Some(image) = pin.image {
-            let Pin { id, original, creation_time, .. } = pin;
-            return Ok(Some(Pinned {
-                key: key.to_owned(),
-                id,
-                original,
-                creation_time,
-                image,
-                generation,
-            }));
-        }
-        let image = Some(replay::load(directory).await?.to_checkpoint());
-        let complete =
-            Put::new(format::encode(&Pin { image, ..pin }), Condition::Generation(generation));
+        let is_pending = pin.is_pending && own != Some(&pin.id);
+        let image = match pin.image {
+            Some(image) if is_pending == pin.is_pending => {
+                let Pin { id, original, creation_time, .. } = pin;
+                return Ok(Some(Pinned {
+                    key: key.to_owned(),
+                    id,
+                    original,
+                    creation_time,
+                    image,
+                    generation,
+                    is_pending,
+                }));
+            }
+            Some(image) => Some(image),
+            None => Some(replay::load(directory).await?.to_checkpoint()),
+        };
+        let complete = Put::new(
+            format::encode(&Pin { image, is_pending, ..pin }),
+            Condition::Generation(generation),
+        );
         match directory.store.put(key, complete.with_reserve()).await {
             Ok(()) | Err(DiskError::AlreadyExists(_)) => {}
             Err(error) => return Err(error),

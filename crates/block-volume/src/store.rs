@@ -35,27 +35,27 @@ pub struct Put {
     pub note: Option<Bytes>,
     /// It may exceed the bucket's quotas by a reserve.
     pub uses_reserve: bool,
-    /// It makes the OM protect the disk.
-    pub is_marked: bool,
+    /// It makes the OM protect the disk whose data are in this `HOME/ID`.
+    pub mark: Option<String>,
 }
 
 impl Put {
     pub(crate) fn new(data: Bytes, condition: Condition) -> Self {
-        Self { pieces: vec![data], condition, note: None, uses_reserve: false, is_marked: false }
+        Self { pieces: vec![data], condition, note: None, uses_reserve: false, mark: None }
     }
 
     /// A log key. Its note is its writer.
     pub(crate) fn log_key(writer: Option<u64>, pieces: Vec<Bytes>) -> Self {
         let note = writer.map(|writer| writer.to_be_bytes().to_vec().into());
-        Self { pieces, condition: Condition::Absent, note, uses_reserve: false, is_marked: false }
+        Self { pieces, condition: Condition::Absent, note, uses_reserve: false, mark: None }
     }
 
     pub(crate) fn with_reserve(self) -> Self {
         Self { uses_reserve: true, ..self }
     }
 
-    pub(crate) fn marked(self) -> Self {
-        Self { is_marked: true, ..self }
+    pub(crate) fn marked(self, path: String) -> Self {
+        Self { mark: Some(path), ..self }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::Disks;
 use super::exclusive::{Exclusive, await_release};
+use super::integrity::pin_again;
 use crate::Token;
 use crate::control::{self, ControlKey};
 use crate::error::{DiskError, Result};
@@ -15,6 +16,7 @@ impl Disks {
         let (directory, token) =
             (Directory::find(&self.store, name).await?, Token(format::random_number()));
         self.store.check_suitable().await?;
+        pin_again(&directory).await?;
         Exclusive::take(&directory, force, Some(token)).await?.close().await?;
         Ok(token)
     }

@@ -85,7 +85,7 @@ impl Disks {
                 id: clone.header.id.clone(),
                 creation_time: format::now_ms(),
                 image,
-                original: None,
+                ..Pin::default()
             };
             let pinned = pins::create(&parent, &pin_key(&parent, &clone), pin).await?;
             // If the source still exists now, nothing of it was deleted before the pin was there.

@@ -6,6 +6,7 @@ use tokio::time::sleep;
 
 use super::clones::pins_of;
 use super::exclusive::{CLOSE_CHECKS, CLOSE_PAUSE, await_unused};
+use super::integrity::pin_clones_again;
 use super::{Disks, snapshot_key};
 use crate::disk::POLL_INTERVAL;
 use crate::error::{DiskError, Result, optional};
@@ -53,6 +54,8 @@ impl Disks {
             }
             found => found?,
         };
+        let (disks, is_complete) = self.scan().await?;
+        pin_clones_again(&directory, &disks).await?;
         if let Some(snapshot) = &name.snapshot {
             let key = snapshot_key(&directory, snapshot);
             optional(self.store.status(&key).await)?
@@ -60,7 +63,6 @@ impl Disks {
             self.store.delete(vec![key]).await?;
             return garbage::collect_unpinned(&directory).await;
         }
-        let (disks, is_complete) = self.scan().await?;
         // A header that was copied or restored is a second name of the same disk.
         if disks.iter().any(|it| it.path == directory.path && it.name != directory.name) {
             return self.remove_name(&directory.name).await;

@@ -8,14 +8,14 @@ use tokio::time::sleep;
 
 use super::clones::{inherited_segments, pin_key, pins_of};
 use super::exclusive::{Exclusive, await_unused};
-use super::{Disks, LOOKUPS_IN_FLIGHT, TRANSFERS_IN_FLIGHT, read_snapshot};
+use super::{Disks, LOOKUPS_IN_FLIGHT, TRANSFERS_IN_FLIGHT, read_snapshot, snapshot_key};
 use crate::disk::POLL_INTERVAL;
 use crate::error::{DiskError, Result, optional};
 use crate::format::{self, Checkpoint, CheckpointSegment, Control, Pin};
 use crate::image::{Image, SegmentId};
 use crate::layout::{CHECKPOINTS, DELETING, Directory, LOG, ROOT};
 use crate::pins::{self, SNAPSHOTS};
-use crate::store::{Condition, Identity};
+use crate::store::{Condition, Identity, Put};
 use crate::{control, reading, replay};
 
 /// What is wrong with a disk or one of its snapshots.
@@ -109,7 +109,7 @@ async fn unpinned_parent(directory: &Directory) -> Result<Option<Directory>> {
     Ok((!is_needless).then_some(parent))
 }
 
-async fn pin_again(directory: &Directory) -> Result<()> {
+pub async fn pin_again(directory: &Directory) -> Result<()> {
     let Some(parent) = unpinned_parent(directory).await? else { return Ok(()) };
     let segment = |(SegmentId { origin, sequence }, Identity { writer, bytes })| {
         CheckpointSegment { origin: origin - 1, sequence, bytes, writer }
@@ -120,9 +120,27 @@ async fn pin_again(directory: &Directory) -> Result<()> {
         id: directory.header.id.clone(),
         creation_time: format::now_ms(),
         image,
-        original: None,
+        ..Pin::default()
     };
-    pins::create(&parent, &pin_key(&parent, directory), pin).await.map(drop)
+    let put = Put::new(format::encode(&pin), Condition::None).with_reserve();
+    parent.store.put(&pin_key(&parent, directory), put).await
+}
+
+/// Pins those of `disks` that are restored clones of `parent`.
+pub async fn pin_clones_again(parent: &Directory, disks: &[Directory]) -> Result<()> {
+    let pinned = BTreeSet::from_iter(pins_of(parent).await?.into_iter().map(|pin| pin.id));
+    for clone in disks {
+        if clone.header.ancestors.first() == Some(&parent.path)
+            && !pinned.contains(&clone.header.id)
+        {
+            match pin_again(clone).await {
+                // It is being created or deleted.
+                Err(_) if clone.newest_checkpoint().await?.is_none() => {}
+                pinned => pinned?,
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The search for the newest state of a disk whose data are all there.
@@ -285,6 +303,12 @@ impl Disks {
             problems.push(Problem { snapshot: None, detail, is_data_missing: false });
         }
         for snapshot in pins::names(&directory, SNAPSHOTS).await? {
+            let pin = pins::read(&directory, &snapshot_key(&directory, &snapshot)).await;
+            if matches!(pin, Ok(Some(pin)) if pin.is_pending) {
+                let detail = "its creation was interrupted, and it only retains space".to_owned();
+                problems.push(Problem { snapshot: Some(snapshot), detail, is_data_missing: false });
+                continue;
+            }
             let checked = check_snapshot(&directory, &snapshot).await;
             problems.extend(problem(Some(snapshot), checked)?);
         }
@@ -300,6 +324,7 @@ impl Disks {
         )?;
         let is_loadable = salvage.readable(replay::load(directory).await)?.is_some();
         if is_loadable && !options.dry_run && key.is_some() {
+            salvage.readable(pin_again(directory).await)?;
             await_unused(directory, options.force).await?;
         }
         let (_, mut repair) = salvage.run().await?;

@@ -202,13 +202,13 @@ fn unsuitable(properties: &BTreeMap<String, String>) -> Option<&'static str> {
 impl Store for BucketStore {
     async fn put(&self, key: &str, put: Put) -> Result<()> {
         let Bucket { volume, name, .. } = &self.bucket;
-        let Put { pieces, condition, note, uses_reserve, is_marked } = put;
+        let Put { pieces, condition, note, uses_reserve, mark } = put;
         let mut metadata =
             BTreeMap::from_iter(note.map(|note| (NOTE.to_owned(), hex::encode(note))));
-        if let Some(home) = key.split('/').nth(1).filter(|_| is_marked) {
+        if let Some(home) = mark {
             metadata.extend([
                 (disks::MARK.to_owned(), disks::mark(volume, name)),
-                (disks::HOME.to_owned(), home.to_owned()),
+                (disks::HOME.to_owned(), home),
             ]);
         }
         let with_reserve = uses_reserve.then(|| self.client.for_disks(DiskRequest::WithReserve));

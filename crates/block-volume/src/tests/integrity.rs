@@ -147,3 +147,19 @@ async fn a_diff_has_only_the_changes_and_is_rejected_if_it_is_cut_or_meets_anoth
         [Ok([1; 3]), Ok([0, 1, 2])]
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_clone_that_was_restored_without_its_pin_keeps_its_parent() {
+    let (bucket, disks) = with_disk().await;
+    written(&bucket, "vm", 1).await;
+    disks.clone_disk(&name("vm"), "copy").await.unwrap();
+    let lose_pin = || bucket.keys.lock().objects.retain(|key, _| !key.contains("/clones/"));
+    lose_pin();
+    assert_eq!(
+        message(disks.delete(&name("vm"), true).await),
+        "disk vm has clones; delete them first: copy"
+    );
+    lose_pin();
+    disks.attach("copy", true).await.unwrap();
+    assert_eq!(disks.info("vm").await.unwrap().clones, ["copy"]);
+}

@@ -213,20 +213,25 @@ impl Run {
         read(&open(&self.bucket, &name).await.1, 0..SECTORS).await
     }
 
-    /// The command may be interrupted at any point.
+    /// The command may be interrupted at any point. Then it has no later write, or can be repeated.
     async fn snapshot(&mut self, at: usize) {
-        let (snapshot, name) = (format!("s{}", self.version), &self.subjects[at].name);
+        let (snapshot, disk) = (format!("s{}", self.version), self.subjects[at].name.clone());
         let wait_limit = Duration::from_millis(self.rng.random_range(0..1_000));
-        if let Ok(taken) = timeout(wait_limit, self.disks.snapshot(name, &snapshot)).await {
+        let mut history = self.subjects[at].history.clone();
+        if let Ok(taken) = timeout(wait_limit, self.disks.snapshot(&disk, &snapshot)).await {
             taken.unwrap();
         } else {
             sleep(Duration::from_secs(1)).await;
+            self.subjects[at].write(self.version, 0..1).await.unwrap();
+            self.subjects[at].flush().await.unwrap();
+            if self.disks.find(&name(&format!("{disk}@{snapshot}"))).await.is_err() {
+                history = self.subjects[at].history.clone();
+                self.disks.snapshot(&disk, &snapshot).await.unwrap();
+            }
         }
-        if self.disks.snapshot_names(name).await.unwrap().contains(&snapshot) {
-            let found = self.read_snapshot(at, &snapshot).await;
-            self.subjects[at].history.check(&snapshot, &found);
-            self.subjects[at].snapshots.insert(snapshot, found);
-        }
+        let found = self.read_snapshot(at, &snapshot).await;
+        history.check(&snapshot, &found);
+        self.subjects[at].snapshots.insert(snapshot, found);
     }
 
     async fn delete_snapshot(&mut self, at: usize) {

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use om_proto::disks::{CONTROL, DIRECTORY, HEADER, HOME, MARK, is_id, is_name, mark};
+use om_proto::disks::{CONTROL, DELETING, DIRECTORY, HEADER, HOME, MARK, is_id, is_name, mark};
 use om_proto::{KeyInfo, Status};
 
 use crate::error::Failure;
@@ -71,13 +71,49 @@ impl DiskKeys<'_> {
     }
 
     /// Whether a restore from `snapshot` must skip the name. It may bring a deleted disk back, but only whole: not beside a later one
-    /// of its name, and not the former name of a disk that still exists.
+    /// of its name, and not the former name of a disk that still exists. The result stays the same while the disk is restored,
+    /// because its control key is the last of its data.
     pub fn is_reserved(&self, snapshot: &Namespace<'_>, name: &str) -> Result<bool, Failure> {
-        let Some((disk, _)) = split(name) else { return self.is_above_disk(name) };
-        let header = DiskKeys { ns: snapshot, bucket: self.bucket }.file(disk, HEADER)?;
-        let home =
-            header.as_ref().and_then(|it| key::metadata(it, HOME)).filter(|home| *home != disk);
-        Ok(self.has_keys(disk)? || home.map_or(Ok(false), |home| self.has_keys(home))?)
+        let Some((disk, rest)) = split(name) else { return self.is_above_disk(name) };
+        let before = DiskKeys { ns: snapshot, bucket: self.bucket };
+        let Some(id) = rest.split('/').next().filter(|id| is_id(id)) else {
+            let Some(home) = before.home(disk)? else { return self.has_keys(disk) };
+            let is_taken = if rest == HEADER {
+                self.protection(name)?.is_some()
+            } else {
+                self.has_keys(disk)?
+            };
+            return Ok(is_taken || self.name_of(&home)?.is_some());
+        };
+        for child in [CONTROL, DELETING] {
+            if self.file(disk, &format!("{id}/{child}"))?.is_some()
+                && self.protection(name)?.is_some()
+            {
+                return Ok(true);
+            }
+        }
+        let home = format!("{disk}/{id}");
+        let Some(named) = before.name_of(&home)? else { return self.has_keys(disk) };
+        Ok(self.file(&named, HEADER)?.is_some() && self.home(&named)? != Some(home))
+    }
+
+    /// `HOME/ID` of a disk whose header is marked.
+    fn home(&self, disk: &str) -> Result<Option<String>, Failure> {
+        let header = self.file(disk, HEADER)?.filter(|it| self.is_marked(Some(it)));
+        Ok(header.and_then(|it| key::metadata(&it, HOME).map(str::to_owned)))
+    }
+
+    /// The reverse of [`Self::home`].
+    fn name_of(&self, home: &str) -> Result<Option<String>, Failure> {
+        let mut found = None;
+        let mut test = |disk: &str| -> Result<bool, Failure> {
+            found = self.home(disk)?.filter(|it| it == home).map(|_| disk.to_owned());
+            Ok(found.is_some())
+        };
+        if !test(home.split('/').next().unwrap_or_default())? {
+            self.any_directory(DIRECTORY, test)?;
+        }
+        Ok(found)
     }
 
     /// Whether the bucket has any disk.
@@ -106,7 +142,7 @@ impl DiskKeys<'_> {
     fn any_directory(
         &self,
         path: &str,
-        test: impl Fn(&str) -> Result<bool, Failure>,
+        mut test: impl FnMut(&str) -> Result<bool, Failure>,
     ) -> Result<bool, Failure> {
         let is_tree = self.bucket.layout.is_tree();
         let (slot, prefix) = match self.bucket.leaf(self.ns, path)? {

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use block_volume::{DiskError, ResizeOptions};
+use ozone_client::snapshot::Extraneous;
 use tokio::time::{sleep, timeout};
 
 use super::Run;
 use super::guest::Request;
 use super::history::{Content, History, SECTOR};
+use crate::world::{BUCKET, VOLUME};
 
 const DISKS_MAX: usize = 4;
 /// Longer than the requests of an interrupted command take, and than a server needs to notice a command.
@@ -174,6 +176,24 @@ impl Run {
 
     pub(super) async fn delete(&mut self) -> Result<()> {
         if self.subjects.len() > 1 { self.delete_unless_parent().await } else { Ok(()) }
+    }
+
+    /// A restore of a bucket snapshot brings the disk back, whatever names it and the others have had.
+    pub(super) async fn undelete(&mut self) -> Result<()> {
+        let (name, info) = (self.name(), self.disks.info(&self.name()).await?);
+        if info.parent.is_some() || !info.clones.is_empty() {
+            return Ok(());
+        }
+        self.clear_quota().await?;
+        let force = self.stop_or_force().await?;
+        self.snapshot_bucket().await?;
+        for snapshot in info.snapshots {
+            self.disks.delete(&format!("{name}@{}", snapshot.name).parse()?, false).await?;
+        }
+        self.disks.delete(&name.parse()?, force).await?;
+        let newest = self.bucket_snapshots.last().context("the snapshot is missing")?;
+        self.world.owner.restore_snapshot(VOLUME, BUCKET, newest, "", Extraneous::Keep).await?;
+        self.attach(true).await
     }
 
     pub(super) async fn delete_unless_parent(&mut self) -> Result<()> {
