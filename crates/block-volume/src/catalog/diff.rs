@@ -14,7 +14,7 @@ use rangemap::RangeMap;
 use tokio_util::sync::CancellationToken;
 
 use super::exclusive::{Exclusive, await_unused, without_force};
-use super::{Disks, TRANSFERS_IN_FLIGHT, check_size, read_snapshot, snapshot_key};
+use super::{Disks, TRANSFERS_IN_FLIGHT, check_size, read_snapshot};
 use crate::disk::{Disk, OpenOptions};
 use crate::error::{DiskError, Result, optional};
 use crate::image::{Image, intersect};
@@ -248,7 +248,7 @@ impl Disks {
         }
         let directory = Directory::find(&self.store, name).await?;
         if let Some(to) = &diff.to
-            && optional(self.store.status(&snapshot_key(&directory, to)).await)?.is_some()
+            && optional(read_snapshot(&directory, to).await)?.is_some()
         {
             return Err(DiskError::AlreadyExists(format!("snapshot {name}@{to}")));
         }

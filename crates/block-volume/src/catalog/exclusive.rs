@@ -22,10 +22,13 @@ pub const CLOSE_CHECKS: usize = 30;
 
 const OR_FORCE: &str = ", or add --force";
 
-/// For a command that has no such flag.
+/// `import-diff` has no such flag.
 pub fn without_force(error: DiskError) -> DiskError {
     if let DiskError::Invalid(message) = &error {
-        DiskError::Invalid(message.replace(OR_FORCE, ""))
+        DiskError::Invalid(message.replace(
+            OR_FORCE,
+            ". After an interrupted import, roll it back or delete it with --force",
+        ))
     } else {
         error
     }
@@ -75,7 +78,15 @@ pub async fn await_unused(directory: &Directory, force: bool) -> Result<()> {
         &directory.name,
         &Control { is_in_use: false, ..control::read(directory).await?.control },
     )?;
-    await_release(directory).await
+    await_release(directory).await?;
+    // The client that a stopped server has left may just have come and gone.
+    for _ in 0..CLOSE_CHECKS {
+        if !control::read(directory).await?.control.expects_client {
+            return Ok(());
+        }
+        sleep(CLOSE_PAUSE).await;
+    }
+    Err(in_use(&directory.name))
 }
 
 /// Ends the disk's attachment and makes its server stop. Returns the id of the new writer.
@@ -113,10 +124,6 @@ impl<'a> Exclusive<'a> {
     /// Takes a disk that is unused, or any if `force` is set. Its attachment is replaced by `token`.
     pub async fn take(directory: &'a Directory, force: bool, token: Option<Token>) -> Result<Self> {
         await_unused(directory, force).await?;
-        if !force && control::read(directory).await?.control.expects_client {
-            // It may just have come and gone.
-            sleep(crate::disk::POLL_INTERVAL).await;
-        }
         let mut replay = Replay::load(directory, &control::read(directory).await?.control).await?;
         let writer = claim(directory, force, token).await?;
         takeover::fence(directory, writer, &mut replay).await?;

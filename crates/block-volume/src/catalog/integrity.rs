@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use om_proto::disks::is_id;
+use om_proto::disks::{CONTROL, is_id};
 use tokio::time::sleep;
 
 use super::clones::{inherited_segments, pin_key, pins_of};
@@ -277,11 +277,7 @@ impl Disks {
             other => other.map(|_| None),
         };
         let directory = match optional(Directory::find(&self.store, name).await) {
-            Ok(Some(found))
-                if optional(self.store.status(&found.key(DELETING)).await)?.is_none() =>
-            {
-                found
-            }
+            Ok(Some(found)) => found,
             // An ordinary key that has the name of a header.
             Err(_)
                 if !self
@@ -296,7 +292,15 @@ impl Disks {
             }
             other => return problem(None, other.map(|_| None)).map(Vec::from_iter),
         };
+        let is_deleting = optional(self.store.status(&directory.key(DELETING)).await)?.is_some();
+        if is_deleting && optional(self.store.status(&directory.key(CONTROL)).await)?.is_none() {
+            return Ok(Vec::new());
+        }
         let mut problems = Vec::from_iter(problem(None, check_disk(&directory).await)?);
+        if is_deleting {
+            let detail = "its deletion was interrupted".to_owned();
+            problems.push(Problem { snapshot: None, detail, is_data_missing: false });
+        }
         if problems.is_empty() && unpinned_parent(&directory).await?.is_some() {
             let detail =
                 "its parent does not know the clone, and may delete their shared data".to_owned();
@@ -350,6 +354,9 @@ impl Disks {
             let (mut image, _) = salvage.run().await?;
             image.head.size = image.head.size.max(key.map_or(0, |it| it.control.size));
             exclusive.replace_content(image.to_checkpoint(), None).await?;
+        }
+        if optional(self.store.status(&directory.key(DELETING)).await)?.is_some() {
+            self.store.delete(vec![directory.key(DELETING)]).await?;
         }
         pin_again(directory).await.map(|()| repair)
     }

@@ -202,3 +202,12 @@ async fn invalid_names_and_sizes_and_taken_names_are_rejected() {
     assert_eq!(message(disks.clone_disk(&name("vm@no"), "new").await), "snapshot vm@no not found");
     assert_eq!(disks.list().await.unwrap(), ["vm"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_whose_client_may_return_after_a_restart_of_its_server_is_not_deleted() {
+    let (bucket, disks) = with_disk().await;
+    let (_, disk) = open(&bucket, "vm").await;
+    write_flushed(&disk, 0, 1).await;
+    disk.close(&CancellationToken::new(), true).await.unwrap();
+    assert!(message(disks.delete(&name("vm"), false).await).contains("is in use"));
+}

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::RepairOptions;
+use crate::store::{Condition, Put, Store};
 
 /// A closed disk whose blocks 0 to 2 were each flushed in a key of their own. Returns those keys.
 async fn written(bucket: &Arc<Bucket>, disk: &str, fill: u8) -> Vec<String> {
@@ -162,4 +163,14 @@ async fn a_clone_that_was_restored_without_its_pin_keeps_its_parent() {
     lose_pin();
     disks.attach("copy", true).await.unwrap();
     assert_eq!(disks.info("vm").await.unwrap().clones, ["copy"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_that_was_interrupted_at_its_start_is_reported_and_can_be_undone() {
+    let (bucket, disks) = with_disk().await;
+    let marker = bucket.find("/writer").remove(0).0.replace("writer", "deleting");
+    bucket.process().put(&marker, Put::new(Bytes::new(), Condition::None)).await.unwrap();
+    assert_eq!(disks.check("vm").await.unwrap()[0].detail, "its deletion was interrupted");
+    disks.repair("vm", RepairOptions::default()).await.unwrap();
+    disks.clone_disk(&name("vm"), "copy").await.unwrap();
 }
