@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 
 import served as nbd
 from machines import BUCKET, Options
@@ -97,6 +98,46 @@ def bucket_restore(options: Options) -> str:
     return "skipped"
 
 
+def mixed_restores(options: Options) -> str:
+    """A deleted disk is not restored on top of a part of another snapshot's."""
+    with served(options) as it:
+        it.disk("create", DISK, "--size", "64MB")
+        for fill, snapshot in enumerate(("monday", "tuesday"), 1):
+            it.io(DISK, f"write -P {fill} 0 1M")
+            wait_until("the disk is released", lambda: not it.info(DISK)["inUse"])
+            run(*it.ozone, "sh", "snapshot", "create", BUCKET, snapshot)
+        log = re.findall(r"\.disks/vm/\w+/log", run(*it.ozone, "sh", "key", "list", BUCKET))[0]
+        it.disk("delete", DISK)
+        restore = (*it.ozone, "sh", "snapshot", "restore", BUCKET)
+        run(*restore, "tuesday", log)
+        rejection = attempt(*restore, "monday")
+        require("interrupted restore" in rejection.stderr, f"{rejection}")
+        run(*restore, "tuesday")
+        it.io(DISK, "read -P 2 0 1M")
+    return "rejected"
+
+
+def copies(options: Options) -> str:
+    """The copy of a renamed disk is protected, and a copy of only its header does not lead to the original."""
+    with served(options) as it:
+        other = "/vol1/other"
+        run(*it.ozone, "sh", "bucket", "create", other)
+        it.disk("create", DISK, "--size", "64MB")
+        it.io(DISK, "write -P 1 0 1M")
+        it.disk("rename", DISK, "web")
+        run(*it.ozone, "fs", "-cp", f"{BUCKET}/.disks", f"{other}/.disks")
+        for name in ("vm", "web"):
+            rejection = attempt(*it.ozone, "fs", "-rm", "-r", "-skipTrash", f"{other}/.disks/{name}")
+            require(rejection.returncode != 0, f"{rejection}")
+        it.io(f"{other}/web", "read -P 1 0 1M")
+        run(*it.ozone, "fs", "-cp", f"{BUCKET}/.disks/web", f"{BUCKET}/.disks/alias")
+        rejection = attempt(*it.ozone, "disk", "attach", f"{BUCKET}/alias")
+        require("only a copy of the header" in rejection.stderr, f"{rejection}")
+        it.disk("delete", "--force", f"{BUCKET}/alias")
+        it.io(f"{BUCKET}/web", "read -P 1 0 1M")
+    return "protected"
+
+
 def guards(options: Options) -> str:
     """The file system, S3, lifecycle rules and versioning cannot harm a disk."""
     with served(options, {"ozonide.s3.lifecycle.day": "1s", "fs.trash.interval": 60}) as it:
@@ -167,4 +208,4 @@ def om_restore(options: Options) -> str:
     return "stopped and repaired"
 
 
-ALL = [weekly_work, quotas, bucket_restore, guards, lost_key, om_restore]
+ALL = [weekly_work, quotas, bucket_restore, mixed_restores, copies, guards, lost_key, om_restore]

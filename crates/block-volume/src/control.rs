@@ -99,7 +99,7 @@ impl ControlKey {
         }
         let key = directory.key(CONTROL);
         Err(DiskError::Corrupt(format!(
-            "key {key} is missing, as after an interrupted creation or deletion"
+            "key {key} is missing, as after an interrupted creation, deletion or restore"
         )))
     }
 

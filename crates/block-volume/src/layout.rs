@@ -87,6 +87,16 @@ pub fn header_put(header: &Header, condition: Condition) -> Put {
     .marked(format!("{}/{}", header.home, header.id))
 }
 
+/// Also returns whether the key is marked.
+async fn read_header(store: &dyn Store, key: &str) -> Result<(Header, bool)> {
+    let status = store.status(key).await?;
+    let frame = match status.note {
+        Some(note) => note,
+        None => store.get(key).await?.data,
+    };
+    Ok((format::decode(key, &frame)?, status.is_marked))
+}
+
 /// Sorts as the number does.
 pub fn sequence_name(sequence: u64) -> String {
     format!("{sequence:016x}")
@@ -122,15 +132,8 @@ impl Directory {
     pub async fn find(store: &Arc<dyn Store>, name: &str) -> Result<Self> {
         check_name("disk", name)?;
         let key = header_key(name);
-        let frame = async {
-            match store.status(&key).await?.note {
-                Some(note) => Ok(note),
-                None => store.get(&key).await.map(|object| object.data),
-            }
-        };
-        let frame =
-            optional(frame.await)?.ok_or_else(|| DiskError::NotFound(format!("disk {name}")))?;
-        let header: Header = format::decode(&key, &frame)?;
+        let (header, is_marked) = optional(read_header(&**store, &key).await)?
+            .ok_or_else(|| DiskError::NotFound(format!("disk {name}")))?;
         let is_path = |path: &String| {
             path.split_once('/').is_some_and(|(home, id)| is_name(home) && is_id(id))
         };
@@ -141,7 +144,28 @@ impl Directory {
         // A disk that was copied key by key has its data beside its header.
         let is_copy = home != name
             && store.list(&format!("{ROOT}{name}/"), "").await?.directories.contains(&header.id);
-        Ok(Self::new(store, name, if is_copy { name } else { &home }, header))
+        let found = Self::new(store, name, if is_copy { name } else { &home }, header);
+        if !is_marked && found.home() != name {
+            found.check_only_name().await?;
+        }
+        Ok(found)
+    }
+
+    /// A copy of a renamed disk's directory has only the header, and would write to the original.
+    async fn check_only_name(&self) -> Result<()> {
+        for other in self.store.list(ROOT, "").await?.directories {
+            match read_header(&*self.store, &header_key(&other)).await {
+                Ok((header, _)) if header == self.header && other != self.name => {
+                    return Err(DiskError::Corrupt(format!(
+                        "disk {} has only a copy of the header of {other}; delete it with --force, and use `ozone disk clone`",
+                        self.name
+                    )));
+                }
+                Err(error @ DiskError::Store(_)) => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     pub fn home(&self) -> &str {
@@ -153,11 +177,13 @@ impl Directory {
         self.header.home.is_empty()
     }
 
-    /// Makes the header name the home, so that it can be renamed and earlier releases reject the disk.
+    /// Makes the header name the home, so that it can be renamed and earlier releases reject the disk. Marks that of a copy.
     pub async fn upgrade_header(&self) -> Result<()> {
         let key = header_key(&self.name);
         let wanted = Header { home: self.home().to_owned(), ..self.header.clone() };
-        if wanted == self.header {
+        if wanted == self.header
+            && optional(self.store.status(&key).await)?.is_none_or(|it| it.is_marked)
+        {
             return Ok(());
         }
         loop {

@@ -67,6 +67,8 @@ pub struct KeyStatus {
     pub generation: u64,
     /// See [`Put::note`]. A copy of a key may lack it.
     pub note: Option<Bytes>,
+    /// It was put into this bucket with [`Put::mark`].
+    pub is_marked: bool,
 }
 
 impl KeyStatus {

@@ -54,7 +54,11 @@ impl Disks {
             }
             found => found?,
         };
-        let (disks, is_complete) = self.scan().await?;
+        let (disks, is_complete) = match self.scan().await {
+            // The user has rights only on this disk.
+            Err(DiskError::Denied(_)) if name.snapshot.is_some() => (Vec::new(), false),
+            scanned => scanned?,
+        };
         pin_clones_again(&directory, &disks).await?;
         if let Some(snapshot) = &name.snapshot {
             let key = snapshot_key(&directory, snapshot);

@@ -336,6 +336,11 @@ impl Disks {
         if options.dry_run {
             return Ok(repair);
         }
+        if key.is_none() && !options.force {
+            return Err(DiskError::Invalid(format!(
+                "disk {name} has no control key, so the end of its log is unknown. If a restore or copy was interrupted, repeat that; otherwise add --force"
+            )));
+        }
         if key.is_none() {
             // It may have been attached, and a fenced machine must stay fenced.
             control::put(

@@ -70,7 +70,12 @@ fn read_error(key: &str, error: ClientError) -> DiskError {
 
 fn status_of(key: &Key) -> KeyStatus {
     let note = key.metadata.get(NOTE).map(|text| hex::decode(text).unwrap_or_default().into());
-    KeyStatus { generation: key.generation, note }
+    let mark = disks::mark(&key.summary.volume, &key.summary.bucket);
+    KeyStatus {
+        generation: key.generation,
+        note,
+        is_marked: key.metadata.get(disks::MARK) == Some(&mark),
+    }
 }
 
 fn error_of(key: &str, error: ClientError) -> DiskError {

@@ -174,3 +174,28 @@ async fn a_deletion_that_was_interrupted_at_its_start_is_reported_and_can_be_und
     disks.repair("vm", RepairOptions::default()).await.unwrap();
     disks.clone_disk(&name("vm"), "copy").await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_copied_header_is_no_second_name_and_is_marked_once_its_disk_is_attached() {
+    let (bucket, disks) = with_disk().await;
+    disks.rename("vm", "web", false).await.unwrap();
+    let (store, original, copy) = (bucket.process(), ".disks/web/header", ".disks/copy/header");
+    store
+        .put(copy, Put::new(store.get(original).await.unwrap().data, Condition::None))
+        .await
+        .unwrap();
+    assert!(message(disks.attach("copy", true).await).contains("only a copy of the header of web"));
+    store.delete(vec![original.to_owned()]).await.unwrap();
+    disks.attach("copy", false).await.unwrap();
+    assert!(store.status(copy).await.unwrap().is_marked);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_that_may_be_partly_restored_is_repaired_only_by_force() {
+    let (bucket, disks) = with_disk().await;
+    written(&bucket, "vm", 1).await;
+    bucket.keys.lock().objects.retain(|key, _| !key.ends_with("/writer"));
+    assert!(message(disks.repair("vm", RepairOptions::default()).await).contains("repeat that"));
+    disks.repair("vm", RepairOptions { force: true, ..RepairOptions::default() }).await.unwrap();
+    assert_eq!(blocks(&bucket, "vm").await, Ok([1; 3]));
+}

@@ -101,7 +101,14 @@ impl Keys {
                     (self.generation + 1, self.peak_bytes.max(bytes));
                 self.objects.insert(
                     key,
-                    Key { status: KeyStatus { generation: self.generation, note: put.note }, data },
+                    Key {
+                        status: KeyStatus {
+                            generation: self.generation,
+                            note: put.note,
+                            is_marked: put.mark.is_some(),
+                        },
+                        data,
+                    },
                 );
                 Ok(())
             }

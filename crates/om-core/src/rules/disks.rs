@@ -56,10 +56,42 @@ impl DiskKeys<'_> {
         if is_marked {
             return Ok(Some(Protection::Full));
         }
-        let is_disk = header.is_some()
-            && (id.is_some()
-                || self.any_directory(&format!("{DIRECTORY}/{disk}"), |it| Ok(is_id(it)))?);
+        // The copy of a renamed disk has its header in one directory, and its data in another.
+        let has_copy = |home: &str| {
+            self.any_directory(&format!("{DIRECTORY}/{home}"), |id| self.is_copy(home, id))
+        };
+        let is_disk = match id {
+            Some(id) => header.is_some() || self.is_copy(disk, id)?,
+            None if header.is_none() => false,
+            None => {
+                self.any_directory(&format!("{DIRECTORY}/{disk}"), |it| Ok(is_id(it)))?
+                    || self.any_directory(DIRECTORY, has_copy)?
+            }
+        };
         Ok(is_disk.then_some(Protection::Partial))
+    }
+
+    /// Whether these are a disk's data with a control key that is empty, unlike in data format 4, and not marked.
+    fn is_copy(&self, home: &str, id: &str) -> Result<bool, Failure> {
+        let control = self.file(home, &format!("{id}/{CONTROL}"))?;
+        Ok(is_id(id) && control.is_some_and(|it| it.data_size == 0 && !self.is_marked(Some(&it))))
+    }
+
+    /// Fails if a key that `snapshot` lacks would become part of a disk that is restored from it.
+    pub fn check_extraneous(&self, snapshot: &Namespace<'_>, name: &str) -> Result<(), Failure> {
+        let Some((disk, rest)) = split(name) else { return Ok(()) };
+        let Some(id) = rest.split('/').next().filter(|id| is_id(id)) else { return Ok(()) };
+        let before = DiskKeys { ns: snapshot, bucket: self.bucket };
+        if before.file(disk, &format!("{id}/{CONTROL}"))?.is_none()
+            || self.is_reserved(snapshot, name)?
+        {
+            return Ok(());
+        }
+        let message = format!(
+            "Cannot restore the disk in {DIRECTORY}/{disk}/{id}: it has keys of another time, as after an interrupted restore of another \
+             snapshot. Finish that restore, and run `ozone disk delete`"
+        );
+        Err(Failure::new(Status::InvalidRequest, message))
     }
 
     /// Whether the name is a directory above the keys of a disk.

@@ -54,6 +54,9 @@ pub fn plan(
     let mut page = Page::default();
     let mut add = |difference: Difference| {
         let step = RestoreStep::new(difference.old.is_none(), difference.name.clone());
+        if step.deletes {
+            disks.check_extraneous(&view, &step.name)?;
+        }
         if step.deletes && !query.deletes
             || Some(&step) <= query.after.as_ref()
             || disks.is_reserved(&view, &step.name)?
