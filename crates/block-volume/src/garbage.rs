@@ -4,13 +4,20 @@
 //! So this is safe in any process, even in a writer that was fenced, if its checkpoint is still the newest after it has read the pins.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use crate::error::{DiskError, Result};
+use tokio::time::timeout;
+
+use crate::error::{DiskError, Result, optional};
 use crate::format::Checkpoint;
 use crate::image::SegmentId;
 use crate::layout::{CHECKPOINTS, Directory, sequence_name};
 use crate::pins::{PinCache, ROLLBACKS};
 use crate::replay;
+
+const DELETE_BATCH: usize = 500;
+/// Ends the retries of a deletion before they can reach an OM that was restored to a time without the checkpoint.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Collects after each checkpoint of one writer. It lists the log only once.
 #[derive(Default)]
@@ -24,9 +31,6 @@ impl Collector {
     /// `checkpoint` must be stored already.
     pub async fn collect(&mut self, directory: &Directory, checkpoint: &Checkpoint) -> Result<()> {
         let pinned = self.pins.pinned(directory, checkpoint.next).await?;
-        if directory.newest_checkpoint().await? != Some(checkpoint.next) {
-            return Ok(());
-        }
         let records =
             checkpoint.fences.iter().copied().chain(checkpoint.last.map(|it| it.sequence));
         let needed: BTreeSet<_> =
@@ -47,10 +51,28 @@ impl Collector {
         }
         let unused = stored.extract_if(.., |id| !needed.contains(id) && !pinned.contains(id));
         obsolete.extend(unused.map(|id| directory.segment_key(id, 0)));
-        directory.store.delete(obsolete).await?;
+        for batch in obsolete.chunks(DELETE_BATCH) {
+            if !delete_if_newest(directory, checkpoint.next, batch).await? {
+                return Ok(());
+            }
+        }
         self.remaining = Some((checkpoint.next, stored));
         Ok(())
     }
+}
+
+/// Returns false, and leaves the keys, if the checkpoint is not the newest one.
+async fn delete_if_newest(directory: &Directory, checkpoint: u64, keys: &[String]) -> Result<bool> {
+    while directory.newest_checkpoint().await? == Some(checkpoint) {
+        if let Ok(deleted) = timeout(DELETE_TIMEOUT, directory.store.delete(keys.to_vec())).await {
+            return deleted.map(|()| true);
+        }
+        // The OM may only be slow.
+        if optional(directory.store.status(&keys[0]).await)?.is_none() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Collects by the newest checkpoint, after a pin was deleted.

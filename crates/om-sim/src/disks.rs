@@ -146,7 +146,10 @@ impl Run {
             && !matches!(request, Request::Trim(_))
         {
             let Subject { guest, history, .. } = self.subject();
-            history.check(&guest.read_all().await?).context("with a full quota")?;
+            let mut found = guest.read_all().await?;
+            // The disk may just have grown.
+            found.truncate(history.len());
+            history.check(&found).context("with a full quota")?;
             self.clear_quota().await?;
             result = self.subject().guest.call(&request).await;
         }

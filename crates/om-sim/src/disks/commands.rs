@@ -99,6 +99,10 @@ impl Run {
         if self.rng.below(2) == 0 {
             return Ok(true);
         }
+        // Without a journal, the claim of a killed server lasts until the next write, such as that of an unmount.
+        if self.servers.iter().any(|it| it.journals.is_none()) {
+            self.write().await?;
+        }
         self.verify().await?;
         self.subject().guest.stop().await;
         sleep(SETTLE).await;

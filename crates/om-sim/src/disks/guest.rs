@@ -23,7 +23,7 @@ const POLICY_ERROR: u32 = REPLY_ERROR + 2;
 
 pub struct Server {
     client: OzoneClient,
-    journals: Option<TempDir>,
+    pub journals: Option<TempDir>,
     process: Mutex<Arc<Service>>,
 }
 
