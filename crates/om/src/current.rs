@@ -1,10 +1,11 @@
 //! The reference to the current tables, which a Raft snapshot installation replaces.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use om_core::TableCache;
-use ozone_db::MemoryStore;
+use ozone_db::{DbError, MemoryStore};
 
 /// A replaceable reference to the table cache. An operation loads it once and keeps it, because a
 /// Raft snapshot may replace the tables meanwhile.
@@ -31,6 +32,12 @@ impl CurrentTables {
     /// Returns the current tables, or `None` while the database is being replaced.
     pub fn open(&self) -> Option<Arc<TableCache>> {
         Some(self.get()).filter(|tables| !Arc::ptr_eq(tables, &self.0.none))
+    }
+
+    /// The error of a read of `om.db` that failed at most `age` ago.
+    pub fn read_failure(&self, age: Duration) -> Option<DbError> {
+        let (at, error) = self.get().store().last_read_failure()?;
+        (at.elapsed() <= age).then_some(error)
     }
 
     /// Swaps in the placeholder and returns the old tables, which running readers may still hold.

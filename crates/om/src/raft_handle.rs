@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
+use crate::current::CurrentTables;
 use crate::double_buffer::DoubleBuffer;
 use crate::ha::feature_level::FeatureLevels;
 use crate::service::Stopped;
@@ -24,6 +26,7 @@ use crate::upgrade::Upgrade;
 
 const NOT_LEADER: &str = "org.apache.hadoop.ozone.om.exceptions.OMNotLeaderException";
 const NOT_READY: &str = "org.apache.hadoop.ozone.om.exceptions.OMLeaderNotReadyException";
+const UNFIT_AFTER_FAILED_READ: Duration = Duration::from_secs(5);
 
 /// The client id and call id by which a retried write is recognized.
 pub(crate) type RetryKey = ([u8; 16], u64);
@@ -143,10 +146,15 @@ impl RaftHandle {
         self.buffer.check().and_then(|()| self.server.check_log_space())
     }
 
-    /// Transfers leadership away while `om.db` cannot be written, since this OM would reject every
-    /// write.
-    pub async fn give_way_without_disk(self: Arc<Self>, stop: CancellationToken) {
-        let is_unfit = || self.buffer.check().is_err();
+    /// Transfers leadership away while `om.db` cannot be written or read.
+    pub async fn give_way_without_disk(
+        self: Arc<Self>,
+        tables: CurrentTables,
+        stop: CancellationToken,
+    ) {
+        let is_unfit = || {
+            self.buffer.check().is_err() || tables.read_failure(UNFIT_AFTER_FAILED_READ).is_some()
+        };
         stop.run_until_cancelled(self.server.give_way_while(self.group, is_unfit)).await;
     }
 

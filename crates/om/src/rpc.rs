@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -148,8 +149,9 @@ impl Protocol for OzoneManagerProtocol {
         if self.checks_gateway_groups(&context, &request) {
             self.0.access.resolve_groups(&context.user).await;
         }
+        let begun = Instant::now();
         if let Err(error) = self.identify(&mut context, &operation, &mut request) {
-            return Ok(error_response(&request, error));
+            return self.0.unless_unreadable(begun, error_response(&request, error));
         }
         self.0.access.resolve_groups(&context.user).await;
         if request.get_acl_request.as_ref().is_some_and(|body| body.explained_user.is_some()) {
@@ -198,7 +200,7 @@ impl Protocol for OzoneManagerProtocol {
                 answered = answer.is_ok(),
                 "request"
             );
-            answer
+            answer.and_then(|reply| self.0.unless_unreadable(begun, reply))
         })
         .await;
         if answer.as_ref().map_or(true, |reply| partial::is_rejection(reply)) {
@@ -245,6 +247,18 @@ fn parse(bytes: Bytes) -> Result<Box<OmRequest>, RpcError> {
 }
 
 impl Service {
+    /// Makes the client fail over if a rejection may be due to this member's disk. A failed read can also surface as a denial.
+    fn unless_unreadable(&self, begun: Instant, reply: Bytes) -> Result<Bytes, RpcError> {
+        if partial::is_rejection(&reply)
+            && let Some(error) = self.tables.current.read_failure(begun.elapsed())
+            && let Some(redirect) = self.raft.giving_way(&format!("It failed to read: {error}"))
+        {
+            tracing::warn!(%error, "failed to read om.db; the client fails over");
+            return Err(redirect);
+        }
+        Ok(reply)
+    }
+
     /// Waits for the groups of the users that an explanation of permissions is about. A dry run finds them.
     async fn resolve_explained_users(&self, context: &CallContext, request: &OmRequest) {
         let groups = RecordedUsers::beside(&context.user, &self.access.groups);

@@ -340,7 +340,7 @@ fn spawn_member_services(service: &Service, stop: &CancellationToken) -> Vec<Joi
     let mut tasks = vec![
         tokio::spawn(feature_level::watch(membership.clone(), stop.clone())),
         tokio::spawn(agreement::watch(membership.clone(), tables.clone(), stop.clone())),
-        tokio::spawn(raft.clone().give_way_without_disk(stop.clone())),
+        tokio::spawn(raft.clone().give_way_without_disk(tables.current.clone(), stop.clone())),
     ];
     if let Some(provider) = service.preparer.key_provider.clone() {
         tasks.push(tokio::spawn(encryption::warm_up(provider, tables.clone(), stop.clone())));

@@ -15,9 +15,11 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, ControlFlow};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use ozone_db::{Batch, DbError, Durability, Edit, Range, Store, Updates, UpdatesError, Visitor};
+use parking_lot::Mutex;
 use rust_rocksdb::checkpoint::Checkpoint;
 use rust_rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
@@ -113,6 +115,7 @@ pub struct RocksStore {
     tables: BTreeSet<&'static str>,
     settings: RocksSettings,
     statistics: Arc<Statistics>,
+    last_read_failure: Mutex<Option<(Instant, DbError)>>,
 }
 
 impl RocksStore {
@@ -172,7 +175,17 @@ impl RocksStore {
             tables: tables.iter().copied().collect(),
             settings: settings.clone(),
             statistics,
+            last_read_failure: Mutex::default(),
         }
+    }
+
+    /// Reads rows, and remembers a failure of the engine.
+    fn read<T>(&self, read: impl FnOnce(&DB) -> Result<T, DbError>) -> Result<T, DbError> {
+        let result = self.look(read);
+        if let Err(error @ DbError::Engine { .. }) = &result {
+            *self.last_read_failure.lock() = Some((Instant::now(), error.clone()));
+        }
+        result
     }
 
     /// Returns the database's directory.
@@ -218,7 +231,7 @@ impl RocksStore {
 
 impl Store for RocksStore {
     fn get(&self, table: &'static str, key: &[u8]) -> Result<Option<Bytes>, DbError> {
-        self.look(|db| {
+        self.read(|db| {
             let Some(table) = self.known(db, table)? else { return Ok(None) };
             let value = self.statistics.gets.measure(|| db.get_cf(table, key));
             let value = value.map_err(|e| self.error(&e))?;
@@ -235,7 +248,7 @@ impl Store for RocksStore {
         range: Range<'_>,
         visitor: Visitor<'_>,
     ) -> Result<(), DbError> {
-        self.look(|db| {
+        self.read(|db| {
             let Some(table) = self.known(db, table)? else { return Ok(()) };
             let mut read = ReadOptions::default();
             if let Bound::Excluded(to) = range.to {
@@ -390,6 +403,10 @@ impl Store for RocksStore {
             updates.latest = db.latest_sequence_number();
             Ok(updates)
         })
+    }
+
+    fn last_read_failure(&self) -> Option<(Instant, DbError)> {
+        self.last_read_failure.lock().clone()
     }
 
     fn gauges(&self) -> Vec<(String, u64)> {

@@ -15,6 +15,7 @@ mod table;
 
 use std::ops::{Bound, ControlFlow};
 use std::path::Path;
+use std::time::Instant;
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -298,6 +299,11 @@ pub trait Store: Send + Sync + 'static {
     ) -> Result<Updates, UpdatesError> {
         let _ = (count_max, bytes_max);
         Err(UpdatesError::TooOld { wanted: sequence, first: None })
+    }
+
+    /// When the engine last failed to read rows, and why.
+    fn last_read_failure(&self) -> Option<(Instant, DbError)> {
+        None
     }
 
     /// Returns the engine's metrics, in total and per table (`<table>_live_sst_files_size`). The

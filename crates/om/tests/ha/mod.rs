@@ -2,6 +2,7 @@
 
 mod diverged;
 mod snapshots;
+mod unreadable;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
