@@ -14,6 +14,7 @@ mod adopt;
 pub mod bucket;
 mod extended;
 pub mod file;
+pub mod inode;
 pub mod key;
 #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
 pub mod multipart;
@@ -43,7 +44,7 @@ use crate::rules::operation::Operation;
 use crate::rules::request_type::{self, Route, writes};
 use crate::rules::reserved::ReservationChange;
 use crate::rules::snapshots::checkpoints::{self};
-use crate::rules::{limits, rights, settlement};
+use crate::rules::{inheritance, limits, rights, settlement};
 
 pub use crate::rules::caller::{Caller, Groups};
 pub use crate::rules::transaction::{Effect, Transaction};
@@ -192,10 +193,14 @@ pub fn prepare_decoded(
     if old_clients::is_old(request) {
         old_clients::check_write(request, ns)?;
     }
+    inheritance::strip(request);
     limits::check(request)?;
+    snapshot::check_new_name(request)?;
     rights::check_links(operation, request, ns, caller)?;
     let wanted = match operation {
-        Operation::Extended(extended) => extended::prepare(extended, ns, caller).map(|()| None)?,
+        Operation::Extended(extended) => {
+            extended::prepare(extended, request, ns, caller).map(|()| None)?
+        }
         _ => prepare_one(request, ns, caller)?,
     };
     rights::check(operation, request, ns, caller)?;
@@ -283,7 +288,7 @@ pub fn apply(
     let intent = operation.intent(&request);
     let applied = match operation {
         Operation::Ozone(_) | Operation::Abort(_) => apply_to(&mut request, &mut tx),
-        Operation::Extended(extended) => extended::apply(&extended, &mut tx),
+        Operation::Extended(extended) => extended::apply(&extended, &mut request, &mut tx),
         Operation::ConversionStep(step) => step.apply(&mut tx),
         Operation::SnapshotStep(step) => step.apply(&mut tx),
     };
@@ -440,9 +445,12 @@ fn read_one(
             let body = body(request.list_versions_request.as_deref(), name)?;
             key::list_versions::read(body, ns, caller, reply, om_proto::listing::delimiter(request))
         }
-        Type::GetFileStatus => {
-            file::status::read(body(request.get_file_status_request.as_deref(), name)?, ns, reply)
-        }
+        Type::GetFileStatus => file::status::read(
+            body(request.get_file_status_request.as_deref(), name)?,
+            ns,
+            caller,
+            reply,
+        ),
         Type::LookupFile => {
             let body = body(request.lookup_file_request.as_deref(), name)?;
             file::lookup::read(body, ns, reply, old_clients::is_old(request))

@@ -18,6 +18,7 @@ impl FeatureLevel {
     /// implicit directories.
     pub const SNAPSHOTS: Self = Self(3);
     /// Transactions that would lose data are rejected, and a bucket's usage is derived from its changed rows.
+    /// The requests of [`om_proto::inode`].
     pub const INTEGRITY: Self = Self(4);
     /// The highest level that this release applies.
     pub const CURRENT: Self = Self::INTEGRITY;

@@ -7,6 +7,7 @@ pub(crate) mod catalog;
 pub(crate) mod derived;
 pub(crate) mod gaps;
 pub(crate) mod history;
+pub(crate) mod inodes;
 pub(crate) mod journal;
 pub mod layout;
 pub(crate) mod status;

@@ -3,6 +3,7 @@
 pub mod acl;
 pub(crate) mod agreed;
 pub(crate) mod amount;
+pub(crate) mod attributes;
 pub mod epoch;
 pub mod key;
 pub mod names;

@@ -10,6 +10,7 @@ pub(crate) mod disks;
 pub mod encryption;
 pub(crate) mod extension;
 pub(crate) mod implicit_directories;
+pub(crate) mod inheritance;
 pub(crate) mod key_table;
 pub mod lease;
 pub(crate) mod lease_recovery;

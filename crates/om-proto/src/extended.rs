@@ -9,7 +9,7 @@ use prost::{Message, Oneof};
 
 use crate::snapshot::{PlanRestore, Restore};
 use crate::usage::{CapacityQuery, ContainerQuery, UsageQuery};
-use crate::{OmRequest, Type};
+use crate::{EchoRpcResponse, OmRequest, OmResponse, Type, inode};
 
 /// The RPC method of `OzoneManagerProtocol` that carries extended requests.
 pub const METHOD: &str = "submitExtended";
@@ -33,6 +33,12 @@ pub enum Extended {
     /// Renames to an exact name.
     #[prost(message, tag = "108")]
     Move(Move),
+    /// Changes a file or directory as a NameNode would.
+    #[prost(message, tag = "109")]
+    ChangeInode(inode::Change),
+    /// Revokes a delegation token of the HDFS gateways.
+    #[prost(message, tag = "110")]
+    CancelToken(inode::Token),
     /// Reads the size of a path.
     #[prost(message, tag = "120")]
     Usage(UsageQuery),
@@ -45,11 +51,14 @@ pub enum Extended {
     /// Reads what a restore has to change.
     #[prost(message, tag = "123")]
     PlanRestore(PlanRestore),
+    /// Reads a file or directory as a NameNode would.
+    #[prost(message, tag = "124")]
+    ReadInode(inode::Query),
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct Envelope {
-    #[prost(oneof = "Extended", tags = "105, 107, 108, 120, 121, 122, 123")]
+    #[prost(oneof = "Extended", tags = "105, 107, 108, 109, 110, 120, 121, 122, 123, 124")]
     request: Option<Extended>,
 }
 
@@ -145,6 +154,9 @@ impl Extended {
             Self::Restore(_) => (105, "RestoreSnapshot"),
             Self::Append(_) => (107, "Append"),
             Self::Move(_) => (108, "AtomicRename"),
+            Self::ChangeInode(_) => (109, "ChangeInode"),
+            Self::CancelToken(_) => (110, "CancelGatewayToken"),
+            Self::ReadInode(_) => (124, "ReadInode"),
             Self::Usage(_) => (120, "GetUsage"),
             Self::ContainerKeys(_) => (121, "ListContainerKeys"),
             Self::Capacity(_) => (122, "GetCapacity"),
@@ -156,7 +168,11 @@ impl Extended {
     pub fn is_read(&self) -> bool {
         matches!(
             self,
-            Self::Usage(_) | Self::ContainerKeys(_) | Self::Capacity(_) | Self::PlanRestore(_)
+            Self::Usage(_)
+                | Self::ContainerKeys(_)
+                | Self::Capacity(_)
+                | Self::PlanRestore(_)
+                | Self::ReadInode(_)
         )
     }
 
@@ -166,12 +182,14 @@ impl Extended {
             Self::Restore(Restore { volume, bucket, .. })
             | Self::PlanRestore(PlanRestore { volume, bucket, .. })
             | Self::Append(Append { volume, bucket, .. })
+            | Self::ChangeInode(inode::Change { volume, bucket, .. })
+            | Self::ReadInode(inode::Query { volume, bucket, .. })
             | Self::Move(Move { volume, bucket, .. }) => (volume, bucket),
             Self::Usage(query) => {
                 let (volume, bucket, _) = query.parts();
                 (volume, bucket)
             }
-            Self::ContainerKeys(_) | Self::Capacity(_) => ("", ""),
+            Self::ContainerKeys(_) | Self::Capacity(_) | Self::CancelToken(_) => ("", ""),
         }
     }
 
@@ -182,6 +200,9 @@ impl Extended {
             Self::PlanRestore(_) => "PLAN_SNAPSHOT_RESTORE",
             Self::Append(_) => "APPEND_FILE",
             Self::Move(_) => "RENAME_KEY",
+            Self::ChangeInode(change) => change.operation(),
+            Self::ReadInode(query) => query.operation(),
+            Self::CancelToken(_) => "CANCEL_DELEGATION_TOKEN",
             Self::Usage(_) => "GET_USAGE",
             Self::ContainerKeys(_) => "LIST_CONTAINER_KEYS",
             Self::Capacity(_) => "GET_CAPACITY",
@@ -204,9 +225,22 @@ impl Extended {
             }
             Self::Usage(query) => format!("key={}", query.parts().2),
             Self::ContainerKeys(query) => return format!("containerId={}", query.container),
-            Self::Capacity(_) => return String::new(),
+            Self::ChangeInode(change) => change.parameters(),
+            Self::ReadInode(query) => format!("key={}", query.path),
+            Self::Capacity(_) | Self::CancelToken(_) => return String::new(),
         };
         let (volume, bucket) = self.bucket();
         format!("volume={volume}, bucket={bucket}, {own}")
     }
+}
+
+/// Stores the result of an extended request in its response.
+pub fn write_result(result: &impl Message, response: &mut OmResponse) {
+    let payload = Some(result.encode_to_vec().into());
+    response.echo_rpc_response = Some(Box::new(EchoRpcResponse { payload }));
+}
+
+/// The inverse of [`write_result`].
+pub fn read_result<T: Message + Default>(response: &OmResponse) -> Option<T> {
+    T::decode(response.echo_rpc_response.as_ref()?.payload.as_deref()?).ok()
 }

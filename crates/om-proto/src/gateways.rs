@@ -51,6 +51,9 @@ pub struct Gateway {
     /// The time since its last heartbeat.
     #[prost(uint64, tag = "5")]
     pub silence_ms: u64,
+    /// What the other gateways of its kind need to know about it.
+    #[prost(bytes = "vec", tag = "6")]
+    pub advertisement: Vec<u8>,
 }
 
 impl Gateway {
@@ -61,7 +64,7 @@ impl Gateway {
         } else {
             bound.to_string()
         };
-        Self { kind: kind.into(), host, address, is_stopped: false, silence_ms: 0 }
+        Self { kind: kind.into(), host, address, ..Self::default() }
     }
 
     /// What stays the same when it restarts.

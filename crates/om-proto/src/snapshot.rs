@@ -5,8 +5,8 @@ use std::time::Duration;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::extended::Extended;
-use crate::{EchoRpcResponse, OmRequest, OmResponse};
+use crate::extended::{Extended, read_result, write_result};
+use crate::{OmRequest, OmResponse};
 
 /// The name under which a bucket's snapshots appear at its root.
 pub const DIRECTORY: &str = ".snapshot";
@@ -134,13 +134,12 @@ pub struct Restored {
 impl Restored {
     /// Stores the result in an `OMResponse`, as its echo payload.
     pub fn write_to(self, response: &mut OmResponse) {
-        let payload = Some(self.encode_to_vec().into());
-        response.echo_rpc_response = Some(Box::new(EchoRpcResponse { payload }));
+        write_result(&self, response);
     }
 
     /// The inverse of [`Self::write_to`].
     pub fn from_response(response: &OmResponse) -> Option<Self> {
-        Self::decode(response.echo_rpc_response.as_ref()?.payload.as_deref()?).ok()
+        read_result(response)
     }
 }
 
@@ -217,12 +216,11 @@ pub struct RestorePlan {
 impl RestorePlan {
     /// Stores the plan in an `OMResponse`, as its echo payload.
     pub fn write_to(&self, response: &mut OmResponse) {
-        let payload = Some(self.encode_to_vec().into());
-        response.echo_rpc_response = Some(Box::new(EchoRpcResponse { payload }));
+        write_result(self, response);
     }
 
     /// The inverse of [`Self::write_to`].
     pub fn from_response(response: &OmResponse) -> Option<Self> {
-        Self::decode(response.echo_rpc_response.as_ref()?.payload.as_deref()?).ok()
+        read_result(response)
     }
 }

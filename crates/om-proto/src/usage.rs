@@ -3,7 +3,8 @@
 
 use prost::{Enumeration, Message};
 
-use crate::{EchoRpcResponse, OmResponse};
+use crate::OmResponse;
+use crate::extended::{read_result, write_result};
 
 /// Children that one request examines, at most.
 pub const CHILDREN_MAX: u32 = 10_000;
@@ -241,12 +242,11 @@ pub struct Response {
 impl Response {
     /// Stores the result in an `OMResponse`, as its echo payload.
     pub fn write_to(&self, response: &mut OmResponse) {
-        let payload = Some(self.encode_to_vec().into());
-        response.echo_rpc_response = Some(Box::new(EchoRpcResponse { payload }));
+        write_result(self, response);
     }
 
     /// The inverse of [`Self::write_to`].
     pub fn from_response(response: &OmResponse) -> Option<Self> {
-        Self::decode(response.echo_rpc_response.as_ref()?.payload.as_deref()?).ok()
+        read_result(response)
     }
 }

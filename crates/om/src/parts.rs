@@ -104,6 +104,8 @@ impl Service {
                     datanodes: opened.datanodes.clone(),
                     security: access.secured.as_ref().map(|it| it.security.clone()),
                 }),
+                raft: raft.clone(),
+                quotas: Arc::default(),
                 key_provider: KeyProvider::new(conf, &settings.encryption).map(Arc::new),
             }),
             quota_repair: Arc::new(QuotaRepair::new(Context {

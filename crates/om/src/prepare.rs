@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
+use om_core::quota::directories;
 use om_core::snapshots::open_files::Query;
 use om_core::{Failure, OmError, Operation, command};
 use om_proto::OmRequest;
 
 use crate::allocator::{self, BlockAllocator};
+use crate::directory_quotas::{Admission, DirectoryQuotas};
 use crate::encryption::KeyProvider;
 use crate::ha::agreement;
 use crate::ha::change::Membership;
-use crate::raft_handle::{kind_of, stamp_layout_version};
+use crate::raft_handle::{RaftHandle, kind_of, stamp_layout_version};
 use crate::reserved_blocks::Reserved;
 use crate::security::AccessControl;
 use crate::settings::Settings;
@@ -28,19 +30,21 @@ pub(crate) struct Preparer {
     pub access: Arc<AccessControl>,
     pub blocks: Arc<BlockAllocator>,
     pub lengths: Arc<SyncedLengths>,
+    pub raft: Arc<RaftHandle>,
+    pub quotas: Arc<DirectoryQuotas>,
     /// The KMS client for encrypted buckets, if a KMS is configured.
     pub key_provider: Option<Arc<KeyProvider>>,
 }
 
 impl Preparer {
-    /// Makes a request ready for the log.
+    /// Makes a request ready for the log. The result must be kept until it is applied.
     pub async fn prepare(
         &self,
         user: &str,
         principal: &str,
         operation: &mut Operation,
         request: &mut OmRequest,
-    ) -> Result<(), OmError> {
+    ) -> Result<Vec<Admission>, OmError> {
         self.prepare_with(user, principal, operation, request, None).await
     }
 
@@ -53,7 +57,7 @@ impl Preparer {
         operation: &mut Operation,
         request: &mut OmRequest,
         reserved: Option<&Reserved>,
-    ) -> Result<(), OmError> {
+    ) -> Result<Vec<Admission>, OmError> {
         stamp_layout_version(request);
         self.upgrade.check(request)?;
         agreement::check_members(&self.membership, &self.tables, request).await?;
@@ -63,9 +67,20 @@ impl Preparer {
         }
         self.access.groups.resolve(user).await;
         let caller = self.access.sender(request, user, principal);
-        let wanted =
-            self.tables.look(|ns| command::prepare_decoded(operation, request, ns, &caller));
-        let wanted = wanted.map_err(Failure::into_error)?;
+        if operation.inode_action().is_some() || request.recover_lease_request.is_some() {
+            self.tables.current.get().renewals.lead(self.raft.term(), caller.now);
+        }
+        let prepared = self.tables.look(|ns| {
+            let wanted = command::prepare_decoded(operation, request, ns, &caller)?;
+            Ok((wanted, directories::demands(operation, request, ns)?))
+        });
+        let ((wanted, demands), mut admissions) =
+            (prepared.map_err(Failure::into_error)?, Vec::new());
+        for demand in demands {
+            let admitted =
+                Box::pin(self.quotas.admit(demand, self.raft.term(), &self.tables)).await;
+            admissions.push(admitted.map_err(Failure::into_error)?);
+        }
         self.upgrade.prepared.check(kind_of(request))?;
         if let Some(provider) = &self.key_provider {
             provider.provide_keys(&self.tables, request).await?;
@@ -83,6 +98,6 @@ impl Preparer {
             self.access.let_write(user, &mut blocks);
             command::provide(request, blocks);
         }
-        Ok(())
+        Ok(admissions)
     }
 }

@@ -153,7 +153,11 @@ impl Protocol for OzoneManagerProtocol {
         if let Err(error) = self.identify(&mut context, &operation, &mut request) {
             return self.0.unless_unreadable(begun, error_response(&request, error));
         }
-        self.0.access.resolve_groups(&context.user).await;
+        if self.0.tables.current.get().has_inode_settings() {
+            self.0.access.groups.resolve(&context.user).await;
+        } else {
+            self.0.access.resolve_groups(&context.user).await;
+        }
         if request.get_acl_request.as_ref().is_some_and(|body| body.explained_user.is_some()) {
             Box::pin(self.0.resolve_explained_users(&context, &request)).await;
         }
@@ -180,6 +184,8 @@ impl Protocol for OzoneManagerProtocol {
             let query = operation.extended().filter(|it| it.is_read()).cloned();
             let answer = if let Some(Extended::PlanRestore(query)) = query {
                 Box::pin(self.0.plan_restore(&context, request, query)).await
+            } else if let Some(Extended::ReadInode(query)) = query {
+                Box::pin(self.0.read_inode(&context, request, query)).await
             } else if let Some(query) = query {
                 Box::pin(self.0.read_usage(&context, request, query)).await
             } else if command::is_read(&request) && !is_logged {

@@ -27,8 +27,9 @@ use crate::reference_scan::ReferenceScans;
 use crate::rpc::{self, OzoneManagerProtocol};
 use crate::security::{self, Security};
 use crate::service::{
-    container_descriptions, conversion, directory_deleting, key_deleting, lifecycle,
-    open_key_cleanup, reserved_block_cleanup, snapshots, token_removal, trash, upload_cleanup,
+    container_descriptions, conversion, directory_deleting, expired_leases, key_deleting,
+    lifecycle, open_key_cleanup, reserved_block_cleanup, snapshots, token_removal, trash,
+    upload_cleanup,
 };
 use crate::settings::Settings;
 use crate::state_machine::OmStateMachine;
@@ -311,6 +312,11 @@ fn spawn_leader_services(
         tokio::spawn(key_deleting::run(context(), scm.clone(), stop())),
         tokio::spawn(directory_deleting::run(context(), stop())),
         tokio::spawn(open_key_cleanup::run(context(), service.preparer.lengths.clone(), stop())),
+        tokio::spawn(expired_leases::close_abandoned(
+            context(),
+            service.preparer.lengths.clone(),
+            stop(),
+        )),
         tokio::spawn(reserved_block_cleanup::run(context(), scm, reserved, stop())),
         tokio::spawn(upload_cleanup::run(context(), stop())),
         tokio::spawn(lifecycle::run(context(), stop())),

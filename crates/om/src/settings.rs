@@ -379,9 +379,19 @@ fn rules(conf: &Configuration, key_provider: bool) -> anyhow::Result<Rules> {
         hsync: conf.boolean("ozone.fs.hsync.enabled", default.hsync)?
             && conf.boolean("ozone.hbase.enhancements.allowed", false)?,
         lease_soft_limit_ms: milliseconds(conf, "ozone.om.lease.soft.limit", 60)?,
+        supergroup: supergroup(conf, &default.supergroup)?,
         ..default
     };
     with_reconfigurable_rules(conf, rules)
+}
+
+fn supergroup(conf: &Configuration, default: &str) -> anyhow::Result<String> {
+    let group = conf.string("dfs.permissions.superusergroup", default)?;
+    anyhow::ensure!(
+        om_proto::inode::acl::is_valid_name(&group),
+        "dfs.permissions.superusergroup must name one group, got '{group}'"
+    );
+    Ok(group)
 }
 
 /// Returns `rules` with the reconfigurable properties read from `conf`.

@@ -28,6 +28,7 @@ use om_proto::{CommitKeyRequest, CreateKeyRequest, OmRequest, OmResponse, Status
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
+use crate::directory_quotas::Admission;
 use crate::parts::Service;
 use crate::raft_handle::RetryKey;
 use crate::reserved_blocks::{Reserved, Taken};
@@ -124,10 +125,11 @@ impl Service {
         taken: Taken<'_>,
     ) -> Result<Bytes, RpcError> {
         let (user, principal, begun) = (&context.user, &context.principal, Instant::now());
-        let mut create = match self.open_with(user, principal, &mut request, &taken.block).await {
-            Ok(create) => create,
-            Err(error) => return Ok(error_response(&request, error)),
-        };
+        let (mut create, _admissions) =
+            match self.open_with(user, principal, &mut request, &taken.block).await {
+                Ok(create) => create,
+                Err(error) => return Ok(error_response(&request, error)),
+            };
         // Nothing is awaited from here until the entry has its place in the log.
         if self.raft.term() != taken.block.term {
             return Ok(error_response(&request, not_open()));
@@ -164,7 +166,7 @@ impl Service {
         principal: &str,
         request: &mut OmRequest,
         reserved: &Reserved,
-    ) -> Result<Box<OmRequest>, OmError> {
+    ) -> Result<(Box<OmRequest>, Vec<Admission>), OmError> {
         let commit = request.commit_key_request.take();
         let mut key_args =
             commit.as_ref().map(|commit| commit.key_args.clone()).unwrap_or_default();
@@ -174,7 +176,8 @@ impl Service {
         create.set_cmd_type(Type::CreateKey);
         create.create_key_request =
             Some(Box::new(CreateKeyRequest { key_args, ..CreateKeyRequest::default() }));
-        self.preparer
+        let admissions = self
+            .preparer
             .prepare_with(
                 user,
                 principal,
@@ -188,7 +191,7 @@ impl Service {
             // The key needs encryption, but the client has already written plain data.
             return Err(not_open());
         }
-        Ok(create)
+        Ok((create, admissions))
     }
 
     /// Aborts the open key of a commit that was rejected: the client does not know its id. It expires if this fails.

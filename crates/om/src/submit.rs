@@ -5,11 +5,14 @@ use std::time::Instant;
 use bytes::Bytes;
 use hadoop_rpc::name_uuid_of_client;
 use hadoop_rpc::server::{CallContext, RpcError};
+use md5::{Digest, Md5};
 use om_core::command;
 use om_core::command::server::delegation_token;
 use om_core::{OmError, Operation};
+use om_proto::extended::Extended;
+use om_proto::inode::{Action, CallOrigin};
 use om_proto::partial::is_rejection;
-use om_proto::{OmRequest, OmResponse, Status, Type, UserInfo, conversion};
+use om_proto::{OmRequest, OmResponse, Status, UserInfo, conversion};
 use prost::Message;
 
 use crate::allocator::{session_that_ends, session_that_opens};
@@ -53,13 +56,38 @@ impl Service {
             remote_address: Some(context.remote_ip.to_string()),
             host_name: Some(context.remote_ip.to_string()),
         }));
-        let client = name_uuid_of_client(context.client_id);
-        let call = u64::from(context.call_id.cast_unsigned());
+        // Each cancellation keeps a row, so only a trusted proxy may send one.
+        if matches!(operation.extended(), Some(Extended::CancelToken(_)))
+            && !(context.real_user.is_some() && context.proof.is_own())
+        {
+            return Ok(error_response(
+                &request,
+                OmError::new(
+                    Status::PermissionDenied,
+                    "Only an HDFS gateway may cancel its tokens",
+                ),
+            ));
+        }
+        let origin = CallOrigin::of(&request.client_id);
+        let (client, call) = retry_key(context, origin);
+        let is_s3 = request.s3_authentication.is_some();
+        let cached = async || {
+            Some(logged_response(
+                self.raft.server.repeated(self.raft.group, client, call).await?.ok()?,
+                is_s3,
+            ))
+        };
+        let is_recovery = request.recover_lease_request.is_some()
+            || matches!(operation.inode_action(), Some(Action::Resume(_)));
         // A retry must not be prepared again, because the first attempt may already be applied.
         if context.retry_count > 0
-            && let Some(Ok(reply)) = self.raft.server.repeated(self.raft.group, client, call).await
+            && let Some(reply) = cached().await
         {
-            return Ok(logged_response(reply, request.s3_authentication.is_some()));
+            return Ok(if is_recovery {
+                Box::pin(self.with_pipelines(&context.user, reply)).await
+            } else {
+                reply
+            });
         }
         let counted = Counted::of(&request, &self.tables);
         let reply = if small_keys::is_more(&request) {
@@ -71,7 +99,16 @@ impl Service {
         if let Some(counted) = counted {
             self.metrics.writes.count(counted, reply.as_ref().is_ok_and(|it| !is_rejection(it)));
         }
-        reply
+        match reply {
+            // Another gateway may have sent the same call. The log recognizes that, but the call may now be rejected before.
+            Ok(reply) if origin.is_some() && is_rejection(&reply) => {
+                Ok(cached().await.unwrap_or(reply))
+            }
+            Ok(reply) if is_recovery => {
+                Ok(Box::pin(self.with_pipelines(&context.user, reply)).await)
+            }
+            reply => reply,
+        }
     }
 
     pub(crate) async fn prepare_and_propose(
@@ -83,9 +120,10 @@ impl Service {
     ) -> Result<Bytes, RpcError> {
         let begun = Instant::now();
         let prepared = match &self.access.secured {
-            Some(secured) if delegation_token::is_about(&request) => {
-                secured.security.prepare_token(&secured.tokens, context, &mut request)
-            }
+            Some(secured) if delegation_token::is_about(&request) => secured
+                .security
+                .prepare_token(&secured.tokens, context, &mut request)
+                .map(|()| Vec::new()),
             _ => {
                 self.preparer
                     .prepare(&context.user, &context.principal, &mut operation, &mut request)
@@ -94,10 +132,10 @@ impl Service {
         };
         let proposed = Instant::now();
         self.metrics.prepare.took(proposed - begun);
-        if let Err(error) = prepared {
-            return Ok(error_response(&request, error));
-        }
-        let is_recovery = request.cmd_type == i32::from(Type::RecoverLease);
+        let _admissions = match prepared {
+            Ok(admissions) => admissions,
+            Err(error) => return Ok(error_response(&request, error)),
+        };
         let (opening, closing) = (session_that_opens(&request), session_that_ends(&request));
         let changes_conversion = changes_conversion(&request);
         let snapshot_signal = self.snapshot_signals.of(&operation, &request);
@@ -113,12 +151,7 @@ impl Service {
             _ => {}
         }
         self.metrics.submit.took(proposed.elapsed());
-        match reply {
-            Ok(reply) if is_recovery => {
-                Ok(Box::pin(self.with_pipelines(&context.user, reply)).await)
-            }
-            reply => reply,
-        }
+        reply
     }
 
     /// Adds pipelines and tokens to the last blocks in a lease recovery response. If the lookup
@@ -144,6 +177,21 @@ impl Service {
                 encode(&reply)
             }
         }
+    }
+}
+
+/// The call of an HDFS client has the same key through every gateway. Its user is part of it, so nobody gets another's reply.
+fn retry_key(context: &CallContext, origin: Option<CallOrigin>) -> RetryKey {
+    match origin {
+        Some(CallOrigin(origin)) => (
+            Md5::new()
+                .chain_update(origin.to_be_bytes())
+                .chain_update(&*context.user)
+                .finalize()
+                .into(),
+            0,
+        ),
+        None => (name_uuid_of_client(context.client_id), context.call_id.cast_unsigned().into()),
     }
 }
 

@@ -160,7 +160,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     // namespace
-    ("om-proto", &["hdds-types", "hdds-proto", "proto-build"]),
+    ("om-inode", &[]),
+    ("om-proto", &["hdds-types", "hdds-proto", "om-inode", "proto-build"]),
     ("s3-lifecycle", &[]),
     ("s3-policy", &[]),
     ("s3-signature", &[]),

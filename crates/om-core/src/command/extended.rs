@@ -1,17 +1,18 @@
 //! Dispatches the writes of [`om_proto::extended`].
 
-use om_proto::Status;
 use om_proto::extended::Extended;
+use om_proto::{OmRequest, Status};
 
 use super::file::{append, move_to};
 use super::snapshot::restore;
-use super::{Caller, Transaction};
+use super::{Caller, Transaction, inode};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 
 /// Validates a client's request, and completes it for the log.
 pub(super) fn prepare(
     request: &mut Extended,
+    carrier: &mut OmRequest,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
@@ -19,9 +20,14 @@ pub(super) fn prepare(
         Extended::Restore(body) => *body = restore::prepare(std::mem::take(body), ns, caller)?,
         Extended::Append(body) => *body = append::prepare(body, ns, caller)?,
         Extended::Move(body) => *body = move_to::prepare(body, ns, caller)?,
+        Extended::ChangeInode(body) => {
+            inode::prepare(body, &mut carrier.create_file_request, ns, caller)?
+        }
+        Extended::CancelToken(body) => inode::tokens::prepare(body, caller.now)?,
         Extended::Usage(_)
         | Extended::ContainerKeys(_)
         | Extended::Capacity(_)
+        | Extended::ReadInode(_)
         | Extended::PlanRestore(_) => {
             return Err(not_a_write(request));
         }
@@ -29,14 +35,21 @@ pub(super) fn prepare(
     Ok(())
 }
 
-pub(super) fn apply(request: &Extended, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
+pub(super) fn apply(
+    request: &Extended,
+    carrier: &mut OmRequest,
+    tx: &mut Transaction<'_, '_>,
+) -> Result<(), Failure> {
     match request {
         Extended::Restore(body) => restore::apply(body, tx),
         Extended::Append(body) => append::apply(body, tx),
         Extended::Move(body) => move_to::apply(body, tx),
+        Extended::ChangeInode(body) => inode::apply(body, carrier.create_file_request.take(), tx),
+        Extended::CancelToken(body) => inode::tokens::cancel(body, tx.ns),
         Extended::Usage(_)
         | Extended::ContainerKeys(_)
         | Extended::Capacity(_)
+        | Extended::ReadInode(_)
         | Extended::PlanRestore(_) => Err(not_a_write(request)),
     }
 }

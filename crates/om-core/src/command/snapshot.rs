@@ -9,12 +9,14 @@ pub mod list;
 mod rename;
 pub mod restore;
 
-use om_proto::Status;
+use om_proto::inode::CallOrigin;
+use om_proto::{OmRequest, Status};
 
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::Bucket;
+use crate::rows::{attributes, names};
 use crate::rules::rights::{self, Right, needs};
 
 /// Resolves a bucket, and checks that the caller may follow the links to it and has this right on it.
@@ -47,13 +49,32 @@ fn bucket_to_change(
 ) -> Result<Bucket, Failure> {
     let bucket = ns.resolve(names.0, names.1)?;
     let is_owner = bucket.info.owner.as_deref() == Some(caller.user);
-    if caller.rules.acls_enforced && !is_owner && !caller.rules.is_admin(caller)
-        || rights::is_blacklisted(ns, caller)
-    {
+    let is_allowed = match attributes::is_enforced(&bucket.info) {
+        true => rights::is_superuser(&bucket, ns, caller)?,
+        false => !caller.rules.acls_enforced || is_owner || caller.rules.is_admin(caller),
+    };
+    if !is_allowed || rights::is_blacklisted(ns, caller) {
         let message = format!("Only bucket owners and Ozone admins can {verb} snapshots");
         return Err(Failure::new(Status::PermissionDenied, message));
     }
     Ok(bucket)
+}
+
+/// Checks the name that a request gives to a snapshot: by HDFS's rules if an HDFS client has chosen it, and otherwise by Ozone's.
+pub(super) fn check_new_name(request: &OmRequest) -> Result<(), Failure> {
+    let created = request
+        .create_snapshot_request
+        .as_ref()
+        .map(|it| it.snapshot_name())
+        .filter(|it| !it.trim().is_empty());
+    let renamed = request.rename_snapshot_request.as_ref().map(|it| it.snapshot_new_name());
+    let is_for_hdfs =
+        |name: &str| CallOrigin::of(&request.client_id).is_some() && names::is_component(name);
+    Ok(created
+        .into_iter()
+        .chain(renamed)
+        .filter(|it| !is_for_hdfs(it))
+        .try_for_each(names::check_snapshot)?)
 }
 
 /// The resolved volume and bucket names, for the log entry.

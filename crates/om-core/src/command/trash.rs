@@ -17,7 +17,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Layout, Leaf};
 pub use crate::rows::names::TRASH;
-use crate::rows::tables;
+use crate::rows::{attributes, tables};
 
 /// The trash directory that holds what was deleted since the last checkpoint.
 pub const CURRENT: &str = "Current";
@@ -27,6 +27,7 @@ const KEYS_PER_REQUEST_MAX: usize = 1_000;
 const PAGE_ROWS: u64 = 1_000;
 /// The most names tried for a new checkpoint if its name is taken.
 const NAMES_MAX: u32 = 1_000;
+const HOMES: &str = "user";
 
 /// The trash of a user in a bucket.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -116,13 +117,19 @@ pub fn roots(ns: &Namespace<'_>, volume: &str, bucket: &str) -> Result<Vec<Root>
         }
         users = made;
     }
-    Ok(users
+    let mut paths: Vec<String> = users.into_iter().map(|user| format!("{TRASH}/{user}")).collect();
+    // HDFS has the trash in the home directory. One without a mode was not made by an HDFS client, and may be a backup.
+    for user in
+        if found.layout.is_tree() { folders(ns, volume, bucket, HOMES)? } else { Vec::new() }
+    {
+        let path = format!("{HOMES}/{user}/{TRASH}");
+        if matches!(found.leaf(ns, &path)?, Leaf::Folder(it) if attributes::has_any(&it.metadata)) {
+            paths.push(path);
+        }
+    }
+    Ok(paths
         .into_iter()
-        .map(|user| Root {
-            volume: volume.to_owned(),
-            bucket: bucket.to_owned(),
-            path: format!("{TRASH}/{user}"),
-        })
+        .map(|path| Root { volume: volume.to_owned(), bucket: bucket.to_owned(), path })
         .collect())
 }
 

@@ -17,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use invariant::invariant;
+use om_proto::inode::property::PREFIX;
 use om_proto::{BucketInfo, DirectoryInfo, VolumeInfo};
 use ozone_db::digest::Digests;
 use ozone_db::{Batch, DbError, Range, Store};
@@ -24,16 +25,19 @@ use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 
 use crate::namespace::catalog::SharedCatalog;
+use crate::rows::attributes;
 use crate::rows::tables;
 use crate::rows::tracking::Tracking;
 
 mod compared;
 mod derived;
 mod known_rows;
+mod renewals;
 mod resident;
 mod vacancies;
 mod version_floors;
 pub(crate) use known_rows::KnownRows;
+pub use renewals::Renewals;
 pub(crate) use resident::Resident;
 pub(crate) use vacancies::Vacancies;
 pub(crate) use version_floors::VersionFloors;
@@ -221,6 +225,10 @@ pub struct TableCache {
     pub(crate) version_floors: VersionFloors,
     /// Whether any prefix may have ACLs. Most clusters have none, and then skip the prefix lookups.
     prefixes: AtomicBool,
+    /// Whether any bucket may enforce permissions or have directory quotas.
+    inode_settings: AtomicBool,
+    /// The leases of HDFS clients.
+    pub renewals: Renewals,
     pub(crate) snapshots: SharedCatalog,
     pub(crate) reservations_tracked: Tracking,
     pub(crate) snapshots_tracked: Tracking,
@@ -230,11 +238,11 @@ impl TableCache {
     /// An empty cache over `store`.
     pub fn new(store: Arc<dyn Store>) -> Self {
         // A table that cannot be read counts as non-empty, so that it is queried each time.
-        let has_rows = |slot: usize| {
+        let has_row = |slot: usize, is_wanted: fn(&[u8]) -> bool| {
             let mut found = false;
-            let asked = store.visit(tables::ALL[slot], Range::from(b""), &mut |_, _| {
-                found = true;
-                ControlFlow::Break(())
+            let asked = store.visit(tables::ALL[slot], Range::from(b""), &mut |_, value| {
+                found = is_wanted(value);
+                if found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
             found || asked.is_err()
         };
@@ -244,7 +252,11 @@ impl TableCache {
         let tracked = |table| Tracking::restore(&*store, table, flushed.index);
         Self {
             digests: Mutex::new(Digests::restore(counted.as_deref(), flushed.index)),
-            prefixes: AtomicBool::new(has_rows(tables::PREFIX.slot)),
+            prefixes: AtomicBool::new(has_row(tables::PREFIX.slot, |_| true)),
+            inode_settings: AtomicBool::new(has_row(tables::BUCKET.slot, |it| {
+                attributes::may_have(it, PREFIX)
+            })),
+            renewals: Renewals::default(),
             snapshots: SharedCatalog::load(&*store),
             reservations_tracked: tracked(tables::RESERVED_BLOCK.def.name),
             snapshots_tracked: tracked(tables::SNAPSHOT_BUCKET.def.name),
@@ -263,6 +275,11 @@ impl TableCache {
     /// Whether any prefix may have ACLs.
     pub(crate) fn has_prefixes(&self) -> bool {
         self.prefixes.load(Ordering::Acquire)
+    }
+
+    /// Whether any bucket may enforce permissions or have directory quotas.
+    pub fn has_inode_settings(&self) -> bool {
+        self.inode_settings.load(Ordering::Acquire)
     }
 
     /// Whether there may be Ozone snapshots.
@@ -406,6 +423,9 @@ impl TableCache {
             let (name, is_put) = (key.clone(), value.is_some());
             if slot == tables::PREFIX.slot {
                 self.prefixes.store(true, Ordering::Release);
+            }
+            if decoded.as_ref().is_some_and(|bucket| attributes::has_any(&bucket.metadata)) {
+                self.inode_settings.store(true, Ordering::Release);
             }
             let rows = tables[slot].get_or_insert_with(|| current.tables[slot].write());
             match rows.get_mut(&key) {

@@ -3,13 +3,15 @@
 //! ```text
 //!  usageTable         t <bucket id> <directory id>       sums below a directory of a tree, with its parent and name
 //!                     p <depth> /volume/bucket/prefix/   sums below a prefix of a flat bucket
+//!                     f <object id>                      the row of a file that has inode attributes
 //!  containerKeyTable  <container id> <table> <row key>   that row has a block in the container
 //!  metaTable          #USAGE                             the stamp
 //! ```
 //! Invariants: the rows are a function of the flushed source rows up to the stamp's cursor, and change in the same batch as
-//! those. They are outside the digests, so no apply, quota check or deletion may read them.
+//! those. They are outside the digests, so no apply or deletion may read them.
 
 mod derivation;
+pub(crate) mod locations;
 pub(crate) mod rows;
 mod stamp;
 

@@ -364,6 +364,7 @@ impl Bucket {
     /// Prepares a folder of a tree for a response: it has the replication of its bucket, and no internal mark.
     pub(crate) fn show_folder(&self, folder: &mut KeyInfo) {
         folder.metadata.retain(|pair| pair.key != crate::rows::key::mark::IMPLICIT);
+        crate::rows::attributes::hide_xattrs(folder);
         if let Some(default) = &self.info.default_replication_config
             && let Ok(Some(default)) = replication::of_default(default)
         {

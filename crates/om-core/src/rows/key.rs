@@ -103,8 +103,14 @@ pub mod mark {
     /// On an hsynced open key: the local id of the latest block that may not continue the one before it.
     pub const DISCONTINUITY: &str = "discontinuousBlock";
     /// All metadata names that describe a lease.
-    pub const OF_LEASES: [&str; 5] =
-        [HSYNC_CLIENT, LEASE_RECOVERY, DELETED, OVERWRITTEN, DISCONTINUITY];
+    pub const OF_LEASES: [&str; 6] = [
+        HSYNC_CLIENT,
+        LEASE_RECOVERY,
+        DELETED,
+        OVERWRITTEN,
+        DISCONTINUITY,
+        om_proto::inode::property::LEASE,
+    ];
     /// On a directory: it is implicit. The value names the API that created it.
     pub const IMPLICIT: &str = "Implicit-Directory";
     /// On a deleted key: it had been committed, so it counts in the bucket's usage until it is

@@ -44,6 +44,13 @@ pub fn check_snapshot(name: &str) -> Result<(), OmError> {
     })
 }
 
+/// Whether a name can be one level of an HDFS path.
+pub(crate) fn is_component(name: &str) -> bool {
+    name.len() <= 255
+        && !matches!(name.trim(), "" | "." | ".." | SNAPSHOT_FOLDER)
+        && !name.contains(|c: char| c.is_control() || "/:".contains(c))
+}
+
 fn check_resource(name: &str, kind: &str, strict: bool) -> Result<(), String> {
     let mut previous = '\0';
     for c in name.chars() {

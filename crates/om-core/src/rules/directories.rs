@@ -8,9 +8,25 @@ use crate::namespace::layout::{Bucket, Walk};
 use crate::namespace::{At, Namespace};
 use crate::rows::agreed::Agreed;
 use crate::rows::{acl, names, replication, tables};
-use crate::rules::key_table;
+use crate::rules::{inheritance, key_table};
 
 impl Walk {
+    /// The metadata of a new folder. The last existing one counts as modified.
+    fn with_mode(
+        &self,
+        ns: &mut Namespace<'_>,
+        bucket: &Bucket,
+        user: &str,
+        args: &KeyArgs,
+        metadata: &[KeyValue],
+    ) -> Result<Vec<KeyValue>, Failure> {
+        let (mut metadata, owner) =
+            (metadata.to_vec(), inheritance::creator(bucket, user, args.owner_name()));
+        inheritance::inherit(ns, bucket, (self.known_parent, owner), &mut metadata, true)?;
+        inheritance::touch(ns, bucket, self.known_parent, &metadata, args.modification_time())?;
+        Ok(metadata)
+    }
+
     /// Writes the missing folders, each with this metadata.
     ///
     /// # Errors
@@ -26,13 +42,14 @@ impl Walk {
     ) -> Result<(), Failure> {
         let acls = acl::of_folder(user, args, self.parent_acls(bucket));
         let mut parent = self.known_parent;
+        let metadata = &self.with_mode(ns, bucket, user, args, metadata)?;
         for (position, name) in self.missing.iter().enumerate() {
             if bucket.layout.is_tree() {
                 let folder = DirectoryInfo {
                     name: name.clone(),
                     object_id: at.object_id(position as u64 + 1),
                     parent_id: parent,
-                    metadata: metadata.to_vec(),
+                    metadata: metadata.clone(),
                     ..new_folder(args, acls.clone(), at)
                 };
                 let row = tables::path_key(bucket.volume_id, bucket.id(), parent, name);
@@ -43,7 +60,7 @@ impl Walk {
                 let n = (self.missing.len() - position) as u64;
                 let marker =
                     marker(bucket, name, args, acls.clone(), at.object_id(n), at, ns.agreed);
-                let marker = KeyInfo { metadata: metadata.to_vec(), ..marker };
+                let marker = KeyInfo { metadata: metadata.clone(), ..marker };
                 key_table::put_directory_key(ns, bucket, marker, at)?;
             }
         }
@@ -60,6 +77,7 @@ impl Walk {
         bucket: &Bucket,
         user: &str,
         args: &KeyArgs,
+        metadata: &[KeyValue],
         at: At,
     ) -> Result<(), Failure> {
         let acls = acl::of_folder(user, args, self.parent_acls(bucket));
@@ -69,6 +87,7 @@ impl Walk {
                 name: names::leaf(&self.name).to_owned(),
                 object_id: id,
                 parent_id: self.parent_id(at),
+                metadata: self.with_mode(ns, bucket, user, args, metadata)?,
                 ..new_folder(args, acls, at)
             };
             ns.put(&tables::DIRECTORY, self.row(bucket, at), &folder);

@@ -7,19 +7,25 @@
 //! An append begins with the blocks of a closed file. They never grow, although datanodes may have more of them than the file has, as
 //! after a snapshot restore.
 
+mod holders;
+
 use std::ops::ControlFlow;
 
 use om_proto::extended::LAST_BLOCK_CLOSED;
 use om_proto::{CommitKeyRequest, DirectoryInfo, KeyArgs, KeyInfo, KeyLocation, Status};
 use ozone_db::DbError;
 
+pub use self::holders::abandoned;
+pub(crate) use self::holders::{
+    closes_acknowledged, follows_renames, is_reported, may_take_over, move_open_half,
+};
 use crate::FeatureLevel;
 use crate::error::Failure;
 use crate::namespace::layout::{Bucket, Leaf};
 use crate::namespace::{At, Namespace, each_row};
 use crate::rows::key::{self, block_of, mark};
-use crate::rows::names;
 use crate::rows::tables::{self, Table};
+use crate::rows::{attributes, names};
 use crate::rules::versions;
 
 /// The row of the key that an open key would become, and the client id of its writer; `None` for multipart uploads.
@@ -41,6 +47,17 @@ pub(crate) fn visible_half(
 ) -> Result<Option<KeyInfo>, DbError> {
     let Some((row, client)) = split_row(open_row) else { return Ok(None) };
     Ok(ns.get(keys, row.as_bytes())?.filter(|key| key::hsync_client(key) == Some(client)))
+}
+
+/// The open key of a visible key's writer, with its row.
+pub(crate) fn open_half(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    visible: &KeyInfo,
+) -> Result<Option<(Vec<u8>, KeyInfo)>, DbError> {
+    let Some(client) = key::hsync_client(visible) else { return Ok(None) };
+    let row = tables::with_id(&bucket.row_of(visible), client);
+    Ok(ns.get(bucket.layout.open_keys(), &row)?.map(|open| (row, open)))
 }
 
 /// Whether the writer of `open` cannot add to a block of its visible key. An open key lists an allocated block with its capacity, and
@@ -83,6 +100,7 @@ pub(crate) fn show_to_reader(
     args: &KeyArgs,
     file: &mut KeyInfo,
 ) -> Result<(), DbError> {
+    attributes::hide_xattrs(file);
     if closed_last_block(ns, bucket, file)?.is_none() {
         return Ok(());
     }
@@ -238,7 +256,7 @@ pub fn expired(
         each_row(ns, open_keys, b"/", b"", |row, open: KeyInfo| {
             let is_due = match key::is_dead(&open) {
                 true => keys.slot == tables::KEY.slot,
-                false => open.modification_time <= before,
+                false => open.modification_time <= before && attributes::holder(&open).is_none(),
             };
             if is_due && is_hsynced(&row, &open) {
                 failed = lease_of(ns, keys, &row, &open).map(|lease| expired.extend(lease));

@@ -23,6 +23,8 @@ fn boundary<'k>(visible: &KeyInfo, open: &'k KeyInfo) -> [Option<&'k KeyLocation
         .and_then(|last| allocated.find(|it| block_of(it) == block_of(last)));
     let marked = key::metadata(open, mark::DISCONTINUITY).and_then(|id| id.parse().ok());
     let is_broken = allocated.clone().any(|it| Some(block_of(it).1) == marked);
+    // No byte of an erasure-coded file is acknowledged before it is closed.
+    let is_broken = is_broken || open.ec_replication_config.is_some();
     [last, allocated.next().filter(|_| !is_broken)]
 }
 

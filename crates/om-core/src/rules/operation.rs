@@ -6,6 +6,7 @@
 use om_proto::abort::Abort;
 use om_proto::disks::{DiskRequest, may_be_unmarked};
 use om_proto::extended::{CARRIER, Extended};
+use om_proto::inode::Action;
 use om_proto::{OmRequest, Status, Type};
 
 use crate::FeatureLevel;
@@ -61,6 +62,15 @@ impl Operation {
         if let Self::Extended(extended) = self { Some(extended) } else { None }
     }
 
+    /// What the operation does, if it is a call of a NameNode.
+    pub fn inode_action(&self) -> Option<&Action> {
+        if let Extended::ChangeInode(change) = self.extended()? {
+            change.action.as_ref()
+        } else {
+            None
+        }
+    }
+
     /// The name in metrics, traces and errors.
     pub fn name(&self) -> &'static str {
         match self {
@@ -102,7 +112,10 @@ impl Operation {
                 Extended::Restore(_) | Extended::Append(_) | Extended::Move(_) => {
                     FeatureLevel::SNAPSHOTS
                 }
-                Extended::PlanRestore(_) => FeatureLevel::INTEGRITY,
+                Extended::PlanRestore(_)
+                | Extended::ChangeInode(_)
+                | Extended::ReadInode(_)
+                | Extended::CancelToken(_) => FeatureLevel::INTEGRITY,
                 Extended::Usage(_) | Extended::ContainerKeys(_) | Extended::Capacity(_) => {
                     FeatureLevel::BASE
                 }
@@ -112,15 +125,7 @@ impl Operation {
 
     /// Rejects an operation that some member of the Raft group could not apply.
     pub(crate) fn check_level(&self, ns: &Namespace<'_>) -> Result<(), Failure> {
-        if ns.has_level(self.level()) {
-            return Ok(());
-        }
-        let message = format!(
-            "{} requires all Ozone Managers to run this release of Ozonide, but one runs Java Ozone or an older release, \
-             or has never been reachable. After an upgrade, run `ozone admin om finalizeupgrade`",
-            self.name()
-        );
-        Err(Failure::new(Status::NotSupportedOperation, message))
+        check_level(ns, self.level(), self.name())
     }
 
     /// What the integrity checks at the end of its transaction allow it.
@@ -128,6 +133,7 @@ impl Operation {
         let restores = matches!(self.extended(), Some(Extended::Restore(_)));
         Intent {
             overwrites: restores
+                || matches!(self.inode_action(), Some(Action::Create(_)))
                 || matches!(self, Self::Ozone(Type::CommitKey | Type::CompleteMultiPartUpload)),
             reads_snapshots: restores || matches!(self, Self::SnapshotStep(_)),
             disks: match self {
@@ -145,6 +151,21 @@ impl Operation {
             },
         }
     }
+}
+
+pub(crate) fn check_level(
+    ns: &Namespace<'_>,
+    level: FeatureLevel,
+    name: &str,
+) -> Result<(), Failure> {
+    if ns.has_level(level) {
+        return Ok(());
+    }
+    let message = format!(
+        "{name} requires all Ozone Managers to run this release of Ozonide, but one runs Java Ozone or an older release, \
+         or has never been reachable. After an upgrade, run `ozone admin om finalizeupgrade`"
+    );
+    Err(Failure::new(Status::NotSupportedOperation, message))
 }
 
 #[cfg(test)]

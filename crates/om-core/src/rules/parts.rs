@@ -32,6 +32,23 @@ pub(crate) fn upload_row(part_row: &[u8]) -> &[u8] {
     &part_row[..part_row.len().saturating_sub(SUFFIX_BYTES)]
 }
 
+/// The bytes of all parts of the upload that `args` names, with replicas.
+pub(crate) fn replicated_size(
+    ns: &Namespace<'_>,
+    bucket: &crate::namespace::layout::Bucket,
+    args: &om_proto::KeyArgs,
+) -> Result<u64, DbError> {
+    let row = crate::namespace::uploads::row_of(bucket, &args.key_name, args.multipart_upload_id());
+    let upload = ns.get(&MULTIPART_INFO, &row)?.unwrap_or_default();
+    let others = separate(ns, &row, &upload, 0, usize::MAX)?;
+    Ok(upload
+        .part_key_info_list
+        .iter()
+        .chain(&others)
+        .map(|it| crate::rows::key::replicated_size(&it.part_key_info))
+        .sum())
+}
+
 fn is_full(upload: &MultipartKeyInfo) -> bool {
     upload.part_key_info_list.len() >= INLINE_PARTS_MAX
 }

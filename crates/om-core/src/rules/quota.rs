@@ -3,6 +3,7 @@
 //! No handler changes a usage. The live usage follows the rows that a transaction has changed, and the pending usage follows the
 //! deletion queue; [`settle`] writes both at the end. Handlers only [`check`] whether a write may begin.
 
+pub mod directories;
 pub(crate) mod legacy;
 
 use om_proto::disks::DiskRequest;

@@ -7,6 +7,7 @@
 //!  policies                a Deny of the user's or the bucket's policies; an Allow of the user's (`s3_authz::authorize`)
 //!  owner of the volume     all below it           owner of the bucket        the bucket and all in it
 //!  a tenant's user         sees its volume, creates buckets there; its administrator counts as volume owner
+//!  modes                   in a bucket that enforces them, for the keys that have one; also without ACLs
 //!  others                  what the ACLs of object, prefix, bucket and volume all grant
 //! ```
 //! The leader authorizes a request after prepare and before logging it; followers only apply.
@@ -17,6 +18,7 @@ mod batches;
 mod explain;
 mod gate;
 mod guards;
+mod modes;
 pub(crate) mod needs;
 mod policies;
 mod properties;
@@ -26,6 +28,8 @@ use om_proto::{OmRequest, Status, Type, VolumeInfo};
 
 use crate::error::Failure;
 use crate::namespace::Namespace;
+use crate::namespace::layout::Bucket;
+use crate::rows::attributes::is_enforced;
 use crate::rules::caller::Caller;
 use crate::rules::operation::Operation;
 
@@ -33,6 +37,7 @@ pub use batches::{denied_keys, denied_renames, denied_versions};
 pub(crate) use explain::explain;
 use gate::Gate;
 use guards::{Guard, guard};
+pub(crate) use modes::{ModeCheck, denied};
 use needs::{Need, needs, on_volume};
 pub use users::UserNames;
 
@@ -104,7 +109,7 @@ pub fn check(
     if caller.rules.acls_enforced && !caller.rules.is_admin(caller) {
         check_reserved(request, ns, caller)?;
     }
-    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(()) };
     for need in needs(operation, request) {
         gate.pass(&need)?;
     }
@@ -120,7 +125,7 @@ pub fn check_read(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
-    let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
+    let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(()) };
     gate.pass(&needs::on_path(args, Right::Read).of_version(args))
 }
 
@@ -142,6 +147,53 @@ pub(crate) fn check_not_denied(
     Ok(())
 }
 
+/// Whether no mode in the bucket binds the caller.
+pub(crate) fn is_superuser(
+    bucket: &Bucket,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<bool, Failure> {
+    Gate::with_modes(ns, caller).map_or(Ok(true), |gate| gate.is_superuser(bucket))
+}
+
+/// Authorizes a call of a NameNode in the order of [`check`], but the handler's `run` asks for the modes itself.
+pub(crate) fn authorize<'n, T>(
+    needs: impl FnOnce() -> Result<Vec<Need<'n>>, Failure>,
+    bucket: &Bucket,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+    run: impl FnOnce(&ModeCheck<'_>) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let Some(gate) = Gate::with_modes(ns, caller) else {
+        return run(&ModeCheck::unrestricted(ns, bucket));
+    };
+    let is_enforced = is_enforced(&bucket.info);
+    if !gate.checks_acls {
+        return run(&ModeCheck::new(&gate, bucket, is_enforced)?);
+    }
+    let (needs, mut binds, mut missing) = (needs()?, false, Ok(()));
+    for need in &needs {
+        let is_for_modes = is_enforced && gate.standing(need.right).is_none();
+        let passed = gate.pass_unless(need, |_, _| {
+            binds |= is_for_modes;
+            Ok(is_for_modes)
+        });
+        match &passed {
+            // The handler has HDFS's words for a missing key.
+            Err(Failure::Rejected(error)) if error.status != Status::PermissionDenied => {
+                missing = passed
+            }
+            _ => passed?,
+        }
+    }
+    let modes = ModeCheck::new(&gate, bucket, binds)?;
+    let result = run(&modes)?;
+    if modes.needs_acls.get() {
+        needs.iter().try_for_each(|need| gate.pass_unless(need, |_, _| Ok(false)))?;
+    }
+    missing.map(|()| result)
+}
+
 /// Whether the caller may change nothing, even as an owner or administrator.
 pub(crate) fn is_blacklisted(ns: &Namespace<'_>, caller: &Caller<'_>) -> bool {
     Gate::new(ns, caller).is_some_and(|gate| gate.standing(Right::Write) == Some(false))
@@ -151,10 +203,13 @@ pub(crate) fn is_blacklisted(ns: &Namespace<'_>, caller: &Caller<'_>) -> bool {
 /// bucket. Policies have no such permission, so one that admits the caller must allow listing, and
 /// none may deny it.
 pub(crate) fn check_names_visible(
-    bucket: &crate::namespace::layout::Bucket,
+    bucket: &Bucket,
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
+    if is_enforced(&bucket.info) && !is_superuser(bucket, ns, caller)? {
+        return denied("A diff shows all names, so a bucket that enforces permissions allows it only to superusers".to_owned());
+    }
     let Some(gate) = Gate::new(ns, caller) else { return Ok(()) };
     let (volume, name) = bucket.names();
     let list = needs::to_list(volume, name, "");
@@ -278,7 +333,8 @@ pub(crate) fn require(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
-    Gate::new(ns, caller).map_or(Ok(()), |gate| needs.iter().try_for_each(|need| gate.pass(need)))
+    Gate::with_modes(ns, caller)
+        .map_or(Ok(()), |gate| needs.iter().try_for_each(|need| gate.pass(need)))
 }
 
 /// [`check_links`] for such permissions.

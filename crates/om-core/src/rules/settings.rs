@@ -137,6 +137,8 @@ pub struct Rules {
     /// `ozone.om.lease.soft.limit`, in ms: how long after its last update only the writer may close
     /// an open file.
     pub lease_soft_limit_ms: u64,
+    /// `dfs.permissions.superusergroup`: modes do not bind its members.
+    pub supergroup: String,
     /// `ozone.filesystem.snapshot.enabled`: snapshots may be created.
     pub snapshots_enabled: bool,
     /// `ozone.om.fs.snapshot.max.limit`, of all buckets together.
@@ -171,6 +173,7 @@ impl Default for Rules {
             key_provider: false,
             hsync: false,
             lease_soft_limit_ms: 60_000,
+            supergroup: crate::rules::inheritance::SUPERGROUP.to_owned(),
             snapshots_enabled: true,
             snapshots_max: 10_000,
             snapshot_rename_allowed: false,

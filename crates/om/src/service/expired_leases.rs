@@ -2,13 +2,20 @@
 //!
 //! The length of the last block comes from the datanodes. A file stays open for as long as that is uncertain.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use futures_util::{StreamExt, stream};
 use om_core::lease::{self, ExpiredLease};
 use om_core::replication;
 use om_proto::{OmRequest, Type};
+use tokio_util::sync::CancellationToken;
 
 use super::{Context, Stopped};
+use crate::ids::now_ms;
 use crate::synced_lengths::{CONCURRENT_FILES, SyncedLengths};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Closes up to `limit` files whose writers have been silent since `before` (ms since 1970); returns how many.
 pub(super) async fn close(
@@ -18,6 +25,38 @@ pub(super) async fn close(
     limit: usize,
 ) -> Result<usize, Stopped> {
     let files = context.tables.plan(move |ns| lease::expired(ns, before, limit)).await?;
+    Ok(close_all(context, lengths, files).await)
+}
+
+/// Closes the files of HDFS clients that no longer renew their leases, until `stop` is cancelled.
+pub async fn close_abandoned(
+    context: Context,
+    lengths: Arc<SyncedLengths>,
+    stop: CancellationToken,
+) {
+    let round = async || {
+        let (tables, now) = (context.tables.current.get(), now_ms());
+        tables.renewals.lead(context.raft.term(), now);
+        if !tables.renewals.is_search_due(now) {
+            return Ok(0);
+        }
+        drop(tables);
+        let files = context.tables.plan(move |ns| lease::abandoned(ns, now)).await?;
+        Ok::<_, Stopped>(close_all(&context, &lengths, files).await)
+    };
+    while context.next_round(CHECK_INTERVAL, &stop).await {
+        match stop.run_until_cancelled(round()).await {
+            None | Some(Ok(0)) => {}
+            Some(Ok(files)) => tracing::info!(
+                files,
+                "closed files whose HDFS clients have stopped renewing their leases"
+            ),
+            Some(Err(error)) => tracing::warn!(%error, "failed to find expired leases; will retry"),
+        }
+    }
+}
+
+async fn close_all(context: &Context, lengths: &SyncedLengths, files: Vec<ExpiredLease>) -> usize {
     let closed = stream::iter(files).map(|file| async move {
         let key = &file.visible;
         let key = format!("/{}/{}/{}", key.volume_name, key.bucket_name, key.key_name);
@@ -27,7 +66,7 @@ pub(super) async fn close(
         }
         usize::from(closed.is_ok())
     });
-    Ok(closed.buffer_unordered(CONCURRENT_FILES).collect::<Vec<_>>().await.into_iter().sum())
+    closed.buffer_unordered(CONCURRENT_FILES).collect::<Vec<_>>().await.into_iter().sum()
 }
 
 async fn close_file(

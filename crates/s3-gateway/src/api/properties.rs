@@ -115,6 +115,7 @@ pub fn headers(properties: &BTreeMap<String, String>, with_checksums: bool) -> H
             .chain(&encryption::PROPERTIES)
             .chain(&part_checksums::INTERNAL)
             .any(|internal| internal == property)
+            || om_proto::inode::property::is_reserved(property)
         {
             return None;
         }

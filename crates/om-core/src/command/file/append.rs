@@ -14,12 +14,12 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Leaf, Versioning};
 use crate::rows::key::{self, mark};
-use crate::rows::{names, replication, tables};
+use crate::rows::{attributes, names, replication, tables};
 use crate::rules::limits;
 
 /// Append is rejected for a file with this many blocks, since every append adds a block to the
 /// file's row.
-const BLOCKS_MAX: usize = 10_000;
+pub(in crate::command) const BLOCKS_MAX: usize = 10_000;
 
 pub(in crate::command) fn prepare(
     append: &Append,
@@ -82,7 +82,8 @@ pub(in crate::command) fn apply(
     key::set_metadata(&mut file, mark::HSYNC_CLIENT, &append.client_id.cast_signed().to_string());
     file.update_id = Some(tx.at.index);
     // The lease expiry counts from the open key's modification time.
-    let open = KeyInfo { modification_time: append.now, ..file.clone() };
+    let mut open = KeyInfo { modification_time: append.now, ..file.clone() };
+    attributes::hide_xattrs(&mut open);
     tx.ns.put(bucket.layout.open_keys(), tables::with_id(&row, append.client_id), &open);
     names::leaf(name).clone_into(&mut file.key_name);
     tx.ns.put(bucket.layout.keys(), row, &file);
@@ -104,14 +105,27 @@ fn check_whole(name: &str, file: &KeyInfo) -> Result<(), Failure> {
 }
 
 /// The reason why a file cannot be appended to, if there is one.
-fn obstacle(bucket: &Bucket, file: &KeyInfo) -> Option<String> {
+pub(in crate::command) fn obstacle(bucket: &Bucket, file: &KeyInfo) -> Option<String> {
+    let is_full = key::blocks(file).count() >= BLOCKS_MAX;
+    let reason = content_obstacle(bucket, file).or(striping_obstacle(file)).map(str::to_owned);
+    reason.or_else(|| is_full.then(|| format!("it has {BLOCKS_MAX} blocks; copy it to a new file")))
+}
+
+pub(in crate::command) fn striping_obstacle(file: &KeyInfo) -> Option<&'static str> {
+    matches!(replication::of_stored(file), ReplicationConfig::Ec(_))
+        .then_some("it is erasure-coded")
+}
+
+/// The reason why a file's list of blocks cannot be edited, if there is one.
+pub(in crate::command) fn content_obstacle(
+    bucket: &Bucket,
+    file: &KeyInfo,
+) -> Option<&'static str> {
     let is_multipart = file.key_location_list.iter().any(|list| list.is_multipart_key());
     let reason = if !bucket.layout.is_tree() {
         "its bucket does not have the layout FILE_SYSTEM_OPTIMIZED"
     } else if bucket.versioning != Versioning::Off || bucket.info.is_version_enabled {
         "its bucket has versioning"
-    } else if matches!(replication::of_stored(file), ReplicationConfig::Ec(_)) {
-        "it is erasure-coded"
     } else if key::metadata(file, "gdprEnabled") == Some("true") {
         "it is encrypted for GDPR"
     } else if file.metadata.iter().any(|pair| is_of(&pair.key, &[Property::Encryption])) {
@@ -120,12 +134,10 @@ fn obstacle(bucket: &Bucket, file: &KeyInfo) -> Option<String> {
         "it is an encrypted multipart upload"
     } else if file.key_location_list.len() > 1 || key::blocks(file).any(|block| block.offset != 0) {
         "it shares blocks with another version"
-    } else if key::blocks(file).count() >= BLOCKS_MAX {
-        return Some(format!("it has {BLOCKS_MAX} blocks; copy it to a new file"));
     } else {
         return None;
     };
-    Some(reason.to_owned())
+    Some(reason)
 }
 
 fn is_of(name: &str, properties: &[Property]) -> bool {
@@ -133,7 +145,7 @@ fn is_of(name: &str, properties: &[Property]) -> bool {
 }
 
 /// Removes what describes the present bytes: the ETag, checksums and the parts of a multipart upload.
-fn forget_content(file: &mut KeyInfo) {
+pub(in crate::command) fn forget_content(file: &mut KeyInfo) {
     file.metadata.retain(|pair| !is_of(&pair.key, &[Property::Checksums, Property::Parts]));
     file.file_checksum = None;
     for list in &mut file.key_location_list {

@@ -4,6 +4,7 @@
 //! Java Ozone drops them, and so does every entry below [`crate::FeatureLevel::OBJECT_MODEL`].
 
 use hdds_proto::hdds::KeyValue;
+use om_proto::inode::property;
 use om_proto::s3::Property;
 use om_proto::{CreateDirectoryRequest, CreateDirectoryResponse, KeyArgs, KeyInfo, Status};
 
@@ -12,7 +13,7 @@ use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Leaf, key_as_folder};
-use crate::rows::{names, tables};
+use crate::rows::{attributes, names, tables};
 use crate::rules::quota::{self, Amount};
 use crate::rules::{implicit_directories, object_model, versions};
 
@@ -21,6 +22,7 @@ use crate::rules::{implicit_directories, object_model, versions};
 fn is_stored(pair: &KeyValue) -> bool {
     Property::of_metadata(&pair.key).is_none_or(|property| property == Property::S3Acl)
         && !versions::is_reserved(&pair.key)
+        && !property::is_reserved(&pair.key)
 }
 
 fn set_metadata(
@@ -66,6 +68,7 @@ fn replaces_metadata(args: &KeyArgs, leaf: &Leaf) -> Result<bool, Failure> {
 fn changes_owner(args: &KeyArgs, directory: &KeyInfo, tx: &Transaction<'_, '_>) -> bool {
     tx.ns.has_level(FeatureLevel::SNAPSHOTS)
         && args.expected_data_generation.is_none()
+        && attributes::get(&directory.metadata, property::PERMISSION).is_none()
         && ![directory.owner_name(), ""].contains(&args.owner_name())
 }
 
@@ -153,7 +156,7 @@ impl Write for CreateDirectoryRequest {
         // Parents are implicit only for S3: `mkdir -p` requests the parents explicitly.
         let metadata = if is_object { implicit_directories::mark(tx, &bucket) } else { Vec::new() };
         walk.put_missing(tx.ns, &bucket, tx.user, &args, &metadata, tx.at)?;
-        walk.put_folder(tx.ns, &bucket, tx.user, &args, tx.at)?;
+        walk.put_folder(tx.ns, &bucket, tx.user, &args, &[], tx.at)?;
         if is_object
             && !args.metadata.is_empty()
             && let Leaf::Folder(directory) = bucket.leaf(tx.ns, name)?

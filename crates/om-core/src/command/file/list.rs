@@ -21,12 +21,14 @@ use crate::command::key::lookup;
 use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
+use crate::namespace::inodes::Inode;
 use crate::namespace::layout::{Bucket, Leaf, folder_as_key};
 use crate::namespace::status;
-use crate::rows::names;
 use crate::rows::tables::{self, Table};
+use crate::rows::{attributes, names};
 use crate::rules::implicit_directories;
 use crate::rules::limits::{Admission, Page};
+use crate::rules::rights::{self, needs};
 
 /// The smallest page holds the repeated start entry and one more; otherwise clients that request
 /// one entry at a time would make no progress (`OzoneConfigUtil.limitValue`).
@@ -59,8 +61,8 @@ pub(crate) fn read(
     let block_bytes = ns.agreed.block_bytes;
     let locate = lookup::locate(&request.key_args);
     let form = Form::Full { locate: matches!(locate, Read::Locate) };
-    let children = match find(request, ns, caller.rules.list_status_rows_max, form)? {
-        Found::Level(level) if !is_old => {
+    let children = match find_for(request, ns, caller, form)? {
+        Found::Level(level) if !is_old && !attributes::is_enforced(&level.bucket.info) => {
             return Ok(Read::Stored(level.page(ns, reply, form)?));
         }
         Found::Level(level) => level.children(ns, form)?,
@@ -68,10 +70,13 @@ pub(crate) fn read(
     };
     let statuses = children
         .into_iter()
-        .map(|(key, is_folder)| OzoneFileStatusProto {
-            block_size: Some(block_size(&key, is_folder, block_bytes)),
-            key_info: Some(key),
-            is_directory: Some(is_folder),
+        .map(|(mut key, is_folder)| {
+            attributes::hide_xattrs(&mut key);
+            OzoneFileStatusProto {
+                block_size: Some(block_size(&key, is_folder, block_bytes)),
+                key_info: Some(key),
+                is_directory: Some(is_folder),
+            }
         })
         .collect();
     reply.list_status_response = Some(Box::new(ListStatusResponse { statuses }));
@@ -86,7 +91,7 @@ pub(crate) fn read_light(
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
     let block_bytes = ns.agreed.block_bytes;
-    let children = match find(request, ns, caller.rules.list_status_rows_max, Form::Light)? {
+    let children = match find_for(request, ns, caller, Form::Light)? {
         Found::Level(level) => {
             return Ok(Read::Stored(match om_proto::listing::delimiter(whole) {
                 Some(delimiter) => {
@@ -127,6 +132,64 @@ pub(crate) fn children(
         Found::Level(level) => level.children(ns, form),
         Found::Children(children) => Ok(children),
     }
+}
+
+/// Visits a page of the entries of a directory that follow the name `after`. Returns whether it was the last.
+pub(crate) fn visit_inodes(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    (directory, after): (u64, &str),
+    max: usize,
+    mut visit: impl FnMut(String, Inode),
+) -> Result<bool, DbError> {
+    let below = bucket.rows_below(directory);
+    let (prefix, from) = (below.clone(), [&below, after.as_bytes(), &[0]].concat());
+    let level = Level {
+        bucket: bucket.clone(),
+        folder: String::new(),
+        below,
+        prefix,
+        from,
+        max,
+        hides_implicit: false,
+    };
+    level.visit(ns, Form::Light, &mut |Row { key, value, is_folder }| {
+        let inode = match is_folder {
+            true => Inode::Directory(tables::DIRECTORY.decode_from(key, value)?.into()),
+            false => Inode::File(tables::FILE.decode_from(key, value)?.into()),
+        };
+        visit(level.name_of(key), inode);
+        Ok(())
+    })
+}
+
+/// [`find`] for a client. A start key or a partial prefix leads to another directory than the one that was authorized.
+fn find_for(
+    request: &ListStatusRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+    form: Form,
+) -> Result<Found, Failure> {
+    let (found, args) =
+        (find(request, ns, caller.rules.list_status_rows_max, form)?, &request.key_args);
+    let (listed, is_enforced) = match &found {
+        Found::Level(level) => {
+            (level.folder.trim_end_matches('/'), attributes::is_enforced(&level.bucket.info))
+        }
+        Found::Children(_) if request.start_key.is_empty() => return Ok(found),
+        Found::Children(files) => (
+            files.first().map_or("", |(file, _)| &*file.key_name),
+            attributes::is_enforced(&ns.resolve(&args.volume_name, &args.bucket_name)?.info),
+        ),
+    };
+    if is_enforced && listed != args.key_name {
+        rights::require(
+            &[needs::to_list_directory(&args.volume_name, &args.bucket_name, listed)],
+            ns,
+            caller,
+        )?;
+    }
+    Ok(found)
 }
 
 /// Resolves a listing request. The page has at most `rows_max` rows, even if the request asks for

@@ -2,15 +2,18 @@
 
 use om_proto::{GetFileStatusRequest, GetFileStatusResponse, OmResponse, OzoneFileStatusProto};
 
-use crate::command::Read;
 use crate::command::key::lookup;
+use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::status::find;
+use crate::rows::attributes;
+use crate::rules::rights;
 
 pub(crate) fn read(
     request: &GetFileStatusRequest,
     ns: &Namespace<'_>,
+    caller: &Caller<'_>,
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
     let args = &request.key_args;
@@ -19,9 +22,18 @@ pub(crate) fn read(
     let status = if name.is_empty() {
         OzoneFileStatusProto { key_info: None, block_size: Some(0), is_directory: Some(true) }
     } else {
-        let Some((key, is_folder)) = find(ns, &bucket, &name)? else {
+        let Some((mut key, is_folder)) = find(ns, &bucket, &name)? else {
             return Err(super::not_found(&bucket, &name));
         };
+        attributes::hide_xattrs(&mut key);
+        // The blocks of a status get tokens, but modes show it to users who may not read the file.
+        if !is_folder
+            && attributes::is_enforced(&bucket.info)
+            && rights::check_read(args, ns, caller).is_err()
+        {
+            key.key_location_list.iter_mut().for_each(|it| it.key_locations.clear());
+            key.file_encryption_info = None;
+        }
         OzoneFileStatusProto {
             key_info: Some(key),
             block_size: Some(ns.agreed.block_bytes),

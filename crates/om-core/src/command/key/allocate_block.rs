@@ -7,10 +7,11 @@ use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
+use crate::namespace::layout::Leaf;
 use crate::rows::key::{self, mark};
 use crate::rows::{replication, tables};
-use crate::rules::lease_recovery;
 use crate::rules::quota::{self, Amount};
+use crate::rules::{lease, lease_recovery};
 
 impl Write for AllocateBlockRequest {
     fn prepare(
@@ -53,9 +54,14 @@ impl Write for AllocateBlockRequest {
         }
         let replication = replication::of_key(args, &bucket.info, tx.ns.agreed)?;
         let skips_some = self.exclude_list.as_ref().is_some_and(|list| *list != Default::default());
-        let size = if skips_some { 0 } else { allocated_bytes(&key) };
+        // A gateway has reported all that its earlier blocks hold.
+        let is_reported =
+            matches!(&walk.leaf, Leaf::File(it) if lease::is_reported(it, self.client_id));
+        let freed =
+            if is_reported { Amount::default() } else { open::replaced(&bucket, &walk.leaf) };
+        let size = if skips_some || is_reported { 0 } else { allocated_bytes(&key) };
         let more = Amount { bytes: replication.replicated_size(size + 1).cast_signed(), names: 0 };
-        quota::check(tx.ns, &bucket.info, more, open::replaced(&bucket, &walk.leaf))?;
+        quota::check(tx.ns, &bucket.info, more, freed)?;
 
         if key::hsync_client(&key) == Some(self.client_id)
             && tx.ns.has_level(FeatureLevel::INTEGRITY)

@@ -3,6 +3,7 @@
 //! Blocks of the replaced version, and blocks that were allocated but not used, go to the deleted
 //! table.
 
+use om_proto::inode::property;
 use om_proto::{CommitKeyRequest, CommitKeyResponse, KeyArgs, KeyInfo, KeyLocationList, Status};
 
 use super::{close_version, written};
@@ -12,10 +13,10 @@ use crate::error::{Failure, OmError};
 use crate::namespace::layout::{Bucket, Leaf, Walk};
 use crate::namespace::{At, Namespace};
 use crate::rows::key::{self, mark};
-use crate::rows::{names, tables};
+use crate::rows::{attributes, names, tables};
 use crate::rules::key_table::{self, NewKey, Origin};
-use crate::rules::lease_recovery;
 use crate::rules::object_model::ObjectOperation;
+use crate::rules::{inheritance, lease, lease_recovery};
 
 impl Write for CommitKeyRequest {
     fn prepare(
@@ -67,9 +68,12 @@ impl Write for CommitKeyRequest {
             // The first hsync has removed what a copy does not keep.
             is_copy &= !is_own;
         }
-        let (Rows { row, existing, writer, open_row, mut open }, args) = (rows, self.key_args);
+        let is_acknowledged = rows.synced().is_some_and(|it| lease::closes_acknowledged(&self, it));
+        let (Rows { row, existing, writer, open_row, mut open }, mut args) = (rows, self.key_args);
         let full_name = args.key_name.clone();
         let now = args.modification_time;
+        // In HDFS, the modification time changes when a file is closed.
+        args.modification_time.take_if(|_| lease.is_hsync && attributes::holder(&open).is_some());
         let first_hsync = lease.is_hsync && key::hsync_client(&open) != Some(writer);
         if first_hsync {
             let client = writer.cast_signed().to_string();
@@ -78,7 +82,8 @@ impl Write for CommitKeyRequest {
         let still_open = first_hsync.then(|| open.clone());
         let is_abandoned = lease.is_recovery || args.expected_data_generation.is_some();
         // The datanodes have acknowledged its data already, so a full quota must not keep such a file open.
-        tx.ns.is_quota_waived = is_abandoned && is_own && tx.ns.has_level(FeatureLevel::INTEGRITY);
+        tx.ns.is_quota_waived =
+            is_acknowledged || is_abandoned && is_own && tx.ns.has_level(FeatureLevel::INTEGRITY);
         let (mut key, unused) = written::finish(open, args, tx.at);
         if is_copy {
             ObjectOperation::Copy.strip_metadata(&mut key);
@@ -89,12 +94,15 @@ impl Write for CommitKeyRequest {
         let unused =
             if lease.is_hsync || !has_data { None } else { written::pseudo_key(unused, &key) };
         if !lease.is_hsync {
-            let gone = [mark::HSYNC_CLIENT, mark::LEASE_RECOVERY];
+            let gone = [mark::HSYNC_CLIENT, mark::LEASE_RECOVERY, property::LEASE];
             key.metadata.retain(|pair| !gone.contains(&pair.key.as_str()));
             tx.ns.remove(bucket.layout.open_keys(), open_row);
         } else if let Some(mut open) = still_open {
             open.modification_time = now.unwrap_or(open.modification_time);
             tx.ns.put(bucket.layout.open_keys(), open_row, &open);
+        }
+        if !is_own {
+            inheritance::complete_file(tx, &bucket, key.parent_id(), &mut key, existing.as_ref())?;
         }
         let origin = if is_own { Origin::Append } else { Origin::Write };
         let when = (key.modification_time, tx.at);

@@ -11,6 +11,7 @@ use crate::namespace::layout::{Bucket, Leaf, Versioning};
 use crate::namespace::{Namespace, status};
 use crate::rows::{names, tables};
 use crate::rules::implicit_directories::{self, Scope};
+use crate::rules::inheritance;
 use crate::rules::key_table::{delete_folder, put_marker, remove_key};
 
 /// The tables that hold the children of an FSO directory.
@@ -62,6 +63,9 @@ impl Write for DeleteKeyRequest {
             Leaf::Free | Leaf::BelowFile(_) => None,
         };
         super::check_etag(args.delete_if_etag.as_deref(), existing)?;
+        if let Some(it) = existing {
+            inheritance::touch(tx.ns, &bucket, it.parent_id(), &it.metadata, when.0)?;
+        }
         let is_object = tx.is_s3 && implicit_directories::apply_to(tx.ns, &bucket);
         let not_empty = || {
             let message = format!("Directory is not empty. Key:{}", args.key_name);

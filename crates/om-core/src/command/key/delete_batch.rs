@@ -12,6 +12,7 @@ use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::Leaf;
+use crate::rules::inheritance;
 use crate::rules::key_table::{delete_folder, put_marker, remove_key};
 use crate::rules::rights;
 
@@ -58,7 +59,13 @@ impl Write for DeleteKeysRequest {
         let when = (self.now.unwrap_or(0), tx.at);
         let (mut left, mut markers) = (Vec::new(), Vec::new());
         for (place, name) in deepest_first(args.keys, bucket.layout.is_tree()) {
-            match bucket.walk(tx.ns, &bucket.key_name(&name), false)?.leaf {
+            let leaf = bucket.walk(tx.ns, &bucket.key_name(&name), false)?.leaf;
+            if let Leaf::File(it) | Leaf::Folder(it) = &leaf
+                && !denied.contains(&name)
+            {
+                inheritance::touch(tx.ns, &bucket, it.parent_id(), &it.metadata, when.0)?;
+            }
+            match leaf {
                 Leaf::File(_) | Leaf::Folder(_) if denied.contains(&name) => {
                     left.push((place, name, "ACCESS_DENIED", "ACL check failed"));
                 }

@@ -1,6 +1,7 @@
 //! Opening a key or file for writing: what `CreateKey` and `CreateFile` have in common.
 
 use hdds_types::ReplicationConfig;
+use om_proto::inode::property;
 use om_proto::s3::Property;
 use om_proto::{BucketInfo, KeyArgs, KeyInfo, KeyLocation, Status};
 
@@ -15,7 +16,7 @@ use crate::rules::quota::{self, Amount};
 use crate::rules::{Rules, encryption, implicit_directories, versions};
 
 /// The value of `expectedDataGeneration` that requires the key not to exist.
-const MUST_BE_ABSENT: u64 = 0;
+pub(crate) const MUST_BE_ABSENT: u64 = 0;
 
 /// Validates and completes the arguments of a new key. Returns the blocks to allocate for its size,
 /// or `blocks_min` if the size is unknown.
@@ -176,7 +177,7 @@ pub(crate) fn apply(
     Ok(key)
 }
 
-fn new_key(
+pub(crate) fn new_key(
     args: KeyArgs,
     acls: Vec<om_proto::OzoneAclInfo>,
     at: At,
@@ -224,12 +225,18 @@ fn overwriting(
     versions.push(location_list(version, Vec::new()));
     // The client of Java Ozone rewrites a key without its tags.
     let keeps_tags = operation.keeps(Property::Tags) && args.tags.is_empty();
+    let is_kept = |name: &str| {
+        operation == ObjectOperation::Rewrite
+            && property::is_reserved(name)
+            && name != property::LEASE
+    };
+    let attributes = existing.metadata.into_iter().filter(|pair| is_kept(&pair.key));
     let mut key = KeyInfo {
         data_size,
         key_location_list: versions,
         latest_version: Some(version),
         modification_time: args.modification_time.unwrap_or(0),
-        metadata: args.metadata,
+        metadata: args.metadata.into_iter().chain(attributes).collect(),
         update_id: Some(at.index),
         tags: if keeps_tags { existing.tags } else { args.tags },
         file_encryption_info: args.file_encryption_info,

@@ -10,8 +10,8 @@ use crate::error::{Failure, OmError};
 use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Leaf};
 use crate::rows::key::{self, mark};
-use crate::rows::tables;
-use crate::rules::lease_recovery;
+use crate::rows::{attributes, tables};
+use crate::rules::{lease, lease_recovery};
 
 /// An hsynced file: its visible key, its open key and the open key's row.
 struct OpenFile {
@@ -39,9 +39,7 @@ impl Write for RecoverLeaseRequest {
         // Only the leader may read the clock, so it checks the soft limit and logs the request with
         // `force` set.
         let file = find(ns, &bucket, self.key_name())?;
-        let limit = file.open.modification_time + caller.rules.lease_soft_limit_ms;
-        let recovering = key::metadata(&file.open, mark::LEASE_RECOVERY).is_some();
-        if !recovering && !self.force.unwrap_or(false) && caller.now < limit {
+        if !self.force() && !lease::may_take_over(ns, &file.open, caller) {
             let message = format!(
                 "Open Key {} updated recently and is inside soft limit period",
                 self.key_name()
@@ -62,14 +60,19 @@ impl Write for RecoverLeaseRequest {
             open.update_id = Some(tx.at.index);
             tx.ns.put(bucket.layout.open_keys(), open_row, &open);
         }
-        lease_recovery::hide_other_blocks(&visible, &mut open);
-        tx.reply.recover_lease_response = Some(Box::new(RecoverLeaseResponse {
-            key_info: Some(latest(visible)),
-            open_key_info: Some(latest(open)),
-            ..RecoverLeaseResponse::default()
-        }));
+        tx.reply.recover_lease_response = Some(response(visible, open));
         Ok(())
     }
+}
+
+/// What a client needs to find the final length of a file.
+pub(crate) fn response(visible: KeyInfo, mut open: KeyInfo) -> Box<RecoverLeaseResponse> {
+    lease_recovery::hide_other_blocks(&visible, &mut open);
+    Box::new(RecoverLeaseResponse {
+        key_info: Some(latest(visible)),
+        open_key_info: Some(latest(open)),
+        ..RecoverLeaseResponse::default()
+    })
 }
 
 fn find(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<OpenFile, Failure> {
@@ -112,5 +115,6 @@ fn find(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<OpenFile, Fai
 fn latest(mut key: KeyInfo) -> KeyInfo {
     let old = key.key_location_list.len().saturating_sub(1);
     key.key_location_list.drain(..old);
+    attributes::hide_xattrs(&mut key);
     key
 }

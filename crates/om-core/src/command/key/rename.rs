@@ -115,7 +115,9 @@ fn in_tree(
     let Some(source) = node(ns, bucket, from)? else {
         return Err(Failure::new(Status::KeyNotFound, format!("Key not found {from}")));
     };
-    if crate::rows::key::hsync_client(&source.info).is_some() {
+    if crate::rows::key::hsync_client(&source.info).is_some()
+        && !lease::follows_renames(ns, &source.info)
+    {
         return Err(lease::rename_rejected(bucket, from));
     }
     if source.is_folder && to.strip_prefix(from).is_some_and(|rest| rest.starts_with('/')) {
@@ -196,6 +198,9 @@ fn move_node(
     let bucket_id = bucket.id();
     let parent_id =
         new_parent.as_ref().map_or(bucket_id, |parent| parent.object_id.unwrap_or(bucket_id));
+    let path =
+        new_parent.as_ref().map_or_else(|| name.to_owned(), |it| format!("{}/{name}", it.key_name));
+    lease::move_open_half(ns, bucket, &source.info, (parent_id, path))?;
     source.info.parent_id = Some(parent_id);
     source.info.update_id = Some(at.index);
     name.clone_into(&mut source.info.key_name);

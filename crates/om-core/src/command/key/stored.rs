@@ -72,7 +72,11 @@ impl StoredKey {
         let locate = !args.head_op.unwrap_or(false);
         // A corrupt row falls back to the decoding path, which reports the error.
         let Ok(seen) = Seen::of(&row, locate) else { return Ok(None) };
-        if seen.is_sse || seen.is_hsynced || seen.versions > 1 && args.latest_version_location() {
+        if seen.is_sse
+            || seen.is_hsynced
+            || seen.has_xattrs
+            || seen.versions > 1 && args.latest_version_location()
+        {
             return Ok(None);
         }
         Ok(Some(Box::new(Self {
@@ -117,6 +121,7 @@ struct Seen {
     /// lacks.
     is_sse: bool,
     is_hsynced: bool,
+    has_xattrs: bool,
     versions: usize,
     /// The containers of all blocks; collected only if pipelines are needed.
     containers: BTreeSet<i64>,
@@ -133,6 +138,7 @@ impl Seen {
                     let (name, _) = light::property(field.bytes()?)?;
                     seen.is_sse |= OF_ENCRYPTED.iter().any(|known| known.as_bytes() == name);
                     seen.is_hsynced |= name == crate::rows::key::mark::HSYNC_CLIENT.as_bytes();
+                    seen.has_xattrs |= name == om_proto::inode::property::XATTRS.as_bytes();
                 }
                 KEY_LOCATION_LIST => {
                     seen.versions += 1;

@@ -20,7 +20,7 @@ use crate::rows::tables;
 use crate::rules::key_table::{self, NewKey, Origin};
 use crate::rules::object_model::{self, ObjectOperation, Writer};
 use crate::rules::quota::{self, Amount};
-use crate::rules::{implicit_directories, parts};
+use crate::rules::{implicit_directories, inheritance, parts};
 
 /// The minimum size in bytes of every part except the last (`OzoneConsts.OM_MULTIPART_MIN_SIZE`).
 const PART_BYTES_MIN: u64 = 5 << 20;
@@ -92,6 +92,7 @@ impl Write for MultipartUploadCompleteRequest {
             key::set_metadata(&mut done, &pair.key, pair.value.as_deref().unwrap_or_default());
         }
         done.parent_id = Some(walk.parent_id(tx.at));
+        inheritance::complete_file(tx, &bucket, walk.known_parent, &mut done, existing.as_ref())?;
         let name = args.key_name.as_str();
         let named = self.parts_list.iter().filter_map(|it| parts::in_list(&parts, it.part_number));
         let part_bytes = named.map(|part| key::replicated_size(&part.part_key_info)).sum();

@@ -14,7 +14,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::cache::Applied;
 use crate::namespace::layout::Bucket;
-use crate::rows::{names, replication, tables};
+use crate::rows::{replication, tables};
 use crate::rules::snapshots::{self, checkpoints, migration, open_files};
 
 /// The name of a snapshot that is created without one, in UTC.
@@ -34,7 +34,6 @@ impl Write for CreateSnapshotRequest {
             let now = DateTime::from_timestamp_millis(caller.now.cast_signed()).unwrap_or_default();
             self.snapshot_name = Some(now.format(DEFAULT_NAME).to_string());
         }
-        names::check_snapshot(self.snapshot_name())?;
         let bucket =
             bucket_to_change((self.volume_name(), self.bucket_name()), "create", ns, caller)?;
         let (count, limit) = (ns.cache().snapshots.read()?.count(), caller.rules.snapshots_max);

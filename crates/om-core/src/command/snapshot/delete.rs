@@ -16,7 +16,14 @@ impl Write for DeleteSnapshotRequest {
         ns: &Namespace<'_>,
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        names::check_snapshot(self.snapshot_name())?;
+        // HDFS clients give names that Ozone's rules do not allow.
+        if ns
+            .resolve(self.volume_name(), self.bucket_name())
+            .and_then(|it| snapshots::find(ns, &it, self.snapshot_name()))
+            .is_err()
+        {
+            names::check_snapshot(self.snapshot_name())?;
+        }
         let bucket =
             bucket_to_change((self.volume_name(), self.bucket_name()), "delete", ns, caller)?;
         (self.volume_name, self.bucket_name) = real_names(&bucket);

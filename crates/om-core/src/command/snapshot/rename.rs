@@ -6,7 +6,7 @@ use super::{bucket_to_change, real_names};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::rows::{names, tables};
+use crate::rows::tables;
 use crate::rules::snapshots;
 
 impl Write for RenameSnapshotRequest {
@@ -20,7 +20,6 @@ impl Write for RenameSnapshotRequest {
                 "Ozone snapshot rename feature is not allowed per Ozone Manager server config";
             return Err(Failure::new(Status::FeatureNotEnabled, message));
         }
-        names::check_snapshot(self.snapshot_new_name())?;
         let bucket =
             bucket_to_change((self.volume_name(), self.bucket_name()), "rename", ns, caller)?;
         (self.volume_name, self.bucket_name) = real_names(&bucket);

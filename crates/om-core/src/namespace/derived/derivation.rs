@@ -10,6 +10,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use om_proto::DirectoryInfo;
+use om_proto::inode::property::PREFIX;
 use ozone_db::{Batch, DbError, Range, Store};
 use prost::Message;
 
@@ -18,7 +19,7 @@ use super::stamp::Stamp;
 use super::{CONTAINER_TABLE, SOURCES, TABLES, USAGE_TABLE};
 use crate::namespace::cache::Applied;
 use crate::rows::summary::KeySummary;
-use crate::rows::tables;
+use crate::rows::{attributes, tables};
 
 /// A row of `directoryTable`.
 struct Link {
@@ -39,6 +40,8 @@ pub(crate) struct Derivation<'a> {
     in_prefixes: BTreeMap<Vec<u8>, Node>,
     detached: Vec<Link>,
     attached: Vec<Link>,
+    /// The new row of each file that can be located by its id, if it still has one.
+    located: BTreeMap<u64, Option<Vec<u8>>>,
 }
 
 impl<'a> Derivation<'a> {
@@ -63,6 +66,7 @@ impl<'a> Derivation<'a> {
             in_prefixes: BTreeMap::new(),
             detached: Vec::new(),
             attached: Vec::new(),
+            located: BTreeMap::new(),
         })
     }
 
@@ -84,7 +88,11 @@ impl<'a> Derivation<'a> {
         if slot == tables::DIRECTORY.slot {
             self.change_directory(key, old, new);
         } else if slot != tables::VOLUME.slot && slot != tables::BUCKET.slot {
+            let [had_id, has_id] = [old, new].map(|it| {
+                slot == tables::FILE.slot && it.is_some_and(|it| attributes::may_have(it, PREFIX))
+            });
             let (old, new) = (old.map(KeySummary::or_empty), new.map(KeySummary::or_empty));
+            self.locate(key, [old.as_ref().filter(|_| had_id), new.as_ref().filter(|_| has_id)]);
             self.index(slot, key, old.as_ref(), new.as_ref());
             for (file, factor) in [(old, MINUS), (new, PLUS)] {
                 match file {
@@ -94,6 +102,14 @@ impl<'a> Derivation<'a> {
                 }
             }
         }
+    }
+
+    fn locate(&mut self, key: &[u8], files: [Option<&KeySummary>; 2]) {
+        let [old, new] = files.map(|file| Some(file?.object_id));
+        if let Some(id) = old.filter(|_| old != new) {
+            self.located.entry(id).or_default();
+        }
+        self.located.extend(new.filter(|_| old != new).map(|id| (id, Some(key.to_vec()))));
     }
 
     fn change_directory(&mut self, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
@@ -168,6 +184,12 @@ impl<'a> Derivation<'a> {
                 self.batch.delete(USAGE_TABLE, key);
             } else {
                 self.batch.put(USAGE_TABLE, key, node.encode_to_vec());
+            }
+        }
+        for (id, row) in self.located {
+            match row {
+                Some(row) => self.batch.put(USAGE_TABLE, rows::file_key(id), row),
+                None => self.batch.delete(USAGE_TABLE, rows::file_key(id)),
             }
         }
         self.stamp.put(&mut self.batch);

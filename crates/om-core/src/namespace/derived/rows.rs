@@ -123,6 +123,11 @@ pub(crate) fn tree_key(bucket: u64, directory: u64) -> Vec<u8> {
     [&b"t"[..], &bucket.to_be_bytes(), &directory.to_be_bytes()].concat()
 }
 
+/// The row whose value is the row key of a file.
+pub(crate) fn file_key(id: u64) -> Vec<u8> {
+    [&b"f"[..], &id.to_be_bytes()].concat()
+}
+
 /// The row of `/volume/bucket/prefix/`. The depth comes first, so that the children of a prefix are adjacent.
 pub(crate) fn prefix_key(depth: usize, prefix: &[u8]) -> Vec<u8> {
     [&[b'p', depth as u8][..], prefix].concat()

@@ -9,6 +9,7 @@ use super::needs::{Need, Purpose, on_name};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::Leaf;
+use crate::rows::attributes::is_enforced;
 use crate::rules::caller::Caller;
 
 fn is_denied(gate: &Gate<'_>, need: &Need<'_>) -> Result<bool, Failure> {
@@ -29,10 +30,10 @@ pub fn denied_keys(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Vec<String>, Failure> {
-    let Some(gate) = Gate::new(ns, caller) else { return Ok(Vec::new()) };
+    let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(Vec::new()) };
     let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
     let mut denied = Vec::new();
-    for key in &args.keys {
+    for key in args.keys.iter().filter(|_| gate.checks_acls || is_enforced(&bucket.info)) {
         // A directory is deleted with everything below it.
         let whole = bucket.layout.is_tree()
             && matches!(bucket.walk(ns, &bucket.key_name(key), false)?.leaf, Leaf::Folder(_));
@@ -72,7 +73,7 @@ pub fn denied_versions(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Vec<u32>, Failure> {
-    let Some(gate) = Gate::new(ns, caller) else { return Ok(Vec::new()) };
+    let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(Vec::new()) };
     let mut denied = Vec::new();
     for (at, version) in (0..).zip(&request.versions) {
         let need = on_name(&request.volume_name, &request.bucket_name, &version.key, Right::Delete);
@@ -100,7 +101,7 @@ pub fn denied_renames(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Vec<u32>, Failure> {
-    let Some(gate) = Gate::new(ns, caller) else { return Ok(Vec::new()) };
+    let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(Vec::new()) };
     let (volume, bucket) = (&args.volume_name, &args.bucket_name);
     let mut denied = Vec::new();
     for (at, pair) in (0..).zip(&args.rename_keys_map) {

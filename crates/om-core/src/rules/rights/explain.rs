@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use om_proto::inode::acl::Class;
+use om_proto::inode::{Permission, property};
 use om_proto::ozone_acl_info::OzoneAclType;
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{AclVerdict, GetAclRequest, OzoneAclInfo, OzoneObj, Status};
@@ -13,7 +15,7 @@ use super::gate::{GROUPS_UNKNOWN, Gate};
 use super::needs::{Follow, Need, on_object};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::rows::tables;
+use crate::rows::{attributes, tables};
 use crate::rules::caller::{Caller, Groups};
 
 const RIGHTS: [Right; 7] = [
@@ -108,11 +110,36 @@ fn candidates(
                 crate::namespace::status::find(ns, &bucket, &bucket.key_name(key))?
             {
                 add(&info.acls);
+                found.extend(
+                    of_mode(&info, caller)
+                        .into_iter()
+                        .filter(|_| attributes::is_enforced(&bucket.info)),
+                );
             }
         }
     }
     found.extend(owners.into_iter().map(|name| ("user", name)));
     Ok(found)
+}
+
+/// The users and groups that a key's mode and POSIX ACL distinguish.
+fn of_mode(key: &om_proto::KeyInfo, caller: &Caller<'_>) -> Vec<(&'static str, String)> {
+    let Some(permission) =
+        attributes::get(&key.metadata, property::PERMISSION).map(Permission::parse)
+    else {
+        return Vec::new();
+    };
+    let named = permission
+        .entries()
+        .filter(|it| !it.name.is_empty())
+        .map(|it| (if it.class == Class::User { "user" } else { "group" }, it.name));
+    let classes = [
+        ("user", permission.owner),
+        ("group", permission.group),
+        ("group", &caller.rules.supergroup),
+        ("world", ""),
+    ];
+    named.chain(classes).map(|(kind, name)| (kind, name.to_owned())).collect()
 }
 
 fn verdicts(
@@ -141,6 +168,9 @@ fn evaluate(
     need: &Need<'_>,
 ) -> Result<(bool, String), Failure> {
     let rules = caller.rules;
+    if let Some(verdict) = by_modes(ns, caller, need)? {
+        return Ok(verdict);
+    }
     if !rules.acls_enforced {
         return Ok((true, "ACLs are not checked: ozone.acl.enabled is false".to_owned()));
     }
@@ -184,6 +214,27 @@ fn evaluate(
         false => gate.lacking(need)?.join(", "),
     };
     Ok((allowed, reason))
+}
+
+/// The verdict, if modes give it.
+fn by_modes(
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+    need: &Need<'_>,
+) -> Result<Option<(bool, String)>, Failure> {
+    let name = need.object.bucket.filter(|_| need.object.kind == ObjectType::Key);
+    let Some((gate, name)) = Gate::with_modes(ns, caller).zip(name) else { return Ok(None) };
+    let bucket = ns.resolve(need.object.volume, name)?;
+    Ok(match (gate.modes_settle(need, &bucket), gate.pass(need)) {
+        (Ok(true), Ok(())) if gate.is_superuser(&bucket)? => {
+            Some((true, "superuser of the bucket".to_owned()))
+        }
+        (Ok(true), Ok(())) => Some((true, "the modes along the path allow it".to_owned())),
+        (Err(Failure::Rejected(denial)), Err(_)) => {
+            Some((false, denial.message.unwrap_or_default()))
+        }
+        _ => None,
+    })
 }
 
 fn granting(gate: &Gate<'_>, need: &Need<'_>) -> Result<String, Failure> {

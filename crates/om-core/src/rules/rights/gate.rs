@@ -10,12 +10,14 @@ use om_proto::{KeyInfo, OzoneAclInfo, Status};
 use prost::Message;
 use s3_policy::Verdict;
 
+use super::modes::ModeCheck;
 use super::needs::{Follow, Need, Object, Purpose, on_bucket};
 use super::policies::Policies;
 use super::{Right, users};
 use crate::error::Failure;
 use crate::namespace::layout::{Bucket, Leaf};
 use crate::namespace::{Namespace, status};
+use crate::rows::attributes::is_enforced;
 use crate::rows::tables::{self, Table};
 use crate::rules::caller::Caller;
 use crate::rules::tenants::{self, Member};
@@ -26,9 +28,11 @@ pub(super) const GROUPS_UNKNOWN: &str =
 
 /// Evaluates the permissions of one caller.
 pub(super) struct Gate<'a> {
-    ns: &'a Namespace<'a>,
-    caller: &'a Caller<'a>,
+    pub ns: &'a Namespace<'a>,
+    pub caller: &'a Caller<'a>,
     rules: &'a Rules,
+    /// Otherwise only the modes count, in the buckets that enforce them.
+    pub checks_acls: bool,
     /// The caller's groups from `ozone admin group`, loaded when an ACL first needs them.
     groups: OnceCell<Vec<String>>,
     policies: Policies<'a>,
@@ -38,14 +42,25 @@ impl<'a> Gate<'a> {
     /// Returns `None` if nothing needs checking: ACLs are off, or the caller is an administrator on
     /// no blacklist.
     pub(super) fn new(ns: &'a Namespace<'a>, caller: &'a Caller<'a>) -> Option<Self> {
+        (caller.rules.acls_enforced && caller.rules.native_authorizer)
+            .then(|| Self::with_modes(ns, caller))
+            .flatten()
+    }
+
+    /// As [`Self::new`], but also without ACLs if any bucket may enforce modes.
+    pub(super) fn with_modes(ns: &'a Namespace<'a>, caller: &'a Caller<'a>) -> Option<Self> {
         let rules = caller.rules;
-        let is_listed = rules.blacklist.blocks(caller) || rules.read_blacklist.blocks(caller);
-        let asked = rules.acls_enforced && rules.native_authorizer;
-        let passes = !asked || rules.is_admin(caller) && !is_listed;
+        let checks_acls = rules.acls_enforced && rules.native_authorizer;
+        let is_listed = || {
+            checks_acls && (rules.blacklist.blocks(caller) || rules.read_blacklist.blocks(caller))
+        };
+        let passes = !checks_acls && !ns.cache().has_inode_settings()
+            || rules.is_admin(caller) && !is_listed();
         (!passes).then(|| Self {
             ns,
             caller,
             rules,
+            checks_acls,
             groups: OnceCell::new(),
             policies: Policies::new(ns, caller),
         })
@@ -66,12 +81,65 @@ impl<'a> Gate<'a> {
     }
 
     pub(super) fn pass(&self, need: &Need<'_>) -> Result<(), Failure> {
+        if !self.checks_acls {
+            return self.pass_modes_alone(need);
+        }
+        self.pass_unless(need, |need, bucket| self.modes_settle(need, bucket))
+    }
+
+    fn pass_modes_alone(&self, need: &Need<'_>) -> Result<(), Failure> {
+        let name = need.object.bucket.filter(|_| need.purpose != Purpose::NotDenied);
+        let bucket = match name.map(|name| self.ns.resolve(need.object.volume, name)) {
+            Some(Ok(bucket)) if is_enforced(&bucket.info) => bucket,
+            Some(Err(failure @ Failure::Store(_))) => return Err(failure),
+            _ => return Ok(()),
+        };
+        // A new owner of the bucket would be a superuser.
+        let is_takeover = need.right == Right::WriteAcl && need.object.key.is_none();
+        match ModeCheck::new(self, &bucket, true)?.settles(need)? {
+            false if is_takeover => Err(self.permission_denied(need)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the modes of a bucket that enforces them allow this, so that Ozone's ACLs do not count. They can also deny it.
+    pub(super) fn modes_settle(&self, need: &Need<'_>, bucket: &Bucket) -> Result<bool, Failure> {
+        Ok(is_enforced(&bucket.info)
+            && self.standing(need.right).is_none()
+            && ModeCheck::new(self, bucket, true)?.settles(need)?)
+    }
+
+    pub(super) fn is_superuser(&self, bucket: &Bucket) -> Result<bool, Failure> {
+        let is_enforced = is_enforced(&bucket.info);
+        Ok(!is_enforced && !self.checks_acls
+            || bucket.info.owner() == self.caller.user
+            || is_enforced && self.is_in(&self.rules.supergroup)
+            || self.checks_acls && self.owns_volume(&bucket.info.volume_name)?)
+    }
+
+    /// `None` if the lookup of the caller's groups failed.
+    pub(super) fn membership(&self, group: &str) -> Option<bool> {
+        match self.caller.groups.try_include(self.caller.user, group) {
+            Some(true) => Some(true),
+            found => self.is_in_own_group(group).then_some(true).or(found),
+        }
+    }
+
+    /// Checks links and policies, and then the ACLs unless `is_settled` says so.
+    pub(super) fn pass_unless(
+        &self,
+        need: &Need<'_>,
+        is_settled: impl FnOnce(&Need<'_>, &Bucket) -> Result<bool, Failure>,
+    ) -> Result<(), Failure> {
         if need.purpose == Purpose::NotDenied {
             return self.check_not_denied(need);
         }
         let follows = need.object.follows;
         let Some(name) = need.object.bucket.filter(|_| follows != Follow::No) else {
-            return self.decide(self.verdict(need)?, need, || self.pass_at(need));
+            return self.decide(self.verdict(need)?, need, || {
+                self.pass_at(need)
+                    .or_else(|denial| self.shows_bucket(need).then_some(()).ok_or(denial))
+            });
         };
         if follows == Follow::Reading {
             self.follow(need.object.volume, name)?;
@@ -82,6 +150,9 @@ impl<'a> Gate<'a> {
         let object = Object { volume, bucket: Some(bucket), ..need.object.clone() };
         let need = Need { object, ..need.clone() };
         self.decide(verdict, &need, || {
+            if is_settled(&need, &real)? {
+                return Ok(());
+            }
             if need.whole && real.layout.is_tree() {
                 // The tree is checked directly, without a prior check of the volume
                 // (`checkACLsWithFSO`).
@@ -90,6 +161,15 @@ impl<'a> Gate<'a> {
             }
             self.pass_at(&need)
         })
+    }
+
+    /// Every user may look up a bucket that enforces modes, as clients do before any other request.
+    fn shows_bucket(&self, need: &Need<'_>) -> bool {
+        let info =
+            need.object.bucket.and_then(|name| self.ns.bucket_row(need.object.volume, name).ok());
+        need.right == Right::Read
+            && self.standing(need.right).is_none()
+            && info.is_some_and(|it| is_enforced(&it))
     }
 
     fn decide(
@@ -139,14 +219,17 @@ impl<'a> Gate<'a> {
     }
 
     fn is_in(&self, group: &str) -> bool {
+        self.membership(group) == Some(true)
+    }
+
+    fn is_in_own_group(&self, group: &str) -> bool {
         // A row that cannot be read grants nothing.
         let read = || {
             let Caller { principal, user, .. } = self.caller;
             let rows = users::rows(self.ns, self.rules, principal, user).unwrap_or_default();
             rows.into_iter().flat_map(|(_, row)| row.groups).collect()
         };
-        self.caller.groups.include(self.caller.user, group)
-            || self.groups.get_or_init(read).iter().any(|own| own == group)
+        self.checks_acls && self.groups.get_or_init(read).iter().any(|own| own == group)
     }
 
     /// Checks a permission on a bucket, or on the link to it, if it exists.
@@ -369,6 +452,10 @@ impl<'a> Gate<'a> {
             if matches!(leaf, Leaf::Free | Leaf::BelowFile(_)) {
                 return Ok(by_bucket(Right::Delete) || by_bucket(Right::Write));
             }
+        }
+        if (right, need.purpose) == (Right::Write, Purpose::Editing) {
+            let found = status::find(self.ns, bucket, &bucket.key_name(key))?;
+            return Ok(found.is_none_or(|(info, _)| self.granted(&info.acls, right)));
         }
         if need.whole {
             self.tree_grants(bucket, key, right)

@@ -1,11 +1,14 @@
 //! The table of the permissions that each operation requires.
 
+mod inodes;
+
 use hdds_proto::hdds::KeyValue;
 use om_proto::extended::{Extended, Move};
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{KeyArgs, OmRequest, OzoneObj, Type};
 use s3_authz::Action;
 
+pub(crate) use self::inodes::{of_change, of_query};
 use super::{Right, properties};
 use crate::rules::operation::Operation;
 
@@ -65,6 +68,12 @@ pub(super) enum Purpose {
     Deleting,
     /// Retention or a legal hold is set: the bucket has to grant the right, even to the owner of the key.
     Locking,
+    /// Only the status of the key is read.
+    Status,
+    /// A file system creates a directory, unless it exists.
+    MakingDirectory,
+    /// The key is changed in place, so its own ACL or mode must allow writing.
+    Editing,
     /// No ACL has to grant the action, but no policy may deny it.
     NotDenied,
 }
@@ -189,10 +198,29 @@ fn of_deletion(args: &KeyArgs) -> Need<'_> {
 
 /// Requires a right on a key, or on the bucket if the key name is empty.
 pub(super) fn on_path(args: &KeyArgs, right: Right) -> Need<'_> {
-    if args.key_name.is_empty() {
-        in_bucket(&args.volume_name, &args.bucket_name, Some(""), right)
+    on_inode(&args.volume_name, &args.bucket_name, &args.key_name, right)
+}
+
+fn on_inode<'a>(volume: &'a str, bucket: &'a str, name: &str, right: Right) -> Need<'a> {
+    if name.is_empty() {
+        in_bucket(volume, bucket, Some(""), right)
     } else {
-        on_key(args, right)
+        on_name(volume, bucket, name, right)
+    }
+}
+
+fn to_edit<'a>(volume: &'a str, bucket: &'a str, name: &str) -> Need<'a> {
+    Need { purpose: Purpose::Editing, ..on_inode(volume, bucket, name, Right::Write) }
+}
+
+pub(crate) fn to_stat<'a>(volume: &'a str, bucket: &'a str, name: &str) -> Need<'a> {
+    Need { purpose: Purpose::Status, ..on_inode(volume, bucket, name, Right::Read) }
+}
+
+pub(crate) fn to_list_directory<'a>(volume: &'a str, bucket: &'a str, name: &str) -> Need<'a> {
+    Need {
+        purpose: Purpose::Listing { located: false },
+        ..on_inode(volume, bucket, name, Right::Read)
     }
 }
 
@@ -237,8 +265,7 @@ pub(super) fn needs<'a>(operation: &'a Operation, request: &'a OmRequest) -> Vec
 
 fn of_extended(request: &Extended) -> Vec<Need<'_>> {
     match request {
-        // The permissions of an overwrite.
-        Extended::Append(it) => vec![on_name(&it.volume, &it.bucket, &it.key, Right::Create)],
+        Extended::Append(it) => vec![to_edit(&it.volume, &it.bucket, &it.key)],
         Extended::Move(Move { volume, bucket, from, to, overwrites, .. }) => {
             let mut needs = to_rename(volume, bucket, from, to);
             needs.extend(overwrites.then(|| to_delete(volume, bucket, to)));
@@ -247,6 +274,9 @@ fn of_extended(request: &Extended) -> Vec<Need<'_>> {
         // These depend on what differs from the snapshot, or on what the path is: see `rights::require`.
         Extended::Restore(_)
         | Extended::PlanRestore(_)
+        | Extended::ChangeInode(_)
+        | Extended::ReadInode(_)
+        | Extended::CancelToken(_)
         | Extended::Usage(_)
         | Extended::ContainerKeys(_)
         | Extended::Capacity(_) => Vec::new(),
@@ -352,7 +382,13 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
     match kind {
         Type::CreateKey => args!(create_key_request, create),
         Type::CreateFile => args!(create_file_request, create),
-        Type::CreateDirectory => args!(create_directory_request, create),
+        Type::CreateDirectory if r.s3_authentication.is_some() => {
+            args!(create_directory_request, create)
+        }
+        Type::CreateDirectory => args!(create_directory_request, |args| Need {
+            purpose: Purpose::MakingDirectory,
+            ..create(args)
+        }),
         Type::InitiateMultiPartUpload => args!(initiate_multi_part_upload_request, create),
         Type::CompleteMultiPartUpload => args!(complete_multi_part_upload_request, write),
         Type::AbortMultiPartUpload => {
@@ -362,7 +398,10 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
         Type::DeleteObjectTagging => {
             args!(delete_object_tagging_request, write, DeleteObjectTagging)
         }
-        Type::SetTimes => args!(set_times_request, |args| on_key(args, Right::WriteAcl)),
+        Type::SetTimes => args!(set_times_request, |args| Need {
+            purpose: Purpose::Editing,
+            ..on_key(args, Right::WriteAcl)
+        }),
         Type::DeleteKey => args!(delete_key_request, of_deletion),
         Type::LookupKey => args!(lookup_key_request, read_version),
         // The OM resolves the volume of this request, so `check_read` authorizes it later.
@@ -372,7 +411,9 @@ fn needs_of_keys(kind: Type, request: &OmRequest) -> Vec<Need<'_>> {
             Vec::new()
         }
         Type::GetKeyInfo => args!(get_key_info_request, read_version),
-        Type::GetFileStatus => args!(get_file_status_request, read),
+        Type::GetFileStatus => {
+            args!(get_file_status_request, |args| Need { purpose: Purpose::Status, ..read(args) })
+        }
         Type::LookupFile => args!(lookup_file_request, read),
         Type::ListStatus | Type::ListStatusLight => {
             let purpose = Purpose::Listing { located: kind == Type::ListStatus };

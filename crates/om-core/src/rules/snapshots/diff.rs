@@ -4,6 +4,7 @@
 //! snapshot; a created one and the target of a rename have that in the second. A deleted directory stands for all that is in it.
 
 mod conversions;
+mod directories;
 mod order;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use om_proto::{DiffReportEntryProto, KeyInfo, Status};
 use ozone_db::DbError;
 
 pub(crate) use conversions::{follow_conversion, note_conversion};
+pub(crate) use directories::by_directory;
 pub use order::replayable;
 
 use super::{OpenCheckpoint, Snapshot, View};

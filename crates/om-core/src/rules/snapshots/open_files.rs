@@ -173,11 +173,14 @@ pub(crate) fn record(
     measured: &OpenFiles,
 ) -> Result<(), Failure> {
     let mut deltas = Deltas::default();
+    // A file may have been renamed since it was measured.
+    let by_block: BTreeMap<_, _> =
+        measured.files.iter().filter_map(|it| Some((block_of(it.growing.as_ref()?), it))).collect();
     for (row, (mut key, opened_as)) in hsynced(ns, bucket)? {
         let file = measured.get(&row);
         let Some(name) = file.map_or(Some(&opened_as), |file| file.name.as_ref()) else { continue };
-        if let Some(file) = file
-            && lease::growing_block(ns, bucket, &key)?.is_some()
+        if let Some(file) =
+            lease::growing_block(ns, bucket, &key)?.and_then(|it| by_block.get(&block_of(it)))
         {
             file.extend(&mut key);
         }

@@ -1,6 +1,7 @@
 //! A conversion gives a key other blocks with the same data, so it is no change to a diff or a restore.
 
 use om_proto::KeyInfo;
+use om_proto::inode::property::CONCATENATED;
 use ozone_db::DbError;
 
 use crate::FeatureLevel;
@@ -12,7 +13,7 @@ use crate::rows::replication;
 use crate::rules::snapshots;
 use crate::rules::snapshots::blocks::{self, Block};
 
-/// The last block and the size identify the data of a key, because blocks are only ever added at the end.
+/// The last block and the size identify the data of a key, unless a concat has put other blocks before that one.
 fn last_block(key: &KeyInfo) -> Option<Block> {
     key::blocks(key).last().map(block_of)
 }
@@ -43,6 +44,9 @@ pub(crate) fn follow_conversion(
 ) -> Result<bool, DbError> {
     let Some((a, b)) = last_block(key).zip(last_block(other)) else { return Ok(false) };
     if a == b || key.data_size != other.data_size || key::hsync_client(other).is_some() {
+        return Ok(false);
+    }
+    if key::metadata(key, CONCATENATED) != key::metadata(other, CONCATENATED) {
         return Ok(false);
     }
     let leads_to = |from, (_, to): Block| {

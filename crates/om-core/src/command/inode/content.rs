@@ -1,0 +1,187 @@
+//! `truncate` and `concat`. Both edit only lists of blocks: a block can be longer on its datanodes than in a file, so a snapshot
+//! keeps reading all that it had.
+
+use om_proto::inode::{Access, property};
+use om_proto::{KeyInfo, Status};
+use rustc_hash::FxHashSet;
+
+use super::{Call, Edit, existing_file, rejected};
+use crate::command::file::append::{self, BLOCKS_MAX};
+use crate::error::Failure;
+use crate::namespace::inodes::{Inode, InodePath};
+use crate::rows::key::{self, block_of, location_list};
+use crate::rows::{replication, tables};
+use crate::rules::reclaim::{self, DeletedRow, ReclaimReason};
+use crate::rules::{inheritance, snapshots};
+
+impl Call<'_> {
+    fn check_editable(
+        &self,
+        path: &InodePath,
+        verb: &str,
+        obstacle: Option<&str>,
+    ) -> Result<(), Failure> {
+        let file = existing_file(path)?;
+        let corrupt = (!key::is_whole(file)).then_some("it is corrupt; run `ozone admin fsck`");
+        match obstacle.or(append::content_obstacle(self.bucket, file)).or(corrupt) {
+            Some(reason) => {
+                rejected(Status::FeatureNotEnabled, format!("Failed to {verb} {path}: {reason}"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn check_truncate(&self, name: &str, length: u64) -> Result<InodePath, Failure> {
+        let path = self.resolve(name)?;
+        self.may.leaf(&path, Access::WRITE)?;
+        self.check_closed(&path, "TRUNCATE_FILE")?;
+        let file = existing_file(&path)?;
+        self.check_editable(&path, "truncate", append::striping_obstacle(file))?;
+        if length > file.data_size {
+            let message = format!(
+                "Cannot truncate to a larger file size. Current size: {}, truncate size: {length}.",
+                file.data_size
+            );
+            return rejected(Status::InvalidRequest, message);
+        }
+        Ok(path)
+    }
+
+    pub(super) fn check_concat(
+        &self,
+        name: &str,
+        sources: &[String],
+    ) -> Result<Vec<InodePath>, Failure> {
+        let invalid = |message: String| rejected(Status::InvalidRequest, message);
+        let target = self.resolve(name)?;
+        self.may.leaf(&target, Access::WRITE)?;
+        let head = existing_file(&target)?;
+        if key::hsync_client(head).is_some() {
+            return invalid(format!("concat: target file {target} is under construction"));
+        }
+        if !(1..BLOCKS_MAX).contains(&sources.len()) {
+            return invalid(format!(
+                "concat takes 1 to {} sources, got {}",
+                BLOCKS_MAX - 1,
+                sources.len()
+            ));
+        }
+        let (mut paths, mut count) = (vec![target.clone()], key::blocks(head).count());
+        for name in sources {
+            let source = self.resolve(name)?;
+            self.may.leaf(&source, Access::READ).and_then(|()| self.may.unlink(&source))?;
+            let file = existing_file(&source)?;
+            count += key::blocks(file).count();
+            if file.parent_id != head.parent_id {
+                return invalid(format!(
+                    "Source file {source} is not in the same directory with the target {target}"
+                ));
+            } else if source.name == target.name {
+                return invalid(format!(
+                    "concat: the src file {source} is the same with the target file {target}"
+                ));
+            } else if key::hsync_client(file).is_some() || file.data_size == 0 {
+                return invalid(format!(
+                    "concat: source file {source} is invalid or empty or underConstruction"
+                ));
+            } else if replication::of_stored(file) != replication::of_stored(head) {
+                return invalid(format!(
+                    "Source file {source} and target file {target} have different replication configs"
+                ));
+            } else if count > BLOCKS_MAX {
+                return invalid(format!(
+                    "concat: {target} would have more than {BLOCKS_MAX} blocks"
+                ));
+            }
+            paths.push(source);
+        }
+        let mut seen = FxHashSet::default();
+        for path in &paths {
+            let file = existing_file(path)?;
+            self.check_editable(
+                path,
+                "concat",
+                file.file_encryption_info.as_ref().map(|_| "it is encrypted"),
+            )?;
+            if !key::blocks(file).all(|block| seen.insert(block_of(block))) {
+                return invalid(format!(
+                    "concat: {path} is named twice, or was restored with the blocks of another of the files"
+                ));
+            }
+        }
+        Ok(paths)
+    }
+}
+
+impl Edit<'_, '_, '_> {
+    fn put_content(&mut self, mut file: KeyInfo) -> Result<(), Failure> {
+        // As after a restore, Java Ozone would not see that a snapshot has these blocks.
+        if snapshots::state_of(self.tx.ns, &self.bucket)?.is_some() {
+            snapshots::blocks::share(self.tx.ns, &self.bucket, &file, None)?;
+        }
+        append::forget_content(&mut file);
+        (file.data_size, file.modification_time) =
+            (key::length_of(key::latest_blocks(&file)), self.stamp.now);
+        self.put_edited(Inode::File(file.into()));
+        Ok(())
+    }
+
+    pub(super) fn truncate(&mut self, path: &InodePath, length: u64) -> Result<(), Failure> {
+        let (mut file, mut left) = (existing_file(path)?.clone(), length);
+        let Some(list) = file.key_location_list.last_mut().filter(|_| length < file.data_size)
+        else {
+            return Ok(());
+        };
+        let cut = Vec::from_iter(list.key_locations.extract_if(.., |block| {
+            let is_cut = left == 0;
+            if !is_cut {
+                block.length = block.length.min(left);
+                left -= block.length;
+            }
+            is_cut
+        }));
+        if !cut.is_empty() {
+            // It is queued as a file of its own, because the file keeps its id.
+            let (id, data_size) = (self.tx.at.object_id(0), key::length_of(&cut));
+            let (key_name, key_location_list) = (path.name.clone(), vec![location_list(0, cut)]);
+            let tail = KeyInfo {
+                key_name,
+                data_size,
+                key_location_list,
+                object_id: Some(id),
+                ..file.clone()
+            };
+            let row = DeletedRow::new(&self.bucket, &path.name, id);
+            reclaim::retire(
+                self.tx.ns,
+                &row,
+                vec![tail],
+                ReclaimReason::SupersededBy(&file),
+                self.tx.at,
+            )?;
+        }
+        self.put_content(file)
+    }
+
+    pub(super) fn concat(
+        &mut self,
+        target: &InodePath,
+        sources: &[InodePath],
+    ) -> Result<(), Failure> {
+        let mut file = existing_file(target)?.clone();
+        for source in sources {
+            let source = existing_file(source)?;
+            crate::command::key::open::append(&mut file, key::latest_blocks(source).to_vec());
+            self.tx.ns.remove(&tables::FILE, self.bucket.row_of(source));
+        }
+        key::set_metadata(&mut file, property::CONCATENATED, &self.tx.at.index.to_string());
+        inheritance::touch(
+            self.tx.ns,
+            &self.bucket,
+            file.parent_id(),
+            &file.metadata,
+            self.stamp.now,
+        )?;
+        self.put_content(file)
+    }
+}

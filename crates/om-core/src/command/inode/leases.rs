@@ -1,0 +1,169 @@
+//! Taking a lease with `append`, and passing it from one gateway to another.
+
+use hdds_types::ReplicationConfig;
+use om_proto::extended::{Append, write_result};
+use om_proto::inode::property::{self, Holder};
+use om_proto::inode::{Access, Lease, Reply, Resume};
+use om_proto::{KeyInfo, Status};
+
+use super::{Call, Edit, existing_file, reads, rejected};
+use crate::command::Caller;
+use crate::command::file::append;
+use crate::command::key::recover_lease;
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::namespace::inodes::{Inode, InodePath};
+use crate::rows::key::{self, mark};
+use crate::rows::{attributes, replication, tables};
+use crate::rules::lease;
+use crate::rules::quota::directories::quota_of;
+
+const CLIENT_NAME_BYTES_MAX: usize = 512;
+
+/// The leader's part of a new lease.
+pub(super) fn grant(lease: &Lease, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<(), Failure> {
+    if !caller.rules.hsync {
+        let message = "Writing over hdfs:// and appending require ozone.fs.hsync.enabled and ozone.hbase.enhancements.allowed on the Ozone Managers";
+        return rejected(Status::FeatureNotEnabled, message);
+    }
+    if lease.client.len() > CLIENT_NAME_BYTES_MAX {
+        return rejected(
+            Status::InvalidRequest,
+            format!("The name of a client must not exceed {CLIENT_NAME_BYTES_MAX} bytes"),
+        );
+    }
+    ns.cache().renewals.search_at(caller.now.saturating_add(lease.hard_limit_ms));
+    Ok(())
+}
+
+impl Call<'_> {
+    /// KEY_UNDER_LEASE_RECOVERY tells the gateway to recover the lease, and to try again.
+    pub(super) fn check_closed(&self, path: &InodePath, verb: &str) -> Result<(), Failure> {
+        let file = existing_file(path)?;
+        if key::hsync_client(file).is_none() {
+            return Ok(());
+        }
+        let open = lease::open_half(self.ns, self.bucket, file)?;
+        if self
+            .leader
+            .zip(open)
+            .is_some_and(|(leader, (_, open))| lease::may_take_over(self.ns, &open, leader))
+        {
+            return rejected(
+                Status::KeyUnderLeaseRecovery,
+                format!(
+                    "Failed to {verb} {path} because lease recovery is in progress. Try again later."
+                ),
+            );
+        }
+        let client = attributes::holder(file).map_or("an Ozone client", |it| it.client);
+        rejected(
+            Status::KeyUnderLeaseSoftLimitPeriod,
+            format!(
+                "Failed to {verb} {path} because this file lease is currently owned by {client}"
+            ),
+        )
+    }
+
+    pub(super) fn check_append(&self, name: &str, lease: &Lease) -> Result<InodePath, Failure> {
+        let path = self.resolve(name)?;
+        if path.leaf().is_some_and(Inode::is_directory) {
+            return rejected(
+                Status::FileAlreadyExists,
+                format!("Cannot append to directory {path}; already exists as a directory."),
+            );
+        }
+        self.may.leaf(&path, Access::WRITE)?;
+        if let Some(reason) = append::obstacle(self.bucket, existing_file(&path)?) {
+            return rejected(
+                Status::FeatureNotEnabled,
+                format!("Failed to append to {path}: {reason}"),
+            );
+        }
+        self.check_closed(&path, "APPEND_FILE")?;
+        self.leader.iter().try_for_each(|leader| grant(lease, self.ns, leader))?;
+        Ok(path)
+    }
+
+    /// The lease is all the permission that this needs.
+    pub(super) fn check_resume(&self, name: &str, resume: &Resume) -> Result<InodePath, Failure> {
+        let path = InodePath::resolve(self.ns, self.bucket, name)?;
+        let Some(file) = path.file().filter(|it| it.object_id() == resume.id) else {
+            return rejected(Status::FileNotFound, format!("File does not exist: {path}"));
+        };
+        let is_held = attributes::holder(file)
+            .is_some_and(|it| (it.user, it.client) == (self.user, &resume.client));
+        let open = lease::open_half(self.ns, self.bucket, file)?;
+        if !is_held
+            || open.is_none_or(|(_, open)| key::metadata(&open, mark::LEASE_RECOVERY).is_some())
+        {
+            return rejected(
+                Status::KeyAlreadyClosed,
+                format!("No lease on {path}: it is not open for writing by {:.512}", resume.client),
+            );
+        }
+        if matches!(replication::of_stored(file), ReplicationConfig::Ec(_)) {
+            return rejected(
+                Status::KeyAlreadyClosed,
+                format!("No lease on {path}: an erasure-coded file is written through one gateway"),
+            );
+        }
+        Ok(path)
+    }
+}
+
+impl Edit<'_, '_, '_> {
+    pub(super) fn holder(&self, lease: &Lease) -> String {
+        Holder { user: self.tx.user, client: &lease.client, hard_limit_ms: lease.hard_limit_ms }
+            .to_string()
+    }
+
+    pub(super) fn reply_opened(&mut self, path: &InodePath, file: &KeyInfo, nonce: u64) {
+        let quotas = path
+            .ancestors()
+            .iter()
+            .filter_map(|it| quota_of(it).bytes)
+            .chain(self.bucket.info.quota_in_bytes);
+        let space_quota = quotas.filter_map(|it| u64::try_from(it).ok()).min();
+        let entries = vec![reads::entry(&Inode::File(file.clone().into()), self.tx.user)];
+        write_result(&Reply { entries, nonce, space_quota, ..Reply::default() }, self.tx.reply);
+    }
+
+    pub(super) fn append(&mut self, path: &InodePath, lease: &Lease) -> Result<(), Failure> {
+        let mut file = existing_file(path)?.clone();
+        attributes::set(&mut file.metadata, property::LEASE, Some(self.holder(lease)));
+        self.reply_opened(path, &file, lease.nonce);
+        Inode::File(file.into()).put(self.tx.ns, &self.bucket);
+        let (volume, bucket) = self.bucket.names();
+        let mut request = Append::new(volume, bucket, &path.name);
+        (request.client_id, request.now) = (self.stamp.writer, self.stamp.now);
+        append::apply(&request, self.tx)
+    }
+
+    /// The open key gets another client id, so the previous gateway can neither allocate nor commit. The new one then finalizes the
+    /// last block as a lease recovery does.
+    pub(super) fn resume(&mut self, path: &InodePath) -> Result<(), Failure> {
+        let mut file = existing_file(path)?.clone();
+        let Some((row, mut open)) = lease::open_half(self.tx.ns, &self.bucket, &file)? else {
+            return super::conflict(path);
+        };
+        for half in [&mut file, &mut open] {
+            key::set_metadata(
+                half,
+                mark::HSYNC_CLIENT,
+                &self.stamp.writer.cast_signed().to_string(),
+            );
+        }
+        (file.update_id, open.modification_time) = (Some(self.tx.at.index), self.stamp.now);
+        self.tx.ns.remove(&tables::OPEN_FILE, row);
+        self.tx.ns.put_new(
+            &tables::OPEN_FILE,
+            tables::with_id(&self.bucket.row_of(&file), self.stamp.writer),
+            &open,
+        );
+        self.tx.ns.put(&tables::FILE, self.bucket.row_of(&file), &file);
+        self.reply_opened(path, &file, 0);
+        self.tx.reply.recover_lease_response = Some(recover_lease::response(file, open));
+        Ok(())
+    }
+}

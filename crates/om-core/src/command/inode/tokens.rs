@@ -1,0 +1,52 @@
+//! The cancelled delegation tokens of the HDFS gateways: rows of `metaTable` in the order of their expiry.
+//!
+//! A token is known by a digest of its password, so only who has it can cancel it.
+
+use std::ops::ControlFlow;
+
+use om_proto::Status;
+use om_proto::inode::Token;
+use ozone_db::DbError;
+
+use super::rejected;
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::namespace::derived::rows::to_hex;
+use crate::rows::tables::META_SLOT;
+
+const PREFIX: &str = "#CANCELLED/";
+const DIGEST_BYTES: usize = 32;
+/// A gateway's clock may be behind the leader's.
+const KEPT_AFTER_EXPIRY_MS: u64 = 86_400_000;
+/// Each cancellation removes up to so many expired rows.
+const REMOVED_MAX: usize = 16;
+
+fn row(expiry: u64, digest: &[u8]) -> String {
+    format!("{PREFIX}{expiry:020}/{}", to_hex(digest))
+}
+
+pub(crate) fn prepare(token: &mut Token, now: u64) -> Result<(), Failure> {
+    token.now = now;
+    match token.digest.len() {
+        DIGEST_BYTES => Ok(()),
+        _ => rejected(Status::InvalidRequest, "The digest of the token is malformed"),
+    }
+}
+
+pub(crate) fn cancel(token: &Token, ns: &mut Namespace<'_>) -> Result<(), Failure> {
+    let (end, mut expired) = (row(token.now.saturating_sub(KEPT_AFTER_EXPIRY_MS), &[]), Vec::new());
+    ns.scan_prefix(META_SLOT, PREFIX.as_bytes(), None, &mut |row, _| {
+        if row >= end.as_bytes() || expired.len() == REMOVED_MAX {
+            return ControlFlow::Break(());
+        }
+        expired.push(row.to_vec());
+        ControlFlow::Continue(())
+    })?;
+    expired.into_iter().for_each(|row| ns.put_bytes(META_SLOT, row, None));
+    ns.put_bytes(META_SLOT, row(token.expiry, &token.digest), Some(token.now.to_string().into()));
+    Ok(())
+}
+
+pub(super) fn is_cancelled(token: &Token, ns: &Namespace<'_>) -> Result<bool, DbError> {
+    Ok(ns.get_bytes(META_SLOT, row(token.expiry, &token.digest).as_bytes())?.is_some())
+}

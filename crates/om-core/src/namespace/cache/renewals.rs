@@ -1,0 +1,69 @@
+//! When HDFS clients last renewed their leases. Only the leader knows, so a new leader counts every lease from its own start.
+
+use md5::{Digest, Md5};
+use om_proto::inode::property::Holder;
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
+
+/// At this number of clients, all leases count as renewed.
+const CLIENTS_MAX: usize = 1 << 20;
+/// The longest time between two searches for abandoned files.
+const SEARCH_INTERVAL_MS_MAX: u64 = 300_000;
+
+/// All times are milliseconds since 1970. Apply must not read them.
+#[derive(Default)]
+pub struct Renewals(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    term: u64,
+    since: u64,
+    next_search: u64,
+    by_client: FxHashMap<[u8; 16], u64>,
+}
+
+fn client_key(user: &str, client: &str) -> [u8; 16] {
+    Md5::new().chain_update(user).chain_update([0]).chain_update(client).finalize().into()
+}
+
+impl Renewals {
+    /// Notes that this member leads in `term`. The leader calls it before it judges a lease.
+    pub fn lead(&self, term: u64, now: u64) {
+        let mut state = self.0.lock();
+        if state.term != term {
+            *state = State { term, since: now, ..State::default() };
+        }
+    }
+
+    pub(crate) fn renew(&self, user: &str, client: &str, now: u64) {
+        let mut state = self.0.lock();
+        if state.by_client.len() >= CLIENTS_MAX {
+            (state.since, state.by_client) = (now, FxHashMap::default());
+        }
+        state.by_client.insert(client_key(user, client), now);
+    }
+
+    pub(crate) fn last(&self, holder: &Holder<'_>) -> u64 {
+        let state = self.0.lock();
+        state.by_client.get(&client_key(holder.user, holder.client)).copied().unwrap_or(state.since)
+    }
+
+    /// Notes that a lease may expire then.
+    pub(crate) fn search_at(&self, time: u64) {
+        let mut state = self.0.lock();
+        state.next_search = state.next_search.min(time);
+    }
+
+    /// Whether a lease may have expired.
+    pub fn is_search_due(&self, now: u64) -> bool {
+        self.0.lock().next_search <= now
+    }
+
+    pub(crate) fn begin_search(&self, now: u64) {
+        self.0.lock().next_search = now + SEARCH_INTERVAL_MS_MAX;
+    }
+
+    pub(crate) fn forget_before(&self, time: u64) {
+        self.0.lock().by_client.retain(|_, renewed| *renewed >= time);
+    }
+}

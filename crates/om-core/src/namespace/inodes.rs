@@ -1,0 +1,197 @@
+//! A path of an FSO bucket with every inode along it, as permissions and directory quotas need it.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use hdds_proto::hdds::KeyValue;
+use om_proto::inode::{Permission, property};
+use om_proto::{BucketInfo, DirectoryInfo, KeyInfo};
+use ozone_db::DbError;
+
+use crate::namespace::layout::Bucket;
+use crate::namespace::{Namespace, each_row};
+use crate::rows::{attributes, tables};
+
+/// The row of a file or directory.
+#[derive(Clone, Debug)]
+pub(crate) enum Inode {
+    Root(Arc<BucketInfo>),
+    Directory(Arc<DirectoryInfo>),
+    File(Box<KeyInfo>),
+}
+
+impl Inode {
+    pub fn id(&self) -> u64 {
+        match self {
+            Self::Root(it) => it.object_id(),
+            Self::Directory(it) => it.object_id,
+            Self::File(it) => it.object_id(),
+        }
+    }
+
+    pub fn metadata(&self) -> &[KeyValue] {
+        match self {
+            Self::Root(it) => &it.metadata,
+            Self::Directory(it) => &it.metadata,
+            Self::File(it) => &it.metadata,
+        }
+    }
+
+    pub fn metadata_mut(&mut self) -> &mut Vec<KeyValue> {
+        match self {
+            Self::Root(it) => &mut Arc::make_mut(it).metadata,
+            Self::Directory(it) => &mut Arc::make_mut(it).metadata,
+            Self::File(it) => &mut it.metadata,
+        }
+    }
+
+    pub fn attribute(&self, name: &str) -> Option<&str> {
+        attributes::get(self.metadata(), name)
+    }
+
+    /// `None` if only Ozone's ACL governs it.
+    pub fn permission(&self) -> Option<Permission<'_>> {
+        self.attribute(property::PERMISSION).map(Permission::parse)
+    }
+
+    /// The owner as Ozone's API shows it.
+    pub fn ozone_owner(&self) -> Option<&str> {
+        let owner = match self {
+            Self::Root(it) => it.owner(),
+            Self::Directory(it) => it.owner_name(),
+            Self::File(it) => it.owner_name(),
+        };
+        Some(owner).filter(|it| !it.is_empty())
+    }
+
+    pub fn file(&self) -> Option<&KeyInfo> {
+        if let Self::File(file) = self { Some(file) } else { None }
+    }
+
+    pub fn is_directory(&self) -> bool {
+        self.file().is_none()
+    }
+
+    pub fn set_modification_time(&mut self, time: u64) {
+        match self {
+            Self::Root(it) => Arc::make_mut(it).modification_time = Some(time),
+            Self::Directory(it) => Arc::make_mut(it).modification_time = time,
+            Self::File(it) => it.modification_time = time,
+        }
+    }
+
+    pub fn has_children(&self, ns: &Namespace<'_>, bucket: &Bucket) -> Result<bool, DbError> {
+        let below = bucket.rows_below(self.id());
+        Ok(self.is_directory()
+            && (ns.has_prefix(tables::FILE.slot, &below)?
+                || ns.has_prefix(tables::DIRECTORY.slot, &below)?))
+    }
+
+    pub fn subdirectories(
+        &self,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+    ) -> Result<Vec<DirectoryInfo>, DbError> {
+        let mut found = Vec::new();
+        each_row(ns, &tables::DIRECTORY, &bucket.rows_below(self.id()), b"", |_, directory| {
+            found.push(directory);
+            ControlFlow::Continue(())
+        })?;
+        Ok(found)
+    }
+
+    /// Writes the row back.
+    pub fn put(&self, ns: &mut Namespace<'_>, bucket: &Bucket) {
+        match self {
+            Self::Root(it) => ns.keep_bucket(it),
+            Self::Directory(it) => ns.put(
+                &tables::DIRECTORY,
+                tables::path_key(bucket.volume_id, bucket.id(), it.parent_id, &it.name),
+                it,
+            ),
+            Self::File(it) => ns.put(&tables::FILE, bucket.row_of(it), it),
+        }
+    }
+}
+
+/// A normalized key name, resolved as far as it exists.
+#[derive(Clone, Debug)]
+pub(crate) struct InodePath {
+    pub name: String,
+    /// From the root on. Only the last can be a file.
+    pub inodes: Vec<Inode>,
+    /// The number of components of the name, and so the position of its own inode.
+    pub depth: usize,
+}
+
+impl InodePath {
+    pub fn resolve(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<Self, DbError> {
+        let parts = name.split_terminator('/');
+        let (depth, mut parent, mut row) = (parts.clone().count(), bucket.id(), bucket.rows());
+        let (mut inodes, prefix) = (Vec::with_capacity(depth.min(16) + 1), row.len());
+        inodes.push(Inode::Root(bucket.info.clone()));
+        for part in parts {
+            row.truncate(prefix);
+            for piece in [itoa::Buffer::new().format(parent.cast_signed()), "/", part] {
+                row.extend_from_slice(piece.as_bytes());
+            }
+            let Some(directory) = ns.directory(&row)? else {
+                inodes.extend(ns.get(&tables::FILE, &row)?.map(|file| Inode::File(file.into())));
+                break;
+            };
+            parent = directory.object_id;
+            inodes.push(Inode::Directory(directory));
+        }
+        Ok(Self { name: name.to_owned(), inodes, depth })
+    }
+
+    /// The path to which a rename moves `source`: into this one, if it is a directory.
+    pub fn into_target_of(
+        self,
+        source: &str,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+    ) -> Result<Self, DbError> {
+        if !self.leaf().is_some_and(Inode::is_directory) {
+            return Ok(self);
+        }
+        Self::resolve(
+            ns,
+            bucket,
+            format!("{}/{}", self.name, crate::rows::names::leaf(source)).trim_matches('/'),
+        )
+    }
+
+    pub fn leaf(&self) -> Option<&Inode> {
+        self.inodes.get(self.depth)
+    }
+
+    pub fn file(&self) -> Option<&KeyInfo> {
+        self.leaf()?.file()
+    }
+
+    pub fn parent(&self) -> Option<&Inode> {
+        self.inodes.get(self.depth.checked_sub(1)?)
+    }
+
+    /// The inodes above the name that exist.
+    pub fn ancestors(&self) -> &[Inode] {
+        &self.inodes[..self.depth.min(self.inodes.len())]
+    }
+
+    /// How many inodes a creation of the name adds.
+    pub fn missing(&self) -> usize {
+        self.depth + 1 - self.inodes.len()
+    }
+
+    /// The absolute path of the inode at a position.
+    pub fn text_at(&self, position: usize) -> String {
+        format!("/{}", Vec::from_iter(self.name.split('/').take(position)).join("/"))
+    }
+}
+
+impl std::fmt::Display for InodePath {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "/{}", self.name)
+    }
+}

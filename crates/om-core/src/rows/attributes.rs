@@ -1,0 +1,41 @@
+//! The attributes of an inode in the metadata of its row ([`property`]).
+
+use hdds_proto::hdds::KeyValue;
+use om_proto::inode::property::{self, Holder};
+use om_proto::{BucketInfo, KeyInfo};
+
+pub(crate) fn get<'a>(metadata: &'a [KeyValue], name: &str) -> Option<&'a str> {
+    metadata.iter().find(|pair| pair.key == name).map(KeyValue::value)
+}
+
+/// `None` removes the attribute.
+pub(crate) fn set(metadata: &mut Vec<KeyValue>, name: &str, value: Option<String>) {
+    metadata.retain(|pair| pair.key != name);
+    metadata.extend(value.map(|value| KeyValue { key: name.to_owned(), value: Some(value) }));
+}
+
+/// The HDFS client that has a file open.
+pub(crate) fn holder(key: &KeyInfo) -> Option<Holder<'_>> {
+    Holder::parse(get(&key.metadata, property::LEASE)?)
+}
+
+/// Whether modes and POSIX ACLs decide about the keys of a bucket.
+pub(crate) fn is_enforced(bucket: &BucketInfo) -> bool {
+    get(&bucket.metadata, property::ENFORCED).is_some()
+}
+
+/// Whether a file has any attribute, and so can be located by its id.
+pub(crate) fn has_any(metadata: &[KeyValue]) -> bool {
+    metadata.iter().any(|pair| property::is_reserved(&pair.key))
+}
+
+/// False if an encoded row has no attribute whose name begins with `name`.
+pub(crate) fn may_have(row: &[u8], name: &str) -> bool {
+    memchr::memchr_iter(property::PREFIX.as_bytes()[0], row)
+        .any(|at| row[at..].starts_with(name.as_bytes()))
+}
+
+/// Ozone's API does not show extended attributes, which have permissions of their own.
+pub(crate) fn hide_xattrs(key: &mut KeyInfo) {
+    set(&mut key.metadata, property::XATTRS, None);
+}

@@ -1,0 +1,88 @@
+//! The leases of HDFS clients. Both rows of such a file name its holder, who renews the lease, and whose gateway finds the file by
+//! its id after a rename.
+
+use std::ops::ControlFlow;
+
+use om_proto::{CommitKeyRequest, KeyInfo};
+use ozone_db::DbError;
+
+use super::{ExpiredLease, lease_of, open_half};
+use crate::FeatureLevel;
+use crate::namespace::layout::Bucket;
+use crate::namespace::{Namespace, each_row};
+use crate::rows::key::{self, mark};
+use crate::rows::{attributes, tables};
+use crate::rules::caller::Caller;
+
+/// After this time, the leader tries again to close an abandoned file.
+const RETRY_MS: u64 = 30_000;
+
+/// Only the leader knows this.
+fn last_renewal(ns: &Namespace<'_>, open: &KeyInfo) -> u64 {
+    attributes::holder(open)
+        .map_or(0, |it| ns.cache().renewals.last(&it))
+        .max(open.modification_time)
+}
+
+/// Whether another client may recover the lease of an open key without force.
+pub(crate) fn may_take_over(ns: &Namespace<'_>, open: &KeyInfo, caller: &Caller<'_>) -> bool {
+    key::metadata(open, mark::LEASE_RECOVERY).is_some()
+        || last_renewal(ns, open).saturating_add(caller.rules.lease_soft_limit_ms) <= caller.now
+}
+
+/// Whether a gateway writes the file as this client. It checks quotas by reporting lengths before it acknowledges data.
+pub(crate) fn is_reported(visible: &KeyInfo, client: u64) -> bool {
+    key::hsync_client(visible) == Some(client)
+        && attributes::holder(visible).is_some()
+        && visible.ec_replication_config.is_none()
+}
+
+/// Whether a commit only closes a file with what its HDFS client takes for stored. No quota rejects that.
+pub(crate) fn closes_acknowledged(commit: &CommitKeyRequest, visible: &KeyInfo) -> bool {
+    !commit.hsync() && is_reported(visible, commit.client_id)
+}
+
+pub(crate) fn follows_renames(ns: &Namespace<'_>, visible: &KeyInfo) -> bool {
+    ns.has_level(FeatureLevel::INTEGRITY) && attributes::holder(visible).is_some()
+}
+
+/// Gives the open key of a file that is about to be renamed its new parent and full name.
+pub(crate) fn move_open_half(
+    ns: &mut Namespace<'_>,
+    bucket: &Bucket,
+    visible: &KeyInfo,
+    (parent, key_name): (u64, String),
+) -> Result<(), DbError> {
+    if let Some(((row, open), client)) =
+        open_half(ns, bucket, visible)?.zip(key::hsync_client(visible))
+    {
+        let open = KeyInfo { parent_id: Some(parent), key_name, ..open };
+        ns.remove(&tables::OPEN_FILE, row);
+        ns.put(&tables::OPEN_FILE, tables::with_id(&bucket.row_of(&open), client), &open);
+    }
+    Ok(())
+}
+
+/// Finds the files whose holders have not renewed their leases within the hard limit, and plans the next search.
+///
+/// # Errors
+/// The store failed.
+pub fn abandoned(ns: &Namespace<'_>, now: u64) -> Result<Vec<ExpiredLease>, DbError> {
+    let (renewals, mut due, mut longest) = (&ns.cache().renewals, Vec::new(), 0);
+    renewals.begin_search(now);
+    each_row(ns, &tables::OPEN_FILE, b"/", b"", |row, open: KeyInfo| {
+        if let Some(limit) =
+            attributes::holder(&open).filter(|_| !key::is_dead(&open)).map(|it| it.hard_limit_ms)
+        {
+            let expiry = last_renewal(ns, &open).saturating_add(limit);
+            renewals.search_at(if expiry > now { expiry } else { now + RETRY_MS });
+            longest = longest.max(limit);
+            due.extend((expiry <= now).then_some((row, open)));
+        }
+        ControlFlow::Continue(())
+    })?;
+    renewals.forget_before(now.saturating_sub(longest));
+    due.iter()
+        .filter_map(|(row, open)| lease_of(ns, &tables::FILE, row, open).transpose())
+        .collect()
+}

@@ -1,0 +1,225 @@
+//! The quotas of directories.
+//!
+//! The leader checks them before it logs a write, against the derived sums and what it has admitted since those were flushed. So a
+//! quota is set, and a tree moved or deleted, without counting any rows, and apply knows nothing of them.
+
+use om_proto::extended::Extended;
+use om_proto::inode::{Action, Quota, property};
+use om_proto::{KeyArgs, OmRequest, Status, Type};
+
+use super::Amount;
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::namespace::derived::{
+    self,
+    rows::{Node, tree_key},
+};
+use crate::namespace::inodes::{Inode, InodePath};
+use crate::namespace::layout::Bucket;
+use crate::rows::{attributes, key, replication};
+use crate::rules::operation::Operation;
+use crate::rules::{lease, parts};
+
+/// What a write adds below one directory that has a quota.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Demand {
+    /// The object id of the directory.
+    pub directory: u64,
+    /// It changes when the quota is set.
+    pub generation: u64,
+    /// A directory whose content comes in addition. Its sums must be flushed.
+    pub moved: Option<u64>,
+    bucket: u64,
+    path: String,
+    quota: Quota,
+    more: Amount,
+}
+
+pub(crate) fn quota_of(inode: &Inode) -> Quota {
+    inode.attribute(property::QUOTA).map(Quota::parse).unwrap_or_default()
+}
+
+impl Demand {
+    /// Returns what the write adds, if that fits beside the flushed rows and `unflushed`.
+    ///
+    /// # Errors
+    /// QUOTA_EXCEEDED; the store failed.
+    pub fn check(&self, ns: &Namespace<'_>, unflushed: Amount) -> Result<Amount, Failure> {
+        let store = &**ns.cache().store();
+        let below = |directory| {
+            let sums = Node::read(store, &tree_key(self.bucket, directory))?.sums;
+            Ok::<_, Failure>(Amount::new(sums.replicated_bytes, sums.files + sums.directories))
+        };
+        let more = self.more + self.moved.map(below).transpose()?.unwrap_or_default();
+        let (after, path) = (below(self.directory)? + Amount::NAME + unflushed + more, &self.path);
+        let message = match self.quota {
+            Quota { names: Some(quota), .. } if more.names > 0 && after.names > quota => {
+                format!(
+                    "The NameSpace quota (directories and files) of directory {path} is exceeded: quota={quota} file count={}",
+                    after.names
+                )
+            }
+            Quota { bytes: Some(quota), .. } if more.bytes > 0 && after.bytes > quota => {
+                format!(
+                    "The DiskSpace quota of {path} is exceeded: quota = {quota} B but diskspace consumed = {} B",
+                    after.bytes
+                )
+            }
+            _ => return Ok(Amount::default().clamped_add(more)),
+        };
+        if derived::is_ready(store)? {
+            Err(Failure::new(Status::QuotaExceeded, message))
+        } else {
+            Ok(Amount::default())
+        }
+    }
+}
+
+/// How a request makes a path grow.
+enum Growth<'a> {
+    /// The name is created.
+    Name,
+    /// It becomes a file of the size in the arguments.
+    File(&'a KeyArgs),
+    Commit(&'a om_proto::CommitKeyRequest),
+    Upload(&'a KeyArgs),
+    Block,
+    Rename {
+        from: &'a str,
+        is_exact: bool,
+    },
+}
+
+fn growth<'a>(operation: &'a Operation, r: &'a OmRequest) -> Option<([&'a str; 3], Growth<'a>)> {
+    let of = |args: &'a KeyArgs, growth| {
+        Some(([&*args.volume_name, &args.bucket_name, &args.key_name], growth))
+    };
+    match operation.extended() {
+        Some(Extended::Move(it)) => Some((
+            [&it.volume, &it.bucket, &it.to],
+            Growth::Rename { from: &it.from, is_exact: true },
+        )),
+        Some(Extended::ChangeInode(it)) => match it.action.as_ref()? {
+            Action::MakeDirectory(_) | Action::Create(_) => {
+                Some(([&it.volume, &it.bucket, &it.path], Growth::Name))
+            }
+            Action::Rename(to) => Some((
+                [&it.volume, &it.bucket, &to.to],
+                Growth::Rename { from: &it.path, is_exact: to.is_exact },
+            )),
+            _ => None,
+        },
+        Some(_) => None,
+        None => match r.cmd_type() {
+            Type::CreateKey => r
+                .create_key_request
+                .as_ref()
+                .and_then(|it| of(&it.key_args, Growth::File(&it.key_args))),
+            Type::CreateFile => of(&r.create_file_request.as_ref()?.key_args, Growth::Name),
+            Type::CreateDirectory => {
+                of(&r.create_directory_request.as_ref()?.key_args, Growth::Name)
+            }
+            Type::InitiateMultiPartUpload => {
+                of(&r.initiate_multi_part_upload_request.as_ref()?.key_args, Growth::Name)
+            }
+            Type::AllocateBlock => of(&r.allocate_block_request.as_ref()?.key_args, Growth::Block),
+            Type::CommitKey => {
+                r.commit_key_request.as_ref().and_then(|it| of(&it.key_args, Growth::Commit(it)))
+            }
+            Type::CompleteMultiPartUpload => r
+                .complete_multi_part_upload_request
+                .as_ref()
+                .and_then(|it| of(&it.key_args, Growth::Upload(&it.key_args))),
+            Type::RenameKey => r.rename_key_request.as_ref().map(|it| {
+                let args = &it.key_args;
+                (
+                    [&*args.volume_name, &args.bucket_name, &it.to_key_name],
+                    Growth::Rename { from: &args.key_name, is_exact: false },
+                )
+            }),
+            _ => None,
+        },
+    }
+}
+
+/// The demands of a prepared request, innermost directory first.
+///
+/// # Errors
+/// The bucket was deleted meanwhile, or the store failed.
+pub fn demands(
+    operation: &Operation,
+    request: &OmRequest,
+    ns: &Namespace<'_>,
+) -> Result<Vec<Demand>, Failure> {
+    let growth = ns.cache().has_inode_settings().then(|| growth(operation, request)).flatten();
+    let Some(([volume, bucket, name], growth)) = growth else { return Ok(Vec::new()) };
+    let bucket = ns.resolve(volume, bucket)?;
+    if attributes::get(&bucket.info.metadata, property::HAS_QUOTAS).is_none() {
+        return Ok(Vec::new());
+    }
+    let (mut path, mut source) = (InodePath::resolve(ns, &bucket, name)?, None);
+    if let Growth::Rename { from, is_exact } = growth {
+        source = Some(InodePath::resolve(ns, &bucket, from)?);
+        path = if is_exact { path } else { path.into_target_of(from, ns, &bucket)? };
+    }
+    let (moved, before) =
+        (source.as_ref().and_then(InodePath::leaf), path.file().map_or(0, key::replicated_size));
+    let size = |args: &KeyArgs| {
+        replication::of_key(args, &bucket.info, ns.agreed)
+            .map(|it| it.replicated_size(args.data_size()))
+    };
+    let after = match growth {
+        Growth::Name => 0,
+        Growth::File(args) => size(args)?,
+        Growth::Commit(it)
+            if it.recovery()
+                || path.file().is_some_and(|file| lease::closes_acknowledged(it, file)) =>
+        {
+            // It cannot be rejected, but counts for the next write.
+            return Ok(of_path(&bucket, &path, None, Amount::new(size(&it.key_args)?, 0))
+                .map(Demand::unlimited)
+                .collect());
+        }
+        Growth::Commit(it) => size(&it.key_args)?,
+        Growth::Upload(args) => parts::replicated_size(ns, &bucket, args)?,
+        Growth::Block => before + 1,
+        Growth::Rename { .. } => moved.and_then(Inode::file).map_or(0, key::replicated_size),
+    };
+    let more = Amount::new(after, path.missing() as u64) - Amount::new(before, 0);
+    Ok(of_path(&bucket, &path, source.as_ref(), more).collect())
+}
+
+impl Demand {
+    fn unlimited(self) -> Self {
+        Self { quota: Quota::default(), ..self }
+    }
+}
+
+/// A rename from `source` adds nothing to the directories above both names.
+fn of_path(
+    bucket: &Bucket,
+    path: &InodePath,
+    source: Option<&InodePath>,
+    more: Amount,
+) -> impl Iterator<Item = Demand> {
+    path.ancestors().iter().enumerate().rev().filter_map(move |(position, inode)| {
+        let is_common = source
+            .and_then(|it| it.ancestors().get(position))
+            .is_some_and(|it| it.id() == inode.id());
+        let quota = Some(quota_of(inode)).filter(|it| *it != Quota::default() && !is_common)?;
+        Some(Demand {
+            directory: inode.id(),
+            generation: if let Inode::Directory(it) = inode {
+                it.update_id
+            } else {
+                bucket.info.update_id()
+            },
+            moved: source.and_then(InodePath::leaf).filter(|it| it.is_directory()).map(Inode::id),
+            bucket: bucket.id(),
+            path: path.text_at(position),
+            quota,
+            more,
+        })
+    })
+}

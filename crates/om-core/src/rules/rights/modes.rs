@@ -1,0 +1,268 @@
+//! What modes and POSIX ACLs allow along a path, with the checks and messages of the HDFS Permissions Guide.
+
+use std::cell::Cell;
+use std::ops::ControlFlow;
+
+use om_proto::inode::Access;
+use om_proto::ozone_obj::ObjectType;
+use om_proto::{KeyInfo, Status};
+
+use super::Right;
+use super::gate::Gate;
+use super::needs::{Need, Purpose};
+use crate::error::Failure;
+use crate::namespace::inodes::{Inode, InodePath};
+use crate::namespace::layout::Bucket;
+use crate::namespace::{Namespace, each_row};
+use crate::rows::{attributes, key, tables};
+use crate::rules::lease;
+
+/// Checks one caller in one bucket. An inode that does not exist passes, and so does one without a mode.
+pub(crate) struct ModeCheck<'a> {
+    ns: &'a Namespace<'a>,
+    bucket: &'a Bucket,
+    /// `None` if modes do not bind the caller.
+    gate: Option<&'a Gate<'a>>,
+    /// The caller may give files away, set quotas and see trusted attributes.
+    pub is_superuser: bool,
+    /// A check has met an inode without a mode, so Ozone's ACLs must allow the request too.
+    pub(super) needs_acls: Cell<bool>,
+}
+
+pub(crate) fn denied<T>(message: String) -> Result<T, Failure> {
+    Err(Failure::new(Status::PermissionDenied, message))
+}
+
+impl<'a> ModeCheck<'a> {
+    /// Allows everything.
+    pub fn unrestricted(ns: &'a Namespace<'a>, bucket: &'a Bucket) -> Self {
+        Self { ns, bucket, gate: None, is_superuser: true, needs_acls: Cell::new(false) }
+    }
+
+    pub(super) fn new(
+        gate: &'a Gate<'a>,
+        bucket: &'a Bucket,
+        binds: bool,
+    ) -> Result<Self, Failure> {
+        let is_superuser = gate.is_superuser(bucket)?;
+        Ok(Self {
+            gate: (binds && !is_superuser).then_some(gate),
+            is_superuser,
+            ..Self::unrestricted(gate.ns, bucket)
+        })
+    }
+
+    /// Whether any check can fail.
+    pub fn binds(&self) -> bool {
+        self.gate.is_some()
+    }
+
+    pub fn may_use_group(&self, group: &str) -> bool {
+        self.gate.is_none_or(|gate| gate.membership(group) == Some(true))
+    }
+
+    fn inode(
+        &self,
+        inode: &Inode,
+        access: Access,
+        path: impl FnOnce() -> String,
+    ) -> Result<(), Failure> {
+        let Some(gate) = self.gate else { return Ok(()) };
+        let Some(permission) = inode.permission() else {
+            self.needs_acls.update(|it| it || access != Access::EXECUTE);
+            return Ok(());
+        };
+        let user = gate.caller.user;
+        if permission.allows(user, |group| gate.membership(group), access) {
+            return Ok(());
+        }
+        denied(format!(
+            "Permission denied: user={user}, access={}, inode=\"{}\":{}:{}:{}{}",
+            access.name(),
+            path(),
+            permission.owner,
+            permission.group,
+            if inode.is_directory() { 'd' } else { '-' },
+            permission.symbols()
+        ))
+    }
+
+    fn at(&self, path: &InodePath, position: Option<usize>, access: Access) -> Result<(), Failure> {
+        let Some((position, inode)) = position.and_then(|at| Some((at, path.inodes.get(at)?)))
+        else {
+            return Ok(());
+        };
+        self.inode(inode, access, || path.text_at(position))
+    }
+
+    /// The caller may reach the name. All other checks assume this one.
+    pub fn traverse(&self, path: &InodePath) -> Result<(), Failure> {
+        let directories = path.ancestors().iter().take_while(|it| it.is_directory()).count();
+        (0..directories).try_for_each(|position| self.at(path, Some(position), Access::EXECUTE))
+    }
+
+    /// The caller may see the status.
+    pub fn status(&self, path: &InodePath) -> Result<(), Failure> {
+        self.leaf(path, Access::default())
+    }
+
+    pub fn leaf(&self, path: &InodePath, access: Access) -> Result<(), Failure> {
+        self.at(path, Some(path.depth), access)
+    }
+
+    /// A file lists itself.
+    pub fn list(&self, path: &InodePath) -> Result<(), Failure> {
+        if path.file().is_some() {
+            self.status(path)
+        } else {
+            self.leaf(path, Access::READ_EXECUTE)
+        }
+    }
+
+    /// The caller may add the name, with its missing parents.
+    pub fn link(&self, path: &InodePath) -> Result<(), Failure> {
+        self.at(path, path.ancestors().len().checked_sub(1), Access::WRITE)
+    }
+
+    /// The caller may take the name from its directory.
+    pub fn unlink(&self, path: &InodePath) -> Result<(), Failure> {
+        if let Some((parent, leaf)) = path.parent().zip(path.leaf()) {
+            self.sticky(parent, leaf, || path.to_string())?;
+        }
+        self.status(path)?;
+        self.at(path, path.depth.checked_sub(1), Access::WRITE)
+    }
+
+    /// The caller may delete the name with all below it.
+    pub fn delete(&self, path: &InodePath) -> Result<(), Failure> {
+        self.unlink(path)?;
+        self.subtree(self.ns, path, Access::ALL)
+    }
+
+    pub fn owner(&self, path: &InodePath) -> Result<(), Failure> {
+        self.status(path)?;
+        match self.gate.map(|it| it.caller.user).zip(path.leaf().and_then(Inode::permission)) {
+            Some((user, it)) if user != it.owner => {
+                denied(format!("Permission denied. user={user} is not the owner of inode={path}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn sticky(
+        &self,
+        parent: &Inode,
+        entry: &Inode,
+        path: impl FnOnce() -> String,
+    ) -> Result<(), Failure> {
+        let Some((gate, above)) = self.gate.zip(parent.permission()) else { return Ok(()) };
+        let (user, own) = (gate.caller.user, entry.permission().unwrap_or_default());
+        let owner =
+            entry.permission().map(|it| it.owner).or(entry.ozone_owner()).unwrap_or_default();
+        if !above.is_sticky() || [above.owner, owner].contains(&user) {
+            return Ok(());
+        }
+        let path = path();
+        denied(format!(
+            "Permission denied by sticky bit: user={user}, path=\"{path}\":{owner}:{}:{}{}, parent=\"/{}\":{}:{}:d{}",
+            own.group,
+            if entry.is_directory() { 'd' } else { '-' },
+            own.symbols(),
+            path[1..].rsplit_once('/').unwrap_or_default().0,
+            above.owner,
+            above.group,
+            above.symbols()
+        ))
+    }
+
+    /// Every directory from the name down grants `access`. For a deletion, empty ones need not, but the sticky bit counts.
+    pub fn subtree(
+        &self,
+        ns: &Namespace<'_>,
+        path: &InodePath,
+        access: Access,
+    ) -> Result<(), Failure> {
+        let top = path.leaf().filter(|it| it.is_directory() && self.binds());
+        let (mut left, deletes) =
+            (Vec::from_iter(top.map(|it| (it.clone(), path.to_string()))), access == Access::ALL);
+        while let Some((directory, name)) = left.pop() {
+            let checked = self.inode(&directory, access, || name.clone());
+            if checked.is_err() && (!deletes || directory.has_children(ns, self.bucket)?) {
+                return checked;
+            }
+            let is_guarded = deletes && directory.permission().is_some_and(|it| it.is_sticky());
+            let below = |child: &str| format!("{}/{child}", name.trim_end_matches('/'));
+            for child in directory.subdirectories(ns, self.bucket)? {
+                let (name, child) = (below(&child.name), Inode::Directory(child.into()));
+                if is_guarded {
+                    self.sticky(&directory, &child, || name.clone())?;
+                }
+                left.push((child, name));
+            }
+            if is_guarded {
+                let mut checked = Ok(());
+                each_row(
+                    ns,
+                    &tables::FILE,
+                    &self.bucket.rows_below(directory.id()),
+                    b"",
+                    |_, file: KeyInfo| {
+                        let name = below(&file.key_name);
+                        checked = self.sticky(&directory, &Inode::File(file.into()), || name);
+                        if checked.is_ok() {
+                            ControlFlow::Continue(())
+                        } else {
+                            ControlFlow::Break(())
+                        }
+                    },
+                )?;
+                checked?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks what a request of Ozone's API needs. Returns whether that settles it.
+    pub(super) fn settles(&self, need: &Need<'_>) -> Result<bool, Failure> {
+        let Some(gate) = self.gate else { return Ok(true) };
+        let Some(mut name) = need.object.key.as_deref() else {
+            return Ok(need.right == Right::Read);
+        };
+        if need.object.kind == ObjectType::Prefix || need.purpose == Purpose::Locking {
+            return Ok(false);
+        }
+        let mut writer = None;
+        if let Some((file, client)) =
+            lease::split_row(name).filter(|_| need.purpose == Purpose::OpenKey)
+        {
+            (name, writer) = (file, Some(client));
+        }
+        let mut path = InodePath::resolve(self.ns, self.bucket, &self.bucket.key_name(name))?;
+        if let Some(source) = need.moved_from {
+            path = path.into_target_of(source, self.ns, self.bucket)?;
+        }
+        // A lease outlasts the permissions with which it was taken.
+        let synced = path.file().filter(|it| writer.is_some() && key::hsync_client(it) == writer);
+        if let Some(file) = synced {
+            let owner = path.leaf().and_then(Inode::permission).map(|it| it.owner);
+            if attributes::holder(file).map(|it| it.user).or(owner) == Some(gate.caller.user) {
+                return Ok(true);
+            }
+        }
+        self.traverse(&path)?;
+        let (exists, is_file) = (path.leaf().is_some(), path.file().is_some());
+        match (need.right, need.purpose) {
+            (Right::List, _) | (_, Purpose::Listing { .. }) => self.list(&path),
+            (Right::Read, Purpose::Plain) if is_file => self.leaf(&path, Access::READ),
+            (Right::Read | Right::ReadAcl, _) => self.status(&path),
+            (_, Purpose::MakingDirectory) if exists => self.status(&path),
+            (_, Purpose::Renaming) => self.unlink(&path),
+            (Right::Delete, _) => self.delete(&path),
+            (Right::WriteAcl, Purpose::Plain) => self.owner(&path),
+            (Right::Create, _) if need.moved_from.is_some() => self.link(&path),
+            (Right::Write | Right::WriteAcl, _) if exists => self.leaf(&path, Access::WRITE),
+            _ => self.link(&path).and_then(|()| self.leaf(&path, Access::WRITE)),
+        }?;
+        Ok(!self.needs_acls.get())
+    }
+}

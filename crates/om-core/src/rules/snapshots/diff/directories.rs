@@ -1,0 +1,124 @@
+//! The diff as HDFS reports it, and as `distcp -diff` applies it.
+//!
+//! It has the paths of the earlier state. A directory whose entries differ is modified, and is followed by them. Nothing inside a
+//! created or deleted directory is reported.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use om_proto::inode::Difference;
+use om_proto::inode::difference::Kind;
+use om_proto::inode::property::{PERMISSION, QUOTA, XATTRS};
+
+use super::{Comparison, Limits, Object, Side};
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::namespace::history::View;
+use crate::namespace::layout::Bucket;
+use crate::rows::key::{self, block_of};
+use crate::rows::summary::Block;
+use crate::rows::{attributes, names, tables};
+
+/// The report is one response.
+const CHANGES_MAX: usize = 500_000;
+
+impl Side<'_> {
+    /// What makes an object count as modified.
+    fn state(&self, object: &Object) -> Result<([Option<String>; 3], Vec<(Block, u64)>), Failure> {
+        let (metadata, blocks) = if object.row.slot == tables::DIRECTORY.slot {
+            (
+                self.ns.get(&tables::DIRECTORY, &object.row.row)?.unwrap_or_default().metadata,
+                Vec::new(),
+            )
+        } else {
+            let file = self.ns.get(&tables::FILE, &object.row.row)?.unwrap_or_default();
+            let blocks = key::blocks(&file).map(|it| (block_of(it), it.length)).collect();
+            (file.metadata, blocks)
+        };
+        Ok((
+            [PERMISSION, XATTRS, QUOTA]
+                .map(|name| attributes::get(&metadata, name).map(str::to_owned)),
+            blocks,
+        ))
+    }
+}
+
+/// Compares the directory `top` at two epochs, of which [`u64::MAX`] is the present.
+pub(crate) fn by_directory(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    [from, to]: [u64; 2],
+    top: &str,
+) -> Result<Vec<Difference>, Failure> {
+    let limits = Limits { changes_max: CHANGES_MAX, is_cancelled: &|| false };
+    let comparison =
+        Comparison::new(ns, bucket, [from.min(to), from.max(to)].map(View::History), limits)?;
+    let relative = |path: &str| match path.strip_prefix(top)? {
+        rest if top.is_empty() || rest.is_empty() => Some(rest.to_owned()),
+        rest => rest.strip_prefix('/').map(str::to_owned),
+    };
+    let inside = |object: Option<Object>| {
+        object.and_then(|it| Some(Object { path: relative(&it.path)?, ..it }))
+    };
+    let matches: Vec<_> = comparison
+        .matches(limits)?
+        .into_iter()
+        .map(|(old, new)| (inside(old), inside(new)))
+        .collect();
+    let deleted: BTreeSet<&str> = matches
+        .iter()
+        .filter(|it| it.1.is_none())
+        .filter_map(|it| Some(&*it.0.as_ref()?.path))
+        .collect();
+    let is_reported = |path: &str| {
+        !std::iter::successors(names::parent(path), |it| names::parent(it))
+            .any(|it| deleted.contains(it))
+    };
+
+    let mut modified: BTreeMap<Vec<String>, Vec<(Kind, String, Option<String>)>> = BTreeMap::new();
+    let mut add = |path: &str, change: Option<(Kind, String, Option<String>)>| {
+        modified.entry(path.split('/').map(str::to_owned).collect()).or_default().extend(change);
+    };
+    let parent = |path: &str| names::parent(path).unwrap_or_default().to_owned();
+    for (old, new) in &matches {
+        let has_moved = old
+            .as_ref()
+            .zip(new.as_ref())
+            .is_none_or(|(old, new)| old.row != new.row && !old.path.is_empty());
+        let old = old.as_ref().filter(|it| is_reported(&it.path));
+        if let Some(old) = old.filter(|_| has_moved) {
+            let target = new.as_ref().map(|it| it.path.clone());
+            add(
+                &parent(&old.path),
+                Some((
+                    if target.is_some() { Kind::Rename } else { Kind::Delete },
+                    old.path.clone(),
+                    target,
+                )),
+            );
+        }
+        let Some(new) = new else { continue };
+        let arrival = comparison.from.directories.path_of(&new.row).and_then(|it| relative(&it));
+        if let Some(path) = arrival.filter(|it| has_moved && is_reported(it)) {
+            add(&parent(&path), old.is_none().then_some((Kind::Create, path, None)));
+        }
+        if let Some(old) = old
+            && comparison.from.state(old)? != comparison.to.state(new)?
+        {
+            add(&old.path, None);
+        }
+    }
+    let changes = modified.into_iter().flat_map(|(path, mut entries)| {
+        entries.sort_by(|a, b| (a.0 != Kind::Create, &a.1).cmp(&(b.0 != Kind::Create, &b.1)));
+        [(Kind::Modify, path.join("/"), None)].into_iter().chain(entries)
+    });
+    let directed = changes.map(|change| match change {
+        change if from < to => change,
+        (Kind::Create, path, _) => (Kind::Delete, path, None),
+        (Kind::Delete, path, _) => (Kind::Create, path, None),
+        (kind, path, Some(target)) => (kind, target, Some(path)),
+        change => change,
+    });
+    Ok(directed
+        .map(|(kind, path, target)| Difference { kind: kind.into(), path, target })
+        .collect())
+}

@@ -1,0 +1,208 @@
+//! The owner, group, mode and ACL of an inode. Each level of a checked path is parsed here, so nothing allocates on that way.
+
+use std::fmt;
+
+use crate::Creation;
+use crate::acl::{Acl, AclEntry, Class};
+
+/// In such a directory, only its owner and that of an entry may delete or rename the entry.
+pub const STICKY: u32 = 0o1000;
+
+/// A set of the bits `rwx`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Access(u32);
+
+#[expect(missing_docs, reason = "the names say it")]
+impl Access {
+    pub const EXECUTE: Self = Self(1);
+    pub const WRITE: Self = Self(2);
+    pub const READ: Self = Self(4);
+    pub const READ_EXECUTE: Self = Self(5);
+    pub const ALL: Self = Self(7);
+    const SYMBOLS: [&str; 8] = ["---", "--x", "-w-", "-wx", "r--", "r-x", "rw-", "rwx"];
+
+    /// From the lowest three bits.
+    pub fn from_bits(bits: u32) -> Self {
+        Self(bits & 7)
+    }
+
+    pub fn bits(self) -> u32 {
+        self.0
+    }
+
+    pub fn contains(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    pub fn symbol(self) -> &'static str {
+        Self::SYMBOLS[self.0 as usize]
+    }
+
+    pub fn from_symbol(symbol: &str) -> Option<Self> {
+        (0..8).map(Self).find(|access| access.symbol() == symbol)
+    }
+
+    /// The name in Hadoop's `FsAction`.
+    pub fn name(self) -> &'static str {
+        ["NONE", "EXECUTE", "WRITE", "WRITE_EXECUTE", "READ", "READ_EXECUTE", "READ_WRITE", "ALL"]
+            [self.0 as usize]
+    }
+}
+
+/// Stored as `MODE;GROUP;ACL;OWNER`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Permission<'a> {
+    /// With an access ACL, the group's bits are its mask.
+    pub mode: u32,
+    /// The short name of a user.
+    pub owner: &'a str,
+    /// It has no semicolon.
+    pub group: &'a str,
+    /// The entries that the mode does not show, in their order and separated by commas.
+    pub acl: &'a str,
+}
+
+impl<'a> Permission<'a> {
+    /// Reads the stored form. A corrupt one grants nothing.
+    pub fn parse(text: &'a str) -> Self {
+        let parse = || {
+            let mut fields = text.splitn(4, ';');
+            let mode = u32::from_str_radix(fields.next()?, 8).ok()?;
+            Some(Self { mode, group: fields.next()?, acl: fields.next()?, owner: fields.next()? })
+        };
+        parse().unwrap_or_default()
+    }
+
+    /// The entries of [`Self::acl`].
+    pub fn entries(&self) -> impl Iterator<Item = AclEntry<'a>> + use<'a> {
+        self.acl.split_terminator(',').filter_map(AclEntry::parse)
+    }
+
+    /// Whether it has the sticky bit.
+    pub fn is_sticky(&self) -> bool {
+        self.mode & STICKY != 0
+    }
+
+    /// Whether a user has this access. The first class that matches decides: the owner, a named user, the groups, the others.
+    /// `is_member` returns `None` if the user's groups are unknown, and then grants only what both answers would.
+    pub fn allows(
+        &self,
+        user: &str,
+        is_member: impl Fn(&str) -> Option<bool>,
+        wanted: Access,
+    ) -> bool {
+        let [as_owner, as_group, as_other] =
+            [6, 3, 0].map(|shift| Access::from_bits(self.mode >> shift).contains(wanted));
+        if user == self.owner {
+            return as_owner;
+        }
+        let mut entries = self.entries().take_while(|entry| !entry.is_default).peekable();
+        if entries.peek().is_none() {
+            return if as_group == as_other {
+                as_other
+            } else {
+                is_member(self.group) == Some(as_group)
+            };
+        }
+        let mut is_excluded = false;
+        for entry in entries {
+            let grants = as_group && entry.access.contains(wanted);
+            if entry.class == Class::User {
+                if entry.name == user {
+                    return grants;
+                }
+                continue;
+            }
+            match is_member(if entry.name.is_empty() { self.group } else { entry.name }) {
+                Some(true) if grants => return true,
+                Some(false) => {}
+                _ => is_excluded |= !grants,
+            }
+        }
+        as_other && !is_excluded
+    }
+
+    /// The stored form for what `owner` creates in this directory.
+    pub fn of_child(&self, owner: &str, creation: Creation, is_directory: bool) -> String {
+        let plain = Permission { mode: creation.mode & 0o1777, owner, group: self.group, acl: "" };
+        let mode = creation.unmasked_mode.unwrap_or(creation.mode);
+        match Acl::inherited(self, mode, is_directory) {
+            Some(acl) => acl.stored(Permission { mode, ..plain }),
+            None => plain.to_string(),
+        }
+    }
+
+    /// The mode as `ls` shows it.
+    pub fn symbols(&self) -> String {
+        let mut text =
+            [6, 3, 0].map(|shift| Access::from_bits(self.mode >> shift).symbol()).concat();
+        if self.is_sticky() {
+            text.replace_range(8.., if self.mode & 1 == 0 { "T" } else { "t" });
+        }
+        text
+    }
+}
+
+impl fmt::Display for Permission<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:o};{};{};{}", self.mode, self.group, self.acl, self.owner)
+    }
+}
+
+impl Creation {
+    /// For clients that send no mode: that of the umask 022.
+    pub fn standard(is_directory: bool) -> Self {
+        let mode = if is_directory { 0o777 } else { 0o666 };
+        Self { mode: mode & !0o022, unmasked_mode: Some(mode), creates_parents: true }
+    }
+
+    /// For the missing parents, which their owner must be able to create entries in.
+    #[must_use]
+    pub fn of_parents(self) -> Self {
+        Self { mode: self.mode & 0o777 | 0o300, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reads(permission: &str, user: &str, groups: Option<&[&str]>) -> bool {
+        Permission::parse(permission).allows(
+            user,
+            |group| Some(groups?.contains(&group)),
+            Access::READ,
+        )
+    }
+
+    #[test]
+    fn the_first_class_that_matches_decides() {
+        assert!(!reads("044;hr;;alice", "alice", Some(&["hr"])));
+        assert!(!reads("404;hr;;alice", "bob", Some(&["hr"])));
+        assert!(reads("404;hr;;alice", "bob", Some(&[])));
+        let acl = "444;hr;user:bob:---,group::---,group:dev:r--;alice";
+        assert!(!reads(acl, "bob", Some(&["dev"])) && !reads(acl, "carol", Some(&["hr"])));
+        assert!(reads(acl, "carol", Some(&["hr", "dev"])));
+    }
+
+    #[test]
+    fn the_mask_limits_named_entries() {
+        assert!(!reads("604;hr;user:bob:rwx,group::r--;alice", "bob", Some(&[])));
+    }
+
+    #[test]
+    fn a_failed_group_lookup_lifts_no_exclusion() {
+        assert!(!reads("604;hr;;alice", "bob", None) && !reads("640;hr;;alice", "bob", None));
+        assert!(!reads("644;hr;group::r--,group:guests:---;alice", "bob", None));
+        assert!(reads("644;hr;;alice", "bob", None));
+    }
+
+    #[test]
+    fn a_default_acl_takes_the_place_of_the_umask() {
+        let child =
+            |parent| Permission::parse(parent).of_child("bob", Creation::standard(false), false);
+        assert_eq!(child("1777;hr;;alice"), "644;hr;;bob");
+        let parent = "750;hr;default:user::rwx,default:user:eve:rwx,default:group::r-x,default:mask::rwx,default:other::---;alice";
+        assert_eq!(child(parent), "660;hr;user:eve:rwx,group::r-x;bob");
+    }
+}
