@@ -1,18 +1,26 @@
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.junit.Assert.assertArrayEquals;
 import static org.junit.Assert.assertThrows;
 
 import java.io.IOException;
+import java.net.Socket;
 import java.net.URI;
 import java.security.PrivilegedExceptionAction;
+import java.util.Arrays;
 import java.util.List;
+import java.util.Random;
 import org.apache.hadoop.conf.Configuration;
+import org.apache.hadoop.crypto.CryptoInputStream;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.hdfs.DFSClient;
 import org.apache.hadoop.hdfs.protocol.LocatedBlock;
-import org.apache.hadoop.hdfs.protocol.datatransfer.Sender;
+import org.apache.hadoop.hdfs.protocol.datatransfer.*;
+import org.apache.hadoop.hdfs.protocol.datatransfer.sasl.*;
 import org.apache.hadoop.hdfs.protocol.proto.DataTransferProtos;
+import org.apache.hadoop.hdfs.security.token.block.InvalidBlockTokenException;
 import org.apache.hadoop.hdfs.server.datanode.CachingStrategy;
 import org.apache.hadoop.security.AccessControlException;
+import org.apache.hadoop.security.SaslInputStream;
 import org.apache.hadoop.security.UserGroupInformation;
 import org.apache.hadoop.security.token.Token;
 import org.junit.*;
@@ -21,6 +29,8 @@ import org.junit.*;
 public class Kerberos {
   private static final Configuration CONF = new Configuration();
   private static final List<String> SCHEMES = List.of("hdfs", "webhdfs");
+  /** From weakest to strongest. */
+  private static final List<String> LEVELS = List.of("plain", "authentication", "integrity", "privacy");
   private static final Path FILE = new Path("/vol/bucket/file");
   private static UserGroupInformation alice;
   private static UserGroupInformation bob;
@@ -89,34 +99,108 @@ public class Kerberos {
   }
 
   @Test public void theDataPortRequiresASignedBlockToken() throws Exception {
-    LocatedBlock block = as(alice, "hdfs", fs -> new DFSClient(fs.getUri(), CONF).getLocatedBlocks(FILE.toString(), 0).get(0));
-    assertThat(replyToRead(block)).isEqualTo("SUCCESS");
-    block.getBlockToken().getPassword()[0] ^= 1;
-    assertThat(replyToRead(block)).isEqualTo("ERROR_ACCESS_TOKEN");
-  }
-
-  @Test public void aClientThatRequiresSaslOnTheDataPortIsToldWhyItFails() throws Exception {
-    Configuration conf = new Configuration(CONF);
-    conf.set("dfs.data.transfer.protection", "privacy");
-    conf.setInt("dfs.client.block.write.retries", 0);
-    java.io.StringWriter log = new java.io.StringWriter();
-    org.apache.log4j.Logger logger = org.apache.log4j.Logger.getLogger("org.apache.hadoop.hdfs");
-    logger.setLevel(org.apache.log4j.Level.INFO);
-    logger.addAppender(new org.apache.log4j.WriterAppender(new org.apache.log4j.SimpleLayout(), log));
-    assertThrows(IOException.class, () -> as(alice, "hdfs", fs -> {
-      try (FSDataOutputStream out = FileSystem.newInstance(fs.getUri(), conf).create(FILE.suffix(".private"))) {
-        out.write(1);
+    LocatedBlock block = locate("hdfs"), forged = locate("hdfs");
+    forged.getBlockToken().getPassword()[0] ^= 1;
+    for (String level : LEVELS) {
+      assertThat(replyToRead(connect(block, level, false), block)).contains("SUCCESS");
+      assertThat(replyToRead(connect(block, level, false), forged)).contains("ERROR_ACCESS_TOKEN");
+      if (!level.equals("plain")) {
+        assertThrows(level, InvalidBlockTokenException.class, () -> connect(forged, level, false));
       }
-      return null;
-    }));
-    assertThat(log.toString()).contains("unset dfs.data.transfer.protection");
+    }
   }
 
-  private static String replyToRead(LocatedBlock block) throws IOException {
-    try (java.net.Socket socket = new java.net.Socket(block.getLocations()[0].getIpAddr(), block.getLocations()[0].getXferPort())) {
-      new Sender(new java.io.DataOutputStream(socket.getOutputStream()))
+  @Test public void aGatewayServesItsSaslLevelAndStrongerOnes() throws Exception {
+    for (String required : LEVELS.subList(1, LEVELS.size())) {
+      LocatedBlock block = locate(required);
+      for (String level : LEVELS) {
+        if (LEVELS.indexOf(level) >= LEVELS.indexOf(required)) {
+          assertThat(replyToRead(connect(block, level, true), block)).contains("SUCCESS");
+        } else if (level.equals("plain")) {
+          assertThat(replyToRead(connect(block, level, true), block)).contains("ERROR", "set dfs.data.transfer.protection");
+        } else {
+          assertThat(assertThrows(IOException.class, () -> connect(block, level, true))).hasMessageContaining("No common protection");
+        }
+      }
+    }
+  }
+
+  @Test public void aesIsUsedForPrivacyIfBothSidesAcceptIt() throws Exception {
+    assertStream("privacy", "privacy", true, CryptoInputStream.class);
+    assertStream("privacy", "privacy", false, SaslInputStream.class);
+    assertStream("hdfs", "privacy", true, SaslInputStream.class);
+    assertStream("integrity", "integrity,privacy", true, SaslInputStream.class);
+  }
+
+  @Test public void filesOfSeveralBlocksAreWrittenAndReadAtEverySaslLevel() throws Exception {
+    byte[] data = new byte[(9 << 20) + 5];
+    new Random(1).nextBytes(data);
+    FileChecksum plain = writeAndRead("hdfs", "plain", data);
+    for (String level : LEVELS.subList(1, LEVELS.size())) {
+      assertThat(writeAndRead(level, level, data)).as(level).isEqualTo(plain);
+    }
+    assertThat(writeAndRead("hdfs", "privacy", data)).as("3DES").isEqualTo(plain);
+  }
+
+  private static FileChecksum writeAndRead(String gateway, String level, byte[] data) throws Exception {
+    Path path = FILE.suffix("." + gateway + "." + level);
+    Configuration conf = withSasl(level, true);
+    // Clients of one context share their connections.
+    conf.set("dfs.client.context", path.getName());
+    conf.set("dfs.blocksize", "4m");
+    // Packets may be larger than SASL's buffer.
+    conf.setInt("dfs.client-write-packet-size", 300_000);
+    // A retry would hide a failure.
+    conf.setInt("dfs.client.block.write.retries", 0);
+    conf.setInt("dfs.client.max.block.acquire.failures", 0);
+    return as(alice, gateway, plain -> {
+      FileSystem fs = FileSystem.newInstance(plain.getUri(), conf);
+      try (FSDataOutputStream out = fs.create(path)) {
+        out.write(data, 0, 7);
+        out.hflush();
+        out.write(data, 7, data.length - 7);
+      }
+      try (FSDataInputStream in = fs.open(path)) {
+        assertArrayEquals(path.getName(), data, in.readAllBytes());
+        for (int position : new int[] {(4 << 20) - 50, 3, data.length - 100}) {
+          in.seek(position);
+          assertArrayEquals(path.getName(), Arrays.copyOfRange(data, position, position + 100), in.readNBytes(100));
+        }
+      }
+      return fs.getFileChecksum(path);
+    });
+  }
+
+  private static void assertStream(String gateway, String level, boolean acceptsAes, Class<?> expected) throws Exception {
+    LocatedBlock block = locate(gateway);
+    IOStreamPair streams = connect(block, level, acceptsAes);
+    assertThat(replyToRead(streams, block)).contains("SUCCESS");
+    assertThat(streams.in).isInstanceOf(expected);
+  }
+
+  private static Configuration withSasl(String level, boolean acceptsAes) {
+    Configuration conf = new Configuration(CONF);
+    conf.set("dfs.data.transfer.protection", level.equals("plain") ? "" : level);
+    conf.set("dfs.encrypt.data.transfer.cipher.suites", acceptsAes ? "AES/CTR/NoPadding" : "");
+    return conf;
+  }
+
+  private static LocatedBlock locate(String gateway) throws Exception {
+    return as(alice, gateway, fs -> new DFSClient(fs.getUri(), CONF).getLocatedBlocks(FILE.toString(), 0).get(0));
+  }
+
+  private static IOStreamPair connect(LocatedBlock block, String level, boolean acceptsAes) throws IOException {
+    Configuration conf = withSasl(level, acceptsAes);
+    Socket socket = new Socket(block.getLocations()[0].getIpAddr(), block.getLocations()[0].getXferPort());
+    return new SaslDataTransferClient(conf, DataTransferSaslUtil.getSaslPropertiesResolver(conf), new TrustedChannelResolver())
+        .socketSend(socket, socket.getOutputStream(), socket.getInputStream(), () -> null, block.getBlockToken(), block.getLocations()[0]);
+  }
+
+  private static String replyToRead(IOStreamPair streams, LocatedBlock block) throws IOException {
+    try (streams) {
+      new Sender(new java.io.DataOutputStream(streams.out))
           .readBlock(block.getBlock(), block.getBlockToken(), "test", 0, 1, true, CachingStrategy.newDefaultStrategy());
-      return DataTransferProtos.BlockOpResponseProto.parseDelimitedFrom(socket.getInputStream()).getStatus().name();
+      return DataTransferProtos.BlockOpResponseProto.parseDelimitedFrom(streams.in).toString();
     }
   }
 }

@@ -13,7 +13,7 @@ use text::Directives;
 
 pub use seal::DigestSeal;
 
-/// The DIGEST-MD5 realm that Hadoop servers use.
+/// The DIGEST-MD5 realm that Hadoop RPC servers use.
 const REALM: &str = "default";
 const URI: &str = "/default";
 /// The ciphers that the server offers, best first. Java clients choose the first.
@@ -47,6 +47,8 @@ fn md5(parts: &[&[u8]]) -> [u8; 16] {
 #[derive(Clone)]
 struct Exchange {
     user: String,
+    /// Whether the client names itself in `authzid` too, as it does in HDFS's data transfer protocol.
+    has_authzid: bool,
     realm: String,
     nonce: String,
     cnonce: String,
@@ -59,7 +61,15 @@ impl Exchange {
     fn secret(&self, password: &str) -> [u8; 16] {
         let known =
             md5(&[self.user.as_bytes(), b":", self.realm.as_bytes(), b":", password.as_bytes()]);
-        md5(&[&known, b":", self.nonce.as_bytes(), b":", self.cnonce.as_bytes()])
+        let authzid = if self.has_authzid { format!(":{}", self.user) } else { String::new() };
+        md5(&[
+            &known,
+            b":",
+            self.nonce.as_bytes(),
+            b":",
+            self.cnonce.as_bytes(),
+            authzid.as_bytes(),
+        ])
     }
 
     /// Computes the client's `response` digest, or the server's `rspauth` digest if `method` is
@@ -86,6 +96,8 @@ const CLIENT_METHOD: &str = "AUTHENTICATE";
 
 /// The server side of a DIGEST-MD5 negotiation.
 pub struct DigestServer {
+    realm: &'static str,
+    uri: &'static str,
     nonce: String,
     offered: Vec<Protection>,
 }
@@ -102,14 +114,20 @@ pub struct Accepted {
 impl DigestServer {
     /// Starts a negotiation with a random nonce, offering the given protection levels.
     pub fn new(offered: Vec<Protection>) -> Self {
-        Self { nonce: random_text(), offered }
+        Self { realm: REALM, uri: URI, nonce: random_text(), offered }
+    }
+
+    /// Like [`Self::new`], with the realm and service name of HDFS's data transfer protocol.
+    pub fn for_data_transfer(offered: Vec<Protection>) -> Self {
+        Self { realm: "0", uri: "hdfs/0", ..Self::new(offered) }
     }
 
     /// The challenge, which goes out with the list of mechanisms.
     pub fn challenge(&self) -> Vec<u8> {
         let offered: Vec<&str> = self.offered.iter().map(|offer| offer.qop()).collect();
         let mut text = format!(
-            "realm=\"{REALM}\",nonce=\"{}\",qop=\"{}\",charset=utf-8,algorithm=md5-sess",
+            "realm=\"{}\",nonce=\"{}\",qop=\"{}\",charset=utf-8,algorithm=md5-sess",
+            self.realm,
             self.nonce,
             offered.join(",")
         );
@@ -140,15 +158,22 @@ impl DigestServer {
         if given.need("nonce")? != self.nonce || given.need("nc")? != "00000001" {
             return Err(malformed("Mismatched nonce."));
         }
-        if given.get("realm").unwrap_or_default() != REALM || given.need("digest-uri")? != URI {
+        if given.get("realm").unwrap_or_default() != self.realm
+            || given.need("digest-uri")? != self.uri
+        {
             return Err(malformed("Mismatched URI."));
         }
+        let (user, authzid) = (given.need("username")?, given.get("authzid"));
+        if authzid.is_some_and(|authzid| authzid != user) {
+            return Err(malformed("authzid must be the user name."));
+        }
         let exchange = Exchange {
-            user: given.need("username")?.to_owned(),
-            realm: REALM.to_owned(),
+            user: user.to_owned(),
+            has_authzid: authzid.is_some(),
+            realm: self.realm.to_owned(),
             nonce: self.nonce,
             cnonce: given.need("cnonce")?.to_owned(),
-            uri: URI.to_owned(),
+            uri: self.uri.to_owned(),
             protection,
         };
         let secret = exchange.secret(password);
@@ -215,6 +240,7 @@ impl DigestClient {
         };
         let exchange = Exchange {
             user: user.to_owned(),
+            has_authzid: false,
             realm: given.get("realm").unwrap_or_default().to_owned(),
             nonce: given.need("nonce")?.to_owned(),
             cnonce,

@@ -29,20 +29,26 @@ impl Protection {
     /// # Errors
     /// A value is not `authentication`, `integrity` or `privacy`.
     pub fn read(conf: &Configuration) -> Result<Vec<Self>, ConfigError> {
+        let found = Self::listed(conf, KEY)?;
+        Ok(if found.is_empty() { vec![Self::Authentication] } else { found })
+    }
+
+    /// Reads the protection levels in the setting `key`, which may be none.
+    ///
+    /// # Errors
+    /// See [`Self::read`].
+    pub fn listed(conf: &Configuration, key: &str) -> Result<Vec<Self>, ConfigError> {
         let mut found = Vec::new();
-        for name in conf.list(KEY)? {
+        for name in conf.list(key)? {
             let one = match name.to_ascii_lowercase().as_str() {
                 "authentication" => Self::Authentication,
                 "integrity" => Self::Integrity,
                 "privacy" => Self::Privacy,
-                _ => return Err(conf.malformed(KEY, &name, "authentication, integrity, privacy")),
+                _ => return Err(conf.malformed(key, &name, "authentication, integrity, privacy")),
             };
             if !found.contains(&one) {
                 found.push(one);
             }
-        }
-        if found.is_empty() {
-            found.push(Self::Authentication);
         }
         Ok(found)
     }

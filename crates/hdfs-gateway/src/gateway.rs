@@ -62,6 +62,7 @@ impl HdfsGateway {
         let data = TcpListener::bind(&settings.data_address).await;
         let data =
             data.with_context(|| cannot_listen(&settings.data_address, settings::DATA_ADDRESS))?;
+        let sasl = transfer::Sasl::read(conf, security.is_some(), data.local_addr()?.port())?;
         let users = Arc::new(Users::new(conf, view, security.as_ref())?);
         let shared = Arc::new(Shared {
             blocks: Blocks::new(Arc::clone(&users), data.local_addr()?, &settings),
@@ -108,6 +109,7 @@ impl HdfsGateway {
         tokio::spawn(transfer::accept(
             Arc::clone(&shared),
             data,
+            sasl,
             settings.connections_max,
             stop.clone(),
         ));

@@ -81,11 +81,6 @@ pub fn of_rpc(
     conf: &Configuration,
     security: Option<&Security>,
 ) -> anyhow::Result<Option<Arc<ServerSecurity>>> {
-    ensure!(
-        conf.list("dfs.data.transfer.protection")?.is_empty()
-            && !conf.boolean("dfs.encrypt.data.transfer", false)?,
-        "dfs.data.transfer.protection and dfs.encrypt.data.transfer are not supported: the data port has no SASL"
-    );
     let policy = Policy::read(conf, &RULES)?;
     let Some(security) = security else {
         ensure!(

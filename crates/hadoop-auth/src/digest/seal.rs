@@ -193,6 +193,11 @@ impl DigestSeal {
         (protection != Protection::Authentication).then(|| Seal::Digest(Box::new(seal())))
     }
 
+    /// Whether messages are encrypted, and not only signed.
+    pub fn encrypts(&self) -> bool {
+        self.sent.cipher.is_some()
+    }
+
     pub(crate) fn wrap(&mut self, plain: &[u8]) -> Vec<u8> {
         let sent = &mut self.sent;
         let code = sent.code(plain);

@@ -6,6 +6,7 @@ use super::*;
 fn the_example_of_the_rfc_comes_out() {
     let exchange = Exchange {
         user: "chris".to_owned(),
+        has_authzid: false,
         realm: "elwood.innosoft.com".to_owned(),
         nonce: "OA6MG9tEQGm2hh".to_owned(),
         cnonce: "OA6MHXh6VqTrRk".to_owned(),

@@ -1,6 +1,8 @@
 //! The data port: HDFS's data transfer protocol, version 28. A connection carries operations one after the other.
 
 mod read;
+mod sasl;
+mod security_layer;
 mod wire;
 mod write;
 
@@ -8,16 +10,17 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, BufReader, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 
+pub use self::sasl::Sasl;
 use self::wire::Operation;
-pub use self::wire::decode_anything;
 use crate::exception::{Class, Exception};
 use crate::gateway::Shared;
-use crate::proto::{OperationReply, SaslReply};
+use crate::proto::OperationReply;
 
 /// After a failed `accept`, such as for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -25,10 +28,14 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a peer may stall inside an operation (`dfs.datanode.socket.write.timeout`). Idle writers send heartbeats.
 const STALL_TIMEOUT: Duration = Duration::from_mins(8);
-const SASL_ERROR: i32 = 2;
-const NO_SASL: &str = "The Ozonide HDFS gateway does not support SASL on its data port; unset dfs.data.transfer.protection on the client";
 
-type Socket = BufReader<TcpStream>;
+/// The connection itself, or the pipe to its security layer.
+type Socket = BufReader<Either<TcpStream, DuplexStream>>;
+
+pub fn decode_anything(bytes: &[u8]) {
+    wire::decode_anything(bytes);
+    sasl::decode_anything(bytes);
+}
 
 async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
@@ -49,6 +56,7 @@ async fn reject(socket: &mut Socket, error: Exception) -> io::Error {
 pub async fn accept(
     shared: Arc<Shared>,
     listener: TcpListener,
+    sasl: Sasl,
     connections_max: usize,
     stop: CancellationToken,
 ) {
@@ -68,11 +76,8 @@ pub async fn accept(
         };
         let (shared, stop) = (Arc::clone(&shared), stop.clone());
         tokio::spawn(async move {
-            // Readers close their connection to seek.
-            let gone =
-                [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
-            if let Err(error) = serve(&shared, stream, &stop).await
-                && !gone.contains(&error.kind())
+            if let Err(error) = serve(&shared, stream, sasl, &stop).await
+                && !is_disconnect(&error)
             {
                 shared.failed_transfers.inc();
                 tracing::warn!(%client, %error, "an HDFS data transfer failed");
@@ -82,29 +87,92 @@ pub async fn accept(
     }
 }
 
-async fn serve(shared: &Shared, stream: TcpStream, stop: &CancellationToken) -> io::Result<()> {
+async fn serve(
+    shared: &Shared,
+    stream: TcpStream,
+    sasl: Sasl,
+    stop: &CancellationToken,
+) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let mut socket = BufReader::new(stream);
-    loop {
-        let has_more = async {
-            within(IDLE_TIMEOUT, socket.fill_buf()).await.is_ok_and(|bytes| !bytes.is_empty())
-        };
-        if stop.run_until_cancelled(has_more).await != Some(true) {
-            return Ok(());
+    let mut socket = BufReader::new(Either::Left(stream));
+    match next_operation(&mut socket, stop).await? {
+        Some(Operation::Sasl) => Box::pin(serve_with_sasl(shared, socket, sasl, stop)).await,
+        Some(_) if sasl.is_required() => {
+            let message = format!(
+                "This gateway requires SASL on its data port; set {} on the client",
+                sasl::PROTECTION
+            );
+            Err(reject(&mut socket, Class::AccessControl.with(message)).await)
         }
-        match within(IDLE_TIMEOUT, Operation::read(&mut socket)).await? {
+        first => run_operations(shared, socket, first, stop).await,
+    }
+}
+
+async fn serve_with_sasl(
+    shared: &Shared,
+    mut socket: Socket,
+    sasl: Sasl,
+    stop: &CancellationToken,
+) -> io::Result<()> {
+    let run = |mut socket| async move {
+        let first = next_operation(&mut socket, stop).await?;
+        run_operations(shared, socket, first, stop).await
+    };
+    let Some(layer) = sasl.handshake(&mut socket, shared.users.tokens.as_deref()).await? else {
+        return run(socket).await;
+    };
+    let (outer, inner) = tokio::io::duplex(security_layer::PIPE_BYTES);
+    // A failed relay closes the pipe, so that a write ends as on a broken connection and is not cancelled halfway.
+    let (relayed, served) =
+        tokio::join!(layer.relay(socket, outer), run(BufReader::new(Either::Right(inner))));
+    match served {
+        Err(error) if !is_disconnect(&error) => Err(error),
+        _ => relayed,
+    }
+}
+
+/// Readers close their connection to seek.
+fn is_disconnect(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe
+    )
+}
+
+/// `None` if the connection is closed or idle, or the gateway stops.
+async fn next_operation(
+    socket: &mut Socket,
+    stop: &CancellationToken,
+) -> io::Result<Option<Operation>> {
+    let has_more = async {
+        within(IDLE_TIMEOUT, socket.fill_buf()).await.is_ok_and(|bytes| !bytes.is_empty())
+    };
+    if stop.run_until_cancelled(has_more).await != Some(true) {
+        return Ok(None);
+    }
+    within(IDLE_TIMEOUT, Operation::read(socket)).await.map(Some)
+}
+
+async fn run_operations(
+    shared: &Shared,
+    mut socket: Socket,
+    mut next: Option<Operation>,
+    stop: &CancellationToken,
+) -> io::Result<()> {
+    while let Some(operation) = next {
+        match operation {
             Operation::Read(request) => Box::pin(read::block(shared, &mut socket, request)).await?,
             Operation::Checksum(request) => {
                 Box::pin(read::checksum(shared, &mut socket, request)).await?
             }
             Operation::Sasl => {
-                let reply = SaslReply { status: SASL_ERROR, message: NO_SASL.to_owned() };
-                wire::send(&mut socket, &reply).await?;
-                return Err(io::Error::other(NO_SASL));
+                return Err(wire::invalid("a SASL handshake must begin its connection"));
             }
             Operation::Write(request) => {
                 return Box::pin(write::block(shared, &mut socket, request)).await;
             }
         }
+        next = next_operation(&mut socket, stop).await?;
     }
+    Ok(())
 }

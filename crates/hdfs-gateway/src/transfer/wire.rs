@@ -24,15 +24,15 @@ pub const TOKEN_ERROR: i32 = 5;
 const VERSION: u16 = 28;
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// As in HDFS.
-const PACKET_BYTES_MAX: usize = 16 << 20;
+pub const PACKET_BYTES_MAX: usize = 16 << 20;
 /// Memory for a packet grows with what arrives beyond this, not with what its header claims.
 const PACKET_BYTES_USUAL: usize = 128 << 10;
 
-fn invalid(message: impl Into<String>) -> io::Error {
+pub fn invalid(message: impl Into<String>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, message.into())
 }
 
-async fn read_bytes(from: &mut (impl AsyncRead + Unpin), count: usize) -> io::Result<Bytes> {
+pub async fn read_bytes(from: &mut (impl AsyncRead + Unpin), count: usize) -> io::Result<Bytes> {
     let mut bytes = BytesMut::with_capacity(count.min(PACKET_BYTES_USUAL));
     while bytes.len() < count {
         let missing = count - bytes.len();
