@@ -6,6 +6,7 @@ import java.io.IOException;
 import java.net.Socket;
 import java.net.URI;
 import java.security.PrivilegedExceptionAction;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Random;
@@ -19,8 +20,10 @@ import org.apache.hadoop.hdfs.protocol.datatransfer.sasl.*;
 import org.apache.hadoop.hdfs.protocol.proto.DataTransferProtos;
 import org.apache.hadoop.hdfs.security.token.block.InvalidBlockTokenException;
 import org.apache.hadoop.hdfs.server.datanode.CachingStrategy;
+import org.apache.hadoop.io.Text;
 import org.apache.hadoop.security.AccessControlException;
 import org.apache.hadoop.security.SaslInputStream;
+import org.apache.hadoop.security.SecurityUtil;
 import org.apache.hadoop.security.UserGroupInformation;
 import org.apache.hadoop.security.token.Token;
 import org.junit.*;
@@ -48,9 +51,41 @@ public class Kerberos {
   }
 
   private static String read(FileSystem fs) throws IOException {
-    try (FSDataInputStream in = fs.open(FILE)) {
+    return contentOf(fs, FILE);
+  }
+
+  private static String contentOf(FileSystem fs, Path path) throws IOException {
+    try (FSDataInputStream in = fs.open(path)) {
       return new String(in.readAllBytes());
     }
+  }
+
+  private static Void write(FSDataOutputStream out, String text) throws IOException {
+    try (out) {
+      out.writeBytes(text);
+    }
+    return null;
+  }
+
+  /** Runs `ozone sh` as the administrator. */
+  private static void sh(String line) throws Exception {
+    ProcessBuilder command = new ProcessBuilder(System.getProperty("ozone"), "--config", System.getProperty("ozone.conf"), "sh");
+    command.command().addAll(List.of(line.split(" ")));
+    command.environment().put("KRB5CCNAME", System.getProperty("admin.tickets"));
+    Process process = command.redirectErrorStream(true).start();
+    String output = new String(process.getInputStream().readAllBytes());
+    assertThat(process.waitFor()).as(output).isZero();
+  }
+
+  /** A file of alice in a new bucket with Ozone's ACLs, to which both users may write. */
+  private static Path fileInSharedBucket(String volume) throws Exception {
+    sh("volume create " + volume);
+    sh("volume addacl -a user:alice:r,user:bob:r " + volume);
+    sh("bucket create --layout FILE_SYSTEM_OPTIMIZED " + volume + "/bucket");
+    sh("bucket addacl -a user:alice:rwlc,user:bob:rwlc " + volume + "/bucket");
+    Path path = new Path(volume + "/bucket/file");
+    as(alice, "hdfs", fs -> write(fs.create(path), "alice;"));
+    return path;
   }
 
   @BeforeClass public static void aliceWrites() throws Exception {
@@ -61,12 +96,7 @@ public class Kerberos {
     alice = login("alice");
     bob = login("bob");
     for (String scheme : SCHEMES) {
-      as(alice, scheme, fs -> {
-        try (FSDataOutputStream out = fs.exists(FILE) ? fs.append(FILE) : fs.create(FILE)) {
-          out.writeBytes(scheme);
-        }
-        return null;
-      });
+      as(alice, scheme, fs -> write(fs.exists(FILE) ? fs.append(FILE) : fs.create(FILE), scheme));
     }
   }
 
@@ -96,6 +126,69 @@ public class Kerberos {
       late.addToken(token);
       assertThrows(scheme, IOException.class, () -> as(late, scheme, Kerberos::read));
     }
+  }
+
+  @Test public void aCancelledTokenIsRejectedByEveryGateway() throws Exception {
+    List<String> gateways = List.of("hdfs", "second", "webhdfs"), accepted = new ArrayList<>();
+    for (String issuer : SCHEMES) {
+      Token<?> token = as(alice, issuer, fs -> fs.getDelegationToken("bob"));
+      for (String gateway : gateways) {
+        assertThat(readWith(token, gateway)).isEqualTo("hdfswebhdfs");
+      }
+      as(bob, issuer, fs -> {
+        token.cancel(CONF);
+        return null;
+      });
+      for (String gateway : gateways) {
+        try {
+          readWith(token, gateway);
+          accepted.add("cancelled at " + issuer + ", accepted at " + gateway);
+        } catch (IOException error) {
+          assertThat(error).hasStackTraceContaining("InvalidToken");
+        }
+      }
+    }
+    assertThat(accepted).isEmpty();
+  }
+
+  /** Reads on a new connection, with nothing but the token. */
+  private static String readWith(Token<?> token, String gateway) throws Exception {
+    Text kind = new Text(gateway.equals("webhdfs") ? "WEBHDFS delegation" : "HDFS_DELEGATION_TOKEN");
+    Text service = SecurityUtil.buildTokenService(URI.create(System.getProperty(gateway)));
+    UserGroupInformation job = UserGroupInformation.createRemoteUser("alice");
+    job.addToken(new Token<>(token.getIdentifier(), token.getPassword(), kind, service));
+    return as(job, gateway, Kerberos::read);
+  }
+
+  @Test public void anAppendRequiresWriteOnTheFile() throws Exception {
+    Path path = fileInSharedBucket("/appends");
+    for (String granted : List.of("x", "r")) {
+      sh("key addacl -a user:bob:" + granted + " " + path);
+      for (String scheme : SCHEMES) {
+        assertThrows(scheme, AccessControlException.class, () -> as(bob, scheme, fs -> write(fs.append(path), "denied;")));
+      }
+    }
+    sh("key addacl -a user:bob:w " + path);
+    for (String scheme : SCHEMES) {
+      as(bob, scheme, fs -> write(fs.append(path), scheme + ";"));
+    }
+    assertThat(contentOf(as(alice, "hdfs", fs -> fs), path)).isEqualTo("alice;hdfs;webhdfs;");
+  }
+
+  @Test public void anAclThatIsRevokedDuringAnAppendStaysRevoked() throws Exception {
+    Path path = fileInSharedBucket("/revoked");
+    FileSystem ofAlice = as(alice, "hdfs", fs -> fs), ofBob = as(bob, "hdfs", fs -> fs);
+    sh("key addacl -a user:bob:r " + path);
+    assertThat(contentOf(ofBob, path)).isEqualTo("alice;");
+    try (FSDataOutputStream out = ofAlice.append(path)) {
+      sh("key removeacl -a user:bob:r " + path);
+      assertThrows("after removeacl", AccessControlException.class, () -> contentOf(ofBob, path));
+      out.writeBytes("secret;");
+      out.hsync();
+      assertThrows("after hsync", AccessControlException.class, () -> contentOf(ofBob, path));
+    }
+    assertThrows("after close", AccessControlException.class, () -> contentOf(ofBob, path));
+    assertThat(contentOf(ofAlice, path)).isEqualTo("alice;secret;");
   }
 
   @Test public void theDataPortRequiresASignedBlockToken() throws Exception {
