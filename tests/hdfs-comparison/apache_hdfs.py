@@ -17,6 +17,7 @@ SECONDS_MAX = 900
 SERVER = "org.apache.hadoop.hdfs.server"
 # WebHDFS needs the first option on Java 17. The second keeps the compiler threads alive, and with them their CPU time in /proc.
 SERVER_OPTIONS = "--add-opens=java.base/java.lang=ALL-UNNAMED -XX:-UseDynamicNumberOfCompilerThreads"
+SHORT_LIVED = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 LOG = """\
 log4j.rootLogger={level},err
 log4j.appender.err=org.apache.log4j.ConsoleAppender
@@ -51,11 +52,12 @@ class Client:
         write_hadoop_site(root, "mapred-site.xml", local)
         (root / "log4j.properties").write_text(LOG.format(level="WARN"))
 
-    def compile(self, source: pathlib.Path) -> None:
-        subprocess.run(["javac", "-nowarn", "-d", self.root, "-cp", f"{self.root}:{self.jars}", source], timeout=SECONDS_MAX, check=True)
+    def compile(self, *sources: pathlib.Path) -> None:
+        javac = ["javac", *(f"-J{option}" for option in SHORT_LIVED), "-nowarn", "-proc:none"]
+        subprocess.run([*javac, "-d", self.root, "-cp", f"{self.root}:{self.jars}", *sources], timeout=SECONDS_MAX, check=True)
 
     def command(self, *words: object) -> list[str]:
-        return ["java", "-Xmx1g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{self.root}:{self.jars}", *map(str, words)]
+        return ["java", "-Xmx1g", *SHORT_LIVED, "-cp", f"{self.root}:{self.jars}", *map(str, words)]
 
     def attempt(self, *words: object, given: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(self.command(*words), cwd=self.root, input=given, capture_output=True, text=True, timeout=SECONDS_MAX, check=False)

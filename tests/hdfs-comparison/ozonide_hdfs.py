@@ -32,6 +32,9 @@ class Ozonide(cluster.Separate):
         command = [self.binary, *self.config("client"), *words]
         return subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, check=True).stdout
 
+    def enforce_permissions(self) -> None:
+        self.ozone("sh", "bucket", "permissions", "enable", BUCKET)
+
     def start(self) -> None:
         super().start()
         self.ozone("admin", "safemode", "wait", "-t", str(cluster.START_SECONDS_MAX))
