@@ -1,0 +1,112 @@
+import java.net.Socket;
+import java.util.Arrays;
+import org.apache.commons.lang3.reflect.FieldUtils;
+import org.apache.hadoop.fs.*;
+import org.apache.hadoop.hdfs.protocol.AlreadyBeingCreatedException;
+import org.junit.Test;
+
+/** Streams outlast renames, broken connections and gateways. */
+public class OpenFiles extends Scenario {
+  private static Socket dataConnection(FSDataOutputStream out) throws Exception {
+    return (Socket) FieldUtils.readField(FieldUtils.readField(out.getWrappedStream(), "streamer", true), "s", true);
+  }
+
+  @Test public void anOpenFileIsRenamed() throws Exception {
+    FSDataOutputStream out = flush(a.create(file), "one;");
+    assertTrue(b.rename(file, other));
+    finish(b.create(file, false), "next");
+    flush(out, "two;");
+    assertEquals("one;two;", read(b, other));
+    finish(out, "three;");
+    assertClosedWith("one;two;three;", other);
+    assertClosedWith("next", file);
+  }
+
+  @Test public void theDirectoryOfAnOpenFileIsRenamed() throws Exception {
+    FSDataOutputStream out = flush(a.create(file, false, 4096, (short) 3, MB), "one;");
+    assertTrue(b.rename(directory, directory.suffix("-renamed")));
+    finish(flush(out, "two;"), lines(2 * MB));
+    assertClosedWith("one;two;" + lines(2 * MB), directory.suffix("-renamed/file"));
+    assertFalse(b.exists(directory));
+  }
+
+  @Test public void anOpenFileMovesToTheTrash() throws Exception {
+    FSDataOutputStream out = flush(a.create(file), "one;");
+    assertTrue(Trash.moveToAppropriateTrash(b, file, b.getConf()));
+    finish(out, "two;");
+    assertFalse(b.exists(file));
+    // The emptier may rename Current at any time.
+    await("the whole file in the trash", 10, () -> Arrays.stream(b.globStatus(new Path(b.getTrashRoot(file), "*" + file))).anyMatch(it -> it.getLen() == 8));
+  }
+
+  @Test public void createOnAnOpenFileIsAlreadyBeingCreated() throws Exception {
+    FSDataOutputStream out = a.create(file);
+    assertFails(AlreadyBeingCreatedException.class, () -> b.create(file, false));
+    finish(out, "data");
+    assertFails(FileAlreadyExistsException.class, () -> b.create(file, false));
+  }
+
+  /** The fault meets a partial checksum chunk that was flushed, and packets that were not. */
+  private void writeAcross(FSDataOutputStream out, String before, Relay.Action fault) throws Exception {
+    out.write(lines(300_000).getBytes());
+    fault.run();
+    flush(out, "after;");
+    String flushed = before + lines(300_000) + "after;";
+    assertArrayEquals(flushed.getBytes(), read(b, file).getBytes());
+    finish(out, lines(2 * MB));
+    assertClosedWith(flushed + lines(2 * MB), file);
+  }
+
+  @Test public void aWriteSurvivesABrokenDataConnection() throws Exception {
+    FSDataOutputStream out = flush(a.create(file), "one;");
+    writeAcross(out, "one;", dataConnection(out)::close);
+  }
+
+  @Test public void anUnflushedWriteSurvivesABrokenDataConnection() throws Exception {
+    FSDataOutputStream out = a.create(file);
+    writeAcross(out, "", () -> awaitAcknowledgement(out).close());
+  }
+
+  /** The client cannot send a packet again once it is acknowledged. */
+  private static Socket awaitAcknowledgement(FSDataOutputStream out) throws Exception {
+    Object streamer = FieldUtils.readField(out.getWrappedStream(), "streamer", true);
+    await("the acknowledgements", 30, () -> FieldUtils.readField(streamer, "lastAckedSeqno", true).equals(FieldUtils.readField(streamer, "lastQueuedSeqno", true)));
+    return dataConnection(out);
+  }
+
+  @Test public void anAppendSurvivesABrokenDataConnection() throws Exception {
+    finish(a.create(file), "one;");
+    FSDataOutputStream out = flush(a.append(file), "two;");
+    writeAcross(out, "one;two;", dataConnection(out)::close);
+  }
+
+  @Test public void aWriteSurvivesTheDeathOfItsGateway() throws Exception {
+    Victim gateway = victim();
+    FSDataOutputStream out = flush(nameservice(gateway.address()).create(file), "one;");
+    writeAcross(out, "one;", () -> {
+      assertEquals("the port of the data connection", gateway.dataPort(), awaitAcknowledgement(out).getPort());
+      gateway.kill();
+    });
+  }
+
+  @Test public void theOpenFileOfADeadGatewayIsRenamed() throws Exception {
+    Victim gateway = victim();
+    flush(flush(connect(gateway.address(), SUPERUSER).create(file), "one;"), "two;");
+    gateway.kill();
+    assertTrue(b.rename(file, other));
+    recover(other);
+    assertClosedWith("one;two;", other);
+  }
+
+  @Test public void aReaderOfARenamedFileSurvivesTheDeathOfItsGateway() throws Exception {
+    Victim gateway = victim();
+    String text = lines(3 * MB);
+    finish(a.create(file), text);
+    try (FSDataInputStream in = nameservice(gateway.address()).open(file)) {
+      assertEquals(text.charAt(0), in.read());
+      assertTrue(b.rename(file, other));
+      gateway.kill();
+      assertArrayEquals(text.substring(1).getBytes(), in.readAllBytes());
+    }
+  }
+}
