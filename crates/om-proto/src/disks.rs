@@ -8,7 +8,16 @@ pub const HEADER: &str = "header";
 pub const CONTROL: &str = "writer";
 /// `.disks/NAME/ID/deleting` exists while the disk is deleted.
 pub const DELETING: &str = "deleting";
-/// A property of the header and the control key, with the value [`mark`]. Only the clients of block volumes may change a disk that has it.
+/// The directory of a disk's checkpoints. Their names sort as those of its log keys do.
+pub const CHECKPOINTS: &str = "checkpoints/";
+/// The directory of its own log keys.
+pub const LOG: &str = "log/";
+/// The directory of the pins of its snapshots.
+pub const SNAPSHOTS: &str = "snapshots/";
+/// The directory of the pins of its clones.
+pub const CLONES: &str = "clones/";
+/// A property of the header and the control key, with the value [`mark`]. Only the clients of block volumes may set it,
+/// or change a disk that has it.
 pub const MARK: &str = "disk-bucket";
 /// Another property of theirs: the name under which the disk has its data. A renamed header keeps it.
 pub const HOME: &str = "disk-home";
@@ -30,6 +39,57 @@ pub fn is_name(name: &str) -> bool {
 /// Whether this is the form of a disk's id.
 pub fn is_id(id: &str) -> bool {
     id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// What a name would be to a disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Part<'a> {
+    /// `.disks/NAME`.
+    Directory(&'a str),
+    /// `.disks/NAME/header`.
+    Header(&'a str),
+    /// `.disks/HOME/ID/CHILD`, where `data` is `HOME/ID`, and `child` may be empty.
+    Data { home: &'a str, data: &'a str, child: &'a str },
+}
+
+impl<'a> Part<'a> {
+    pub fn of(name: &'a str) -> Option<Self> {
+        let split = |path: &'a str| path.split_once('/').unwrap_or((path, ""));
+        let below = name.strip_prefix(DIRECTORY)?.strip_prefix('/')?;
+        match Some(split(below)).filter(|(disk, _)| is_name(disk))? {
+            (disk, "") => Some(Self::Directory(disk)),
+            (disk, HEADER) => Some(Self::Header(disk)),
+            (home, rest) => {
+                let (id, child) = Some(split(rest)).filter(|(id, _)| is_id(id))?;
+                Some(Self::Data { home, data: &below[..=home.len() + id.len()], child })
+            }
+        }
+    }
+}
+
+/// The order in which a restore brings keys back.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub enum RestorePhase {
+    /// The pin of a clone keeps garbage collection from the log keys that follow.
+    Pins,
+    Keys,
+    /// The OM protects a disk's data once they have their control key.
+    ControlKeys,
+    /// A disk exists once it has its header.
+    Headers,
+}
+
+impl RestorePhase {
+    pub fn of(name: &str) -> Self {
+        match Part::of(name) {
+            Some(Part::Data { child, .. }) if child.starts_with(CLONES) => Self::Pins,
+            Some(Part::Data { child: CONTROL, .. }) => Self::ControlKeys,
+            Some(Part::Header(_)) => Self::Headers,
+            _ => Self::Keys,
+        }
+    }
 }
 
 /// Marks a request of `ozone disk` or `ozone nbd`, by a prefix of its `clientId`. It prevents accidents, and grants no permission.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
+use crate::disks::RestorePhase;
 use crate::extended::{Extended, read_result, write_result};
 use crate::{OmRequest, OmResponse};
 
@@ -181,8 +182,9 @@ impl PlanRestore {
     }
 }
 
-/// One name of a [`RestorePlan`]. Steps sort in the order of execution: a directory before its content, and deletions last.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+/// One name of a [`RestorePlan`]. Steps sort in the order of execution: by [`RestorePhase`], a directory before its content,
+/// and deletions last.
+#[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct RestoreStep {
     /// The name is deleted instead of restored.
@@ -190,6 +192,20 @@ pub struct RestoreStep {
     pub deletes: bool,
     #[prost(string, tag = "2")]
     pub name: String,
+}
+
+impl Ord for RestoreStep {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        let [one, other] =
+            [self, other].map(|it| (it.deletes, RestorePhase::of(&it.name), &it.name));
+        one.cmp(&other)
+    }
+}
+
+impl PartialOrd for RestoreStep {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl RestoreStep {

@@ -14,7 +14,8 @@ fn root() -> PathBuf {
 /// Numbers of fields and values that are ours; Java keeps the fields as unknown ones.
 const OURS_FROM: i32 = 1000;
 /// Messages that are ours.
-const OURS: [&str; 17] = [
+const OURS: [&str; 18] = [
+    "GarbageCondition",
     "ListS3UsersRequest",
     "ListS3UsersResponse",
     "S3User",

@@ -1,13 +1,21 @@
 //! Which keys belong to block volumes. Other keys below `.disks/` are ordinary ones.
 
+mod inventory;
+mod restore;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use om_proto::disks::{CONTROL, DELETING, DIRECTORY, HEADER, HOME, MARK, is_id, is_name, mark};
-use om_proto::{KeyInfo, Status};
+use om_proto::disks::{
+    CHECKPOINTS, CLONES, CONTROL, DIRECTORY, HEADER, HOME, LOG, MARK, Part, SNAPSHOTS, is_id, mark,
+};
+use om_proto::{GarbageCondition, KeyInfo, Status};
 
+pub(crate) use self::restore::DiskRestore;
+use crate::FeatureLevel;
 use crate::error::Failure;
-use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Leaf};
+use crate::namespace::{Namespace, each_row};
 use crate::rows::{key, tables};
 
 /// How the keys of a disk are protected.
@@ -34,118 +42,101 @@ pub(crate) struct DiskKeys<'a> {
     pub bucket: &'a Bucket,
 }
 
-/// The directory in `.disks/` that a name is or is in, and the rest of the name.
-fn split(name: &str) -> Option<(&str, &str)> {
-    let below = name.strip_prefix(DIRECTORY)?.strip_prefix('/')?;
-    Some(below.split_once('/').unwrap_or((below, ""))).filter(|(disk, _)| is_name(disk))
+/// Removes the mark from a key that another client writes, so that no copy passes for the original, even with its properties.
+pub(crate) fn unmark_copy(ns: &Namespace<'_>, key: &mut KeyInfo) {
+    if ns.disk_request.is_none()
+        && key::metadata(key, HOME).is_some()
+        && ns.has_level(FeatureLevel::INTEGRITY)
+    {
+        key.metadata.retain(|pair| pair.key != MARK);
+    }
+}
+
+/// Whether a child of a disk's data is in its own log, or in its copy of an ancestor's.
+fn is_in_log(child: &str) -> bool {
+    child.starts_with(LOG) || child.starts_with("log-")
 }
 
 impl DiskKeys<'_> {
     /// `None` unless the name is a disk's header, or in its directory of data.
     pub fn protection(&self, name: &str) -> Result<Option<Protection>, Failure> {
-        let Some((disk, rest)) = split(name) else { return Ok(None) };
-        let id = rest.split('/').next().filter(|id| is_id(id));
-        if id.is_none() && rest != HEADER {
-            return Ok(None);
-        }
-        let header = self.file(disk, HEADER)?;
-        let is_marked = match id {
-            Some(id) => self.is_marked(self.file(disk, &format!("{id}/{CONTROL}"))?.as_ref()),
-            None => self.is_marked(header.as_ref()),
-        };
-        if is_marked {
-            return Ok(Some(Protection::Full));
-        }
-        // The copy of a renamed disk has its header in one directory, and its data in another.
-        let has_copy = |home: &str| {
-            self.any_directory(&format!("{DIRECTORY}/{home}"), |id| self.is_copy(home, id))
-        };
-        let is_disk = match id {
-            Some(id) => header.is_some() || self.is_copy(disk, id)?,
-            None if header.is_none() => false,
-            None => {
-                self.any_directory(&format!("{DIRECTORY}/{disk}"), |it| Ok(is_id(it)))?
-                    || self.any_directory(DIRECTORY, has_copy)?
+        let is_disk = match Part::of(name) {
+            Some(Part::Data { data, .. }) if self.is_marked(self.file(data, CONTROL)?.as_ref()) => {
+                return Ok(Some(Protection::Full));
             }
+            Some(Part::Data { home, data, .. }) => {
+                self.file(home, HEADER)?.is_some() || self.is_copy(data)?
+            }
+            Some(Part::Header(disk)) => match self.file(disk, HEADER)? {
+                None => false,
+                header if self.is_marked(header.as_ref()) => return Ok(Some(Protection::Full)),
+                // The copy of a renamed disk has its header in one directory, and its data in another.
+                Some(_) => {
+                    self.any_data(disk, |_| Ok(true))?
+                        || self.any_directory(DIRECTORY, |home| {
+                            self.any_data(home, |it| self.is_copy(it))
+                        })?
+                }
+            },
+            _ => false,
         };
         Ok(is_disk.then_some(Protection::Partial))
     }
 
-    /// Whether these are a disk's data with a control key that is empty, unlike in data format 4, and not marked.
-    fn is_copy(&self, home: &str, id: &str) -> Result<bool, Failure> {
-        let control = self.file(home, &format!("{id}/{CONTROL}"))?;
-        Ok(is_id(id) && control.is_some_and(|it| it.data_size == 0 && !self.is_marked(Some(&it))))
+    fn any_data(
+        &self,
+        home: &str,
+        test: impl Fn(&str) -> Result<bool, Failure>,
+    ) -> Result<bool, Failure> {
+        self.any_directory(&format!("{DIRECTORY}/{home}"), |id| {
+            Ok(is_id(id) && test(&format!("{home}/{id}"))?)
+        })
     }
 
-    /// Fails if a key that `snapshot` lacks would become part of a disk that is restored from it.
-    pub fn check_extraneous(&self, snapshot: &Namespace<'_>, name: &str) -> Result<(), Failure> {
-        let Some((disk, rest)) = split(name) else { return Ok(()) };
-        let Some(id) = rest.split('/').next().filter(|id| is_id(id)) else { return Ok(()) };
-        let before = DiskKeys { ns: snapshot, bucket: self.bucket };
-        if before.file(disk, &format!("{id}/{CONTROL}"))?.is_none()
-            || self.is_reserved(snapshot, name)?
-        {
-            return Ok(());
-        }
-        let message = format!(
-            "Cannot restore the disk in {DIRECTORY}/{disk}/{id}: it has keys of another time, as after an interrupted restore of another \
-             snapshot. Finish that restore, and run `ozone disk delete`"
-        );
-        Err(Failure::new(Status::InvalidRequest, message))
+    /// Whether a disk's data have a control key that is empty, unlike in data format 4, and not marked.
+    fn is_copy(&self, data: &str) -> Result<bool, Failure> {
+        Ok(self
+            .file(data, CONTROL)?
+            .is_some_and(|it| it.data_size == 0 && !self.is_marked(Some(&it))))
     }
 
     /// Whether the name is a directory above the keys of a disk.
     pub fn is_above_disk(&self, name: &str) -> Result<bool, Failure> {
-        match split(name) {
-            Some((disk, "")) => self.has_keys(disk),
+        match Part::of(name) {
+            Some(Part::Directory(disk)) => self.has_keys(disk),
             _ => Ok(name.strip_suffix('/').unwrap_or(name) == DIRECTORY && self.exist()?),
         }
     }
 
-    /// Whether a restore from `snapshot` must skip the name. It may bring a deleted disk back, but only whole: not beside a later one
-    /// of its name, and not the former name of a disk that still exists. The result stays the same while the disk is restored,
-    /// because its control key is the last of its data.
-    pub fn is_reserved(&self, snapshot: &Namespace<'_>, name: &str) -> Result<bool, Failure> {
-        let Some((disk, rest)) = split(name) else { return self.is_above_disk(name) };
-        let before = DiskKeys { ns: snapshot, bucket: self.bucket };
-        let Some(id) = rest.split('/').next().filter(|id| is_id(id)) else {
-            let Some(home) = before.home(disk)? else { return self.has_keys(disk) };
-            let is_taken = if rest == HEADER {
-                self.protection(name)?.is_some()
-            } else {
-                self.has_keys(disk)?
-            };
-            return Ok(is_taken || self.name_of(&home)?.is_some());
-        };
-        for child in [CONTROL, DELETING] {
-            if self.file(disk, &format!("{id}/{child}"))?.is_some()
-                && self.protection(name)?.is_some()
-            {
-                return Ok(true);
+    /// Whether a disk keeps its content if this key is added: a clone's pin, or a log key that is never replayed.
+    pub fn may_regain(&self, name: &str) -> Result<bool, Failure> {
+        let Some(Part::Data { data, child, .. }) = Part::of(name) else { return Ok(false) };
+        Ok(match child.strip_prefix(LOG) {
+            Some(sequence) => {
+                self.files(data, CHECKPOINTS)?.keys().any(|it| sequence < it.as_str())
             }
-        }
-        let home = format!("{disk}/{id}");
-        let Some(named) = before.name_of(&home)? else { return self.has_keys(disk) };
-        Ok(self.file(&named, HEADER)?.is_some() && self.home(&named)? != Some(home))
+            None => is_in_log(child) || child.starts_with(CLONES),
+        })
     }
 
-    /// `HOME/ID` of a disk whose header is marked.
-    fn home(&self, disk: &str) -> Result<Option<String>, Failure> {
-        let header = self.file(disk, HEADER)?.filter(|it| self.is_marked(Some(it)));
-        Ok(header.and_then(|it| key::metadata(&it, HOME).map(str::to_owned)))
-    }
-
-    /// The reverse of [`Self::home`].
-    fn name_of(&self, home: &str) -> Result<Option<String>, Failure> {
-        let mut found = None;
-        let mut test = |disk: &str| -> Result<bool, Failure> {
-            found = self.home(disk)?.filter(|it| it == home).map(|_| disk.to_owned());
-            Ok(found.is_some())
-        };
-        if !test(home.split('/').next().unwrap_or_default())? {
-            self.any_directory(DIRECTORY, test)?;
+    /// Rejects a garbage collection that has not seen the disk's newest checkpoint and all its pins. A restore of the OM or of a clone
+    /// can bring back what needs the keys.
+    pub fn check_garbage(&self, condition: &GarbageCondition) -> Result<(), Failure> {
+        let (data, known) = (condition.data(), BTreeSet::from_iter(&condition.pin_generations));
+        let newest = self.files(data, CHECKPOINTS)?.pop_last().map(|(_, key)| key.update_id());
+        let mut pins = self
+            .files(data, SNAPSHOTS)?
+            .into_values()
+            .chain(self.files(data, CLONES)?.into_values());
+        if newest == Some(condition.checkpoint_generation())
+            && pins.all(|it| known.contains(&it.update_id()))
+        {
+            return Ok(());
         }
-        Ok(found)
+        let message = format!(
+            "The disk in {DIRECTORY}/{data} has another checkpoint, snapshot or clone than expected"
+        );
+        Err(Failure::new(Status::AtomicWriteConflict, message))
     }
 
     /// Whether the bucket has any disk.
@@ -170,6 +161,42 @@ impl DiskKeys<'_> {
         file.and_then(|file| key::metadata(file, MARK)) == Some(&mark(volume, bucket))
     }
 
+    /// The prefix of the rows in a directory, unless a tree lacks it.
+    fn rows_in(&self, path: &str) -> Result<Option<Vec<u8>>, Failure> {
+        if !self.bucket.layout.is_tree() {
+            return Ok(Some(self.bucket.flat_row(&format!("{path}/"))));
+        }
+        let leaf = self.bucket.leaf(self.ns, path)?;
+        Ok(if let Leaf::Folder(it) = leaf {
+            Some(self.bucket.rows_below(it.object_id()))
+        } else {
+            None
+        })
+    }
+
+    /// The keys in a directory of a disk's data, by their names in it.
+    fn files(&self, data: &str, directory: &str) -> Result<BTreeMap<String, KeyInfo>, Failure> {
+        let (path, mut files) = (format!("{DIRECTORY}/{data}/{directory}"), BTreeMap::new());
+        let Some(prefix) = self.rows_in(path.trim_end_matches('/'))? else { return Ok(files) };
+        each_row(self.ns, self.bucket.layout.keys(), &prefix, b"", |row, key| {
+            let name = row.get(prefix.len()..).filter(|it| !it.is_empty() && !it.contains('/'));
+            files.extend(name.map(|name| (name.to_owned(), key)));
+            ControlFlow::Continue(())
+        })?;
+        // An interrupted copy may have left other names.
+        files.retain(|name, _| directory != CHECKPOINTS || u64::from_str_radix(name, 16).is_ok());
+        Ok(files)
+    }
+
+    fn directories(&self, path: &str) -> Result<Vec<String>, Failure> {
+        let mut names = Vec::new();
+        self.any_directory(path, |name| {
+            names.push(name.to_owned());
+            Ok(false)
+        })?;
+        Ok(names)
+    }
+
     /// Whether `test` accepts the name of a directory in `path`.
     fn any_directory(
         &self,
@@ -177,11 +204,8 @@ impl DiskKeys<'_> {
         mut test: impl FnMut(&str) -> Result<bool, Failure>,
     ) -> Result<bool, Failure> {
         let is_tree = self.bucket.layout.is_tree();
-        let (slot, prefix) = match self.bucket.leaf(self.ns, path)? {
-            _ if !is_tree => (tables::KEY.slot, self.bucket.flat_row(&format!("{path}/"))),
-            Leaf::Folder(it) => (tables::DIRECTORY.slot, self.bucket.rows_below(it.object_id())),
-            _ => return Ok(false),
-        };
+        let slot = if is_tree { tables::DIRECTORY.slot } else { tables::KEY.slot };
+        let Some(prefix) = self.rows_in(path)? else { return Ok(false) };
         let mut start = prefix.clone();
         loop {
             let mut child = None;

@@ -82,6 +82,7 @@ pub(crate) fn put_key(
     };
     if !matches!(origin, Origin::Rename | Origin::Restore) {
         key.metadata.retain(|pair| pair.key != COMMIT_TIME);
+        super::disks::unmark_copy(ns, &mut key);
     }
     if origin != Origin::Rename || is_versioned {
         let before = existing.as_ref().filter(|_| origin == Origin::Append);

@@ -138,6 +138,7 @@ impl Operation {
             reads_snapshots: restores || matches!(self, Self::SnapshotStep(_)),
             disks: match self {
                 _ if DiskRequest::of(&request.client_id).is_some() => DiskAccess::Any,
+                _ if restores => DiskAccess::Restore,
                 Self::ConversionStep(_)
                 | Self::SnapshotStep(_)
                 | Self::Ozone(Type::PurgeDirectories) => DiskAccess::Any,

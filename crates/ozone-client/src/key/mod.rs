@@ -413,12 +413,27 @@ impl OzoneClient {
         bucket: &str,
         keys: Vec<String>,
     ) -> Result<(), ClientError> {
+        self.delete_keys_if(volume, bucket, keys, None).await
+    }
+
+    /// As [`Self::delete_keys`], for the garbage of a block volume. Java's and earlier Ozone Managers ignore the condition.
+    ///
+    /// # Errors
+    /// ATOMIC_WRITE_CONFLICT if the condition does not hold, or as [`Self::delete_keys`].
+    pub async fn delete_keys_if(
+        &self,
+        volume: &str,
+        bucket: &str,
+        keys: Vec<String>,
+        garbage_condition: Option<om_proto::GarbageCondition>,
+    ) -> Result<(), ClientError> {
         let delete =
             DeleteKeyArgs { volume_name: volume.to_owned(), bucket_name: bucket.to_owned(), keys };
         let request = OmRequest {
             cmd_type: Type::DeleteKeys.into(),
             delete_keys_request: Some(Box::new(DeleteKeysRequest {
                 delete_keys: Some(delete),
+                garbage_condition,
                 ..DeleteKeysRequest::default()
             })),
             ..Default::default()

@@ -7,11 +7,13 @@ use std::collections::HashSet;
 use om_proto::{DeleteKeyArgs, DeleteKeyError, DeleteKeysRequest, DeleteKeysResponse, Status};
 
 use super::delete::leaves_marker;
+use crate::FeatureLevel;
 use crate::command::snapshot::inside;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::Leaf;
+use crate::rules::disks::DiskKeys;
 use crate::rules::inheritance;
 use crate::rules::key_table::{delete_folder, put_marker, remove_key};
 use crate::rules::rights;
@@ -44,6 +46,12 @@ impl Write for DeleteKeysRequest {
         if let Some(args) = &self.delete_keys {
             let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
             self.denied = rights::denied_keys(args, ns, caller)?;
+            // Members of an earlier release would ignore it in the log.
+            if let Some(condition) =
+                self.garbage_condition.take_if(|_| !ns.has_level(FeatureLevel::INTEGRITY))
+            {
+                DiskKeys { ns, bucket: &bucket }.check_garbage(&condition)?;
+            }
             let ahead = ns.ahead();
             for name in args.keys.iter().take(AHEAD_KEYS_MAX) {
                 bucket.walk(&ahead, &bucket.key_name(name), false)?;
@@ -55,6 +63,11 @@ impl Write for DeleteKeysRequest {
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
         let args = self.delete_keys.unwrap_or_default();
         let bucket = tx.ns.resolve(&args.volume_name, &args.bucket_name)?;
+        if let Some(condition) =
+            self.garbage_condition.filter(|_| tx.ns.has_level(FeatureLevel::INTEGRITY))
+        {
+            DiskKeys { ns: tx.ns, bucket: &bucket }.check_garbage(&condition)?;
+        }
         let denied: HashSet<String> = self.denied.into_iter().collect();
         let when = (self.now.unwrap_or(0), tx.at);
         let (mut left, mut markers) = (Vec::new(), Vec::new());

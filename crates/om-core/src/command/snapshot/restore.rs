@@ -12,6 +12,7 @@ mod restorer;
 
 use std::collections::BTreeSet;
 
+use om_proto::disks::DIRECTORY;
 use om_proto::snapshot::{RESTORE_NAMES_MAX, Restore, Restored};
 use om_proto::{KeyArgs, KeyInfo, Status};
 
@@ -26,7 +27,7 @@ use crate::namespace::Namespace;
 use crate::namespace::history::View;
 use crate::namespace::layout::Bucket;
 use crate::rows::{key, names};
-use crate::rules::disks::DiskKeys;
+use crate::rules::disks::DiskRestore;
 use crate::rules::rights::{self, needs};
 use crate::rules::snapshots::restore::{Comparison, Difference, Node, as_written};
 use crate::rules::snapshots::{self, BucketState, Snapshot, migration};
@@ -53,8 +54,13 @@ pub(in crate::command) fn prepare(
     let comparison = Comparison { live: ns, view: &view, bucket: &bucket };
     // Nothing can be checked before the snapshot is migrated. The client sends the names again.
     let names = restore.names.iter().filter(|_| !snapshot.is_checkpoint);
+    // A plan has selected the keys of disks already.
+    let lists_disks = restore.session == 0 && names.clone().any(|name| name.contains(DIRECTORY));
+    let disks = lists_disks.then(|| DiskRestore::new(comparison, |_| true)).transpose()?;
     let mut authorized = BTreeSet::new();
-    let names = names.map(|name| prepare_name(&restore, name, comparison, caller, &mut authorized));
+    let names = names.map(|name| {
+        prepare_name(&restore, name, comparison, disks.as_ref(), caller, &mut authorized)
+    });
     restore.names = names.collect::<Result<_, _>>()?;
     let (volume, name) = bucket.names();
     (restore.volume, restore.bucket, restore.now) =
@@ -90,6 +96,7 @@ fn prepare_name(
     restore: &Restore,
     name: &str,
     comparison: Comparison<'_>,
+    disks: Option<&DiskRestore<'_>>,
     caller: &Caller<'_>,
     authorized: &mut BTreeSet<String>,
 ) -> Result<String, Failure> {
@@ -98,13 +105,14 @@ fn prepare_name(
         true => names::normalize(name, !bucket.layout.is_tree()),
         false => name.to_owned(),
     };
-    let differences = match comparison.of_name(&name)? {
-        // A plan has left these out already.
-        _ if restore.session == 0
-            && (DiskKeys { ns, bucket }).is_reserved(comparison.view, &name)? =>
-        {
-            return Ok(String::new());
-        }
+    let own = comparison.of_name(&name)?;
+    if let Some((disks, own)) = disks.zip(own.as_ref())
+        && disks.covers(&name)?
+        && !disks.admits_listed(own)?
+    {
+        return Ok(String::new());
+    }
+    let differences = match own {
         Some(own) if restore.deletes && own.extraneous().is_some() => {
             vec![Difference { old: None, ..own }]
         }

@@ -1,11 +1,15 @@
 //! The keys of block volumes beside other clients. `om-sim --disks` runs them with restores, lifecycle rules and conversions.
 
 use hdds_proto::hdds::KeyValue;
-use om_proto::disks::{DiskRequest, MARK};
+use om_proto::disks::{DiskRequest, HOME, MARK};
 
+use super::snapshots::cluster::Cluster;
 use super::versions::set_bucket;
 use super::*;
 
+const OWN: Option<DiskRequest> = Some(DiskRequest::WithinQuota);
+const DATA: &str = "vm/0123456789abcdef0123456789abcdef";
+const OTHER_DATA: &str = "vm/ffffffffffffffffffffffffffffffff";
 const HEADER: &str = ".disks/vm/header";
 const CONTROL: &str = ".disks/vm/0123456789abcdef0123456789abcdef/writer";
 const LOG: &str = ".disks/vm/0123456789abcdef0123456789abcdef/log/0";
@@ -38,14 +42,50 @@ fn delete_batch(keys: &[&str]) -> OmRequest {
 impl Om {
     /// `None` stands for a Java client, and for the servers of data format 4.
     fn put_as(&mut self, kind: Option<DiskRequest>, key: &str, size: u64) -> Status {
+        self.put_marked(kind, key, size, kind.map(|_| DATA))
+    }
+
+    fn put_marked(
+        &mut self,
+        kind: Option<DiskRequest>,
+        key: &str,
+        size: u64,
+        home: Option<&str>,
+    ) -> Status {
         let mut create = sent_as(kind, create_key(key, size));
-        let mark = kind.map(|_| KeyValue { key: MARK.into(), value: Some("vol/buck".into()) });
-        create.create_key_request.as_mut().unwrap().key_args.metadata.extend(mark);
+        let marks = home.into_iter().flat_map(|home| [(MARK, "vol/buck"), (HOME, home)]);
+        let marks =
+            marks.map(|(key, value)| KeyValue { key: key.into(), value: Some(value.into()) });
+        create.create_key_request.as_mut().unwrap().key_args.metadata.extend(marks);
         let reply = self.write(create);
         let Some(open) = reply.create_key_response.as_ref().filter(|_| reply.success()) else {
             return reply.status();
         };
         self.write(sent_as(kind, commit_key(key, open, size))).status()
+    }
+
+    /// Returns the keys of the new disk, with the header first and the log key last.
+    fn add_disk(&mut self, kind: Option<DiskRequest>, name: &str, data: &str) -> Vec<String> {
+        let mut keys = vec![format!(".disks/{name}/header")];
+        keys.extend(["writer", "checkpoints/1", "log/0"].map(|it| format!(".disks/{data}/{it}")));
+        for key in &keys {
+            assert_eq!(self.put_marked(kind, key, 10, kind.map(|_| data)), Status::Ok);
+        }
+        keys
+    }
+
+    fn add_to_disk(&mut self, child: &str) -> String {
+        let key = format!(".disks/{DATA}/{child}");
+        assert_eq!(self.put_as(OWN, &key, 10), Status::Ok);
+        key
+    }
+
+    fn remove_from_disks(&mut self, keys: &[String]) {
+        self.ok(sent_as(OWN, delete_batch(&Vec::from_iter(keys.iter().map(String::as_str)))));
+    }
+
+    fn count_existing(&self, keys: &[String]) -> usize {
+        keys.iter().filter(|key| self.info(key).success()).count()
     }
 
     fn with_disk(layout: BucketLayoutProto, kind: Option<DiskRequest>) -> Self {
@@ -164,5 +204,101 @@ fn the_first_batch_of_a_recursive_deletion_is_rejected_for_a_disk_of_data_format
         om.ok(delete_batch(&[&older, LOG]));
         om.put(&deleting, 1);
         om.ok(delete_batch(&[&newest]));
+    }
+}
+
+#[test]
+fn a_copy_with_the_properties_of_a_header_is_not_marked() {
+    let mut cluster = Cluster::of(Om::with_disk(BucketLayoutProto::ObjectStore, OWN));
+    let copy = ".disks/copy/header";
+    assert_eq!(cluster.om.put_marked(None, copy, 10, Some(DATA)), Status::Ok);
+    let keys = cluster.live();
+    assert_eq!(
+        [HEADER, copy].map(|it| crate::rows::key::metadata(&keys[it], MARK)),
+        [Some("vol/buck"), None]
+    );
+}
+
+#[test]
+fn garbage_is_deleted_only_with_the_newest_checkpoint_and_all_pins() {
+    for layout in LAYOUTS {
+        let mut om = Om::with_disk(layout, OWN);
+        let [older, newest, snapshot, clone] =
+            ["checkpoints/1", "checkpoints/2", "snapshots/a", "clones/b"].map(|child| {
+                om.add_to_disk(child);
+                om.index
+            });
+        for (checkpoint, pin_generations, expected) in [
+            (older, vec![snapshot, clone], Status::AtomicWriteConflict),
+            (clone + 1, vec![snapshot, clone], Status::AtomicWriteConflict),
+            (newest, vec![snapshot], Status::AtomicWriteConflict),
+            (newest, vec![clone], Status::AtomicWriteConflict),
+            (newest, vec![snapshot, clone], Status::Ok),
+        ] {
+            let mut request = sent_as(OWN, delete_batch(&[LOG]));
+            request.delete_keys_request.as_mut().unwrap().garbage_condition =
+                Some(GarbageCondition {
+                    data: Some(DATA.into()),
+                    checkpoint_generation: Some(checkpoint),
+                    pin_generations,
+                });
+            assert_eq!(om.write(request).status(), expected, "{layout:?}");
+        }
+    }
+}
+
+#[test]
+fn a_renamed_clone_is_restored_by_its_name_with_what_its_parent_has_freed() {
+    for layout in LAYOUTS {
+        let mut cluster = Cluster::new(layout);
+        let mut parent = cluster.om.add_disk(OWN, "gold", DATA);
+        let mut freed = cluster.om.add_disk(OWN, "web", OTHER_DATA);
+        freed.push(cluster.om.add_to_disk(&format!("clones/{}", OTHER_DATA.replace('/', "@"))));
+        freed.extend(parent.pop());
+        let unreplayed = [cluster.om.add_to_disk("log/1")];
+        cluster.snapshot("monday");
+        cluster.om.remove_from_disks(&freed);
+        assert_eq!(
+            cluster.restore_path("monday", ".disks/vm", false),
+            Err(Status::PermissionDenied)
+        );
+        assert_eq!(cluster.restore("monday", &freed, false), Err(Status::InvalidRequest));
+        cluster.restore_path("monday", ".disks/web", false).unwrap();
+        assert_eq!(cluster.om.count_existing(&freed), freed.len());
+
+        // The parent would replay the key, and then it is gone.
+        for keys in [[&freed[..], &unreplayed].concat(), parent] {
+            cluster.om.remove_from_disks(&keys);
+            assert_eq!(
+                cluster.restore_path("monday", ".disks/web", false),
+                Err(Status::InvalidRequest)
+            );
+        }
+        cluster.restore_path("monday", ".disks/gold", false).unwrap();
+        assert!(
+            !cluster.live().keys().any(|key| key.contains('@')),
+            "it has a pin without a clone"
+        );
+        cluster.restore_path("monday", "", false).unwrap();
+        assert_eq!(cluster.om.count_existing(&freed), freed.len());
+    }
+}
+
+#[test]
+fn a_disk_of_data_format_4_is_restored_beside_the_data_of_another_and_gets_no_second_name() {
+    for layout in LAYOUTS {
+        let mut cluster = Cluster::new(layout);
+        let keys = cluster.om.add_disk(None, "vm", DATA);
+        cluster.snapshot("monday");
+        cluster.om.remove_from_disks(&keys);
+        cluster.om.add_disk(OWN, "renamed", OTHER_DATA);
+        assert_eq!(cluster.restore_path("monday", "", true), Ok(4));
+        cluster.om.remove_from_disks(&keys);
+        cluster.restore("monday", &keys, false).unwrap();
+        assert_eq!(cluster.om.count_existing(&keys), keys.len());
+
+        cluster.om.remove_from_disks(&keys[..1]);
+        cluster.om.add_disk(OWN, "web", DATA);
+        assert_eq!(cluster.restore_path("monday", "", true), Ok(0));
     }
 }

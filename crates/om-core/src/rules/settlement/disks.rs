@@ -22,6 +22,8 @@ pub(crate) enum DiskAccess {
     None,
     /// It may be from a server or command of data format 4.
     Unmarked,
+    /// It may add what a restored clone shares with a disk.
+    Restore,
     /// A client of block volumes has sent it, or it keeps the content of every visible key.
     Any,
 }
@@ -41,11 +43,18 @@ pub(super) fn check(
         let disks = DiskKeys { ns: before, bucket: &bucket };
         let is_harmful = match disks.protection(&name)? {
             _ if keeps_content(change)? => false,
+            Some(Protection::Full)
+                if intent.disks == DiskAccess::Restore && change.old.is_none() =>
+            {
+                !(change.role == Role::Directory
+                    || name.ends_with('/')
+                    || disks.may_regain(&name)?)
+            }
             Some(Protection::Full) => true,
             // A copy is being made.
             Some(Protection::Partial) if change.old.is_none() || name.ends_with(COPYING) => false,
             Some(Protection::Partial) => {
-                intent.disks == DiskAccess::None
+                intent.disks != DiskAccess::Unmarked
                     || !is_routine(disks, change, &name, named().nth(1).is_none())?
             }
             None => change.role == Role::Directory && disks.is_above_disk(&name)?,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use om_proto::Status;
+use om_proto::disks::{DIRECTORY, RestorePhase};
 use om_proto::snapshot::{PlanRestore, RestorePlan, RestoreStep};
 
 use super::{authorize, check_planning_level, open};
@@ -10,7 +11,7 @@ use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::history::View;
-use crate::rules::disks::{self, DiskKeys};
+use crate::rules::disks::DiskRestore;
 use crate::rules::rights::{self, needs};
 use crate::rules::snapshots::restore::{Comparison, Difference, Growth};
 
@@ -44,23 +45,26 @@ pub fn plan(
     let scope = comparison.scope(&query.snapshot, &query.path, query.is_literal)?;
     // A plan reveals names.
     rights::require(&[needs::to_list(named.0, named.1, &scope.below)], ns, caller)?;
-    let disks = DiskKeys { ns, bucket: &bucket };
-    if disks.is_reserved(&view, &scope.path)? {
-        return Err(disks::rejection(&scope.path));
+    let disks = DiskRestore::new(comparison, |header| scope.contains(header))?;
+    if query.after.is_none() {
+        disks.check_path(&scope.path)?;
     }
+    // A disk may need keys from any directory in `.disks`.
+    let compared = match disks.has_disks() && !scope.contains(DIRECTORY) {
+        true => comparison.scope(&query.snapshot, DIRECTORY, true)?,
+        false => scope.clone(),
+    };
 
     // The check of the first page covers the whole restore, during which the usage may exceed a quota.
     let mut growth = Growth::new(ns, &bucket)?.filter(|_| query.after.is_none());
     let mut page = Page::default();
     let mut add = |difference: Difference| {
         let step = RestoreStep::new(difference.old.is_none(), difference.name.clone());
-        if step.deletes {
-            disks.check_extraneous(&view, &step.name)?;
-        }
-        if step.deletes && !query.deletes
-            || Some(&step) <= query.after.as_ref()
-            || disks.is_reserved(&view, &step.name)?
-        {
+        let is_selected = match disks.covers(&step.name)? {
+            true => disks.admits(&difference)?,
+            false => scope.contains(&step.name) || !compared.contains(&step.name),
+        };
+        if !is_selected || step.deletes && !query.deletes || Some(&step) <= query.after.as_ref() {
             return Ok(());
         }
         if !step.deletes {
@@ -70,10 +74,11 @@ pub fn plan(
         growth.iter_mut().for_each(|growth| growth.add(&difference));
         page.add(step)
     };
-    comparison.missing_parents(&scope.path)?.into_iter().try_for_each(&mut add)?;
-    comparison.differences(&scope, snapshot.epoch(), &mut add)?;
+    comparison.missing_parents(&compared.path)?.into_iter().try_for_each(&mut add)?;
+    comparison.differences(&compared, snapshot.epoch(), &mut add)?;
     growth.map_or(Ok(()), Growth::check)?;
     snapshot.check_still_active(ns)?;
+    page.end_after_pins();
     let mut plan = RestorePlan::default();
     (plan.path, plan.has_more) = (scope.path, page.end.is_some());
     plan.steps.extend(page.steps);
@@ -92,6 +97,16 @@ struct Page {
 }
 
 impl Page {
+    /// A disk may delete log keys until it has the pins of its restored clones, so the rest is compared again after those.
+    fn end_after_pins(&mut self) {
+        let is_pin = |step: &RestoreStep| {
+            !step.deletes && RestorePhase::of(&step.name) == RestorePhase::Pins
+        };
+        while self.steps.first().is_some_and(is_pin) && !self.steps.last().is_some_and(is_pin) {
+            self.end = self.steps.pop_last();
+        }
+    }
+
     fn add(&mut self, step: RestoreStep) -> Result<(), Failure> {
         self.count += 1;
         if self.count > CHANGES_MAX {
