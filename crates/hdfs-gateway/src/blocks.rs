@@ -12,14 +12,17 @@ use quick_cache::sync::Cache;
 
 use crate::content::{Content, block_id};
 use crate::exception::{Class, Result};
+use crate::namespace::{Path, file_id_of};
+use crate::peers::Peers;
 use crate::proto::{
-    Block, BlockGrant, BlockHeader, Datanode, LocatedBlock, LocatedBlocks, Token, datanode,
+    Advertisement, Block, BlockGrant, BlockHeader, Datanode, LocatedBlock, LocatedBlocks, Token,
+    datanode,
 };
 use crate::settings::Hdfs;
 use crate::tokens::{BLOCK_TOKEN_LIFETIME, Purpose};
 use crate::users::Users;
 
-const POOL: &str = "BP-ozonide";
+pub const POOL: &str = "BP-ozonide";
 const DISK: i32 = 1;
 /// Block locations of recently opened files that are kept for their readers.
 const LOCATIONS_CACHED_MAX: u64 = 50_000;
@@ -28,6 +31,7 @@ const LOCATED_MAX: usize = 100_000;
 
 pub struct Blocks {
     users: Arc<Users>,
+    pub peers: Peers,
     data_address: SocketAddr,
     advertised_host: Option<String>,
     is_colocated: bool,
@@ -91,6 +95,7 @@ impl Blocks {
         let opened =
             Cache::with_weighter(LOCATIONS_CACHED_MAX as usize / 2, LOCATIONS_CACHED_MAX, ByBlocks);
         Self {
+            peers: Peers::new(users.clone(), data_address, settings.advertised_host.clone()),
             users,
             data_address,
             advertised_host: settings.advertised_host.clone(),
@@ -131,6 +136,14 @@ impl Blocks {
         self.datanode(&host, &host)
     }
 
+    pub async fn peer_datanode(&self, own: &Datanode) -> Option<Datanode> {
+        let Advertisement { host, data_port, .. } = self.peers.successor().await?;
+        let host = if host.is_empty() { &own.id.ip } else { &host };
+        let mut node = self.datanode(host, host);
+        (node.id.uuid, node.id.data_port) = (format!("{host}-{data_port}"), data_port);
+        Some(node)
+    }
+
     /// With colocated gateways, those beside the replicas of the byte at `position`, the client's own host first. Then this one.
     fn datanodes(
         &self,
@@ -167,7 +180,7 @@ impl Blocks {
     pub async fn locate(
         &self,
         (user, client): (&str, SocketAddr),
-        path: &str,
+        path: &Path,
         offset: u64,
         length: u64,
     ) -> Result<LocatedBlocks> {
@@ -175,11 +188,13 @@ impl Blocks {
         let content = Content::of(&file);
         let (content_id, size, own) =
             (content.id(), self.users.view.block_bytes, self.own_datanode(client));
+        let peer = if self.is_colocated { None } else { self.peer_datanode(&own).await };
         let block = |index: u64| {
             let range = (index * size, size.min(file.length() - index * size));
             let grant = BlockGrant {
                 user: Some(user.to_owned()),
-                path: Some(path.to_owned()),
+                path: Some(path.text.clone()),
+                file_id: Some(file_id_of(file.object_id())),
                 content_id: Some(content_id.clone()),
                 start: Some(range.0),
                 length: Some(range.1),
@@ -188,7 +203,10 @@ impl Blocks {
             self.located(
                 content.block_id(index, range.0),
                 range,
-                self.datanodes(&file, range.0, &own, client),
+                self.datanodes(&file, range.0, &own, client)
+                    .into_iter()
+                    .chain(peer.clone())
+                    .collect(),
                 &grant,
             )
         };
@@ -210,7 +228,7 @@ impl Blocks {
     pub async fn outline(
         &self,
         caller: (&str, SocketAddr),
-        path: &str,
+        path: &Path,
         length: u64,
         own: &Datanode,
     ) -> LocatedBlocks {
@@ -223,7 +241,7 @@ impl Blocks {
         let block = |index: u64| {
             let range = (index * size, size.min(length - index * size));
             self.located(
-                block_id(path.as_bytes(), index),
+                block_id(path.text.as_bytes(), index),
                 range,
                 vec![own.clone()],
                 &BlockGrant::default(),
@@ -252,10 +270,20 @@ impl Blocks {
         if let Some(file) = self.opened.get(&id).filter(has_block) {
             return Ok(file);
         }
-        let file = self.users.namespace(user).open(path).await?;
-        if !Content::of(&file).starts_with(wanted) || !has_block(&file) {
-            return Err(Class::Io.with(format!("{path} was replaced while it was being read")));
-        }
+        let namespace = self.users.namespace(user);
+        let open = |text| async {
+            let file = Some(namespace.open(&Path { text, is_raw: false }).await?);
+            let file = file.filter(|it| Content::of(it).starts_with(wanted) && has_block(it));
+            file.ok_or_else(|| {
+                Class::Io.with(format!("{path} was replaced while it was being read"))
+            })
+        };
+        let file = match open(path.clone()).await {
+            Ok(file) => file,
+            Err(error) => {
+                open(namespace.path_of(grant.file_id()).await.map_err(|_| error)?).await?
+            }
+        };
         self.opened.insert(id, file.clone());
         Ok(file)
     }

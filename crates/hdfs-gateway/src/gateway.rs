@@ -17,6 +17,7 @@ use crate::blocks::Blocks;
 use crate::leases::Leases;
 use crate::memory::Memory;
 use crate::namenode::{self, NameNode};
+use crate::open_file::OpenFile;
 use crate::security::{self, Security};
 use crate::settings::{self, Hdfs, View};
 use crate::users::Users;
@@ -38,6 +39,9 @@ pub struct Shared {
     pub bytes_read: Counter,
     pub bytes_written: Counter,
     pub failed_transfers: Counter,
+    pub resumed_files: Counter,
+    /// Identifies this process in block tokens.
+    pub instance: u64,
 }
 
 /// A running gateway for `hdfs://`.
@@ -72,6 +76,8 @@ impl HdfsGateway {
             bytes_read: Counter::default(),
             bytes_written: Counter::default(),
             failed_transfers: Counter::default(),
+            resumed_files: Counter::default(),
+            instance: rand::random(),
         });
 
         // Calls use connections to datanodes that belong to this runtime.
@@ -113,11 +119,16 @@ impl HdfsGateway {
             settings.connections_max,
             stop.clone(),
         ));
-        let expiry = Arc::clone(&shared).expire_leases(settings.lease_hard_limit);
+        let expiry = Arc::clone(&shared).expire_leases();
         tokio::spawn(stop.clone().run_until_cancelled_owned(expiry));
         let idle = Arc::clone(&shared).release_idle_memory();
         tokio::spawn(stop.clone().run_until_cancelled_owned(idle));
-        let heartbeats = Heartbeats::start(shared.users.client.om(), Kind::Hdfs, rpc.address());
+        let heartbeats = Heartbeats::advertising(
+            shared.users.client.om(),
+            Kind::Hdfs,
+            rpc.address(),
+            shared.blocks.peers.advertisement(),
+        );
         Ok(Self { shared, rpc, web, heartbeats, stop })
     }
 
@@ -131,14 +142,16 @@ impl HdfsGateway {
         self.web.address()
     }
 
-    /// Closes its ports, and the files that are open for writing.
+    /// Closes its ports, and the open files that no other gateway can continue.
     pub async fn shutdown(self) {
         self.stop.cancel();
         self.heartbeats.stop().await;
         let leases = &self.shared.leases;
         let closed = async {
             self.rpc.shutdown().await;
-            leases.revoke(leases.matching(|_, _| true)).await;
+            let has_peer =
+                leases.count() > 0 && self.shared.blocks.peers.successor().await.is_some();
+            leases.revoke(leases.matching(|file, _| !(has_peer && file.is_resumable()))).await;
         };
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, closed).await.is_err() {
             tracing::warn!(
@@ -150,13 +163,20 @@ impl HdfsGateway {
 }
 
 impl Shared {
-    async fn expire_leases(self: Arc<Self>, hard_limit: Duration) {
+    async fn expire_leases(self: Arc<Self>) {
         loop {
             tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
-            let expired = self.leases.matching(|_, age| age >= hard_limit);
+            let is_expired = |age| age >= self.users.view.lease_hard_limit;
+            // A data connection holds another reference.
+            let is_unused = |file: &Arc<OpenFile>, age| {
+                Arc::strong_count(file) == 1
+                    && (file.is_disposable() || file.is_resumable() && is_expired(age))
+            };
+            self.leases.matching(is_unused).iter().for_each(|file| self.leases.forget(file));
+            let expired = self.leases.matching(|file, age| !file.is_resumable() && is_expired(age));
             for file in &expired {
                 tracing::info!(
-                    path = file.path,
+                    path = file.reference.path,
                     "closing a file whose client has stopped renewing its lease"
                 );
             }
@@ -167,7 +187,7 @@ impl Shared {
     async fn release_idle_memory(self: Arc<Self>) {
         loop {
             tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
-            for file in self.leases.idle_with_memory() {
+            for file in self.leases.matching(|file, _| file.is_idle_with_memory()) {
                 tokio::spawn(async move { file.release_memory().await });
             }
         }
@@ -180,6 +200,7 @@ impl Shared {
             .gauge("OpenFiles", self.leases.count() as u64)
             .counter("ReadBytes", self.bytes_read.get())
             .counter("WrittenBytes", self.bytes_written.get())
+            .counter("ResumedFiles", self.resumed_files.get())
             .counter("FailedTransfers", self.failed_transfers.get());
     }
 }

@@ -1,13 +1,13 @@
 //! Gateways for HDFS clients, over the same keys as `ofs://`.
 //!
 //! ```text
-//!  hdfs://     namenode/ (Hadoop RPC) ──► namespace.rs ──► ozone-client, as the calling user
+//!  hdfs://     namenode/ (Hadoop RPC) ──► namespace/ ────► ozone-client, as the calling user
 //!                 │ locates blocks            ▲
-//!              transfer/ (data port) ─► blocks.rs for reads, leases.rs for writes
+//!              transfer/ (data port) ─► blocks.rs for reads, open_file.rs for writes
 //!  webhdfs://  webhdfs/ (HTTP) ───────────────┘
 //! ```
-//! [`HdfsGateway`] is a NameNode and the only datanode that it names for a write, so a file's `KeyWriter` stays in one process. A
-//! packet is acknowledged only after an hsync. The blocks that readers see are ranges of the key, which any gateway can serve.
+//! [`HdfsGateway`] is a NameNode and a datanode, but permissions, leases and the retry cache are the Ozone Manager's. A packet is
+//! acknowledged only after an hsync, so another gateway can continue the file. The blocks that readers see are ranges of the key, which any gateway can serve.
 //!
 //! Start reading at `namenode/mod.rs`, then `transfer/write.rs`.
 
@@ -21,7 +21,10 @@ mod leases;
 mod memory;
 mod namenode;
 mod namespace;
+mod open_file;
 mod pages;
+mod peers;
+mod pipeline;
 mod security;
 mod settings;
 mod tokens;
@@ -45,6 +48,6 @@ pub fn decode_anything(bytes: &[u8]) {
     let (path, query) = text.split_once('?').unwrap_or((&text, ""));
     if let Ok(call) = webhdfs::WebHdfsRequest::parse(path, query) {
         assert!(call.path.starts_with('/') && !call.path.contains("//"));
-        let _ = (call.number("offset"), call.flag("overwrite"));
+        let _ = (call.number("offset"), call.flag("overwrite"), call.attribute_change());
     }
 }

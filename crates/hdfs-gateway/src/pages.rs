@@ -17,6 +17,15 @@ pub fn daemon(
         modeler: service,
         attributes: [("Version".to_owned(), ozone_http::version().into())].into_iter().collect(),
     };
+    // Scripts and load balancers find the active NameNode by this.
+    let status = Bean {
+        name: "Hadoop:service=NameNode,name=NameNodeStatus".to_owned(),
+        modeler: service,
+        attributes: [("State", "active"), ("NNRole", "NameNode")]
+            .map(|(name, value)| (name.to_owned(), value.into()))
+            .into_iter()
+            .collect(),
+    };
     let check = move || {
         let client = client.clone();
         async move { client.om().check_leader().await }
@@ -25,7 +34,7 @@ pub fn daemon(
         title,
         conf: Arc::new(conf.clone()),
         registry: ozone_http::registry(service, &ozone_daemon::host_name()),
-        beans: Arc::new(move || vec![bean.clone()]),
+        beans: Arc::new(move || vec![bean.clone(), status.clone()]),
         readiness: ozone_http::health::shared_probe(check),
     }
 }

@@ -29,6 +29,7 @@ pub struct View {
     pub root: Option<(String, String)>,
     pub block_bytes: u64,
     pub fs: FsSettings,
+    pub lease_hard_limit: Duration,
 }
 
 impl View {
@@ -44,7 +45,16 @@ impl View {
             ozone_config::parse_size(&text).filter(|bytes| *bytes > 0 && bytes % (1 << 20) == 0);
         let block_bytes = block_bytes
             .with_context(|| format!("{BLOCK_SIZE} must be a multiple of 1MB, got '{text}'"))?;
-        Ok(Self { root, block_bytes, fs: FsSettings::load(conf)? })
+        Ok(Self {
+            root,
+            lease_hard_limit: conf.duration(
+                "ozonide.hdfs.lease.hard-limit",
+                Duration::from_mins(20),
+                Unit::Seconds,
+            )?,
+            block_bytes,
+            fs: FsSettings::load(conf)?,
+        })
     }
 }
 
@@ -56,7 +66,6 @@ pub struct Hdfs {
     pub is_colocated: bool,
     /// Datanodes, and so the gateways beside them, are reached by host name.
     pub uses_hostnames: bool,
-    pub lease_hard_limit: Duration,
     pub connections_max: usize,
     pub http: HttpSettings,
 }
@@ -90,11 +99,6 @@ impl Hdfs {
                 .filter(|host| !host.is_empty()),
             is_colocated: conf.boolean("ozonide.hdfs.colocated", false)?,
             uses_hostnames: conf.boolean("hdds.datanode.use.datanode.hostname", false)?,
-            lease_hard_limit: conf.duration(
-                "ozonide.hdfs.lease.hard-limit",
-                Duration::from_mins(20),
-                Unit::Seconds,
-            )?,
             connections_max: conf.integer("ozonide.hdfs.connections.max", 4_096)?,
             http: HttpSettings::read(conf, &keys)?,
         })

@@ -1,7 +1,7 @@
 //! Delegation tokens and block tokens of a secure cluster.
 //!
 //! A token's password is an HMAC of its identifier under a secret that all gateways share, so any of them accepts it without a
-//! lookup. The price is that a delegation token needs no renewal, and that only the gateway that cancels one rejects it.
+//! lookup. A delegation token therefore needs no renewal. Cancellations are kept by the Ozone Manager, or here if it is too old for that.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,11 +10,14 @@ use bytes::Bytes;
 use hadoop_auth::NameRules;
 use hadoop_auth::writable::{put_length, put_part, take_length, take_part};
 use hadoop_rpc::sasl::{InvalidToken, TokenOwner, TokenPasswords};
+use om_proto::extended::Extended;
+use om_proto::inode::{self, Query, Question};
 use ozone_daemon::now_ms;
 use parking_lot::Mutex;
-use ring::hmac;
+use ring::{digest, hmac};
 
 use crate::exception::{Class, Result};
+use crate::namespace::Namespace;
 use crate::proto::Token;
 
 /// Clients locate a block again when its token has expired.
@@ -26,6 +29,7 @@ const CANCELLED_MAX: usize = 1_000_000;
 pub enum Purpose {
     Delegation,
     Block,
+    Peer,
 }
 
 pub struct Tokens {
@@ -152,13 +156,49 @@ impl Tokens {
         }
     }
 
-    pub fn cancel(&self, token: &Token, user: &str) -> Result<()> {
+    /// A token as the Ozone Manager knows it.
+    fn record(&self, identifier: &[u8]) -> Result<inode::Token> {
+        let (Identifier { expiry, .. }, password) = self.current(identifier)?;
+        Ok(inode::Token {
+            digest: digest::digest(&digest::SHA256, &password).as_ref().to_vec(),
+            expiry,
+            now: 0,
+        })
+    }
+
+    /// Rejects a token that any gateway has cancelled.
+    pub async fn confirm(&self, identifier: &[u8], namespace: &Namespace) -> Result<()> {
+        let query = Query::new("", "", "", Question::IsCancelled(self.record(identifier)?));
+        match namespace.send(namespace.fs.client().read_inode(query)).await {
+            Ok(reply) if reply.is_cancelled => {
+                Err(Class::InvalidToken.with("The delegation token is cancelled"))
+            }
+            Err(error) if error.class != Class::Unsupported => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    pub async fn cancel(&self, token: &Token, namespace: &Namespace) -> Result<()> {
+        let expiry = self.check_canceller(token, namespace.user())?;
+        let request = Extended::CancelToken(self.record(&token.identifier)?).into_request();
+        match namespace.send(namespace.fs.client().om().submit(request)).await {
+            Err(error) if error.class == Class::Unsupported => self.cancel_here(token, expiry),
+            cancelled => cancelled.map(drop),
+        }
+    }
+
+    /// Returns the expiry.
+    fn check_canceller(&self, token: &Token, user: &str) -> Result<u64> {
         let identifier = self.verify(token)?;
         if identifier.renewer != user && self.short_name(&identifier.owner) != user {
             return Err(
                 Class::AccessControl.with(format!("{user} is not authorized to cancel the token"))
             );
         }
+        Ok(identifier.expiry)
+    }
+
+    fn cancel_here(&self, token: &Token, expiry: u64) -> Result<()> {
         let (mut cancelled, now) = (self.cancelled.lock(), now_ms());
         if cancelled.len() >= CANCELLED_MAX {
             cancelled.retain(|_, expiry| *expiry > now);
@@ -167,7 +207,7 @@ impl Tokens {
             return Err(Class::Io
                 .with(format!("This gateway already keeps {CANCELLED_MAX} cancelled tokens")));
         }
-        cancelled.insert(Bytes::copy_from_slice(&token.password), identifier.expiry);
+        cancelled.insert(Bytes::copy_from_slice(&token.password), expiry);
         Ok(())
     }
 }
@@ -213,8 +253,11 @@ mod tests {
         let tokens = gateway("secret", Duration::from_hours(1));
         let token = tokens.issue("kind", ("alice", None), "yarn");
         assert!(tokens.renew(&token, "yarn").unwrap() > now_ms());
-        assert!(tokens.renew(&token, "alice").is_err() && tokens.cancel(&token, "bob").is_err());
-        tokens.cancel(&token, "alice").unwrap();
+        assert!(
+            tokens.renew(&token, "alice").is_err()
+                && tokens.check_canceller(&token, "bob").is_err()
+        );
+        tokens.cancel_here(&token, tokens.check_canceller(&token, "alice").unwrap()).unwrap();
         assert!(tokens.find(&token.identifier).is_err());
     }
 }

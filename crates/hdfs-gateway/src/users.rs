@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use ozone_client::fs::OzoneFileSystem;
 use ozone_client::{OmAddress, OzoneClient};
@@ -22,7 +23,8 @@ pub struct Users {
     pub view: View,
     /// In a secure cluster.
     pub tokens: Option<Arc<Tokens>>,
-    known: Cache<String, Arc<Namespace>>,
+    known: Cache<String, Namespace>,
+    unsupported_at: Arc<AtomicU64>,
 }
 
 impl Users {
@@ -36,7 +38,13 @@ impl Users {
             &OmAddress::default(),
         )?;
         let tokens = security.map(|security| Arc::clone(&security.tokens));
-        let users = Self { client, view, tokens, known: Cache::new(USERS_CACHED_MAX) };
+        let users = Self {
+            client,
+            view,
+            tokens,
+            known: Cache::new(USERS_CACHED_MAX),
+            unsupported_at: Arc::default(),
+        };
         users.check_root();
         Ok(users)
     }
@@ -58,7 +66,7 @@ impl Users {
         });
     }
 
-    pub fn namespace(&self, user: &str) -> Arc<Namespace> {
+    pub fn namespace(&self, user: &str) -> Namespace {
         let Ok(namespace) = self.known.get_or_insert_with(user, || {
             let client = match self.tokens {
                 Some(_) => self.client.for_proxy_user(user),
@@ -67,7 +75,11 @@ impl Users {
             let root =
                 self.view.root.as_ref().map(|(volume, bucket)| (volume.as_str(), bucket.as_str()));
             let fs = OzoneFileSystem::with_client(client, self.view.fs.clone(), root);
-            Ok::<_, Infallible>(Arc::new(Namespace { fs, block_bytes: self.view.block_bytes }))
+            Ok::<_, Infallible>(Namespace::new(
+                fs,
+                self.view.block_bytes,
+                self.unsupported_at.clone(),
+            ))
         });
         namespace
     }

@@ -198,6 +198,7 @@ fn context(request: &Request<Bytes>, call: usize) -> CallContext {
     let address =
         said.and_then(|text| text.parse().ok()).unwrap_or_else(|| peer.ip().to_canonical());
     CallContext {
+        token: None,
         principal: user.clone(),
         user,
         proof: Proof::Claimed,

@@ -292,7 +292,9 @@ impl Transfer {
             let (modified, accessed) = (status.modification_time, status.access_time);
             target.system.set_times(&target.path, modified, accessed)?;
         }
-        if self.keep_mode {
+        // This is how a key without a mode is shown. Its copy must not become writable for everybody.
+        let is_placeholder = !source.system.is_local() && matches!(status.mode, 0o666 | 0o777);
+        if self.keep_mode && (target.system.is_local() || !is_placeholder) {
             target.system.set_mode(&target.path, status.mode)?;
         }
         if self.keep_attributes && !source.system.is_local() {

@@ -1,6 +1,5 @@
-//! Commands that change owners, permissions and replication. Ozone stores no POSIX owners or
-//! permissions for files: as with the Java client, changes are accepted and have no effect. Native
-//! ACLs are edited with `ozone sh`. Changing the replication factor rewrites the file's data.
+//! Commands that change owners, permissions and replication. Unless a bucket enforces permissions, changes to them are accepted and
+//! have no effect, as with the Java client. Changing the replication factor rewrites the file's data.
 
 use super::command_error::CommandError;
 use super::options::{Format, MANY};
@@ -138,12 +137,14 @@ impl Command for Chmod {
 pub struct Chown {
     recursive: bool,
     only_group: bool,
+    /// The new owner and group.
+    names: [Option<String>; 2],
 }
 
 impl Chown {
     /// `-chown`, or `-chgrp`.
     pub fn new(only_group: bool) -> Self {
-        Self { recursive: false, only_group }
+        Self { recursive: false, only_group, names: [None, None] }
     }
 }
 
@@ -160,9 +161,11 @@ impl Command for Chown {
                     "'{text}' does not match expected pattern for group"
                 )));
             }
+            self.names[1] = Some(given.to_owned());
             return Ok(());
         }
         let (owner, group) = given.split_once(':').unwrap_or((given, ""));
+        self.names = [owner, group].map(|name| (!name.is_empty()).then(|| name.to_owned()));
         if !allowed(owner) || !allowed(group) {
             return Err(CommandError::Illegal(format!(
                 "'{text}' does not match expected pattern for [owner][:group]."
@@ -177,13 +180,9 @@ impl Command for Chown {
     }
 
     fn path(&mut self, _shell: &mut Shell, item: &Item) -> Outcome {
-        if item.system.is_local() {
-            return Err(CommandError::Message(format!(
-                "changing ownership of '{}': use chown of the system for local files",
-                item.text
-            )));
-        }
-        Ok(())
+        item.system.set_owner(&item.path, self.names.clone()).map_err(|error| {
+            CommandError::Message(format!("changing ownership of '{}': {error}", item.text))
+        })
     }
 
     fn is_recursive(&self) -> bool {

@@ -297,14 +297,29 @@ impl System {
         }
     }
 
-    /// Sets the permission bits of a local file. On Ozone, which stores none, this does nothing.
+    /// Sets the permission bits. In a bucket that does not enforce them, this does nothing.
     ///
     /// # Errors
     /// See [`FsError`].
     pub fn set_mode(&self, path: &FsPath, mode: u16) -> Result<(), FsError> {
         match &self.kind {
             Kind::Local => local::set_mode(&path.path, mode),
-            Kind::Ozone { .. } => Ok(()),
+            Kind::Ozone { fs, runtime } => runtime.block_on(fs.set_mode(&path.path, mode)),
+        }
+    }
+
+    /// As [`Self::set_mode`], for the owner and the group of an Ozone file.
+    ///
+    /// # Errors
+    /// See [`FsError`].
+    pub fn set_owner(
+        &self,
+        path: &FsPath,
+        [user, group]: [Option<String>; 2],
+    ) -> Result<(), FsError> {
+        match &self.kind {
+            Kind::Local => Err(FsError::Io("use chown of the system for local files".to_owned())),
+            Kind::Ozone { fs, runtime } => runtime.block_on(fs.set_owner(&path.path, user, group)),
         }
     }
 

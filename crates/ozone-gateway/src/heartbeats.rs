@@ -25,7 +25,18 @@ pub struct Heartbeats {
 impl Heartbeats {
     /// For a gateway that serves its clients at `address`.
     pub fn start(om: &OmClient, kind: Kind, address: SocketAddr) -> Self {
-        let gateway = Gateway::new(kind, ozone_daemon::host_name(), address);
+        Self::advertising(om, kind, address, Vec::new())
+    }
+
+    /// As [`Self::start`], with what the other gateways of its kind need to know.
+    pub fn advertising(
+        om: &OmClient,
+        kind: Kind,
+        address: SocketAddr,
+        advertisement: Vec<u8>,
+    ) -> Self {
+        let mut gateway = Gateway::new(kind, ozone_daemon::host_name(), address);
+        gateway.advertisement = advertisement;
         let spawn =
             |target: &OmTarget| tokio::spawn(run(om.clone(), target.clone(), gateway.clone()));
         let tasks = om.targets().iter().map(spawn).map(AbortOnDropHandle::new).collect();

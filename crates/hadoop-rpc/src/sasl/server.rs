@@ -87,6 +87,8 @@ pub(crate) struct Proven {
     pub(crate) name: String,
     pub(crate) real_user: Option<String>,
     pub(crate) proof: Proof,
+    /// The identifier of the delegation token or shared key.
+    pub(crate) token: Option<Arc<[u8]>>,
     pub(crate) seal: Option<Seal>,
 }
 
@@ -188,7 +190,8 @@ impl Negotiation {
                 Ok((frames::message(SaslState::Challenge, Some(token)), None))
             }
             Step::Proven { name, seal } => {
-                let proven = Proven { name, real_user: None, proof: Proof::Kerberos, seal };
+                let proven =
+                    Proven { name, real_user: None, proof: Proof::Kerberos, token: None, seal };
                 Ok((frames::message(SaslState::Success, None), Some(proven)))
             }
         }
@@ -219,7 +222,7 @@ impl Negotiation {
         let password = hadoop_auth::digest::encode(&owner.password);
         let Accepted { answer, seal } = digest.accept(response, &password).map_err(to_failure)?;
         let TokenOwner { user: name, real_user, .. } = owner;
-        let proven = Proven { name, real_user, proof, seal };
+        let proven = Proven { name, real_user, proof, seal, token: Some(identifier.into()) };
         Ok((frames::message(SaslState::Success, Some(answer)), Some(proven)))
     }
 }

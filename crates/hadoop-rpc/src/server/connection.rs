@@ -376,6 +376,7 @@ impl Connection<'_> {
             user: peer.user.clone(),
             principal: peer.principal.clone(),
             proof: peer.proof,
+            token: peer.token.clone(),
             real_user: peer.real_user.clone(),
             remote: self.remote,
             remote_ip: self.remote_ip.clone(),

@@ -63,6 +63,8 @@ pub struct CallContext {
     pub principal: Arc<str>,
     /// How the caller was authenticated.
     pub proof: Proof,
+    /// The identifier of the delegation token with which the connection was opened.
+    pub token: Option<Arc<[u8]>>,
     /// The user who acts for `user`, if any.
     pub real_user: Option<Arc<str>>,
     /// The client's address.

@@ -149,6 +149,7 @@ pub struct Peer {
     pub real_user: Option<Arc<str>>,
     /// How the user was authenticated.
     pub proof: Proof,
+    pub token: Option<Arc<[u8]>>,
     /// Protocol that the context named; only used in messages.
     protocol: String,
 }
@@ -216,7 +217,7 @@ enum Sasl {
     /// Authentication is in progress.
     Negotiating(Box<Negotiation>),
     /// The client is authenticated, but has not yet sent its connection context.
-    Proven(Proven),
+    Proven(Box<Proven>),
 }
 
 impl Session {
@@ -351,14 +352,21 @@ impl Session {
         let real_user = info.real_user.filter(|real| !real.is_empty());
         let protocol = context.protocol.unwrap_or_default();
         let peer = match std::mem::replace(&mut self.sasl, Sasl::Over) {
-            Sasl::Proven(proven) => self.proven(proven, claimed, protocol)?,
+            Sasl::Proven(proven) => self.proven(*proven, claimed, protocol)?,
             _ => {
                 if let Some(real) = &real_user {
                     self.check_proxy((real, real), (&proxy_user::short(&claimed), &claimed))?;
                 }
                 let user: Arc<str> = claimed.into();
                 let real_user = real_user.map(Into::into);
-                Peer { principal: user.clone(), user, real_user, proof: Proof::Claimed, protocol }
+                Peer {
+                    principal: user.clone(),
+                    user,
+                    real_user,
+                    proof: Proof::Claimed,
+                    token: None,
+                    protocol,
+                }
             }
         };
         self.peer = Some(Arc::new(peer));
@@ -381,7 +389,7 @@ impl Session {
     /// Determines the identity of an authenticated connection. Kerberos and shared-key users may
     /// impersonate others if the proxy rules allow it; token users may not.
     fn proven(&self, proven: Proven, claimed: String, protocol: String) -> Result<Peer, Rejection> {
-        let Proven { name, real_user, proof, .. } = proven;
+        let Proven { name, real_user, proof, token, .. } = proven;
         let default = NameRules::default();
         let names = self.security.as_ref().map_or(&default, |security| &security.names);
         let short = |name: &str| {
@@ -410,6 +418,7 @@ impl Session {
             principal: principal.into(),
             real_user: real_user.map(|real| short(&real)).transpose()?.map(Into::into),
             proof,
+            token: token.filter(|_| proof == Proof::Token),
             protocol,
         })
     }
@@ -430,7 +439,7 @@ impl Session {
             let answer = response(&answer);
             let Some(mut proven) = proven else { return Ok(Inbound::Answer(answer)) };
             let seal = proven.seal.take();
-            self.sasl = Sasl::Proven(proven);
+            self.sasl = Sasl::Proven(proven.into());
             return Ok(match seal {
                 Some(seal) => Inbound::Protect(answer, seal),
                 None => Inbound::Answer(answer),

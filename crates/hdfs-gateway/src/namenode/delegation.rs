@@ -30,20 +30,16 @@ impl NamenodeCall<'_> {
         )
     }
 
-    pub(super) fn renew_token(&self, request: TokenMessage) -> Ready<Result<Number>> {
-        let expiry = self.tokens().and_then(|tokens| {
-            tokens.renew(&request.token.unwrap_or_default(), &self.context.user)
-        });
-        ready(expiry.map(|value| Number { value }))
+    pub(super) async fn renew_token(&self, request: TokenMessage) -> Result<Number> {
+        let (tokens, token) = (self.tokens()?, request.token.unwrap_or_default());
+        let value = tokens.renew(&token, &self.context.user)?;
+        tokens.confirm(&token.identifier, &self.namespace).await.map(|()| Number { value })
     }
 
-    pub(super) fn cancel_token(&self, request: TokenMessage) -> Ready<Result<Empty>> {
-        ready(
-            self.tokens()
-                .and_then(|tokens| {
-                    tokens.cancel(&request.token.unwrap_or_default(), &self.context.user)
-                })
-                .map(|()| Empty {}),
-        )
+    pub(super) async fn cancel_token(&self, request: TokenMessage) -> Result<Empty> {
+        self.tokens()?
+            .cancel(&request.token.unwrap_or_default(), &self.namespace)
+            .await
+            .map(|()| Empty {})
     }
 }

@@ -1,27 +1,39 @@
 //! The NameNode's `ClientProtocol`: which call goes where.
 
+mod attributes;
+mod changes;
 mod delegation;
 mod reads;
+mod snapshots;
 mod writes;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hadoop_rpc::server::{CallContext, Protocol, RpcError};
+use md5::{Digest, Md5};
+use om_proto::inode::CallOrigin;
 use prost::Message;
 use quick_cache::sync::Cache;
 
 use crate::exception::{Class, Result};
 use crate::gateway::Shared;
-use crate::namespace::Namespace;
+use crate::namespace::{Namespace, Path};
 
 pub const PROTOCOL: &str = "org.apache.hadoop.hdfs.protocol.ClientProtocol";
 const REPLIES_CACHED_MAX: usize = 16_384;
+const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Calls that must not take effect twice when a client retries them.
-const AT_MOST_ONCE: [&str; 9] = [
+const AT_MOST_ONCE: [&str; 13] = [
+    "truncate",
+    "concat",
+    "setXAttr",
+    "removeXAttr",
     "create",
     "append",
     "complete",
@@ -35,15 +47,39 @@ const AT_MOST_ONCE: [&str; 9] = [
 
 pub struct NameNode {
     shared: Arc<Shared>,
-    /// By user, client id and call id.
-    replies: Cache<(Arc<str>, [u8; 16], i32), Bytes>,
+    /// By their origin, also for the calls that are no single request to the Ozone Manager.
+    replies: Cache<u128, Bytes>,
+    /// When the delegation token of each connection was last found not to be cancelled.
+    confirmed: Cache<(SocketAddr, Arc<[u8]>), Instant>,
 }
 
 /// One call in progress.
 struct NamenodeCall<'a> {
     shared: &'a Shared,
     context: &'a CallContext,
-    namespace: Arc<Namespace>,
+    method: &'a str,
+    namespace: Namespace,
+}
+
+impl NamenodeCall<'_> {
+    async fn path(&self, text: &str) -> Result<Path> {
+        self.namespace.resolve(text).await
+    }
+}
+
+/// `None` for a client that does not count its retries: it may number the calls of each connection from the start.
+fn origin(context: &CallContext, method: &str, request: &[u8]) -> Option<CallOrigin> {
+    let parts = [
+        &context.client_id[..],
+        &context.call_id.to_be_bytes(),
+        context.user.as_bytes(),
+        &[0],
+        method.as_bytes(),
+        request,
+    ];
+    let digest = || parts.into_iter().fold(Md5::new(), Digest::chain_update).finalize();
+    (context.retry_count >= 0 && context.client_id != [0; 16])
+        .then(|| CallOrigin(u128::from_be_bytes(digest().into())))
 }
 
 macro_rules! calls {
@@ -84,8 +120,11 @@ calls! {
     "listEncryptionZones" => encryption_zones,
     "setSafeMode" => safe_mode,
     "getHAServiceState" => ha_state,
-    // Ozone has ACLs instead of modes and groups. As over ofs://, these only need the path to exist.
-    "setPermission" | "setOwner" | "checkAccess" | "getXAttrs" | "listXAttrs" => check_exists,
+    "checkAccess" => check_access,
+    "getXAttrs" | "listXAttrs" => xattrs,
+    "getSnapshotListing" => snapshots,
+    "getSnapshotDiffReport" => diff,
+    "getSnapshotDiffReportListing" => diff_listing,
     // An empty reply means no zone, no policy and no key.
     "getEZForPath" | "getErasureCodingPolicy" | "getErasureCodingPolicies" | "getStoragePolicies"
         | "getDataEncryptionKey" | "msync" | "reportBadBlocks" => nothing,
@@ -95,7 +134,9 @@ calls! {
     "create" => create,
     "append" => append,
     "addBlock" => add_block,
-    "abandonBlock" => abandon_block,
+    // A block is only a position in its file, and a pipeline only a list for the client.
+    "abandonBlock" | "updatePipeline" => nothing,
+    "getAdditionalDatanode" => additional_node,
     "updateBlockForPipeline" => update_block,
     "fsync" => fsync,
     "complete" => complete,
@@ -110,16 +151,41 @@ calls! {
     "createSnapshot" => create_snapshot,
     "renameSnapshot" => rename_snapshot,
     "deleteSnapshot" => delete_snapshot,
-    unsupported: "concat" "truncate" "createSymlink" "setQuota" "setStoragePolicy" "unsetStoragePolicy" "getStoragePolicy"
-        "satisfyStoragePolicy" "modifyAclEntries" "removeAclEntries" "removeDefaultAcl" "removeAcl" "setAcl" "setXAttr" "removeXAttr"
-        "allowSnapshot" "disallowSnapshot" "getSnapshotListing" "getSnapshotDiffReport" "getSnapshotDiffReportListing"
-        "createEncryptionZone" "setErasureCodingPolicy" "unsetErasureCodingPolicy" "getAdditionalDatanode" "updatePipeline"
-        "listCorruptFileBlocks" "listOpenFiles" "getBatchedListing"
+    "allowSnapshot" => allow_snapshot,
+    "truncate" => truncate,
+    "concat" => concat,
+    "setPermission" => set_permission,
+    "setOwner" => set_owner,
+    "setQuota" => set_quota,
+    "modifyAclEntries" | "removeAclEntries" | "removeDefaultAcl" | "removeAcl" | "setAcl" => edit_acl,
+    "setXAttr" => set_xattr,
+    "removeXAttr" => remove_xattr,
+    unsupported: "createSymlink" "setStoragePolicy" "unsetStoragePolicy" "getStoragePolicy" "satisfyStoragePolicy" "disallowSnapshot"
+        "createEncryptionZone" "setErasureCodingPolicy" "unsetErasureCodingPolicy" "listCorruptFileBlocks" "listOpenFiles"
+        "getBatchedListing"
 }
 
 impl NameNode {
     pub fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, replies: Cache::new(REPLIES_CACHED_MAX) }
+        Self {
+            shared,
+            replies: Cache::new(REPLIES_CACHED_MAX),
+            confirmed: Cache::new(REPLIES_CACHED_MAX),
+        }
+    }
+
+    async fn confirm_token(&self, context: &CallContext, namespace: &Namespace) -> Result<()> {
+        let Some((tokens, identifier)) =
+            self.shared.users.tokens.as_ref().zip(context.token.as_ref())
+        else {
+            return Ok(());
+        };
+        let connection = (context.remote, identifier.clone());
+        if self.confirmed.get(&connection).is_none_or(|at| at.elapsed() > TOKEN_CHECK_INTERVAL) {
+            Box::pin(tokens.confirm(identifier, namespace)).await?;
+            self.confirmed.insert(connection, Instant::now());
+        }
+        Ok(())
     }
 }
 
@@ -139,21 +205,16 @@ impl Protocol for NameNode {
         method: &str,
         request: Bytes,
     ) -> std::result::Result<Bytes, RpcError> {
-        let call = NamenodeCall {
-            shared: &self.shared,
-            context: &context,
-            namespace: self.shared.users.namespace(&context.user),
-        };
+        let origin =
+            AT_MOST_ONCE.contains(&method).then(|| origin(&context, method, &request)).flatten();
+        let mut namespace = self.shared.users.namespace(&context.user);
+        namespace.origin = origin;
+        self.confirm_token(&context, &namespace).await?;
+        let call = NamenodeCall { shared: &self.shared, context: &context, method, namespace };
         let work = call.dispatch(method, request)?;
-        let reply = if AT_MOST_ONCE.contains(&method) {
-            let id = (Arc::clone(&context.user), context.client_id, context.call_id);
-            if context.retry_count <= 0 {
-                // Some clients number the calls of each connection from the start.
-                self.replies.remove(&id);
-            }
-            self.replies.get_or_insert_async(&id, work).await
-        } else {
-            work.await
+        let reply = match origin {
+            Some(CallOrigin(id)) => self.replies.get_or_insert_async(&id, work).await,
+            None => work.await,
         };
         tracing::debug!(method, user = &*context.user, client = %context.remote, error = reply.as_ref().err().map(|it| &it.message), "call");
         Ok(reply?)

@@ -3,19 +3,22 @@
 use std::future::{Ready, ready};
 use std::net::SocketAddr;
 
-use ozone_client::fs::FileStatus;
+use om_proto::inode::Entry;
 
 use super::NamenodeCall;
 use crate::checksum;
-use crate::exception::{Class, Result};
-use crate::namespace::{Usage, normalize, split};
+use crate::exception::{Class, Result, found};
+use crate::namespace::{Path, join};
 use crate::proto::{
-    self, AclReply, DatanodesReply, DefaultsReply, Empty, Flag, ListingReply, ListingRequest,
-    LocationsReply, LocationsRequest, Number, Permission, QuotaUsageReply, SnapshottableReply,
-    StatsReply, StatusReply, SummaryReply, Text, ZonesReply,
+    self, DatanodesReply, DefaultsReply, Empty, Flag, ListingReply, ListingRequest, LocationsReply,
+    LocationsRequest, Number, Permission, QuotaUsageReply, StatsReply, StatusReply, SummaryReply,
+    Text, ZonesReply,
 };
 
 const SAFE_MODE_GET: u64 = 3;
+/// Positions in the mode, where Hadoop 2 looks, and in the flags of a status.
+const ACL_BIT: u32 = 12;
+const SNAPSHOTTABLE_FLAG: u32 = 3;
 const HA_ACTIVE: u64 = 1;
 
 impl NamenodeCall<'_> {
@@ -23,37 +26,37 @@ impl NamenodeCall<'_> {
         (&self.context.user, self.context.remote)
     }
 
-    /// `name` is empty unless the status is an entry of a directory.
-    pub(super) fn encode(&self, status: FileStatus, name: &str) -> proto::FileStatus {
-        let is_file = !status.is_directory;
+    pub(super) fn encode(&self, entry: Entry) -> proto::FileStatus {
+        let has_acl = u32::from(!entry.acl.is_empty());
         proto::FileStatus {
-            kind: if is_file { 2 } else { 1 },
-            name: name.to_owned().into(),
-            length: if is_file { status.length } else { 0 },
-            permission: Permission { mode: status.mode.into() },
-            owner: status.owner,
-            group: status.group,
-            modification_time: status.modification_time,
-            access_time: status.access_time,
-            replication: if is_file { status.replication } else { 0 },
-            block_size: if is_file { self.namespace.block_bytes } else { 0 },
+            file_id: self.namespace.file_id(&entry),
+            kind: if entry.is_directory { 1 } else { 2 },
+            name: entry.name.into(),
+            length: entry.length,
+            permission: Permission { mode: entry.mode | has_acl << ACL_BIT },
+            owner: entry.owner,
+            group: entry.group,
+            modification_time: entry.modification_time,
+            access_time: entry.access_time,
+            replication: entry.replication,
+            block_size: if entry.is_directory { 0 } else { self.namespace.block_bytes },
             locations: None,
-            file_id: None,
+            children: entry.children,
+            flags: has_acl | u32::from(entry.is_root) << SNAPSHOTTABLE_FLAG,
         }
     }
 
     pub(super) async fn file_info(&self, path: Text) -> Result<StatusReply> {
-        let status = self.namespace.find(&normalize(&path.text)?).await?;
-        Ok(StatusReply { status: status.map(|status| self.encode(status, "")) })
+        Ok(StatusReply { status: self.namespace.find(&path.text).await?.map(|it| self.encode(it)) })
     }
 
     pub(super) async fn located_file_info(&self, path: Text) -> Result<StatusReply> {
-        let path = normalize(&path.text)?;
-        let Some(found) = self.namespace.find(&path).await? else {
+        let path = self.path(&path.text).await?;
+        let Some(entry) = found(self.namespace.status(&path).await)? else {
             return Ok(StatusReply::default());
         };
-        let is_file = !found.is_directory;
-        let mut status = self.encode(found, "");
+        let is_file = !entry.is_directory;
+        let mut status = self.encode(entry);
         if is_file {
             let blocks = self.shared.blocks.locate(self.caller(), &path, 0, u64::MAX).await?;
             (status.length, status.locations) = (blocks.file_length, Some(blocks));
@@ -62,28 +65,22 @@ impl NamenodeCall<'_> {
     }
 
     pub(super) async fn listing(&self, request: ListingRequest) -> Result<ListingReply> {
-        let path = normalize(&request.path)?;
-        let listing = match self
-            .namespace
-            .list(&path, &String::from_utf8_lossy(&request.start_after))
-            .await
-        {
-            Err(error) if error.class == Class::FileNotFound => return Ok(ListingReply::default()),
-            listing => listing?,
+        let (path, after) =
+            (self.path(&request.path).await?, String::from_utf8_lossy(&request.start_after));
+        let Some(listing) = found(self.namespace.list(&path, &after).await)? else {
+            return Ok(ListingReply::default());
         };
         let own =
             request.needs_locations.then(|| self.shared.blocks.own_datanode(self.context.remote));
         let mut entries = Vec::with_capacity(listing.entries.len());
         for entry in listing.entries {
-            let locations = match own.as_ref().filter(|_| !entry.is_directory) {
-                Some(own) => Some(
-                    self.shared.blocks.outline(self.caller(), &entry.path, entry.length, own).await,
-                ),
-                None => None,
-            };
-            let name =
-                if entry.path == path { String::new() } else { split(&entry.path).1.to_owned() };
-            entries.push(proto::FileStatus { locations, ..self.encode(entry, &name) });
+            let mut locations = None;
+            if let Some(own) = own.as_ref().filter(|_| !entry.is_directory) {
+                let file = Path { text: join(&path.text, &entry.name), is_raw: false };
+                locations =
+                    Some(self.shared.blocks.outline(self.caller(), &file, entry.length, own).await);
+            }
+            entries.push(proto::FileStatus { locations, ..self.encode(entry) });
         }
         Ok(ListingReply {
             listing: Some(proto::listing_reply::Listing {
@@ -97,7 +94,7 @@ impl NamenodeCall<'_> {
         &self,
         request: LocationsRequest,
     ) -> Result<LocationsReply> {
-        let path = normalize(&request.path)?;
+        let path = self.path(&request.path).await?;
         Ok(LocationsReply {
             locations: self
                 .shared
@@ -108,19 +105,18 @@ impl NamenodeCall<'_> {
     }
 
     pub(super) async fn is_file_closed(&self, path: Text) -> Result<Flag> {
-        Ok(Flag { value: !self.namespace.open(&normalize(&path.text)?).await?.key().is_hsynced() })
+        Ok(Flag { value: !self.namespace.is_open(&self.path(&path.text).await?).await? })
     }
 
     pub(super) async fn content_summary(&self, path: Text) -> Result<SummaryReply> {
-        let Usage { summary, name_quota, space_quota } =
-            self.namespace.usage(&normalize(&path.text)?).await?;
+        let summary = self.namespace.summary(&self.path(&path.text).await?).await?;
         let summary = proto::summary_reply::Summary {
             length: summary.length,
             files: summary.files,
             directories: summary.directories,
-            quota: name_quota,
-            space_consumed: summary.disk_consumed,
-            space_quota,
+            quota: summary.name_quota,
+            space_consumed: summary.replicated_length,
+            space_quota: summary.space_quota,
         };
         Ok(SummaryReply { summary })
     }
@@ -144,8 +140,8 @@ impl NamenodeCall<'_> {
         })
     }
 
-    pub(super) async fn check_exists(&self, path: Text) -> Result<Empty> {
-        self.namespace.status(&normalize(&path.text)?).await.map(|_| Empty {})
+    async fn check_exists(&self, path: Text) -> Result<Empty> {
+        self.namespace.status(&self.path(&path.text).await?).await.map(|_| Empty {})
     }
 
     pub(super) async fn preferred_block_size(&self, path: Text) -> Result<Number> {
@@ -155,37 +151,6 @@ impl NamenodeCall<'_> {
     pub(super) async fn link_target(&self, path: Text) -> Result<Empty> {
         let message = format!("Path {} is not a symbolic link", path.text);
         self.check_exists(path).await.and(Err(Class::Io.with(message)))
-    }
-
-    pub(super) async fn acl_status(&self, path: Text) -> Result<AclReply> {
-        let FileStatus { owner, group, mode, .. } =
-            self.namespace.status(&normalize(&path.text)?).await?;
-        Ok(AclReply {
-            acl: proto::acl_reply::Acl {
-                owner,
-                group,
-                is_sticky: false,
-                permission: Permission { mode: mode.into() },
-            },
-        })
-    }
-
-    /// Clients put the trash of a path into the snapshottable directory above it, which is where Ozone has it.
-    pub(super) async fn snapshottable_directories(&self, _: Empty) -> Result<SnapshottableReply> {
-        let directories = self.namespace.buckets().await?.into_iter().map(|bucket| {
-            let path = bucket.path.clone();
-            let (parent, name) = split(&path);
-            let parent = if name.is_empty() { "" } else { parent };
-            proto::snapshottable_reply::Directory {
-                status: self.encode(bucket, name),
-                quota: 65_536,
-                count: 0,
-                parent: parent.to_owned().into(),
-            }
-        });
-        Ok(SnapshottableReply {
-            listing: proto::snapshottable_reply::Listing { directories: directories.collect() },
-        })
     }
 
     pub(super) async fn fs_stats(&self, _: Empty) -> Result<StatsReply> {
@@ -198,7 +163,7 @@ impl NamenodeCall<'_> {
         })
     }
 
-    pub(super) fn server_defaults(&self, _: Empty) -> Ready<Result<DefaultsReply>> {
+    pub(super) async fn server_defaults(&self, _: Empty) -> Result<DefaultsReply> {
         let defaults = proto::defaults_reply::Defaults {
             block_size: self.namespace.block_bytes,
             bytes_per_checksum: checksum::CHUNK_BYTES,
@@ -214,9 +179,9 @@ impl NamenodeCall<'_> {
                 .cast_unsigned()
                 .div_ceil(60_000),
             checksum_type: checksum::CRC32C,
-            has_trash_in_snapshottable_directories: true,
+            has_trash_in_snapshottable_directories: !self.namespace.has_trash_in_homes().await,
         };
-        ready(Ok(DefaultsReply { defaults }))
+        Ok(DefaultsReply { defaults })
     }
 
     pub(super) fn datanode_report(&self, kind: Number) -> Ready<Result<DatanodesReply>> {

@@ -1,221 +1,221 @@
-//! The calls that write files or change the namespace.
+//! The calls of a client that writes a file.
 
 use std::future::{Ready, ready};
 use std::sync::Arc;
 
-use ozone_client::fs::{CreateOptions, FileStatus};
-use ozone_client::key::KeyWriter;
-use ozone_daemon::now_ms;
+use om_proto::inode::{Create, Creation, Lease, Location};
+use ozone_client::fs::ResolvedPath;
 
 use super::NamenodeCall;
-use crate::exception::{Class, Exception, Result};
-use crate::leases::{Holder, SOFT_LIMIT};
-use crate::namespace::{being_written, normalize};
+use crate::exception::{Class, Result};
+use crate::leases::SOFT_LIMIT;
+use crate::namespace::{Opened, Path, being_written};
+use crate::open_file::{FileRef, Holder, OpenFile, Step};
 use crate::proto::{
-    self, AbandonBlockRequest, AddBlockRequest, AppendReply, AppendRequest, BlockGrant, BlockReply,
-    CompleteRequest, CreateRequest, DeleteRequest, Empty, Flag, FsyncRequest, MkdirsRequest,
-    RenameRequest, SetTimesRequest, SnapshotRequest, StatusReply, Text, UpdateBlockRequest,
+    self, AddBlockRequest, AdditionalNodeRequest, AppendReply, AppendRequest, Block, BlockReply,
+    CompleteRequest, CreateRequest, Datanode, Empty, Flag, FsyncRequest, StatusReply, Text,
+    UpdateBlockRequest,
 };
 
+const CREATE: u32 = 1;
 const OVERWRITE: u32 = 2;
+/// A client replaces failed nodes for as long as it gets new ones.
+const FAILED_NODES_MAX: usize = 100;
+/// For open files that only this gateway knows by an id.
+const LOCAL_IDS: std::ops::Range<u64> = 1 << 62..1 << 63;
 
 impl NamenodeCall<'_> {
     fn holder(&self, client: &str) -> Holder {
         Holder { user: Arc::clone(&self.context.user), client: client.to_owned() }
     }
 
-    /// Leases a file that was just opened to its client.
-    async fn lease(
-        &self,
-        client: &str,
-        path: &str,
-        writer: KeyWriter,
-        length: u64,
-    ) -> Result<proto::FileStatus> {
-        let now = now_ms().cast_signed();
-        let user = self.namespace.user();
-        let status = FileStatus {
-            length,
-            replication: writer.replication().required_nodes() as u32,
-            modification_time: now,
-            access_time: now,
-            mode: 0o666,
-            owner: user.to_owned(),
-            group: user.to_owned(),
-            ..FileStatus::default()
-        };
-        let id = self
-            .shared
-            .leases
-            .open(self.holder(client), path, self.shared.memory.upload(writer), length)
-            .await?;
-        Ok(proto::FileStatus { file_id: Some(id), ..self.encode(status, "") })
+    fn new_lease(&self, client: &str) -> Result<Lease> {
+        self.shared.leases.check_capacity()?;
+        Ok(Lease {
+            client: client.to_owned(),
+            hard_limit_ms: self.shared.users.view.lease_hard_limit.as_millis() as u64,
+            nonce: 0,
+        })
     }
 
-    /// The client's replication, block size and mode are ignored: the bucket decides.
+    /// Keeps a file that was just opened for its client.
+    async fn keep(&self, client: &str, path: Path, opened: Opened) -> Result<proto::FileStatus> {
+        let mut status = self.encode(opened.entry.clone());
+        if opened.leased.is_none() {
+            status.file_id = rand::random_range(LOCAL_IDS);
+        }
+        let reference = FileRef {
+            holder: self.holder(client),
+            id: status.file_id,
+            path: path.text,
+            leased: opened.leased.clone(),
+        };
+        let file = OpenFile::new(self.shared, reference, Some(opened));
+        if file.reference.leased.is_none() {
+            file.sync().await.map_err(|error| match error.class {
+                Class::Unsupported => Class::Io.with("Writing over hdfs:// requires ozone.fs.hsync.enabled and ozone.hbase.enhancements.allowed on the Ozone Managers"),
+                _ => error,
+            })?;
+        }
+        self.shared.leases.insert(file);
+        Ok(status)
+    }
+
+    /// The caller's open file, which it names by the path under which it opened it. Old clients send no id.
+    async fn held(&self, client: &str, path: &str, mut id: u64) -> Result<Arc<OpenFile>> {
+        let (holder, path, leases) =
+            (self.holder(client), self.namespace.resolve(path).await?, &self.shared.leases);
+        leases.renew(&holder);
+        if id == 0 {
+            id = match leases
+                .matching(|it, _| it.reference.path == path.text && it.reference.holder == holder)
+                .pop()
+            {
+                Some(file) => file.reference.id,
+                None => self.namespace.file_id(&self.namespace.status(&path).await?),
+            };
+        }
+        let leased = match self.namespace.fs.resolve_path(&path.text)? {
+            ResolvedPath::Key { volume, bucket, key, .. } => {
+                Some(Location { volume, bucket, path: key })
+            }
+            _ => None,
+        };
+        leases.file(self.shared, FileRef { holder, id, path: path.text, leased })
+    }
+
+    /// The client's replication and block size are ignored: the bucket decides.
     pub(super) async fn create(&self, request: CreateRequest) -> Result<StatusReply> {
-        let path = normalize(&request.path)?;
-        self.shared.leases.check_capacity()?;
-        let options = CreateOptions::new(request.flags & OVERWRITE != 0, request.creates_parents);
-        let writer = self.namespace.create(&path, options).await?;
-        Ok(StatusReply { status: Some(self.lease(&request.client, &path, writer, 0).await?) })
+        let path = self.namespace.resolve(&request.path).await?;
+        let create = Create {
+            creation: Some(Creation {
+                mode: request.masked.mode,
+                unmasked_mode: request.unmasked.map(|it| it.mode),
+                creates_parents: request.creates_parents,
+            }),
+            overwrites: request.flags & OVERWRITE != 0,
+            must_exist: request.flags & (CREATE | OVERWRITE) == OVERWRITE,
+            lease: Some(self.new_lease(&request.client)?),
+        };
+        let opened = self.namespace.create(&path, create).await?;
+        Ok(StatusReply { status: Some(self.keep(&request.client, path, opened).await?) })
     }
 
     /// The reply has no last block, so the client begins a new one.
     pub(super) async fn append(&self, request: AppendRequest) -> Result<AppendReply> {
-        let (path, leases) = (normalize(&request.path)?, &self.shared.leases);
-        leases.check_capacity()?;
-        // The Ozone Manager does not see renewals, and would hand over the file of a writer that is alive.
-        if !leases.matching(|file, age| file.path == path && age < SOFT_LIMIT).is_empty()
-            && self.namespace.open(&path).await?.key().is_hsynced()
-        {
-            return Err(being_written(&path));
-        }
-        let (writer, length) = self.namespace.append(&path).await?;
-        Ok(AppendReply { status: self.lease(&request.client, &path, writer, length).await? })
+        let path = self.namespace.resolve(&request.path).await?;
+        let check_unleased = async {
+            let writers = self
+                .shared
+                .leases
+                .matching(|file, age| file.reference.path == path.text && age < SOFT_LIMIT);
+            if !writers.is_empty() && self.namespace.is_open(&path).await? {
+                Err(being_written(&path.text))
+            } else {
+                Ok(())
+            }
+        };
+        let opened =
+            self.namespace.append(&path, self.new_lease(&request.client)?, check_unleased).await?;
+        Ok(AppendReply { status: self.keep(&request.client, path, opened).await? })
     }
 
     pub(super) async fn add_block(&self, request: AddBlockRequest) -> Result<BlockReply> {
-        let file = self.shared.leases.held(
-            &self.holder(&request.client),
-            &normalize(&request.path)?,
-            request.file_id(),
-        )?;
-        let block = file.add_block(request.previous.as_ref()).await?;
-        let grant = BlockGrant { file_id: Some(file.id), ..BlockGrant::default() };
-        let own = self.shared.blocks.own_datanode(self.context.remote);
+        let file = self.held(&request.client, &request.path, request.file_id()).await?;
+        let start =
+            file.run(self.shared, Step::AddBlock, request.previous.and_then(|it| it.end())).await?;
         Ok(BlockReply {
-            block: self.shared.blocks.located(block.id, (block.start, 0), vec![own], &grant),
+            block: self
+                .shared
+                .new_block(&file, start, self.context.remote, &request.excluded)
+                .await,
         })
     }
 
-    pub(super) async fn abandon_block(&self, request: AbandonBlockRequest) -> Result<Empty> {
-        let file = self.shared.leases.held(
-            &self.holder(&request.client),
-            &normalize(&request.path)?,
-            request.file_id(),
-        )?;
-        file.abandon_block(request.block.id).await.map(|()| Empty {})
+    /// A token for any gateway, or the reason why the pipeline has failed for good.
+    fn recover_block(
+        &self,
+        client: &str,
+        block: Block,
+        mut nodes: Vec<Datanode>,
+    ) -> Result<BlockReply> {
+        let holder = self.holder(client);
+        self.shared.leases.file(self.shared, block.file(holder.clone())?)?.check()?;
+        nodes.push(self.shared.alias(self.context.remote));
+        Ok(BlockReply { block: self.shared.writable(block, &holder, nodes, None) })
     }
 
-    /// The Go client calls this after each block. Pipelines are never recovered, so the block stays as it is.
+    /// The Go client calls this after each block too.
     pub(super) fn update_block(&self, request: UpdateBlockRequest) -> Ready<Result<BlockReply>> {
-        let own = vec![self.shared.blocks.own_datanode(self.context.remote)];
-        let block = self.shared.blocks.located(
-            request.block.id,
-            (0, request.block.length()),
-            own,
-            &BlockGrant::default(),
-        );
-        ready(Ok(BlockReply { block }))
+        let block =
+            Block { generation: request.block.generation.saturating_add(1), ..request.block };
+        ready(self.recover_block(&request.client, block, Vec::new()))
     }
 
+    pub(super) fn additional_node(
+        &self,
+        request: AdditionalNodeRequest,
+    ) -> Ready<Result<BlockReply>> {
+        ready(match request.failed.len() < FAILED_NODES_MAX {
+            true => self.recover_block(&request.client, request.block, request.nodes),
+            false => Err(Class::Io.with(format!(
+                "The data connection for {} has failed {FAILED_NODES_MAX} times",
+                request.path
+            ))),
+        })
+    }
+
+    /// What was acknowledged is durable already, so only `UPDATE_LENGTH` has work to do.
     pub(super) async fn fsync(&self, request: FsyncRequest) -> Result<Empty> {
-        let file = self.shared.leases.held(
-            &self.holder(&request.client),
-            &normalize(&request.path)?,
-            request.file_id(),
-        )?;
-        file.sync().await.map(|()| Empty {})
+        let file = self.held(&request.client, &request.path, request.file_id()).await?;
+        if request.last_block_length() >= 0 {
+            file.run(self.shared, Step::UpdateLength, None).await?;
+        }
+        file.check().map(|()| Empty {})
     }
 
     pub(super) async fn complete(&self, request: CompleteRequest) -> Result<Flag> {
-        let file = self.shared.leases.held(
-            &self.holder(&request.client),
-            &normalize(&request.path)?,
-            request.file_id(),
-        )?;
-        self.shared
-            .leases
-            .complete(&file, request.last.as_ref())
-            .await
-            .map(|()| Flag { value: true })
+        let file = self.held(&request.client, &request.path, request.file_id()).await?;
+        let length = request.last.and_then(|it| it.end());
+        let closed = file.run(self.shared, Step::Close, length).await;
+        self.shared.leases.forget(&file);
+        match closed {
+            Err(error)
+                if error.class == Class::LeaseExpired
+                    && self.is_complete(&file.reference, length).await =>
+            {
+                Ok(Flag { value: true })
+            }
+            closed => closed.map(|_| Flag { value: true }),
+        }
     }
 
-    pub(super) fn renew_lease(&self, client: Text) -> Ready<Result<Empty>> {
+    /// Whether an earlier attempt of this call has closed the file. HDFS also accepts a call for an empty file.
+    async fn is_complete(&self, file: &FileRef, length: Option<u64>) -> bool {
+        let text = self.namespace.path_of(file.id).await.unwrap_or_else(|_| file.path.clone());
+        self.namespace.file_status(&Path { text, is_raw: false }).await.is_ok_and(|it| {
+            let is_same = [0, file.id].contains(&self.namespace.file_id(&it))
+                && length.is_none_or(|length| length == it.length);
+            !LOCAL_IDS.contains(&file.id)
+                && is_same
+                && !it.is_open
+                && (self.context.retry_count > 0 || it.length == 0)
+        })
+    }
+
+    pub(super) async fn renew_lease(&self, client: Text) -> Result<Empty> {
         self.shared.leases.renew(&self.holder(&client.text));
-        ready(Ok(Empty {}))
+        self.namespace.renew_lease(&client.text).await.map(|()| Empty {})
     }
 
-    /// Goes through the Ozone Manager even for a writer at this gateway: it authorizes the call, and the path may have changed.
     pub(super) async fn recover_lease(&self, path: Text) -> Result<Flag> {
-        let path = normalize(&path.text)?;
-        let writers = self.shared.leases.matching(|file, _| file.path == path);
-        if self.namespace.open(&path).await?.key().is_hsynced() {
-            Box::pin(self.namespace.fs.recover_lease(&path, true))
-                .await
-                .map_err(Exception::at(&path))?;
+        let path = self.namespace.resolve(&path.text).await?;
+        let writers = self.shared.leases.matching(|file, _| {
+            file.reference.path == path.text && file.reference.leased.is_none()
+        });
+        if self.namespace.recover_lease(&path).await? {
             writers.iter().for_each(|file| self.shared.leases.forget(file));
         }
         Ok(Flag { value: true })
-    }
-
-    pub(super) async fn mkdirs(&self, request: MkdirsRequest) -> Result<Flag> {
-        self.namespace
-            .mkdirs(&normalize(&request.path)?, request.creates_parents)
-            .await
-            .map(|()| Flag { value: true })
-    }
-
-    pub(super) async fn rename(&self, request: RenameRequest) -> Result<Flag> {
-        Ok(Flag {
-            value: self
-                .namespace
-                .rename(&normalize(&request.from)?, &normalize(&request.to)?)
-                .await?,
-        })
-    }
-
-    pub(super) async fn rename_exactly(&self, request: RenameRequest) -> Result<Empty> {
-        self.namespace
-            .move_to(&normalize(&request.from)?, &normalize(&request.to)?, request.overwrites())
-            .await
-            .map(|()| Empty {})
-    }
-
-    pub(super) async fn delete(&self, request: DeleteRequest) -> Result<Flag> {
-        Ok(Flag {
-            value: self.namespace.delete(&normalize(&request.path)?, request.is_recursive).await?,
-        })
-    }
-
-    pub(super) async fn set_times(&self, request: SetTimesRequest) -> Result<Empty> {
-        self.namespace
-            .set_times(&normalize(&request.path)?, request.modification_time, request.access_time)
-            .await
-            .map(|()| Empty {})
-    }
-
-    /// Jobs raise the replication of their jars and ignore the result. A key keeps its replication config.
-    pub(super) async fn set_replication(&self, path: Text) -> Result<Flag> {
-        let found = self.namespace.find(&normalize(&path.text)?).await?;
-        Ok(Flag { value: found.is_some_and(|status| !status.is_directory) })
-    }
-
-    pub(super) async fn create_snapshot(&self, request: SnapshotRequest) -> Result<Text> {
-        Ok(Text {
-            text: self
-                .namespace
-                .create_snapshot(&normalize(&request.path)?, request.name.as_deref())
-                .await?,
-        })
-    }
-
-    pub(super) async fn rename_snapshot(&self, request: SnapshotRequest) -> Result<Empty> {
-        let new_name = request
-            .new_name
-            .as_deref()
-            .ok_or_else(|| Class::IllegalArgument.with("The new name is missing"))?;
-        self.namespace
-            .rename_snapshot(&normalize(&request.path)?, request.name(), new_name)
-            .await
-            .map(|()| Empty {})
-    }
-
-    pub(super) async fn delete_snapshot(&self, request: SnapshotRequest) -> Result<Empty> {
-        self.namespace
-            .delete_snapshot(&normalize(&request.path)?, request.name())
-            .await
-            .map(|()| Empty {})
     }
 }

@@ -168,6 +168,7 @@ async fn run_operations(
             Operation::Sasl => {
                 return Err(wire::invalid("a SASL handshake must begin its connection"));
             }
+            Operation::Transfer(request) => write::transfer(shared, &mut socket, request).await?,
             Operation::Write(request) => {
                 return Box::pin(write::block(shared, &mut socket, request)).await;
             }

@@ -14,7 +14,9 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::checksum;
-use crate::proto::{Checksum, ChecksumBlock, Empty, PacketHeader, ReadBlock, WriteBlock};
+use crate::proto::{
+    Checksum, ChecksumBlock, Empty, PacketHeader, ReadBlock, TransferBlock, WriteBlock,
+};
 
 pub const SUCCESS: i32 = 0;
 pub const ERROR: i32 = 1;
@@ -64,6 +66,7 @@ pub async fn send(to: &mut (impl AsyncWrite + Unpin), message: &impl Message) ->
 
 pub enum Operation {
     Write(WriteBlock),
+    Transfer(TransferBlock),
     Read(ReadBlock),
     Checksum(ChecksumBlock),
     /// The first message of a SASL handshake.
@@ -86,6 +89,7 @@ impl Operation {
         match from.read_u8().await? {
             80 => receive(from).await.map(Self::Write),
             81 => receive(from).await.map(Self::Read),
+            86 => receive(from).await.map(Self::Transfer),
             85 => receive(from).await.map(Self::Checksum),
             other => Err(invalid(format!("data transfer operation {other} is not supported"))),
         }

@@ -4,8 +4,10 @@
 //! together share one.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use prost::Message;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt};
@@ -14,11 +16,11 @@ use super::wire::{self, CHECKSUM_ERROR, ERROR, Packet, SUCCESS};
 use super::{STALL_TIMEOUT, Socket, reject, within};
 use crate::exception::{Class, Exception};
 use crate::gateway::Shared;
-use crate::leases::{OpenBlock, OpenFile};
-use crate::proto::{Checksum, OperationReply, PacketAck, WriteBlock};
+use crate::open_file::{Holder, OpenFile};
+use crate::proto::{BlockHeader, Checksum, OperationReply, PacketAck, TransferBlock, WriteBlock};
 
-/// `BlockConstructionStage.PIPELINE_SETUP_CREATE`.
-const CREATE: i32 = 6;
+/// `BlockConstructionStage.PIPELINE_CLOSE_RECOVERY`: all data of the block were acknowledged, and no packet follows.
+const CLOSE_RECOVERY: i32 = 5;
 const HEARTBEAT: i64 = -1;
 /// Half of the 80 packets that a client leaves unacknowledged, so that it sends during the hsync.
 const BATCH_PACKETS_MAX: usize = 40;
@@ -30,36 +32,81 @@ const LINGER: Duration = Duration::from_millis(20);
 struct Receiver<'a> {
     shared: &'a Shared,
     file: &'a OpenFile,
-    block: OpenBlock,
+    /// The offset of the block in the file.
+    start: u64,
+    /// An ack has a status for each.
+    nodes: usize,
+    is_attached: bool,
     checksum: Checksum,
     /// Sequence numbers.
     unacknowledged: Vec<i64>,
 }
 
+async fn accept(socket: &mut Socket) -> io::Result<()> {
+    wire::send(
+        socket,
+        &OperationReply {
+            status: SUCCESS,
+            first_bad_link: Some(String::new()),
+            ..OperationReply::default()
+        },
+    )
+    .await
+}
+
+fn file_of(shared: &Shared, header: &BlockHeader) -> Result<Arc<OpenFile>, Exception> {
+    let grant = shared.blocks.grant(header)?;
+    if grant.pool.as_ref() != Some(&header.block.pool) {
+        return Err(Class::InvalidToken.with("The block token is not for a write of this file"));
+    }
+    // HBase writes to all nodes of a pipeline at once. It then asks for one without this gateway.
+    if grant.gateway.is_some_and(|it| it != shared.instance) {
+        return Err(
+            Class::Io.with("This gateway takes the block only after its first node has failed")
+        );
+    }
+    shared.leases.file(
+        shared,
+        header
+            .block
+            .file(Holder { user: grant.user().into(), client: grant.client().to_owned() })?,
+    )
+}
+
+/// A client has the block copied to a new node of its pipeline. Every gateway has it already.
+pub async fn transfer(
+    shared: &Shared,
+    socket: &mut Socket,
+    request: TransferBlock,
+) -> io::Result<()> {
+    match shared.blocks.grant(&request.header.base) {
+        Ok(_) => accept(socket).await,
+        Err(error) => Err(reject(socket, error).await),
+    }
+}
+
+/// The file is resumed for the first packet: clients limit their recoveries from failed packets, but not from rejected connections.
 pub async fn block(shared: &Shared, socket: &mut Socket, request: WriteBlock) -> io::Result<()> {
-    let opened = async {
-        if request.stage != CREATE {
-            return Err(Class::Unsupported.with("The gateway does not recover write pipelines"));
-        }
-        let file = shared.leases.by_id(shared.blocks.grant(&request.header.base)?.file_id());
-        let file = file.ok_or_else(|| {
-            Class::LeaseExpired.with("The file is not open for writing at this gateway")
-        })?;
-        Ok((file.block(request.header.base.block.id).await?, file))
-    };
-    let (block, file) = match opened.await {
-        Ok(opened) => opened,
+    let file = &match file_of(shared, &request.header.base) {
+        Ok(file) => file,
         Err(error) => return Err(reject(socket, error).await),
     };
-    let reply = OperationReply {
-        status: SUCCESS,
-        first_bad_link: Some(String::new()),
-        ..OperationReply::default()
-    };
-    wire::send(socket, &reply).await?;
-    Receiver { shared, file: &file, block, checksum: request.checksum, unacknowledged: Vec::new() }
-        .run(socket)
-        .await
+    accept(socket).await?;
+    if request.stage == CLOSE_RECOVERY {
+        return Ok(());
+    }
+    let (start, nodes) = (request.header.base.block.start(), request.targets.len() + 1);
+    Receiver {
+        shared,
+        file,
+        start,
+        nodes,
+        is_attached: false,
+        checksum: request.checksum,
+        unacknowledged: Vec::new(),
+    }
+    .run(socket)
+    .await
 }
 
 /// Whether another packet has arrived or, after a full one, arrives soon.
@@ -83,8 +130,7 @@ impl Receiver<'_> {
                     .await);
             }
             if header.sequence != HEARTBEAT
-                && let Err(error) =
-                    self.file.write(self.block, header.offset.cast_unsigned(), packet.data).await
+                && let Err(error) = self.write(header.offset.cast_unsigned(), packet.data).await
             {
                 return Err(self.fail(socket, ERROR, error).await);
             }
@@ -93,19 +139,29 @@ impl Receiver<'_> {
             if may_wait && has_more(socket, length >= FULL_PACKET_BYTES && !header.syncs()).await {
                 continue;
             }
-            if let Err(error) = self.file.sync().await {
+            if self.unacknowledged.iter().any(|it| *it != HEARTBEAT)
+                && let Err(error) = self.file.sync().await
+            {
                 return Err(self.fail(socket, ERROR, error).await);
             }
             let acks = self
                 .unacknowledged
                 .drain(..)
-                .map(|sequence| PacketAck { sequence, statuses: vec![SUCCESS] });
+                .map(|sequence| PacketAck { sequence, statuses: vec![SUCCESS; self.nodes] });
             let acks: Vec<u8> = acks.flat_map(|ack| ack.encode_length_delimited_to_vec()).collect();
             within(STALL_TIMEOUT, socket.write_all(&acks)).await?;
             if header.is_last {
                 return Ok(());
             }
         }
+    }
+
+    async fn write(&mut self, offset: u64, data: Bytes) -> Result<(), Exception> {
+        let position = self.start.saturating_add(offset);
+        if !std::mem::replace(&mut self.is_attached, true) {
+            Box::pin(self.file.attach(self.shared, position)).await?;
+        }
+        self.file.write(position, data).await
     }
 
     /// Fails the oldest packet that has no ack.
@@ -117,6 +173,6 @@ impl Receiver<'_> {
             .find(|sequence| *sequence != HEARTBEAT)
             .unwrap_or(HEARTBEAT);
         let _ = wire::send(socket, &PacketAck { sequence, statuses: vec![status] }).await;
-        io::Error::other(format!("failed to write {}: {error}", self.file.path))
+        io::Error::other(format!("failed to write {}: {error}", self.file.reference.path))
     }
 }

@@ -43,7 +43,7 @@ fn decode(text: &str) -> Result<Token> {
 
 impl Server {
     /// `visitor` is who has passed SPNEGO. Without security, the name in the request is not verified.
-    pub(super) fn caller(
+    pub(super) async fn caller(
         &self,
         call: &WebHdfsRequest,
         head: &Parts,
@@ -53,8 +53,10 @@ impl Server {
         let user = match (&self.users.tokens, visitor) {
             (_, Some(visitor)) => visitor.name,
             (Some(tokens), None) => {
-                let owner = tokens.verify(&decode(call.required("delegation")?)?)?.owner;
-                return Ok(Caller { user: tokens.short_name(&owner), real_user: None, has_ticket });
+                let token = decode(call.required("delegation")?)?;
+                let user = tokens.short_name(&tokens.verify(&token)?.owner);
+                tokens.confirm(&token.identifier, &self.users.namespace(&user)).await?;
+                return Ok(Caller { user, real_user: None, has_ticket });
             }
             (None, None) => {
                 let missing =
@@ -74,13 +76,13 @@ impl Server {
     }
 
     /// `GET GETDELEGATIONTOKEN`, `PUT RENEWDELEGATIONTOKEN` and `PUT CANCELDELEGATIONTOKEN`.
-    pub(super) fn delegate(
+    pub(super) async fn delegate(
         &self,
         caller: &Caller,
         call: &WebHdfsRequest,
         head: &Parts,
     ) -> Result<Option<Value>> {
-        let tokens = self.users.tokens.as_ref();
+        let (tokens, namespace) = (self.users.tokens.as_ref(), self.users.namespace(&caller.user));
         match (call.operation.as_str(), tokens.filter(|_| caller.has_ticket)) {
             ("GETDELEGATIONTOKEN", None) if tokens.is_none() => Ok(Some(json!({ "Token": null }))),
             (_, None) => Err(Class::Io.with("Delegation tokens can be issued, renewed and cancelled only with Kerberos authentication")),
@@ -90,8 +92,12 @@ impl Server {
                 let token = tokens.issue(kind, (&caller.user, caller.real_user.as_deref()), renewer);
                 Ok(Some(json!({"Token": {"urlString": encode(&token)}})))
             }
-            ("RENEWDELEGATIONTOKEN", Some(tokens)) => Ok(Some(json!({"long": tokens.renew(&decode(call.required("token")?)?, &caller.user)?}))),
-            (_, Some(tokens)) => tokens.cancel(&decode(call.required("token")?)?, &caller.user).map(|()| None),
+            ("RENEWDELEGATIONTOKEN", Some(tokens)) => {
+                let token = decode(call.required("token")?)?;
+                let expiry = tokens.renew(&token, &caller.user)?;
+                tokens.confirm(&token.identifier, &namespace).await.map(|()| Some(json!({ "long": expiry })))
+            }
+            (_, Some(tokens)) => tokens.cancel(&decode(call.required("token")?)?, &namespace).await.map(|()| None),
         }
     }
 }

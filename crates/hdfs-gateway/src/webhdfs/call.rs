@@ -1,7 +1,5 @@
 //! The path and the parameters of a WebHDFS request.
 
-use std::collections::HashMap;
-
 use crate::exception::{Class, Exception, Result};
 use crate::namespace::normalize;
 
@@ -12,10 +10,10 @@ pub struct WebHdfsRequest {
     /// In capitals.
     pub operation: String,
     /// By their names in small letters. The first of a name counts, and an empty one is absent.
-    parameters: HashMap<String, String>,
+    parameters: Vec<(String, String)>,
 }
 
-fn invalid(name: &str, value: &str, expected: &str) -> Exception {
+pub fn invalid(name: &str, value: &str, expected: &str) -> Exception {
     Class::IllegalArgument.with(format!(
         "Invalid value for webhdfs parameter \"{name}\": '{value}' is not {expected}"
     ))
@@ -27,12 +25,9 @@ impl WebHdfsRequest {
         let path = percent_encoding::percent_decode_str(path.strip_prefix(PREFIX).unwrap_or(path))
             .decode_utf8();
         let path = path.map_err(|_| Class::InvalidPath.with("The path is not UTF-8"))?;
-        let mut parameters = HashMap::new();
-        for (name, value) in
-            form_urlencoded::parse(query.as_bytes()).filter(|(_, value)| !value.is_empty())
-        {
-            parameters.entry(name.to_ascii_lowercase()).or_insert_with(|| value.into_owned());
-        }
+        let pairs = form_urlencoded::parse(query.as_bytes()).filter(|(_, value)| !value.is_empty());
+        let parameters =
+            pairs.map(|(name, value)| (name.to_ascii_lowercase(), value.into_owned())).collect();
         let mut call = Self {
             path: normalize(&format!("/{}", path.trim_start_matches('/')))?,
             operation: String::new(),
@@ -43,7 +38,11 @@ impl WebHdfsRequest {
     }
 
     pub fn text(&self, name: &str) -> Option<&str> {
-        self.parameters.get(name).map(String::as_str)
+        self.all(name).next()
+    }
+
+    pub fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.parameters.iter().filter(move |it| it.0 == name).map(|it| &*it.1)
     }
 
     pub fn required(&self, name: &str) -> Result<&str> {
@@ -65,10 +64,10 @@ impl WebHdfsRequest {
             .transpose()
     }
 
-    /// Milliseconds since 1970; -1 leaves a time as it is.
-    pub fn time(&self, name: &str) -> Result<i64> {
-        self.text(name)
-            .map_or(Ok(-1), |value| value.parse().map_err(|_| invalid(name, value, "a number")))
+    pub fn signed(&self, name: &str, default: i64) -> Result<i64> {
+        self.text(name).map_or(Ok(default), |value| {
+            value.parse().map_err(|_| invalid(name, value, "a number"))
+        })
     }
 }
 

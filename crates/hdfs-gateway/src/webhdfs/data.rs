@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use om_proto::inode::{Create, Lease};
 use ozone_client::ClientError;
-use ozone_client::fs::CreateOptions;
 use ozone_gateway::Upload;
 use ozone_http::OverTls;
 use ozone_http::axum::body::Body;
@@ -14,13 +14,14 @@ use ozone_http::axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use super::call::PREFIX;
-use super::{WebHdfsRequest, json_response};
+use super::{Server, WebHdfsRequest, json_response};
 use crate::exception::{Class, Result};
 use crate::memory::Memory;
-use crate::namespace::Namespace;
+use crate::namespace::{Namespace, Opened, Path};
 
 /// An upload fails when its client sends nothing for this long.
 const STALL_TIMEOUT: Duration = Duration::from_mins(8);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The address by which the client knows this gateway.
 pub fn authority(head: &Parts) -> Result<&str> {
@@ -55,7 +56,7 @@ pub async fn open(
 ) -> Result<Response> {
     let (offset, length) =
         (call.number("offset")?.unwrap_or(0), call.number("length")?.unwrap_or(u64::MAX));
-    let file = namespace.open(&call.path).await?;
+    let file = namespace.open(&namespace.resolve(&call.path).await?).await?;
     if offset > file.length() {
         return Err(Class::EndOfFile.with(format!(
             "Offset {offset} is past the end of {}, at {}",
@@ -94,10 +95,49 @@ async fn copy(body: Body, writer: &mut Upload) -> Result<()> {
     }
 }
 
+fn upload(server: &Server, opened: Opened) -> Result<Upload> {
+    opened
+        .writer
+        .map(|it| server.memory.upload(it))
+        .ok_or_else(|| Class::Io.with("Another request has opened the file"))
+}
+
+async fn append(namespace: &Namespace, server: &Server, path: &Path, body: Body) -> Result<()> {
+    let client = format!("WebHDFS_{:x}", rand::random::<u64>());
+    let lease = Lease {
+        client: client.clone(),
+        hard_limit_ms: server.users.view.lease_hard_limit.as_millis() as u64,
+        nonce: 0,
+    };
+    let opened = namespace.append(path, lease, async { Ok(()) }).await?;
+    let (has_quota, mut writer) = (opened.space_quota.is_some(), upload(server, opened)?);
+    let write = async {
+        copy(body, &mut writer).await?;
+        writer.writer().finish_blocks().await?;
+        // No quota rejects the close of a leased file.
+        if has_quota { Ok(writer.hsync().await?) } else { Ok(()) }
+    };
+    let renew = async {
+        loop {
+            tokio::time::sleep(RENEWAL_INTERVAL).await;
+            let _ = namespace.renew_lease(&client).await;
+        }
+    };
+    let written: Result<()> = tokio::select! { it = write => it, never = renew => never };
+    if written.is_ok() {
+        return Ok(writer.close().await.map(drop)?);
+    }
+    // A lease recovery could close the file of whoever writes at this path now.
+    if let Err(error) = writer.abort_append().await {
+        tracing::warn!(path = path.text, %error, "failed to close a file after a failed append");
+    }
+    written
+}
+
 /// `CREATE` and `APPEND`. The data appear whole or not at all.
 pub async fn write(
     namespace: &Namespace,
-    memory: &Memory,
+    server: &Server,
     call: &WebHdfsRequest,
     head: &Parts,
     body: Body,
@@ -106,30 +146,18 @@ pub async fn write(
     if call.flag("data")? != Some(true) {
         return redirect(call, head);
     }
+    let path = &namespace.resolve(&call.path).await?;
     if call.operation == "APPEND" {
-        let mut writer = memory.upload(namespace.append(&call.path).await?.0);
-        let written = async {
-            copy(body, &mut writer).await?;
-            Ok(writer.writer().finish_blocks().await?)
-        };
-        if let Err(error) = written.await {
-            // Not a lease recovery, which would close the file of whoever writes at this path now.
-            if let Err(error) = writer.abort_append().await {
-                tracing::warn!(path = call.path, %error, "failed to close a file after a failed append");
-            }
-            return Err(error);
-        }
-        writer.close().await?;
-        return Ok(StatusCode::OK.into_response());
+        return append(namespace, server, path, body)
+            .await
+            .map(|()| StatusCode::OK.into_response());
     }
     let has_flag = call
         .text("createflag")
         .is_some_and(|flags| flags.to_ascii_lowercase().contains("overwrite"));
-    let options = CreateOptions::new(
-        has_flag || call.flag("overwrite")?.unwrap_or(false),
-        call.flag("createparent")?.unwrap_or(true),
-    );
-    let mut writer = memory.upload(namespace.create(&call.path, options).await?);
+    let overwrites = has_flag || call.flag("overwrite")?.unwrap_or(false);
+    let create = Create { creation: Some(call.creation(false)?), overwrites, ..Create::default() };
+    let mut writer = upload(server, namespace.create(path, create).await?)?;
     copy(body, &mut writer).await?;
     writer.close().await?;
     let location =

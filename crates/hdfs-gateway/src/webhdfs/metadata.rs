@@ -1,9 +1,7 @@
 //! The WebHDFS operations that take and return no file data.
 
-use std::sync::Arc;
-
 use futures_util::{StreamExt, stream};
-use ozone_client::fs::FileStatus;
+use om_proto::inode::{Access, Action, Entry, Owner, STICKY};
 use ozone_http::axum::body::Body;
 use ozone_http::axum::http::header;
 use ozone_http::axum::http::request::Parts;
@@ -11,14 +9,15 @@ use ozone_http::axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use super::WebHdfsRequest;
+use super::attributes::hex;
+use super::call::invalid;
 use crate::checksum;
 use crate::exception::{Class, Exception, Result};
-use crate::namespace::{Listing, Namespace, Usage, normalize, split};
+use crate::namespace::{Listing, Namespace, Path, split};
 
 const BLOCK_LOCATIONS_MAX: usize = 100_000;
 /// Operations of the specification that Ozone has nothing for, by the words in their names.
-const UNSUPPORTED: [&str; 9] =
-    ["CONCAT", "TRUNCATE", "SYMLINK", "ACL", "XATTR", "POLIC", "QUOTA", "SNAPSHOT", "ECCODECS"];
+const UNSUPPORTED: [&str; 5] = ["SYMLINK", "POLIC", "QUOTA", "SNAPSHOT", "ECCODECS"];
 
 /// Hadoop's client falls back to older operations after an `IllegalArgumentException`.
 fn unknown(method: &str, operation: &str) -> Exception {
@@ -31,34 +30,42 @@ fn unknown(method: &str, operation: &str) -> Exception {
     }
 }
 
-/// `listed` is the path of the request: the suffix of its own status is empty.
-fn status_json(namespace: &Namespace, status: &FileStatus, listed: &str) -> Value {
-    let of_file = |value: u64| if status.is_directory { 0 } else { value };
-    json!({
-        "pathSuffix": if status.path == listed { "" } else { split(&status.path).1 },
-        "type": if status.is_directory { "DIRECTORY" } else { "FILE" },
-        "length": of_file(status.length),
-        "owner": status.owner,
-        "group": status.group,
-        "permission": format!("{:o}", status.mode),
-        "accessTime": status.access_time,
-        "modificationTime": status.modification_time,
-        "blockSize": of_file(namespace.block_bytes),
-        "replication": of_file(status.replication.into()),
-    })
+fn status_json(namespace: &Namespace, entry: &Entry) -> Value {
+    let mut status = json!({
+        "pathSuffix": entry.name,
+        "type": if entry.is_directory { "DIRECTORY" } else { "FILE" },
+        "length": entry.length,
+        "owner": entry.owner,
+        "group": entry.group,
+        "permission": format!("{:o}", entry.mode),
+        "accessTime": entry.access_time,
+        "modificationTime": entry.modification_time,
+        "blockSize": if entry.is_directory { 0 } else { namespace.block_bytes },
+        "replication": entry.replication,
+        "fileId": namespace.file_id(entry).cast_signed(),
+        "childrenNum": entry.children.map_or(-1, i64::from),
+        "storagePolicy": 0,
+    });
+    for (flag, _) in [("aclBit", !entry.acl.is_empty()), ("snapshotEnabled", entry.is_root)]
+        .into_iter()
+        .filter(|it| it.1)
+    {
+        status[flag] = true.into();
+    }
+    status
 }
 
 /// `LISTSTATUS` has no pages, so it is streamed.
-pub async fn list(namespace: Arc<Namespace>, call: WebHdfsRequest) -> Result<Response> {
+pub async fn list(namespace: Namespace, call: WebHdfsRequest) -> Result<Response> {
     let filter = call.text("filter").map(glob::Pattern::new).transpose();
     let filter =
         filter.map_err(|error| Class::IllegalArgument.with(format!("Invalid filter: {error}")))?;
-    let first = namespace.list(&call.path, "").await?;
+    let path = namespace.resolve(&call.path).await?;
+    let first = namespace.list(&path, "").await?;
     let pages = stream::try_unfold(
         (Some(Ok(first)), ""),
         move |(next, mut separator): (Option<std::result::Result<Listing, String>>, _)| {
-            let (namespace, path, filter) =
-                (Arc::clone(&namespace), call.path.clone(), filter.clone());
+            let (namespace, path, filter) = (namespace.clone(), path.clone(), filter.clone());
             async move {
                 let page = match next {
                     None => return Ok::<_, Exception>(None),
@@ -67,16 +74,22 @@ pub async fn list(namespace: Arc<Namespace>, call: WebHdfsRequest) -> Result<Res
                 };
                 let mut text = String::new();
                 for entry in page.entries.iter().filter(|entry| {
-                    filter.as_ref().is_none_or(|it| it.matches(split(&entry.path).1))
+                    filter.as_ref().is_none_or(|it| {
+                        it.matches(if entry.name.is_empty() {
+                            split(&path.text).1
+                        } else {
+                            &entry.name
+                        })
+                    })
                 }) {
                     text += std::mem::replace(&mut separator, ",");
-                    text += &status_json(&namespace, entry, &path).to_string();
+                    text += &status_json(&namespace, entry).to_string();
                 }
                 let after = page
                     .entries
                     .last()
                     .filter(|_| page.has_more)
-                    .map(|last| Err(split(&last.path).1.to_owned()));
+                    .map(|last| Err(last.name.clone()));
                 Ok(Some((text, (after, separator))))
             }
         },
@@ -88,10 +101,11 @@ pub async fn list(namespace: Arc<Namespace>, call: WebHdfsRequest) -> Result<Res
 
 async fn block_locations(
     namespace: &Namespace,
+    path: &Path,
     call: &WebHdfsRequest,
     head: &Parts,
 ) -> Result<Value> {
-    let (file, size) = (namespace.open(&call.path).await?, namespace.block_bytes);
+    let (file, size) = (namespace.open(path).await?, namespace.block_bytes);
     let offset = call.number("offset")?.unwrap_or(0);
     let end =
         offset.saturating_add(call.number("length")?.unwrap_or(u64::MAX).max(1)).min(file.length());
@@ -107,9 +121,9 @@ async fn block_locations(
     Ok(json!({"BlockLocations": {"BlockLocation": blocks.collect::<Vec<_>>()}}))
 }
 
-async fn usage(namespace: &Namespace, call: &WebHdfsRequest) -> Result<Value> {
-    let Usage { summary, name_quota, space_quota } = namespace.usage(&call.path).await?;
-    let mut body = json!({"quota": name_quota, "spaceConsumed": summary.disk_consumed, "spaceQuota": space_quota, "typeQuota": {}});
+async fn usage(namespace: &Namespace, path: &Path, call: &WebHdfsRequest) -> Result<Value> {
+    let summary = namespace.summary(path).await?;
+    let mut body = json!({"quota": summary.name_quota, "spaceConsumed": summary.replicated_length, "spaceQuota": summary.space_quota, "typeQuota": {}});
     if call.operation == "GETQUOTAUSAGE" {
         body["fileAndDirectoryCount"] = (summary.files + summary.directories).into();
         return Ok(json!({ "QuotaUsage": body }));
@@ -127,28 +141,27 @@ pub async fn read(
     call: &WebHdfsRequest,
     head: &Parts,
 ) -> Result<Option<Value>> {
-    let path = &call.path;
+    let path = &namespace.resolve(&call.path).await?;
     Ok(Some(match call.operation.as_str() {
         "GETFILESTATUS" | "GETFILELINKSTATUS" => {
-            json!({"FileStatus": status_json(namespace, &namespace.status(path).await?, path)})
+            json!({"FileStatus": status_json(namespace, &namespace.status(path).await?)})
         }
         "LISTSTATUS_BATCH" => {
             let page = namespace.list(path, call.text("startafter").unwrap_or_default()).await?;
             let entries: Vec<Value> =
-                page.entries.iter().map(|entry| status_json(namespace, entry, path)).collect();
+                page.entries.iter().map(|entry| status_json(namespace, entry)).collect();
             let partial = json!({"FileStatuses": {"FileStatus": entries}});
             json!({"DirectoryListing": {"partialListing": partial, "remainingEntries": u8::from(page.has_more)}})
         }
-        "GETCONTENTSUMMARY" | "GETQUOTAUSAGE" => usage(namespace, call).await?,
-        "GETFILEBLOCKLOCATIONS" => block_locations(namespace, call, head).await?,
+        "GETCONTENTSUMMARY" | "GETQUOTAUSAGE" => usage(namespace, path, call).await?,
+        "GETFILEBLOCKLOCATIONS" => block_locations(namespace, path, call, head).await?,
         "GETFILECHECKSUM" => {
             let (algorithm, bytes) =
                 checksum::of_file(&namespace.open(path).await?, namespace.block_bytes).await?;
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            json!({"FileChecksum": {"algorithm": algorithm, "bytes": hex, "length": bytes.len()}})
+            json!({"FileChecksum": {"algorithm": algorithm, "bytes": hex(&bytes), "length": bytes.len()}})
         }
         "GETHOMEDIRECTORY" => json!({"Path": format!("/user/{}", namespace.user())}),
-        "GETTRASHROOT" => json!({"Path": namespace.trash_root(path)?}),
+        "GETTRASHROOT" => json!({"Path": namespace.trash_root(path).await?}),
         "GETSTATUS" => {
             let (capacity, used) = namespace.space().await?;
             json!({"FsStatus": {"capacity": capacity, "used": used, "remaining": capacity.saturating_sub(used)}})
@@ -159,17 +172,39 @@ pub async fn read(
             "trashInterval": namespace.fs.settings().trash_interval_ms.max(0).cast_unsigned().div_ceil(60_000),
         }}),
         "GETACLSTATUS" => {
-            let FileStatus { owner, group, mode, .. } = namespace.status(path).await?;
-            json!({"AclStatus": {"owner": owner, "group": group, "permission": format!("{mode:o}"), "stickyBit": false, "entries": []}})
+            let Entry { owner, group, mode, acl, .. } =
+                namespace.access(path, Access::default()).await?;
+            let (entries, is_sticky) =
+                (Vec::from_iter(acl.split_terminator(',')), mode & STICKY != 0);
+            json!({"AclStatus": {"owner": owner, "group": group, "permission": format!("{mode:o}"), "stickyBit": is_sticky, "entries": entries}})
         }
-        "GETXATTRS" => namespace.status(path).await.map(|_| json!({ "XAttrs": [] }))?,
-        "LISTXATTRS" => namespace.status(path).await.map(|_| json!({ "XAttrNames": "[]" }))?,
-        "CHECKACCESS" => return namespace.status(path).await.map(|_| None),
+        "GETXATTRS" => call.xattrs_json(namespace.xattrs(path, call.xattr_names()?).await?)?,
+        "LISTXATTRS" => {
+            let names: Value =
+                namespace.xattrs(path, Vec::new()).await?.into_iter().map(|it| it.name).collect();
+            json!({ "XAttrNames": names.to_string() })
+        }
+        "CHECKACCESS" => {
+            let symbol = call.text("fsaction").unwrap_or("---");
+            let access = Access::from_symbol(symbol)
+                .ok_or_else(|| invalid("fsaction", symbol, "like r-x"))?;
+            return namespace.access(path, access).await.map(|_| None);
+        }
+        "GETSNAPSHOTDIFF" => {
+            let [from, to] =
+                ["oldsnapshotname", "snapshotname"].map(|name| call.text(name).unwrap_or_default());
+            let entries = namespace.snapshot_diff(path, from, to).await?.into_iter().map(|it| {
+                let mut entry = json!({"type": it.kind().as_str_name(), "sourcePath": it.path});
+                it.target.into_iter().for_each(|target| entry["targetPath"] = target.into());
+                entry
+            });
+            json!({"SnapshotDiffReport": {"snapshotRoot": path.text, "fromSnapshot": from, "toSnapshot": to, "diffList": Vec::from_iter(entries)}})
+        }
         "GETLINKTARGET" => {
             return namespace
                 .status(path)
                 .await
-                .and(Err(Class::Io.with(format!("Path {path} is not a symbolic link"))));
+                .and(Err(Class::Io.with(format!("Path {} is not a symbolic link", path.text))));
         }
         other => return Err(unknown("GET", other)),
     }))
@@ -181,16 +216,19 @@ pub async fn change(
     method: &str,
     call: &WebHdfsRequest,
 ) -> Result<Option<Value>> {
-    let path = &call.path;
+    let path = &namespace.resolve(&call.path).await?;
     let boolean = |value: bool| Some(json!({ "boolean": value }));
     match (method, call.operation.as_str()) {
-        ("PUT", "MKDIRS") => namespace.mkdirs(path, true).await.map(|()| boolean(true)),
+        ("PUT", "MKDIRS") => {
+            namespace.mkdirs(path, call.creation(true)?).await.map(|()| boolean(true))
+        }
         ("PUT", "RENAME") => {
-            let to = normalize(call.required("destination")?)?;
+            let to = namespace.resolve(call.required("destination")?).await?;
             match call.text("renameoptions").map(str::to_ascii_uppercase) {
-                Some(options) => {
-                    namespace.move_to(path, &to, options.contains("OVERWRITE")).await.map(|()| None)
-                }
+                Some(options) => namespace
+                    .move_to(path, &to, options.contains("OVERWRITE"), options.contains("TO_TRASH"))
+                    .await
+                    .map(|()| None),
                 None => namespace.rename(path, &to).await.map(boolean),
             }
         }
@@ -198,14 +236,40 @@ pub async fn change(
             namespace.delete(path, call.flag("recursive")?.unwrap_or(false)).await.map(boolean)
         }
         ("PUT", "SETTIMES") => namespace
-            .set_times(path, call.time("modificationtime")?, call.time("accesstime")?)
+            .set_times(path, call.signed("modificationtime", -1)?, call.signed("accesstime", -1)?)
             .await
             .map(|()| None),
-        // As over ofs://, these have no effect.
-        ("PUT", "SETPERMISSION" | "SETOWNER") => namespace.status(path).await.map(|_| None),
-        ("PUT", "SETREPLICATION") => {
-            Ok(boolean(namespace.find(path).await?.is_some_and(|status| !status.is_directory)))
+        ("PUT", "SETPERMISSION") => namespace
+            .set_permission(path, Action::SetMode(call.mode("permission")?.unwrap_or(0o755)))
+            .await
+            .map(|()| None),
+        ("PUT", "SETOWNER") => {
+            match ["owner", "group"].map(|name| call.text(name).map(str::to_owned)) {
+                [None, None] => Err(Class::IllegalArgument.with("Both owner and group are empty.")),
+                [user, group] => namespace
+                    .set_permission(path, Action::SetOwner(Owner { user, group }))
+                    .await
+                    .map(|()| None),
+            }
         }
+        ("PUT", "SETREPLICATION") => namespace
+            .set_replication(path, call.number("replication")?.unwrap_or(3))
+            .await
+            .map(boolean),
+        ("PUT", "SETQUOTA") => {
+            let [names, bytes] =
+                ["namespacequota", "storagespacequota"].map(|name| call.signed(name, i64::MAX));
+            namespace.set_quota(path, names?, bytes?).await.map(|()| None)
+        }
+        ("POST", "TRUNCATE") => namespace
+            .truncate(path, call.required("newlength").and(call.signed("newlength", 0))?)
+            .await
+            .map(|()| boolean(true)),
+        ("POST", "CONCAT") => {
+            let sources = Vec::from_iter(call.required("sources")?.split(',').map(str::to_owned));
+            namespace.concat(&call.path, &sources).await.map(|()| None)
+        }
+        ("PUT", "ALLOWSNAPSHOT") => namespace.snapshottable(path).await.map(|_| None),
         ("PUT", "CREATESNAPSHOT") => Ok(Some(
             json!({"Path": namespace.create_snapshot(path, call.text("snapshotname")).await?}),
         )),
@@ -220,6 +284,9 @@ pub async fn change(
         ("DELETE", "DELETESNAPSHOT") => {
             namespace.delete_snapshot(path, call.required("snapshotname")?).await.map(|()| None)
         }
-        (_, other) => Err(unknown(method, other)),
+        (_, other) => match call.attribute_change()?.filter(|_| method == "PUT") {
+            Some(action) => namespace.change(path, action).await.map(|()| None),
+            None => Err(unknown(method, other)),
+        },
     }
 }

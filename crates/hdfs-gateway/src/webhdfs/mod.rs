@@ -1,5 +1,6 @@
 //! The WebHDFS REST API. The gateway carries all data itself, so a redirect leads back to it.
 
+mod attributes;
 mod auth;
 mod call;
 mod data;
@@ -111,8 +112,9 @@ impl Server {
             return Ok(StatusCode::OK.into_response());
         }
         let call = WebHdfsRequest::parse(head.uri.path(), head.uri.query().unwrap_or_default())?;
-        let caller = self.caller(&call, &head, visitor)?;
-        let namespace = self.users.namespace(&caller.user);
+        let caller = self.caller(&call, &head, visitor).await?;
+        let mut namespace = self.users.namespace(&caller.user);
+        namespace.counts_children = call.operation.contains("STATUS");
         let (method, operation) = (head.method.as_str(), call.operation.as_str());
         if !operation.ends_with("DELEGATIONTOKEN") {
             self.check_access(method, operation)?;
@@ -120,13 +122,13 @@ impl Server {
         let reply = match (method, operation) {
             ("GET", "GETDELEGATIONTOKEN")
             | ("PUT", "RENEWDELEGATIONTOKEN" | "CANCELDELEGATIONTOKEN") => {
-                self.delegate(&caller, &call, &head)?
+                self.delegate(&caller, &call, &head).await?
             }
             ("GET", "OPEN") => {
                 return Box::pin(data::open(&namespace, &self.memory, &call, &head)).await;
             }
             ("PUT", "CREATE") | ("POST", "APPEND") => {
-                return Box::pin(data::write(&namespace, &self.memory, &call, &head, body)).await;
+                return Box::pin(data::write(&namespace, self, &call, &head, body)).await;
             }
             ("GET", "LISTSTATUS") => return Box::pin(metadata::list(namespace, call)).await,
             ("GET", _) => Box::pin(metadata::read(&namespace, &call, &head)).await?,

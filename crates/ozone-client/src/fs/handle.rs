@@ -19,6 +19,7 @@ use crate::key::{Key, KeyReader, KeyWriter};
 pub struct FileHandle {
     client: OzoneClient,
     key: Arc<Key>,
+    object_id: u64,
 }
 
 impl OzoneFileSystem {
@@ -27,8 +28,8 @@ impl OzoneFileSystem {
     /// # Errors
     /// [`FsError::NotFound`], or see [`FsError`].
     pub async fn open_file(&self, path: &str) -> Result<FileHandle, FsError> {
-        let (key, _) = self.file(path).await?;
-        Ok(FileHandle { client: self.client.clone(), key: Arc::new(key) })
+        let (key, object_id) = self.file_with_id(path).await?;
+        Ok(FileHandle { client: self.client.clone(), key: Arc::new(key), object_id })
     }
 }
 
@@ -37,6 +38,11 @@ impl FileHandle {
     /// length.
     pub fn length(&self) -> u64 {
         self.key.summary.data_size
+    }
+
+    /// Returns the id that the file keeps when it is renamed.
+    pub fn object_id(&self) -> u64 {
+        self.object_id
     }
 
     /// Returns the file's key, with its metadata and block locations.

@@ -1,9 +1,9 @@
 //! Paged directory listings, and content summaries of directory trees.
 
-use om_proto::{BucketLayoutProto, ListStatusRequest, OmRequest, Status, Type};
+use om_proto::{BucketLayoutProto, KeyArgs, ListStatusRequest, OmRequest, Status, Type};
 
 use super::trash::TRASH;
-use super::{FileStatus, FsError, OzoneFileSystem, ResolvedPath, directory_of};
+use super::{FileStatus, FsError, OzoneFileSystem, ResolvedPath, basic, directory_of, modes};
 use crate::key::key_args;
 use crate::paging;
 use crate::usage::{PathKind, UsageError, UsageQuery};
@@ -158,10 +158,14 @@ impl OzoneFileSystem {
             // A link whose source bucket no longer exists is listed as empty.
             return if error.is_missing() { Ok(Page::default()) } else { Err(error) };
         }
+        let needs_modes = found.enforces_permissions();
         let request = |rows: u32| OmRequest {
-            cmd_type: Type::ListStatusLight.into(),
+            cmd_type: if needs_modes { Type::ListStatus } else { Type::ListStatusLight }.into(),
             list_status_request: Some(Box::new(ListStatusRequest {
-                key_args: key_args(volume, bucket, key),
+                key_args: KeyArgs {
+                    head_op: needs_modes.then_some(true),
+                    ..key_args(volume, bucket, key)
+                },
                 recursive: false,
                 start_key: start.map(paging::behind).unwrap_or_default(),
                 num_entries: rows.into(),
@@ -180,9 +184,20 @@ impl OzoneFileSystem {
         let statuses = response.list_status_light_response.unwrap_or_default().statuses;
         let mut entries = Vec::with_capacity(statuses.len());
         let mut next = None;
-        for status in statuses {
-            let is_directory = status.is_directory.unwrap_or_default();
-            let Some(info) = status.basic_key_info else { continue };
+        let light = statuses
+            .into_iter()
+            .map(|it| (it.is_directory(), it.block_size(), None, it.basic_key_info));
+        let full = response.list_status_response.unwrap_or_default().statuses.into_iter();
+        let full = full.map(|it| {
+            (
+                it.is_directory(),
+                it.block_size(),
+                modes::enforced(&found, it.key_info.as_ref()),
+                it.key_info.map(basic),
+            )
+        });
+        for (is_directory, block_size, permission, info) in light.chain(full) {
+            let Some(info) = info else { continue };
             let name = info.key_name.clone().unwrap_or_default();
             // Listing a file returns the file itself regardless of the start key, so skip the
             // repeat.
@@ -191,8 +206,10 @@ impl OzoneFileSystem {
             }
             let path = format!("{prefix}/{}", name.trim_end_matches('/'));
             next = Some(name);
-            let block_size = status.block_size.unwrap_or_default();
-            entries.push(FileStatus { path, ..self.shown(info, is_directory, block_size) });
+            entries.push(FileStatus {
+                path,
+                ..self.shown(info, is_directory, block_size).with_permission(permission)
+            });
         }
         // A short page does not mark the end of a listing. Only the listing of a file is known to
         // be complete.

@@ -15,6 +15,7 @@ mod exclusive;
 pub mod glob;
 mod handle;
 mod listing;
+mod modes;
 mod pattern;
 mod released;
 mod resolved_path;
@@ -38,6 +39,8 @@ pub use error::FsError;
 pub use exclusive::CreateOptions;
 pub use handle::{FileHandle, FileReader, FileWriter};
 pub use listing::{Page, Summary};
+#[doc(hidden)]
+pub use modes::TreePath;
 pub use released::Place;
 pub use resolved_path::ResolvedPath;
 pub use settings::FsSettings;
@@ -240,7 +243,7 @@ impl OzoneFileSystem {
                             found.creation_time,
                         ));
                     }
-                    self.key_status(&volume, &bucket, &key).await
+                    self.key_status(&found, &key).await
                 };
                 let found = status.await.map_err(|error: FsError| error.missing(path))?;
                 Ok(FileStatus { path: path.to_owned(), ..found })
@@ -295,16 +298,11 @@ impl OzoneFileSystem {
         }
     }
 
-    async fn key_status(
-        &self,
-        volume: &str,
-        bucket: &str,
-        key: &str,
-    ) -> Result<FileStatus, FsError> {
+    async fn key_status(&self, bucket: &Bucket, key: &str) -> Result<FileStatus, FsError> {
         let args = KeyArgs {
             sort_datanodes: Some(self.client.settings().topology_aware_read),
             latest_version_location: Some(true),
-            ..key_args(volume, bucket, key)
+            ..key_args(&bucket.volume, &bucket.name, key)
         };
         let request = OmRequest {
             cmd_type: Type::GetFileStatus.into(),
@@ -318,13 +316,14 @@ impl OzoneFileSystem {
             .ok_or(ClientError::Malformed("the status of the file"))?;
         let is_directory = status.is_directory.unwrap_or_default();
         let block_size = status.block_size.unwrap_or_default();
+        let permission = modes::enforced(bucket, status.key_info.as_ref());
         let Some(info) = status.key_info else {
             // The OM returns no key info for the root of a bucket. The Java client shows a
             // replication of 1 there.
             let shown = self.shown(BasicKeyInfo::default(), is_directory, block_size);
-            return Ok(FileStatus { replication: 1, ..shown });
+            return Ok(FileStatus { replication: 1, ..shown.with_permission(permission) });
         };
-        Ok(self.shown(basic(info), is_directory, block_size))
+        Ok(self.shown(basic(info), is_directory, block_size).with_permission(permission))
     }
 
     fn shown(&self, info: BasicKeyInfo, is_directory: bool, block_size: u64) -> FileStatus {
@@ -381,19 +380,24 @@ impl OzoneFileSystem {
     }
 
     async fn file(&self, path: &str) -> Result<(crate::key::Key, u64), FsError> {
+        let (found, _) = self.file_with_id(path).await?;
+        let length = found.summary.data_size;
+        Ok((found, length))
+    }
+
+    async fn file_with_id(&self, path: &str) -> Result<(crate::key::Key, u64), FsError> {
         let ResolvedPath::Key { volume, bucket, key, .. } = self.resolve_path(path)? else {
             return Err(FsError::NotFound(
                 "getBucket: Invalid argument: given bucket string is empty.".to_owned(),
             ));
         };
         self.bucket(&volume, &bucket).await?;
-        let found = self.client.key(&volume, &bucket, &key, false).await;
-        let found = found.map_err(|e| FsError::from(e).missing_with_status())?;
+        let found = self.client.key_with_id(&volume, &bucket, &key).await;
+        let (found, id) = found.map_err(|e| FsError::from(e).missing_with_status())?;
         if !found.summary.is_file {
             return Err(FsError::NotFound(format!("NOT_A_FILE: {key} is not a file.")));
         }
-        let length = found.summary.data_size;
-        Ok((found, length))
+        Ok((found, id))
     }
 }
 

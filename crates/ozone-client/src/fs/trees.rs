@@ -188,6 +188,13 @@ impl OzoneFileSystem {
         Ok(true)
     }
 
+    /// False also for a user who may not list them.
+    async fn has_snapshots(&self, bucket: &Bucket) -> bool {
+        let listed =
+            self.client.list_snapshots(&bucket.volume, &bucket.name, "", None, usize::MAX).await;
+        listed.is_ok_and(|all| all.iter().any(|it| it.is_active))
+    }
+
     pub(super) async fn delete_key(
         &self,
         path: &str,
@@ -254,6 +261,11 @@ impl OzoneFileSystem {
             let entries = self.list(path).await?;
             if !entries.is_empty() && !recursive {
                 return Err(FsError::NotEmpty(path.to_owned()));
+            }
+            if Box::pin(self.has_snapshots(bucket)).await {
+                return Err(FsError::Io(format!(
+                    "The directory {path} cannot be deleted since it is a bucket that has snapshots"
+                )));
             }
             if bucket.layout == BucketLayoutProto::FileSystemOptimized {
                 for entry in entries {

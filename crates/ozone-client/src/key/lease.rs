@@ -114,7 +114,7 @@ impl OzoneClient {
     /// Returns the file's blocks with their final lengths. The writer may have started one more
     /// block than its last hsync reported. That block counts only if the previous one is full,
     /// because after a failure it repeats data of the previous one.
-    async fn written_blocks(
+    pub(super) async fn written_blocks(
         &self,
         visible: &KeyInfo,
         open: &KeyInfo,

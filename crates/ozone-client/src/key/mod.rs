@@ -7,6 +7,7 @@ mod committed;
 mod encryption;
 mod extent;
 pub mod gdpr;
+mod inodes;
 mod lease;
 pub mod listing;
 pub mod many;
@@ -37,6 +38,8 @@ use om_proto::{
 pub use checksum::{Combine, FileChecksum};
 pub use encryption::Encryption;
 pub use extent::Extent;
+#[doc(hidden)]
+pub use inodes::OpenedFile;
 pub use parts::KeyPart;
 use parts::parts;
 pub use reader::KeyReader;
@@ -205,6 +208,18 @@ impl OzoneClient {
         refresh: bool,
     ) -> Result<Key, ClientError> {
         self.key_info(volume, bucket, key, None, refresh).await.map(Key::from_wire)
+    }
+
+    /// As [`Self::key`], with its object id.
+    pub(crate) async fn key_with_id(
+        &self,
+        volume: &str,
+        bucket: &str,
+        key: &str,
+    ) -> Result<(Key, u64), ClientError> {
+        let info = self.key_info(volume, bucket, key, None, false).await?;
+        let id = info.object_id();
+        Ok((Key::from_wire(info), id))
     }
 
     /// As [`Self::key`], from the Ozone Manager alone: a file that is open after an hsync may be longer.

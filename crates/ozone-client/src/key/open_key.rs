@@ -19,12 +19,13 @@ use om_proto::abort::OpenKeyId;
 use om_proto::{
     AllocateBlockRequest, CommitKeyRequest, CreateFileRequest, CreateFileResponse,
     CreateKeyRequest, KeyArgs, KeyInfo, KeyLocation, MultipartCommitUploadPartRequest, OmRequest,
-    Type,
+    Status, Type,
 };
 
 use super::abort::AbortOnDrop;
 use super::encryption::Cipher;
 use super::gdpr::Encryptor;
+use super::inodes::ATTEMPTS_MAX;
 use super::location;
 use super::retries::Retries;
 use super::small::Session;
@@ -64,6 +65,8 @@ pub(super) struct OpenKey {
     blocks_before_append: Option<usize>,
     /// Aborts the open key if the writer is dropped. It is removed when a commit is sent.
     abort: Option<Box<AbortOnDrop>>,
+    /// The id by which the file is found after a rename.
+    inode: Option<u64>,
 }
 
 /// The encryption that is applied to data before it is stored.
@@ -146,7 +149,7 @@ impl OzoneClient {
     }
 
     /// Builds the writer of a key from the OM's response to opening it.
-    async fn opened(
+    pub(super) async fn opened(
         &self,
         mut args: KeyArgs,
         metadata: BTreeMap<String, String>,
@@ -194,6 +197,7 @@ impl OzoneClient {
             retries: Retries::default(),
             synced_blocks: None,
             blocks_before_append: None,
+            inode: None,
         })
     }
 }
@@ -212,6 +216,50 @@ impl OpenKey {
     /// Makes `close` sync all blocks before the commit. Used when a rewrite replaces durable data.
     pub fn sync_before_commit(&mut self) {
         self.to_sync = Some(Vec::new());
+    }
+
+    pub fn following(self, inode: u64) -> Self {
+        Self { inode: Some(inode), ..self }
+    }
+
+    pub fn report_with_next_hsync(&mut self) {
+        self.synced_blocks = None;
+    }
+
+    pub async fn reserve_block(&mut self) -> Result<(), ClientError> {
+        if self.current.is_none() && self.reserved.is_empty() {
+            let location = Box::pin(self.next_location()).await?;
+            self.reserved.push_back(location);
+        }
+        Ok(())
+    }
+
+    /// After a rejection, takes the present name of the file for another attempt. No other file has this open key, so a request
+    /// under an old name changes nothing.
+    async fn follow_rename(
+        &mut self,
+        error: ClientError,
+        attempts: &mut u32,
+    ) -> Result<(), ClientError> {
+        use Status::{DirectoryNotFound, KeyNotFound, NotAFile, PermissionDenied, QuotaExceeded};
+        *attempts += 1;
+        let is_about_name = matches!(
+            error.status(),
+            Some(KeyNotFound | DirectoryNotFound | NotAFile | PermissionDenied | QuotaExceeded)
+        );
+        let Some(id) = self.inode.filter(|_| is_about_name && *attempts < ATTEMPTS_MAX) else {
+            return Err(error);
+        };
+        let name =
+            Box::pin(self.client.locate_inode(&self.args.volume_name, &self.args.bucket_name, id))
+                .await?
+                .path;
+        // It may have been renamed back meanwhile.
+        if std::mem::replace(&mut self.args.key_name, name) == self.args.key_name && *attempts > 2 {
+            Err(error)
+        } else {
+            Ok(())
+        }
     }
 
     /// Forgets all that an append has written. Returns `false` if this is none, or if readers may have seen its data.
@@ -266,7 +314,15 @@ impl OpenKey {
         }
         match self.abort.take() {
             Some(abort) => abort.unless_committed(self.commit()).await,
-            None => self.commit().await,
+            None => {
+                let mut attempts = 0;
+                loop {
+                    match self.commit().await {
+                        Err(error) => self.follow_rename(error, &mut attempts).await?,
+                        committed => return committed,
+                    }
+                }
+            }
         }
     }
 
@@ -340,7 +396,17 @@ impl OpenKey {
         if self.synced_blocks == Some(count) {
             return Ok(());
         }
-        self.blocks_before_append = None;
+        let (before_append, mut attempts) = (self.blocks_before_append.take(), 0);
+        while let Err(error) = self.report(current).await {
+            self.blocks_before_append =
+                before_append.filter(|_| error.status() == Some(Status::QuotaExceeded));
+            self.follow_rename(error, &mut attempts).await?;
+        }
+        (self.synced_blocks, self.blocks_before_append) = (Some(count), None);
+        Ok(())
+    }
+
+    async fn report(&mut self, current: Option<(BlockId, u64)>) -> Result<(), ClientError> {
         let blocks = || self.done.iter().chain(&current);
         let key_args = KeyArgs {
             data_size: Some(blocks().map(|(_, length)| length).sum()),
@@ -366,7 +432,6 @@ impl OpenKey {
             Some(abort) => abort.unless_committed(submit).await?,
             None => submit.await?,
         };
-        self.synced_blocks = Some(count);
         Ok(())
     }
 
@@ -426,11 +491,13 @@ impl OpenKey {
                 return Ok(location);
             }
         }
+        let mut attempts = 0;
         loop {
             match self.allocate().await {
                 // A Java SCM fails rather than allocate an excluded datanode.
                 Err(_) if self.exclude.tolerate_lag() => {}
                 Ok(location) if self.exclude_silent(&location) => {}
+                Err(error) => self.follow_rename(error, &mut attempts).await?,
                 allocated => return allocated,
             }
         }

@@ -351,6 +351,24 @@ impl KeyWriter {
         }
     }
 
+    /// Makes the next [`Self::hsync`] update the length that listings show. Otherwise only the first one in each block does.
+    pub fn report_with_next_hsync(&mut self) {
+        if let State::Open(key) = &mut self.0 {
+            key.report_with_next_hsync();
+        }
+    }
+
+    /// Allocates a block for the next write now, unless there is one.
+    ///
+    /// # Errors
+    /// A quota is full, the key is no longer open, or see [`ClientError`].
+    pub async fn reserve_block(&mut self) -> Result<(), ClientError> {
+        match &mut self.0 {
+            State::Open(key) => key.reserve_block().await,
+            State::Small(_) => Ok(()),
+        }
+    }
+
     /// The bytes that wait for their chunk or stripe to fill; 0 for a small key.
     pub fn gathered_bytes(&self) -> u64 {
         match &self.0 {

@@ -133,7 +133,7 @@ impl OmClient {
             loop {
                 sleep(PROBE_INTERVAL).await;
                 let Some(inner) = weak.upgrade() else { return };
-                if (Self { inner, s3: None, log_observer: None, disk_request: None })
+                if (Self { inner, s3: None, log_observer: None, disk_request: None, origin: None })
                     .follower_serves()
                     .await
                 {

@@ -37,6 +37,18 @@ pub(super) async fn observed(
 }
 
 impl OmClient {
+    /// The gateways that report to the Ozone Manager.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn list_gateways(&self) -> Result<Vec<Gateway>, ClientError> {
+        let reply =
+            self.ask_leader_as(Method { name: gateways::LIST, ..SUBMIT }, Bytes::new()).await?;
+        gateways::Gateways::decode(reply)
+            .map(|it| it.gateways)
+            .map_err(|_| ClientError::Malformed("the list of gateways"))
+    }
+
     /// Sends a gateway's heartbeat to one Ozone Manager, without retries.
     ///
     /// # Errors

@@ -20,6 +20,7 @@ use hdds_client::leader_search::{self, LeaderSearch};
 use om_proto::disks::CLIENT_SUFFIX;
 use om_proto::disks::DiskRequest;
 use om_proto::extended::{self, Extended};
+use om_proto::inode::CallOrigin;
 use om_proto::{
     OmRequest, OmResponse, ReadConsistencyHint, ReadConsistencyProto, S3Authentication, Status,
     Type,
@@ -110,6 +111,7 @@ pub struct OmClient {
     s3: Option<Arc<S3Authentication>>,
     log_observer: Option<LogObserver>,
     pub(crate) disk_request: Option<DiskRequest>,
+    origin: Option<CallOrigin>,
 }
 
 struct Inner {
@@ -179,7 +181,13 @@ impl OmClient {
             observer: RwLock::new(own.observer.read().clone()),
             pipeline_timeout: RwLock::new(*own.pipeline_timeout.read()),
         };
-        Self { inner: Arc::new(inner), s3: None, log_observer: None, disk_request: None }
+        Self {
+            inner: Arc::new(inner),
+            s3: None,
+            log_observer: None,
+            disk_request: None,
+            origin: None,
+        }
     }
 
     /// Checks that a leader responds within a second, for a gateway's readiness probe. Both results
@@ -201,6 +209,10 @@ impl OmClient {
             }
             Err(_) => Err("timed out waiting for an Ozone Manager leader".to_owned()),
         }
+    }
+
+    pub(crate) fn for_call(&self, origin: Option<CallOrigin>) -> Self {
+        Self { origin, ..self.clone() }
     }
 
     fn for_s3(&self, caller: S3Authentication) -> Self {
@@ -249,6 +261,7 @@ impl OmClient {
             s3: None,
             log_observer: None,
             disk_request: None,
+            origin: None,
         })
     }
 
@@ -344,6 +357,9 @@ impl OmClient {
         request.trace_id = Some(trace::current());
         request.client_id =
             [self.disk_request.map_or("", DiskRequest::prefix), &self.inner.name].concat();
+        if let Some(origin) = self.origin {
+            request.client_id.insert_str(0, &origin.to_string());
+        }
         request.version = Some(CLIENT_VERSION);
         if let Some(caller) = &self.s3 {
             request.s3_authentication = Some(Box::new(S3Authentication::clone(caller)));

@@ -56,6 +56,9 @@ pub enum BucketCommand {
     SetReplicationConfig(SetReplicationArgs),
     /// Convert existing keys to another replication config in the background (default: the bucket's)
     Convert(convert::ConvertArgs),
+    /// Enforce the owners, modes and POSIX ACLs of files, as HDFS does
+    #[command(subcommand)]
+    Permissions(PermissionsCommand),
     /// Set the KMS key that encrypts new keys of a bucket
     #[command(hide = true)]
     SetEncryptionKey(SetEncryptionKeyArgs),
@@ -168,6 +171,15 @@ pub struct SetEncryptionKeyArgs {
     key: Option<String>,
 }
 
+/// Subcommands of `permissions`.
+#[derive(Subcommand, Debug)]
+pub enum PermissionsCommand {
+    /// Let modes decide, for all files and directories that have one
+    Enable(AddressArg),
+    /// Return to Ozone's ACLs; the modes stay stored
+    Disable(AddressArg),
+}
+
 /// Options of `update`.
 #[derive(Args, Debug)]
 pub struct UpdateArgs {
@@ -194,6 +206,7 @@ pub fn run(session: &Session, command: BucketCommand) -> Result<(), Failure> {
         C::Clrquota(args) => clear_quota(session, &args),
         C::SetReplicationConfig(args) => set_replication(session, &args),
         C::Convert(args) => convert::run(session, &args),
+        C::Permissions(command) => permissions(session, &command),
         C::SetEncryptionKey(args) => set_encryption_key(session, &args),
         C::Update(args) => update(session, &args),
         C::Addacl(args) => acl::run(session, AclCommand::Add(args), Kind::Bucket),
@@ -363,6 +376,15 @@ fn set_encryption_key(session: &Session, args: &SetEncryptionKeyArgs) -> Result<
         find(&client, &address).await?;
         let (volume, bucket) = (&address.volume, &address.bucket);
         Ok(client.set_bucket_encryption_key(volume, bucket, args.key.clone()).await?)
+    })
+}
+
+fn permissions(session: &Session, command: &PermissionsCommand) -> Result<(), Failure> {
+    let (PermissionsCommand::Enable(at) | PermissionsCommand::Disable(at)) = command;
+    let ((client, address), is_enforced) =
+        (open(session, at)?, matches!(command, PermissionsCommand::Enable(_)));
+    session.block_on(async {
+        Ok(client.enforce_permissions(&address.volume, &address.bucket, is_enforced).await?)
     })
 }
 

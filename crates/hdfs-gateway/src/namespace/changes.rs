@@ -1,0 +1,214 @@
+//! The calls that change files and directories, where they need more than [`Namespace::change`].
+
+use om_proto::inode::{
+    Access, Action, Create, Creation, Delete, Entry, Lease, Location, Names, Query, Question,
+    Quota, Rename, Times,
+};
+use ozone_client::fs::CreateOptions;
+use ozone_client::key::{KeyWriter, OpenedFile};
+
+use super::{Namespace, Path, change_at, or_else};
+use crate::exception::{Class, Exception, Result, found};
+
+/// `dfs.replication.max`.
+const REPLICATION_MAX: u64 = 512;
+
+/// A file that was opened for writing.
+pub struct Opened {
+    pub entry: Entry,
+    /// `None` if another gateway has served the same call first.
+    pub writer: Option<KeyWriter>,
+    pub space_quota: Option<u64>,
+    /// Where the file is, if the Ozone Manager keeps its lease.
+    pub leased: Option<Location>,
+}
+
+impl Namespace {
+    pub async fn mkdirs(&self, path: &Path, creation: Creation) -> Result<()> {
+        let made = self.change(path, Action::MakeDirectory(creation)).await;
+        or_else(made, || self.fallback().mkdirs(&path.text, creation.creates_parents)).await
+    }
+
+    async fn open_for_writing(
+        &self,
+        path: &Path,
+        action: Action,
+        creates_bucket: bool,
+    ) -> Result<Opened> {
+        let found = self.in_tree(path, creates_bucket).await?;
+        let opened = self.fs.client().open_inode(
+            change_at(&found, path, action),
+            found.replication,
+            self.origin,
+        );
+        let OpenedFile { entry, writer, space_quota, .. } = self.send(opened).await?;
+        Ok(Opened { leased: entry.is_open.then_some(found.location), entry, writer, space_quota })
+    }
+
+    pub async fn create(&self, path: &Path, create: Create) -> Result<Opened> {
+        let options = CreateOptions::new(
+            create.overwrites,
+            create.creation.is_some_and(|it| it.creates_parents),
+        );
+        let opened = self.open_for_writing(path, Action::Create(create), options.parents).await;
+        or_else(opened, || self.fallback().create(&path.text, options)).await
+    }
+
+    /// `check_unleased` runs first if the Ozone Manager does not see renewals.
+    pub async fn append(
+        &self,
+        path: &Path,
+        lease: Lease,
+        check_unleased: impl Future<Output = Result<()>>,
+    ) -> Result<Opened> {
+        let opened = self.open_for_writing(path, Action::Append(lease), false).await;
+        let fallback = || async {
+            check_unleased.await?;
+            self.fallback().append(&path.text).await
+        };
+        or_else(opened, fallback).await
+    }
+
+    pub async fn renew_lease(&self, client: &str) -> Result<()> {
+        let renewal =
+            self.fs.client().read_inode(Query::new("", "", "", Question::Renew(client.to_owned())));
+        or_else(self.send(renewal).await.map(drop), || async { Ok(()) }).await
+    }
+
+    /// Returns whether the file was open.
+    pub async fn recover_lease(&self, path: &Path) -> Result<bool> {
+        if !self.is_open(path).await? {
+            return Ok(false);
+        }
+        Box::pin(self.fs.recover_lease(&path.text, true)).await.map_err(Exception::at(&path.text))
+    }
+
+    pub async fn is_open(&self, path: &Path) -> Result<bool> {
+        let entry = self.file_status(path).await?;
+        // The status of `ofs://` does not tell.
+        Ok(entry.is_open || entry.id == 0 && self.open(path).await?.key().is_hsynced())
+    }
+
+    /// The key name of `other`, which must be in the bucket of `path`.
+    async fn name_beside(&self, path: &Path, other: &Path) -> Result<String> {
+        let (own, found) =
+            (self.in_tree(path, false).await?.location, self.in_tree(other, false).await?.location);
+        match (own.volume, own.bucket) == (found.volume, found.bucket) {
+            true => Ok(found.path),
+            false => Err(Class::Unsupported
+                .with(format!("{} and {} are in different buckets", path.text, other.text))),
+        }
+    }
+
+    async fn send_rename(&self, from: &Path, to: &Path, rename: Rename) -> Result<()> {
+        let (rename, is_raw) =
+            (Rename { to: self.name_beside(from, to).await?, ..rename }, from.is_raw || to.is_raw);
+        self.change(&Path { is_raw, ..from.clone() }, Action::Rename(rename)).await
+    }
+
+    /// `FileSystem.rename`, which moves into an existing directory and reports most failures as `false`.
+    pub async fn rename(&self, from: &Path, to: &Path) -> Result<bool> {
+        match self.send_rename(from, to, Rename::default()).await {
+            Err(error)
+                if matches!(
+                    error.class,
+                    Class::FileNotFound | Class::FileAlreadyExists | Class::InvalidRename
+                ) =>
+            {
+                Ok(false)
+            }
+            renamed => {
+                or_else(renamed.map(|()| true), || self.fallback().rename(&from.text, &to.text))
+                    .await
+            }
+        }
+    }
+
+    /// `FileContext.rename`.
+    pub async fn move_to(
+        &self,
+        from: &Path,
+        to: &Path,
+        overwrites: bool,
+        is_to_trash: bool,
+    ) -> Result<()> {
+        let moved = self
+            .send_rename(
+                from,
+                to,
+                Rename { is_exact: true, overwrites, is_to_trash, ..Rename::default() },
+            )
+            .await;
+        or_else(moved, || self.fallback().move_to(&from.text, &to.text, overwrites)).await
+    }
+
+    pub async fn delete(&self, path: &Path, is_recursive: bool) -> Result<bool> {
+        let by_ofs = || async { Ok(Box::pin(self.fs.remove(&path.text, is_recursive)).await?) };
+        if self.fs.is_rooted() && self.fallback().bucket_at(&path.text).is_ok() {
+            return by_ofs().await;
+        }
+        let deleted = found(self.change(path, Action::Delete(Delete { is_recursive })).await);
+        or_else(deleted.map(|it| it.is_some()), by_ofs).await
+    }
+
+    pub async fn concat(&self, target: &str, sources: &[String]) -> Result<()> {
+        let (path, mut names) = (self.resolve(target).await?, Vec::new());
+        if sources.is_empty() {
+            return Err(Class::IllegalArgument.with("No sources given"));
+        }
+        for source in sources {
+            names.push(self.name_beside(&path, &self.resolve(source).await?).await?);
+        }
+        self.change(&path, Action::Concat(Names { names })).await
+    }
+
+    pub async fn truncate(&self, path: &Path, length: i64) -> Result<()> {
+        let negative = |_| {
+            Class::HadoopIllegalArgument
+                .with(format!("Cannot truncate to a negative file size: {length}."))
+        };
+        self.change(path, Action::Truncate(length.try_into().map_err(negative)?)).await
+    }
+
+    /// `chmod` and `chown`. Jobs call them on whatever they create, so they do nothing where no mode can be stored.
+    pub async fn set_permission(&self, path: &Path, action: Action) -> Result<()> {
+        or_else(self.change(path, action).await, || async { self.status(path).await.map(drop) })
+            .await
+    }
+
+    /// A negative time stays as it is.
+    pub async fn set_times(&self, path: &Path, modification: i64, access: i64) -> Result<()> {
+        let times =
+            Times { modification: modification.try_into().ok(), access: access.try_into().ok() };
+        or_else(self.change(path, Action::SetTimes(times)).await, || {
+            self.fallback().set_times(&path.text, modification, access)
+        })
+        .await
+    }
+
+    /// Jobs raise the replication of their jars and ignore the result. A key keeps its replication config.
+    pub async fn set_replication(&self, path: &Path, replication: u64) -> Result<bool> {
+        let limit = match replication {
+            0 => "is less than the required minimum of 1".to_owned(),
+            1..=REPLICATION_MAX => {
+                return Ok(found(self.access(path, Access::WRITE).await)?
+                    .is_some_and(|it| !it.is_directory));
+            }
+            _ => format!("exceeds maximum of {REPLICATION_MAX}"),
+        };
+        Err(Class::Io.with(format!(
+            "Requested replication factor of {replication} {limit} for {}",
+            path.text
+        )))
+    }
+
+    /// -1 clears a quota, and the largest number leaves it.
+    pub async fn set_quota(&self, path: &Path, names: i64, bytes: i64) -> Result<()> {
+        if names < -1 || bytes < -1 {
+            return Err(Class::IllegalArgument
+                .with(format!("Illegal value for nsQuota or ssQuota : {names} and {bytes}")));
+        }
+        let [names, bytes] = [names, bytes].map(|it| Some(it).filter(|it| *it != i64::MAX));
+        self.change(path, Action::SetQuota(Quota { names, bytes })).await
+    }
+}

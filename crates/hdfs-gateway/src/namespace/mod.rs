@@ -1,0 +1,125 @@
+//! The calls of a NameNode, for both gateways.
+//!
+//! In a FILE_SYSTEM_OPTIMIZED bucket each call is one request of [`om_proto::inode`], and the Ozone Manager knows HDFS's rules.
+//! Where that is unsupported, `fallback.rs` serves what `ofs://` can: volumes, LEGACY buckets, and older Ozone Managers.
+
+mod changes;
+mod fallback;
+mod path;
+mod reads;
+mod snapshots;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use om_proto::Status;
+use om_proto::inode::{Action, CallOrigin, Change, Location, Query, Question, Reply};
+use ozone_client::ClientError;
+use ozone_client::fs::{OzoneFileSystem, TreePath};
+use ozone_daemon::now_ms;
+
+pub use self::changes::Opened;
+use self::fallback::Fallback;
+pub use self::fallback::being_written;
+pub use self::path::{Path, file_id_of, join, normalize, object_id_of, split};
+pub use self::reads::Listing;
+use crate::exception::{Class, Exception, Result};
+
+/// An Ozone Manager that lacks the requests logs each of them, so they are tried only this often.
+const SUPPORT_CHECK_INTERVAL_MS: u64 = 2000;
+
+/// The files as one user sees them.
+#[derive(Clone)]
+pub struct Namespace {
+    pub fs: Arc<OzoneFileSystem>,
+    /// The block size that every file is reported with.
+    pub block_bytes: u64,
+    /// The client's call, if its one change must take effect only once.
+    pub origin: Option<CallOrigin>,
+    /// Whether the status of a directory has the number of its entries.
+    pub counts_children: bool,
+    /// When the Ozone Manager last lacked the requests, for all users.
+    unsupported_at: Arc<AtomicU64>,
+}
+
+/// Runs `fallback` if the result is that the call is unsupported.
+async fn or_else<T, F: Future<Output = Result<T>>>(
+    result: Result<T>,
+    fallback: impl FnOnce() -> F,
+) -> Result<T> {
+    match result {
+        Err(error) if error.class == Class::Unsupported => Box::pin(fallback()).await,
+        result => result,
+    }
+}
+
+impl Namespace {
+    pub fn new(fs: OzoneFileSystem, block_bytes: u64, unsupported_at: Arc<AtomicU64>) -> Self {
+        Self { fs: fs.into(), block_bytes, origin: None, counts_children: false, unsupported_at }
+    }
+
+    pub fn user(&self) -> &str {
+        self.fs.client().user()
+    }
+
+    fn fallback(&self) -> Fallback<'_> {
+        Fallback { fs: &self.fs }
+    }
+
+    /// Sends a request of [`om_proto::inode`].
+    pub async fn send<T>(
+        &self,
+        request: impl Future<Output = std::result::Result<T, ClientError>>,
+    ) -> Result<T> {
+        if now_ms().abs_diff(self.unsupported_at.load(Ordering::Relaxed))
+            < SUPPORT_CHECK_INTERVAL_MS
+        {
+            return Err(Class::Unsupported.with("This call requires that all Ozone Managers run this release of Ozonide, and that the upgrade is finalized"));
+        }
+        let result = Box::pin(request).await;
+        if result.as_ref().is_err_and(|error| error.status() == Some(Status::NotSupportedOperation))
+        {
+            self.unsupported_at.store(now_ms(), Ordering::Relaxed);
+        }
+        result.map_err(Exception::of_inode)
+    }
+
+    async fn in_tree(&self, path: &Path, creates_bucket: bool) -> Result<TreePath> {
+        match Box::pin(self.fs.tree_path(&path.text, creates_bucket)).await {
+            Ok(Some(found)) => Ok(found),
+            Err(error)
+                if !error.is_missing() && error.kind() != std::io::ErrorKind::InvalidInput =>
+            {
+                Err(error.into())
+            }
+            _ => Err(Class::Unsupported.with(format!(
+                "{} is not in a bucket with the layout FILE_SYSTEM_OPTIMIZED",
+                path.text
+            ))),
+        }
+    }
+
+    async fn query(&self, path: &Path, question: Question) -> Result<Reply> {
+        let Location { volume, bucket, path: name } = self.in_tree(path, false).await?.location;
+        let query = Query {
+            volume,
+            bucket,
+            path: name,
+            is_raw: path.is_raw,
+            counts_children: self.counts_children,
+            question: Some(question),
+        };
+        self.send(self.fs.client().read_inode(query)).await
+    }
+
+    pub async fn change(&self, path: &Path, action: Action) -> Result<()> {
+        let creates_bucket = matches!(&action, Action::MakeDirectory(it) if it.creates_parents);
+        let change = change_at(&self.in_tree(path, creates_bucket).await?, path, action);
+        self.send(self.fs.client().change_inode(&change, self.origin)).await
+    }
+}
+
+fn change_at(found: &TreePath, path: &Path, action: Action) -> Change {
+    let Location { volume, bucket, path: name } = &found.location;
+    Change { is_raw: path.is_raw, ..Change::new(volume, bucket, name, action) }
+}

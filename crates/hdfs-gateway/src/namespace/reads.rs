@@ -1,0 +1,115 @@
+//! The calls that change nothing.
+
+use om_proto::inode::{Access, Empty, Entry, Names, Question, Summary, Xattr};
+use ozone_client::fs::FileHandle;
+
+use super::path::RESERVED;
+use super::{Namespace, Path, normalize, or_else};
+use crate::exception::{Class, Exception, Result, found};
+
+pub struct Listing {
+    pub entries: Vec<Entry>,
+    pub has_more: bool,
+}
+
+impl Namespace {
+    async fn entry(&self, path: &Path, question: Question) -> Result<Entry> {
+        let entry = self.query(path, question).await.map(|mut reply| reply.entries.pop());
+        let entry = or_else(entry, || self.fallback().find(&path.text)).await;
+        found(entry)?.flatten().ok_or_else(|| Exception::not_found(&path.text))
+    }
+
+    pub async fn status(&self, path: &Path) -> Result<Entry> {
+        self.entry(path, Question::Status(Empty {})).await
+    }
+
+    /// `getFileInfo`, which also knows `/.reserved`.
+    pub async fn find(&self, text: &str) -> Result<Option<Entry>> {
+        match self.resolve(text).await {
+            Ok(path) => found(self.status(&path).await),
+            Err(error) if error.class != Class::InvalidPath => Err(error),
+            Err(_) => Ok((normalize(text)? == RESERVED).then(|| Entry {
+                is_directory: true,
+                mode: 0o1770,
+                ..Entry::default()
+            })),
+        }
+    }
+
+    /// The status, if the user has this access.
+    pub async fn access(&self, path: &Path, access: Access) -> Result<Entry> {
+        self.entry(path, Question::Access(access.bits())).await
+    }
+
+    /// The status of what must be a file.
+    pub async fn file_status(&self, path: &Path) -> Result<Entry> {
+        Some(self.access(path, Access::default()).await?)
+            .filter(|it| !it.is_directory)
+            .ok_or_else(|| Exception::not_a_file(&path.text))
+    }
+
+    /// The entries after the name `after`. A file lists itself.
+    pub async fn list(&self, path: &Path, after: &str) -> Result<Listing> {
+        let listing = self.query(path, Question::List(after.to_owned())).await;
+        let listing =
+            listing.map(|reply| Listing { entries: reply.entries, has_more: reply.has_more });
+        or_else(listing, || self.fallback().list(&path.text, after)).await
+    }
+
+    pub async fn open(&self, path: &Path) -> Result<FileHandle> {
+        match Box::pin(self.fs.open_file(&path.text)).await {
+            Ok(file) => Ok(file),
+            // The status tells in HDFS's words what is wrong with the path.
+            Err(error) => self.file_status(path).await.and(Err(error.into())),
+        }
+    }
+
+    pub async fn xattrs(&self, path: &Path, names: Vec<String>) -> Result<Vec<Xattr>> {
+        let wants_all = names.is_empty();
+        let xattrs =
+            self.query(path, Question::Xattrs(Names { names })).await.map(|reply| reply.xattrs);
+        let missing =
+            || Class::XattrNotFound.with("At least one of the attributes provided was not found.");
+        or_else(xattrs, || async {
+            self.status(path).await.and(wants_all.then(Vec::new).ok_or_else(missing))
+        })
+        .await
+    }
+
+    pub async fn summary(&self, path: &Path) -> Result<Summary> {
+        let summary = self
+            .query(path, Question::Summary(Empty {}))
+            .await
+            .map(|reply| reply.summary.unwrap_or_default());
+        or_else(summary, || self.fallback().summary(&path.text)).await
+    }
+
+    /// Capacity and used bytes: those of the root bucket's quota, if there is one.
+    pub async fn space(&self) -> Result<(u64, u64)> {
+        const UNLIMITED: u64 = i64::MAX.cast_unsigned();
+        let Ok((volume, bucket)) = self.fallback().bucket_at("/") else {
+            return Ok((UNLIMITED, 0));
+        };
+        let bucket = Box::pin(self.fs.client().bucket(&volume, &bucket)).await?;
+        Ok((
+            bucket.quota_in_bytes.try_into().unwrap_or(UNLIMITED),
+            bucket.used_bytes.try_into().unwrap_or(0),
+        ))
+    }
+
+    /// Otherwise it is at the top of each bucket, where modes would not let users create it.
+    pub async fn has_trash_in_homes(&self) -> bool {
+        Box::pin(self.fs.tree_path("/", false))
+            .await
+            .is_ok_and(|root| root.is_some_and(|it| it.is_enforced))
+    }
+
+    pub async fn trash_root(&self, path: &Path) -> Result<String> {
+        let root = if self.has_trash_in_homes().await {
+            None
+        } else {
+            self.fs.trash().root(&path.text)?
+        };
+        Ok(root.unwrap_or_else(|| format!("/user/{}/.Trash", self.user())))
+    }
+}

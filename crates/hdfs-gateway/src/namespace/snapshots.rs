@@ -1,0 +1,97 @@
+//! Snapshots. The snapshottable directories are the buckets.
+
+use std::io::ErrorKind;
+
+use om_proto::Status;
+use om_proto::inode::{CallOrigin, Diff, Difference, Entry, Question};
+use om_proto::snapshot::DIRECTORY;
+use ozone_client::{ClientError, OzoneClient};
+
+use super::fallback::entry_of;
+use super::{Namespace, Path, join};
+use crate::exception::{Class, Exception, Result};
+
+fn failed(error: ClientError) -> Exception {
+    match error.status() {
+        Some(Status::FileNotFound | Status::FileAlreadyExists | Status::InvalidSnapshotError) => {
+            Class::Snapshot.with(Exception::from(error).message)
+        }
+        _ => error.into(),
+    }
+}
+
+impl Namespace {
+    /// The paths and the status of the user's buckets.
+    pub async fn snapshottable_directories(&self) -> Result<Vec<(String, Entry)>> {
+        if !self.fs.is_rooted() {
+            return Ok(Vec::from_iter(self.find("/").await?.map(|root| ("/".to_owned(), root))));
+        }
+        let mut buckets = Vec::new();
+        for volume in Box::pin(self.fs.list("/")).await? {
+            match Box::pin(self.fs.list(&volume.path)).await {
+                Ok(found) => {
+                    buckets.extend(found.into_iter().map(|it| (it.path.clone(), entry_of(it, ""))))
+                }
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::NotFound | ErrorKind::PermissionDenied
+                    ) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(buckets)
+    }
+
+    /// The volume and the bucket, and a client whose snapshots may have HDFS's names.
+    pub async fn snapshottable(&self, path: &Path) -> Result<(String, String, OzoneClient)> {
+        self.status(path).await?;
+        let (volume, bucket) = self.fallback().bucket_at(&path.text)?;
+        Ok((
+            volume,
+            bucket,
+            self.fs.client().for_call(self.origin.unwrap_or_else(|| CallOrigin(rand::random()))),
+        ))
+    }
+
+    /// Returns the snapshot's path.
+    pub async fn create_snapshot(&self, path: &Path, name: Option<&str>) -> Result<String> {
+        let (volume, bucket, client) = self.snapshottable(path).await?;
+        let snapshot =
+            Box::pin(client.create_snapshot(&volume, &bucket, name)).await.map_err(failed)?;
+        Ok(join(&path.text, &format!("{DIRECTORY}/{}", snapshot.name)))
+    }
+
+    pub async fn rename_snapshot(&self, path: &Path, old: &str, new: &str) -> Result<()> {
+        let (volume, bucket, client) = self.snapshottable(path).await?;
+        Box::pin(client.rename_snapshot(&volume, &bucket, old, new)).await.map_err(failed)
+    }
+
+    pub async fn delete_snapshot(&self, path: &Path, name: &str) -> Result<()> {
+        let (volume, bucket, client) = self.snapshottable(path).await?;
+        Box::pin(client.delete_snapshot(&volume, &bucket, name)).await.map_err(failed)
+    }
+
+    pub async fn snapshots(&self, path: &Path) -> Result<Vec<Entry>> {
+        self.snapshottable(path).await?;
+        Ok(self.list(&Path { text: join(&path.text, DIRECTORY), is_raw: false }, "").await?.entries)
+    }
+
+    /// The empty name is the present state.
+    pub async fn snapshot_diff(
+        &self,
+        path: &Path,
+        from: &str,
+        to: &str,
+    ) -> Result<Vec<Difference>> {
+        match self
+            .query(path, Question::Diff(Diff { from: from.to_owned(), to: to.to_owned() }))
+            .await
+        {
+            Err(error) if error.class == Class::FileNotFound => {
+                self.status(path).await.and(Err(Class::Snapshot.with(error.message)))
+            }
+            reply => Ok(reply?.differences),
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! One file that is being written through this gateway.
+//!
+//! If the Ozone Manager keeps its lease, this is only a cache: whichever gateway the client turns to resumes the file behind all
+//! that was acknowledged, and the client sends the rest again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use om_proto::inode::{Location, Resume};
+use ozone_gateway::{CHECK_INTERVAL, Upload};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::exception::{Class, Exception, Result};
+use crate::gateway::Shared;
+use crate::namespace::{Opened, object_id_of};
+
+/// Below a space quota, the length is reported whenever the file has grown by this fraction of the quota.
+const QUOTA_REPORTS: u64 = 256;
+/// The client learns why its write has failed from its next calls.
+const FAILURE_LIFETIME: Duration = Duration::from_mins(1);
+/// The client may have closed the file at another gateway.
+const IDLE_LIFETIME: Duration = Duration::from_mins(10);
+
+/// Who writes: the user, and the name that the client object has chosen.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Holder {
+    pub user: Arc<str>,
+    pub client: String,
+}
+
+/// What any gateway needs to continue a file.
+#[derive(Clone, Debug)]
+pub struct FileRef {
+    pub holder: Holder,
+    pub id: u64,
+    /// When it was opened.
+    pub path: String,
+    /// Where it was then, if the Ozone Manager keeps its lease.
+    pub leased: Option<Location>,
+}
+
+pub struct OpenFile {
+    pub reference: FileRef,
+    /// Its data wait in this process until a stripe is full, so no other can continue it.
+    is_striped: bool,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// `None` until the file is resumed.
+    writer: Option<Upload>,
+    /// Why it cannot be.
+    failure: Option<Exception>,
+    length: u64,
+    is_synced: bool,
+    space_quota: Option<u64>,
+    /// The length that the Ozone Manager has checked against quotas.
+    reported: u64,
+    /// Since when the gateway has waited for the client.
+    idle_since: Instant,
+}
+
+impl State {
+    fn new(writer: Option<Upload>, length: u64, space_quota: Option<u64>) -> Self {
+        Self {
+            writer,
+            failure: None,
+            length,
+            is_synced: false,
+            space_quota,
+            reported: length,
+            idle_since: Instant::now(),
+        }
+    }
+}
+
+/// A request to the Ozone Manager, which shows whether this gateway still has the file.
+#[derive(Clone, Copy)]
+pub enum Step {
+    AddBlock,
+    UpdateLength,
+    Close,
+}
+
+impl OpenFile {
+    pub fn new(shared: &Shared, reference: FileRef, opened: Option<Opened>) -> Self {
+        let (writer, length, space_quota) =
+            opened.map(|it| (it.writer, it.entry.length, it.space_quota)).unwrap_or_default();
+        let writer = writer.map(|it| shared.memory.upload(it));
+        Self {
+            reference,
+            is_striped: writer.as_ref().is_some_and(Upload::is_striped),
+            state: State::new(writer, length, space_quota).into(),
+        }
+    }
+
+    pub fn is_resumable(&self) -> bool {
+        self.reference.leased.is_some() && !self.is_striped
+    }
+
+    fn lost(&self) -> Exception {
+        Class::LeaseExpired.with(format!(
+            "No lease on {}: it is not open for writing at this gateway",
+            self.reference.path
+        ))
+    }
+
+    /// Remembers an error that resuming would not help with.
+    fn note<T>(&self, state: &mut State, result: Result<T>) -> Result<T> {
+        state.idle_since = Instant::now();
+        if let Err(error) = &result
+            && (!self.is_resumable()
+                || error.class == Class::SpaceQuotaExceeded && state.writer.is_none())
+        {
+            state.failure.get_or_insert_with(|| error.clone());
+        }
+        result
+    }
+
+    /// Fails if the client cannot go on, at any gateway.
+    pub fn check(&self) -> Result<()> {
+        self.state.try_lock().ok().and_then(|it| it.failure.clone()).map_or(Ok(()), Err)
+    }
+
+    /// Resumes the file, unless this gateway has it with `length` bytes. Returns whether it did.
+    async fn hold(&self, shared: &Shared, state: &mut State, length: u64) -> Result<bool> {
+        state.failure.clone().map_or(Ok(()), Err)?;
+        if state.writer.is_some() && state.length >= length {
+            return Ok(false);
+        }
+        let FileRef { holder, id, leased, .. } = &self.reference;
+        let location =
+            leased.as_ref().filter(|_| self.is_resumable()).ok_or_else(|| self.lost())?;
+        let (namespace, resume) = (
+            shared.users.namespace(&holder.user),
+            Resume { client: holder.client.clone(), id: object_id_of(*id) },
+        );
+        let resumed = namespace
+            .send(namespace.fs.client().resume_inode(location, resume))
+            .await
+            .map_err(|error| match error.class {
+                Class::Unsupported => self.lost(),
+                Class::FileNotFound => Exception::not_found(&self.reference.path),
+                _ => error,
+            });
+        state.failure = resumed
+            .as_ref()
+            .err()
+            .filter(|it| matches!(it.class, Class::LeaseExpired | Class::FileNotFound))
+            .cloned();
+        let resumed = resumed?;
+        *state = State::new(
+            resumed.writer.map(|it| shared.memory.upload(it)),
+            resumed.entry.length,
+            resumed.space_quota,
+        );
+        shared.resumed_files.inc();
+        Ok(true)
+    }
+
+    /// Prepares for a data connection whose first packet begins at `position`.
+    pub async fn attach(&self, shared: &Shared, position: u64) -> Result<()> {
+        self.hold(shared, &mut *self.state.lock().await, position).await.map(drop)
+    }
+
+    /// Takes a step, if the file has the length that the client expects. Returns that length.
+    pub async fn run(&self, shared: &Shared, step: Step, expected: Option<u64>) -> Result<u64> {
+        let state = &mut *self.state.lock().await;
+        loop {
+            let is_resumed = self.hold(shared, state, expected.unwrap_or(0)).await?;
+            if let Some(expected) = expected.filter(|it| *it != state.length) {
+                return Err(Class::Io.with(format!(
+                    "{} has {} bytes, but its client has written {expected}",
+                    self.reference.path, state.length
+                )));
+            }
+            match self.take_step(state, step).await {
+                Err(error)
+                    if !is_resumed
+                        && self.is_resumable()
+                        && error.class != Class::SpaceQuotaExceeded =>
+                {
+                    state.writer = None
+                }
+                done => return self.note(state, done).map(|()| state.length),
+            }
+        }
+    }
+
+    async fn take_step(&self, state: &mut State, step: Step) -> Result<()> {
+        match step {
+            Step::AddBlock => Ok(state
+                .writer
+                .as_mut()
+                .ok_or_else(|| self.lost())?
+                .writer()
+                .reserve_block()
+                .await?),
+            Step::UpdateLength => self.hsync(state, true).await,
+            Step::Close => {
+                state.writer.take().ok_or_else(|| self.lost())?.close().await?;
+                state.failure = Some(self.lost());
+                Ok(())
+            }
+        }
+    }
+
+    /// Appends the bytes that are new. Clients send a partial chunk again after a flush, and whole packets after a failure.
+    pub async fn write(&self, position: u64, mut data: Bytes) -> Result<()> {
+        let state = &mut *self.state.lock().await;
+        let Some(known) = state.length.checked_sub(position) else {
+            return Err(
+                Class::Io.with(format!("A packet of {} is out of order", self.reference.path))
+            );
+        };
+        data.advance(data.len().min(usize::try_from(known).unwrap_or(usize::MAX)));
+        let written = async {
+            let (mut writer, count) =
+                (state.writer.take().ok_or_else(|| self.lost())?, data.len() as u64);
+            writer.note_wait(state.idle_since.elapsed()).await?;
+            writer.write(data).await?;
+            (state.writer, state.length) = (Some(writer), state.length + count);
+            state.is_synced &= count == 0;
+            Ok(())
+        };
+        let written = written.await;
+        self.note(state, written)
+    }
+
+    /// Makes the file and all its data durable and visible. As in HDFS, this does nothing for an erasure-coded file.
+    pub async fn sync(&self) -> Result<()> {
+        let state = &mut *self.state.lock().await;
+        let reports = state
+            .space_quota
+            .is_some_and(|quota| state.length - state.reported > quota / QUOTA_REPORTS);
+        let synced = self.hsync(state, reports).await;
+        self.note(state, synced)
+    }
+
+    async fn hsync(&self, state: &mut State, reports: bool) -> Result<()> {
+        let mut writer = state.writer.take().ok_or_else(|| self.lost())?;
+        if reports {
+            writer.writer().report_with_next_hsync();
+            state.reported = state.length;
+        }
+        if (reports || !state.is_synced) && !self.is_striped {
+            writer.hsync().await?;
+        }
+        (state.writer, state.is_synced) = (Some(writer), true);
+        Ok(())
+    }
+
+    /// Whether it holds a share of the budget while it waits for its client.
+    pub fn is_idle_with_memory(&self) -> bool {
+        self.state.try_lock().is_ok_and(|it| {
+            it.writer.as_ref().is_some_and(Upload::holds_memory)
+                && it.idle_since.elapsed() >= CHECK_INTERVAL
+        })
+    }
+
+    /// Whether nothing is lost by forgetting it.
+    pub fn is_disposable(&self) -> bool {
+        self.state.try_lock().is_ok_and(|it| match it.writer {
+            Some(_) => self.is_resumable() && it.idle_since.elapsed() > IDLE_LIFETIME,
+            None => it.idle_since.elapsed() > FAILURE_LIFETIME,
+        })
+    }
+
+    /// Writes out what an idle client has left in memory, as far as the budget needs it.
+    pub async fn release_memory(&self) {
+        let mut state = self.state.lock().await;
+        let Some(mut writer) = state.writer.take() else { return };
+        match writer.note_wait(state.idle_since.elapsed()).await {
+            Ok(()) => (state.writer, state.idle_since) = (Some(writer), Instant::now()),
+            Err(error) => {
+                tracing::warn!(path = self.reference.path, %error, "failed to write the data of an idle client")
+            }
+        }
+    }
+
+    /// Closes the file without its client, with the data that has arrived. An erasure-coded file has promised nothing, and gets none.
+    pub async fn revoke(&self) {
+        let state = &mut *self.state.lock().await;
+        state.writer.take_if(|_| self.is_striped);
+        if state.writer.is_some()
+            && let Err(error) = self.take_step(state, Step::Close).await
+        {
+            tracing::warn!(path = self.reference.path, %error, "failed to close a file whose lease has ended");
+        }
+    }
+}

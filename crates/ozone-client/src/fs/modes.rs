@@ -1,0 +1,127 @@
+//! The owners, groups and modes of FILE_SYSTEM_OPTIMIZED buckets. Unless a bucket enforces them, `ofs://` ignores them as Java's does.
+
+use hdds_types::ReplicationConfig;
+use om_proto::inode::{Action, Change, Location, Owner, Permission, property};
+use om_proto::{BucketLayoutProto, KeyInfo};
+
+use super::{FileStatus, FsError, OzoneFileSystem, ResolvedPath};
+use crate::{Bucket, ClientError, OzoneClient};
+
+/// A path in a FILE_SYSTEM_OPTIMIZED bucket.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TreePath {
+    /// The volume, the bucket and the key name.
+    pub location: Location,
+    /// That of a new file.
+    pub replication: ReplicationConfig,
+    /// Whether the bucket enforced permissions a few seconds ago.
+    pub is_enforced: bool,
+}
+
+impl Bucket {
+    /// Whether owners, groups, modes and POSIX ACLs decide who may use its files.
+    pub fn enforces_permissions(&self) -> bool {
+        self.metadata.contains_key(property::ENFORCED)
+    }
+}
+
+impl OzoneClient {
+    /// Switches [`Bucket::enforces_permissions`] for a FILE_SYSTEM_OPTIMIZED bucket.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn enforce_permissions(
+        &self,
+        volume: &str,
+        bucket: &str,
+        is_enforced: bool,
+    ) -> Result<(), ClientError> {
+        self.change_inode(&Change::new(volume, bucket, "", Action::Enforce(is_enforced)), None)
+            .await
+    }
+}
+
+/// The stored permission of a key, or of the root, if the bucket enforces it.
+pub(super) fn enforced(bucket: &Bucket, key: Option<&KeyInfo>) -> Option<String> {
+    match key {
+        _ if !bucket.enforces_permissions() => None,
+        Some(key) => key.metadata.iter().find(|it| it.key == property::PERMISSION)?.value.clone(),
+        None => bucket.metadata.get(property::PERMISSION).cloned(),
+    }
+}
+
+impl FileStatus {
+    pub(super) fn with_permission(self, stored: Option<String>) -> Self {
+        match stored.as_deref().map(Permission::parse) {
+            Some(it) => Self {
+                mode: it.mode as u16,
+                owner: it.owner.to_owned(),
+                group: it.group.to_owned(),
+                ..self
+            },
+            None => self,
+        }
+    }
+}
+
+impl OzoneFileSystem {
+    /// Sets the mode, if the bucket enforces permissions.
+    ///
+    /// # Errors
+    /// See [`FsError`].
+    pub async fn set_mode(&self, path: &str, mode: u16) -> Result<(), FsError> {
+        self.change_if_enforced(path, Action::SetMode(mode.into())).await
+    }
+
+    /// Sets the owner, the group or both, if the bucket enforces permissions.
+    ///
+    /// # Errors
+    /// See [`FsError`].
+    pub async fn set_owner(
+        &self,
+        path: &str,
+        user: Option<String>,
+        group: Option<String>,
+    ) -> Result<(), FsError> {
+        self.change_if_enforced(path, Action::SetOwner(Owner { user, group })).await
+    }
+
+    async fn change_if_enforced(&self, path: &str, action: Action) -> Result<(), FsError> {
+        let Some(TreePath { location: at, is_enforced: true, .. }) =
+            self.tree_path(path, false).await?
+        else {
+            return Ok(());
+        };
+        if at.path.is_empty() {
+            self.forget_bucket(&at.volume, &at.bucket);
+        }
+        Ok(self
+            .client
+            .change_inode(&Change::new(&at.volume, &at.bucket, &at.path, action), None)
+            .await?)
+    }
+}
+
+#[doc(hidden)]
+impl OzoneFileSystem {
+    /// `None` for the root, a volume, and other layouts.
+    pub async fn tree_path(
+        &self,
+        path: &str,
+        creates_bucket: bool,
+    ) -> Result<Option<TreePath>, FsError> {
+        let ResolvedPath::Key { volume, bucket, key, .. } = self.resolve_path(path)? else {
+            return Ok(None);
+        };
+        let found = match creates_bucket && !key.is_empty() {
+            true => self.bucket_or_new(&volume, &bucket).await?,
+            false => self.bucket(&volume, &bucket).await?,
+        };
+        Ok((found.layout == BucketLayoutProto::FileSystemOptimized).then(|| TreePath {
+            location: Location { volume, bucket, path: key },
+            replication: super::write::replication(&found, self.settings.replication, 0),
+            is_enforced: found.enforces_permissions(),
+        }))
+    }
+}
