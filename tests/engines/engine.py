@@ -1,7 +1,9 @@
 """What the engines' scripts share: their jars, a cluster that stands in for HDFS, and the command line."""
 
 import argparse
+import getpass
 import hashlib
+import json
 import os
 import pathlib
 import random
@@ -11,6 +13,9 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.error
+import urllib.parse
+import urllib.request
 from collections.abc import Callable, Mapping
 from xml.sax.saxutils import escape
 
@@ -23,6 +28,9 @@ import suite  # noqa: E402
 
 SECONDS_MAX = 1200
 ROOT_VOLUME, ROOT_BUCKET = "/hdfs", "/hdfs/prod"
+# The engines run as USER, who is no superuser.
+ADMINISTRATOR, USER = getpass.getuser(), "analyst"
+HOME = f"/user/{USER}"
 OPENED_PACKAGES = "java.io java.lang java.lang.invoke java.lang.reflect java.net java.nio java.util java.util.concurrent"
 OPENED_PACKAGES += " java.util.concurrent.atomic java.util.regex jdk.internal.misc jdk.internal.ref sun.nio.ch sun.util.calendar"
 # The runs are too short for the optimizing compiler to pay off.
@@ -58,7 +66,8 @@ class Site(cluster.Local):
     """`ozone local run` with one bucket as the root of hdfs://, and an engine's configuration that names it as the default file system."""
 
     def __init__(self, binary: pathlib.Path, work: pathlib.Path, jars: str) -> None:
-        super().__init__(binary, work, {"ozonide.hdfs.root": ROOT_BUCKET, "ozonide.hdfs.block-size": "1MB"})
+        users = {"ozone.administrators": ADMINISTRATOR, "hadoop.user.group.static.mapping.overrides": f"{USER}=users"}
+        super().__init__(binary, work, users | {"ozonide.hdfs.root": ROOT_BUCKET, "ozonide.hdfs.block-size": "1MB"})
         self.classes = work / "classes"
         self.classes.mkdir()
         self.class_path = f"{self.classes}:{jars}"
@@ -71,14 +80,48 @@ class Site(cluster.Local):
         super().start()
 
         def addresses() -> list[str]:
-            return re.findall(r"\bhdfs://[\d.]+:\d+", log.read_bytes()[earlier:].decode())
+            return re.findall(r"\b(?:web)?hdfs://[\d.]+:\d+", log.read_bytes()[earlier:].decode())
 
-        self.wait_for("the banner", addresses, self.processes["local"])
-        self.uri = addresses()[0]
+        self.wait_for("the banner", lambda: len(addresses()) > 1, self.processes["local"])
+        self.uri, self.web = addresses()[0], addresses()[1].removeprefix("webhdfs://")
         self.write_xml("core-site.xml", {"fs.defaultFS": self.uri, "hadoop.tmp.dir": self.root / "tmp"})
         if not earlier:
             self.ozone("sh", "volume", "create", ROOT_VOLUME)
             self.ozone("sh", "bucket", "create", ROOT_BUCKET, "--layout", "FILE_SYSTEM_OPTIMIZED")
+            self.enforce_permissions()
+            self.give(HOME)
+            self.webhdfs("PUT", "/tmp", "MKDIRS")
+            self.webhdfs("PUT", "/tmp", "SETPERMISSION", permission="1777")
+
+    def enforce_permissions(self) -> None:
+        self.ozone("sh", "bucket", "permissions", "enable", ROOT_BUCKET)
+        try:
+            self.webhdfs("PUT", "/denied", "MKDIRS", user=USER)
+        except RuntimeError as error:
+            if "AccessControlException" not in str(error):
+                raise
+        else:
+            raise RuntimeError(f"permissions are not enforced: {USER} may write to /")
+
+    def webhdfs(self, method: str, path: str, operation: str, user: str = ADMINISTRATOR, **parameters: str) -> str:
+        query = urllib.parse.urlencode({"op": operation, "user.name": user} | parameters)
+        request = urllib.request.Request(f"http://{self.web}/webhdfs/v1{path}?{query}", method=method)
+        try:
+            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=SECONDS_MAX) as response:
+                return str(response.read().decode())
+        except urllib.error.HTTPError as error:
+            raise RuntimeError(f"{operation} of {path} failed: {error.read().decode()}") from None
+
+    def give(self, *directories: str, mode: str = "755") -> None:
+        """The administrator creates directories, and makes USER their owner."""
+        for directory in directories:
+            self.webhdfs("PUT", directory, "MKDIRS", permission=mode)
+            self.webhdfs("PUT", directory, "SETOWNER", owner=USER, group="users")
+
+    def owners(self, directory: str) -> dict[str, str]:
+        """The owner of each entry, by its name."""
+        entries = json.loads(self.webhdfs("GET", directory, "LISTSTATUS"))["FileStatuses"]["FileStatus"]
+        return {entry["pathSuffix"]: entry["owner"] for entry in entries}
 
     def write_xml(self, name: str, settings: Mapping[str, object]) -> None:
         """Puts a site file on the engine's class path."""
@@ -103,8 +146,9 @@ class Site(cluster.Local):
     def compile(self, name: str) -> None:
         self.run("javac", "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-d", str(self.classes), "-cp", self.class_path, str(HERE / name))
 
-    def java(self, *words: str) -> list[str]:
-        return [*JAVA, f"-Djava.io.tmpdir={self.root}", "-cp", self.class_path, *words]
+    def java(self, *words: str, user: str = USER) -> list[str]:
+        login = ["env", f"USER={user}", f"HADOOP_USER_NAME={user}"]
+        return [*login, *JAVA, f"-Duser.name={user}", f"-Djava.io.tmpdir={self.root}", "-cp", self.class_path, *words]
 
 
 def main(profile: str, description: str | None, test: Callable[[Site, random.Random], None]) -> int:
