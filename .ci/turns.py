@@ -60,6 +60,8 @@ TURNS = [
     Step("contract-corners", "tests/contract/run corners", 180),
     *slices("hdfs-comparison", "tests/hdfs-comparison/contracts", 420, "hdfs", "webhdfs"),
     *(Step(f"engines/{engine}", f"tests/engines/{engine} --seed 1", 360) for engine in ("spark", "hive", "hbase")),
+    *(Step(f"engines/{engine}", f"tests/engines/{engine} --seed 1", 120) for engine in ("mapreduce", "flink")),
+    Step("hdfs-migration", "tests/hdfs-comparison/migration", 360),
     Step("planted-bugs/raft", f"{CARGO_TEST} -p ratis-core --lib planted_bugs_are_found -- --ignored", 420),
     # The feature makes Cargo compile four crates again.
     Step("planted-bugs/block-layer", f"{CARGO_TEST} -p hdds-sim --features hdds-sim/planted-bugs --test seeds planted_bugs_are_found", 600),
