@@ -305,8 +305,8 @@ final class ApiCalls extends Generator {
       byte[] sent = isBad() ? new byte[16_384] : value;
       Call.Caller caller = sent == value ? caller(user(target)) : overRpc(user(target));
       return call(caller, List.of(target), name + " " + (sent == null ? null : sent.length + " bytes") + " " + flags, s -> {
-        s.tree().hasXattrs = true;
         s.fs().setXAttr(s.path(), name, sent, flags);
+        s.tree().hasXattrs = true;
       });
     });
     add("removeXAttr", 3 * on, Effect.XATTRS, () -> {
