@@ -83,9 +83,10 @@ final class Side {
       }
       return null;
     });
-    // A call that fails may have created parents.
-    boolean hadParents = call.targets().stream().allMatch(target -> tree.entries.containsKey(Target.parent(target.path())));
-    if (call.effect() != Effect.NONE && (Episode.IS_TRACED || !result.hasThrown() || !hadParents)) {
+    // A call that fails may have created parents. HDFS also deletes the file to overwrite before it checks the name quota.
+    boolean failsCleanly = !call.name().startsWith("create")
+        && call.targets().stream().allMatch(target -> tree.entries.containsKey(Target.parent(target.path())));
+    if (call.effect() != Effect.NONE && (Episode.IS_TRACED || !result.hasThrown() || !failsCleanly)) {
       lastChangeMs = System.currentTimeMillis();
       try {
         tree.refresh(call, Episode.IS_TRACED ? Effect.ALL : call.effect(), state);
