@@ -80,10 +80,10 @@ class Objects:
         if is_first:
             self.s3("PUT", "")
 
-    def s3(self, method: str, path: str, body: bytes = b"") -> bytes:
+    def s3(self, method: str, path: str, body: bytes = b"", headers: dict[str, str] | None = None) -> bytes:
         try:
             status, answer = signed.request(
-                self.s3_address, method, S3_BUCKET + path, *self.s3_credentials, body, seconds=self.machines.options.patience
+                self.s3_address, method, S3_BUCKET + path, *self.s3_credentials, body, seconds=self.machines.options.patience, headers=headers
             )
         except (OSError, http.client.HTTPException) as error:
             raise RuntimeError(f"S3 {method} {path} failed: {error!r}") from None

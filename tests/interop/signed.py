@@ -11,11 +11,11 @@ REGION = "us-east-1"
 SECONDS_MAX = 30
 
 
-def request(address, method, path, access_key, secret, body=b"", trusted=None, seconds=SECONDS_MAX):
+def request(address, method, path, access_key, secret, body=b"", trusted=None, seconds=SECONDS_MAX, headers=None):
     """Status and body of the answer. `trusted`: the certificate of a server that speaks HTTPS."""
     now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
     digest = hashlib.sha256(body).hexdigest()
-    headers = {"host": address, "x-amz-content-sha256": digest, "x-amz-date": now}
+    headers = dict(sorted({"host": address, "x-amz-content-sha256": digest, "x-amz-date": now, **(headers or {})}.items()))
     names = ";".join(headers)
     lines = "".join(f"{name}:{value}\n" for name, value in headers.items())
     place, _, query = path.partition("?")

@@ -1,6 +1,7 @@
 """Clients that reconnect, are replaced, give connections up, or only read."""
 
 import json
+import os
 import signal
 import threading
 import time
@@ -8,6 +9,7 @@ import time
 import served as nbd
 from machines import BUCKET, Options
 from served import BLOCK, DISK, MB, Served, fails, need, require, run, served, wait_until
+from suite import Unavailable
 
 
 def crash(options: Options) -> str:
@@ -17,7 +19,7 @@ def crash(options: Options) -> str:
         with it.qemu(DISK) as vm:
             vm.require("write -P 2 0 1M")
             it.restart()
-            vm.require("flush", "read -P 2 0 1M")
+            vm.require("flush", "read -P 2 0 1M", "write -f -P 2 0 4k")
         export = it.attach(DISK)
         with it.qemu(export, delay=1) as vm:
             vm.require("write -P 3 0 1M")
@@ -26,6 +28,31 @@ def crash(options: Options) -> str:
         fails("attach --force", "qemu-img", "info", it.uri(export))
         it.io(it.attach(DISK, "--force"), "read -P 0 1M 4k")
     return "kept or rejected"
+
+
+def restart(options: Options) -> str:
+    """After a restart of its server, a client keeps its disk although a reader passes, and is served although its journal is read-only."""
+    if os.geteuid():
+        raise Unavailable("mounting requires root")
+    with served(options) as it:
+        it.disk("create", DISK, "--size", "64MB")
+        with it.qemu(DISK, delay=5) as vm:
+            vm.require("write -P 1 0 1M")
+            it.daemons.down("nbd1")
+            it.start()
+            it.io(DISK, "read -P 1 0 1M")
+            fails("is in use", *it.ozone, "disk", "delete", DISK)
+            vm.require("write -P 2 0 1M")
+            it.kill()
+            run("mount", "--bind", "-o", "ro", it.journals, it.journals)
+            try:
+                it.start()
+                vm.require("read -P 2 0 1M", "write -P 3 0 1M")
+                it.restart()
+                vm.require("read -P 3 0 1M")
+            finally:
+                run("umount", "--lazy", it.journals)
+    return "kept"
 
 
 def takeover(options: Options) -> str:
@@ -137,4 +164,4 @@ def sparse(options: Options) -> str:
     return f"{len(runs)} runs"
 
 
-ALL = [crash, takeover, snapshot_taken_again, closed_connection, datanodes_down, sparse]
+ALL = [crash, restart, takeover, snapshot_taken_again, closed_connection, datanodes_down, sparse]

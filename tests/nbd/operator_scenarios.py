@@ -2,7 +2,6 @@
 
 import json
 import random
-import re
 
 import served as nbd
 from machines import BUCKET, Options
@@ -98,22 +97,45 @@ def bucket_restore(options: Options) -> str:
     return "skipped"
 
 
-def mixed_restores(options: Options) -> str:
-    """A deleted disk is not restored on top of a part of another snapshot's."""
+def restored_clone(options: Options) -> str:
+    """A renamed clone is restored by its name, with the data that its parent has freed since. A part of a disk is not restored."""
     with served(options) as it:
+        restore, clone = (*it.ozone, "sh", "snapshot", "restore", BUCKET, "monday"), f"{BUCKET}/web"
         it.disk("create", DISK, "--size", "64MB")
-        for fill, snapshot in enumerate(("monday", "tuesday"), 1):
-            it.io(DISK, f"write -P {fill} 0 1M")
-            wait_until("the disk is released", lambda: not it.info(DISK)["inUse"])
-            run(*it.ozone, "sh", "snapshot", "create", BUCKET, snapshot)
-        log = re.findall(r"\.disks/vm/\w+/log", run(*it.ozone, "sh", "key", "list", BUCKET))[0]
-        it.disk("delete", DISK)
-        restore = (*it.ozone, "sh", "snapshot", "restore", BUCKET)
-        run(*restore, "tuesday", log)
-        rejection = attempt(*restore, "monday")
-        require("interrupted restore" in rejection.stderr, f"{rejection}")
-        run(*restore, "tuesday")
-        it.io(DISK, "read -P 2 0 1M")
+        it.io(DISK, "write -P 1 0 8M")
+        it.disk("clone", DISK, "new")
+        it.disk("rename", f"{BUCKET}/new", clone)
+        run(*it.ozone, "sh", "snapshot", "create", BUCKET, "monday")
+        it.disk("delete", clone)
+        it.io(DISK, "discard 0 8M", "write -P 2 0 4k")
+        wait_until("the shared keys are deleted", lambda: it.info(DISK)["storedBytes"] < MB)
+        run(*restore, ".disks/web")
+        it.io(clone, "read -P 1 0 8M")
+        it.io(DISK, "read -P 2 0 4k")
+        run(*it.ozone, "admin", "fsck")
+        for path in (clone, DISK):
+            it.disk("delete", path)
+        fails("belongs to a block volume", *restore, ".disks/new")
+        fails("Restore .disks/vm first", *restore, ".disks/web")
+        run(*restore, ".disks/vm")
+        require(not it.info(DISK)["clones"], "the parent names a deleted clone")
+        run(*restore)
+        it.io(clone, "read -P 1 0 8M")
+    return "whole"
+
+
+def s3_copy(options: Options) -> str:
+    """CopyObject keeps the properties of a header, but its copy does not lead to the original."""
+    with served(options) as it:
+        (objects := Objects(it.daemons)).start_gateway()
+        bucket = f"/s3v{S3_BUCKET}"
+        it.disk("create", f"{bucket}/vm", "--size", "64MB")
+        it.disk("rename", f"{bucket}/vm", "web")
+        for name in ("alias", "vm"):
+            objects.s3("PUT", f"/.disks/{name}/header", headers={"x-amz-copy-source": f"{S3_BUCKET}/.disks/web/header"})
+            fails("only a copy of the header", *it.ozone, "disk", "attach", f"{bucket}/{name}")
+            it.disk("delete", "--force", f"{bucket}/{name}")
+        it.io(f"{bucket}/web", "write -P 1 0 1M")
     return "rejected"
 
 
@@ -208,4 +230,4 @@ def om_restore(options: Options) -> str:
     return "stopped and repaired"
 
 
-ALL = [weekly_work, quotas, bucket_restore, mixed_restores, copies, guards, lost_key, om_restore]
+ALL = [weekly_work, quotas, bucket_restore, restored_clone, s3_copy, copies, guards, lost_key, om_restore]

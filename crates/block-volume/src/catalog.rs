@@ -148,13 +148,17 @@ impl Disks {
         Self { store }
     }
 
-    /// The names of the disks.
+    /// The names of the disks, including those that the user may not read.
     pub async fn list(&self) -> Result<Vec<String>> {
         let mut names = Vec::new();
         for name in self.store.list(ROOT, "").await?.directories {
-            let is_disk = check_name("disk", &name).is_ok()
-                && optional(self.store.status(&header_key(&name)).await)?.is_some();
-            names.extend(is_disk.then_some(name));
+            if check_name("disk", &name).is_ok() {
+                match self.store.status(&header_key(&name)).await {
+                    Ok(_) | Err(DiskError::Denied(_)) => names.push(name),
+                    Err(DiskError::NotFound(_)) => {}
+                    Err(error) => return Err(error),
+                }
+            }
         }
         Ok(names)
     }
@@ -214,12 +218,12 @@ impl Disks {
     }
 
     /// The name that a disk has now; its first one if it is not found.
-    async fn current_name(&self, home: &str, id: &str) -> Result<String> {
-        if Directory::find(&self.store, home).await.is_ok_and(|it| it.header.id == id) {
-            return Ok(home.to_owned());
+    async fn current_name(&self, disk: &Directory) -> Result<String> {
+        if Directory::find(&self.store, disk.home()).await.is_ok_and(|it| it.path == disk.path) {
+            return Ok(disk.home().to_owned());
         }
-        let renamed = self.scan().await?.0.into_iter().find(|it| it.header.id == id);
-        Ok(renamed.map_or_else(|| home.to_owned(), |it| it.name))
+        let renamed = self.scan().await?.0.into_iter().find(|it| it.path == disk.path);
+        Ok(renamed.map_or_else(|| disk.home().to_owned(), |it| it.name))
     }
 
     /// The names of a disk's snapshots.
@@ -235,7 +239,7 @@ impl Disks {
         let checkpoint_bytes: u64 =
             directory.sequences(CHECKPOINTS, 0).await?.iter().map(|it| it.1).sum();
         let parent = match directory.parent().filter(|_| !key.control.is_flat) {
-            Some(parent) => Some(self.current_name(parent.home(), &parent.header.id).await?),
+            Some(parent) => Some(self.current_name(&parent).await?),
             None => None,
         };
         let mut snapshots = Vec::new();

@@ -11,7 +11,7 @@ use om_proto::disks::CONTROL;
 use crate::DISK_BYTES_MAX;
 use crate::error::{DiskError, Result, optional};
 use crate::format::{self, Control};
-use crate::layout::{Directory, sequence_of};
+use crate::layout::{Directory, PROPERTIES, sequence_of};
 use crate::store::{Condition, Put};
 
 /// Names one attachment of a disk. It fences the machines of earlier attachments, and is no secret.
@@ -51,12 +51,31 @@ pub async fn read(directory: &Directory) -> Result<ControlKey> {
     let key = directory.key(CONTROL);
     let status = optional(directory.store.status(&key).await)?;
     let note = status.as_ref().and_then(|status| status.note.as_ref());
-    let control: Control =
-        note.map_or(Ok(Control::default()), |note| format::decode(&key, note))?;
+    let control = match note {
+        Some(note) => format::decode(&key, note)?,
+        None if status.is_some() && !directory.is_legacy() => read_properties(directory).await?,
+        None => Control::default(),
+    };
     if control.size > DISK_BYTES_MAX {
         return Err(DiskError::Corrupt(format!("key {key} is invalid")));
     }
     Ok(ControlKey { control, is_blank: note.is_none(), generation: status.map(|it| it.generation) })
+}
+
+async fn read_properties(directory: &Directory) -> Result<Control> {
+    let key = directory.key(PROPERTIES);
+    optional(directory.store.get(&key).await)?
+        .map_or(Ok(Control::default()), |it| format::decode(&key, &it.data))
+}
+
+/// Repeats in a key of its own what the log does not show, since a copy of the control key lacks the note.
+pub async fn put_properties(
+    directory: &Directory,
+    Control { size, is_flat, .. }: Control,
+) -> Result<()> {
+    let put =
+        Put::new(format::encode(&Control { size, is_flat, ..Control::default() }), Condition::None);
+    directory.store.put(&directory.key(PROPERTIES), put.with_reserve()).await
 }
 
 pub async fn put(directory: &Directory, control: &Control, condition: Condition) -> Result<()> {
@@ -99,7 +118,7 @@ impl ControlKey {
         }
         let key = directory.key(CONTROL);
         Err(DiskError::Corrupt(format!(
-            "key {key} is missing, as after an interrupted creation, deletion or restore"
+            "key {key} is missing. After an interrupted creation, clone, copy or deletion, run `ozone disk delete`"
         )))
     }
 

@@ -30,7 +30,7 @@ pub enum DiskError {
     #[error("the disk is closed")]
     Closed,
     /// A key that the disk needs is missing or cannot be decoded.
-    #[error("the disk is corrupt: {0}; see `ozone disk repair`")]
+    #[error("the disk is corrupt: {0}{hint}", hint = repair_hint(.0))]
     Corrupt(String),
     /// The bucket's or the volume's quota is exceeded.
     #[error("{0}")]
@@ -44,6 +44,11 @@ pub enum DiskError {
     /// A key exists, but no replica of its data responds.
     #[error("{0}")]
     Unavailable(String),
+}
+
+/// Nothing if the detail names a command of its own.
+fn repair_hint(detail: &str) -> &'static str {
+    if detail.contains("`ozone disk ") { "" } else { "; see `ozone disk repair`" }
 }
 
 impl DiskError {

@@ -34,7 +34,7 @@ pub struct Header {
     pub home: String,
 }
 
-/// Who may write a disk, and what commands have to tell that writer.
+/// Who may write a disk, and what commands pass to that writer.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Control {
     /// The last one to claim the disk. Any other stops when it sees this.
@@ -63,7 +63,8 @@ pub struct Control {
     /// The clone has copies of all keys that it needs from its ancestors.
     #[prost(bool, tag = "9")]
     pub is_flat: bool,
-    /// Its server has stopped under a client without a token, which may reconnect at any time.
+    /// Its server has stopped under a client without a token, which may reconnect at any time. Only a write
+    /// identifies that client.
     #[prost(bool, tag = "10")]
     pub expects_client: bool,
 }
@@ -165,7 +166,7 @@ pub struct Checkpoint {
     /// Where its data begin in that log key.
     #[prost(uint64, repeated, tag = "9")]
     pub extent_positions: Vec<u64>,
-    /// The last record that it has. That key is kept, so that a server can tell that the log is still the one it knows.
+    /// The last record that it has. That key is kept, so that a server can verify that the log is still the one it knows.
     #[prost(message, optional, tag = "10")]
     pub last: Option<RecordId>,
     #[prost(message, optional, tag = "11")]

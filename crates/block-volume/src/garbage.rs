@@ -2,11 +2,11 @@
 //!
 //! A log key that a checkpoint does not refer to comes back only by a rollback, which pins it until a newer checkpoint is stored.
 //! So this is safe in any process, even in a writer that was fenced, if its checkpoint is still the newest after it has read the pins.
+//! A restore of the OM or of a clone breaks that rule, so the OM checks the checkpoint and the pins again with each deletion.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use tokio::time::timeout;
+use om_proto::GarbageCondition;
 
 use crate::error::{DiskError, Result, optional};
 use crate::format::Checkpoint;
@@ -15,9 +15,8 @@ use crate::layout::{CHECKPOINTS, Directory, sequence_name};
 use crate::pins::{PinCache, ROLLBACKS};
 use crate::replay;
 
-const DELETE_BATCH: usize = 500;
-/// Ends the retries of a deletion before they can reach an OM that was restored to a time without the checkpoint.
-const DELETE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A collection starts again if a pin is added meanwhile.
+const ATTEMPTS_MAX: usize = 20;
 
 /// Collects after each checkpoint of one writer. It lists the log only once.
 #[derive(Default)]
@@ -30,6 +29,21 @@ pub struct Collector {
 impl Collector {
     /// `checkpoint` must be stored already.
     pub async fn collect(&mut self, directory: &Directory, checkpoint: &Checkpoint) -> Result<()> {
+        for _ in 0..ATTEMPTS_MAX {
+            match self.attempt(directory, checkpoint).await {
+                Err(DiskError::AlreadyExists(_)) => {}
+                collected => return collected,
+            }
+        }
+        Err(DiskError::Store(format!(
+            "failed to collect the garbage of disk {}: its snapshots and clones keep changing",
+            directory.name
+        )))
+    }
+
+    async fn attempt(&mut self, directory: &Directory, checkpoint: &Checkpoint) -> Result<()> {
+        let status = directory.store.status(&directory.checkpoint_key(checkpoint.next)).await;
+        let Some(status) = optional(status)? else { return Ok(()) };
         let pinned = self.pins.pinned(directory, checkpoint.next).await?;
         let records =
             checkpoint.fences.iter().copied().chain(checkpoint.last.map(|it| it.sequence));
@@ -51,28 +65,18 @@ impl Collector {
         }
         let unused = stored.extract_if(.., |id| !needed.contains(id) && !pinned.contains(id));
         obsolete.extend(unused.map(|id| directory.segment_key(id, 0)));
-        for batch in obsolete.chunks(DELETE_BATCH) {
-            if !delete_if_newest(directory, checkpoint.next, batch).await? {
-                return Ok(());
-            }
+        if directory.newest_checkpoint().await? != Some(checkpoint.next) {
+            return Ok(());
         }
+        let condition = GarbageCondition {
+            data: Some(directory.path.clone()),
+            checkpoint_generation: Some(status.generation),
+            pin_generations: self.pins.generations(),
+        };
+        directory.store.delete_garbage(obsolete, condition).await?;
         self.remaining = Some((checkpoint.next, stored));
         Ok(())
     }
-}
-
-/// Returns false, and leaves the keys, if the checkpoint is not the newest one.
-async fn delete_if_newest(directory: &Directory, checkpoint: u64, keys: &[String]) -> Result<bool> {
-    while directory.newest_checkpoint().await? == Some(checkpoint) {
-        if let Ok(deleted) = timeout(DELETE_TIMEOUT, directory.store.delete(keys.to_vec())).await {
-            return deleted.map(|()| true);
-        }
-        // The OM may only be slow.
-        if optional(directory.store.status(&keys[0]).await)?.is_none() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// Collects by the newest checkpoint, after a pin was deleted.

@@ -149,7 +149,9 @@ impl JournalFile {
 
     /// The journal, and each of its entries with the position behind it. `None` if it is missing, in use or cannot be trusted.
     pub(crate) fn open(&self) -> io::Result<Option<(Journal, Vec<(u64, Change)>)>> {
-        let file = match File::options().read(true).write(true).open(&self.path) {
+        // On a read-only file system its entries can still be recovered, and new writes wait for the cluster.
+        let writable = File::options().read(true).write(true).open(&self.path);
+        let file = match writable.or_else(|_| File::open(&self.path)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             file => file?,
         };

@@ -3,6 +3,7 @@
 //! ```text
 //!  .disks/NAME/header                    its id, its ancestors and its HOME, which is the name that it was created with
 //!  .disks/HOME/ID/writer                 the control key: who may write
+//!  .disks/HOME/ID/properties             what a copy needs of the control key
 //!  .disks/HOME/ID/checkpoints/SEQUENCE   the extent map before that log record
 //!  .disks/HOME/ID/log/SEQUENCE           one batch: a record, then its data
 //!  .disks/HOME/ID/log-N/SEQUENCE         a flattened clone's copy of a log key of its Nth ancestor
@@ -19,8 +20,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
-pub use om_proto::disks::DELETING;
-use om_proto::disks::{HEADER, NAME_CHARS_MAX, is_id, is_name};
+pub use om_proto::disks::{CHECKPOINTS, DELETING, LOG};
+use om_proto::disks::{CONTROL, HEADER, NAME_CHARS_MAX, is_id, is_name};
 
 use crate::error::{DiskError, Result, optional};
 use crate::format::{self, Header};
@@ -28,8 +29,7 @@ use crate::image::SegmentId;
 use crate::store::{Condition, Put, Store};
 
 pub const ROOT: &str = ".disks/";
-pub const CHECKPOINTS: &str = "checkpoints/";
-pub const LOG: &str = "log/";
+pub const PROPERTIES: &str = "properties";
 pub const PROBE: &str = "probe";
 /// Only a clone with very many ancestors has a longer header.
 const NOTE_BYTES_MAX: usize = 2 << 10;
@@ -94,7 +94,7 @@ async fn read_header(store: &dyn Store, key: &str) -> Result<(Header, bool)> {
         Some(note) => note,
         None => store.get(key).await?.data,
     };
-    Ok((format::decode(key, &frame)?, status.is_marked))
+    Ok((format::decode(key, &frame)?, status.mark.is_some()))
 }
 
 /// Sorts as the number does.
@@ -130,6 +130,15 @@ impl Directory {
     }
 
     pub async fn find(store: &Arc<dyn Store>, name: &str) -> Result<Self> {
+        let (found, is_marked) = Self::resolve(store, name).await?;
+        if !is_marked && (found.home() != name || found.control_mark().await?.is_some()) {
+            found.check_only_name().await?;
+        }
+        Ok(found)
+    }
+
+    /// Follows a header to its data. Also returns whether the header is marked.
+    pub async fn resolve(store: &Arc<dyn Store>, name: &str) -> Result<(Self, bool)> {
         check_name("disk", name)?;
         let key = header_key(name);
         let (header, is_marked) = optional(read_header(&**store, &key).await)?
@@ -141,21 +150,36 @@ impl Directory {
         if !(is_name(&home) && is_id(&header.id) && header.ancestors.iter().all(is_path)) {
             return Err(DiskError::Corrupt(format!("key {key} is invalid")));
         }
-        // A disk that was copied key by key has its data beside its header.
-        let is_copy = home != name
-            && store.list(&format!("{ROOT}{name}/"), "").await?.directories.contains(&header.id);
-        let found = Self::new(store, name, if is_copy { name } else { &home }, header);
-        if !is_marked && found.home() != name {
-            found.check_only_name().await?;
+        let beside = Self::new(store, name, name, header);
+        if home == name || beside.is_copy(is_marked).await? {
+            return Ok((beside, is_marked));
         }
-        Ok(found)
+        Ok((Self::new(store, name, &home, beside.header), is_marked))
     }
 
-    /// A copy of a renamed disk's directory has only the header, and would write to the original.
+    /// Whether these data were copied key by key, together with the header beside them.
+    async fn is_copy(&self, is_header_marked: bool) -> Result<bool> {
+        if is_header_marked {
+            // Java's OM lets a copy keep the marks of its original.
+            return Ok(self.control_mark().await?.is_some_and(|it| it != self.path));
+        }
+        Ok(self
+            .store
+            .list(&format!("{ROOT}{}/", self.name), "")
+            .await?
+            .directories
+            .contains(&self.header.id))
+    }
+
+    async fn control_mark(&self) -> Result<Option<String>> {
+        Ok(optional(self.store.status(&self.key(CONTROL)).await)?.and_then(|it| it.mark))
+    }
+
+    /// A header that was copied without its data would lead to those of the original.
     async fn check_only_name(&self) -> Result<()> {
         for other in self.store.list(ROOT, "").await?.directories {
-            match read_header(&*self.store, &header_key(&other)).await {
-                Ok((header, _)) if header == self.header && other != self.name => {
+            match Self::resolve(&self.store, &other).await {
+                Ok((found, _)) if found.path == self.path && other != self.name => {
                     return Err(DiskError::Corrupt(format!(
                         "disk {} has only a copy of the header of {other}; delete it with --force, and use `ozone disk clone`",
                         self.name
@@ -182,7 +206,7 @@ impl Directory {
         let key = header_key(&self.name);
         let wanted = Header { home: self.home().to_owned(), ..self.header.clone() };
         if wanted == self.header
-            && optional(self.store.status(&key).await)?.is_none_or(|it| it.is_marked)
+            && optional(self.store.status(&key).await)?.is_none_or(|it| it.mark.is_some())
         {
             return Ok(());
         }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+pub use om_proto::disks::{CLONES, SNAPSHOTS};
 
 use crate::error::{DiskError, Result, optional};
 use crate::format::{self, Checkpoint, Pin};
@@ -17,8 +18,6 @@ use crate::layout::{Directory, sequence_of};
 use crate::replay;
 use crate::store::{Condition, Put};
 
-pub const SNAPSHOTS: &str = "snapshots/";
-pub const CLONES: &str = "clones/";
 pub const ROLLBACKS: &str = "rollbacks/";
 
 /// A pin with its map.
@@ -124,6 +123,11 @@ pub fn keys(directory: &Directory, first: u64) -> BoxStream<'_, Result<String>> 
 pub struct PinCache(BTreeMap<String, (u64, Arc<[SegmentId]>)>);
 
 impl PinCache {
+    /// Those of the pins that [`Self::pinned`] has last seen.
+    pub fn generations(&self) -> Vec<u64> {
+        self.0.values().map(|(generation, _)| *generation).collect()
+    }
+
     /// The log keys that pins hold now, except rollbacks before the record `first`.
     pub async fn pinned(
         &mut self,

@@ -99,7 +99,7 @@ impl Replay {
         for _ in 0..ATTEMPTS_MAX {
             let checkpoint = newest.ok_or_else(|| {
                 DiskError::Corrupt(format!(
-                    "disk {} has no checkpoint: its creation or deletion was interrupted, or its keys were deleted",
+                    "disk {} has no checkpoint. After an interrupted creation, clone, copy or deletion, run `ozone disk delete`",
                     directory.name
                 ))
             })?;

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use om_proto::GarbageCondition;
 
 pub use bucket::BucketStore;
 
@@ -67,8 +68,8 @@ pub struct KeyStatus {
     pub generation: u64,
     /// See [`Put::note`]. A copy of a key may lack it.
     pub note: Option<Bytes>,
-    /// It was put into this bucket with [`Put::mark`].
-    pub is_marked: bool,
+    /// The [`Put::mark`] with which it was put into this bucket.
+    pub mark: Option<String>,
 }
 
 impl KeyStatus {
@@ -143,6 +144,9 @@ pub trait Store: Send + Sync {
 
     /// Deletes keys. Missing ones are no error.
     async fn delete(&self, keys: Vec<String>) -> Result<()>;
+
+    /// As [`Self::delete`], but stops with [`DiskError::AlreadyExists`] when the condition does not hold.
+    async fn delete_garbage(&self, keys: Vec<String>, condition: GarbageCondition) -> Result<()>;
 
     /// Removes a directory if the bucket has directories, and this one is empty or `is_recursive` is set. Listings omit empty ones.
     async fn remove_directory(&self, directory: &str, is_recursive: bool) -> Result<()>;

@@ -33,10 +33,8 @@ async fn problems(
 }
 
 fn finding(disk: &str, problem: Problem) -> NamespaceFinding {
-    let (path, verb) = match &problem.snapshot {
-        Some(snapshot) => (format!("{disk}@{snapshot}"), "delete"),
-        None => (disk.to_owned(), "repair"),
-    };
+    let path = problem.snapshot.map_or_else(|| disk.to_owned(), |it| format!("{disk}@{it}"));
+    let verb = if problem.is_repairable { "repair" } else { "delete" };
     let repair = format!("run `ozone disk {verb} {path}`");
     NamespaceFinding {
         kind: "CORRUPT_DISK",

@@ -3,7 +3,7 @@
 //! Writes only go to memory, so they are done in the order of their arrival, without a task. Whatever waits for the
 //! cluster gets a task, and its reply may overtake others.
 //!
-//! A client that gives a connection up sends its writes again on another one. So the unanswered writes of a closed connection are
+//! A client that abandons a connection sends its writes again on another one. So the unanswered writes of a closed connection are
 //! dropped, unless they end in a disconnect request: done late, they would overwrite newer data.
 
 use std::io;
@@ -29,7 +29,7 @@ const SOCKET_BUFFER_BYTES: usize = 128 << 10;
 /// More than the buffers of a socket hold.
 const UNREAD_BYTES_MAX: u64 = 64 << 20;
 const HANGUP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// A client may have given up on a write that has waited this long. The end of its connection is then stuck behind its unsent
+/// A client may have abandoned a write that has waited this long. The end of its connection is then stuck behind its unsent
 /// requests, and shows only in the reset that the reply provokes.
 const LATE: Duration = Duration::from_secs(1);
 const RESET_DELAY_MAX: Duration = Duration::from_millis(100);

@@ -1,13 +1,30 @@
 //! Tokens, which give a disk to one machine.
 
+use tokio::time::sleep;
+
 use super::Disks;
 use super::exclusive::{Exclusive, await_release};
-use super::integrity::pin_again;
 use crate::Token;
 use crate::control::{self, ControlKey};
+use crate::disk::POLL_INTERVAL;
 use crate::error::{DiskError, Result};
 use crate::format::{self, Control};
 use crate::layout::Directory;
+
+/// Withdraws the claim of a server without a journal, which has stored all that it has acknowledged. If it is alive, it renews the claim.
+async fn test_claim(directory: &Directory, token: Token) -> Result<()> {
+    let withdraw = |key: ControlKey| {
+        key.check_token(&directory.name, token)?;
+        Ok(Control {
+            is_in_use: key.control.is_in_use && key.control.journal.is_some(),
+            ..key.control
+        })
+    };
+    if !control::update(directory, withdraw).await?.is_in_use {
+        sleep(5 * POLL_INTERVAL).await;
+    }
+    Ok(())
+}
 
 impl Disks {
     /// Returns a token, without which the disk can never be written again. A disk that is attached or in use needs `force`.
@@ -16,7 +33,7 @@ impl Disks {
         let (directory, token) =
             (Directory::find(&self.store, name).await?, Token(format::random_number()));
         self.store.check_suitable().await?;
-        pin_again(&directory).await?;
+        self.adopt(&directory).await?;
         Exclusive::take(&directory, force, Some(token)).await?.close().await?;
         Ok(token)
     }
@@ -26,7 +43,10 @@ impl Disks {
         let directory = Directory::find(&self.store, name).await?;
         control::read(&directory).await?.check_token(name, token)?;
         // The check that counts is the one below.
-        let _ = await_release(&directory).await;
+        let is_claimed = await_release(&directory).await.is_err();
+        if is_claimed {
+            test_claim(&directory, token).await?;
+        }
         let detach = |key: ControlKey| {
             key.check_token(name, token)?;
             if key.control.is_in_use {
@@ -36,6 +56,12 @@ impl Disks {
             }
             Ok(Control { token: None, ..key.control })
         };
-        control::update(&directory, detach).await.map(drop)
+        control::update(&directory, detach).await?;
+        // Its server may only have been slow.
+        if is_claimed {
+            Exclusive::take(&directory, false, None).await?.close().await
+        } else {
+            Ok(())
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use super::integrity::pin_again;
 use super::rewriting::upgrade;
 use super::{Disks, TRANSFERS_IN_FLIGHT, Volume, initialize};
 use crate::control::{self, ControlKey};
@@ -72,6 +73,33 @@ pub async fn inherited_segments(directory: &Directory) -> Result<BTreeMap<Segmen
     }
 }
 
+/// Those of [`inherited_segments`] of which a clone has no copy.
+async fn shared_segments(directory: &Directory) -> Result<BTreeMap<SegmentId, Identity>> {
+    // Listed first, since its writer deletes the copies that are no longer needed.
+    let copies = directory.stored_segments().await?;
+    let mut segments = inherited_segments(directory).await?;
+    for (copied, _) in copies {
+        segments.remove(&copied);
+    }
+    Ok(segments)
+}
+
+/// Whether a clone is flattened, and needs nothing of its ancestors. It does again after one of its own clones was restored.
+async fn is_independent(clone: &Directory) -> Result<bool> {
+    Ok(control::read(clone).await?.control.is_flat && shared_segments(clone).await?.is_empty())
+}
+
+/// Whether `holder` has the pin of a clone only because it is a copy of the clone's parent. A parent that was moved has left no data.
+async fn has_other_parent(clone: &Directory, holder: &Directory) -> Result<bool> {
+    let Some(parent) = clone.parent().filter(|it| it.path != holder.path) else { return Ok(false) };
+    Ok(parent.newest_checkpoint().await?.is_some())
+}
+
+/// In doubt, it does.
+async fn relies_on(clone: &Directory, holder: &Directory) -> bool {
+    has_other_parent(clone, holder).await != Ok(true) && is_independent(clone).await != Ok(true)
+}
+
 impl Disks {
     /// Creates a disk with the content of a disk or snapshot. The two share their data.
     pub async fn clone_disk(&self, source: &VolumeName, name: &str) -> Result<()> {
@@ -111,13 +139,49 @@ impl Disks {
         }
     }
 
+    /// The disks that rely on a disk's pins. A pin whose clone is not found gives that clone's first name.
     pub(super) async fn clone_names(&self, parent: &Directory) -> Result<Vec<String>> {
-        let mut names = Vec::new();
+        let (mut names, mut scanned) = (Vec::new(), None);
         for pin in pins_of(parent).await? {
-            names.push(self.current_name(&pin.home, &pin.id).await?);
+            if let Ok(clone) = Directory::find(&self.store, &pin.home).await
+                && clone.header.id == pin.id
+                && relies_on(&clone, parent).await
+            {
+                names.push(pin.home);
+                continue;
+            }
+            let (disks, is_complete) = match &mut scanned {
+                Some(scanned) => scanned,
+                none => none.insert(self.scan().await?),
+            };
+            let (clones, count) =
+                (Vec::from_iter(disks.iter().filter(|it| it.header.id == pin.id)), names.len());
+            for clone in &clones {
+                if relies_on(clone, parent).await {
+                    names.push(clone.name.clone());
+                }
+            }
+            if names.len() == count && (clones.is_empty() || !*is_complete) {
+                names.push(pin.home);
+            }
         }
         names.sort();
         Ok(names)
+    }
+
+    /// Gives a key-by-key copy the pin that it needs, and removes those of the original's clones.
+    pub(super) async fn adopt(&self, directory: &Directory) -> Result<()> {
+        if !directory.is_legacy() && directory.header.home != directory.home() {
+            let disks = self.scan().await?.0;
+            for pin in pins_of(directory).await? {
+                if let Some(clone) = disks.iter().find(|it| it.header.id == pin.id)
+                    && has_other_parent(clone, directory).await?
+                {
+                    self.store.delete(vec![pin.key]).await?;
+                }
+            }
+        }
+        pin_again(directory).await
     }
 
     /// Copies what a clone, its snapshots and its own clones share with its parent, which can then be deleted. It does not disturb
@@ -127,12 +191,9 @@ impl Disks {
         if directory.parent().is_none() {
             return Err(DiskError::Invalid(format!("disk {name} is not a clone")));
         }
-        if !control::read(directory).await?.control.is_flat {
+        if !is_independent(directory).await? {
             self.upgrade_descendants(directory).await?;
-            let mut segments = inherited_segments(directory).await?;
-            for (copied, _) in directory.stored_segments().await? {
-                segments.remove(&copied);
-            }
+            let segments = shared_segments(directory).await?;
             let copy = |(id, identity): (SegmentId, Identity)| async move {
                 let data = reading::read_key(directory, id, identity, 0..identity.bytes).await?;
                 match self
@@ -155,7 +216,7 @@ impl Disks {
             let mark = |key: ControlKey| {
                 key.check_exists(directory).map(|()| Control { is_flat: true, ..key.control })
             };
-            control::update(directory, mark).await?;
+            control::put_properties(directory, control::update(directory, mark).await?).await?;
         }
         self.unpin(directory).await
     }
@@ -184,7 +245,7 @@ impl Disks {
             .iter()
             .filter(|it| it.header.id == clone.header.id && it.path != clone.path)
         {
-            if !control::read(copy).await?.control.is_flat {
+            if !is_independent(copy).await? {
                 return Ok(());
             }
         }

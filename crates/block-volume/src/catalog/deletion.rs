@@ -54,12 +54,6 @@ impl Disks {
             }
             found => found?,
         };
-        let (disks, is_complete) = match self.scan().await {
-            // The user has rights only on this disk.
-            Err(DiskError::Denied(_)) if name.snapshot.is_some() => (Vec::new(), false),
-            scanned => scanned?,
-        };
-        pin_clones_again(&directory, &disks).await?;
         if let Some(snapshot) = &name.snapshot {
             let key = snapshot_key(&directory, snapshot);
             optional(self.store.status(&key).await)?
@@ -67,7 +61,9 @@ impl Disks {
             self.store.delete(vec![key]).await?;
             return garbage::collect_unpinned(&directory).await;
         }
-        // A header that was copied or restored is a second name of the same disk.
+        let (disks, is_complete) = self.scan().await?;
+        pin_clones_again(&directory, &disks).await?;
+        // With Java's OM, a copied header can be a second name of the same disk.
         if disks.iter().any(|it| it.path == directory.path && it.name != directory.name) {
             return self.remove_name(&directory.name).await;
         }
@@ -156,8 +152,8 @@ impl Disks {
         self.remove_tree(&directory.key("")).await?;
         self.unpin(directory).await?;
         // Another command may have finished first, and the name may belong to a new disk.
-        let current = optional(Directory::find(&self.store, &directory.name).await)?;
-        if current.is_some_and(|it| it.header.id == directory.header.id) {
+        let current = optional(Directory::resolve(&self.store, &directory.name).await)?;
+        if current.is_some_and(|(it, _)| it.header.id == directory.header.id) {
             self.remove_name(&directory.name).await?;
         }
         self.remove_empty_parents(directory.home()).await

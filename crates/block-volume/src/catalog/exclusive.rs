@@ -79,14 +79,13 @@ pub async fn await_unused(directory: &Directory, force: bool) -> Result<()> {
         &Control { is_in_use: false, ..control::read(directory).await?.control },
     )?;
     await_release(directory).await?;
-    // The client that a stopped server has left may just have come and gone.
-    for _ in 0..CLOSE_CHECKS {
-        if !control::read(directory).await?.control.expects_client {
-            return Ok(());
-        }
-        sleep(CLOSE_PAUSE).await;
+    if control::read(directory).await?.control.expects_client {
+        return Err(DiskError::Invalid(format!(
+            "disk {} is in use: its server was restarted under a client that has not written since. Let that write and disconnect{OR_FORCE}",
+            directory.name
+        )));
     }
-    Err(in_use(&directory.name))
+    Ok(())
 }
 
 /// Ends the disk's attachment and makes its server stop. Returns the id of the new writer.
@@ -211,6 +210,10 @@ impl<'a> Exclusive<'a> {
     async fn commit(mut self, size: u64, content: Option<Box<Checkpoint>>) -> Result<()> {
         let (directory, writer) = (self.directory, self.writer);
         // The fence has any growth by now.
+        let control = control::read(directory).await?.of_writer(writer)?;
+        if control.size > 0 {
+            control::put_properties(directory, Control { size: 0, ..control }).await?;
+        }
         control::update(directory, |key| Ok(Control { size: 0, ..key.of_writer(writer)? })).await?;
         let record = Record {
             size: Some(size),

@@ -8,13 +8,13 @@ use tokio::time::sleep;
 
 use super::clones::{inherited_segments, pin_key, pins_of};
 use super::exclusive::{Exclusive, await_unused};
-use super::{Disks, LOOKUPS_IN_FLIGHT, TRANSFERS_IN_FLIGHT, read_snapshot, snapshot_key};
+use super::{Disks, LOOKUPS_IN_FLIGHT, TRANSFERS_IN_FLIGHT, snapshot_key};
 use crate::disk::POLL_INTERVAL;
 use crate::error::{DiskError, Result, optional};
 use crate::format::{self, Checkpoint, CheckpointSegment, Control, Pin};
 use crate::image::{Image, SegmentId};
 use crate::layout::{CHECKPOINTS, DELETING, Directory, LOG, ROOT};
-use crate::pins::{self, SNAPSHOTS};
+use crate::pins::{self, Pinned, SNAPSHOTS};
 use crate::store::{Condition, Identity, Put};
 use crate::{control, reading, replay};
 
@@ -28,6 +28,19 @@ pub struct Problem {
     pub detail: String,
     /// False if the data are only at risk.
     pub is_data_missing: bool,
+    /// False for a snapshot, and for a disk that has neither a checkpoint nor a snapshot. They can only be deleted.
+    pub is_repairable: bool,
+}
+
+impl Problem {
+    fn at_risk(snapshot: Option<String>, detail: &str) -> Self {
+        Self {
+            is_repairable: snapshot.is_none(),
+            snapshot,
+            detail: detail.to_owned(),
+            is_data_missing: false,
+        }
+    }
 }
 
 /// The flags of [`Disks::repair`].
@@ -44,7 +57,7 @@ pub struct RepairOptions {
     pub dry_run: bool,
 }
 
-/// What a repair gives up.
+/// What a repair discards.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
 pub struct Repair {
@@ -91,15 +104,16 @@ async fn check_disk(directory: &Directory) -> Result<Option<String>> {
     }
 }
 
-async fn check_snapshot(directory: &Directory, name: &str) -> Result<Option<String>> {
-    let Some(mut snapshot) = optional(read_snapshot(directory, name).await)? else {
-        return Ok(None);
-    };
+async fn check_snapshot(
+    directory: &Directory,
+    pin: Result<Option<Pinned>>,
+) -> Result<Option<String>> {
+    let Some(mut snapshot) = pin? else { return Ok(None) };
     let missing = missing_data(directory, &snapshot.to_image(directory)?).await?;
     Ok(if missing.is_some() && snapshot.still_exists(directory).await? { missing } else { None })
 }
 
-/// The parent of a clone, if that would not keep the clone's data, as after the clone was restored from a bucket snapshot.
+/// The parent of a clone, if that would not keep the clone's data, as after the clone was copied back from a backup.
 async fn unpinned_parent(directory: &Directory) -> Result<Option<Directory>> {
     let Some(parent) = directory.parent() else { return Ok(None) };
     let is_pinned = pins_of(&parent).await?.iter().any(|pin| pin.id == directory.header.id);
@@ -126,7 +140,7 @@ pub async fn pin_again(directory: &Directory) -> Result<()> {
     parent.store.put(&pin_key(&parent, directory), put).await
 }
 
-/// Pins those of `disks` that are restored clones of `parent`.
+/// Pins those of `disks` that are clones of `parent` and have lost their pins.
 pub async fn pin_clones_again(parent: &Directory, disks: &[Directory]) -> Result<()> {
     let pinned = BTreeSet::from_iter(pins_of(parent).await?.into_iter().map(|pin| pin.id));
     for clone in disks {
@@ -270,10 +284,13 @@ impl Disks {
     }
 
     async fn check_once(&self, name: &str) -> Result<Vec<Problem>> {
-        let problem = |snapshot, checked| match checked {
-            Ok(Some(detail)) | Err(DiskError::Corrupt(detail)) => {
-                Ok(Some(Problem { snapshot, detail, is_data_missing: true }))
-            }
+        let problem = |snapshot: Option<String>, checked| match checked {
+            Ok(Some(detail)) | Err(DiskError::Corrupt(detail)) => Ok(Some(Problem {
+                is_repairable: snapshot.is_none(),
+                snapshot,
+                detail,
+                is_data_missing: true,
+            })),
             other => other.map(|_| None),
         };
         let directory = match optional(Directory::find(&self.store, name).await) {
@@ -298,22 +315,29 @@ impl Disks {
         }
         let mut problems = Vec::from_iter(problem(None, check_disk(&directory).await)?);
         if is_deleting {
-            let detail = "its deletion was interrupted".to_owned();
-            problems.push(Problem { snapshot: None, detail, is_data_missing: false });
+            problems.push(Problem::at_risk(None, "its deletion was interrupted"));
         }
         if problems.is_empty() && unpinned_parent(&directory).await?.is_some() {
-            let detail =
-                "its parent does not know the clone, and may delete their shared data".to_owned();
-            problems.push(Problem { snapshot: None, detail, is_data_missing: false });
+            problems.push(Problem::at_risk(
+                None,
+                "its parent does not know the clone, and may delete their shared data",
+            ));
         }
-        for snapshot in pins::names(&directory, SNAPSHOTS).await? {
+        let snapshots = pins::names(&directory, SNAPSHOTS).await?;
+        for problem in &mut problems {
+            problem.is_repairable =
+                !snapshots.is_empty() || directory.newest_checkpoint().await?.is_some();
+        }
+        for snapshot in snapshots {
             let pin = pins::read(&directory, &snapshot_key(&directory, &snapshot)).await;
-            if matches!(pin, Ok(Some(pin)) if pin.is_pending) {
-                let detail = "its creation was interrupted, and it only retains space".to_owned();
-                problems.push(Problem { snapshot: Some(snapshot), detail, is_data_missing: false });
+            if matches!(&pin, Ok(Some(pin)) if pin.is_pending) {
+                problems.push(Problem::at_risk(
+                    Some(snapshot),
+                    "its creation was interrupted, and it only retains space",
+                ));
                 continue;
             }
-            let checked = check_snapshot(&directory, &snapshot).await;
+            let checked = check_snapshot(&directory, pin).await;
             problems.extend(problem(Some(snapshot), checked)?);
         }
         Ok(problems)
@@ -338,7 +362,7 @@ impl Disks {
         }
         if key.is_none() && !options.force {
             return Err(DiskError::Invalid(format!(
-                "disk {name} has no control key, so the end of its log is unknown. If a restore or copy was interrupted, repeat that; otherwise add --force"
+                "disk {name} has no control key, so the end of its log is unknown. If a copy was interrupted, repeat that; otherwise add --force"
             )));
         }
         if key.is_none() {

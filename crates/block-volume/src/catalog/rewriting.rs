@@ -17,7 +17,7 @@ pub struct ResizeOptions {
     pub shrink: bool,
     /// Allows it for a disk that is attached or in use.
     pub force: bool,
-    /// Makes servers close the disk's connections. NBD tells a client the size only when it connects.
+    /// Makes servers close the disk's connections. An NBD client gets the size only when it connects.
     pub reconnect: bool,
 }
 
@@ -61,7 +61,7 @@ impl Disks {
                 ..key.control
             })
         };
-        control::update(&directory, grow).await?;
+        control::put_properties(&directory, control::update(&directory, grow).await?).await?;
         if options.reconnect {
             // So that the next request of a client is on a new connection.
             tokio::time::sleep(2 * POLL_INTERVAL).await;

@@ -169,6 +169,8 @@ impl Session {
             sleep(POLL_INTERVAL).await;
             if let Err(error) = self.refresh(false).await {
                 tracing::debug!(%error, "failed to check the control key of a disk");
+            } else if let Err(error) = self.retry_journal().await {
+                tracing::debug!(%error, "failed to start the journal of a disk");
             }
         }
     }
@@ -181,8 +183,8 @@ impl Session {
         self.refresh(true).await
     }
 
-    /// Checks that the session may go on. A writer records the end of its log. A reader catches up with that, or if it `is_exact`
-    /// with every flush so far.
+    /// Checks that the session may go on. A writer renews its claim, and records the end of its log. A reader catches up with that,
+    /// or if it `is_exact` with every flush so far.
     pub async fn refresh(&self, is_exact: bool) -> Result<()> {
         let (mut turn, directory) = (self.turn.lock().await, &self.log.directory);
         let refreshed = async {
@@ -196,7 +198,11 @@ impl Session {
             let (role, next) = self.log.lock().map(|state| (state.role, state.image.head.next))?;
             if role >= Role::Writer {
                 let record_end = |key: ControlKey| {
-                    Ok(Control { log_end: next, ..key.of_writer(self.log.writer)? })
+                    Ok(Control {
+                        log_end: next,
+                        is_in_use: role == Role::Writer,
+                        ..key.of_writer(self.log.writer)?
+                    })
                 };
                 return self.update_control(record_end).await.map(drop);
             }
@@ -319,19 +325,31 @@ impl Session {
         Ok(state.journal.as_ref().map(|journal| journal.id))
     }
 
+    /// Gives a writer the journal that it could not create before. The control key must name that before it takes a write.
+    async fn retry_journal(&self) -> Result<()> {
+        let _turn = self.turn.lock().await;
+        let is_missing =
+            self.log.lock().map(|it| it.role == Role::Writer && it.journal.is_none())?;
+        let Some(file) = self.options.journal.as_ref().filter(|_| is_missing) else {
+            return Ok(());
+        };
+        let journal = file.create().map_err(|error| DiskError::Store(error.to_string()))?;
+        let name = |key: ControlKey| {
+            Ok(Control { journal: Some(journal.id), ..key.of_writer(self.log.writer)? })
+        };
+        if let Err(error) =
+            through_outages(&self.log.directory, "start a journal", || self.update_control(name))
+                .await
+        {
+            journal.remove();
+            return Err(error);
+        }
+        self.log.update(|state| state.journal = Some(journal))
+    }
+
     /// Stores all writes, and records that the disk has no client. Returns whether the session was its writer.
     pub async fn release(&self, may_return: bool) -> Result<bool> {
         if self.log.lock()?.role == Role::Reader {
-            // The client that the last server left is taken to be the one that has gone.
-            if self.log.lock()?.expects_client && !may_return {
-                let _turn = self.turn.lock().await;
-                if let Err(error) = self
-                    .update_control(|key| Ok(Control { expects_client: false, ..key.control }))
-                    .await
-                {
-                    tracing::debug!(%error, "failed to release a disk after a reader");
-                }
-            }
             return Ok(false);
         }
         let turn = self.turn.lock().await;

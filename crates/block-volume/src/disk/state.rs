@@ -32,9 +32,8 @@ pub struct State {
     pub image: Image,
     /// The size for clients. The log may not have it yet.
     pub size: u64,
-    /// These two follow the control key.
+    /// Follows the control key.
     pub is_flat: bool,
-    pub expects_client: bool,
     pub open: Batch,
     /// In the order of their sequence numbers, from the image's `next` on.
     pub sealed: VecDeque<Sealed>,
@@ -164,7 +163,6 @@ impl State {
         self.control_generation = self.control_generation.max(key.generation);
         self.size = self.size.max(key.control.size);
         self.is_flat |= key.control.is_flat;
-        self.expects_client = key.control.expects_client;
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use hdds_client::BlockError;
 use hdds_proto::datanode::Result as Code;
 use om_proto::disks::{self, DiskRequest};
-use om_proto::{BucketLayoutProto, Status};
+use om_proto::{BucketLayoutProto, GarbageCondition, Status};
 use ozone_client::key::listing::Query;
 use ozone_client::key::{self, Extent, Key, NewKey, gdpr};
 use ozone_client::{Bucket, ClientError, OzoneClient};
@@ -74,7 +74,11 @@ fn status_of(key: &Key) -> KeyStatus {
     KeyStatus {
         generation: key.generation,
         note,
-        is_marked: key.metadata.get(disks::MARK) == Some(&mark),
+        mark: key
+            .metadata
+            .get(disks::HOME)
+            .filter(|_| key.metadata.get(disks::MARK) == Some(&mark))
+            .cloned(),
     }
 }
 
@@ -169,7 +173,7 @@ impl BucketStore {
     }
 
     async fn look_up_log_key(&self, name: &str) -> Result<Arc<LogKey>> {
-        let key = self.look_up(&self.client, name).await?;
+        let mut key = self.look_up(&self.client, name).await?;
         let writer = match status_of(&key).writer() {
             None => format::writer_of(
                 &self.read_range(key.clone(), 0..format::WRITER_END as u64).await?,
@@ -177,7 +181,19 @@ impl BucketStore {
             noted => noted,
         };
         let identity = Identity { writer, bytes: key.summary.data_size };
+        // Each read clones the key.
+        key.metadata.remove(NOTE);
         Ok(Arc::new(LogKey { key, identity, looked_up: Instant::now() }))
+    }
+
+    async fn delete_if(&self, keys: &[String], condition: Option<GarbageCondition>) -> Result<()> {
+        let Bucket { volume, name, .. } = &self.bucket;
+        for batch in keys.chunks(DELETE_BATCH) {
+            let deleted =
+                self.client.delete_keys_if(volume, name, batch.to_vec(), condition.clone()).await;
+            deleted.map_err(|error| error_of(&batch[0], error))?;
+        }
+        Ok(())
     }
 
     async fn read_cached(&self, key: &str, identity: Identity, range: Range<u64>) -> Result<Bytes> {
@@ -296,12 +312,11 @@ impl Store for BucketStore {
     }
 
     async fn delete(&self, keys: Vec<String>) -> Result<()> {
-        let Bucket { volume, name, .. } = &self.bucket;
-        for batch in keys.chunks(DELETE_BATCH) {
-            let deleted = self.client.delete_keys(volume, name, batch.to_vec()).await;
-            deleted.map_err(|error| error_of(&batch[0], error))?;
-        }
-        Ok(())
+        self.delete_if(&keys, None).await
+    }
+
+    async fn delete_garbage(&self, keys: Vec<String>, condition: GarbageCondition) -> Result<()> {
+        self.delete_if(&keys, Some(condition)).await
     }
 
     async fn remove_directory(&self, directory: &str, is_recursive: bool) -> Result<()> {

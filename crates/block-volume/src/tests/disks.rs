@@ -6,6 +6,7 @@ use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::layout::sequence_name;
+use crate::{Durability, JournalFile, JournalOwner};
 
 #[tokio::test(start_paused = true)]
 async fn requests_past_the_end_are_rejected_and_unaligned_ones_are_served() {
@@ -209,5 +210,43 @@ async fn a_disk_whose_client_may_return_after_a_restart_of_its_server_is_not_del
     let (_, disk) = open(&bucket, "vm").await;
     write_flushed(&disk, 0, 1).await;
     disk.close(&CancellationToken::new(), true).await.unwrap();
+    let (_, passing_reader) = open(&bucket, "vm").await;
+    close(&passing_reader).await;
     assert!(message(disks.delete(&name("vm"), false).await).contains("is in use"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_without_a_journal_is_detached_only_once_its_server_is_dead() {
+    let (bucket, disks) = with_disk().await;
+    let token = disks.attach("vm", false).await.unwrap();
+    let options = OpenOptions { token: Some(token), ..OpenOptions::default() };
+    let disk = try_open(&bucket, "vm", options).await.unwrap();
+    write_flushed(&disk, 0, 1).await;
+    assert!(message(disks.detach("vm", token).await).contains("is in use"));
+    write_flushed(&disk, 0, 2).await;
+    disk.abandon();
+    disks.detach("vm", token).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_journal_that_could_not_be_created_is_retried() {
+    let ((bucket, _), root) = (with_disk().await, tempfile::tempdir().unwrap());
+    let directory = root.path().join("late");
+    let journal = Some(JournalFile::new(&directory, "id", JournalOwner::default()));
+    let options = OpenOptions { journal, ..OpenOptions::default() };
+    let disk = try_open(&bucket, "vm", options.clone()).await.unwrap();
+    assert_eq!(disk.write(0, block(1)).await, Ok(Durability::NeedsFlush));
+    std::fs::create_dir(directory).unwrap();
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(disk.write(0, block(2)).await, Ok(Durability::Journaled));
+    drop(disk);
+    assert_eq!(read_block(&try_open(&bucket, "vm", options).await.unwrap(), 0).await, Ok(block(2)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_header_that_may_not_be_read_does_not_fail_the_listing() {
+    let (bucket, disks) = with_disk().await;
+    disks.create("own", SIZE).await.unwrap();
+    bucket.keys.lock().denied = Some(".disks/vm/header".to_owned());
+    assert_eq!(disks.list().await.unwrap(), ["own", "vm"]);
 }

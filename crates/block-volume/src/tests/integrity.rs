@@ -187,7 +187,7 @@ async fn a_copied_header_is_no_second_name_and_is_marked_once_its_disk_is_attach
     assert!(message(disks.attach("copy", true).await).contains("only a copy of the header of web"));
     store.delete(vec![original.to_owned()]).await.unwrap();
     disks.attach("copy", false).await.unwrap();
-    assert!(store.status(copy).await.unwrap().is_marked);
+    assert!(store.status(copy).await.unwrap().mark.is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -198,4 +198,21 @@ async fn a_disk_that_may_be_partly_restored_is_repaired_only_by_force() {
     assert!(message(disks.repair("vm", RepairOptions::default()).await).contains("repeat that"));
     disks.repair("vm", RepairOptions { force: true, ..RepairOptions::default() }).await.unwrap();
     assert_eq!(blocks(&bucket, "vm").await, Ok([1; 3]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_advice_for_an_interrupted_clone_is_to_delete_it() {
+    for last in ["/writer", "/checkpoints/"] {
+        let (bucket, disks) = with_disk().await;
+        bucket.keys.lock().black_hole = Some(last.to_owned());
+        tokio::time::timeout(
+            std::time::Duration::from_secs(60),
+            disks.clone_disk(&name("vm"), "copy"),
+        )
+        .await
+        .unwrap_err();
+        assert!(message(blocks(&bucket, "copy").await).ends_with("run `ozone disk delete`"));
+        assert!(!disks.check("copy").await.unwrap()[0].is_repairable);
+        disks.delete(&name("copy"), false).await.unwrap();
+    }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use om_proto::GarbageCondition;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -30,6 +31,8 @@ pub struct Keys {
     pub peak_bytes: u64,
     /// Puts of keys whose name contains this text never return.
     pub black_hole: Option<String>,
+    /// A key that may not be read.
+    pub denied: Option<String>,
     pub reads: u64,
     generation: u64,
 }
@@ -105,7 +108,7 @@ impl Keys {
                         status: KeyStatus {
                             generation: self.generation,
                             note: put.note,
-                            is_marked: put.mark.is_some(),
+                            mark: put.mark,
                         },
                         data,
                     },
@@ -116,6 +119,9 @@ impl Keys {
     }
 
     fn object(&self, key: &str) -> Result<&Key> {
+        if self.denied.as_deref() == Some(key) {
+            return Err(DiskError::Denied(key.to_owned()));
+        }
         self.objects.get(key).ok_or_else(|| DiskError::NotFound(format!("key {key}")))
     }
 }
@@ -204,7 +210,10 @@ impl Store for Process {
         let (from, to) = (from.to_owned(), to.to_owned());
         self.request(move |keys| {
             let Key { status, data } = keys.object(&from)?.clone();
-            keys.put(to, Put { note: status.note, ..Put::new(data, Condition::Absent) })?;
+            keys.put(
+                to,
+                Put { note: status.note, mark: status.mark, ..Put::new(data, Condition::Absent) },
+            )?;
             keys.objects.remove(&from);
             Ok(())
         })
@@ -237,6 +246,11 @@ impl Store for Process {
             Ok(())
         })
         .await
+    }
+
+    /// As Java's OM, it ignores the condition.
+    async fn delete_garbage(&self, names: Vec<String>, _: GarbageCondition) -> Result<()> {
+        self.delete(names).await
     }
 
     async fn remove_directory(&self, _: &str, _: bool) -> Result<()> {
