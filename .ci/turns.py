@@ -61,6 +61,8 @@ TURNS = [
     *slices("hdfs-comparison", "tests/hdfs-comparison/contracts", 420, "hdfs", "webhdfs"),
     *(Step(f"engines/{engine}", f"tests/engines/{engine} --seed 1", 360) for engine in ("spark", "hive", "hbase")),
     *(Step(f"engines/{engine}", f"tests/engines/{engine} --seed 1", 120) for engine in ("mapreduce", "flink")),
+    Step("hdfs-random-calls", "tests/hdfs-comparison/random-calls --seed 1 --calls 20000", 300),
+    Step("hdfs-shell", "tests/hdfs-comparison/shell --seed 1", 180),
     Step("hdfs-migration", "tests/hdfs-comparison/migration", 360),
     Step("planted-bugs/raft", f"{CARGO_TEST} -p ratis-core --lib planted_bugs_are_found -- --ignored", 420),
     # The feature makes Cargo compile four crates again.

@@ -15,6 +15,7 @@ SETTINGS: dict[str, object] = {"dfs.replication": 1, "dfs.blocksize": "1m", "dfs
 SERVER = SETTINGS | {"dfs.bytes-per-checksum": 1}
 # Composite CRCs do not depend on block boundaries.
 CLIENT: dict[str, object] = {"dfs.client.retry.window.base": 10, "dfs.checksum.combine.mode": "COMPOSITE_CRC"}
+OZONIDE: dict[str, object] = {"ozone.om.snapshot.rename.allowed": "true"}
 HEARTBEAT = "20ms"
 
 
@@ -37,7 +38,7 @@ def main(description: str, generator: str, calls: int) -> int:
     (client.root / "log4j.properties").write_text(LOG.format(level="OFF"))
     theirs = QuickHdfs(work / "hdfs", SERVER, 1, HEARTBEAT)
     ours: QuickHdfs | TwoGateways
-    ours = QuickHdfs(work / "second-hdfs", SERVER, 1, HEARTBEAT) if options.hdfs else TwoGateways(options.ozone, work / "ozonide", {})
+    ours = QuickHdfs(work / "second-hdfs", SERVER, 1, HEARTBEAT) if options.hdfs else TwoGateways(options.ozone, work / "ozonide", OZONIDE)
     try:
         with concurrent.futures.ThreadPoolExecutor() as pool:
             sources = (HERE / "differential").glob("*.java")

@@ -7,10 +7,36 @@ final class Accepted {
   /** {@code kind} is a regular expression for a whole heading of the report, and {@code circumstances} must all be present. */
   private record Row(String kind, String reason, String... circumstances) { }
 
+  private static final String FAILURE = ": (outcome|exit code|stderr): .*", BOTH_FAIL = ".*: (outcome: HDFS \\S+Exception, ours \\S+Exception|stderr: .*)";
   // Block ids, block boundaries and inode numbers are not compared. No call uses symbolic links, encryption zones or storage policies.
   private static final List<Row> TABLE = List.of(
       new Row("truncate.*: result: HDFS false, ours true", "truncate needs no block recovery"),
       new Row("-truncate: waits", "truncate needs no block recovery"),
+      new Row("recoverLease: result: HDFS false, ours true", "recoverLease needs no block recovery", "open file"),
+      new Row(".*: length of open file", "the first flush in a block reports the length"),
+      new Row("\\w+Status: children", "only WebHDFS counts the entries of a directory"),
+      new Row(".*" + FAILURE, "a name may be longer than 255 bytes", "long name"),
+      new Row(BOTH_FAIL, "a reserved name is rejected first", "reserved name"),
+      new Row("rename( .WebHDFS.)?: outcome: HDFS ok, .*", "a reserved name is rejected first", "reserved name"),
+      new Row(BOTH_FAIL, "a change in a snapshot is rejected first", "in snapshot", "read-only"),
+      new Row("rename2.*: outcome: HDFS ok, .*", "a rename cannot replace a file that the sticky bit protects", "ours names the sticky bit"),
+      new Row("(getQuotaUsage|-count|snapshotDiff).*" + FAILURE, "the sticky bit restricts no read", "HDFS names the sticky bit"),
+      new Row("concat.*: outcome: HDFS \\S+SnapshotException, .*", "concat accepts sources that are in a snapshot", "snapshots exist"),
+      new Row("(getContentSummary|getQuotaUsage).*: (length|files|directories|names)", "counts leave out what only snapshots have", "snapshots exist"),
+      new Row("after \\S+Snapshot.*: mtime: HDFS changed, ours unchanged", "a snapshot leaves the time of the root"),
+      new Row(".*: mtime: HDFS changed, ours unchanged", "nothing changes in a snapshot", "in snapshot"),
+      new Row("read.*: bytes", "nothing changes in a snapshot", "in snapshot", "open file"),
+      new Row("snapshotDiff.*: change: .*", "nothing changes in a snapshot", "open file"),
+      new Row("snapshotDiff.*: change: HDFS MODIFY, ours none", "a diff compares states, not calls", "same in both"),
+      new Row("snapshotDiff.*: (outcome: HDFS ok, ours \\S+AccessControlException|exit code: HDFS 0, .*)", "a diff needs read access to the present state", "to the present"),
+      new Row(".*" + FAILURE, "counts leave out what only snapshots have", "snapshots exist", "HDFS names a quota"),
+      new Row("-(count|du): stdout", "counts leave out what only snapshots have", "snapshots exist"),
+      new Row(".*: order of non-ASCII names", "names are sorted by unsigned bytes"),
+      new Row(".*: details of a denial", "a denial names no operation and no snapshot"),
+      new Row("(-count|-du|-rm|snapshotDiff): stderr: HDFS \\w+: Permission denied.*, ours \\w+: Permission denied.*", "a denial may name another directory of a tree"),
+      new Row("(-\\w+Snapshot|snapshotDiff): stderr: .*", "errors about snapshots have Ozone's words"),
+      new Row("-disallowSnapshot" + FAILURE, "the root is always snapshottable"),
+      new Row("(setReplication|-setrep).*" + FAILURE, "the bucket decides the replication", "raw"),
       new Row(".*: replication", "the bucket decides the replication"),
       new Row(".*: block size", "the gateway decides the block size"),
       new Row(".*: space consumed", "space counts the replicated bytes that were written, and no reserved block"),

@@ -84,12 +84,31 @@ final class Episode {
     return found;
   }
 
+  private Set<String> circumstances(Call call, Facts.Difference difference, Facts theirs, Facts ours) {
+    Set<String> found = new TreeSet<>();
+    Map.of("HDFS names the sticky bit", theirs.message().contains("by sticky bit"), "ours names the sticky bit", ours.message().contains("by sticky bit"),
+        "reserved name", ours.message().matches("(?s).*(has only raw and .inodes|Invalid snapshot name).*"),
+        "long name", theirs.message().contains("maximum path component"), "read-only", ours.message().contains("read-only snapshot"),
+        "to the present", call.arguments().matches(".*(''| \\. .umask.*)"), "HDFS names a quota", theirs.message().contains("NameSpace quota")).forEach((name, holds) -> {
+          if (holds) {
+            found.add(name);
+          }
+        });
+    if (difference.field().equals("change") && difference.subject().startsWith("M .")) {
+      String[] names = call.arguments().replaceFirst("^/ ", "").replace("'", "").replace(" . ", "  ").split(" ", -1);
+      found.addAll(hdfs.tree.inDiff(difference.subject().replaceFirst("M \\./?", "/"), names[0], names[1]));
+    }
+    return found;
+  }
+
   private void record(String heading, List<Facts.Difference> differences, Call call, Set<String> circumstances, Map<String, Tree.Entry> before,
       Facts theirs, Facts ours) {
     Set<String> kinds = new HashSet<>();
     for (Facts.Difference it : differences) {
-      if (kinds.add(it.kind())) {
-        report.add(heading + ": " + it.kind(), circumstances, history.size(), () -> String.join("\n",
+      Set<String> all = new TreeSet<>(circumstances);
+      all.addAll(circumstances(call, it, theirs, ours));
+      if (kinds.add(it.kind() + all)) {
+        report.add(heading + ": " + it.kind(), all, history.size(), () -> String.join("\n",
             "seed " + seed + " call " + history.size() + ": " + call,
             "HDFS: " + shown(it, it.theirs(), it.ours(), theirs),
             "ours: " + shown(it, it.ours(), it.theirs(), ours),

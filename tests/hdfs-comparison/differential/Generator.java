@@ -240,7 +240,7 @@ abstract class Generator {
 
   String xattrName(Target target, int percentExisting) {
     if (entry(target) != null && !entry(target).xattrs().isEmpty() && chance(percentExisting)) {
-      return pick(entry(target).xattrs());
+      return pick(entry(target).xattrs().keySet());
     }
     if (isBad()) {
       return oneOf("plain", "user.", "system.a", "security.a", "raw.a");

@@ -29,6 +29,7 @@ final class ShellOutput {
       new Column("-du", "space consumed", "(?m)^(\\d+ )(\\d+ )"),
       new Column("-count", "space consumed", "(?m)^( ?\\S+ \\S+ \\d{13} )(\\d+ )"),
       new Column("-truncate", "waits", "(?m)^()(Waiting for .*\n)"));
+  private static final Pattern DETAILS = Pattern.compile(" for operation \\w+|(?<=inode=\"/)\\.snapshot/[^/\"]+/?");
   private static final Capture OUT = new Capture(System.out), ERR = new Capture(System.err);
 
   static {
@@ -55,9 +56,21 @@ final class ShellOutput {
         text = text.replaceAll(column.pattern, "$1");
       }
     }
-    // The order of a diff follows the inode numbers.
-    facts.put("stdout", command.equals("snapshotDiff") ? text.lines().sorted().collect(Collectors.joining("\n")) : text);
-    facts.put("stderr", normalize(err.toString()));
+    if (command.equals("snapshotDiff")) {
+      // The order of a diff follows the inode numbers.
+      text.lines().forEach(line -> facts.put(line.replace('\t', ' '), "change", line.startsWith("M\t") ? "MODIFY" : "listed"));
+    } else {
+      putLines(facts, "stdout", text);
+    }
+    String errors = normalize(err.toString());
+    facts.put("details of a denial", DETAILS.matcher(errors).results().map(match -> match.group()).toList());
+    putLines(facts, "stderr", DETAILS.matcher(errors).replaceAll(""));
+  }
+
+  private static void putLines(Facts facts, String field, String text) {
+    boolean isAscii = text.chars().allMatch(it -> it < 128);
+    facts.put(field, isAscii ? text : text.lines().sorted().collect(Collectors.joining("\n")));
+    facts.put(field, "order of non-ASCII names", isAscii ? "" : text);
   }
 
   private static String normalize(String text) {

@@ -10,7 +10,12 @@ final class Tree {
   /** Earlier times come from setTimes, and later ones from a clock. */
   static final long CHOSEN_TIME_MAX = 1_500_000_000_000L;
 
-  record Entry(FileStatus status, String acl, Set<String> xattrs) {
+  record Entry(FileStatus status, String acl, Map<String, String> xattrs) {
+    /** All that a snapshot keeps of an inode, except its name, entries and replication. */
+    List<Object> state() {
+      return List.of(toString(), status.getModificationTime(), status.isFile() ? status.getAccessTime() : 0, xattrs);
+    }
+
     long id() {
       return idOf(status);
     }
@@ -79,6 +84,22 @@ final class Tree {
 
   private Entry known(String snapshot, long id) {
     return view(snapshot).values().stream().filter(entry -> entry.id() == id).findFirst().orElse(null);
+  }
+
+  /** The circumstances of a path in the diff of two snapshots, in either of which it may have another name. */
+  Set<String> inDiff(String path, String from, String to) {
+    Set<String> found = new TreeSet<>();
+    for (String snapshot : List.of(from, to)) {
+      long id = view(snapshot).containsKey(path) ? view(snapshot).get(path).id() : 0;
+      Entry earlier = known(from, id), later = known(to, id);
+      if (earlier != null && later != null && earlier.state().equals(later.state())) {
+        found.add("same in both");
+      }
+      if (openFiles(from).contains(id) || openFiles(to).contains(id)) {
+        found.add("open file");
+      }
+    }
+    return found;
   }
 
   void describe(Facts facts, String subject, String snapshot, FileStatus status) {
@@ -150,6 +171,6 @@ final class Tree {
       QuotaUsage usage = fs.getQuotaUsage(status.getPath());
       facts.put(path, "name quota", usage.getQuota()).put(path, "space quota", usage.getSpaceQuota());
     }
-    return new Entry(status, acl, xattrs.keySet());
+    return new Entry(status, acl, xattrs);
   }
 }

@@ -5,7 +5,7 @@ use om_proto::inode::difference::Kind;
 
 use super::NamenodeCall;
 use crate::exception::{Class, Result};
-use crate::namespace::split;
+use crate::namespace::{Path, split};
 use crate::proto::{
     DiffListingReply, DiffReply, Empty, SnapshotRequest, SnapshotsReply, SnapshottableReply, Text,
     diff_listing_reply, diff_reply, snapshots_reply, snapshottable_reply,
@@ -14,19 +14,20 @@ use crate::proto::{
 impl NamenodeCall<'_> {
     /// Clients put the trash of a path into the snapshottable directory above it, which is where Ozone has it.
     pub(super) async fn snapshottable_directories(&self, _: Empty) -> Result<SnapshottableReply> {
-        let directories =
-            self.namespace.snapshottable_directories().await?.into_iter().map(|(path, entry)| {
-                let parent = if path == "/" { "" } else { split(&path).0 };
-                snapshottable_reply::Directory {
-                    status: self.encode(entry),
-                    quota: 65_536,
-                    count: 0,
-                    parent: parent.to_owned().into(),
-                }
+        let mut directories = Vec::new();
+        for (text, entry) in self.namespace.snapshottable_directories().await? {
+            let parent = if text == "/" { "" } else { split(&text).0 }.to_owned().into();
+            // A user may see a bucket, but not its snapshots.
+            let snapshots =
+                self.namespace.snapshots(&Path { text, is_raw: false }).await.unwrap_or_default();
+            directories.push(snapshottable_reply::Directory {
+                status: self.encode(entry),
+                quota: 65_536,
+                count: snapshots.len() as u32,
+                parent,
             });
-        Ok(SnapshottableReply {
-            listing: snapshottable_reply::Listing { directories: directories.collect() },
-        })
+        }
+        Ok(SnapshottableReply { listing: snapshottable_reply::Listing { directories } })
     }
 
     pub(super) async fn allow_snapshot(&self, path: Text) -> Result<Empty> {

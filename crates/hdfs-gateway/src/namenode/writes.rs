@@ -7,7 +7,7 @@ use om_proto::inode::{Create, Creation, Lease, Location};
 use ozone_client::fs::ResolvedPath;
 
 use super::NamenodeCall;
-use crate::exception::{Class, Result};
+use crate::exception::{Class, Result, found};
 use crate::leases::SOFT_LIMIT;
 use crate::namespace::{Opened, Path, being_written};
 use crate::open_file::{FileRef, Holder, OpenFile, Step};
@@ -63,8 +63,12 @@ impl NamenodeCall<'_> {
 
     /// The caller's open file, which it names by the path under which it opened it. Old clients send no id.
     async fn held(&self, client: &str, path: &str, mut id: u64) -> Result<Arc<OpenFile>> {
-        let (holder, path, leases) =
-            (self.holder(client), self.namespace.resolve(path).await?, &self.shared.leases);
+        let (holder, leases) = (self.holder(client), &self.shared.leases);
+        let path = match found(self.namespace.resolve(path).await)? {
+            Some(path) => path,
+            // The path begins with the id of what has been replaced or deleted since.
+            None => Path { text: self.namespace.path_of(id).await?, is_raw: false },
+        };
         leases.renew(&holder);
         if id == 0 {
             id = match leases

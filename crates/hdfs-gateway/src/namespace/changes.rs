@@ -7,6 +7,7 @@ use om_proto::inode::{
 use ozone_client::fs::CreateOptions;
 use ozone_client::key::{KeyWriter, OpenedFile};
 
+use super::path::below_reserved;
 use super::{Namespace, Path, change_at, or_else};
 use crate::exception::{Class, Exception, Result, found};
 
@@ -152,6 +153,12 @@ impl Namespace {
     }
 
     pub async fn concat(&self, target: &str, sources: &[String]) -> Result<()> {
+        let mut all = [target].into_iter().chain(sources.iter().map(String::as_str));
+        if let Some(path) = all.find(|it| below_reserved(it).is_some()) {
+            return Err(Class::Io.with(format!(
+                "Concat operation doesn't support .reserved relative path : {path}"
+            )));
+        }
         let (path, mut names) = (self.resolve(target).await?, Vec::new());
         if sources.is_empty() {
             return Err(Class::IllegalArgument.with("No sources given"));
@@ -209,6 +216,8 @@ impl Namespace {
                 .with(format!("Illegal value for nsQuota or ssQuota : {names} and {bytes}")));
         }
         let [names, bytes] = [names, bytes].map(|it| Some(it).filter(|it| *it != i64::MAX));
-        self.change(path, Action::SetQuota(Quota { names, bytes })).await
+        found(self.change(path, Action::SetQuota(Quota { names, bytes })).await)?.ok_or_else(|| {
+            Class::FileNotFound.with(format!("Directory does not exist: {}", path.text))
+        })
     }
 }

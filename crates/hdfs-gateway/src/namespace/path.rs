@@ -31,6 +31,10 @@ pub fn normalize(path: &str) -> Result<String> {
     Ok(format!("/{}", parts.join("/")))
 }
 
+pub fn below_reserved(path: &str) -> Option<&str> {
+    path.strip_prefix(RESERVED).filter(|it| it.is_empty() || it.starts_with('/'))
+}
+
 /// The parent and the name.
 pub fn split(path: &str) -> (&str, &str) {
     let (parent, name) = path.rsplit_once('/').unwrap_or_default();
@@ -66,9 +70,7 @@ impl Namespace {
 
     pub async fn resolve(&self, text: &str) -> Result<Path> {
         let text = normalize(text)?;
-        let Some(rest) =
-            text.strip_prefix(RESERVED).filter(|it| it.is_empty() || it.starts_with('/'))
-        else {
+        let Some(rest) = below_reserved(&text) else {
             return Ok(Path { text, is_raw: false });
         };
         match Vec::from_iter(rest.split('/').skip(1))[..] {

@@ -81,7 +81,12 @@ impl Namespace {
             .query(path, Question::Summary(Empty {}))
             .await
             .map(|reply| reply.summary.unwrap_or_default());
-        or_else(summary, || self.fallback().summary(&path.text)).await
+        let mut summary = or_else(summary, || self.fallback().summary(&path.text)).await?;
+        // HDFS's root always has a name quota.
+        if path.text == "/" && summary.name_quota < 0 {
+            summary.name_quota = i64::MAX;
+        }
+        Ok(summary)
     }
 
     /// Capacity and used bytes: those of the root bucket's quota, if there is one.

@@ -13,6 +13,11 @@ use crate::exception::{Class, Exception, Result};
 
 fn failed(error: ClientError) -> Exception {
     match error.status() {
+        Some(Status::InvalidSnapshotError)
+            if error.to_string().contains("Invalid snapshot name") =>
+        {
+            Class::InvalidPath.with(Exception::from(error).message)
+        }
         Some(Status::FileNotFound | Status::FileAlreadyExists | Status::InvalidSnapshotError) => {
             Class::Snapshot.with(Exception::from(error).message)
         }
