@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use om_proto::Status;
 use om_proto::disks::{CLONES, DIRECTORY, HEADER, Part};
 
-use super::DiskKeys;
 use super::inventory::{Inventory, home_of, is_pin_of};
+use super::{DiskKeys, Protection};
 use crate::error::Failure;
 use crate::rules::snapshots::restore::{Comparison, Difference};
 
@@ -120,26 +120,33 @@ impl<'a> DiskRestore<'a> {
         match Part::of(&difference.name) {
             Some(Part::Header(disk)) => Ok(self.headers.contains(disk)),
             Some(Part::Data { data, child, .. }) if self.data.contains(data) => {
-                match &difference.live {
-                    None => Ok(child.strip_prefix(CLONES).is_none_or(|pin| self.has_clone(pin))),
-                    Some(live)
-                        if live.is_directory && difference.old.is_some()
-                            || difference.name.ends_with('/') =>
-                    {
-                        Ok(false)
-                    }
-                    Some(_) => {
-                        let reason = format!(
-                            "{} is of another time, as after an interrupted restore of another snapshot. Finish that restore, and run \
-                         `ozone disk delete`",
-                            difference.name
-                        );
-                        Err(failure(&self.names[data], &reason))
-                    }
-                }
+                self.admits_own(data, child, difference)
             }
             Some(Part::Data { data, child, .. }) => self.admits_shared(data, child, difference),
             _ => Ok(false),
+        }
+    }
+
+    fn admits_own(
+        &self,
+        data: &str,
+        child: &str,
+        difference: &Difference,
+    ) -> Result<bool, Failure> {
+        let Difference { name, old, live } = difference;
+        let is_directory = name.ends_with('/') || old.as_ref().is_some_and(|it| it.is_directory);
+        match (live, child.strip_prefix(CLONES)) {
+            (None, Some(pin)) => Ok(self.has_clone(pin)),
+            // A restore that has reached the control key has restored all data of its snapshot.
+            (None, None) if self.live.protection(name)? != Some(Protection::Full) => Ok(true),
+            _ if is_directory => Ok(false),
+            _ => {
+                let reason = format!(
+                    "it has keys of another time, as after an interrupted restore of another snapshot ({name} differs). Finish that \
+                     restore, and run `ozone disk delete`"
+                );
+                Err(failure(&self.names[data], &reason))
+            }
         }
     }
 
