@@ -4,17 +4,15 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use block_volume::{DiskError, ResizeOptions};
-use ozone_client::snapshot::Extraneous;
 use tokio::time::{sleep, timeout};
 
 use super::Run;
 use super::guest::Request;
 use super::history::{Content, History, SECTOR};
-use crate::world::{BUCKET, VOLUME};
 
-const DISKS_MAX: usize = 4;
+pub const DISKS_MAX: usize = 4;
 /// Longer than the requests of an interrupted command take, and than a server needs to notice a command.
-const SETTLE: Duration = Duration::from_secs(3);
+pub const SETTLE: Duration = Duration::from_secs(3);
 
 impl Run {
     fn any_snapshot(&mut self) -> Option<(String, Content)> {
@@ -71,7 +69,7 @@ impl Run {
     }
 
     /// Names come back too. A plain name then leads to the new disk, as it should.
-    fn free_name(&mut self) -> String {
+    pub(super) fn free_name(&mut self) -> String {
         let names = (0..=DISKS_MAX)
             .map(|it| format!("d{it}"))
             .filter(|name| self.subjects.iter().all(|it| it.name != *name));
@@ -95,12 +93,12 @@ impl Run {
     }
 
     /// Shuts the guest down as an operator should, or returns that the command needs to be forced.
-    async fn stop_or_force(&mut self) -> Result<bool> {
+    pub(super) async fn stop_or_force(&mut self) -> Result<bool> {
         if self.rng.below(2) == 0 {
             return Ok(true);
         }
-        // Without a journal, the claim of a killed server lasts until the next write, such as that of an unmount.
-        if self.servers.iter().any(|it| it.journals.is_none()) {
+        // After a restart of its server, only a write identifies a guest without a token, such as that of an unmount.
+        if self.subject().guest.token().is_none() {
             self.write().await?;
         }
         self.verify().await?;
@@ -138,10 +136,24 @@ impl Run {
         self.attach(false).await
     }
 
-    pub(super) async fn grow(&mut self) -> Result<()> {
+    /// Returns the new number of sectors.
+    async fn add_sectors(&mut self) -> Result<usize> {
         let (sectors, mut options) = (self.subject().history.len() + 16, ResizeOptions::default());
         options.reconnect = true;
         self.disks.resize(&self.name(), (sectors * SECTOR) as u64, options).await?;
+        Ok(sectors)
+    }
+
+    /// No write follows, so the log keeps the old size.
+    pub(super) async fn grow_unwritten(&mut self) -> Result<()> {
+        let sectors = self.add_sectors().await?;
+        sleep(SETTLE).await;
+        self.subject().history.grow(sectors);
+        Ok(())
+    }
+
+    pub(super) async fn grow(&mut self) -> Result<()> {
+        let sectors = self.add_sectors().await?;
         self.write().await?;
         sleep(SETTLE).await;
         self.subject().history.grow(sectors);
@@ -180,24 +192,6 @@ impl Run {
 
     pub(super) async fn delete(&mut self) -> Result<()> {
         if self.subjects.len() > 1 { self.delete_unless_parent().await } else { Ok(()) }
-    }
-
-    /// A restore of a bucket snapshot brings the disk back, whatever names it and the others have had.
-    pub(super) async fn undelete(&mut self) -> Result<()> {
-        let (name, info) = (self.name(), self.disks.info(&self.name()).await?);
-        if info.parent.is_some() || !info.clones.is_empty() {
-            return Ok(());
-        }
-        self.clear_quota().await?;
-        let force = self.stop_or_force().await?;
-        self.snapshot_bucket().await?;
-        for snapshot in info.snapshots {
-            self.disks.delete(&format!("{name}@{}", snapshot.name).parse()?, false).await?;
-        }
-        self.disks.delete(&name.parse()?, force).await?;
-        let newest = self.bucket_snapshots.last().context("the snapshot is missing")?;
-        self.world.owner.restore_snapshot(VOLUME, BUCKET, newest, "", Extraneous::Keep).await?;
-        self.attach(true).await
     }
 
     pub(super) async fn delete_unless_parent(&mut self) -> Result<()> {

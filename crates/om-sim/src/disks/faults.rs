@@ -1,4 +1,4 @@
-//! Servers that die, machines that were replaced, outages, and connections that are given up.
+//! Servers that die, machines that were replaced, outages, and connections that are abandoned.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,11 @@ impl Run {
     pub(super) async fn restart_server(&mut self) -> Result<()> {
         self.write().await?;
         self.subject().guest.server.restart(Ending::Shutdown).await?;
-        // The guest has no connection now, but still owns the disk.
+        // The guest has no connection now, but still owns the disk, also after a reader has come and gone.
+        if self.rng.below(2) == 0 {
+            self.inspect().await?;
+            self.pause().await?;
+        }
         ensure!(
             self.disks.rename(&self.name(), "other", false).await.is_err(),
             "a disk was renamed under its guest"
