@@ -3,6 +3,7 @@
 //! An error that is no [`crate::Violation`] is a rejection.
 
 mod conversion;
+mod inodes;
 mod java_recovery;
 mod names;
 mod recovery;
@@ -14,6 +15,7 @@ mod writers;
 use anyhow::{Context, Result, ensure};
 use om_proto::{OmRequest, OmResponse, Status, Type};
 
+pub use self::writers::Writer;
 use crate::step::{Action, Nth};
 use crate::world::World;
 
@@ -32,6 +34,23 @@ fn index_of(nth: Nth, count: usize) -> Result<usize> {
 }
 
 impl Action {
+    /// Whether the holder of a lease may fail after this. The actions that let time pass may end the soft limit.
+    pub(crate) fn endangers_writers(&self) -> bool {
+        use Action::*;
+        matches!(
+            self,
+            Resume(..)
+                | RecoverLease(_)
+                | RecoverAsJava(_)
+                | CloseAbandoned
+                | SetQuota(..)
+                | DenyWrites(_)
+                | RestoreOm(_)
+                | Wait(_)
+                | Release
+        )
+    }
+
     /// Whether a snapshot restore must succeed, and give the same result, if this happens meanwhile.
     pub(crate) fn leaves_restores_alone(&self) -> bool {
         use Action::*;
@@ -72,6 +91,20 @@ impl World {
             RecoverLease(path) => self.recover_lease(path).await?,
             Read(path) => self.read_slowly(path).await?,
 
+            CreateInode(slot, path, replication, is_leased) => {
+                self.create_inode(slot, path, replication, is_leased).await?
+            }
+            AppendInode(slot, path) => self.append_inode(slot, path).await?,
+            Resume(slot, nth) => self.resume(slot, nth).await?,
+            AddBlock(slot) => self.add_block(slot).await?,
+            Truncate(path, size) => self.truncate(path, size * self.setup.unit_bytes).await?,
+            TruncateBeforeBlock(path, nth) => self.truncate_before_block(path, nth).await?,
+            Concat(target, first, second) => self.concat(target, first, second).await?,
+            RenameInode(from, to, overwrites) => self.rename_inode(from, to, overwrites).await?,
+            DeleteInode(path) => self.delete_inode(path).await?,
+            SetMode(path, mode) => self.set_mode(path, mode).await?,
+            SetXattr(path, value) => self.set_xattr(path, value).await?,
+
             BeginUpload(slot, path) => self.begin_upload(slot, path).await?,
             UploadPart(slot, number, size) => self.upload_part(slot, number, size).await?,
             CompleteUpload(slot, parts) => self.complete_upload(slot, parts).await?,
@@ -106,7 +139,8 @@ impl World {
             DeleteBlocks => self.delete_blocks(),
             Reclaim => self.reclaim().await?,
             ExpireOpenKeys => self.expire_open_keys().await?,
-            ExpireLeases => self.expire_leases().await?,
+            ExpireLeases => self.expire_leases(false).await?,
+            CloseAbandoned => self.expire_leases(true).await?,
             ExpireUploads => self.expire_uploads().await?,
             Convert(target) => self.convert(target).await?,
 
@@ -134,6 +168,7 @@ impl World {
     }
 
     fn wait(&self, seconds: u64) {
+        self.cluster.lock().lead_leases();
         self.cluster.lock().skipped_ms += seconds * 1_000;
         self.oracle().expire_pins();
     }

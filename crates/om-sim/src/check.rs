@@ -45,6 +45,7 @@ impl World {
                 Some(names),
             )?;
             self.check_directory_size(&live).await?;
+            self.check_locations(&live).await?;
         }
         self.oracle().end_step();
         Ok(())
@@ -53,7 +54,9 @@ impl World {
     /// Compares the blocks that `fsck` verifies, and those that only one snapshot holds, with the blocks that clients read.
     pub async fn check_blocks(&self) -> Result<()> {
         let blocks = |files: Vec<SeenFile>| {
-            BTreeMap::from_iter(files.into_iter().flat_map(|file| file.blocks))
+            // A block counts with the most that any of the files has of it.
+            let sorted = BTreeSet::from_iter(files.into_iter().flat_map(|file| file.blocks));
+            BTreeMap::from_iter(sorted)
         };
         let mut live = Vec::from_iter(self.observe("").await?.files.into_values());
         if self.oracle().bucket.versioning.is_some() {
@@ -161,6 +164,25 @@ impl World {
             Rule::UsageIsRight,
             "usedNamespace is {used_names}, not {names:?}"
         );
+        Ok(())
+    }
+
+    /// After a flush, checks that every file or directory with an id is found by it.
+    async fn check_locations(&self, live: &Seen) -> Result<()> {
+        if self.setup.layout != Layout::Fso || self.cluster.lock().om.leader.is_dirty() {
+            return Ok(());
+        }
+        for (name, attributes) in &live.attributes {
+            let id = self.entry(name).await?.id;
+            if id != 0 || attributes.permission.is_some() {
+                let found = self.admin.locate_inode(VOLUME, BUCKET, id).await.map(|it| it.path);
+                require!(
+                    found.as_ref().is_ok_and(|it| it == name),
+                    Rule::IdLeadsToItsPath,
+                    "the id of {name} leads to {found:?}"
+                );
+            }
+        }
         Ok(())
     }
 

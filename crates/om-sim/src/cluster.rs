@@ -92,6 +92,11 @@ impl Servers {
         }
     }
 
+    /// A new leader counts all leases from now.
+    pub fn lead_leases(&self) {
+        self.om.leader.renewals.lead(self.om.last.term, self.now());
+    }
+
     pub fn allocate(&mut self, replication: ReplicationConfig) -> KeyLocation {
         let local_id = self.scm.next_local_id(self.now());
         self.blocks.allocate(local_id, replication, self.rules.agreed.block_bytes)

@@ -8,8 +8,16 @@ use crate::step::Action::{self, *};
 use crate::world::{BUCKET, VOLUME, World};
 
 /// Ends every hold, so that a block that is wrongly queued for deletion is missed.
-pub const SETTLE: [Action; 7] =
-    [Wait(86_400), Release, Unprotect, ExpireLeases, ExpireOpenKeys, Reclaim, Flush];
+pub const SETTLE: [Action; 8] = [
+    Wait(86_400),
+    Release,
+    Unprotect,
+    ExpireLeases,
+    CloseAbandoned,
+    ExpireOpenKeys,
+    Reclaim,
+    Flush,
+];
 
 impl World {
     /// After [`SETTLE`], no file or version can grow any more.

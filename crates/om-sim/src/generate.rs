@@ -163,6 +163,56 @@ const FEATURES: &[(usize, &[Choice])] = &[
     (15, &[(2, |d| d.snapshot().map(|_| ExportSnapshots))]),
 ];
 
+/// The calls of a NameNode, which only an FSO bucket serves.
+const INODE_FEATURES: &[(usize, &[Choice])] = &[
+    (
+        55,
+        &[
+            (4, |d| Some(CreateInode(d.slot(), d.target()?, d.replication(), d.percent(80)))),
+            (4, |d| Some(AppendInode(d.slot(), d.file(false)?))),
+            (4, |d| Some(Resume(d.slot(), d.lease()?))),
+            (2, |d| Some(AddBlock(d.writer()?))),
+            (2, |d| Some(Write(d.writer()?, d.size()))),
+            (8, |d| Some(Hsync(d.writer()?, d.size()))),
+            (3, |d| Some(Close(d.writer()?))),
+            (1, |d| d.lease().map(|_| CloseAbandoned)),
+        ],
+    ),
+    (
+        50,
+        &[
+            (3, |d| Some(Truncate(d.file(false)?, d.size() / 2))),
+            (2, |d| Some(TruncateBeforeBlock(d.file(false)?, d.below(4)))),
+        ],
+    ),
+    (
+        50,
+        &[(5, |d| {
+            let target = d.file(false)?;
+            Some(Concat(target, d.sibling(target)?, d.sibling(target).filter(|_| d.percent(25))))
+        })],
+    ),
+    (
+        45,
+        &[
+            (4, |d| Some(RenameInode(d.existing()?, d.target()?, d.percent(50)))),
+            (1, |d| Some(DeleteInode(d.existing()?))),
+        ],
+    ),
+    (
+        40,
+        &[
+            (3, |d| {
+                Some(SetMode(
+                    if d.percent(10) { "" } else { d.existing()? },
+                    d.below(0o1000) as u32,
+                ))
+            }),
+            (3, |d| Some(SetXattr(d.existing()?, d.percent(75).then(|| d.below(256) as u8)))),
+        ],
+    ),
+];
+
 pub struct Generator<'a> {
     pub setup: Setup,
     random: Rng,
@@ -185,7 +235,9 @@ impl<'a> Generator<'a> {
         let layout = [Fso, Fso, Fso, Fso, Obs, Obs, Legacy, LegacyPaths][random.below(8)];
         let is_large = random.below(50) == 0;
         let mut choices = Vec::new();
-        for (percent, actions) in FEATURES {
+        for (percent, actions) in
+            FEATURES.iter().chain(INODE_FEATURES.iter().filter(|_| layout == Fso))
+        {
             if random.below(100) < *percent {
                 for choice in *actions {
                     choices.extend(std::iter::repeat_n(choice, choice.0 << random.below(3)));
@@ -235,17 +287,24 @@ impl<'a> Generator<'a> {
             self.planned.retain(|action| !self.without.contains(&action.name()));
             return self.next(world, tasks);
         }
-        let pause_percent =
-            if matches!(action, RestoreSnapshot(..) | RecoverLease(_) | RecoverAsJava(_) | Read(_))
-            {
-                50
-            } else {
-                self.pause_percent
-            };
+        if let Concat(target, source, _) = action
+            && !world.oracle().bucket.live.files.contains_key(source)
+        {
+            self.planned.extend(draw.percent(60).then_some(action));
+            return Some(Step::Do(Put(source, draw.size(), world.observed_replication(target))));
+        }
+        let pause_percent = if matches!(
+            action,
+            RestoreSnapshot(..) | RecoverLease(_) | RecoverAsJava(_) | Resume(..) | Read(_)
+        ) {
+            50
+        } else {
+            self.pause_percent
+        };
         let points = match action {
             RestoreSnapshot(..) | Release | Convert(_) => 9,
             Put(..) | Hsync(..) | UploadPart(..) | RecoverLease(_) | RecoverAsJava(_) | Reclaim
-            | RestoreListed(_) => 5,
+            | Resume(..) | RestoreListed(_) => 5,
             _ => 2,
         };
         Some(match draw.pick((0..SLOTS as Slot).filter(|slot| !tasks.contains(slot))) {
@@ -322,6 +381,23 @@ impl Draw<'_> {
     fn file(&mut self, is_open: bool) -> Option<Path> {
         let files = &self.world.oracle().bucket.live.files;
         path_of(self.pick(files.iter().filter(|(_, file)| file.stream.is_some() == is_open))?.0)
+    }
+
+    /// Another name in the same directory, mostly that of a file.
+    fn sibling(&mut self, path: Path) -> Option<Path> {
+        let parent = &path[..path.rfind('/').map_or(0, |slash| slash + 1)];
+        let names = COMPONENTS[..3]
+            .iter()
+            .filter_map(|it| path_of(&format!("{parent}{it}")))
+            .filter(|it| *it != path);
+        let files = &self.world.oracle().bucket.live.files;
+        self.pick(names.clone().filter(|it| files.contains_key(*it)))
+            .filter(|_| self.percent(70))
+            .or_else(|| self.pick(names))
+    }
+
+    fn lease(&mut self) -> Option<Nth> {
+        self.pick(0..self.world.oracle().open_leases().len())
     }
 
     fn writer(&mut self) -> Option<Slot> {

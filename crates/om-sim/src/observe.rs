@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use om_proto::inode::{Empty, Entry, Names, Query, Question, property};
 use om_proto::{
     KeyArgs, KeyInfo, ListKeysRequest, ListStatusRequest, OmRequest, OmResponse, Status, Type,
 };
@@ -13,9 +14,9 @@ use ozone_client::key::versions::Version;
 use prost::Message;
 
 use crate::actions::request;
-use crate::cluster::ADMIN;
+use crate::cluster::{ADMIN, config_of};
 use crate::oracle::{Attributes, NULL_VERSION, Seen, SeenFile};
-use crate::step::Layout;
+use crate::step::{Layout, Replication};
 use crate::world::{BUCKET, VOLUME, World};
 
 /// More than a run creates.
@@ -38,7 +39,14 @@ struct Read {
 fn stored_bytes(key: &Key, size: u64) -> u64 {
     const CELL: u64 = 1 << 20;
     match key.summary.replication.map_or(0, |it| it.required_nodes() as u64) {
-        5 => size + 2 * (size / (3 * CELL) * CELL + (size % (3 * CELL)).min(CELL)),
+        // Each block group ends with a stripe of its own, which after a concat may be partial.
+        5 => key
+            .locations
+            .iter()
+            .map(|it| {
+                it.length + 2 * (it.length / (3 * CELL) * CELL + (it.length % (3 * CELL)).min(CELL))
+            })
+            .sum(),
         replicas => size * replicas,
     }
 }
@@ -58,7 +66,13 @@ impl World {
                 let acl =
                     info.acls.iter().map(|it| (it.name.clone(), it.rights.to_vec())).collect();
                 let (modified, owner) = (info.modification_time, info.owner_name().to_owned());
-                seen.attributes.insert(listed.to_owned(), Attributes { modified, owner, acl });
+                let permission = info
+                    .metadata
+                    .iter()
+                    .find(|it| it.key == property::PERMISSION)
+                    .and_then(|it| it.value.clone());
+                seen.attributes
+                    .insert(listed.to_owned(), Attributes { modified, owner, permission, acl });
                 if is_directory {
                     waiting.extend((self.setup.layout == Layout::Fso).then_some(info.key_name));
                     seen.directories.insert(name);
@@ -113,9 +127,38 @@ impl World {
                 Err(error) if error.status() == Some(Status::PermissionDenied) => false,
                 found => found.map(|_| true)?,
             });
+        read.file.inode = match self.observe_inode(&name).await {
+            Err(error) if error.status() == Some(Status::FeatureNotEnabled) => None,
+            found => Some(found?),
+        };
         let file = read.file.clone();
         self.reads.borrow_mut().files.insert(name, (info, read));
         Ok(file)
+    }
+
+    /// The replication config with which a file was last seen.
+    pub fn observed_replication(&self, name: &str) -> Replication {
+        let stored = self
+            .reads
+            .borrow()
+            .files
+            .get(name)
+            .map(|(info, _)| om_core::replication::of_stored(info));
+        [Replication::One, Replication::Ec]
+            .into_iter()
+            .find(|it| Some(config_of(*it)) == stored)
+            .unwrap_or(Replication::Three)
+    }
+
+    pub async fn entry(&self, name: &str) -> Result<Entry, ClientError> {
+        let query = Query::new(VOLUME, BUCKET, name, Question::Status(Empty {}));
+        Ok(self.admin.read_inode(query).await?.entries.remove(0))
+    }
+
+    async fn observe_inode(&self, name: &str) -> Result<(u32, Option<u8>), ClientError> {
+        let query = Query::new(VOLUME, BUCKET, name, Question::Xattrs(Names::default()));
+        let xattrs = self.admin.read_inode(query).await?.xattrs;
+        Ok((self.entry(name).await?.mode, xattrs.first().map(|it| it.value()[0])))
     }
 
     /// All versions and delete markers.
@@ -160,6 +203,7 @@ impl World {
             stored_bytes: stored_bytes(&key, size),
             is_open: key.is_hsynced(),
             is_shared: None,
+            inode: None,
             blocks: key
                 .locations
                 .iter()

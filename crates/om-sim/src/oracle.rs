@@ -5,6 +5,7 @@
 
 mod compare;
 mod diff;
+mod inodes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +13,7 @@ use bytes::Bytes;
 
 pub use self::compare::{Attributes, Seen, SeenFile};
 pub use self::diff::Difference;
+pub use self::inodes::Leased;
 
 pub const NULL_VERSION: &str = "null";
 
@@ -27,6 +29,9 @@ pub enum Rule {
     DiffIsComplete,
     RevokedRightStaysRevoked,
     GrantedRightStaysGranted,
+    AttributesChangeOnlyOnRequest,
+    LeaseHolderGoesOn,
+    IdLeadsToItsPath,
     UsageIsRight,
     FsckSeesWhatIsReadable,
     MembersAreEqual,
@@ -75,6 +80,10 @@ pub struct File {
     pub is_shared: Option<bool>,
     /// Its blocks were freed before a backup that did not promise them was restored.
     pub is_lost: bool,
+    /// `None` until it is set or observed.
+    pub mode: Option<u32>,
+    /// The value of its one extended attribute.
+    pub xattr: Option<u8>,
 }
 
 /// The contents of a bucket or a snapshot.
@@ -120,6 +129,7 @@ struct Stream {
     may_share: bool,
     /// An OM restore has lost what it wrote after the backup. An hsync within a block cannot notice that; a close must.
     predates_restore: bool,
+    lease: Option<Leased>,
 }
 
 struct Backup {
@@ -159,6 +169,8 @@ pub struct Oracle {
     /// By task.
     pub restores: BTreeMap<u64, Restore>,
     streams: BTreeMap<Id, Stream>,
+    /// By the task that opened them.
+    protected_writers: BTreeSet<u64>,
     backups: Vec<Backup>,
     /// The name whose current version this step may have deleted.
     uncovered: Option<String>,
@@ -240,15 +252,19 @@ impl Oracle {
             .and_modify(|it| it.written = [&it.written, data].concat().into());
     }
 
-    /// An hsync or a close has succeeded.
-    pub fn acknowledge(&mut self, id: Id, closes: bool) -> Result<(), Violation> {
+    pub fn written(&self, stream: Id) -> Bytes {
+        self.streams[&stream].written.clone()
+    }
+
+    /// An hsync or a close has succeeded for the first `length` bytes of a stream.
+    pub fn acknowledge(&mut self, id: Id, length: usize, closes: bool) -> Result<(), Violation> {
         let stream = self.streams.entry(id).or_default();
         let (path, data, open) =
-            (stream.path.clone(), stream.written.clone(), (!closes).then_some(id));
+            (stream.path.clone(), stream.written.slice(..length), (!closes).then_some(id));
         if stream.file.is_some() && stream.predates_restore && !closes {
             return Ok(());
         }
-        stream.synced_bytes = data.len();
+        stream.synced_bytes = stream.synced_bytes.max(length);
         let Some(own) = stream.file else {
             stream.file = Some(id);
             let lineage = stream.lineage;
@@ -257,12 +273,18 @@ impl Oracle {
                 replaced.map_or((!stream.may_share).then_some(false), |file| file.is_shared);
             self.replace(
                 &path,
-                Some(File { id, lineage, data, stream: open, is_shared, is_lost: false }),
+                Some(File { id, lineage, data, stream: open, is_shared, ..File::default() }),
             );
             return Ok(());
         };
         match self.bucket.live.files.values_mut().find(|file| file.id == own) {
-            Some(file) if file.stream == Some(id) => (file.data, file.stream) = (data, open),
+            Some(file) if file.stream == Some(id) => {
+                // Another writer of the stream may have synced more.
+                if length >= file.data.len() {
+                    file.data = data;
+                }
+                file.stream = open;
+            }
             Some(file) => require!(
                 file.is_lost || file.data.starts_with(&data),
                 Rule::AcknowledgedBytesReadBack,
@@ -290,6 +312,7 @@ impl Oracle {
             stream: None,
             is_shared: Some(is_shared),
             is_lost,
+            ..File::default()
         };
         self.make_parents(path);
         self.replace(path, Some(file));

@@ -131,6 +131,9 @@ impl<'a> Run<'a> {
         if !task.action.leaves_restores_alone() {
             self.world.oracle().disturb();
         }
+        if task.action.endangers_writers() {
+            self.world.oracle().endanger_writers();
+        }
         let outcome = match pause::advance(&mut task.future, points).await {
             Some(Err(error)) if error.is::<Violation>() => return Err(error),
             result => result.map(|result| result.err().map(|error| format!("{error:#}"))),

@@ -69,6 +69,24 @@ pub enum Action {
     /// Reads a closed file block by block.
     Read(Path),
 
+    /// Creates or overwrites a file as an HDFS gateway does; if true, with a lease.
+    CreateInode(Slot, Path, Replication, bool),
+    AppendInode(Slot, Path),
+    /// Another gateway takes one of the files that have a lease. The previous writer may go on.
+    Resume(Slot, Nth),
+    /// A writer allocates its next block, and reports its length with its next hsync.
+    AddBlock(Slot),
+    Truncate(Path, Units),
+    TruncateBeforeBlock(Path, Nth),
+    /// Moves one or two files to the end of the first.
+    Concat(Path, Path, Option<Path>),
+    /// As `Rename`; if true, as `Move`.
+    RenameInode(Path, Path, bool),
+    DeleteInode(Path),
+    SetMode(Path, u32),
+    /// Sets or removes an extended attribute.
+    SetXattr(Path, Option<u8>),
+
     BeginUpload(Slot, Path),
     UploadPart(Slot, u32, Units),
     /// Completes an upload with its last so many parts.
@@ -118,6 +136,8 @@ pub enum Action {
     Reclaim,
     ExpireOpenKeys,
     ExpireLeases,
+    /// Closes the files of HDFS clients.
+    CloseAbandoned,
     ExpireUploads,
     Convert(Replication),
 

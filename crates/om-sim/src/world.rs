@@ -8,14 +8,14 @@ use om_proto::BucketLayoutProto;
 use om_proto::ozone_obj::{ObjectType, StoreType};
 use ozone_client::acl::AclObject;
 use ozone_client::bucket::NewBucket;
-use ozone_client::key::KeyWriter;
 use ozone_client::volume::NewVolume;
 use ozone_client::{Acl, ClientError, OzoneClient};
 use scm_core::rng::Rng;
 
+use crate::actions::Writer;
 use crate::cluster::{ADMIN, Cluster, Database};
 use crate::observe::ReadCache;
-use crate::oracle::{Id, Oracle};
+use crate::oracle::Oracle;
 use crate::step::{Layout, Path, Setup, Slot, Units};
 
 pub const VOLUME: &str = "s3v";
@@ -33,8 +33,8 @@ pub struct World {
     /// The second user, whose access is granted and revoked.
     pub reader: OzoneClient,
     pub admin: OzoneClient,
-    /// The open writers that no action is using, with their streams.
-    pub writers: RefCell<BTreeMap<Slot, (KeyWriter, Id)>>,
+    /// The open writers that no action is using.
+    pub writers: RefCell<BTreeMap<Slot, Writer>>,
     /// The names and ids of uploads.
     pub uploads: RefCell<BTreeMap<Slot, (Path, String)>>,
     pub backups: RefCell<Vec<Database>>,

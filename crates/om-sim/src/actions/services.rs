@@ -149,10 +149,15 @@ impl World {
         Ok(())
     }
 
-    pub(super) async fn expire_leases(&self) -> Result<()> {
-        let (round, now) = (self.begin_round("open keys")?, self.cluster.now());
+    pub(super) async fn expire_leases(&self, of_hdfs: bool) -> Result<()> {
+        let service = if of_hdfs { "abandoned files" } else { "open keys" };
+        let (round, now) = (self.begin_round(service)?, self.cluster.now());
+        self.cluster.lock().lead_leases();
+        let files = self.cluster.look(|ns| {
+            if of_hdfs { lease::abandoned(ns, now) } else { lease::expired(ns, now, ROWS_MAX) }
+        })?;
         let mut result = Ok(());
-        for file in self.cluster.look(|ns| lease::expired(ns, now, ROWS_MAX))? {
+        for file in files {
             // A file that fails does not hold up the others.
             result = result.and(self.close_expired(&round, file).await);
         }

@@ -1,6 +1,7 @@
 //! Writers, appends and lease recoveries.
 
 use anyhow::{Context, Result};
+use ozone_client::ClientError;
 use ozone_client::key::{KeyWriter, NewKey};
 
 use crate::cluster::config_of;
@@ -8,7 +9,35 @@ use crate::oracle::Id;
 use crate::step::{Layout, Path, Replication, Slot, Units};
 use crate::world::{BUCKET, VOLUME, World};
 
+/// One of the writers of a stream.
+pub struct Writer {
+    pub(super) key: KeyWriter,
+    pub(super) stream: Id,
+    /// How much of the stream it has. It gets the rest with its next call, as from an HDFS client.
+    pub(super) sent: usize,
+    /// The task that opened it.
+    pub(super) task: u64,
+}
+
 impl World {
+    pub(super) fn writer(&self, key: KeyWriter, stream: Id) -> Writer {
+        let oracle = self.oracle();
+        Writer { key, stream, sent: oracle.written(stream).len(), task: oracle.task }
+    }
+
+    fn checked<T>(&self, (task, stream): (u64, Id), result: Result<T, ClientError>) -> Result<T> {
+        self.oracle().check_goes_on(task, stream, result.as_ref().err())?;
+        Ok(result?)
+    }
+
+    async fn send(&self, writer: &mut Writer) -> Result<()> {
+        let all = self.oracle().written(writer.stream);
+        let start = std::mem::replace(&mut writer.sent, all.len());
+        // Only a lost file can be longer than the oracle knows.
+        let rest = all.slice(start.min(all.len())..);
+        self.checked((writer.task, writer.stream), writer.key.write(rest).await)
+    }
+
     pub(super) async fn put(
         &self,
         path: Path,
@@ -25,7 +54,7 @@ impl World {
         let stream = self.oracle().open(path);
         self.oracle().write(stream, &data);
         writer.write(data).await?;
-        self.close((writer, stream)).await
+        self.close(self.writer(writer, stream)).await
     }
 
     pub(super) async fn open(&self, slot: Slot, path: Path) -> Result<()> {
@@ -37,36 +66,47 @@ impl World {
                 self.owner.create_key(VOLUME, BUCKET, path, NewKey::default()).await?
             }
         };
-        self.writers.borrow_mut().insert(slot, (writer, self.oracle().open(path)));
+        let stream = self.oracle().open(path);
+        self.writers.borrow_mut().insert(slot, self.writer(writer, stream));
         Ok(())
     }
 
     pub(super) async fn append(&self, slot: Slot, path: Path) -> Result<()> {
         let (writer, length) = self.owner.append_file(VOLUME, BUCKET, path).await?;
-        self.writers.borrow_mut().insert(slot, (writer, self.oracle().append(path, length)?));
+        let stream = self.oracle().append(path, length)?;
+        self.writers.borrow_mut().insert(slot, self.writer(writer, stream));
         Ok(())
     }
 
-    pub(super) fn take_writer(&self, slot: Slot) -> Result<(KeyWriter, Id)> {
+    pub(super) fn take_writer(&self, slot: Slot) -> Result<Writer> {
         self.writers.borrow_mut().remove(&slot).context("there is no such writer")
     }
 
     /// A writer that fails is dropped.
     pub(super) async fn write(&self, slot: Slot, size: Units, syncs: bool) -> Result<()> {
-        let ((mut writer, stream), data) = (self.take_writer(slot)?, self.new_data(size));
-        self.oracle().write(stream, &data);
-        writer.write(data).await?;
+        let (mut writer, data) = (self.take_writer(slot)?, self.new_data(size));
+        self.oracle().write(writer.stream, &data);
+        self.send(&mut writer).await?;
         if syncs {
-            writer.hsync().await?;
-            self.oracle().acknowledge(stream, false)?;
+            self.checked((writer.task, writer.stream), writer.key.hsync().await)?;
+            self.oracle().acknowledge(writer.stream, writer.sent, false)?;
         }
-        self.writers.borrow_mut().insert(slot, (writer, stream));
+        self.writers.borrow_mut().insert(slot, writer);
         Ok(())
     }
 
-    pub(super) async fn close(&self, (writer, stream): (KeyWriter, Id)) -> Result<()> {
-        writer.close().await?;
-        Ok(self.oracle().acknowledge(stream, true)?)
+    pub(super) async fn add_block(&self, slot: Slot) -> Result<()> {
+        let mut writer = self.take_writer(slot)?;
+        self.checked((writer.task, writer.stream), writer.key.reserve_block().await)?;
+        writer.key.report_with_next_hsync();
+        self.writers.borrow_mut().insert(slot, writer);
+        Ok(())
+    }
+
+    pub(super) async fn close(&self, mut writer: Writer) -> Result<()> {
+        self.send(&mut writer).await?;
+        self.checked((writer.task, writer.stream), writer.key.close().await)?;
+        Ok(self.oracle().acknowledge(writer.stream, writer.sent, true)?)
     }
 
     /// The oracle learns the file's length when it is seen closed.

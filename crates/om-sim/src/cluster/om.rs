@@ -143,6 +143,7 @@ impl Servers {
     fn prepare(&mut self, user: &str, request: &mut OmRequest) -> Result<(), Failure> {
         // The ids of open keys derive from the time.
         self.skipped_ms += 1;
+        self.lead_leases();
         if let Some(Abort::Key(id)) = Abort::from_request(request) {
             let plan = command::key::abort::plan(&self.ns(), &id, user, Some(user))?;
             let delete_open_keys_request = Some(Box::new(plan.unwrap_or_default()));
@@ -175,6 +176,11 @@ impl Servers {
             let mut reply = command::reply_to(request);
             if let Extended::PlanRestore(query) = &query {
                 command::snapshot::restore::plan(query, &ns, &caller)?.write_to(&mut reply);
+            } else if let Extended::ReadInode(query) = &query {
+                if query.needs_flush() {
+                    self.om.flush();
+                }
+                extended::write_result(&command::inode::read(query, &ns, &caller)?, &mut reply);
             } else {
                 self.om.flush();
                 om_core::usage::read(&query, &ns, &caller)?.write_to(&mut reply);

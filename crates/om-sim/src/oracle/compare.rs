@@ -19,6 +19,8 @@ pub struct SeenFile {
     /// Whether the second user can read it; `None` if that was not tried.
     pub is_shared: Option<bool>,
     pub version: String,
+    /// The mode and the extended attribute; `None` where the calls of a NameNode are not served.
+    pub inode: Option<(u32, Option<u8>)>,
     /// The length of each block, by local id.
     pub blocks: BTreeMap<i64, u64>,
 }
@@ -28,6 +30,8 @@ pub struct SeenFile {
 pub struct Attributes {
     pub modified: u64,
     pub owner: String,
+    /// The stored owner, group and mode of HDFS.
+    pub permission: Option<String>,
     /// Names with their rights.
     pub acl: Vec<(String, Vec<u8>)>,
 }
@@ -60,9 +64,17 @@ impl Oracle {
             Rule::GrantedRightStaysGranted,
             "the second user cannot read {name}"
         );
+        let mode = file.mode.or(seen.inode.map(|(mode, _)| mode));
+        let expected = mode.map(|mode| (mode, file.xattr));
+        require!(
+            seen.inode.is_none() || seen.inode == expected,
+            Rule::AttributesChangeOnlyOnRequest,
+            "{name} has the mode and attribute {:?}, not {expected:?}",
+            seen.inode
+        );
         let is_shared = seen.is_shared.or(file.is_shared);
         let accepted =
-            File { stream: file.stream.filter(|_| seen.is_open), is_shared, ..file.clone() };
+            File { stream: file.stream.filter(|_| seen.is_open), is_shared, mode, ..file.clone() };
         let may_be_lost = self.survivors.as_ref().is_some_and(|ids| !ids.contains(&file.id));
         if file.is_lost || may_be_lost && seen.data.is_err() {
             return Ok(File { is_lost: true, ..accepted });

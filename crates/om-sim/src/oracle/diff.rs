@@ -63,8 +63,9 @@ impl Oracle {
                 (Some(old), Some(new)) => old.is_lost || new.is_lost || old.data == new.data,
                 (old, new) => old.is_none() && new.is_none(),
             };
+            let (old, new) = (&from.attributes[old], &to.attributes[name]);
             require!(
-                has_same_data && from.attributes[old].acl == to.attributes[name].acl,
+                has_same_data && (&old.acl, &old.permission) == (&new.acl, &new.permission),
                 rule,
                 "{report:?} leaves {name} outdated"
             );

@@ -1,0 +1,148 @@
+//! The calls of a NameNode, as an HDFS gateway sends them.
+
+use anyhow::{Context, Result};
+use om_proto::inode::{
+    Action, Change, Create, Creation, Delete, Lease, Location, Names, Rename, Resume, SetXattr,
+    Xattr,
+};
+use ozone_client::key::OpenedFile;
+
+use super::{Writer, index_of};
+use crate::cluster::config_of;
+use crate::oracle::{Id, Leased};
+use crate::step::{Nth, Path, Replication, Slot};
+use crate::world::{BUCKET, VOLUME, World};
+
+/// Each stream has a client of its own.
+fn client_of(task: u64) -> String {
+    format!("client-{task}")
+}
+
+impl World {
+    async fn change(&self, path: Path, action: Action) -> Result<()> {
+        Ok(self.owner.change_inode(&Change::new(VOLUME, BUCKET, path, action), None).await?)
+    }
+
+    /// A lease that the next search finds abandoned.
+    fn lease(&self) -> Lease {
+        Lease { client: client_of(self.oracle().task), hard_limit_ms: 1, ..Lease::default() }
+    }
+
+    async fn open_inode(
+        &self,
+        path: Path,
+        action: Action,
+        replication: Replication,
+    ) -> Result<OpenedFile> {
+        let change = Change::new(VOLUME, BUCKET, path, action);
+        Ok(self.owner.open_inode(change, config_of(replication), None).await?)
+    }
+
+    fn keep_opened(&self, slot: Slot, opened: OpenedFile, stream: Id) -> Result<()> {
+        let key = opened.writer.context("the reply is that of another gateway")?;
+        let writer = Writer { sent: opened.entry.length as usize, ..self.writer(key, stream) };
+        self.writers.borrow_mut().insert(slot, writer);
+        Ok(())
+    }
+
+    pub(super) async fn create_inode(
+        &self,
+        slot: Slot,
+        path: Path,
+        replication: Replication,
+        is_leased: bool,
+    ) -> Result<()> {
+        let create = Create {
+            creation: Some(Creation::standard(false)),
+            overwrites: true,
+            must_exist: false,
+            lease: is_leased.then(|| self.lease()),
+        };
+        // An erasure-coded file takes no hsync.
+        if is_leased && replication != Replication::Ec {
+            self.oracle().protect_writer();
+        }
+        let opened = self.open_inode(path, Action::Create(create), replication).await?;
+        let stream = self.oracle().open(path);
+        if is_leased {
+            self.oracle().acknowledge(stream, 0, false)?;
+            self.oracle().lease(stream, path, opened.entry.id);
+        }
+        self.keep_opened(slot, opened, stream)
+    }
+
+    pub(super) async fn append_inode(&self, slot: Slot, path: Path) -> Result<()> {
+        self.oracle().protect_writer();
+        let opened =
+            self.open_inode(path, Action::Append(self.lease()), Replication::Three).await?;
+        let stream = self.oracle().append(path, opened.entry.length)?;
+        self.oracle().lease(stream, path, opened.entry.id);
+        self.keep_opened(slot, opened, stream)
+    }
+
+    pub(super) async fn resume(&self, slot: Slot, nth: Nth) -> Result<()> {
+        let leases = self.oracle().open_leases();
+        let (stream, Leased { path, inode, task }) = leases[index_of(nth, leases.len())?];
+        let [volume, bucket, path] = [VOLUME, BUCKET, path].map(str::to_owned);
+        let resume = Resume { client: client_of(task), id: inode };
+        self.oracle().protect_writer();
+        let resumed = self.owner.resume_inode(&Location { volume, bucket, path }, resume).await;
+
+        self.keep_opened(slot, resumed?, stream)
+    }
+
+    pub(super) async fn truncate(&self, path: Path, length: u64) -> Result<()> {
+        self.change(path, Action::Truncate(length)).await?;
+        Ok(self.oracle().truncate(path, length as usize)?)
+    }
+
+    pub(super) async fn truncate_before_block(&self, path: Path, nth: Nth) -> Result<()> {
+        let blocks = self.owner.stored_key(VOLUME, BUCKET, path, false).await?.locations;
+        let kept = &blocks[..index_of(nth, blocks.len())?];
+        self.truncate(path, kept.iter().map(|block| block.length).sum()).await
+    }
+
+    pub(super) async fn concat(
+        &self,
+        target: Path,
+        first: Path,
+        second: Option<Path>,
+    ) -> Result<()> {
+        let names = Vec::from_iter([first].into_iter().chain(second).map(str::to_owned));
+        self.change(target, Action::Concat(Names { names: names.clone() })).await?;
+        Ok(self.oracle().concat(target, &names)?)
+    }
+
+    pub(super) async fn rename_inode(&self, from: Path, to: Path, overwrites: bool) -> Result<()> {
+        let rename =
+            Rename { to: to.to_owned(), is_exact: overwrites, overwrites, is_to_trash: false };
+        self.change(from, Action::Rename(rename)).await?;
+        Ok(self.oracle().rename(from, to, overwrites)?)
+    }
+
+    pub(super) async fn delete_inode(&self, path: Path) -> Result<()> {
+        self.change(path, Action::Delete(Delete { is_recursive: true })).await?;
+        self.oracle().delete(path);
+        Ok(())
+    }
+
+    pub(super) async fn set_mode(&self, path: Path, mode: u32) -> Result<()> {
+        self.change(path, Action::SetMode(mode)).await?;
+        self.oracle().edit(path, |file| file.mode = Some(mode));
+        Ok(())
+    }
+
+    pub(super) async fn set_xattr(&self, path: Path, value: Option<u8>) -> Result<()> {
+        let name = "user.label".to_owned();
+        let action = match value {
+            Some(value) => {
+                let xattr = Some(Xattr { name, value: Some(vec![value]) });
+                Action::SetXattr(SetXattr { xattr, may_create: true, may_replace: true })
+            }
+            None => Action::RemoveXattr(name),
+        };
+        self.change(path, action).await?;
+        self.oracle().edit(path, |file| file.xattr = value);
+        Ok(())
+    }
+}

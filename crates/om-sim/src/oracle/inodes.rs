@@ -1,0 +1,92 @@
+//! What the calls of a NameNode promise.
+
+use super::{File, Id, Oracle, Rule, Violation, require};
+use crate::step::Path;
+
+/// What an HDFS client knows of the file that it has opened.
+#[derive(Clone, Copy)]
+pub struct Leased {
+    pub path: Path,
+    pub inode: u64,
+    /// The task that opened it.
+    pub task: u64,
+}
+
+impl Oracle {
+    pub fn lease(&mut self, stream: Id, path: Path, inode: u64) {
+        self.streams.entry(stream).or_default().lease =
+            Some(Leased { path, inode, task: self.task });
+    }
+
+    /// The streams with a lease whose files are open.
+    pub fn open_leases(&self) -> Vec<(Id, Leased)> {
+        let streams = self.bucket.live.files.values().filter_map(|file| file.stream);
+        streams.filter_map(|id| Some((id, self.streams[&id].lease?))).collect()
+    }
+
+    /// The writer that the current task opens must not fail while its file exists, whatever is renamed.
+    pub fn protect_writer(&mut self) {
+        if !self.bucket.has_quota && !self.bucket.has_policy {
+            self.protected_writers.insert(self.task);
+        }
+    }
+
+    /// The current task may make the writers of other tasks fail.
+    pub fn endanger_writers(&mut self) {
+        self.protected_writers.retain(|task| *task == self.task);
+    }
+
+    /// Judges the outcome of a call by the writer that `task` opened.
+    pub fn check_goes_on(
+        &self,
+        task: u64,
+        stream: Id,
+        error: Option<impl ToString>,
+    ) -> Result<(), Violation> {
+        let is_open =
+            self.bucket.live.files.values().any(|it| it.stream == Some(stream) && !it.is_lost);
+        match error.filter(|_| is_open && self.protected_writers.contains(&task)) {
+            Some(error) => {
+                Err(Violation { rule: Rule::LeaseHolderGoesOn, detail: error.to_string() })
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Edits the file at `path`, unless that is a directory.
+    pub fn edit(&mut self, path: &str, edit: impl FnOnce(&mut File)) {
+        self.bucket.live.files.entry(path.to_owned()).and_modify(edit);
+    }
+
+    fn take_closed(&mut self, path: &str) -> Result<File, Violation> {
+        let file = self.bucket.live.files.remove(path).filter(|file| file.stream.is_none());
+        file.ok_or_else(|| Violation {
+            rule: Rule::AcknowledgedBytesReadBack,
+            detail: format!("{path} was edited, but is no closed file"),
+        })
+    }
+
+    /// The result is another file to readers and backups, since the user has removed bytes.
+    pub fn truncate(&mut self, path: &str, length: usize) -> Result<(), Violation> {
+        let mut file = File { id: self.next_id(), ..self.take_closed(path)? };
+        require!(
+            file.is_lost || length <= file.data.len(),
+            Rule::AcknowledgedBytesReadBack,
+            "{path} was truncated beyond its end"
+        );
+        file.data.truncate(length);
+        self.replace(path, Some(file));
+        Ok(())
+    }
+
+    pub fn concat(&mut self, target: &str, sources: &[String]) -> Result<(), Violation> {
+        let mut file = self.take_closed(target)?;
+        for source in sources {
+            let source = self.take_closed(source)?;
+            file.data = [file.data, source.data].concat().into();
+            file.is_lost |= source.is_lost;
+        }
+        self.replace(target, Some(file));
+        Ok(())
+    }
+}
