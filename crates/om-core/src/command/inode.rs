@@ -263,6 +263,9 @@ pub(super) fn apply(
         Action::Create(it) => edit.create(path, it, *file.unwrap_or_default()),
         Action::Append(it) => edit.append(path, it),
         Action::Resume(_) => edit.resume(path),
+        Action::Truncate(_) | Action::Concat(_) if edit.has_checkpoints()? => {
+            edit.begin_migration()
+        }
         Action::Truncate(length) => edit.truncate(path, *length),
         Action::Concat(_) => edit.concat(path, &paths[1..]),
         Action::Rename(_) => edit.rename(path, &paths[1]),

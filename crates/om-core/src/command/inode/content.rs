@@ -7,7 +7,7 @@ use rustc_hash::FxHashSet;
 
 use super::{Call, Edit, existing_file, rejected};
 use crate::command::file::append::{self, BLOCKS_MAX};
-use crate::error::Failure;
+use crate::error::{Failure, OmError};
 use crate::namespace::inodes::{Inode, InodePath};
 use crate::rows::key::{self, block_of, location_list};
 use crate::rows::{replication, tables};
@@ -114,6 +114,25 @@ impl Call<'_> {
 }
 
 impl Edit<'_, '_, '_> {
+    /// Whether the bucket has snapshots in Java Ozone's format. They hold blocks by the id of their file, which these edits change.
+    pub(super) fn has_checkpoints(&self) -> Result<bool, Failure> {
+        let (ns, bucket) = (&*self.tx.ns, &self.bucket);
+        Ok(ns.has_snapshots()
+            && snapshots::state_of(ns, bucket)?.is_none()
+            && !snapshots::of_bucket(ns, bucket)?.is_empty())
+    }
+
+    /// References to blocks are counted from the next transaction on, so the client has to send its change again.
+    pub(super) fn begin_migration(&mut self) -> Result<(), Failure> {
+        snapshots::migration::begin(self.tx, &self.bucket)?;
+        let message = "The bucket has begun to convert its snapshots; retry the request";
+        crate::command::set_error(
+            self.tx.reply,
+            OmError::new(Status::AtomicWriteConflict, message),
+        );
+        Ok(())
+    }
+
     fn put_content(&mut self, mut file: KeyInfo) -> Result<(), Failure> {
         // As after a restore, Java Ozone would not see that a snapshot has these blocks.
         if snapshots::state_of(self.tx.ns, &self.bucket)?.is_some() {
