@@ -125,6 +125,12 @@ pub(crate) fn is_new_version(bucket: &Bucket, tx: &Transaction<'_, '_>) -> bool 
     tx.ns.has_object_model() && bucket.versioning != Versioning::Off
 }
 
+/// Whether two files are an owner's overwrites of one another or of the same file. They keep its creation time, but not always its id.
+pub(crate) fn have_same_origin(bucket: &Bucket, one: &KeyInfo, other: &KeyInfo) -> bool {
+    bucket.layout.is_tree()
+        && (one.creation_time, one.owner_name()) == (other.creation_time, other.owner_name())
+}
+
 /// The owner that a request names, or else its user.
 fn writer_name<'a>(args: &'a KeyArgs, user: &'a str) -> &'a str {
     Some(args.owner_name()).filter(|name| !name.is_empty()).unwrap_or(user)

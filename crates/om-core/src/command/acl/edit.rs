@@ -15,7 +15,7 @@ use crate::error::Failure;
 use crate::namespace::layout::Bucket;
 use crate::namespace::{At, Namespace, each_row};
 use crate::rows::{acl, tables};
-use crate::rules::limits;
+use crate::rules::{limits, object_model};
 
 /// The result of an ACL edit.
 struct Edited {
@@ -34,9 +34,9 @@ fn update_open_keys(
 ) -> Result<(), Failure> {
     let (table, mut copies) = (bucket.layout.open_keys(), Vec::new());
     each_row(ns, table, &tables::with_text(&bucket.row_of(key), ""), b"", |row, open| {
-        if (open.object_id, open.creation_time, &*open.acls)
-            == (key.object_id, key.creation_time, before)
-        {
+        let is_copy = (open.object_id, open.creation_time) == (key.object_id, key.creation_time)
+            || object_model::have_same_origin(bucket, &open, key);
+        if is_copy && open.acls == before {
             copies.push((row, KeyInfo { acls: key.acls.clone(), ..open }));
         }
         ControlFlow::Continue(())

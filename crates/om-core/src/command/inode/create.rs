@@ -183,11 +183,21 @@ impl Edit<'_, '_, '_> {
             property::LEASE,
             create.lease.as_ref().map(|it| self.holder(it)),
         );
-        let acls = match path.file().filter(|it| it.owner_name() == self.tx.user) {
+        let own = path.file().filter(|it| it.owner_name() == self.tx.user);
+        let acls = match own {
             Some(own) => own.acls.clone(),
             None => object_model::new_acls(self.tx.ns, &self.bucket, &walk, self.tx.user, &args)?,
         };
         let (mut key, _) = open::new_key(args, acls, at);
+        if let Some(own) = own {
+            // The creation time stays, as after an owner's overwrite through any API, and so cannot serve as the access time.
+            attributes::set(
+                &mut key.metadata,
+                property::ACCESS_TIME,
+                Some(key.creation_time.to_string()),
+            );
+            key.creation_time = own.creation_time;
+        }
         (key.object_id, key.parent_id) =
             (Some(walk.object_id(&self.bucket, at)), Some(walk.parent_id(at)));
         replication::write_to(config, &mut key);

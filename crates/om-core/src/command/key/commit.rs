@@ -15,7 +15,7 @@ use crate::namespace::{At, Namespace};
 use crate::rows::key::{self, mark};
 use crate::rows::{attributes, names, tables};
 use crate::rules::key_table::{self, NewKey, Origin};
-use crate::rules::object_model::ObjectOperation;
+use crate::rules::object_model::{ObjectOperation, have_same_origin};
 use crate::rules::{inheritance, lease, lease_recovery};
 
 impl Write for CommitKeyRequest {
@@ -63,7 +63,7 @@ impl Write for CommitKeyRequest {
             rows.check_data(&self, &bucket)?;
             rows.refresh(&mut self, &bucket);
             if !tx.is_s3 {
-                rows.refresh_acl();
+                rows.refresh_acl(&bucket);
             }
             // The first hsync has removed what a copy does not keep.
             is_copy &= !is_own;
@@ -212,10 +212,11 @@ impl Rows {
 
     /// An owner's overwrite keeps the ACL that the key has now: a snapshot restore may have changed it, or an edit while the key
     /// had another name.
-    fn refresh_acl(&mut self) {
+    fn refresh_acl(&mut self, bucket: &Bucket) {
         if let Some(key) = &self.existing
             && !key.owner_name().is_empty()
-            && (key.object_id, key.owner_name()) == (self.open.object_id, self.open.owner_name())
+            && ((key.object_id, key.owner_name()) == (self.open.object_id, self.open.owner_name())
+                || have_same_origin(bucket, key, &self.open))
         {
             self.open.acls.clone_from(&key.acls);
         }
