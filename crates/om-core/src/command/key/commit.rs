@@ -65,6 +65,9 @@ impl Write for CommitKeyRequest {
             if !tx.is_s3 {
                 rows.refresh_acl(&bucket);
             }
+            if bucket.layout.is_tree() {
+                rows.refresh_id(tx.at);
+            }
             // The first hsync has removed what a copy does not keep.
             is_copy &= !is_own;
         }
@@ -219,6 +222,18 @@ impl Rows {
                 || have_same_origin(bucket, key, &self.open))
         {
             self.open.acls.clone_from(&key.acls);
+        }
+    }
+
+    /// An overwrite takes the id of the file that it finds when it is opened. That file may have another name now, and no two files
+    /// may share an id. An id from the open key's last transaction is certainly its own.
+    fn refresh_id(&mut self, at: At) {
+        let id = self.open.object_id;
+        if id.and_then(At::index_of) != self.open.update_id
+            && self.existing.as_ref().is_none_or(|key| key.object_id != id)
+            && !attributes::has_any(&self.open.metadata)
+        {
+            self.open.object_id = Some(at.object_id(0));
         }
     }
 
