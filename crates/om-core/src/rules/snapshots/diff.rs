@@ -312,10 +312,19 @@ impl<'a> Comparison<'a> {
     fn classify(&self, old: &Object, new: &Object) -> Result<(bool, bool), DbError> {
         let has_moved = old.row != new.row;
         if old.row.slot == tables::DIRECTORY.slot {
-            let acls = |side: &Side<'_>, it: &Object| {
-                side.ns.get(&tables::DIRECTORY, &it.row.row).map(|it| it.map(|it| it.acls))
+            let attributes = |side: &Side<'_>, it: &Object| {
+                side.ns.get(&tables::DIRECTORY, &it.row.row).map(|it| {
+                    it.map(|mut it| {
+                        it.metadata
+                            .retain(|pair| om_proto::inode::property::is_reserved(&pair.key));
+                        (it.acls, it.metadata)
+                    })
+                })
             };
-            return Ok((has_moved, !has_moved || acls(&self.from, old)? != acls(&self.to, new)?));
+            return Ok((
+                has_moved,
+                !has_moved || attributes(&self.from, old)? != attributes(&self.to, new)?,
+            ));
         }
         let keys = self.bucket.layout.keys();
         let (before, after) =
