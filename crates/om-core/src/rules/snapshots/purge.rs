@@ -233,10 +233,9 @@ pub fn exclusive_size(
             let lengths: BTreeMap<Block, u64> =
                 key::blocks(&key).map(|it| (block_of(it), it.length)).collect();
             for (block, length) in lengths {
-                dropped
-                    .entry(block)
-                    .or_insert((0, length, replication.replicated_size(length)))
-                    .0 += 1;
+                let (count, longest, on_disks) = dropped.entry(block).or_default();
+                (*count, *longest) = (*count + 1, length.max(*longest));
+                *on_disks = replication.replicated_size(*longest);
             }
         }
         Ok(if changes > changes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
