@@ -30,6 +30,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::Bucket;
 use crate::rows::attributes::is_enforced;
+use crate::rows::tables;
 use crate::rules::caller::Caller;
 use crate::rules::operation::Operation;
 
@@ -108,12 +109,40 @@ pub fn check(
 ) -> Result<(), Failure> {
     if caller.rules.acls_enforced && !caller.rules.is_admin(caller) {
         check_reserved(request, ns, caller)?;
+    } else if guard(request.cmd_type()) == Guard::Administrators
+        || request.cmd_type() == Type::ListOpenFiles
+    {
+        if lacks_admin_rights(ns, caller)? {
+            check_reserved(request, ns, caller)?;
+        }
+    } else if let Some(args) =
+        request.set_bucket_property_request.as_ref().and_then(|it| it.bucket_args.as_ref())
+    {
+        // Without ACLs, this asks only for the modes. A bucket policy could lift them.
+        if !caller.rules.acls_enforced {
+            require(
+                &[needs::on_bucket(&args.volume_name, &args.bucket_name, Right::WriteAcl)],
+                ns,
+                caller,
+            )?;
+        }
     }
     let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(()) };
     for need in needs(operation, request) {
         gate.pass(&need)?;
     }
     request.delete_keys_request.as_ref().map_or(Ok(()), |batch| batches::check_markers(batch, ns))
+}
+
+/// Whether the caller is denied the requests that reach the keys of all buckets. Without ACLs they are open, until a bucket enforces modes.
+pub(crate) fn lacks_admin_rights(ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<bool, Failure> {
+    Ok(!caller.rules.is_admin(caller)
+        && (caller.rules.acls_enforced
+            || ns.cache().has_inode_settings()
+                && ns
+                    .rows_with_prefix(&tables::BUCKET, "/")?
+                    .iter()
+                    .any(|(_, it)| is_enforced(it))))
 }
 
 /// Authorizes the read of a key whose volume the OM has resolved from the S3 context.

@@ -95,7 +95,10 @@ impl<'a> Gate<'a> {
             _ => return Ok(()),
         };
         // A new owner of the bucket would be a superuser.
-        let is_takeover = need.right == Right::WriteAcl && need.object.key.is_none();
+        let is_deletion = need.right == Right::Delete
+            && bucket.names() == (need.object.volume, name.unwrap_or_default());
+        let is_takeover =
+            (need.right == Right::WriteAcl || is_deletion) && need.object.key.is_none();
         match ModeCheck::new(self, &bucket, true)?.settles(need)? {
             false if is_takeover => Err(self.permission_denied(need)),
             _ => Ok(()),

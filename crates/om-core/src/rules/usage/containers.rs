@@ -20,7 +20,7 @@ pub(super) fn keys(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<ContainerKeys, Failure> {
-    if caller.rules.acls_enforced && !caller.rules.is_admin(caller) {
+    if rights::lacks_admin_rights(ns, caller)? {
         let message = "Only Ozone admins are allowed to list the keys of a container";
         return Err(Failure::new(Status::PermissionDenied, message));
     }
