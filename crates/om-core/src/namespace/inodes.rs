@@ -174,6 +174,23 @@ impl InodePath {
         self.inodes.get(self.depth.checked_sub(1)?)
     }
 
+    /// The open key with which a client writes the name.
+    pub fn open_key(
+        &self,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+        client: u64,
+    ) -> Result<Option<KeyInfo>, DbError> {
+        let Some(parent) = self.parent() else { return Ok(None) };
+        let row = tables::path_key(
+            bucket.volume_id,
+            bucket.id(),
+            parent.id(),
+            crate::rows::names::leaf(&self.name),
+        );
+        ns.get(&tables::OPEN_FILE, &tables::with_id(&row, client))
+    }
+
     /// The inodes above the name that exist.
     pub fn ancestors(&self) -> &[Inode] {
         &self.inodes[..self.depth.min(self.inodes.len())]

@@ -13,7 +13,7 @@ use super::needs::{Need, Purpose};
 use crate::error::Failure;
 use crate::namespace::inodes::{Inode, InodePath};
 use crate::namespace::layout::Bucket;
-use crate::namespace::{Namespace, each_row};
+use crate::namespace::{Namespace, each_row, uploads};
 use crate::rows::{attributes, key, tables};
 use crate::rules::lease;
 
@@ -222,6 +222,46 @@ impl<'a> ModeCheck<'a> {
         Ok(())
     }
 
+    /// The caller has begun the write with this client id or upload id. The user who completes a file becomes its owner.
+    fn continues_own(
+        &self,
+        path: &InodePath,
+        client: Option<u64>,
+        upload: Option<&str>,
+    ) -> Result<(), Failure> {
+        let has_mode = || path.inodes.last().is_some_and(|it| it.permission().is_some());
+        let Some(gate) = self.gate.filter(|_| (client.is_some() || upload.is_some()) && has_mode())
+        else {
+            return Ok(());
+        };
+        let open = client.map(|it| path.open_key(self.ns, self.bucket, it)).transpose()?.flatten();
+        let upload = match upload.map(|id| uploads::open_key(self.ns, self.bucket, &path.name, id))
+        {
+            Some(Err(Failure::Rejected(_))) => None,
+            found => found.transpose()?,
+        };
+        let user = gate.caller.user;
+        let is_own = |open: &KeyInfo| match attributes::holder(open) {
+            Some(holder) => holder.user == user,
+            // An append or a rewrite does not record its writer, and leaves the file to its owner.
+            None if path.file().is_some_and(|file| {
+                client.is_some() && key::hsync_client(file) == client
+                    || file.update_id == open.expected_data_generation
+            }) =>
+            {
+                true
+            }
+            None => {
+                open.owner_name() == user
+                    || open.acls.first().is_some_and(|creator| creator.name == user)
+            }
+        };
+        if open.iter().chain(&upload).all(is_own) {
+            return Ok(());
+        }
+        denied(format!("Permission denied: user={user} is not the writer of {path}"))
+    }
+
     /// Checks what a request of Ozone's API needs. Returns whether that settles it.
     pub(super) fn settles(&self, need: &Need<'_>) -> Result<bool, Failure> {
         let Some(gate) = self.gate else { return Ok(true) };
@@ -250,6 +290,7 @@ impl<'a> ModeCheck<'a> {
             }
         }
         self.traverse(&path)?;
+        self.continues_own(&path, writer, need.upload)?;
         let (exists, is_file) = (path.leaf().is_some(), path.file().is_some());
         match (need.right, need.purpose) {
             (Right::List, _) | (_, Purpose::Listing { .. }) => self.list(&path),

@@ -43,6 +43,8 @@ pub(crate) struct Need<'a> {
     pub(super) purpose: Purpose,
     /// The version of the key, if the request names one.
     pub(super) version: Option<&'a str>,
+    /// The multipart upload that the request continues.
+    pub(super) upload: Option<&'a str>,
     /// The key that a rename moves to this one.
     pub(super) moved_from: Option<&'a str>,
     /// The action in policies, where it does not follow from the right.
@@ -86,6 +88,7 @@ impl<'a> Need<'a> {
             whole: false,
             purpose: Purpose::Plain,
             version: None,
+            upload: None,
             moved_from: None,
             action: None,
             written: (None, &[]),
@@ -138,7 +141,10 @@ pub(super) fn on_name<'a>(volume: &'a str, bucket: &'a str, key: &str, right: Ri
 }
 
 pub(super) fn on_key(args: &KeyArgs, right: Right) -> Need<'_> {
-    on_name(&args.volume_name, &args.bucket_name, &args.key_name, right)
+    Need {
+        upload: args.multipart_upload_id.as_deref(),
+        ..on_name(&args.volume_name, &args.bucket_name, &args.key_name, right)
+    }
 }
 
 /// Requires LIST on the bucket that a name resolves to, for the keys with `prefix`.
@@ -229,6 +235,7 @@ fn on_open_key(args: &KeyArgs, client: u64) -> Need<'_> {
     let key = format!("{}/{}", args.key_name, client.cast_signed());
     Need {
         purpose: Purpose::OpenKey,
+        upload: args.multipart_upload_id.as_deref(),
         ..on_name(&args.volume_name, &args.bucket_name, &key, Right::Write)
     }
 }
