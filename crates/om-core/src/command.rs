@@ -477,7 +477,7 @@ fn read_one(
         }
         Type::ListMultipartUploads => {
             let body = body(request.list_multipart_uploads_request.as_deref(), name)?;
-            multipart::list_uploads::read(body, ns, reply)
+            multipart::list_uploads::read(body, ns, caller, reply)
         }
         Type::ListMultiPartUploadParts => {
             let body = body(request.list_multipart_upload_parts_request.as_deref(), name)?;

@@ -24,10 +24,13 @@ mod policies;
 mod properties;
 pub(crate) mod users;
 
+use std::collections::BTreeSet;
+
 use om_proto::{OmRequest, Status, Type, VolumeInfo};
 
 use crate::error::Failure;
 use crate::namespace::Namespace;
+use crate::namespace::inodes::InodePath;
 use crate::namespace::layout::Bucket;
 use crate::rows::attributes::is_enforced;
 use crate::rows::tables;
@@ -246,6 +249,27 @@ pub(crate) fn check_names_visible(
         s3_policy::Verdict::Allow => gate.pass(&list),
         _ => gate.pass(&list.not_denied(s3_authz::Action::ListBucket)),
     }
+}
+
+/// Checks that the modes of a bucket let the caller list the directories whose names a response shows.
+pub(crate) fn check_listable(
+    directories: BTreeSet<&str>,
+    bucket: &Bucket,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(()) };
+    let may = ModeCheck::new(&gate, bucket, gate.standing(Right::List) != Some(true))?;
+    for directory in directories {
+        let path = InodePath::resolve(ns, bucket, directory)?;
+        if may.traverse(&path).and_then(|()| may.list(&path)).is_err() {
+            return denied(format!(
+                "Permission denied: user={} may not list every directory with this prefix. Use a longer prefix",
+                caller.user
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Confines a tenant's access id to the buckets and keys of the tenant's volume. Tenant

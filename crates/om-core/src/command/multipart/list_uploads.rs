@@ -12,13 +12,14 @@ use om_proto::{
 };
 use ozone_db::DbError;
 
-use crate::command::Read;
+use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::Bucket;
 use crate::namespace::uploads;
-use crate::rows::tables;
+use crate::rows::{attributes, names, tables};
 use crate::rules::limits::PAGE_BYTES_MAX;
+use crate::rules::rights;
 
 /// Bytes of an upload in a response, without its name and id.
 const UPLOAD_BYTES: usize = 160;
@@ -26,6 +27,7 @@ const UPLOAD_BYTES: usize = 160;
 pub(crate) fn read(
     request: &ListMultipartUploadsRequest,
     ns: &Namespace<'_>,
+    caller: &Caller<'_>,
     reply: &mut OmResponse,
 ) -> Result<Read, Failure> {
     let bucket = ns.resolve(&request.volume, &request.bucket)?;
@@ -56,6 +58,10 @@ pub(crate) fn read(
     }
     let is_truncated = page.next.is_some();
     let mut uploads: Vec<MultipartUploadInfo> = page.uploads.into_values().collect();
+    if attributes::is_enforced(&bucket.info) {
+        let directories = uploads.iter().map(|it| names::parent(&it.key_name).unwrap_or_default());
+        rights::check_listable(directories.collect(), &bucket, ns, caller)?;
+    }
     if request.tell_owners == Some(true) {
         for upload in &mut uploads {
             let open = uploads::open_key(ns, &bucket, &upload.key_name, &upload.upload_id);
