@@ -199,10 +199,12 @@ pub fn prepare_decoded(
     rights::check_links(operation, request, ns, caller)?;
     let wanted = match operation {
         Operation::Extended(extended) => {
-            extended::prepare(extended, request, ns, caller).map(|()| None)?
+            extended::prepare(extended, request, ns, caller).map(|()| None)
         }
-        _ => prepare_one(request, ns, caller)?,
+        _ => prepare_one(request, ns, caller),
     };
+    let wanted =
+        wanted.map_err(|failure| rights::denial_or(failure, operation, request, ns, caller))?;
     rights::check(operation, request, ns, caller)?;
     if let Some(extended) = operation.extended() {
         request.agreed = Some(extended.clone().encoded());

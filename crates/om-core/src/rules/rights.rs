@@ -148,6 +148,29 @@ pub(crate) fn lacks_admin_rights(ns: &Namespace<'_>, caller: &Caller<'_>) -> Res
                     .any(|(_, it)| is_enforced(it))))
 }
 
+/// The error for a write that prepare has rejected. Where modes deny it, that must not show which names exist.
+pub(crate) fn denial_or(
+    failure: Failure,
+    operation: &Operation,
+    request: &OmRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Failure {
+    let is_relevant = matches!(failure, Failure::Rejected(_)) && ns.cache().has_inode_settings();
+    let Some(gate) = is_relevant.then(|| Gate::with_modes(ns, caller)).flatten() else {
+        return failure;
+    };
+    let denial = |need: &Need<'_>| {
+        let bucket = ns.resolve(need.object.volume, need.object.bucket?).ok()?;
+        let path =
+            InodePath::resolve(ns, &bucket, &bucket.key_name(need.object.key.as_ref()?)).ok()?;
+        ModeCheck::new(&gate, &bucket, is_enforced(&bucket.info)).ok()?.traverse(&path).err()?;
+        // A policy may allow what the modes do not.
+        gate.pass(need).err()
+    };
+    needs(operation, request).iter().find_map(denial).unwrap_or(failure)
+}
+
 /// Authorizes the read of a key whose volume the OM has resolved from the S3 context.
 ///
 /// # Errors

@@ -170,24 +170,29 @@ fn find_for(
     caller: &Caller<'_>,
     form: Form,
 ) -> Result<Found, Failure> {
-    let (found, args) =
-        (find(request, ns, caller.rules.list_status_rows_max, form)?, &request.key_args);
-    let (listed, is_enforced) = match &found {
-        Found::Level(level) => {
-            (level.folder.trim_end_matches('/'), attributes::is_enforced(&level.bucket.info))
+    let args = &request.key_args;
+    let check = |bucket: &Bucket, listed: &str| {
+        if !attributes::is_enforced(&bucket.info) || listed == args.key_name {
+            return Ok(());
         }
-        Found::Children(_) if request.start_key.is_empty() => return Ok(found),
-        Found::Children(files) => (
-            files.first().map_or("", |(file, _)| &*file.key_name),
-            attributes::is_enforced(&ns.resolve(&args.volume_name, &args.bucket_name)?.info),
-        ),
-    };
-    if is_enforced && listed != args.key_name {
         rights::require(
             &[needs::to_list_directory(&args.volume_name, &args.bucket_name, listed)],
             ns,
             caller,
-        )?;
+        )
+    };
+    if !request.start_key.is_empty() && ns.cache().has_inode_settings() {
+        let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
+        if bucket.key_name(&args.key_name).is_empty() {
+            check(
+                &bucket,
+                names::parent(&bucket.key_name(&request.start_key)).unwrap_or_default(),
+            )?;
+        }
+    }
+    let found = find(request, ns, caller.rules.list_status_rows_max, form)?;
+    if let Found::Level(level) = &found {
+        check(&level.bucket, level.folder.trim_end_matches('/'))?;
     }
     Ok(found)
 }

@@ -13,6 +13,7 @@ use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::Leaf;
+use crate::rows::attributes::is_enforced;
 use crate::rules::disks::DiskKeys;
 use crate::rules::inheritance;
 use crate::rules::key_table::{delete_folder, put_marker, remove_key};
@@ -78,8 +79,11 @@ impl Write for DeleteKeysRequest {
             {
                 inheritance::touch(tx.ns, &bucket, it.parent_id(), &it.metadata, when.0)?;
             }
+            // Modes also hide whether a name exists.
+            let reports_denial =
+                matches!(leaf, Leaf::File(_) | Leaf::Folder(_)) || is_enforced(&bucket.info);
             match leaf {
-                Leaf::File(_) | Leaf::Folder(_) if denied.contains(&name) => {
+                _ if reports_denial && denied.contains(&name) => {
                     left.push((place, name, "ACCESS_DENIED", "ACL check failed"));
                 }
                 Leaf::File(key) => markers.extend(remove_key(tx.ns, &bucket, key, when)?),

@@ -268,7 +268,7 @@ impl<'a> ModeCheck<'a> {
         let Some(mut name) = need.object.key.as_deref() else {
             return Ok(need.right == Right::Read);
         };
-        if need.object.kind == ObjectType::Prefix || need.purpose == Purpose::Locking {
+        if need.object.kind == ObjectType::Prefix {
             return Ok(false);
         }
         let mut writer = None;
@@ -293,6 +293,7 @@ impl<'a> ModeCheck<'a> {
         self.continues_own(&path, writer, need.upload)?;
         let (exists, is_file) = (path.leaf().is_some(), path.file().is_some());
         match (need.right, need.purpose) {
+            (_, Purpose::Locking) => return Ok(false),
             (Right::List, _) | (_, Purpose::Listing { .. }) => self.list(&path),
             (Right::Read, Purpose::Plain) if is_file => self.leaf(&path, Access::READ),
             (Right::Read | Right::ReadAcl, _) => self.status(&path),
