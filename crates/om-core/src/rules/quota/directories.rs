@@ -181,7 +181,9 @@ pub fn demands(
                 .map(Demand::unlimited)
                 .collect());
         }
-        Growth::Commit(it) => size(&it.key_args)?,
+        Growth::Commit(it) => path.open_key(ns, &bucket, it.client_id)?.map_or(0, |open| {
+            replication::of_stored(&open).replicated_size(it.key_args.data_size())
+        }),
         Growth::Upload(args) => parts::replicated_size(ns, &bucket, args)?,
         Growth::Block => before + 1,
         Growth::Rename { .. } => moved.and_then(Inode::file).map_or(0, key::replicated_size),
