@@ -12,6 +12,7 @@ mod encryption;
 mod files;
 mod golden;
 mod implicit_directories;
+mod inodes;
 mod java_entries;
 mod java_snapshots;
 mod keys;

@@ -1,0 +1,129 @@
+//! The calls of a NameNode, and what their attributes mean for Ozone's own requests. `om-sim` covers the data.
+
+mod modes;
+mod quotas;
+mod requests;
+
+use om_proto::extended::Extended;
+use om_proto::inode::{
+    Action, Change, Create, Creation, Empty, Entry, Lease, Query, Question, Reply, Token,
+};
+
+use super::rights::{Host, strict};
+use super::*;
+use crate::rules::lease;
+
+const TREE: BucketLayoutProto = BucketLayoutProto::FileSystemOptimized;
+const HARD_LIMIT_MS: u64 = 1_000_000;
+const DAY_MS: u64 = 86_400_000;
+
+fn change(path: &str, action: Action) -> OmRequest {
+    Extended::ChangeInode(Change::new("vol", "buck", path, action)).into_request()
+}
+
+fn query(path: &str, question: Question) -> OmRequest {
+    Extended::ReadInode(Query::new("vol", "buck", path, question)).into_request()
+}
+
+fn mkdirs(path: &str, mode: u32) -> OmRequest {
+    change(
+        path,
+        Action::MakeDirectory(Creation { mode, unmasked_mode: None, creates_parents: true }),
+    )
+}
+
+fn new_lease() -> Lease {
+    Lease { client: "client".into(), hard_limit_ms: HARD_LIMIT_MS, nonce: 0 }
+}
+
+fn create_leased(path: &str) -> OmRequest {
+    let (creation, lease) = (Some(Creation::standard(false)), Some(new_lease()));
+    change(path, Action::Create(Create { creation, lease, overwrites: true, must_exist: false }))
+}
+
+fn rename_inode(from: &str, to: &str) -> OmRequest {
+    change(from, Action::Rename(om_proto::inode::Rename { to: to.into(), ..Default::default() }))
+}
+
+/// A request of a type, with these fields of its body.
+macro_rules! request {
+    ($kind:ident, $body:ident $(, $field:ident: $value:expr)*) => {{
+        let mut request = kind(Type::$kind);
+        request.$body = Some(Box::default());
+        $(request.$body.as_mut().unwrap().$field = $value;)*
+        request
+    }};
+}
+use request;
+
+impl Om {
+    fn ask(&self, user: &str, path: &str, question: Question) -> Reply {
+        let query = Query::new("vol", "buck", path, question);
+        crate::command::inode::read(&query, &self.ns(), &Caller { user, ..self.caller() }).unwrap()
+    }
+
+    /// Brings the derived tables up to date.
+    fn derive(&self) {
+        self.flush();
+        while self.rebuild_step(1_000) {}
+    }
+
+    fn entry(&self, path: &str) -> Entry {
+        self.ask(USER, path, Question::Status(Empty {})).entries.remove(0)
+    }
+}
+
+#[test]
+fn a_cancelled_token_is_forgotten_a_day_after_its_expiry() {
+    let mut om = Om::new();
+    let token = |number, expiry| Token { digest: vec![number; 32], expiry, now: u64::MAX };
+    let cancel = |token: &Token| Extended::CancelToken(token.clone()).into_request();
+    let tokens = [token(1, 5_000), token(2, 9 * DAY_MS), token(3, 5_000)];
+    om.ok(cancel(&tokens[0]));
+    for (now, expected) in
+        [(DAY_MS + 5_000, [true, true, false]), (DAY_MS + 5_001, [false, true, false])]
+    {
+        om.now = now;
+        om.ok(cancel(&tokens[1]));
+        om.flush();
+        assert_eq!(
+            tokens.clone().map(|it| om.ask(USER, "", Question::IsCancelled(it)).is_cancelled),
+            expected
+        );
+    }
+    assert_eq!(om.rejected(cancel(&Token::default())).0, Status::InvalidRequest);
+}
+
+#[test]
+fn a_lease_counts_from_its_holders_renewal_or_from_a_failover() {
+    let mut om = Om::with_hsync(TREE);
+    om.ok(create_leased("log"));
+    let expires_after = |om: &Om, time: u64| {
+        [time - 1, time].map(|it| lease::abandoned(&om.ns(), it + HARD_LIMIT_MS).unwrap().len())
+            == [0, 1]
+    };
+    om.now = 2_000;
+    om.ask("bob", "", Question::Renew("client".into()));
+    assert!(expires_after(&om, 1_000));
+    om.ask(USER, "", Question::Renew("client".into()));
+    assert!(expires_after(&om, 2_000));
+    om.cache.renewals.lead(2, 3_000);
+    assert!(expires_after(&om, 3_000));
+}
+
+#[test]
+fn entries_of_lower_levels_know_nothing_of_inodes() {
+    for level in [FeatureLevel::BASE, FeatureLevel::OBJECT_MODEL, FeatureLevel::SNAPSHOTS] {
+        let mut om = Om::with_hsync(TREE);
+        om.ok(create_leased("dir/log"));
+        let before = om.entry("dir");
+        (om.rules.agreed.level, om.now) = (level, 2_000);
+        assert_eq!(om.rejected(mkdirs("new", 0o700)).0, Status::NotSupportedOperation);
+        assert_eq!(om.rejected(rename_key("dir/log", "moved")).0, Status::RenameOpenFile);
+        assert_eq!(om.put("dir/file", 1).metadata, []);
+        om.ok(files::create_directory("dir/below"));
+        om.ok(delete_key("dir/file", false));
+        om.rules.agreed.level = FeatureLevel::CURRENT;
+        assert_eq!((om.entry("dir"), om.entry("dir/below").mode), (before, 0o777), "{level}");
+    }
+}

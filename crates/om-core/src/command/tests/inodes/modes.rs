@@ -1,0 +1,300 @@
+//! A bucket that enforces modes, with and without Ozone's ACLs.
+
+use om_proto::inode::property;
+use om_proto::ozone_obj::ObjectType;
+
+use super::requests::*;
+use super::*;
+
+fn is_denied(reply: &OmResponse) -> bool {
+    let mut errors = reply.delete_keys_response.iter().flat_map(|it| &it.errors);
+    reply.status() == Status::PermissionDenied
+        || errors.any(|it| it.error_code() == "ACCESS_DENIED")
+}
+
+/// With these modes of `home` and its files, Bob is denied each request, and the same one succeeds for `allowed`.
+fn excludes_bob(
+    modes: [u32; 2],
+    allowed: Option<&str>,
+    requests: impl Fn(&Home) -> Vec<OmRequest>,
+) {
+    let mut faults = Vec::new();
+    for has_acls in [false, true] {
+        for (position, request) in requests(&Home::new(has_acls, modes)).into_iter().enumerate() {
+            let name = Operation::of_request(&request).name();
+            for user in allowed.into_iter().chain(["bob"]) {
+                let reply = Home::new(has_acls, modes).om.serve(user, request.clone());
+                let is_right =
+                    if user == "bob" { is_denied(&reply) } else { reply.status() == Status::Ok };
+                if !is_right {
+                    faults.push(format!(
+                        "{position} {name} by {user}, ACLs {has_acls}: {:?} {}",
+                        reply.status(),
+                        reply.message()
+                    ));
+                }
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
+}
+
+fn all_about(name: &str) -> Vec<OmRequest> {
+    [statuses, reads, creations, edits, removals]
+        .iter()
+        .flat_map(|requests| requests(name))
+        .collect()
+}
+
+#[test]
+fn a_private_directory_guards_all_that_is_in_it() {
+    excludes_bob([0o700, 0o666], Some("alice"), |home| {
+        let recovery = vec![keys::recover("home/log", true)];
+        [
+            all_about("home/file"),
+            listings(),
+            home.lookups_by_id(),
+            home.continuations(),
+            removals("home"),
+            recovery,
+        ]
+        .concat()
+    });
+}
+
+#[test]
+fn an_error_does_not_show_whether_a_private_name_exists() {
+    for name in ["home/absent", "home/file"] {
+        excludes_bob([0o700, 0o666], None, |_| {
+            let hold = set_property(name, pair(om_proto::s3::LEGAL_HOLD, "ON"));
+            let recovery =
+                request!(CommitKey, commit_key_request, key_args: args(name), recovery: Some(true));
+            [all_about(name), vec![keys::recover(name, true), hold, recovery]].concat()
+        });
+    }
+}
+
+#[test]
+fn a_directory_without_the_read_bit_shows_no_names() {
+    excludes_bob([0o733, 0o666], Some("alice"), |_| listings());
+}
+
+#[test]
+fn a_directory_without_the_write_bit_keeps_its_entries() {
+    excludes_bob([0o755, 0o666], Some("alice"), |_| {
+        let directories = vec![files::create_directory("home/a/b"), mkdirs("home/a", 0o777)];
+        [
+            creations("home/new"),
+            creations("home/a/new"),
+            creations("home/file"),
+            removals("home/file"),
+            directories,
+        ]
+        .concat()
+    });
+}
+
+#[test]
+fn a_private_file_is_safe_in_a_sticky_directory() {
+    excludes_bob([0o1777, 0o600], Some("alice"), |_| {
+        let all = [reads, creations, edits, removals]
+            .into_iter()
+            .flat_map(|requests| requests("home/file"));
+        all.chain([keys::recover("home/log", true)]).collect()
+    });
+}
+
+#[test]
+fn a_rename_needs_the_permissions_of_its_target() {
+    for has_acls in [false, true] {
+        for (mode, request) in [
+            (0o755, rename_key("his", "home")),
+            (0o755, rename_key("his", "home/new")),
+            (0o755, rename_inode("his", "home")),
+            (0o1777, append::move_to("his", "home/file", true)),
+        ] {
+            let om = &mut Home::new(has_acls, [mode, 0o666]).om;
+            om.served("bob", create_leased("his"));
+            assert!(is_denied(&om.serve("bob", request.clone())));
+            om.ok(change("home", Action::SetMode(0o777)));
+            om.served("bob", request);
+        }
+    }
+}
+
+#[test]
+fn only_its_writer_continues_a_write() {
+    excludes_bob([0o1777, 0o666], Some("alice"), Home::continuations);
+}
+
+#[test]
+fn only_superusers_reach_keys_without_their_paths() {
+    excludes_bob([0o700, 0o600], Some(USER), |_| administration());
+}
+
+#[test]
+fn without_acls_nobody_takes_or_deletes_the_bucket() {
+    let om = &mut Home::new(false, [0o700, 0o600]).om;
+    let (volume_name, bucket_name) = ("vol".into(), "buck".into());
+    let owned = BucketArgs {
+        volume_name,
+        bucket_name,
+        owner_name: Some("bob".into()),
+        ..Default::default()
+    };
+    assert!(is_denied(&om.serve(
+        "bob",
+        request!(SetBucketProperty, set_bucket_property_request, bucket_args: Some(owned))
+    )));
+    let deletion = request!(DeleteBucket, delete_bucket_request, volume_name: "vol".into(), bucket_name: "buck".into());
+    assert!(is_denied(&om.serve("bob", deletion)));
+}
+
+#[test]
+fn the_batches_of_flat_buckets_remove_nothing() {
+    for has_acls in [false, true] {
+        let om = &mut Home::new(has_acls, [0o700, 0o600]).om;
+        om.serve("bob", versions::remove(&[("home/file", "null")], false));
+        om.serve("bob", object_model::rename_batch("home/file", "taken"));
+        assert_eq!(om.entry("home/file").length, 5);
+    }
+}
+
+#[test]
+fn a_status_shows_no_extended_attributes_and_no_blocks_that_get_tokens() {
+    let om = &mut Home::new(false, [0o711, 0o600]).om;
+    for name in ["home", "home/file"] {
+        om.ok(set_xattr(name));
+        for request in [statuses(name), reads(name), vec![list("", "", false)]].concat() {
+            let reply = om.serve("bob", request);
+            assert!(
+                !format!("{reply:?}").contains(property::XATTRS),
+                "{:?} {name}",
+                reply.cmd_type()
+            );
+        }
+    }
+    for (user, count) in [("alice", 1), ("bob", 0)] {
+        let mut reply = om.served(user, statuses("home/file").remove(0));
+        assert_eq!(open_keys::local_ids(keys_in(&mut reply)[0]).len(), count);
+    }
+}
+
+#[test]
+fn attributes_in_the_metadata_of_a_request_have_no_effect() {
+    let om = &mut Home::new(true, [0o777, 0o666]).om;
+    let forged = pair(property::PERMISSION, "707;root;;root");
+    let with = |name| KeyArgs {
+        metadata: vec![forged.clone()],
+        owner_name: Some("root".into()),
+        ..args(name)
+    };
+    let mut send = |request| om.served("bob", request);
+    let key = send(request!(CreateKey, create_key_request, key_args: with("a/key")))
+        .create_key_response
+        .unwrap()
+        .id();
+    let file = send(request!(CreateFile, create_file_request, key_args: with("file")))
+        .create_file_response
+        .unwrap()
+        .id();
+    for (name, id) in [("a/key", key), ("file", file)] {
+        send(request!(CommitKey, commit_key_request, key_args: with(name), client_id: id));
+    }
+    send(request!(CreateDirectory, create_directory_request, key_args: with("dir")));
+    let body = CreateFileRequest { key_args: with("log"), ..Default::default() };
+    send(OmRequest { create_file_request: Some(body.into()), ..create_leased("log") });
+    send(set_property("file", forged.clone()));
+    send(set_property("a/key", hdds_proto::hdds::KeyValue { value: None, ..forged.clone() }));
+    let begun = send(
+        request!(InitiateMultiPartUpload, initiate_multi_part_upload_request, key_args: with("big")),
+    );
+    let upload = begun.initiate_multi_part_upload_response.unwrap().multipart_upload_id;
+    multipart::put_part(om, "big", &upload, 1, 5);
+    let mut completion = multipart::complete("big", &upload, &[(1, "etag1")]);
+    completion
+        .complete_multi_part_upload_request
+        .as_mut()
+        .unwrap()
+        .key_args
+        .metadata
+        .push(forged.clone());
+    om.served("bob", completion);
+    for name in ["a", "a/key", "file", "dir", "log", "big"] {
+        let entry = om.entry(name);
+        assert_eq!(
+            (&*entry.owner, entry.mode),
+            ("bob", if entry.is_directory { 0o755 } else { 0o644 }),
+            "{name}"
+        );
+    }
+    om.ok(versions::set_bucket(&[(&forged.key, forged.value())]));
+    assert_eq!(om.entry("").mode, 0o1777);
+}
+
+#[test]
+fn a_key_without_a_mode_keeps_the_rules_of_ozone() {
+    for has_acls in [false, true] {
+        for request in [
+            reads("plain/file").remove(0),
+            append::append("plain/file"),
+            change("plain/file", Action::Truncate(0)),
+            change("plain/file", Action::SetMode(0o777)),
+        ]
+        .into_iter()
+        .chain(removals("plain/file"))
+        {
+            let om = &mut Home::new(has_acls, [0o700, 0o600]).om;
+            if has_acls {
+                assert!(is_denied(&om.serve("bob", request.clone())), "{request:?}");
+                om.grant(ObjectType::Key, "/vol/buck/plain/file", crate::rows::acl::of_user("bob"));
+            }
+            om.served("bob", request);
+        }
+    }
+}
+
+#[test]
+fn the_deny_of_a_policy_holds_whatever_the_mode_allows() {
+    let name = "home/file";
+    let contents = vec![
+        change(name, Action::Truncate(0)),
+        change(name, Action::Append(new_lease())),
+        concat(name, "home/other"),
+    ];
+    for (action, requests) in [
+        ("*", [reads(name), edits(name)].concat()),
+        ("PutObject", [creations(name), contents].concat()),
+        (
+            "DeleteObject",
+            [removals(name), removals("home"), vec![concat("home/other", name)]].concat(),
+        ),
+        ("GetObject", vec![concat("home/other", name), rename_inode(name, "taken")]),
+    ] {
+        for (position, request) in requests.into_iter().enumerate() {
+            let om = &mut Home::new(true, [0o777, 0o666]).om;
+            authorizer::set_user_policy(
+                om,
+                "alice",
+                authorizer::statement("Deny", action, "buck/home/file", ""),
+            );
+            assert!(is_denied(&om.serve("alice", request)), "{action} {position}");
+        }
+    }
+}
+
+#[test]
+fn another_user_with_the_write_bit_completes_an_append_an_overwrite_and_a_recovery() {
+    let om = &mut Home::new(true, [0o777, 0o666]).om;
+    let file = om.served("bob", append::append("home/file")).create_file_response.unwrap();
+    let blocks = crate::rows::key::latest_blocks(file.key_info.as_ref().unwrap()).to_vec();
+    om.served("bob", commit("home/file", file.id(), 5, blocks));
+    let open = om.served("bob", create_key("home/file", 1)).create_key_response.unwrap();
+    om.served("bob", commit_key("home/file", &open, 1));
+    om.served("bob", keys::recover("home/log", true));
+    om.served(
+        "bob",
+        request!(CommitKey, commit_key_request, key_args: args("home/log"), recovery: Some(true)),
+    );
+    assert_eq!(["home/file", "home/log"].map(|name| om.entry(name).owner), ["bob", "alice"]);
+}
