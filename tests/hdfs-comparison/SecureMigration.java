@@ -5,6 +5,8 @@ import java.util.*;
 import org.apache.hadoop.conf.Configuration;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.hdfs.DistributedFileSystem;
+import org.apache.hadoop.fs.permission.AclStatus;
+import org.apache.hadoop.fs.permission.AclUtil;
 import org.apache.hadoop.security.UserGroupInformation;
 import org.apache.hadoop.tools.DistCp;
 import org.apache.hadoop.util.ToolRunner;
@@ -113,7 +115,8 @@ public class SecureMigration {
             case READ, APPEND, RENAME -> "/file";
             case CREATE, OVERWRITE, DELETE -> "/" + action.name().toLowerCase(Locale.ROOT) + "-" + user;
           };
-          String expected = attempt("source", user, action, path);
+          boolean sendsNoMode = action == SecureAccess.Action.OVERWRITE && Set.of("ofs", "s3").contains(name);
+          String expected = sendsNoMode ? overwriteWithoutMode(user, new Path(path)) : attempt("source", user, action, path);
           compare(action.name(), user + "@" + directory.name(), expected, attempt(name, user, action, path));
           outcomes.add(expected.split(" ")[0]);
           denied += expected.equals(SecureAccess.DENIED) ? 1 : 0;
@@ -125,6 +128,17 @@ public class SecureMigration {
       }
     }
     report(name + " in " + root + ": " + count + " actions, of which HDFS denies " + denied);
+  }
+
+  /** The rule of docs/permissions.md, applied to HDFS: a file that its owner overwrites keeps its mode, group and ACL. */
+  private String overwriteWithoutMode(String user, Path path) throws Exception {
+    AclStatus old = source.getAclStatus(path);
+    String verdict = attempt("source", user, SecureAccess.Action.OVERWRITE, path.toString());
+    if (old.getOwner().equals(user)) {
+      source.setOwner(path, null, old.getGroup());
+      source.setAcl(path, AclUtil.getAclFromPermAndEntries(old.getPermission(), old.getEntries()));
+    }
+    return verdict;
   }
 
   private String attempt(String name, String user, SecureAccess.Action action, String path) throws Exception {
