@@ -269,7 +269,7 @@ final class ApiCalls extends Generator {
       s.tree().describe(s.facts(), name, target.snapshot(), status);
       s.facts().put(name, "children", ((HdfsFileStatus) status).getChildrenNum());
     }
-    s.facts().put("order", names);
+    s.facts().put("order", names.stream().filter(name -> name.matches(".*/[\\p{ASCII}&&[^/]]*")).toList()).put("order of non-ASCII names", names);
   }
 
   private void addAcls(int on) {

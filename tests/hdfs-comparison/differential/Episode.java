@@ -1,5 +1,6 @@
 import java.util.*;
 import java.util.concurrent.*;
+import java.util.regex.Pattern;
 
 /** Calls from one seed, beginning with an empty file system. It ends early when the states of the clusters have diverged. */
 final class Episode {
@@ -8,6 +9,11 @@ final class Episode {
   private static final int CALL_SECONDS_MAX = 120, HISTORY_SHOWN = 5, LINE_LENGTH_MAX = 400;
   /** Differences of state that do not decide the outcome of later calls. */
   private static final Set<String> HARMLESS = Set.of("mtime", "length of open file");
+  /** The circumstances that the messages of errors tell. */
+  private static final Map<String, String> THEIR_WORDS = Map.of("HDFS names the sticky bit", "by sticky bit", "long name", "maximum path component",
+      "HDFS names a quota", "NameSpace quota", "HDFS needs a superuser", "Superuser privilege", "HDFS needs READ", "access=READ,");
+  private static final Map<String, String> OUR_WORDS = Map.of("ours names the sticky bit", "by sticky bit", "read-only", "read-only snapshot",
+      "reserved name", "has only raw|Invalid (snapshot name|inode path)|is a reserved name", "unreachable", "access=EXECUTE|is not a directory");
   private static final ExecutorService OUR_THREAD = Executors.newSingleThreadExecutor();
 
   private record Past(int number, Call call, String outcome) { }
@@ -55,6 +61,7 @@ final class Episode {
     if (isDrawn) {
       report.count(call, theirs.result());
     }
+    circumstances.addAll(circumstances(call, theirs.result().message(), ours.result().message()));
     List<Facts.Difference> ofResult = theirs.result().compare(ours.result()), ofState = new ArrayList<>(theirs.state().compare(ours.state()));
     record(call.heading(), ofResult, call, circumstances, before, theirs.result(), ours.result());
     boolean agrees = call.effect() == Effect.NONE || theirs.result().hasFailed() == ours.result().hasFailed();
@@ -84,16 +91,18 @@ final class Episode {
     return found;
   }
 
-  private Set<String> circumstances(Call call, Facts.Difference difference, Facts theirs, Facts ours) {
+  private static Set<String> circumstances(Call call, String theirs, String ours) {
     Set<String> found = new TreeSet<>();
-    Map.of("HDFS names the sticky bit", theirs.message().contains("by sticky bit"), "ours names the sticky bit", ours.message().contains("by sticky bit"),
-        "reserved name", ours.message().matches("(?s).*(has only raw and .inodes|Invalid snapshot name).*"),
-        "long name", theirs.message().contains("maximum path component"), "read-only", ours.message().contains("read-only snapshot"),
-        "to the present", call.arguments().matches(".*(''| \\. .umask.*)"), "HDFS names a quota", theirs.message().contains("NameSpace quota")).forEach((name, holds) -> {
-          if (holds) {
-            found.add(name);
-          }
-        });
+    THEIR_WORDS.forEach((name, words) -> found.addAll(Pattern.compile(words).matcher(theirs).find() ? Set.of(name) : Set.of()));
+    OUR_WORDS.forEach((name, words) -> found.addAll(Pattern.compile(words).matcher(ours).find() ? Set.of(name) : Set.of()));
+    if (call.arguments().matches(".*(''| \\. .umask.*)")) {
+      found.add("to the present");
+    }
+    return found;
+  }
+
+  private Set<String> circumstances(Call call, Facts.Difference difference) {
+    Set<String> found = new TreeSet<>();
     if (difference.field().equals("change") && difference.subject().startsWith("M .")) {
       String[] names = call.arguments().replaceFirst("^/ ", "").replace("'", "").replace(" . ", "  ").split(" ", -1);
       found.addAll(hdfs.tree.inDiff(difference.subject().replaceFirst("M \\./?", "/"), names[0], names[1]));
@@ -106,7 +115,7 @@ final class Episode {
     Set<String> kinds = new HashSet<>();
     for (Facts.Difference it : differences) {
       Set<String> all = new TreeSet<>(circumstances);
-      all.addAll(circumstances(call, it, theirs, ours));
+      all.addAll(circumstances(call, it));
       if (kinds.add(it.kind() + all)) {
         report.add(heading + ": " + it.kind(), all, history.size(), () -> String.join("\n",
             "seed " + seed + " call " + history.size() + ": " + call,

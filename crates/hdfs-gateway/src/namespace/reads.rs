@@ -4,7 +4,7 @@ use om_proto::inode::{Access, Empty, Entry, Names, Question, Summary, Xattr};
 use ozone_client::fs::FileHandle;
 
 use super::path::RESERVED;
-use super::{Namespace, Path, normalize, or_else};
+use super::{Namespace, Path, normalize, or_else, split};
 use crate::exception::{Class, Exception, Result, found};
 
 pub struct Listing {
@@ -83,7 +83,7 @@ impl Namespace {
             .map(|reply| reply.summary.unwrap_or_default());
         let mut summary = or_else(summary, || self.fallback().summary(&path.text)).await?;
         // HDFS's root always has a name quota.
-        if path.text == "/" && summary.name_quota < 0 {
+        if (path.text == "/" || split(&path.text).0 == "/.snapshot") && summary.name_quota < 0 {
             summary.name_quota = i64::MAX;
         }
         Ok(summary)

@@ -29,6 +29,11 @@ pub fn authority(head: &Parts) -> Result<&str> {
     host.ok_or_else(|| Class::IllegalArgument.with("The request has no Host header"))
 }
 
+/// Java's client sends names as raw UTF-8, but reads a header as Latin-1.
+fn in_ascii(url: &str) -> String {
+    percent_encoding::utf8_percent_encode(url, percent_encoding::CONTROLS).to_string()
+}
+
 /// The URL of the request's second step.
 fn data_url(head: &Parts) -> Result<String> {
     let scheme = if head.extensions.get::<OverTls>().is_some() { "https" } else { "http" };
@@ -37,7 +42,12 @@ fn data_url(head: &Parts) -> Result<String> {
     };
     let query: Vec<&str> =
         head.uri.query().unwrap_or_default().split('&').filter(|pair| !is_step(pair)).collect();
-    Ok(format!("{scheme}://{}{}?{}&data=true", authority(head)?, head.uri.path(), query.join("&")))
+    Ok(in_ascii(&format!(
+        "{scheme}://{}{}?{}&data=true",
+        authority(head)?,
+        head.uri.path(),
+        query.join("&")
+    )))
 }
 
 fn redirect(call: &WebHdfsRequest, head: &Parts) -> Result<Response> {
@@ -162,5 +172,19 @@ pub async fn write(
     writer.close().await?;
     let location =
         format!("webhdfs://{}{}", authority(head)?, head.uri.path().trim_start_matches(PREFIX));
-    Ok((StatusCode::CREATED, [(header::LOCATION, location)]).into_response())
+    Ok((StatusCode::CREATED, [(header::LOCATION, in_ascii(&location))]).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use ozone_http::axum::http::Request;
+
+    use super::*;
+
+    #[test]
+    fn a_redirect_escapes_a_name_that_came_as_raw_utf8() {
+        let request = Request::put("/webhdfs/v1/ä%20b?op=CREATE").header(header::HOST, "gateway");
+        let url = data_url(&request.body(()).unwrap().into_parts().0).unwrap();
+        assert_eq!(url, "http://gateway/webhdfs/v1/%C3%A4%20b?op=CREATE&data=true");
+    }
 }

@@ -103,7 +103,17 @@ impl Call<'_> {
             Action::Delete(it) => vec![self.check_delete(name, it)?],
             edit => vec![self.check_edit(name, edit)?],
         };
-        paths.iter().try_for_each(|path| check_writable(&path.name))?;
+        for path in &paths {
+            check_writable(&path.name)?;
+            if path
+                .name
+                .rsplit('/')
+                .take(path.missing())
+                .any(|it| it == om_proto::snapshot::DIRECTORY)
+            {
+                return rejected(Status::InvalidRequest, "\".snapshot\" is a reserved name.");
+            }
+        }
         Ok(paths)
     }
 }
