@@ -381,8 +381,10 @@ impl Migration {
             &mut |row, old, new| {
                 let is_reached =
                     |side: usize| slot == tables::KEY.slot || directories[side].has_parent_of(row);
+                // The older snapshot would see a later row in a directory that was deleted since.
+                let shows_through = old.is_none() && new.is_some() && is_reached(0);
                 let (old, new) = (old.filter(|_| is_reached(0)), new.filter(|_| is_reached(1)));
-                if old == new {
+                if old == new && !shows_through {
                     return Ok(ControlFlow::Continue(()));
                 }
                 Ok(page.add(row, RowKey { slot, row: Bytes::copy_from_slice(row) }.relative(), old))
