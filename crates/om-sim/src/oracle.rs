@@ -109,6 +109,9 @@ pub struct Bucket {
     /// The parts by upload id and part number.
     pub uploads: BTreeMap<String, BTreeMap<u32, File>>,
     pub was_restored: bool,
+    pub had_snapshot: bool,
+    /// A file was truncated or concatenated that a snapshot may have had.
+    pub has_edited_blocks: bool,
     pub has_quota: bool,
     pub has_policy: bool,
 }
@@ -396,6 +399,7 @@ impl Oracle {
 
     /// A snapshot was created. Of an open file, it has at least what was `synced` when it was requested.
     pub fn create_snapshot(&mut self, name: &str, synced: &BTreeMap<Id, usize>) {
+        self.bucket.had_snapshot = true;
         let mut tree = self.bucket.live.clone();
         for file in tree.files.values_mut() {
             file.id = self.next_id();

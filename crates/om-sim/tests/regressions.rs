@@ -354,3 +354,117 @@ fn the_versions_of_a_name_with_nul_are_not_taken_for_those_of_its_prefix() {
 fn a_lease_expires_under_a_full_quota() {
     passes(Obs, &[Open(2, "a"), Hsync(2, 4), Hsync(2, 4), SetQuota(Some(2), Some(3))].map(Do));
 }
+
+#[test]
+fn an_overwrite_without_a_lease_does_not_bring_back_a_revoked_right() {
+    passes(
+        Fso,
+        &[
+            Do(Put("a", 1, One)),
+            Do(Grant("a")),
+            Do(CreateInode(0, "a", One, false)),
+            Do(Revoke("a")),
+            Do(Close(0)),
+        ],
+    );
+}
+
+#[test]
+fn a_file_that_is_renamed_during_its_overwrite_does_not_share_its_id() {
+    passes(
+        Fso,
+        &[
+            Do(Put("a", 1, One)),
+            Do(Open(0, "a")),
+            Do(Rename("a", "b")),
+            Do(Close(0)),
+            Do(AppendInode(0, "a")),
+            Do(AppendInode(1, "b")),
+            Do(Flush),
+        ],
+    );
+}
+
+#[test]
+fn an_overwrite_does_not_bring_back_a_right_that_was_revoked_after_another_overwrite() {
+    passes(
+        Fso,
+        &[
+            Do(Put("a", 1, One)),
+            Do(Grant("a")),
+            Do(Open(0, "a")),
+            Do(CreateInode(1, "a", One, true)),
+            Do(Revoke("a")),
+            Do(Close(0)),
+        ],
+    );
+}
+
+#[test]
+fn a_block_counts_in_a_snapshot_with_its_greatest_length() {
+    passes(
+        Fso,
+        &[
+            Do(Put("b", 9, One)),
+            Do(CreateSnapshot),
+            Do(Rename("b", "a")),
+            Do(RestoreSnapshot(0, "", false)),
+            Do(Truncate("a", 2)),
+            Do(CreateSnapshot),
+            Do(DeleteSnapshot(0)),
+            Do(Delete("a")),
+            Do(Delete("b")),
+            Do(Reclaim),
+        ],
+    );
+}
+
+#[test]
+fn exported_snapshots_keep_the_blocks_of_edited_files() {
+    passes(
+        Fso,
+        &[
+            Do(Put("a", 20, One)),
+            Do(Put("b", 4, One)),
+            Do(CreateSnapshot),
+            Do(ExportSnapshots),
+            Do(Concat("a", "b", None)),
+            Do(Truncate("a", 2)),
+            Do(Reclaim),
+            Do(CreateSnapshot),
+            Do(Reclaim),
+            Do(Delete("a")),
+        ],
+    );
+}
+
+#[test]
+fn a_diff_has_the_new_mode_of_a_renamed_directory() {
+    passes(
+        Fso,
+        &[
+            Do(MakeDirectory("a")),
+            Do(CreateSnapshot),
+            Do(SetMode("a", 0o700)),
+            Do(Rename("a", "b")),
+            Do(CreateSnapshot),
+            Do(CompareSnapshots(0, 1)),
+        ],
+    );
+}
+
+#[test]
+fn a_migrated_snapshot_lacks_the_later_files_of_a_deleted_directory() {
+    passes(
+        Fso,
+        &[
+            Do(Put("a/a", 7, One)),
+            Do(CreateSnapshot),
+            Do(Put("a/b", 5, One)),
+            Do(ExportSnapshots),
+            Do(Delete("a")),
+            Do(CreateSnapshot),
+            Do(PurgeSnapshots(1)),
+        ],
+    );
+}

@@ -35,3 +35,33 @@ fn guests_keep_their_writes_through_crashes_takeovers_and_the_other_features() {
             .unwrap_or_else(|violation| panic!("--disks --seed {seed}: {violation:#}"));
     }
 }
+
+#[test]
+fn erasure_coded_and_restored_files_are_concatenated_converted_and_truncated() {
+    use om_sim::Action::*;
+    use om_sim::Replication::{Ec, Three};
+    let actions = [
+        Put("a", 5, Ec),
+        Put("b", 13, Three),
+        Convert(Ec),
+        CreateSnapshot,
+        Concat("a", "b", None),
+        Flush,
+        CreateSnapshot,
+        Convert(Three),
+        RestoreSnapshot(0, "b", false),
+        Convert(Three),
+        Concat("b", "a", None),
+        Truncate("b", 14),
+        AppendInode(0, "b"),
+        Hsync(0, 1),
+        Close(0),
+        RestoreSnapshot(1, "", true),
+        DeleteSnapshot(0),
+        Reclaim,
+    ];
+    let setup = om_sim::Setup { layout: om_sim::Layout::Fso, unit_bytes: 256 << 10 };
+    let report = om_sim::replay(setup, &actions.map(om_sim::Step::Do));
+    assert_eq!(report.violation, None);
+    assert_eq!(report.outcomes[..actions.len()], actions.map(|it| (it, None)));
+}

@@ -84,6 +84,7 @@ impl World {
         ensure!(self.oracle().restores.is_empty(), "a restore is running");
         // Java Ozone's format cannot express that keys share blocks, so an export leaves those to `fsck --reclaim`.
         ensure!(!self.oracle().bucket.was_restored, "a snapshot was restored");
+        ensure!(!self.oracle().bucket.has_edited_blocks, "a file was truncated or concatenated");
         self.cluster.lock().export_snapshots()
     }
 

@@ -199,7 +199,12 @@ impl Oracle {
             if old.is_some() == now.is_some() && (old.is_some() || *deletes) {
                 let restored = old.map(|old| File {
                     id: self.next_id(),
-                    lineage: self.inheritance(&name).0,
+                    // A deleted file comes back as itself.
+                    lineage: if self.has_directories && live.is_none() {
+                        old.lineage
+                    } else {
+                        self.inheritance(&name).0
+                    },
                     ..old.clone()
                 });
                 self.replace(&name, restored);

@@ -59,6 +59,7 @@ impl Oracle {
     }
 
     fn take_closed(&mut self, path: &str) -> Result<File, Violation> {
+        self.bucket.has_edited_blocks |= self.bucket.had_snapshot;
         let file = self.bucket.live.files.remove(path).filter(|file| file.stream.is_none());
         file.ok_or_else(|| Violation {
             rule: Rule::AcknowledgedBytesReadBack,
