@@ -91,6 +91,12 @@ impl Model {
             || caller.user.is_some_and(|user| has_right(&object.rights[user as usize], 'w'))
     }
 
+    /// Whether the ACL of a file or a policy lets the caller change its data in place.
+    pub fn may_edit(&self, caller: Caller, name: &str, object: &Object) -> bool {
+        self.may_rewrite(caller, object)
+            || self.is_granted(caller, Action::PutObject, Resource::New(name))
+    }
+
     /// Whether a policy has an explicit Deny.
     pub fn is_denied(&self, caller: Caller, action: Action, resource: Resource<'_>) -> bool {
         let mut statements = self.user_policies.iter().chain(&self.bucket_policy);

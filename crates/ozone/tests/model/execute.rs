@@ -6,8 +6,9 @@ use std::process::Stdio;
 use anyhow::{Context, bail};
 use hadoop_auth::keys::KEY_FILE;
 use http::Method;
+use om_proto::inode::{Action, Change, Names};
 use ozone_client::fs::FsError;
-use ozone_client::key::KeyWriter;
+use ozone_client::key::{KeyWriter, NewKey};
 
 use crate::cluster::{Session, VOLUME};
 use crate::model::Model;
@@ -341,6 +342,36 @@ impl Session<'_> {
                     .write(Content { len: old.len + length, ..old }.bytes().slice(old.len..))
                     .await?;
                 Ok(writer.close().await.map(|()| true)?)
+            }
+            Operation::Concat(name, _)
+            | Operation::Truncate(name, _)
+            | Operation::ClearMode(name) => {
+                let at =
+                    fs.tree_path(&path(name), false).await?.expect("the layout is FSO").location;
+                let (client, old) =
+                    (fs.client(), model.current(name).map(|it| it.content).unwrap_or_default());
+                let action = match *operation {
+                    Operation::Concat(_, length) => {
+                        let replication =
+                            client.key(VOLUME, &at.bucket, name, false).await?.summary.replication;
+                        let (tail, new) =
+                            (format!("{name}.tail"), NewKey { replication, ..NewKey::default() });
+                        let mut writer = client.create_key(VOLUME, &at.bucket, &tail, new).await?;
+                        writer
+                            .write(
+                                Content { len: old.len + length, ..old }.bytes().slice(old.len..),
+                            )
+                            .await?;
+                        writer.close().await?;
+                        Action::Concat(Names { names: vec![tail] })
+                    }
+                    Operation::Truncate(_, length) => {
+                        Action::Truncate(old.len.saturating_sub(length) as u64)
+                    }
+                    _ => Action::SetMode(0),
+                };
+                client.change_inode(&Change::new(VOLUME, &at.bucket, name, action), None).await?;
+                Ok(true)
             }
             Operation::Replace(from, to) => {
                 fs.move_to(&path(from), &path(to), true).await.map(|()| true)

@@ -81,7 +81,10 @@ impl Request {
                 self.next.current(name)?;
                 self.put(name, content, Properties::default())
             }
-            O::Append(name, length) => self.append(name, length),
+            O::Append(name, length) => self.resize(name, |old| old + length),
+            O::Concat(name, length) => self.concat(name, length),
+            O::Truncate(name, length) => self.resize(name, |old| old.saturating_sub(length)),
+            O::ClearMode(name) => self.change(name, Action::PutObjectAcl, |_| true),
             O::Replace(from, to) => self.replace(from, to),
             O::CreateSnapshot(name) | O::DeleteSnapshot(name) | O::RestoreSnapshot(name, _) => {
                 self.snapshot_command(operation, name)
@@ -553,15 +556,25 @@ impl Request {
     }
 
     /// It needs the rights of an overwrite, and changes only the bytes.
-    fn append(&mut self, name: &'static str, length: usize) -> Outcome {
+    /// Only a concat that must succeed is sent, since its second file is not in the model.
+    fn concat(&mut self, name: &'static str, length: usize) -> Outcome {
+        self.needs(&[Action::GetObject, Action::DeleteObject], name, None);
+        let succeeds = self.resize(name, |old| old + length)?;
+        (succeeds && self.access == Access::Allowed && self.user() == User::Alice).then_some(true)
+    }
+
+    fn resize(&mut self, name: &'static str, length: impl FnOnce(usize) -> usize) -> Outcome {
         if !self.is_plain(name) || self.next.has_erasure_coding {
             return None;
         }
         self.looks_up(name);
         self.create(name, Content::default(), Properties::default());
+        if self.next.current(name).is_some_and(|it| !self.next.may_edit(self.caller, name, it)) {
+            self.access = Access::Denied;
+        }
         let is_tree = self.next.is_tree();
         let Some(object) = self.next.current_mut(name) else { return Some(false) };
-        object.content.len += length;
+        object.content.len = length(object.content.len);
         Some(is_tree && object.properties.encryption.is_none())
     }
 

@@ -133,7 +133,21 @@ pub fn all() -> Vec<(&'static str, Run)> {
         (Caller { api: Api::Shell, ..BOB }, put("a")),
         (shell, Operation::PutIfUnchanged("a", Content { id: 2, ..DATA })),
     ];
+    let edited = vec![
+        bob_writes(),
+        (ALICE, put("d/x")),
+        (files, Operation::Concat("d/x", 65_537)),
+        (shell, Operation::CreateSnapshot("first")),
+        (shell, Operation::AddKeyAcl("d/x", User::Bob, "r")),
+        (Caller { api: Api::FileSystem, ..BOB }, Operation::Append("d/x", 1)),
+        (files, Operation::ClearMode("d/x")),
+        (files, Operation::Truncate("d/x", 3000)),
+        (files, Operation::Append("d/x", 100)),
+        (files, Operation::Truncate("d/x", 62_700)),
+        (shell, Operation::RestoreSnapshot("first", None)),
+    ];
     vec![
+        ("every API reads what HDFS's calls have edited", run(Layout::FileSystemOptimized, edited)),
         ("a conditional write by another user is an overwrite", run(Layout::Legacy, conditional)),
         ("an hsync and the close make one version", run(Layout::Legacy, hsync.clone())),
         ("every API reads a file up to its hsync", run(Layout::FileSystemOptimized, hsync)),

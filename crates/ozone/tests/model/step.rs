@@ -149,6 +149,12 @@ pub enum Operation {
     PutWithHsync(&'static str, Content),
     /// Adds so many bytes to a closed file, which continue its pattern.
     Append(&'static str, usize),
+    /// As `Append`, but writes the bytes to a second file, and joins both as `hdfs://` does.
+    Concat(&'static str, usize),
+    /// Cuts so many bytes from the end of a file, as `hdfs://` does.
+    Truncate(&'static str, usize),
+    /// Sets the mode 000, which binds nobody in a bucket that does not enforce it.
+    ClearMode(&'static str),
     /// Creates a multipart upload and uploads its parts.
     BeginUpload(&'static str, Content, Properties),
     CompleteUpload(&'static str),
