@@ -170,7 +170,24 @@ const INODE_FEATURES: &[(usize, &[Choice])] = &[
         &[
             (4, |d| Some(CreateInode(d.slot(), d.target()?, d.replication(), d.percent(80)))),
             (4, |d| Some(AppendInode(d.slot(), d.file(false)?))),
-            (4, |d| Some(Resume(d.slot(), d.lease()?))),
+            (8, |d| Some(Resume(d.slot(), d.lease()?))),
+            (8, |d| {
+                let file = d.file(true)?;
+                let from = file
+                    .rsplit_once('/')
+                    .filter(|_| d.percent(30))
+                    .map_or(file, |(parent, _)| parent);
+                let to = if d.percent(50) { d.sibling(from)? } else { d.target()? };
+                d.pick(
+                    [
+                        Rename(from, to),
+                        Move(from, to),
+                        RenameInode(from, to, false),
+                        RenameInode(from, to, true),
+                    ]
+                    .into_iter(),
+                )
+            }),
             (2, |d| Some(AddBlock(d.writer()?))),
             (2, |d| Some(Write(d.writer()?, d.size()))),
             (8, |d| Some(Hsync(d.writer()?, d.size()))),
@@ -286,6 +303,13 @@ impl<'a> Generator<'a> {
             self.planned.extend([Wait(3_600), Reclaim, action, Release, Unprotect, Reclaim]);
             self.planned.retain(|action| !self.without.contains(&action.name()));
             return self.next(world, tasks);
+        }
+        if let CreateInode(slot, ..) | AppendInode(slot, _) | Resume(slot, _) = action
+            && draw.percent(40)
+        {
+            // Only the datanodes know of the second hsync in a block.
+            self.planned.extend([Hsync(slot, draw.size()), Hsync(slot, 1)]);
+            self.planned.retain(|action| !self.without.contains(&action.name()));
         }
         if let Concat(target, source, _) = action
             && !world.oracle().bucket.live.files.contains_key(source)

@@ -86,9 +86,9 @@ impl World {
         let [volume, bucket, path] = [VOLUME, BUCKET, path].map(str::to_owned);
         let resume = Resume { client: client_of(task), id: inode };
         self.oracle().protect_writer();
-        let resumed = self.owner.resume_inode(&Location { volume, bucket, path }, resume).await;
-
-        self.keep_opened(slot, resumed?, stream)
+        let resumed = self.owner.resume_inode(&Location { volume, bucket, path }, resume).await?;
+        self.oracle().check_resumed(stream, resumed.entry.length as usize)?;
+        self.keep_opened(slot, resumed, stream)
     }
 
     pub(super) async fn truncate(&self, path: Path, length: u64) -> Result<()> {

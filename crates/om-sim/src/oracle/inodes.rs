@@ -53,6 +53,22 @@ impl Oracle {
         }
     }
 
+    /// A client cannot send acknowledged bytes again, so a resumed writer must begin behind them.
+    pub fn check_resumed(&self, stream: Id, length: usize) -> Result<(), Violation> {
+        let synced = self
+            .bucket
+            .live
+            .files
+            .values()
+            .find(|it| it.stream == Some(stream))
+            .map_or(0, |it| it.data.len());
+        self.check_goes_on(
+            self.task,
+            stream,
+            (length < synced).then(|| format!("a writer resumes at {length} of {synced} bytes")),
+        )
+    }
+
     /// Edits the file at `path`, unless that is a directory.
     pub fn edit(&mut self, path: &str, edit: impl FnOnce(&mut File)) {
         self.bucket.live.files.entry(path.to_owned()).and_modify(edit);
