@@ -157,7 +157,7 @@ public class Behaviours {
   @Test public void anOpenFileIsALock() throws Exception {
     try (FSDataOutputStream out = hdfs.create(file, false)) {
       FileSystem other = connect("hdfs");
-      assertThrows(FileAlreadyExistsException.class, () -> other.create(file, false));
+      assertThat(assertThrows(IOException.class, () -> other.create(file, false))).hasMessageContaining("lease");
       assertThat(assertThrows(IOException.class, () -> other.append(file))).hasMessageContaining("lease");
       out.write(1);
     }
@@ -255,7 +255,7 @@ public class Behaviours {
     assertThat(assertThrows(IOException.class, () -> hdfs.append(coded))).hasMessageContaining("erasure-coded");
   }
 
-  @Test public void whatWasFlushedSurvivesTheDeathOfAGatewayOfANameservice() throws Exception {
+  @Test public void aWriteSurvivesTheDeathOfAGatewayOfANameservice() throws Exception {
     conf.set("dfs.nameservices", "both");
     conf.set("dfs.ha.namenodes.both", "a,b");
     conf.setBoolean("dfs.client.failover.random.order", false);
@@ -273,15 +273,13 @@ public class Behaviours {
     }
     ProcessHandle gateway = ProcessHandle.of(Long.getLong("second.pid")).orElseThrow();
     gateway.destroyForcibly();
-    assertThrows(IOException.class, () -> {
-      for (int round = 0; round < 5000; round++) {
-        out.write(0);
-        out.hflush();
-        flushed.write(0);
-      }
-    });
-    assertThat(both.recoverLease(log)).isTrue();
-    assertThat(read(hdfs, file)).startsWith(flushed.toByteArray());
+    for (int round = 0; round < 200; round++) {
+      out.write(round);
+      out.hflush();
+      flushed.write(round);
+    }
+    out.close();
+    assertThat(read(hdfs, file)).isEqualTo(flushed.toByteArray());
     both.append(log).close();
   }
 }

@@ -2,6 +2,9 @@
 //!
 //! If the Ozone Manager keeps its lease, this is only a cache: whichever gateway the client turns to resumes the file behind all
 //! that was acknowledged, and the client sends the rest again.
+//!
+//! One client can have several leases on a file in turn. A request that comes with a block names the epoch of its lease, and any
+//! other must ask the Ozone Manager before it relies on the cache.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +17,8 @@ use tokio::time::Instant;
 
 use crate::exception::{Class, Exception, Result};
 use crate::gateway::Shared;
-use crate::namespace::{Opened, object_id_of};
+use crate::namespace::{Epoch, Opened, object_id_of};
+use crate::proto::Block;
 
 /// Below a space quota, the length is reported whenever the file has grown by this fraction of the quota.
 const QUOTA_REPORTS: u64 = 256;
@@ -53,6 +57,10 @@ struct State {
     writer: Option<Upload>,
     /// Why it cannot be.
     failure: Option<Exception>,
+    /// Of the lease that all this belongs to.
+    epoch: Option<Epoch>,
+    /// Its client has had a block, so the next may need no request to the Ozone Manager.
+    has_block: bool,
     length: u64,
     is_synced: bool,
     space_quota: Option<u64>,
@@ -63,10 +71,17 @@ struct State {
 }
 
 impl State {
-    fn new(writer: Option<Upload>, length: u64, space_quota: Option<u64>) -> Self {
+    fn new(
+        writer: Option<Upload>,
+        length: u64,
+        space_quota: Option<u64>,
+        epoch: Option<Epoch>,
+    ) -> Self {
         Self {
             writer,
             failure: None,
+            epoch,
+            has_block: false,
             length,
             is_synced: false,
             space_quota,
@@ -86,13 +101,14 @@ pub enum Step {
 
 impl OpenFile {
     pub fn new(shared: &Shared, reference: FileRef, opened: Option<Opened>) -> Self {
-        let (writer, length, space_quota) =
-            opened.map(|it| (it.writer, it.entry.length, it.space_quota)).unwrap_or_default();
+        let (writer, length, space_quota, epoch) = opened
+            .map(|it| (it.writer, it.entry.length, it.space_quota, it.epoch))
+            .unwrap_or_default();
         let writer = writer.map(|it| shared.memory.upload(it));
         Self {
             reference,
             is_striped: writer.as_ref().is_some_and(Upload::is_striped),
-            state: State::new(writer, length, space_quota).into(),
+            state: State::new(writer, length, space_quota, epoch).into(),
         }
     }
 
@@ -120,12 +136,33 @@ impl OpenFile {
     }
 
     /// Fails if the client cannot go on, at any gateway.
-    pub fn check(&self) -> Result<()> {
-        self.state.try_lock().ok().and_then(|it| it.failure.clone()).map_or(Ok(()), Err)
+    pub fn check(&self, epoch: Option<Epoch>) -> Result<()> {
+        let Ok(mut state) = self.state.try_lock() else { return Ok(()) };
+        self.enter(&mut state, epoch)?;
+        state.failure.clone().map_or(Ok(()), Err)
+    }
+
+    /// Rejects a request of an earlier lease, and forgets all for one that may be of a later lease.
+    fn enter(&self, state: &mut State, epoch: Option<Epoch>) -> Result<()> {
+        if epoch.is_some() && epoch < state.epoch {
+            return Err(self.lost());
+        }
+        if epoch > state.epoch || epoch.is_none() && self.is_resumable() && state.failure.is_some()
+        {
+            *state = State::new(None, 0, None, epoch.max(state.epoch));
+        }
+        Ok(())
     }
 
     /// Resumes the file, unless this gateway has it with `length` bytes. Returns whether it did.
-    async fn hold(&self, shared: &Shared, state: &mut State, length: u64) -> Result<bool> {
+    async fn hold(
+        &self,
+        shared: &Shared,
+        state: &mut State,
+        epoch: Option<Epoch>,
+        length: u64,
+    ) -> Result<bool> {
+        self.enter(state, epoch)?;
         state.failure.clone().map_or(Ok(()), Err)?;
         if state.writer.is_some() && state.length >= length {
             return Ok(false);
@@ -135,7 +172,11 @@ impl OpenFile {
             leased.as_ref().filter(|_| self.is_resumable()).ok_or_else(|| self.lost())?;
         let (namespace, resume) = (
             shared.users.namespace(&holder.user),
-            Resume { client: holder.client.clone(), id: object_id_of(*id) },
+            Resume {
+                client: holder.client.clone(),
+                id: object_id_of(*id),
+                lease_epoch: epoch.map_or(0, Epoch::get),
+            },
         );
         let resumed = namespace
             .send(namespace.fs.client().resume_inode(location, resume))
@@ -155,21 +196,36 @@ impl OpenFile {
             resumed.writer.map(|it| shared.memory.upload(it)),
             resumed.entry.length,
             resumed.space_quota,
+            Epoch::new(resumed.lease_epoch),
         );
         shared.resumed_files.inc();
         Ok(true)
     }
 
     /// Prepares for a data connection whose first packet begins at `position`.
-    pub async fn attach(&self, shared: &Shared, position: u64) -> Result<()> {
-        self.hold(shared, &mut *self.state.lock().await, position).await.map(drop)
+    pub async fn attach(&self, shared: &Shared, epoch: Option<Epoch>, position: u64) -> Result<()> {
+        self.hold(shared, &mut *self.state.lock().await, epoch, position).await.map(drop)
     }
 
-    /// Takes a step, if the file has the length that the client expects. Returns that length.
-    pub async fn run(&self, shared: &Shared, step: Step, expected: Option<u64>) -> Result<u64> {
-        let state = &mut *self.state.lock().await;
+    /// Takes a step, if the file ends with the client's `last` block. Returns its length, and the epoch.
+    pub async fn run(
+        &self,
+        shared: &Shared,
+        step: Step,
+        last: Option<&Block>,
+    ) -> Result<(u64, Option<Epoch>)> {
+        let (state, epoch, expected) =
+            (&mut *self.state.lock().await, last.and_then(Block::epoch), last.and_then(Block::end));
+        if matches!(step, Step::AddBlock)
+            && epoch.is_none()
+            && state.has_block
+            && self.is_resumable()
+        {
+            state.writer = None;
+        }
         loop {
-            let is_resumed = self.hold(shared, state, expected.unwrap_or(0)).await?;
+            let is_resumed = self.hold(shared, state, epoch, expected.unwrap_or(0)).await?;
+            state.has_block = true;
             if let Some(expected) = expected.filter(|it| *it != state.length) {
                 return Err(Class::Io.with(format!(
                     "{} has {} bytes, but its client has written {expected}",
@@ -184,7 +240,7 @@ impl OpenFile {
                 {
                     state.writer = None
                 }
-                done => return self.note(state, done).map(|()| state.length),
+                done => return self.note(state, done).map(|()| (state.length, state.epoch)),
             }
         }
     }
@@ -208,8 +264,10 @@ impl OpenFile {
     }
 
     /// Appends the bytes that are new. Clients send a partial chunk again after a flush, and whole packets after a failure.
-    pub async fn write(&self, position: u64, mut data: Bytes) -> Result<()> {
+    pub async fn write(&self, epoch: Option<Epoch>, position: u64, mut data: Bytes) -> Result<()> {
         let state = &mut *self.state.lock().await;
+        self.enter(state, epoch)?;
+        state.has_block = true;
         let Some(known) = state.length.checked_sub(position) else {
             return Err(
                 Class::Io.with(format!("A packet of {} is out of order", self.reference.path))
@@ -229,9 +287,14 @@ impl OpenFile {
         self.note(state, written)
     }
 
-    /// Makes the file and all its data durable and visible. As in HDFS, this does nothing for an erasure-coded file.
-    pub async fn sync(&self) -> Result<()> {
+    /// Makes at least `length` bytes of the file durable and visible. As in HDFS, this does nothing for an erasure-coded file.
+    pub async fn sync(&self, epoch: Option<Epoch>, length: u64) -> Result<()> {
         let state = &mut *self.state.lock().await;
+        self.enter(state, epoch)?;
+        // It was resumed meanwhile, without the data that waited here.
+        if state.length < length {
+            return Err(self.lost());
+        }
         let reports = state
             .space_quota
             .is_some_and(|quota| state.length - state.reported > quota / QUOTA_REPORTS);
@@ -250,6 +313,10 @@ impl OpenFile {
         }
         (state.writer, state.is_synced) = (Some(writer), true);
         Ok(())
+    }
+
+    pub fn is_closed_here(&self) -> bool {
+        self.state.try_lock().is_ok_and(|it| it.writer.is_none())
     }
 
     /// Whether it holds a share of the budget while it waits for its client.

@@ -1,4 +1,4 @@
-//! The blocks and pipelines that writers see. A block's pool names its file and its id its position, so any gateway understands it.
+//! The blocks and pipelines that writers see. A block's pool names its file and lease, and its id its position, so any gateway understands it.
 //!
 //! A client writes to the first node of a pipeline, and after a failure goes on with the next. The gateway forwards nothing: the
 //! other nodes are a peer and aliases of itself.
@@ -10,6 +10,7 @@ use om_proto::inode::Location;
 use crate::blocks::POOL;
 use crate::exception::{Class, Result};
 use crate::gateway::Shared;
+use crate::namespace::Epoch;
 use crate::open_file::{FileRef, Holder, OpenFile};
 use crate::proto::{Block, BlockGrant, Datanode, LocatedBlock};
 
@@ -26,9 +27,13 @@ impl Block {
         (self.pool != POOL).then(|| self.start().saturating_add(self.length()))
     }
 
+    pub fn epoch(&self) -> Option<Epoch> {
+        self.pool.split('/').nth(4)?.parse().ok()
+    }
+
     /// The file that it belongs to. The Ozone Manager checks that the holder has it.
     pub fn file(&self, holder: Holder) -> Result<FileRef> {
-        let mut parts = self.pool.splitn(4, '/').skip(1);
+        let mut parts = self.pool.split('/').skip(1);
         let id = parts.next().and_then(|it| it.parse().ok());
         let id = id.ok_or_else(|| Class::LeaseExpired.with("The block is not being written"))?;
         let leased = parts.next().zip(parts.next()).map(|(volume, bucket)| Location {
@@ -40,32 +45,40 @@ impl Block {
     }
 }
 
+/// A gateway under a name that no client has seen fail.
+fn alias(mut node: Datanode) -> Datanode {
+    node.id.uuid += &format!("-{:x}", rand::random::<u32>());
+    node
+}
+
 impl Shared {
-    /// This gateway under a name that no client has seen fail.
-    pub fn alias(&self, client: SocketAddr) -> Datanode {
-        let mut node = self.blocks.own_datanode(client);
-        node.id.uuid += &format!("-{:x}", rand::random::<u32>());
-        node
+    /// The node that replaces a failed one: this gateway, or a peer if the `others` are all this gateway.
+    pub async fn replacement(&self, others: &[Datanode], client: SocketAddr) -> Datanode {
+        let own = self.blocks.own_datanode(client);
+        let is_own = |it: &Datanode| (&it.id.ip, it.id.data_port) == (&own.id.ip, own.id.data_port);
+        let needs_peer = !others.is_empty() && others.iter().all(is_own);
+        let peer = if needs_peer { self.blocks.peer_datanode(&own).await } else { None };
+        alias(peer.unwrap_or(own))
     }
 
     /// The block that begins at `start`, on a new pipeline.
     pub async fn new_block(
         &self,
         file: &OpenFile,
-        start: u64,
+        (start, epoch): (u64, Option<Epoch>),
         client: SocketAddr,
         excluded: &[Datanode],
     ) -> LocatedBlock {
         let FileRef { holder, id, leased, .. } = &file.reference;
-        let pool = leased.as_ref().map_or_else(
+        let pool = leased.as_ref().zip(epoch).map_or_else(
             || format!("{POOL}/{id}"),
-            |it| format!("{POOL}/{id}/{}/{}", it.volume, it.bucket),
+            |(it, epoch)| format!("{POOL}/{id}/{}/{}/{epoch}", it.volume, it.bucket),
         );
         let mut nodes = vec![self.blocks.own_datanode(client)];
         let peer =
             if file.is_resumable() { self.blocks.peer_datanode(&nodes[0]).await } else { None };
         nodes.extend(peer.filter(|peer| excluded.iter().all(|it| it.id.uuid != peer.id.uuid)));
-        nodes.resize_with(NODES, || self.alias(client));
+        nodes.resize_with(NODES, || alias(self.blocks.own_datanode(client)));
         self.writable(
             Block { pool, id: start + 1, generation: 1, length: Some(0) },
             holder,

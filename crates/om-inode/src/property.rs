@@ -22,6 +22,10 @@ pub const QUOTA: &str = "Inode.quota";
 pub const LEASE: &str = "Inode.lease";
 /// On a file: the log index of its last concat.
 pub const CONCATENATED: &str = "Inode.concatenated";
+/// On a file: the log index of its last truncate.
+pub const TRUNCATED: &str = "Inode.truncated";
+/// Only in the reply to a lookup: stands for `hsyncClientId`, which would make older clients read truncated bytes.
+pub const WRITER: &str = "Inode.writer";
 /// On a bucket that enforces permissions.
 pub const ENFORCED: &str = "Inode.enforced";
 /// On a bucket in which a directory has had a quota.
@@ -32,7 +36,7 @@ pub fn is_reserved(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
-/// The HDFS client that has a file open, stored as `HARD_LIMIT;LENGTH_OF_USER;USERCLIENT`.
+/// The HDFS client that has a file open, stored as `EPOCH;HARD_LIMIT;LENGTH_OF_USER;USERCLIENT`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Holder<'a> {
     /// The short name of the user.
@@ -41,21 +45,32 @@ pub struct Holder<'a> {
     pub client: &'a str,
     /// The time without a renewal after which the file is closed.
     pub hard_limit_ms: u64,
+    /// The log index of the grant. It tells apart the leases that one client has had on one file.
+    pub epoch: u64,
 }
 
 impl<'a> Holder<'a> {
     /// Reads the stored form.
     pub fn parse(text: &'a str) -> Option<Self> {
-        let mut fields = text.splitn(3, ';');
+        let mut fields = text.splitn(4, ';');
+        let epoch = fields.next()?.parse().ok()?;
         let (hard_limit_ms, length) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let (user, client) = fields.next()?.split_at_checked(length)?;
-        Some(Self { user, client, hard_limit_ms })
+        Some(Self { user, client, hard_limit_ms, epoch })
     }
 }
 
 impl fmt::Display for Holder<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{};{};{}{}", self.hard_limit_ms, self.user.len(), self.user, self.client)
+        write!(
+            f,
+            "{};{};{};{}{}",
+            self.epoch,
+            self.hard_limit_ms,
+            self.user.len(),
+            self.user,
+            self.client
+        )
     }
 }
 
@@ -91,8 +106,8 @@ mod tests {
 
     #[test]
     fn the_names_of_a_holder_may_contain_separators() {
-        let holder = Holder { user: "a;é", client: ";1;b", hard_limit_ms: 5 };
+        let holder = Holder { user: "a;é", client: ";1;b", hard_limit_ms: 5, epoch: 7 };
         assert_eq!(Holder::parse(&holder.to_string()), Some(holder));
-        assert_eq!(Holder::parse("5;3;a;é"), None);
+        assert_eq!(Holder::parse("7;5;3;a;é"), None);
     }
 }

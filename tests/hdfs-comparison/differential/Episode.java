@@ -13,6 +13,7 @@ final class Episode {
   private static final Map<String, String> THEIR_WORDS = Map.of("HDFS names the sticky bit", "by sticky bit", "long name", "maximum path component",
       "HDFS names a quota", "NameSpace quota", "HDFS needs a superuser", "Superuser privilege", "HDFS needs READ", "access=READ,");
   private static final Map<String, String> OUR_WORDS = Map.of("ours names the sticky bit", "by sticky bit", "read-only", "read-only snapshot",
+      "no such snapshot", "Snapshot .* is not found", "ours needs a superuser", "Superuser privilege",
       "reserved name", "has only raw|Invalid (snapshot name|inode path)|is a reserved name", "unreachable", "access=EXECUTE|is not a directory");
   private static final ExecutorService OUR_THREAD = Executors.newSingleThreadExecutor();
 
@@ -82,7 +83,7 @@ final class Episode {
     Set<String> found = new TreeSet<>(hdfs.tree.snapshots.isEmpty() ? Set.of() : Set.of("snapshots exist"));
     for (Target target : call.targets()) {
       Map.of("in snapshot", !target.snapshot().isEmpty(), "root", target.path().equals("/"), "open file", hdfs.tree.hasOpenFile(target),
-          "raw", target.form() == Target.Form.RAW, "inodes", target.form() == Target.Form.INODES).forEach((name, holds) -> {
+          "exists", hdfs.tree.entries.containsKey(target.path()), "raw", target.form() == Target.Form.RAW, "inodes", target.form() == Target.Form.INODES).forEach((name, holds) -> {
             if (holds) {
               found.add(name);
             }

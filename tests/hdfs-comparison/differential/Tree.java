@@ -86,13 +86,19 @@ final class Tree {
     return view(snapshot).values().stream().filter(entry -> entry.id() == id).findFirst().orElse(null);
   }
 
+  /** Its entries stand for its time, which every snapshot changes. */
+  private List<Object> rootState(String snapshot) {
+    var top = view(snapshot).entrySet().stream().filter(it -> it.getKey().lastIndexOf('/') == 0).map(it -> it.getKey() + " " + it.getValue().id());
+    return List.of(view(snapshot).get("/").toString(), view(snapshot).get("/").xattrs, top.toList());
+  }
+
   /** The circumstances of a path in the diff of two snapshots, in either of which it may have another name. */
   Set<String> inDiff(String path, String from, String to) {
     Set<String> found = new TreeSet<>();
     for (String snapshot : List.of(from, to)) {
       long id = view(snapshot).containsKey(path) ? view(snapshot).get(path).id() : 0;
       Entry earlier = known(from, id), later = known(to, id);
-      if (earlier != null && later != null && earlier.state().equals(later.state())) {
+      if (path.equals("/") ? rootState(from).equals(rootState(to)) : earlier != null && later != null && earlier.state().equals(later.state())) {
         found.add("same in both");
       }
       if (openFiles(from).contains(id) || openFiles(to).contains(id)) {

@@ -1,8 +1,11 @@
+import java.io.IOException;
 import java.net.Socket;
 import java.util.Arrays;
+import java.util.Random;
 import org.apache.commons.lang3.reflect.FieldUtils;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.hdfs.protocol.AlreadyBeingCreatedException;
+import org.junit.Assume;
 import org.junit.Test;
 
 /** Streams outlast renames, broken connections and gateways. */
@@ -87,6 +90,48 @@ public class OpenFiles extends Scenario {
       assertEquals("the port of the data connection", gateway.dataPort(), awaitAcknowledgement(out).getPort());
       gateway.kill();
     });
+  }
+
+  @Test public void aWriteSurvivesTheDeathOfItsGatewayAfterBrokenConnections() throws Exception {
+    Victim gateway = victim();
+    FSDataOutputStream out = flush(nameservice(gateway.address()).create(file), "one;");
+    for (int breaks = 0; breaks < 2; breaks++) {
+      dataConnection(out).close();
+      flush(flush(out, "two;"), "three;");
+    }
+    writeAcross(out, "one;two;three;two;three;", gateway::kill);
+  }
+
+  /** The model is the text of the file. Each lease of the one client leaves a stream behind, and state on both gateways. */
+  @Test public void theLeasesOfOneClientAreKeptApart() throws Exception {
+    Assume.assumeFalse(IS_HDFS);
+    long seed = System.nanoTime();
+    Random random = new Random(seed);
+    StringBuilder text = new StringBuilder();
+    FSDataOutputStream fenced = null;
+    a.create(file).close();
+    for (int lease = 0; lease < 12; lease++) {
+      FSDataOutputStream out = a.append(file), old = fenced;
+      for (int step = 0; step < 2; step++) {
+        String piece = (lease + ";").repeat(1 + random.nextInt(2000));
+        if (step > 0 && random.nextInt(4) > 0) {
+          dataConnection(out).close();
+        }
+        flush(out, piece);
+        assertTrue("seed " + seed, read(b, file).contentEquals(text.append(piece)));
+      }
+      if (old != null) {
+        assertThrows("seed " + seed, IOException.class, () -> flush(old, lines(20_000)));
+      }
+      fenced = random.nextBoolean() ? out : null;
+      if (fenced == null) {
+        out.close();
+      }
+      recover(file);
+      text.setLength(random.nextBoolean() ? text.length() : random.nextInt(text.length()));
+      a.truncate(file, text.length());
+    }
+    assertClosedWith(text.toString(), file);
   }
 
   @Test public void theOpenFileOfADeadGatewayIsRenamed() throws Exception {

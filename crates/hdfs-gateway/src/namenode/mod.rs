@@ -160,8 +160,9 @@ calls! {
     "modifyAclEntries" | "removeAclEntries" | "removeDefaultAcl" | "removeAcl" | "setAcl" => edit_acl,
     "setXAttr" => set_xattr,
     "removeXAttr" => remove_xattr,
+    // `setErasureCodingPolicy` is unknown, as in Hadoop 2: MapReduce accepts only that error for its staging directory.
     unsupported: "createSymlink" "setStoragePolicy" "unsetStoragePolicy" "getStoragePolicy" "satisfyStoragePolicy" "disallowSnapshot"
-        "createEncryptionZone" "setErasureCodingPolicy" "unsetErasureCodingPolicy" "listCorruptFileBlocks" "listOpenFiles"
+        "createEncryptionZone" "unsetErasureCodingPolicy" "listCorruptFileBlocks" "listOpenFiles"
         "getBatchedListing"
 }
 

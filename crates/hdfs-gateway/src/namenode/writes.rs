@@ -1,6 +1,5 @@
 //! The calls of a client that writes a file.
 
-use std::future::{Ready, ready};
 use std::sync::Arc;
 
 use om_proto::inode::{Create, Creation, Lease, Location};
@@ -52,7 +51,7 @@ impl NamenodeCall<'_> {
         };
         let file = OpenFile::new(self.shared, reference, Some(opened));
         if file.reference.leased.is_none() {
-            file.sync().await.map_err(|error| match error.class {
+            file.sync(None, 0).await.map_err(|error| match error.class {
                 Class::Unsupported => Class::Io.with("Writing over hdfs:// requires ozone.fs.hsync.enabled and ozone.hbase.enhancements.allowed on the Ozone Managers"),
                 _ => error,
             })?;
@@ -126,8 +125,7 @@ impl NamenodeCall<'_> {
 
     pub(super) async fn add_block(&self, request: AddBlockRequest) -> Result<BlockReply> {
         let file = self.held(&request.client, &request.path, request.file_id()).await?;
-        let start =
-            file.run(self.shared, Step::AddBlock, request.previous.and_then(|it| it.end())).await?;
+        let start = file.run(self.shared, Step::AddBlock, request.previous.as_ref()).await?;
         Ok(BlockReply {
             block: self
                 .shared
@@ -137,36 +135,38 @@ impl NamenodeCall<'_> {
     }
 
     /// A token for any gateway, or the reason why the pipeline has failed for good.
-    fn recover_block(
+    async fn recover_block(
         &self,
         client: &str,
         block: Block,
         mut nodes: Vec<Datanode>,
     ) -> Result<BlockReply> {
         let holder = self.holder(client);
-        self.shared.leases.file(self.shared, block.file(holder.clone())?)?.check()?;
-        nodes.push(self.shared.alias(self.context.remote));
+        let file = self.shared.leases.file(self.shared, block.file(holder.clone())?)?;
+        file.check(block.epoch())?;
+        let others = if file.is_resumable() { &nodes[..] } else { &[] };
+        nodes.push(self.shared.replacement(others, self.context.remote).await);
         Ok(BlockReply { block: self.shared.writable(block, &holder, nodes, None) })
     }
 
     /// The Go client calls this after each block too.
-    pub(super) fn update_block(&self, request: UpdateBlockRequest) -> Ready<Result<BlockReply>> {
+    pub(super) async fn update_block(&self, request: UpdateBlockRequest) -> Result<BlockReply> {
         let block =
             Block { generation: request.block.generation.saturating_add(1), ..request.block };
-        ready(self.recover_block(&request.client, block, Vec::new()))
+        self.recover_block(&request.client, block, Vec::new()).await
     }
 
-    pub(super) fn additional_node(
+    pub(super) async fn additional_node(
         &self,
         request: AdditionalNodeRequest,
-    ) -> Ready<Result<BlockReply>> {
-        ready(match request.failed.len() < FAILED_NODES_MAX {
-            true => self.recover_block(&request.client, request.block, request.nodes),
+    ) -> Result<BlockReply> {
+        match request.failed.len() < FAILED_NODES_MAX {
+            true => self.recover_block(&request.client, request.block, request.nodes).await,
             false => Err(Class::Io.with(format!(
                 "The data connection for {} has failed {FAILED_NODES_MAX} times",
                 request.path
             ))),
-        })
+        }
     }
 
     /// What was acknowledged is durable already, so only `UPDATE_LENGTH` has work to do.
@@ -175,14 +175,16 @@ impl NamenodeCall<'_> {
         if request.last_block_length() >= 0 {
             file.run(self.shared, Step::UpdateLength, None).await?;
         }
-        file.check().map(|()| Empty {})
+        file.check(None).map(|()| Empty {})
     }
 
     pub(super) async fn complete(&self, request: CompleteRequest) -> Result<Flag> {
         let file = self.held(&request.client, &request.path, request.file_id()).await?;
-        let length = request.last.and_then(|it| it.end());
-        let closed = file.run(self.shared, Step::Close, length).await;
-        self.shared.leases.forget(&file);
+        let length = request.last.as_ref().and_then(Block::end);
+        let closed = file.run(self.shared, Step::Close, request.last.as_ref()).await;
+        if file.is_closed_here() {
+            self.shared.leases.forget(&file);
+        }
         match closed {
             Err(error)
                 if error.class == Class::LeaseExpired

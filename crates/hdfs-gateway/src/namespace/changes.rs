@@ -14,6 +14,9 @@ use crate::exception::{Class, Exception, Result, found};
 /// `dfs.replication.max`.
 const REPLICATION_MAX: u64 = 512;
 
+/// Names one lease that the Ozone Manager keeps. A later lease on the same file has a higher one.
+pub type Epoch = std::num::NonZeroU64;
+
 /// A file that was opened for writing.
 pub struct Opened {
     pub entry: Entry,
@@ -22,6 +25,7 @@ pub struct Opened {
     pub space_quota: Option<u64>,
     /// Where the file is, if the Ozone Manager keeps its lease.
     pub leased: Option<Location>,
+    pub epoch: Option<Epoch>,
 }
 
 impl Namespace {
@@ -42,8 +46,14 @@ impl Namespace {
             found.replication,
             self.origin,
         );
-        let OpenedFile { entry, writer, space_quota, .. } = self.send(opened).await?;
-        Ok(Opened { leased: entry.is_open.then_some(found.location), entry, writer, space_quota })
+        let OpenedFile { entry, writer, space_quota, lease_epoch, .. } = self.send(opened).await?;
+        Ok(Opened {
+            leased: entry.is_open.then_some(found.location),
+            entry,
+            writer,
+            space_quota,
+            epoch: Epoch::new(lease_epoch),
+        })
     }
 
     pub async fn create(&self, path: &Path, create: Create) -> Result<Opened> {

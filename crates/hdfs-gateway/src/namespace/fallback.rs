@@ -48,7 +48,7 @@ impl Fallback<'_> {
             group: user.to_owned(),
             ..Entry::default()
         };
-        Opened { entry, writer: Some(writer), space_quota: None, leased: None }
+        Opened { entry, writer: Some(writer), space_quota: None, leased: None, epoch: None }
     }
 
     pub async fn find(self, path: &str) -> Result<Option<Entry>> {

@@ -50,7 +50,9 @@ impl Namespace {
 
     /// The volume and the bucket, and a client whose snapshots may have HDFS's names.
     pub async fn snapshottable(&self, path: &Path) -> Result<(String, String, OzoneClient)> {
-        self.status(path).await?;
+        if !self.status(path).await?.is_directory {
+            return Err(Class::NotDirectory.with(format!("`{}': Is not a directory", path.text)));
+        }
         let (volume, bucket) = self.fallback().bucket_at(&path.text)?;
         Ok((
             volume,
@@ -69,7 +71,18 @@ impl Namespace {
 
     pub async fn rename_snapshot(&self, path: &Path, old: &str, new: &str) -> Result<()> {
         let (volume, bucket, client) = self.snapshottable(path).await?;
-        Box::pin(client.rename_snapshot(&volume, &bucket, old, new)).await.map_err(failed)
+        match Box::pin(client.rename_snapshot(&volume, &bucket, old, new)).await {
+            Err(error)
+                if old == new
+                    && matches!(
+                        error.status(),
+                        Some(Status::FileAlreadyExists | Status::FileNotFound)
+                    ) =>
+            {
+                Ok(())
+            }
+            renamed => renamed.map_err(failed),
+        }
     }
 
     pub async fn delete_snapshot(&self, path: &Path, name: &str) -> Result<()> {

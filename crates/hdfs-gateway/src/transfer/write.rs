@@ -16,6 +16,7 @@ use super::wire::{self, CHECKSUM_ERROR, ERROR, Packet, SUCCESS};
 use super::{STALL_TIMEOUT, Socket, reject, within};
 use crate::exception::{Class, Exception};
 use crate::gateway::Shared;
+use crate::namespace::Epoch;
 use crate::open_file::{Holder, OpenFile};
 use crate::proto::{BlockHeader, Checksum, OperationReply, PacketAck, TransferBlock, WriteBlock};
 
@@ -34,6 +35,9 @@ struct Receiver<'a> {
     file: &'a OpenFile,
     /// The offset of the block in the file.
     start: u64,
+    /// Where its last packet ends.
+    end: u64,
+    epoch: Option<Epoch>,
     /// An ack has a status for each.
     nodes: usize,
     is_attached: bool,
@@ -100,6 +104,8 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: WriteBlock) ->
         shared,
         file,
         start,
+        end: 0,
+        epoch: request.header.base.block.epoch(),
         nodes,
         is_attached: false,
         checksum: request.checksum,
@@ -140,7 +146,7 @@ impl Receiver<'_> {
                 continue;
             }
             if self.unacknowledged.iter().any(|it| *it != HEARTBEAT)
-                && let Err(error) = self.file.sync().await
+                && let Err(error) = self.file.sync(self.epoch, self.end).await
             {
                 return Err(self.fail(socket, ERROR, error).await);
             }
@@ -159,9 +165,10 @@ impl Receiver<'_> {
     async fn write(&mut self, offset: u64, data: Bytes) -> Result<(), Exception> {
         let position = self.start.saturating_add(offset);
         if !std::mem::replace(&mut self.is_attached, true) {
-            Box::pin(self.file.attach(self.shared, position)).await?;
+            Box::pin(self.file.attach(self.shared, self.epoch, position)).await?;
         }
-        self.file.write(position, data).await
+        self.end = position.saturating_add(data.len() as u64);
+        self.file.write(self.epoch, position, data).await
     }
 
     /// Fails the oldest packet that has no ack.

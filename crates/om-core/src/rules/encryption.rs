@@ -125,7 +125,10 @@ fn new_file(request: &OmRequest) -> Option<&KeyArgs> {
             let args = &request.create_key_request.as_ref()?.key_args;
             (!args.is_multipart_key.unwrap_or(false)).then_some(args)
         }
-        Ok(Type::CreateFile) => Some(&request.create_file_request.as_ref()?.key_args),
+        // The `create` of a NameNode carries this request too.
+        Ok(Type::CreateFile | om_proto::extended::CARRIER) => {
+            Some(&request.create_file_request.as_ref()?.key_args)
+        }
         Ok(Type::InitiateMultiPartUpload) => {
             Some(&request.initiate_multi_part_upload_request.as_ref()?.key_args)
         }

@@ -12,6 +12,7 @@ mod holders;
 use std::ops::ControlFlow;
 
 use om_proto::extended::LAST_BLOCK_CLOSED;
+use om_proto::inode::property::{CONCATENATED, TRUNCATED, WRITER};
 use om_proto::{CommitKeyRequest, DirectoryInfo, KeyArgs, KeyInfo, KeyLocation, Status};
 use ozone_db::DbError;
 
@@ -109,8 +110,12 @@ pub(crate) fn show_to_reader(
     if args.data_size.is_some() {
         file.metadata.retain(|pair| pair.key != mark::HSYNC_CLIENT);
     }
+    let may_be_cut = [TRUNCATED, CONCATENATED].iter().any(|it| key::metadata(file, it).is_some());
     for pair in file.metadata.iter_mut().filter(|pair| pair.key == mark::HSYNC_CLIENT) {
         pair.value.get_or_insert_default().push_str(LAST_BLOCK_CLOSED);
+        if may_be_cut {
+            WRITER.clone_into(&mut pair.key);
+        }
     }
     Ok(())
 }

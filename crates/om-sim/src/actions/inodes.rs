@@ -66,7 +66,7 @@ impl World {
         let stream = self.oracle().open(path);
         if is_leased {
             self.oracle().acknowledge(stream, 0, false)?;
-            self.oracle().lease(stream, path, opened.entry.id);
+            self.oracle().lease(stream, path, opened.entry.id, opened.lease_epoch);
         }
         self.keep_opened(slot, opened, stream)
     }
@@ -76,15 +76,15 @@ impl World {
         let opened =
             self.open_inode(path, Action::Append(self.lease()), Replication::Three).await?;
         let stream = self.oracle().append(path, opened.entry.length)?;
-        self.oracle().lease(stream, path, opened.entry.id);
+        self.oracle().lease(stream, path, opened.entry.id, opened.lease_epoch);
         self.keep_opened(slot, opened, stream)
     }
 
     pub(super) async fn resume(&self, slot: Slot, nth: Nth) -> Result<()> {
         let leases = self.oracle().open_leases();
-        let (stream, Leased { path, inode, task }) = leases[index_of(nth, leases.len())?];
+        let (stream, Leased { path, inode, epoch, task }) = leases[index_of(nth, leases.len())?];
         let [volume, bucket, path] = [VOLUME, BUCKET, path].map(str::to_owned);
-        let resume = Resume { client: client_of(task), id: inode };
+        let resume = Resume { client: client_of(task), id: inode, lease_epoch: epoch };
         self.oracle().protect_writer();
         let resumed = self.owner.resume_inode(&Location { volume, bucket, path }, resume).await?;
         self.oracle().check_resumed(stream, resumed.entry.length as usize)?;

@@ -8,14 +8,15 @@ use crate::step::Path;
 pub struct Leased {
     pub path: Path,
     pub inode: u64,
+    pub epoch: u64,
     /// The task that opened it.
     pub task: u64,
 }
 
 impl Oracle {
-    pub fn lease(&mut self, stream: Id, path: Path, inode: u64) {
+    pub fn lease(&mut self, stream: Id, path: Path, inode: u64, epoch: u64) {
         self.streams.entry(stream).or_default().lease =
-            Some(Leased { path, inode, task: self.task });
+            Some(Leased { path, inode, epoch, task: self.task });
     }
 
     /// The streams with a lease whose files are open.

@@ -24,6 +24,8 @@ pub struct OpenedFile {
     pub writer: Option<KeyWriter>,
     /// The smallest space quota above the file.
     pub space_quota: Option<u64>,
+    /// See [`Resume`].
+    pub lease_epoch: u64,
 }
 
 fn result(response: &OmResponse) -> Result<Reply, ClientError> {
@@ -155,7 +157,12 @@ impl OzoneClient {
         } else {
             None
         };
-        Ok(OpenedFile { entry, writer: key.map(KeyWriter::from), space_quota: reply.space_quota })
+        Ok(OpenedFile {
+            entry,
+            writer: key.map(KeyWriter::from),
+            space_quota: reply.space_quota,
+            lease_epoch: reply.lease_epoch,
+        })
     }
 
     /// Continues a file that another gateway was writing for the same client, behind all that has reached the datanodes.
@@ -203,6 +210,11 @@ impl OzoneClient {
         };
         let mut key = Box::pin(self.reopened(writer_args(&change), opened)).await?.0.following(id);
         key.report_with_next_hsync();
-        Ok(OpenedFile { entry, writer: Some(key.into()), space_quota: reply.space_quota })
+        Ok(OpenedFile {
+            entry,
+            writer: Some(key.into()),
+            space_quota: reply.space_quota,
+            lease_epoch: reply.lease_epoch,
+        })
     }
 }

@@ -263,10 +263,16 @@ impl OzoneClient {
             ..Default::default()
         };
         let response = self.om.submit(request).await?;
-        response
+        let mut info = response
             .get_key_info_response
             .and_then(|found| found.key_info)
-            .ok_or(ClientError::Malformed("keyInfo"))
+            .ok_or(ClientError::Malformed("keyInfo"))?;
+        for pair in
+            info.metadata.iter_mut().filter(|it| it.key == om_proto::inode::property::WRITER)
+        {
+            lease::HSYNC_CLIENT.clone_into(&mut pair.key);
+        }
+        Ok(info)
     }
 
     /// One page of the keys of a bucket in the order of their names, those after `start`; and

@@ -179,6 +179,7 @@ impl Edit<'_, '_, '_> {
                 self.tx.at,
             )?;
         }
+        key::set_metadata(&mut file, property::TRUNCATED, &self.tx.at.index.to_string());
         self.put_content(file)
     }
 

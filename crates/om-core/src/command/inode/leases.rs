@@ -91,8 +91,10 @@ impl Call<'_> {
         let Some(file) = path.file().filter(|it| it.object_id() == resume.id) else {
             return rejected(Status::FileNotFound, format!("File does not exist: {path}"));
         };
-        let is_held = attributes::holder(file)
-            .is_some_and(|it| (it.user, it.client) == (self.user, &resume.client));
+        let is_held = attributes::holder(file).is_some_and(|it| {
+            (it.user, it.client) == (self.user, &resume.client)
+                && [0, it.epoch].contains(&resume.lease_epoch)
+        });
         let open = lease::open_half(self.ns, self.bucket, file)?;
         if !is_held
             || open.is_none_or(|(_, open)| key::metadata(&open, mark::LEASE_RECOVERY).is_some())
@@ -114,8 +116,13 @@ impl Call<'_> {
 
 impl Edit<'_, '_, '_> {
     pub(super) fn holder(&self, lease: &Lease) -> String {
-        Holder { user: self.tx.user, client: &lease.client, hard_limit_ms: lease.hard_limit_ms }
-            .to_string()
+        Holder {
+            user: self.tx.user,
+            client: &lease.client,
+            hard_limit_ms: lease.hard_limit_ms,
+            epoch: self.tx.at.index,
+        }
+        .to_string()
     }
 
     pub(super) fn reply_opened(&mut self, path: &InodePath, file: &KeyInfo, nonce: u64) {
@@ -126,7 +133,11 @@ impl Edit<'_, '_, '_> {
             .chain(self.bucket.info.quota_in_bytes);
         let space_quota = quotas.filter_map(|it| u64::try_from(it).ok()).min();
         let entries = vec![reads::entry(&Inode::File(file.clone().into()), self.tx.user)];
-        write_result(&Reply { entries, nonce, space_quota, ..Reply::default() }, self.tx.reply);
+        let lease_epoch = attributes::holder(file).map_or(0, |it| it.epoch);
+        write_result(
+            &Reply { entries, nonce, space_quota, lease_epoch, ..Reply::default() },
+            self.tx.reply,
+        );
     }
 
     pub(super) fn append(&mut self, path: &InodePath, lease: &Lease) -> Result<(), Failure> {

@@ -177,3 +177,11 @@ fn no_plain_keys_are_written_after_the_key_provider_is_removed() {
     let text = "Invalid KMS provider, check configuration hadoop.security.key.provider.path";
     assert_eq!(message, text);
 }
+
+#[test]
+fn the_file_of_an_hdfs_client_gets_a_data_key() {
+    let mut om = Om::with_encrypted_bucket(FileSystemOptimized);
+    om.rules.hsync = true;
+    om.ok(inodes::create_leased("log"));
+    assert_eq!(om.stored("log").file_encryption_info.unwrap().key_name, "key1");
+}

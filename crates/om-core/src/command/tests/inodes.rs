@@ -36,7 +36,7 @@ fn new_lease() -> Lease {
     Lease { client: "client".into(), hard_limit_ms: HARD_LIMIT_MS, nonce: 0 }
 }
 
-fn create_leased(path: &str) -> OmRequest {
+pub(super) fn create_leased(path: &str) -> OmRequest {
     let (creation, lease) = (Some(Creation::standard(false)), Some(new_lease()));
     change(path, Action::Create(Create { creation, lease, overwrites: true, must_exist: false }))
 }
@@ -126,4 +126,15 @@ fn entries_of_lower_levels_know_nothing_of_inodes() {
         om.rules.agreed.level = FeatureLevel::CURRENT;
         assert_eq!((om.entry("dir"), om.entry("dir/below").mode), (before, 0o777), "{level}");
     }
+}
+
+#[test]
+fn older_clients_do_not_see_that_a_truncated_file_is_open() {
+    let mut om = Om::with_hsync(TREE);
+    om.put("log", 10);
+    om.ok(change("log", Action::Truncate(5)));
+    om.ok(change("log", Action::Append(new_lease())));
+    let file = om.info("log").get_key_info_response.unwrap().key_info.unwrap();
+    let has = |name| file.metadata.iter().any(|it| it.key == name);
+    assert!(has(om_proto::inode::property::WRITER) && !has("hsyncClientId"));
 }
