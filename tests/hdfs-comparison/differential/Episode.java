@@ -11,7 +11,8 @@ final class Episode {
   private static final Set<String> HARMLESS = Set.of("mtime", "length of open file");
   /** The circumstances that the messages of errors tell. */
   private static final Map<String, String> THEIR_WORDS = Map.of("HDFS names the sticky bit", "by sticky bit", "long name", "maximum path component",
-      "HDFS names a quota", "NameSpace quota", "HDFS needs a superuser", "Superuser privilege", "HDFS needs READ", "access=READ,");
+      "HDFS names a quota", "NameSpace quota", "HDFS needs a superuser", "Superuser privilege", "HDFS needs READ", "access=READ,",
+      "source in snapshot", "is in snapshot");
   private static final Map<String, String> OUR_WORDS = Map.of("ours names the sticky bit", "by sticky bit", "read-only", "read-only snapshot",
       "no such snapshot", "Snapshot .* is not found", "ours needs a superuser", "Superuser privilege",
       "reserved name", "has only raw|Invalid (snapshot name|inode path)|is a reserved name", "unreachable", "access=EXECUTE|is not a directory");
@@ -96,6 +97,9 @@ final class Episode {
     Set<String> found = new TreeSet<>();
     THEIR_WORDS.forEach((name, words) -> found.addAll(Pattern.compile(words).matcher(theirs).find() ? Set.of(name) : Set.of()));
     OUR_WORDS.forEach((name, words) -> found.addAll(Pattern.compile(words).matcher(ours).find() ? Set.of(name) : Set.of()));
+    if (Set.of("alice", "bob", "carol").contains(call.caller().user())) {
+      found.add("ordinary user");
+    }
     if (call.arguments().matches(".*(''| \\. .umask.*)")) {
       found.add("to the present");
     }

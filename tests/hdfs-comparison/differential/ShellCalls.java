@@ -50,6 +50,10 @@ final class ShellCalls extends Generator {
       ShellOutput.run(name, tool.apply(s.fs().getConf()), line, s.facts());
       if (!s.facts().hasFailed()) {
         onSuccess.accept(s.tree());
+        // `-w` waits only for the length. HDFS's block recovery ends later, and sets the time again.
+        if (name.equals("-truncate")) {
+          s.side().awaitClosed(s.path());
+        }
       }
     });
   }

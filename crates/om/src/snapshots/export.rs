@@ -110,14 +110,14 @@ fn check_restored(
         return Ok(());
     }
     repair.note(&format!(
-        "{} keys have blocks from a restore. When Java Ozone deletes or overwrites one, it frees blocks that a snapshot or another key \
+        "{} keys have blocks from a restore or an edit. When Java Ozone deletes or overwrites one, it frees blocks that a snapshot or another key \
          still has:",
         keys.len()
     ));
     keys.iter().take(NAMED_KEYS_MAX).for_each(|key| repair.note(&format!("  {key}")));
     ensure!(
         is_allowed,
-        "give them blocks of their own with `ozone sh key rewrite`, or add --allow-restored. Nothing was changed"
+        "give them blocks of their own with `ozone sh key rewrite`, delete the named snapshots, or add --allow-restored. Nothing was changed"
     );
     Ok(())
 }

@@ -147,3 +147,24 @@ fn a_move_that_fails_keeps_its_target() {
     om.ok(move_to("source", "empty", true));
     assert!(om.file("empty/file").is_some() && om.file("source/file").is_none());
 }
+
+#[test]
+fn an_export_names_a_file_that_has_grown_since_a_snapshot() {
+    let named = |cluster: &mut Cluster| {
+        cluster.settle();
+        let ns = cluster.om.ns();
+        let state = &crate::snapshots::buckets(&ns).unwrap()[0];
+        crate::snapshots::export::Export::new(&ns, state).unwrap().unwrap().restored_keys().unwrap()
+    };
+    let mut cluster = Cluster::new(TREE);
+    cluster.om.rules.hsync = true;
+    cluster.om.put("log", 10);
+    cluster.snapshot("one");
+    assert!(named(&mut cluster).is_empty());
+    let close = cluster.om.begin_append("log", 5);
+    cluster.om.ok(close);
+    assert_eq!(named(&mut cluster), ["log"]);
+    cluster.snapshot("two");
+    cluster.om.ok(delete_key("log", false));
+    assert_eq!(named(&mut cluster), [".snapshot/two/log"]);
+}

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use om_proto::{RepeatedKeyInfo, SnapshotInfo, Status};
+use om_proto::{KeyInfo, RepeatedKeyInfo, SnapshotInfo, Status};
 use ozone_db::{Batch, DbError, Durability, Store};
 use prost::Message;
 
@@ -18,6 +18,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::history::{self, RowKey};
 use crate::namespace::layout::Bucket;
+use crate::rows::records::BlockReferences;
 use crate::rows::tables;
 use crate::rules::reclaim;
 use crate::rules::snapshots::blocks::{self, Block};
@@ -61,36 +62,63 @@ impl<'a> Export<'a> {
         Ok(Some(Self { ns, bucket, snapshots }))
     }
 
-    /// The live keys and versions that have blocks from a restore. If Java Ozone deletes one, it frees blocks that a snapshot or
-    /// another key still has.
+    /// The keys and versions that have blocks from a restore, or have grown since a snapshot. If Java Ozone deletes one, it frees
+    /// blocks that a snapshot or another key still has.
     ///
     /// # Errors
     /// The store failed.
     pub fn restored_keys(&self) -> Result<Vec<String>, DbError> {
         let (directories, mut names) = (Directories::all(self.ns, &self.bucket)?, BTreeSet::new());
+        let path_of = |row: &RowKey, key: KeyInfo| {
+            self.bucket
+                .layout
+                .is_tree()
+                .then(|| directories.path_of(row))
+                .flatten()
+                .unwrap_or(key.key_name)
+        };
         for table in [self.bucket.layout.keys(), &tables::VERSION] {
             let mut failed = Ok(());
             crate::namespace::each_row(self.ns, table, &self.bucket.rows(), b"", |row, key| {
-                for block in blocks::of_key(&key) {
-                    match blocks::get(self.ns, block) {
-                        Ok(Some(references)) if references.is_restored || references.keys > 1 => {
-                            let row = RowKey { slot: table.slot, row: row.clone().into() };
-                            let path = self
-                                .bucket
-                                .layout
-                                .is_tree()
-                                .then(|| directories.path_of(&row))
-                                .flatten();
-                            names.insert(path.unwrap_or_else(|| key.key_name.clone()));
-                        }
-                        found => failed = failed.clone().and(found.map(drop)),
+                match self.references(&key) {
+                    Ok(all)
+                        if has_grown(&all)
+                            || all.iter().any(|it| it.is_restored || it.keys > 1) =>
+                    {
+                        names.insert(path_of(&RowKey { slot: table.slot, row: row.into() }, key));
                     }
+                    found => failed = failed.clone().and(found.map(drop)),
                 }
                 ControlFlow::Continue(())
             })?;
             failed?;
         }
+        for snapshot in &self.snapshots {
+            history::changes::<DbError>(
+                self.ns,
+                (&self.bucket.rows(), epoch_of(snapshot)),
+                b"",
+                |row, change| {
+                    if let Some(key) = blocks::key_of(&row, row.old_value(self.ns, &change)?)? {
+                        let all = self.references(&key)?;
+                        if has_grown(&all) && all.iter().all(|it| it.keys == 0 && !it.is_restored) {
+                            names.insert(format!(
+                                ".snapshot/{}/{}",
+                                snapshot.name(),
+                                path_of(&row, key)
+                            ));
+                        }
+                    }
+                    Ok(ControlFlow::Continue(()))
+                },
+            )?;
+        }
         Ok(names.into_iter().collect())
+    }
+
+    fn references(&self, key: &KeyInfo) -> Result<Vec<BlockReferences>, DbError> {
+        let of = |block| Ok(blocks::get(self.ns, block)?.unwrap_or_else(BlockReferences::live));
+        blocks::of_key(key).into_iter().map(of).collect()
     }
 
     /// Writes the volume, the bucket, and the keys and directories of a snapshot into an empty database.
@@ -218,4 +246,9 @@ pub fn clear(batch: &mut Batch) {
         // No key begins with the highest byte: container ids are positive.
         batch.delete_range(tables::ALL[slot], Vec::new(), vec![u8::MAX]);
     }
+}
+
+/// Whether a snapshot has only some blocks of a key. Java Ozone takes that for another key.
+fn has_grown(blocks: &[BlockReferences]) -> bool {
+    blocks.windows(2).any(|pair| pair[0].snapshots != pair[1].snapshots)
 }
