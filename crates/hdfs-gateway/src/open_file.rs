@@ -61,6 +61,8 @@ struct State {
     epoch: Option<Epoch>,
     /// Its client has had a block, so the next may need no request to the Ozone Manager.
     has_block: bool,
+    /// The length at which the lease began, and which a stream without a block expects.
+    start: u64,
     length: u64,
     is_synced: bool,
     space_quota: Option<u64>,
@@ -82,6 +84,7 @@ impl State {
             failure: None,
             epoch,
             has_block: false,
+            start: length,
             length,
             is_synced: false,
             space_quota,
@@ -198,6 +201,7 @@ impl OpenFile {
             resumed.space_quota,
             Epoch::new(resumed.lease_epoch),
         );
+        state.start = resumed.lease_start;
         shared.resumed_files.inc();
         Ok(true)
     }
@@ -226,7 +230,9 @@ impl OpenFile {
         loop {
             let is_resumed = self.hold(shared, state, epoch, expected.unwrap_or(0)).await?;
             state.has_block = true;
-            if let Some(expected) = expected.filter(|it| *it != state.length) {
+            let start =
+                (last.is_none() && !matches!(step, Step::UpdateLength)).then_some(state.start);
+            if let Some(expected) = expected.or(start).filter(|it| *it != state.length) {
                 return Err(Class::Io.with(format!(
                     "{} has {} bytes, but its client has written {expected}",
                     self.reference.path, state.length

@@ -36,7 +36,7 @@ pub fn is_reserved(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
-/// The HDFS client that has a file open, stored as `EPOCH;HARD_LIMIT;LENGTH_OF_USER;USERCLIENT`.
+/// The HDFS client that has a file open, stored as `EPOCH;START;HARD_LIMIT;LENGTH_OF_USER;USERCLIENT`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Holder<'a> {
     /// The short name of the user.
@@ -47,16 +47,18 @@ pub struct Holder<'a> {
     pub hard_limit_ms: u64,
     /// The log index of the grant. It tells apart the leases that one client has had on one file.
     pub epoch: u64,
+    /// The length of the file at the grant.
+    pub start: u64,
 }
 
 impl<'a> Holder<'a> {
     /// Reads the stored form.
     pub fn parse(text: &'a str) -> Option<Self> {
-        let mut fields = text.splitn(4, ';');
-        let epoch = fields.next()?.parse().ok()?;
+        let mut fields = text.splitn(5, ';');
+        let (epoch, start) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let (hard_limit_ms, length) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let (user, client) = fields.next()?.split_at_checked(length)?;
-        Some(Self { user, client, hard_limit_ms, epoch })
+        Some(Self { user, client, hard_limit_ms, epoch, start })
     }
 }
 
@@ -64,8 +66,9 @@ impl fmt::Display for Holder<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{};{};{};{}{}",
+            "{};{};{};{};{}{}",
             self.epoch,
+            self.start,
             self.hard_limit_ms,
             self.user.len(),
             self.user,
@@ -106,8 +109,8 @@ mod tests {
 
     #[test]
     fn the_names_of_a_holder_may_contain_separators() {
-        let holder = Holder { user: "a;é", client: ";1;b", hard_limit_ms: 5, epoch: 7 };
+        let holder = Holder { user: "a;é", client: ";1;b", hard_limit_ms: 5, epoch: 7, start: 9 };
         assert_eq!(Holder::parse(&holder.to_string()), Some(holder));
-        assert_eq!(Holder::parse("7;5;3;a;é"), None);
+        assert_eq!(Holder::parse("7;9;5;3;a;é"), None);
     }
 }

@@ -111,6 +111,11 @@ public class OpenFiles extends Scenario {
     FSDataOutputStream fenced = null;
     a.create(file).close();
     for (int lease = 0; lease < 12; lease++) {
+      if (fenced == null) {
+        // A stream without a block.
+        fenced = a.append(file);
+        recover(file);
+      }
       FSDataOutputStream out = a.append(file), old = fenced;
       for (int step = 0; step < 2; step++) {
         String piece = (lease + ";").repeat(1 + random.nextInt(2000));
@@ -120,9 +125,7 @@ public class OpenFiles extends Scenario {
         flush(out, piece);
         assertTrue("seed " + seed, read(b, file).contentEquals(text.append(piece)));
       }
-      if (old != null) {
-        assertThrows("seed " + seed, IOException.class, () -> flush(old, lines(20_000)));
-      }
+      assertThrows("seed " + seed, IOException.class, () -> flush(old, lines(20_000)));
       fenced = random.nextBoolean() ? out : null;
       if (fenced == null) {
         out.close();

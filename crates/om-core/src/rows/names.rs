@@ -180,6 +180,11 @@ pub fn parent(path: &str) -> Option<&str> {
 /// The directory at the root of a bucket that holds the trash of all users.
 pub const TRASH: &str = ".Trash";
 
+/// The user in whose trash a name is.
+pub(crate) fn trash_user(name: &str) -> Option<&str> {
+    name.strip_prefix(TRASH)?.strip_prefix('/')?.split('/').next().filter(|it| !it.is_empty())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,8 @@ use crate::namespace::layout::{Bucket, Walk};
 use crate::namespace::{At, Namespace};
 use crate::rows::agreed::Agreed;
 use crate::rows::{acl, names, replication, tables};
-use crate::rules::{inheritance, key_table};
+use crate::rules::inheritance::{self, NewEntry};
+use crate::rules::key_table;
 
 impl Walk {
     /// The metadata of a new folder. The last existing one counts as modified.
@@ -22,7 +23,12 @@ impl Walk {
     ) -> Result<Vec<KeyValue>, Failure> {
         let (mut metadata, owner) =
             (metadata.to_vec(), inheritance::creator(bucket, user, args.owner_name()));
-        inheritance::inherit(ns, bucket, (self.known_parent, owner), &mut metadata, true)?;
+        let entry = if names::trash_user(&self.name).is_some() {
+            NewEntry::Trash
+        } else {
+            NewEntry::Directory
+        };
+        inheritance::inherit(ns, bucket, (self.known_parent, owner), &mut metadata, entry)?;
         inheritance::touch(ns, bucket, self.known_parent, &metadata, args.modification_time())?;
         Ok(metadata)
     }

@@ -82,19 +82,32 @@ pub(crate) fn creator<'a>(bucket: &Bucket, user: &'a str, named: &'a str) -> &'a
     if user == bucket.info.owner() && !named.is_empty() { named } else { user }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NewEntry {
+    File,
+    Directory,
+    /// A directory in a user's trash. It is private, because it stands in for those that guarded the deleted files.
+    Trash,
+}
+
 /// Gives a new entry of a directory the standard mode, if it has none and the directory has one.
 pub(crate) fn inherit(
     ns: &Namespace<'_>,
     bucket: &Bucket,
     (parent, owner): (u64, &str),
     metadata: &mut Vec<KeyValue>,
-    is_directory: bool,
+    entry: NewEntry,
 ) -> Result<(), Failure> {
     if attributes::get(metadata, property::PERMISSION).is_none()
         && let Some(parent) = directory(ns, bucket, parent)?
-        && let Some(parent) = parent.permission()
+        && (parent.permission().is_some()
+            || entry == NewEntry::Trash && attributes::is_enforced(&bucket.info))
     {
-        let permission = parent.of_child(owner, Creation::standard(is_directory), is_directory);
+        let creation = match entry {
+            NewEntry::Trash => Creation { mode: 0o700, ..Creation::default() },
+            _ => Creation::standard(entry == NewEntry::Directory),
+        };
+        let permission = model(&parent, bucket).of_child(owner, creation, entry != NewEntry::File);
         attributes::set(metadata, property::PERMISSION, Some(permission));
     }
     Ok(())
@@ -119,7 +132,7 @@ pub(crate) fn complete_file(
             Some(Some(kept)) if Permission::parse(kept).owner == owner => {
                 attributes::set(&mut key.metadata, property::PERMISSION, Some(kept.to_owned()));
             }
-            _ => inherit(tx.ns, bucket, (parent, owner), &mut key.metadata, false)?,
+            _ => inherit(tx.ns, bucket, (parent, owner), &mut key.metadata, NewEntry::File)?,
         }
         if attributes::has_any(&key.metadata) {
             // It may have the id of a file that had its name. Engines cache data by that id.

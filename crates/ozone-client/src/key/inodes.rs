@@ -26,6 +26,8 @@ pub struct OpenedFile {
     pub space_quota: Option<u64>,
     /// See [`Resume`].
     pub lease_epoch: u64,
+    /// The length of the file when the lease was granted.
+    pub lease_start: u64,
 }
 
 fn result(response: &OmResponse) -> Result<Reply, ClientError> {
@@ -162,6 +164,7 @@ impl OzoneClient {
             writer: key.map(KeyWriter::from),
             space_quota: reply.space_quota,
             lease_epoch: reply.lease_epoch,
+            lease_start: reply.lease_start,
         })
     }
 
@@ -215,6 +218,7 @@ impl OzoneClient {
             writer: Some(key.into()),
             space_quota: reply.space_quota,
             lease_epoch: reply.lease_epoch,
+            lease_start: reply.lease_start,
         })
     }
 }

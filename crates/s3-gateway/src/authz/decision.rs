@@ -184,6 +184,7 @@ impl Service {
         let mut decision = access.authorize(requester, target, object);
         let object_may_grant = decision == Decision::NoGrant
             && requester.model == AccessModel::S3
+            && !target.enforces_modes()
             && !access.creates
             && access.action().object_permission().is_some();
         if needs_object || object_may_grant {
@@ -241,7 +242,10 @@ impl Service {
         let acl = &grants::typed(&acl, |name| self.short_name(name));
         let (algorithm, _) = encryption::response_headers(&key.metadata);
         let uses_kms = algorithm.is_some_and(|it| it.as_str() == ServerSideEncryption::AWS_KMS);
-        let object = Object::Version { owner, acl, uses_kms };
+        let object = match target.enforces_modes() {
+            true => Object::Version { owner: bucket_owner, acl: &[], uses_kms },
+            false => Object::Version { owner, acl, uses_kms },
+        };
         let decision = access.authorize(requester, target, object);
         // The tags in a snapshot cannot be changed, so the access must also be allowed with today's.
         if let Some((_, name)) = om_proto::snapshot::split(access.key)

@@ -53,6 +53,11 @@ impl Target {
         self.bucket.as_ref().and_then(|bucket| bucket.owner.as_deref()).unwrap_or_default()
     }
 
+    /// Whether modes take the place of the objects' owners and ACLs.
+    pub fn enforces_modes(&self) -> bool {
+        self.bucket.as_ref().is_some_and(|it| it.enforces_permissions())
+    }
+
     /// Converts the target to the authorizer's description of a bucket.
     pub fn facts(&self) -> s3_authz::Bucket<'_> {
         let bucket = self.bucket.as_deref();

@@ -181,7 +181,7 @@ impl Edit<'_, '_, '_> {
         attributes::set(
             &mut args.metadata,
             property::LEASE,
-            create.lease.as_ref().map(|it| self.holder(it)),
+            create.lease.as_ref().map(|it| self.holder(it, 0)),
         );
         let own = path.file().filter(|it| it.owner_name() == self.tx.user);
         let acls = match own {

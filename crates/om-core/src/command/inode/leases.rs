@@ -115,12 +115,13 @@ impl Call<'_> {
 }
 
 impl Edit<'_, '_, '_> {
-    pub(super) fn holder(&self, lease: &Lease) -> String {
+    pub(super) fn holder(&self, lease: &Lease, start: u64) -> String {
         Holder {
             user: self.tx.user,
             client: &lease.client,
             hard_limit_ms: lease.hard_limit_ms,
             epoch: self.tx.at.index,
+            start,
         }
         .to_string()
     }
@@ -133,16 +134,21 @@ impl Edit<'_, '_, '_> {
             .chain(self.bucket.info.quota_in_bytes);
         let space_quota = quotas.filter_map(|it| u64::try_from(it).ok()).min();
         let entries = vec![reads::entry(&Inode::File(file.clone().into()), self.tx.user)];
-        let lease_epoch = attributes::holder(file).map_or(0, |it| it.epoch);
+        let (lease_epoch, lease_start) =
+            attributes::holder(file).map_or((0, 0), |it| (it.epoch, it.start));
         write_result(
-            &Reply { entries, nonce, space_quota, lease_epoch, ..Reply::default() },
+            &Reply { entries, nonce, space_quota, lease_epoch, lease_start, ..Reply::default() },
             self.tx.reply,
         );
     }
 
     pub(super) fn append(&mut self, path: &InodePath, lease: &Lease) -> Result<(), Failure> {
         let mut file = existing_file(path)?.clone();
-        attributes::set(&mut file.metadata, property::LEASE, Some(self.holder(lease)));
+        attributes::set(
+            &mut file.metadata,
+            property::LEASE,
+            Some(self.holder(lease, file.data_size)),
+        );
         self.reply_opened(path, &file, lease.nonce);
         Inode::File(file.into()).put(self.tx.ns, &self.bucket);
         let (volume, bucket) = self.bucket.names();

@@ -14,6 +14,7 @@ use crate::error::Failure;
 use crate::namespace::inodes::{Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::namespace::{Namespace, each_row, uploads};
+use crate::rows::names::trash_user;
 use crate::rows::{attributes, key, tables};
 use crate::rules::lease;
 
@@ -121,7 +122,14 @@ impl<'a> ModeCheck<'a> {
 
     /// The caller may add the name, with its missing parents.
     pub fn link(&self, path: &InodePath) -> Result<(), Failure> {
-        self.at(path, path.ancestors().len().checked_sub(1), Access::WRITE)
+        self.at(path, path.ancestors().len().checked_sub(1), Access::WRITE)?;
+        // Whoever creates a trash owns it, and so could read what its user deletes.
+        match self.gate.map(|it| it.caller.user).zip(trash_user(&path.name)) {
+            Some((user, owner)) if user != owner && path.ancestors().len() <= 2 => denied(format!(
+                "Permission denied: user={user} may not create the trash of {owner}"
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// The caller may take the name from its directory.
@@ -141,8 +149,14 @@ impl<'a> ModeCheck<'a> {
 
     pub fn owner(&self, path: &InodePath) -> Result<(), Failure> {
         self.status(path)?;
-        match self.gate.map(|it| it.caller.user).zip(path.leaf().and_then(Inode::permission)) {
-            Some((user, it)) if user != it.owner => {
+        let without_acls = path.leaf().filter(|_| self.gate.is_some_and(|it| !it.checks_acls));
+        let owner = path
+            .leaf()
+            .and_then(Inode::permission)
+            .map(|it| it.owner)
+            .or(without_acls.and_then(Inode::ozone_owner));
+        match self.gate.map(|it| it.caller.user).zip(owner) {
+            Some((user, owner)) if user != owner => {
                 denied(format!("Permission denied. user={user} is not the owner of inode={path}"))
             }
             _ => Ok(()),
@@ -280,6 +294,13 @@ impl<'a> ModeCheck<'a> {
         let mut path = InodePath::resolve(self.ns, self.bucket, &self.bucket.key_name(name))?;
         if let Some(source) = need.moved_from {
             path = path.into_target_of(source, self.ns, self.bucket)?;
+            if trash_user(&path.name).is_some() && trash_user(source).is_none() {
+                self.delete(&InodePath::resolve(
+                    self.ns,
+                    self.bucket,
+                    &self.bucket.key_name(source),
+                )?)?;
+            }
         }
         // A lease outlasts the permissions with which it was taken.
         let synced = path.file().filter(|it| writer.is_some() && key::hsync_client(it) == writer);

@@ -298,3 +298,27 @@ fn another_user_with_the_write_bit_completes_an_append_an_overwrite_and_a_recove
     );
     assert_eq!(["home/file", "home/log"].map(|name| om.entry(name).owner), ["bob", "alice"]);
 }
+
+#[test]
+fn the_trash_is_no_way_around_modes() {
+    let mkdir = |name| request!(CreateDirectory, create_directory_request, key_args: args(name));
+    for has_acls in [false, true] {
+        let om = &mut Home::new(has_acls, [0o700, 0o644]).om;
+        om.ok(change("", Action::SetMode(0o777)));
+        om.ok(mkdirs(".Trash", 0o1777));
+        for (user, request, is_allowed) in [
+            ("bob", mkdir(".Trash/alice/Current"), false),
+            ("bob", mkdir(".Trash/bob/Current"), true),
+            ("bob", rename_key(".Trash/bob", ".Trash/alice"), false),
+            ("bob", rename_key("home", ".Trash/bob/Current/home"), false),
+            ("alice", mkdir(".Trash/alice/Current"), true),
+            ("alice", rename_key("home/file", ".Trash/alice/Current/file"), true),
+        ] {
+            let expected = if is_allowed { Status::Ok } else { Status::PermissionDenied };
+            assert_eq!(om.serve(user, request.clone()).status(), expected, "{request:?}");
+        }
+        for request in reads(".Trash/alice/Current/file") {
+            assert!(is_denied(&om.serve("bob", request)));
+        }
+    }
+}
