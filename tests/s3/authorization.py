@@ -149,6 +149,22 @@ class Credentials(Case):
         self.denied(sts.assume_role, "ValidationError", **role, PolicyArns=[{"arn": "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"}])
 
 
+class Modes(Case):
+    def test_the_owner_and_acl_of_an_object_do_not_pass_enforced_modes(self):
+        name = f"{self.name}-tree"
+        key = {"Bucket": name, "Key": "team/k"}
+        ozone("sh", "bucket", "create", f"/s3v/{name}", "--layout", "FILE_SYSTEM_OPTIMIZED", "--user", "alice")
+        ozone("sh", "bucket", "permissions", "enable", f"/s3v/{name}")
+        self.alice.put_bucket_acl(Bucket=name, GrantWrite="id=bob")
+        self.alice.put_object(Bucket=name, Key="team/first", ACL="public-read")
+        self.bob.put_object(**key, Body=b"1")
+        ozone("fs", "-chmod", "700", f"/s3v/{name}/team")
+        self.denied(self.bob.get_object, **key)
+        self.denied(self.bob.put_object_acl, **key, ACL="public-read")
+        self.denied(self.anonymous.get_object, Bucket=name, Key="team/first")
+        self.assertEqual(self.alice.get_object(**key)["Body"].read(), b"1")
+
+
 class Encryption(Case):
     def test_anonymous_requests_do_not_read_what_kms_encrypts(self):
         self.alice.put_object(**self.key, Body=b"2", ACL="public-read", ServerSideEncryption="aws:kms")

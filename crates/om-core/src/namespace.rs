@@ -86,6 +86,8 @@ pub struct Namespace<'a> {
     pub(crate) is_quota_waived: bool,
     /// Set while a request from a client of block volumes is applied.
     pub(crate) disk_request: Option<DiskRequest>,
+    /// The bucket id, name and row of the file whose mode has allowed a lookup, which so need not find it again.
+    pub(crate) readable_file: std::cell::OnceCell<(u64, String, Bytes)>,
 }
 
 impl<'a> Namespace<'a> {
@@ -102,6 +104,7 @@ impl<'a> Namespace<'a> {
             journal: None,
             is_quota_waived: false,
             disk_request: None,
+            readable_file: Default::default(),
         }
     }
 

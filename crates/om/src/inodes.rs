@@ -6,11 +6,33 @@ use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, RpcError};
 use om_core::{Failure, Namespace, command};
 use om_proto::OmRequest;
-use om_proto::extended::write_result;
-use om_proto::inode::Query;
+use om_proto::extended::{Extended, write_result};
+use om_proto::inode::{Action, Query, Question};
+use prost::Message;
 
 use crate::parts::Service;
 use crate::submit::encode;
+
+/// Longer requests are not worth decoding twice.
+const QUICK_BYTES_MAX: usize = 2048;
+
+/// Whether an encoded request reads only the rows along its paths, so that its connection can serve it without a task.
+pub(crate) fn is_quick(request: &Bytes) -> bool {
+    let request = Some(request)
+        .filter(|it| it.len() <= QUICK_BYTES_MAX)
+        .and_then(|it| OmRequest::decode(it.clone()).ok());
+    match request.as_ref().and_then(Extended::from_request) {
+        Some(Extended::ReadInode(query)) => {
+            !query.is_slow() && !matches!(query.question, Some(Question::List(_)))
+        }
+        Some(Extended::ChangeInode(change)) => match change.action {
+            Some(Action::Delete(it)) => !it.is_recursive,
+            Some(Action::Rename(it)) => !it.is_to_trash,
+            _ => true,
+        },
+        _ => false,
+    }
+}
 
 impl Service {
     pub(crate) async fn read_inode(

@@ -113,7 +113,7 @@ impl Protocol for OzoneManagerProtocol {
     }
 
     fn placement(&self, method: &str, request: &Bytes) -> Placement {
-        if method == extended::METHOD || takes_long(request) {
+        if method == extended::METHOD && !crate::inodes::is_quick(request) || takes_long(request) {
             Placement::Task
         } else {
             Placement::Connection

@@ -122,6 +122,8 @@ pub(crate) struct InodePath {
     pub inodes: Vec<Inode>,
     /// The number of components of the name, and so the position of its own inode.
     pub depth: usize,
+    /// The last inode as it is stored, if it is a file.
+    pub file_row: Option<bytes::Bytes>,
 }
 
 impl InodePath {
@@ -130,19 +132,23 @@ impl InodePath {
         let (depth, mut parent, mut row) = (parts.clone().count(), bucket.id(), bucket.rows());
         let (mut inodes, prefix) = (Vec::with_capacity(depth.min(16) + 1), row.len());
         inodes.push(Inode::Root(bucket.info.clone()));
+        let mut file_row = None;
         for part in parts {
             row.truncate(prefix);
             for piece in [itoa::Buffer::new().format(parent.cast_signed()), "/", part] {
                 row.extend_from_slice(piece.as_bytes());
             }
             let Some(directory) = ns.directory(&row)? else {
-                inodes.extend(ns.get(&tables::FILE, &row)?.map(|file| Inode::File(file.into())));
+                file_row = ns.get_bytes(tables::FILE.slot, &row)?;
+                if let Some(value) = file_row.clone() {
+                    inodes.push(Inode::File(tables::FILE.decode(&row, value)?.into()));
+                }
                 break;
             };
             parent = directory.object_id;
             inodes.push(Inode::Directory(directory));
         }
-        Ok(Self { name: name.to_owned(), inodes, depth })
+        Ok(Self { name: name.to_owned(), inodes, depth, file_row })
     }
 
     /// The path to which a rename moves `source`: into this one, if it is a directory.

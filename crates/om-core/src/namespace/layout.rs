@@ -221,6 +221,11 @@ impl Bucket {
         if !self.layout.is_tree() {
             return Ok(ns.get_bytes(tables::KEY.slot, &self.flat_row(name))?);
         }
+        if let Some((.., row)) =
+            ns.readable_file.get().filter(|it| (it.0, &*it.1) == (self.id(), name))
+        {
+            return Ok(Some(row.clone()));
+        }
         let (folders, leaf) = name.rsplit_once('/').map_or((None, name), |(f, l)| (Some(f), l));
         let mut parent = self.id();
         for folder in folders.into_iter().flat_map(|folders| folders.split('/')) {

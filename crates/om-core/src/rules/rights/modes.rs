@@ -326,6 +326,9 @@ impl<'a> ModeCheck<'a> {
             (Right::Write | Right::WriteAcl, _) if exists => self.leaf(&path, Access::WRITE),
             _ => self.link(&path).and_then(|()| self.leaf(&path, Access::WRITE)),
         }?;
+        if let Some(row) = path.file_row.filter(|_| is_file && need.right == Right::Read) {
+            self.ns.readable_file.get_or_init(|| (self.bucket.id(), path.name, row));
+        }
         Ok(!self.needs_acls.get())
     }
 }
