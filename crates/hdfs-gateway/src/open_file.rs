@@ -164,6 +164,7 @@ impl OpenFile {
         state: &mut State,
         epoch: Option<Epoch>,
         length: u64,
+        is_first_block: bool,
     ) -> Result<bool> {
         self.enter(state, epoch)?;
         state.failure.clone().map_or(Ok(()), Err)?;
@@ -179,6 +180,7 @@ impl OpenFile {
                 client: holder.client.clone(),
                 id: object_id_of(*id),
                 lease_epoch: epoch.map_or(0, Epoch::get),
+                is_first_block,
             },
         );
         let resumed = namespace
@@ -208,7 +210,7 @@ impl OpenFile {
 
     /// Prepares for a data connection whose first packet begins at `position`.
     pub async fn attach(&self, shared: &Shared, epoch: Option<Epoch>, position: u64) -> Result<()> {
-        self.hold(shared, &mut *self.state.lock().await, epoch, position).await.map(drop)
+        self.hold(shared, &mut *self.state.lock().await, epoch, position, false).await.map(drop)
     }
 
     /// Takes a step, if the file ends with the client's `last` block. Returns its length, and the epoch.
@@ -220,15 +222,13 @@ impl OpenFile {
     ) -> Result<(u64, Option<Epoch>)> {
         let (state, epoch, expected) =
             (&mut *self.state.lock().await, last.and_then(Block::epoch), last.and_then(Block::end));
-        if matches!(step, Step::AddBlock)
-            && epoch.is_none()
-            && state.has_block
-            && self.is_resumable()
-        {
+        let is_first_block = matches!(step, Step::AddBlock) && epoch.is_none();
+        if is_first_block && state.has_block && self.is_resumable() {
             state.writer = None;
         }
         loop {
-            let is_resumed = self.hold(shared, state, epoch, expected.unwrap_or(0)).await?;
+            let is_resumed =
+                self.hold(shared, state, epoch, expected.unwrap_or(0), is_first_block).await?;
             state.has_block = true;
             let start =
                 (last.is_none() && !matches!(step, Step::UpdateLength)).then_some(state.start);

@@ -12,7 +12,7 @@ final class Episode {
   /** The circumstances that the messages of errors tell. */
   private static final Map<String, String> THEIR_WORDS = Map.of("HDFS names the sticky bit", "by sticky bit", "long name", "maximum path component",
       "HDFS names a quota", "NameSpace quota", "HDFS needs a superuser", "Superuser privilege", "HDFS needs READ", "access=READ,",
-      "source in snapshot", "is in snapshot");
+      "source in snapshot", "Concat: .* in (some )?snapshot");
   private static final Map<String, String> OUR_WORDS = Map.of("ours names the sticky bit", "by sticky bit", "read-only", "read-only snapshot",
       "no such snapshot", "Snapshot .* is not found", "ours needs a superuser", "Superuser privilege",
       "reserved name", "has only raw|Invalid (snapshot name|inode path)|is a reserved name", "unreachable", "access=EXECUTE|is not a directory");

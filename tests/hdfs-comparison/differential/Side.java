@@ -84,7 +84,7 @@ final class Side {
       return null;
     });
     // A call that fails may have created parents. HDFS also deletes the file to overwrite before it checks the name quota.
-    boolean failsCleanly = !call.name().startsWith("create")
+    boolean failsCleanly = !call.name().startsWith("create") && call.targets().stream().noneMatch(target -> target.path().endsWith("/.snapshot"))
         && call.targets().stream().allMatch(target -> tree.entries.containsKey(Target.parent(target.path())));
     if (call.effect() != Effect.NONE && (Episode.IS_TRACED || !result.hasThrown() || !failsCleanly)) {
       lastChangeMs = System.currentTimeMillis();

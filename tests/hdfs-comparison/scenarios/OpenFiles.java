@@ -1,7 +1,7 @@
 import java.io.IOException;
 import java.net.Socket;
-import java.util.Arrays;
-import java.util.Random;
+import java.util.*;
+import java.util.concurrent.FutureTask;
 import org.apache.commons.lang3.reflect.FieldUtils;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.hdfs.protocol.AlreadyBeingCreatedException;
@@ -135,6 +135,40 @@ public class OpenFiles extends Scenario {
       a.truncate(file, text.length());
     }
     assertClosedWith(text.toString(), file);
+  }
+
+  @Test public void ofTwoStreamsThatBeginTogetherAtMostOneIsAcknowledged() throws Exception {
+    Assume.assumeFalse(IS_HDFS);
+    for (int round = 0; round < 5; round++) {
+      FSDataOutputStream fenced = a.create(file);
+      recover(file);
+      List<FutureTask<String>> writes = new ArrayList<>();
+      for (FSDataOutputStream out : List.of(fenced, a.append(file))) {
+        writes.add(new FutureTask<>(() -> {
+          String text = out == fenced ? "old;" : "new;";
+          try {
+            flush(out, text);
+            return text;
+          } catch (IOException rejected) {
+            return "";
+          }
+        }));
+      }
+      writes.forEach(it -> new Thread(it).start());
+      String acknowledged = writes.get(0).get() + writes.get(1).get();
+      recover(file);
+      assertTrue(acknowledged, read(b, file).startsWith(acknowledged));
+    }
+  }
+
+  @Test public void aLogThatAsksForReplicationKeepsItsFlushesInAnErasureCodedBucket() throws Exception {
+    Assume.assumeFalse(IS_HDFS);
+    ozone("sh", "bucket", "create", "/hdfs/striped", "--layout", "FILE_SYSTEM_OPTIMIZED", "-t", "EC", "-r", "rs-3-2-1024k");
+    b = connect(System.getProperty("rootless"), SUPERUSER);
+    file = new Path("/hdfs/striped/log");
+    flush(b.createFile(file).replicate().build(), "one;");
+    recover(file);
+    assertClosedWith("one;", file);
   }
 
   @Test public void theOpenFileOfADeadGatewayIsRenamed() throws Exception {

@@ -23,9 +23,7 @@ public class Quotas extends Scenario {
       b.setQuota(directory, HdfsConstants.QUOTA_DONT_SET, bytes);
       return;
     }
-    Process command = new ProcessBuilder(System.getProperty("ozone"), "--config", System.getProperty("ozone.conf"),
-        "sh", "bucket", "setquota", "--space-quota", bytes + "B", directory.toString()).redirectErrorStream(true).start();
-    assertEquals(new String(command.getInputStream().readAllBytes()), 0, command.waitFor());
+    ozone("sh", "bucket", "setquota", "--space-quota", bytes + "B", directory.toString());
   }
 
   private void exceed() throws Exception {

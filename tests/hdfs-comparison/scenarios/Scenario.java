@@ -100,6 +100,13 @@ public abstract class Scenario extends Assert {
     }
   }
 
+  static void ozone(String... words) throws Exception {
+    ProcessBuilder builder = new ProcessBuilder(System.getProperty("ozone"), "--config", System.getProperty("ozone.conf")).redirectErrorStream(true);
+    builder.command().addAll(List.of(words));
+    Process command = builder.start();
+    assertEquals(new String(command.getInputStream().readAllBytes()), 0, command.waitFor());
+  }
+
   static void distcp(Object... words) throws Exception {
     Configuration conf = configuration("hdfs://" + FIRST);
     assertEquals("DistCp's exit code", 0, ToolRunner.run(conf, new DistCp(conf, null), Arrays.stream(words).map(String::valueOf).toArray(String[]::new)));

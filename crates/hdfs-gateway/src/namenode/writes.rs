@@ -18,6 +18,8 @@ use crate::proto::{
 
 const CREATE: u32 = 1;
 const OVERWRITE: u32 = 2;
+/// Write-ahead logs set it, because `hflush` does nothing for an erasure-coded file.
+const SHOULD_REPLICATE: u32 = 0x80;
 /// A client replaces failed nodes for as long as it gets new ones.
 const FAILED_NODES_MAX: usize = 100;
 /// For open files that only this gateway knows by an id.
@@ -100,7 +102,8 @@ impl NamenodeCall<'_> {
             must_exist: request.flags & (CREATE | OVERWRITE) == OVERWRITE,
             lease: Some(self.new_lease(&request.client)?),
         };
-        let opened = self.namespace.create(&path, create).await?;
+        let opened =
+            self.namespace.create(&path, create, request.flags & SHOULD_REPLICATE != 0).await?;
         Ok(StatusReply { status: Some(self.keep(&request.client, path, opened).await?) })
     }
 

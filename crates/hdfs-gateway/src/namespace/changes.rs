@@ -1,5 +1,6 @@
 //! The calls that change files and directories, where they need more than [`Namespace::change`].
 
+use hdds_types::ReplicationConfig;
 use om_proto::inode::{
     Access, Action, Create, Creation, Delete, Entry, Lease, Location, Names, Query, Question,
     Quota, Rename, Times,
@@ -28,6 +29,10 @@ pub struct Opened {
     pub epoch: Option<Epoch>,
 }
 
+fn is_striped(replication: ReplicationConfig) -> bool {
+    matches!(replication, ReplicationConfig::Ec(_))
+}
+
 impl Namespace {
     pub async fn mkdirs(&self, path: &Path, creation: Creation) -> Result<()> {
         let made = self.change(path, Action::MakeDirectory(creation)).await;
@@ -38,9 +43,13 @@ impl Namespace {
         &self,
         path: &Path,
         action: Action,
-        creates_bucket: bool,
+        must_replicate: bool,
     ) -> Result<Opened> {
-        let found = self.in_tree(path, creates_bucket).await?;
+        let creates_bucket = matches!(&action, Action::Create(it) if it.creation.is_some_and(|it| it.creates_parents));
+        let mut found = self.in_tree(path, creates_bucket).await?;
+        if must_replicate && is_striped(found.replication) {
+            found.replication = ReplicationConfig::DEFAULT;
+        }
         let opened = self.fs.client().open_inode(
             change_at(&found, path, action),
             found.replication,
@@ -56,13 +65,23 @@ impl Namespace {
         })
     }
 
-    pub async fn create(&self, path: &Path, create: Create) -> Result<Opened> {
+    pub async fn create(
+        &self,
+        path: &Path,
+        create: Create,
+        must_replicate: bool,
+    ) -> Result<Opened> {
         let options = CreateOptions::new(
             create.overwrites,
             create.creation.is_some_and(|it| it.creates_parents),
         );
-        let opened = self.open_for_writing(path, Action::Create(create), options.parents).await;
-        or_else(opened, || self.fallback().create(&path.text, options)).await
+        let opened = self.open_for_writing(path, Action::Create(create), must_replicate).await;
+        let opened = or_else(opened, || self.fallback().create(&path.text, options)).await?;
+        if must_replicate && opened.writer.as_ref().is_some_and(|it| is_striped(it.replication())) {
+            return Err(Class::Unsupported
+                .with(format!("{} cannot be replicated in this erasure-coded bucket", path.text)));
+        }
+        Ok(opened)
     }
 
     /// `check_unleased` runs first if the Ozone Manager does not see renewals.

@@ -272,7 +272,7 @@ pub(super) fn apply(
         Action::MakeDirectory(it) => edit.make_directory(path, *it),
         Action::Create(it) => edit.create(path, it, *file.unwrap_or_default()),
         Action::Append(it) => edit.append(path, it),
-        Action::Resume(_) => edit.resume(path),
+        Action::Resume(it) => edit.resume(path, it),
         Action::Truncate(_) | Action::Concat(_) if edit.has_checkpoints()? => {
             edit.begin_migration()
         }

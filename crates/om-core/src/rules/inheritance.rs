@@ -98,7 +98,9 @@ pub(crate) fn inherit(
     metadata: &mut Vec<KeyValue>,
     entry: NewEntry,
 ) -> Result<(), Failure> {
+    // The keys of a disk have several writers, who share them through the bucket's ACL.
     if attributes::get(metadata, property::PERMISSION).is_none()
+        && ns.disk_request.is_none()
         && let Some(parent) = directory(ns, bucket, parent)?
         && (parent.permission().is_some()
             || entry == NewEntry::Trash && attributes::is_enforced(&bucket.info))

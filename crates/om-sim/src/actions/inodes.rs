@@ -84,7 +84,12 @@ impl World {
         let leases = self.oracle().open_leases();
         let (stream, Leased { path, inode, epoch, task }) = leases[index_of(nth, leases.len())?];
         let [volume, bucket, path] = [VOLUME, BUCKET, path].map(str::to_owned);
-        let resume = Resume { client: client_of(task), id: inode, lease_epoch: epoch };
+        let resume = Resume {
+            client: client_of(task),
+            id: inode,
+            lease_epoch: epoch,
+            is_first_block: false,
+        };
         self.oracle().protect_writer();
         let resumed = self.owner.resume_inode(&Location { volume, bucket, path }, resume).await?;
         self.oracle().check_resumed(stream, resumed.entry.length as usize)?;

@@ -159,12 +159,19 @@ impl Edit<'_, '_, '_> {
 
     /// The open key gets another client id, so the previous gateway can neither allocate nor commit. The new one then finalizes the
     /// last block as a lease recovery does.
-    pub(super) fn resume(&mut self, path: &InodePath) -> Result<(), Failure> {
+    pub(super) fn resume(&mut self, path: &InodePath, resume: &Resume) -> Result<(), Failure> {
         let mut file = existing_file(path)?.clone();
         let Some((row, mut open)) = lease::open_half(self.tx.ns, &self.bucket, &file)? else {
             return super::conflict(path);
         };
+        let holder = attributes::holder(&file).map(|it| {
+            match resume.is_first_block && it.start == file.data_size {
+                true => Holder { epoch: self.tx.at.index, ..it }.to_string(),
+                false => it.to_string(),
+            }
+        });
         for half in [&mut file, &mut open] {
+            attributes::set(&mut half.metadata, property::LEASE, holder.clone());
             key::set_metadata(
                 half,
                 mark::HSYNC_CLIENT,

@@ -302,3 +302,13 @@ fn a_disk_of_data_format_4_is_restored_beside_the_data_of_another_and_gets_no_se
         assert_eq!(cluster.restore_path("monday", "", true), Ok(0));
     }
 }
+
+#[test]
+fn the_keys_of_a_disk_get_no_mode_that_would_replace_their_acl() {
+    let mut om = Om::with_bucket(BucketLayoutProto::FileSystemOptimized);
+    om.ok(inodes::change("", om_proto::inode::Action::Enforce(true)));
+    om.add_disk(OWN, "vm", DATA);
+    om.put("plain", 1);
+    let modes = [".disks/vm", HEADER, LOG, "plain"].map(|it| om.entry(it).mode);
+    assert_eq!(modes, [0o777, 0o666, 0o666, 0o644]);
+}

@@ -17,7 +17,7 @@ const TREE: BucketLayoutProto = BucketLayoutProto::FileSystemOptimized;
 const HARD_LIMIT_MS: u64 = 1_000_000;
 const DAY_MS: u64 = 86_400_000;
 
-fn change(path: &str, action: Action) -> OmRequest {
+pub(super) fn change(path: &str, action: Action) -> OmRequest {
     Extended::ChangeInode(Change::new("vol", "buck", path, action)).into_request()
 }
 
@@ -68,7 +68,7 @@ impl Om {
         while self.rebuild_step(1_000) {}
     }
 
-    fn entry(&self, path: &str) -> Entry {
+    pub(super) fn entry(&self, path: &str) -> Entry {
         self.ask(USER, path, Question::Status(Empty {})).entries.remove(0)
     }
 }

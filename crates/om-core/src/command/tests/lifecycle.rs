@@ -332,3 +332,15 @@ fn a_rule_for_uploads_goes_before_the_expiry_of_the_ozone_manager() {
     let uploads = &plan.request.expired_multipart_uploads_per_bucket[0].multipart_uploads;
     assert_eq!(uploads, &[ExpiredMultipartUploadInfo { name: format!("/vol/buck/other/{id}") }]);
 }
+
+#[test]
+fn an_open_file_expires_only_after_its_close() {
+    let mut om = Om::with_hsync(BucketLayoutProto::Legacy);
+    let open = *om.ok(create_key("log", 1)).create_key_response.unwrap();
+    om.ok(keys::hsync("log", &open, 100, None));
+    govern(&mut om, vec![after(1)]);
+    live(&mut om, 3);
+    om.ok(commit_key("log", &open, 200));
+    live(&mut om, 3);
+    assert!(om.rows(&tables::KEY).is_empty());
+}

@@ -225,6 +225,10 @@ fn by_modes(
     let name = need.object.bucket.filter(|_| need.object.kind == ObjectType::Key);
     let Some((gate, name)) = Gate::with_modes(ns, caller).zip(name) else { return Ok(None) };
     let bucket = ns.resolve(need.object.volume, name)?;
+    // A request reads only the status of a directory, but a person means its entries.
+    let key = bucket.key_name(need.object.key.as_deref().unwrap_or_default());
+    let lists = need.right == Right::Read && bucket.file_row(ns, &key)?.is_none();
+    let need = &Need { right: if lists { Right::List } else { need.right }, ..need.clone() };
     Ok(match (gate.modes_settle(need, &bucket), gate.pass(need)) {
         (Ok(true), Ok(())) if gate.is_superuser(&bucket)? => {
             Some((true, "superuser of the bucket".to_owned()))
