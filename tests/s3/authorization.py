@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import os
 import unittest
 import uuid
 
@@ -158,7 +159,7 @@ class Modes(Case):
         self.alice.put_bucket_acl(Bucket=name, GrantWrite="id=bob")
         self.alice.put_object(Bucket=name, Key="team/first", ACL="public-read")
         self.bob.put_object(**key, Body=b"1")
-        ozone("fs", "-chmod", "700", f"/s3v/{name}/team")
+        ozone("fs", "-chmod", "700", f"ofs://{os.environ['OM']}/s3v/{name}/team")
         self.denied(self.bob.get_object, **key)
         self.denied(self.bob.put_object_acl, **key, ACL="public-read")
         self.denied(self.anonymous.get_object, Bucket=name, Key="team/first")
