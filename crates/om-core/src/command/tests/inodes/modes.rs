@@ -317,8 +317,11 @@ fn the_trash_is_no_way_around_modes() {
             let expected = if is_allowed { Status::Ok } else { Status::PermissionDenied };
             assert_eq!(om.serve(user, request.clone()).status(), expected, "{request:?}");
         }
-        for request in reads(".Trash/alice/Current/file") {
-            assert!(is_denied(&om.serve("bob", request)));
-        }
+        // The snapshot is older than the trash, so some of these find nothing.
+        let served = ["alice", "bob"].map(|user| {
+            let requests = reads(".Trash/alice/Current/file").into_iter();
+            requests.filter(|it| om.serve(user, it.clone()).status() == Status::Ok).count()
+        });
+        assert!(served[0] > 0 && served[1] == 0, "{served:?}");
     }
 }
