@@ -315,6 +315,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-gateway",
             "hadoop-auth",
             "hadoop-rpc",
+            "hdds-types",
             "om-proto",
             "ozone-client",
             "ozone-config",
