@@ -21,6 +21,9 @@ use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume, volume,
 };
 
+/// How much smaller the container of an archive is. It then reserves little space, and its garbage is freed sooner.
+const ARCHIVE_SIZE_DIVISOR: u64 = 16;
+
 /// The parameters of a new container.
 #[derive(Clone, Debug)]
 pub struct NewContainer {
@@ -32,6 +35,8 @@ pub struct NewContainer {
     pub replica_index: u32,
     /// Arbitrary key-value pairs for the descriptor.
     pub metadata: BTreeMap<String, String>,
+    /// Whether it belongs to an OM's archive. It is then smaller, and is created on a full volume too.
+    pub is_archive: bool,
 }
 
 impl NewContainer {
@@ -42,6 +47,7 @@ impl NewContainer {
             pipeline: pipeline.into(),
             replica_index,
             metadata: BTreeMap::new(),
+            is_archive: false,
         }
     }
 }
@@ -67,7 +73,10 @@ impl ContainerStore {
             ));
         }
         let _choosing = self.choosing.lock();
-        let volume = volume::choose(self.volumes(), self.settings.container_bytes_max)?;
+        let volume = volume::choose(self.volumes(), self.size_of(new)).or_else(|error| {
+            let working = self.volumes().iter().filter(|it| new.is_archive && !it.is_failed());
+            working.max_by_key(|volume| volume.free_bytes()).cloned().ok_or(error)
+        })?;
         let mut containers = self.containers.write();
         if let Some(container) = containers.get(&id) {
             return Ok((container.clone(), false));
@@ -91,6 +100,10 @@ impl ContainerStore {
         }
     }
 
+    fn size_of(&self, new: &NewContainer) -> u64 {
+        self.settings.container_bytes_max / if new.is_archive { ARCHIVE_SIZE_DIVISOR } else { 1 }
+    }
+
     fn plan(&self, id: ContainerId, new: &NewContainer, volume: Arc<Volume>) -> Container {
         let dir = volume.container_dir(id);
         let schema = Schema::of_layout(self.layout());
@@ -100,7 +113,7 @@ impl ContainerStore {
             id,
             data_scan_timestamp: None,
             layout_version: ChunkLayout::FilePerBlock.version(),
-            bytes_max: self.settings.container_bytes_max,
+            bytes_max: self.size_of(new),
             metadata: new.metadata.clone(),
             metadata_path: dir.join("metadata").display().to_string(),
             origin_node: self.datanode.clone(),

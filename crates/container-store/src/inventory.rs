@@ -35,6 +35,8 @@ pub struct InventoryBlock {
     pub is_pending_deletion: bool,
     /// The block has a file but no row in the block table.
     pub is_unlisted: bool,
+    /// The block belongs to the archive of an OM service.
+    pub is_archive: bool,
 }
 
 /// Length and age of a file; the default stands for one that is absent.
@@ -111,6 +113,7 @@ impl Inventory<'_> {
             age: file.age,
             is_pending_deletion: self.pending.contains(&local_id),
             is_unlisted: false,
+            is_archive: block.metadata.iter().any(|it| it.key == hdds_types::archive::SERVICE_KEY),
         })
     }
 

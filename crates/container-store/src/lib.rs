@@ -107,4 +107,4 @@ pub use schema::Schema;
 pub use settings::{OpenDatabase, StoreSettings, VolumeSettings};
 pub use state::{ReplicaEvent, ReplicaState};
 pub use store::{ContainerLog, ContainerStore, StateChanges};
-pub use volume::{StorageType, Volume};
+pub use volume::{ArchiveWrite, StorageType, Volume};

@@ -21,6 +21,7 @@ use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use hdds_security::SecretKey;
 use hdds_security::certificate::{Files, Store};
 use hdds_security::token::{self, Access, Needed, Presented};
+use hdds_types::archive;
 use hdds_types::{BlockId, ContainerId};
 use ozone_config::Configuration;
 use ozone_daemon::now_ms;
@@ -53,6 +54,8 @@ pub struct Security {
     /// The authentication and service ACLs of the RPC port for operators.
     pub server_security: Option<Arc<ServerSecurity>>,
     pub admins: Administrators,
+    /// Notified when another SCM responds at a known address.
+    pub scm_changed: tokio::sync::Notify,
     scm: ScmSecurityClient,
     store: Store,
     user: String,
@@ -90,6 +93,7 @@ impl Security {
             store: Store::new(&settings.security_directory.join(FOLDER), Files::read(conf)?),
             user,
             unknown: Mutex::default(),
+            scm_changed: Default::default(),
             settings: security,
         })))
     }
@@ -221,6 +225,9 @@ fn verify(
     request: &Request,
 ) -> Result<(), StoreError> {
     token.check(key, needed, now_ms()).map_err(token_error)?;
+    if crate::dispatch::archive_write(request).is_some() && token.owner() != archive::OWNER_SUFFIX {
+        return Err(token_error("only an Ozone Manager may write to an archive".to_owned()));
+    }
     match needed {
         Needed::Block(block, _) => authorization::check_scope(request, *block).map_err(token_error),
         Needed::Container(_) | Needed::Any => Ok(()),

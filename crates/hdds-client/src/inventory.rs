@@ -14,6 +14,8 @@ pub const PENDING_DELETION: i64 = 1;
 pub const DATA_FILE_SHORT: i64 = 2;
 /// Flag: a block file without a row in the block table. These come first in the first page and are not in key order.
 pub const UNLISTED: i64 = 4;
+/// Flag: the block belongs to the archive of an OM service.
+pub const ARCHIVE: i64 = 8;
 /// The metadata key for the milliseconds since the block's file last changed, by the datanode's
 /// clock. This is a lower bound on the block's age.
 pub const AGE_MS: &str = "ageMs";

@@ -13,6 +13,7 @@
 //! Start reading at [`Datanodes`], [`BlockWriter`] and [`BlockReader`].
 
 pub mod addresses;
+pub mod archive;
 pub mod block;
 mod datanode;
 pub mod disk_balancer;

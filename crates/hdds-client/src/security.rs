@@ -13,7 +13,7 @@ mod scm;
 mod secret_keys;
 mod settings;
 
-pub use certificates::{Holder, Member, keep_certificate, renew_certificates};
+pub use certificates::{Holder, Member, follow_authority, keep_certificate, renew_certificates};
 pub use scm::{ScmSecurityClient, SecurityError};
 pub use secret_keys::SecretKeySource;
 pub use settings::{SecuritySettings, Service};

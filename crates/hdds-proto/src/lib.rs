@@ -5,6 +5,7 @@
 //! for the entries of SCM's Raft log. Names follow `proto/`; `golden/messages.json` is held against
 //! it by a test of `om-proto`.
 
+pub mod archive;
 pub mod convert;
 pub mod recovery;
 

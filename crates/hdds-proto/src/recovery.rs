@@ -46,7 +46,7 @@ pub struct Sender {
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Request {
     /// Without one, SCM only returns its state.
-    #[prost(oneof = "Command", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Command", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub command: Option<Command>,
 }
 
@@ -77,6 +77,9 @@ pub enum Command {
     /// Drops protections before they expire.
     #[prost(message, tag = "8")]
     Unprotect(Unprotect),
+    /// Sets for how long deleted blocks are kept for an archive.
+    #[prost(message, tag = "9")]
+    Retain(Retain),
 }
 
 impl From<Command> for Request {
@@ -165,6 +168,17 @@ pub struct Unprotect {
     pub protection: Option<u64>,
 }
 
+/// See [`Command::Retain`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Retain {
+    /// The OM service. Without one, only the protection for the known windows is renewed.
+    #[prost(string, optional, tag = "1")]
+    pub service: Option<String>,
+    /// See [`Service::window_ms`].
+    #[prost(uint64, tag = "2")]
+    pub window_ms: u64,
+}
+
 /// SCM's response.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Response {
@@ -241,6 +255,9 @@ pub struct Service {
     /// Its fields are 0 while the first backup is being taken.
     #[prost(message, optional, tag = "4")]
     pub newest_backup: Option<Backup>,
+    /// How far back its archive can be restored. Deleted blocks are kept for so long.
+    #[prost(uint64, tag = "5")]
+    pub window_ms: u64,
 }
 
 /// A complete backup.
@@ -289,4 +306,7 @@ pub struct Protection {
     /// Blocks with a higher local id are not affected.
     #[prost(int64, tag = "6")]
     pub last_local_id: i64,
+    /// Whether it is for the window of an archive, and not for a backup.
+    #[prost(bool, tag = "7")]
+    pub is_window: bool,
 }

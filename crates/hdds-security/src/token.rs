@@ -183,6 +183,11 @@ impl Presented {
         self.key
     }
 
+    /// The user to whom the token was issued.
+    pub fn owner(&self) -> &str {
+        &self.owner
+    }
+
     /// Verifies the token's signature and expiry, and that it grants what is `needed`.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 //! `hdds-proto` carries these over the wire (`convert` there); `scm-core`, `container-store` and the
 //! clients reason with them. Life cycles are one `match` each: see [`ContainerState::on`].
 
+pub mod archive;
 pub mod block;
 pub mod container;
 pub mod id;

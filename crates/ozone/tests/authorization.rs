@@ -129,6 +129,7 @@ fn calls() -> Vec<RpcCase> {
     }
     let pending = scm::location::PENDING_DELETIONS;
     add("9860", pending, location, pending, Vec::new());
+    add("9860", hdds_proto::archive::METHOD, location, hdds_proto::archive::METHOD, Vec::new());
     add("9860", recovery::METHOD, location, recovery::METHOD, Vec::new());
     for (name, command) in [
         ("Announce", recovery::Command::Announce(Default::default())),
@@ -138,6 +139,7 @@ fn calls() -> Vec<RpcCase> {
         ("Describe", recovery::Command::Describe(Default::default())),
         ("BeginBackup", recovery::Command::BeginBackup(Default::default())),
         ("EndBackup", recovery::Command::EndBackup(Default::default())),
+        ("Retain", recovery::Command::Retain(Default::default())),
         ("Unprotect", recovery::Command::Unprotect(Default::default())),
     ] {
         let request = recovery::Request::from(command).encode_to_vec();

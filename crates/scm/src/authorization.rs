@@ -81,12 +81,17 @@ pub enum Callers {
 /// The callers allowed to call `listPendingDeletions` on port 9860.
 pub const PENDING_DELETIONS: Callers = Callers::Administrators;
 
+/// The callers allowed to call `locateArchives` on port 9860.
+pub const ARCHIVES: Callers = Callers::AdministratorsOr(&[Daemon::OzoneManager]);
+
 /// Returns the callers allowed to send `command` to the `recovery` method on port 9860.
 pub fn recovery(command: Option<&hdds_proto::recovery::Command>) -> Callers {
     use hdds_proto::recovery::Command::*;
     match command {
         None => Callers::ReadOnlyAdministrators,
-        Some(Announce(_) | Describe(_)) => Callers::AdministratorsOr(&[Daemon::OzoneManager]),
+        Some(Announce(_) | Describe(_) | Retain(_)) => {
+            Callers::AdministratorsOr(&[Daemon::OzoneManager])
+        }
         Some(
             Activate(_) | Cancel(_) | Release(_) | BeginBackup(_) | EndBackup(_) | Unprotect(_),
         ) => Callers::Administrators,

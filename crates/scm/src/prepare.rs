@@ -1,5 +1,6 @@
 //! `ozone scm --init` and `--bootstrap`: an empty directory never begins a new cluster beside an existing one.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -216,6 +217,19 @@ fn is_same_cluster(one: &str, other: &str) -> bool {
 /// Fails if an Ozone Manager or a datanode volume on this host belongs to another cluster than the `given` one: SCM's disk may be
 /// lost or not mounted, or the id mistyped.
 fn reject_existing_cluster(conf: &Configuration, given: Option<&str>) -> anyhow::Result<()> {
+    for (version, cluster) in local_clusters(conf)? {
+        if !given.is_some_and(|given| is_same_cluster(given, &cluster)) {
+            bail!(
+                "{} belongs to the cluster {cluster}, so no new cluster is created. Mount SCM's metadata disk, start the other SCMs and retry, or run `ozone repair restore DIR --scm`. To rebuild scm.db from the datanodes, run `ozone repair rebuild --clusterid {cluster}`",
+                version.display()
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The `VERSION` files of the Ozone Manager, and then of the datanode's volumes, on this host, with their cluster ids.
+pub(crate) fn local_clusters(conf: &Configuration) -> anyhow::Result<Vec<(PathBuf, String)>> {
     const OM_VERSION: &str = "om/current/VERSION";
     let places = [
         (DB_DIRS, OM_VERSION),
@@ -223,6 +237,7 @@ fn reject_existing_cluster(conf: &Configuration, given: Option<&str>) -> anyhow:
         ("ozone.om.db.dirs", OM_VERSION),
         ("hdds.datanode.dir", "hdds/VERSION"),
     ];
+    let mut found = Vec::new();
     for (key, file) in places {
         for location in conf.list(key)?.iter().filter_map(|entry| Location::parse(entry)) {
             let version = location.path.join(file);
@@ -231,17 +246,10 @@ fn reject_existing_cluster(conf: &Configuration, given: Option<&str>) -> anyhow:
                 tracing::warn!(path = %version.display(), %error, "failed to check for an existing cluster");
                 None
             });
-            if let Some(cluster) = pairs.unwrap_or_default().get(CLUSTER_ID)
-                && !given.is_some_and(|given| is_same_cluster(given, cluster))
-            {
-                bail!(
-                    "{} belongs to the cluster {cluster}, so no new cluster is created. Mount SCM's metadata disk, start the other SCMs and retry, or run `ozone repair restore DIR --scm`. To rebuild scm.db from the datanodes and the Ozone Manager, use --clusterid {cluster}",
-                    version.display()
-                );
-            }
+            found.extend(pairs.unwrap_or_default().remove(CLUSTER_ID).map(|id| (version, id)));
         }
     }
-    Ok(())
+    Ok(found)
 }
 
 #[cfg(test)]

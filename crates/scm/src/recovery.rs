@@ -1,4 +1,4 @@
-//! Offline recovery of an SCM: from a backup, as the lone survivor, or from the other members.
+//! Offline recovery of an SCM: from a backup, from the datanodes, as the lone survivor, or from the other members.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::clock::wall_now;
 use crate::ha::{Member, change};
 use crate::settings::ScmSettings;
 use crate::storage::{self, DB_DIRS, Initialized};
-use crate::{database, security};
+use crate::{database, prepare, security};
 
 /// An upper bound on the election rate, used to skip past every term that the lost history may have
 /// used.
@@ -75,6 +75,91 @@ pub fn restore(
         next_steps(settings)
     ));
     Ok(())
+}
+
+/// Initializes this SCM for a cluster whose SCMs are all lost, as the only member of its service. It adopts the containers that
+/// datanodes report, and deletes nothing. An SCM that has containers already is left as it is.
+///
+/// # Errors
+/// A member is running, the directory has containers of another cluster, the id is needed and missing, or the disk failed.
+pub fn rebuild(
+    conf: &Configuration,
+    cluster_id: Option<&str>,
+    repair: &mut Repair<'_>,
+) -> anyhow::Result<()> {
+    let settings = &ScmSettings::read(conf)?;
+    require_all_stopped(&settings.members)?;
+    let base = &directories::metadata_directory(conf, DB_DIRS)?;
+    let (path, known) = (ScmSettings::database(base), storage::read(conf, base).ok().flatten());
+    let known_group = known.as_ref().map(|it| storage::raft_group(&it.cluster_id)).transpose()?;
+    let local = prepare::local_clusters(conf)?.pop().map(|(_, cluster_id)| cluster_id);
+    let group =
+        cluster_id.or(local.as_deref()).map(|id| storage::raft_group(id.trim())).transpose()?;
+    if let Some(known) = &known
+        && ozone_daemon::recovery::check(base, "scm").is_ok()
+        && has_containers(settings, &path, known)?
+    {
+        ensure!(
+            group.is_none_or(|group| known_group == Some(group)),
+            "{} has containers of another cluster, {}. Nothing was changed",
+            path.display(),
+            known.cluster_id
+        );
+        repair.note(&format!("{} has the cluster's containers, and is kept", path.display()));
+        return Ok(());
+    }
+    let group = group.context(
+        "--clusterid is required. It is the name of the directory hdds/CID-... on every data disk of a datanode",
+    )?;
+    let cluster_id = format!("{}{group}", storage::CLUSTER_PREFIX);
+    if let Some(local) = local.filter(|local| storage::raft_group(local).ok() != Some(group)) {
+        repair.note(&format!("Another daemon on this machine belongs to the cluster {local}"));
+    }
+    repair.atomically(base, "scm", |repair| {
+        let replaced = [
+            state(settings, base, known_group),
+            state(settings, base, Some(group)),
+            identity(conf, base)?,
+        ];
+        replaced.iter().flatten().try_for_each(|path| repair.set_aside(path))?;
+        repair.step(&format!("Initializing SCM for the cluster {cluster_id}"), || {
+            let version = storage::create_restored(base, &cluster_id, LAYOUT_VERSION)?;
+            let (store, mut batch) = (database::open(&path)?, Batch::default());
+            tables::put_transaction_info(&mut batch, 0, 0);
+            store.write(batch, Durability::Synced)?;
+            force_sole_member(settings, &version, skip_lost_history(&*store)?)
+        })
+    })
+}
+
+/// Whether the database at `path` or the Raft log has a container.
+fn has_containers(
+    settings: &ScmSettings,
+    path: &Path,
+    version: &Initialized,
+) -> anyhow::Result<bool> {
+    if !path.join("CURRENT").exists() {
+        return Ok(false);
+    }
+    let unreadable = "failed to read scm.db; to rebuild it, move the directories whose names begin with `scm` aside";
+    let store = database::open(path).context(unreadable)?;
+    let mut is_found =
+        Ledger::load(&*store, wall_now()).context(unreadable)?.first_container().is_some();
+    let (group, applied) =
+        (storage::raft_group(&version.cluster_id)?, tables::transaction_info(&*store)?);
+    multiraft::look_behind(
+        &settings.ratis_directory,
+        group,
+        applied.map(|(_, index)| index),
+        &mut |_, entry| {
+            is_found |= matches!(
+                ReplicatedCall::decode(&entry.log_data),
+                Ok(ReplicatedCall::AddContainer(_))
+            );
+            if is_found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        },
+    )?;
+    Ok(is_found)
 }
 
 /// Makes this SCM, the last one with a state, the only member of its service.

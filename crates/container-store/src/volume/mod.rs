@@ -36,6 +36,7 @@ pub(crate) use database::Database;
 pub use format::{FormatError, Version};
 pub(crate) use health::Health;
 pub use health::WriteProgress;
+pub use reserve::ArchiveWrite;
 pub use space::{Space, SpaceLimits, Usage};
 
 pub use crate::storage_type::StorageType;

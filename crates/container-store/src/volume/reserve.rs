@@ -1,6 +1,6 @@
 //! A file that holds space back for the time when other software has taken all the rest.
 //!
-//! Closing a container, recording a deletion and compacting a pack all write before they free anything. The reserve is released
+//! Closing a container, recording or archiving a deletion and compacting a pack all write before they free anything. The reserve is released
 //! only for these, since whatever has filled the disk would take it too. It is below the free space at which writes are rejected.
 
 use std::io;
@@ -17,12 +17,34 @@ const RESERVE_BYTES: u64 = 16 << 20;
 /// Its size once the disk is 90% full, unless that is over 0.25% of the disk: space for a large checksum tree and a flush.
 const LARGE_RESERVE_BYTES: u64 = 256 << 20;
 
+fn small_bytes(fs: Capacity) -> u64 {
+    RESERVE_BYTES.min(fs.capacity / 100)
+}
+
 fn wanted_bytes(fs: Capacity) -> u64 {
     let large = if fs.available < fs.capacity / 10 { fs.capacity / 400 } else { 0 };
-    RESERVE_BYTES.min(fs.capacity / 100).max(large.min(LARGE_RESERVE_BYTES))
+    small_bytes(fs).max(large.min(LARGE_RESERVE_BYTES))
+}
+
+/// A write to an OM's archive. It may use the free space at which other writes are rejected.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ArchiveWrite {
+    /// Part of a checkpoint, which gets half of that space.
+    Bulk,
+    /// Deletions wait for it, so it also gets half of the reserve.
+    Urgent,
 }
 
 impl Volume {
+    /// Whether this volume, which is full, has space for a write to an archive. Blocks.
+    pub fn admits_archive(&self, write: ArchiveWrite) -> bool {
+        if write == ArchiveWrite::Bulk {
+            return self.usage().is_some_and(|usage| usage.available > usage.free_hard / 2);
+        }
+        self.make_room();
+        self.host.capacity(&self.root).is_ok_and(|fs| fs.available > small_bytes(fs) / 2)
+    }
+
     /// Creates the reserve if there is space for it. Blocks.
     pub fn fill_space_reserve(&self) {
         let Ok(fs) = self.host.capacity(&self.root) else { return };

@@ -1,7 +1,7 @@
 //! The inventory of a replica on the wire, for `ozone admin fsck`: see [`hdds_client::inventory`].
 
 use container_store::{Container, ContainerStore, InventoryBlock, StoreError};
-use hdds_client::inventory::{AGE_MS, DATA_FILE_SHORT, PENDING_DELETION, UNLISTED};
+use hdds_client::inventory::{AGE_MS, ARCHIVE, DATA_FILE_SHORT, PENDING_DELETION, UNLISTED};
 use hdds_proto::datanode::{BlockData, KeyValue, ListBlockRequestProto};
 
 /// Returns one page of a replica's inventory, encoded as `BlockData` with flags.
@@ -19,6 +19,7 @@ fn block_data(block: &InventoryBlock) -> BlockData {
         (block.is_pending_deletion, PENDING_DELETION),
         (block.stored < block.committed, DATA_FILE_SHORT),
         (block.is_unlisted, UNLISTED),
+        (block.is_archive, ARCHIVE),
     ];
     let age = block.age.map(|age| age.as_millis().to_string());
     let age = age.map(|age| KeyValue { key: AGE_MS.to_owned(), value: Some(age) });

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use container_store::{
-    Code, Container, ContainerStore, NewContainer, ReplicaState, StoreError, planted,
+    ArchiveWrite, Code, Container, ContainerStore, NewContainer, ReplicaState, StoreError, planted,
 };
 use hadoop_rpc::trace;
 use hdds_proto::datanode::{
@@ -35,6 +35,7 @@ use hdds_proto::datanode::{
 };
 use hdds_proto::hdds::container_action::Reason;
 use hdds_types::ContainerId;
+use hdds_types::archive;
 use ozone_daemon::audit::AuditLog;
 use parking_lot::Mutex;
 
@@ -226,7 +227,7 @@ impl Dispatcher {
         let container = self.locate(kind, request)?;
         let adds_bytes = matches!(kind, Type::WriteChunk | Type::PutBlock | Type::PutSmallFile);
         if adds_bytes && container.state() == ReplicaState::Open {
-            self.check_space(&container)?;
+            self.check_space(&container, request)?;
         }
         Ok(container)
     }
@@ -325,9 +326,11 @@ impl Dispatcher {
     }
 
     /// Rejects a write to a full volume and asks SCM to close the container.
-    fn check_space(&self, container: &Container) -> Result<(), StoreError> {
+    fn check_space(&self, container: &Container, request: &Request) -> Result<(), StoreError> {
         let volume = container.volume();
-        if volume.usage().is_none_or(|usage| !usage.is_full()) {
+        if volume.usage().is_none_or(|usage| !usage.is_full())
+            || archive_write(request).is_some_and(|write| volume.admits_archive(write))
+        {
             return Ok(());
         }
         self.ask_for_close(container, Reason::ContainerFull);
@@ -367,6 +370,21 @@ impl Dispatcher {
     }
 }
 
+/// The kind of a write that is marked as part of an OM's archive.
+pub fn archive_write(request: &Request) -> Option<ArchiveWrite> {
+    let write = request.write_chunk.as_deref();
+    let chunk = write.and_then(|write| write.chunk_data.as_ref()).map(|chunk| &chunk.metadata);
+    let small = request.put_small_file.as_deref().map(|small| &small.block);
+    let commits =
+        [write.and_then(|write| write.block.as_ref()), request.put_block.as_deref(), small];
+    let blocks = commits.into_iter().flatten().map(|put| &put.block_data.metadata);
+    let mark =
+        chunk.into_iter().chain(blocks).flatten().find(|it| it.key == archive::SERVICE_KEY)?;
+    // A PutBlock adds no data.
+    let is_urgent = request.put_block.is_some() || mark.value() == archive::URGENT;
+    Some(if is_urgent { ArchiveWrite::Urgent } else { ArchiveWrite::Bulk })
+}
+
 /// Whether a command changes nothing (`HddsUtils.isReadOnly`).
 pub fn is_read(kind: Type, request: &Request) -> bool {
     match kind {
@@ -392,9 +410,10 @@ pub fn is_read(kind: Type, request: &Request) -> bool {
 /// A required field is missing or invalid.
 fn new_container(kind: Type, request: &Request) -> Result<Option<NewContainer>, StoreError> {
     let pipeline = request.pipeline_id.clone().unwrap_or_default();
+    let is_archive = archive_write(request).is_some();
     let open = |index: Option<i32>| {
         let replica_index = u32::try_from(index.unwrap_or(0)).unwrap_or(0);
-        Ok(Some(NewContainer::open(pipeline.clone(), replica_index)))
+        Ok(Some(NewContainer { is_archive, ..NewContainer::open(pipeline.clone(), replica_index) }))
     };
     match kind {
         Type::WriteChunk => open(need(&request.write_chunk, "WriteChunk")?.block_id.replica_index),

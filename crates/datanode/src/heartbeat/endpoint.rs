@@ -161,6 +161,7 @@ impl Endpoint {
         self.client.expect_cluster(&cluster);
         if self.scm_id.replace(scm_id.clone()).is_some_and(|before| before != scm_id) {
             self.node.leadership.forget();
+            self.node.security.iter().for_each(|security| security.scm_changed.notify_one());
         }
         let packs = match self.node.settings.packs_small_blocks {
             Some(packs) => packs,

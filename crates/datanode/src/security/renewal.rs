@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hdds_client::security::{Holder, Member, keep_certificate, renew_certificates};
+use hdds_client::security::{Holder, Member, follow_authority, keep_certificate};
 
 use super::Security;
 use crate::heartbeat::reports;
@@ -49,7 +49,7 @@ impl Security {
                 }
             };
             note(&serial);
-            renew_certificates(holder, serial, note, stop).await;
+            follow_authority(holder, serial, note, &this.scm_changed, stop).await;
         });
     }
 }

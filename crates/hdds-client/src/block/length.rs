@@ -27,7 +27,7 @@ pub struct BlockLength {
 }
 
 impl BlockLength {
-    pub(super) fn of(block: &BlockData) -> Self {
+    pub(crate) fn of(block: &BlockData) -> Self {
         let ends = block.chunks.iter().map(|chunk| chunk.offset.saturating_add(chunk.len));
         let bcsid = block.block_id.block_commit_sequence_id.unwrap_or(0);
         Self { bytes: ends.max().unwrap_or(0), bcsid }

@@ -22,14 +22,15 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hdds_proto::datanode::{
-    ChecksumData, ChunkInfo, ContainerCommandResponseProto, GetCommittedBlockLengthResponseProto,
-    PutBlockRequestProto, Result as Code, Type,
+    BlockData, ChecksumData, ChunkInfo, ContainerCommandResponseProto,
+    GetCommittedBlockLengthResponseProto, PutBlockRequestProto, Result as Code, Type,
 };
 use hdds_types::BlockId;
 use prost::Message;
 use tokio::time::{Instant, timeout};
 
 use super::{BlockLocation, Chunk, Exclude, Pipeline};
+use crate::archive::Mark;
 use crate::datanode::command::{BlockCommands, ratis_message};
 use crate::raft_group::{RaftGroup, RaftGroupError, RaftGroupReply};
 use crate::{BlockError, Datanodes, WatchLevel};
@@ -66,6 +67,7 @@ pub struct BlockWriter {
     last_reply: Option<RaftGroupReply>,
     failed: Vec<String>,
     error: Option<BlockError>,
+    mark: Option<Box<Mark>>,
 }
 
 struct InFlight {
@@ -120,7 +122,19 @@ impl BlockWriter {
             last_reply: None,
             failed: Vec::new(),
             error: None,
+            mark: None,
         })
+    }
+
+    /// Marks the block as part of an archive.
+    #[must_use]
+    pub fn marked(self, mark: Mark) -> Self {
+        Self { mark: Some(Box::new(mark)), ..self }
+    }
+
+    /// Replaces the block token, for a block that stays open for longer than a token lives.
+    pub fn set_token(&mut self, token: Option<String>) {
+        self.commands.token = token;
     }
 
     /// Returns how many more bytes fit into the block.
@@ -155,9 +169,10 @@ impl BlockWriter {
         self.length += data.len() as u64;
         self.chunks.push(info.clone());
         let piggyback = last && self.can_piggyback();
-        let commit = piggyback.then(|| PutBlockRequestProto {
-            block_data: self.commands.block_data(self.chunks.clone()),
-            eof: Some(true),
+        let commit = piggyback.then(|| {
+            let mut block_data = self.commands.block_data(self.chunks.clone());
+            self.mark_block(&mut block_data);
+            PutBlockRequestProto { block_data, eof: Some(true) }
         });
         let header = self.commands.write_chunk(info, commit);
         let (length, message) = (data.len(), data.into_message(&header));
@@ -250,11 +265,18 @@ impl BlockWriter {
             (self.datanodes.settings().checksum, self.datanodes.settings().bytes_per_checksum);
         let checksums = chunk_checksum::compute(algorithm, bytes, data);
         let place = (self.chunks.len() as u64, self.length);
-        chunk_info(self.commands.block, place, data.len() as u64, checksums)
+        let mut info = chunk_info(self.commands.block, place, data.len() as u64, checksums);
+        info.metadata.extend(self.mark.as_deref().map(Mark::of_chunk));
+        info
+    }
+
+    fn mark_block(&self, block: &mut BlockData) {
+        block.metadata.extend(self.mark.iter().flat_map(|mark| mark.of_block()));
     }
 
     fn put_block(&mut self, eof: bool) {
-        let header = self.commands.put_block(self.chunks.clone(), eof);
+        let mut header = self.commands.put_block(self.chunks.clone(), eof);
+        header.put_block.iter_mut().for_each(|put| self.mark_block(&mut put.block_data));
         self.queue(ratis_message(&header, &[]), Type::PutBlock, true);
     }
 

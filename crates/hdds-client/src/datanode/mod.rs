@@ -108,7 +108,9 @@ impl Datanodes {
         self.with_settings(BlockSettings { verify_checksum: true, ..self.settings().clone() })
     }
 
-    pub(crate) fn with_settings(&self, settings: BlockSettings) -> Self {
+    /// Returns a handle with shared connections and other settings.
+    #[must_use]
+    pub fn with_settings(&self, settings: BlockSettings) -> Self {
         Self { settings: Arc::new(settings), inner: Arc::clone(&self.inner) }
     }
 

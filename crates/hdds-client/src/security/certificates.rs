@@ -7,6 +7,7 @@ use hdds_security::certificate::{self, KeyPair, Store, Subject, first_end, own_n
 use hdds_security::rotation::is_certificate_due;
 use ozone_transport::Credentials;
 use ozone_transport::rustls::pki_types::CertificateDer;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -171,21 +172,35 @@ fn names_host(holder: &Holder, serial: &str) -> bool {
 /// `changed` is called with each new serial number.
 pub async fn renew_certificates(
     holder: Holder,
+    serial: String,
+    changed: impl Fn(&str) + Send,
+    stop: CancellationToken,
+) {
+    follow_authority(holder, serial, changed, &Notify::new(), stop).await;
+}
+
+/// As [`renew_certificates`], and checks at once when `scm_changed` is notified. A rebuilt SCM has a new root and does not know the
+/// old one, so the daemon enrols again. That SCM has authenticated itself, and its root names the daemon's cluster.
+pub async fn follow_authority(
+    holder: Holder,
     mut serial: String,
     changed: impl Fn(&str) + Send,
+    scm_changed: &Notify,
     stop: CancellationToken,
 ) {
     let mut retry = VALIDITY_CHECK_INTERVAL;
     // Renew for a changed host name only once per start. Otherwise an SCM that omits the name would
     // cause endless renewals.
-    let mut has_moved = !names_host(&holder, &serial);
+    let mut must_renew = !names_host(&holder, &serial);
     // The first check runs immediately, because the root may have been rotated while this daemon
     // was down.
     loop {
         let Some(roots) = stop.run_until_cancelled(holder.scm.roots()).await else { return };
+        let is_checked = roots.as_ref().is_ok_and(|roots| !roots.is_empty());
         match roots {
             Ok(roots) => {
                 let own = holder.credentials.own_chain();
+                must_renew |= is_orphaned(&own, &roots);
                 for root in roots {
                     let kept = check_cluster(std::slice::from_ref(&root), &own)
                         .and_then(|()| Ok(holder.store.keep_root(&root)?));
@@ -196,31 +211,45 @@ pub async fn renew_certificates(
             }
             Err(error) => tracing::debug!(%error, "failed to refresh the root CA certificates"),
         }
-        let kept = keep_certificate(&holder, Some(&*serial).filter(|_| !has_moved));
+        let kept = keep_certificate(&holder, Some(&*serial).filter(|_| !must_renew));
         let Some(kept) = stop.run_until_cancelled(kept).await else { return };
         match kept {
             Ok(now) if now != serial => {
-                has_moved = false;
+                must_renew = false;
                 changed(&now);
                 serial = now;
             }
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "failed to renew the certificate; retrying"),
         }
-        if stop.run_until_cancelled(next_look(&holder, &mut retry)).await.is_none() {
-            return;
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = next_look(&holder, must_renew || !is_checked, &mut retry) => {}
+            () = scm_changed.notified() => retry = VALIDITY_CHECK_INTERVAL,
         }
     }
 }
 
+/// Whether the SCM of a daemon's own cluster no longer has the root of its certificate.
+fn is_orphaned(own: &[CertificateDer<'_>], roots: &[CertificateDer<'_>]) -> bool {
+    !roots.is_empty()
+        && check_cluster(roots, own).is_ok()
+        && own.last().is_some_and(|root| {
+            certificate::about(root).is_ok_and(|it| it.subject == it.issuer)
+                && roots.iter().all(|known| **known != **root)
+        })
+}
+
 /// Waits until the next periodic certificate check, or only for the `retry` backoff if the
-/// certificate in use is invalid.
-async fn next_look(holder: &Holder, retry: &mut Duration) {
+/// last one `has_failed` or the certificate in use is invalid.
+async fn next_look(holder: &Holder, has_failed: bool, retry: &mut Duration) {
     let (began, interval) = (Instant::now(), holder.settings.root_rotation().look());
     while let Some(left) = interval.checked_sub(began.elapsed()).filter(|left| !left.is_zero()) {
         tokio::time::sleep(left.min(VALIDITY_CHECK_INTERVAL)).await;
         let chain = holder.credentials.own_chain();
-        if certificate::why_invalid(chain.get(..1).unwrap_or_default(), now_ms()).is_none() {
+        if !has_failed
+            && certificate::why_invalid(chain.get(..1).unwrap_or_default(), now_ms()).is_none()
+        {
             *retry = VALIDITY_CHECK_INTERVAL;
         } else if began.elapsed() >= *retry {
             *retry = (*retry * 2).min(RETRY_INTERVAL_MAX);
@@ -269,5 +298,14 @@ mod tests {
 
         check_cluster(&chain[1..], &chain).unwrap();
         check_cluster(&issue("CID-2"), &chain).unwrap_err();
+    }
+
+    #[test]
+    fn a_daemon_enrols_again_only_with_a_new_root_of_its_own_cluster() {
+        let (own, rebuilt) = (issue("CID-1"), issue("CID-1"));
+        assert!(is_orphaned(&own, &rebuilt[1..]));
+        assert!(!is_orphaned(&own, &[&rebuilt[1..], &own[1..]].concat()));
+        assert!(!is_orphaned(&own, &issue("CID-2")[1..]));
+        assert!(!is_orphaned(&own, &[]));
     }
 }

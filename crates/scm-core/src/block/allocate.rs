@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use hdds_proto::block::Status;
 use hdds_proto::hdds;
-use hdds_types::{ContainerId, DatanodeId, PipelineId, ReplicationConfig};
+use hdds_types::{ContainerId, DatanodeId, PipelineId, ReplicationConfig, archive};
 
 use crate::container::Choice;
 use crate::ledger::{Pipeline, sequence};
@@ -21,7 +21,7 @@ const SLOWER_MS: u64 = 10;
 
 /// The reasons to prefer another pipeline, the weightiest first. None of them fails an allocation.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Drawbacks {
+pub(super) struct Drawbacks {
     lacks_quorum: bool,
     is_excluded: bool,
     /// The client has excluded the pipeline itself or its leader, and not just a follower.
@@ -104,9 +104,11 @@ impl Core {
         if is_striped && let Err(error) = self.add_ec_pipeline_below_limit(request, now) {
             return Allocation::Rejected(error);
         }
+        let is_archive = archive::service_of(&request.owner).is_some();
         while blocks.len() < request.count {
             let found = match is_striped {
                 true => self.writable_ec_container(request, now),
+                false if is_archive => self.writable_archive_container(request, now),
                 false => self.writable_container(request, now),
             };
             let container = match found {
@@ -220,7 +222,7 @@ impl Core {
         candidates
     }
 
-    fn drawbacks(&self, pipeline: &Pipeline, request: &BlockRequest) -> Drawbacks {
+    pub(super) fn drawbacks(&self, pipeline: &Pipeline, request: &BlockRequest) -> Drawbacks {
         let silent = self.silent_members(pipeline);
         Drawbacks {
             lacks_quorum: 2 * silent >= pipeline.members.len(),
@@ -235,7 +237,7 @@ impl Core {
 
     /// Handles a request that no open pipeline can serve: waits for a pipeline that is being
     /// created, or creates one.
-    fn request_pipeline(&mut self, request: &BlockRequest, now: Millis) -> Allocation {
+    pub(super) fn request_pipeline(&mut self, request: &BlockRequest, now: Millis) -> Allocation {
         let replication = request.replication;
         if replication == ReplicationConfig::DEFAULT && self.awaits_substitute(now) {
             return Allocation::Wait(format!("creating a {replication} pipeline"));

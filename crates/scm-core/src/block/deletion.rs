@@ -23,7 +23,6 @@ use super::DeletionStats;
 use super::reclaim::Reclaim;
 use crate::ledger::{Container, DeletedBlocks, Replica, ReplicaState, sequence};
 use crate::node::{Command, Node};
-use crate::recovery::is_protected;
 use crate::{Core, Millis, ReplicatedCall};
 
 /// The first layout version in which deletion transactions carry the sizes of their blocks
@@ -237,7 +236,9 @@ impl Core {
                 continue;
             }
             let id = ContainerId(transaction.container_id.max(0).cast_unsigned());
-            if self.ledger.kept.containers.contains(&id) || is_protected(&recovery, transaction) {
+            if self.ledger.kept.containers.contains(&id)
+                || self.is_protected(&recovery, transaction)
+            {
                 continue;
             }
             let container = self.ledger.container(id);

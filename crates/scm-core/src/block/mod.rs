@@ -1,6 +1,7 @@
 //! Block allocation for writers, id sequences, and block deletion.
 
 mod allocate;
+mod archive;
 mod deletion;
 mod ids;
 mod reclaim;

@@ -126,6 +126,21 @@ impl Core {
         true
     }
 
+    /// Proposes a container without checking or reserving space.
+    pub(crate) fn propose_unreserved_container(
+        &mut self,
+        pipeline: PipelineId,
+        owner: &str,
+        now: Millis,
+    ) {
+        if self.leader_term.is_some()
+            && let Some(id) = self.next_id(sequence::CONTAINER_ID)
+            && let Some(call) = self.container_call(id, pipeline, owner, now)
+        {
+            self.propose(call);
+        }
+    }
+
     /// Whether every member of the pipeline has free space for one more container.
     pub(crate) fn has_space_for_container(&self, pipeline: PipelineId, now: Millis) -> bool {
         let Some(record) = self.ledger.pipeline(pipeline) else { return false };

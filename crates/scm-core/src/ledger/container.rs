@@ -219,6 +219,11 @@ impl Container {
         }
     }
 
+    /// Whether the archive of an OM service owns it.
+    pub fn is_archive(&self) -> bool {
+        hdds_types::archive::service_of(&self.owner).is_some()
+    }
+
     /// Whether a datanode has ever had a replica. If so, a container without known replicas is
     /// missing, not empty. Zero counts of an open container prove nothing: they are as old as the
     /// last full report.

@@ -77,7 +77,7 @@ impl Core {
         let is_writable = open.filter_map(|id| self.ledger.pipeline(*id)).any(|pipeline| {
             let containers = self.ledger.open_containers(pipeline.id);
             let mut containers = containers.filter_map(|id| self.ledger.container(id));
-            containers.any(|container| self.takes_block(pipeline, container, size))
+            containers.any(|it| !it.is_archive() && self.takes_block(pipeline, it, size))
                 || pipeline.is_degraded() && self.has_space_for_container(pipeline.id, now)
         });
         (shortage.code == Status::FailedToFindNodesWithSpace && !is_writable)

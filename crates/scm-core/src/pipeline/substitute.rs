@@ -41,7 +41,7 @@ impl Core {
             return;
         }
         self.find_stragglers(now);
-        let members = self.choose_substitute();
+        let members = self.choose_substitute(THREE, |node| self.is_able(node));
         let ids: Vec<_> = members.iter().filter_map(|member| self.nodes.id(*member)).collect();
         let is_same = |it: &Pipeline| {
             it.members.len() == ids.len() && ids.iter().all(|id| it.members.contains(id))
@@ -60,6 +60,36 @@ impl Core {
             self.substitutes.extra.push(id);
             self.note(format!("creating pipeline {id}: every other has an unavailable datanode"));
         }
+    }
+
+    /// Proposes a pipeline on datanodes that may be full, for an archive. Returns whether one is being created.
+    pub(crate) fn ensure_pipeline_without_space(
+        &mut self,
+        replication: ReplicationConfig,
+        now: Millis,
+    ) -> bool {
+        let is_opening = |it: &Pipeline| {
+            (it.state, it.replication) == (PipelineState::Allocated, replication)
+                && !self.is_stalled(it, now)
+        };
+        if self.is_pipeline_coming(replication) || self.ledger.pipelines().any(is_opening) {
+            return true;
+        }
+        self.find_stragglers(now);
+        let members = self.choose_substitute(replication, |node| {
+            node.takes_work() && node.healthy_volumes() > 0 && node.healthy_log_volumes() > 0
+        });
+        let suffices = members.len() == replication.required_nodes()
+            || members.len() == degraded::MEMBERS
+                && self.rules.degraded_pipelines
+                && self.misses_datanodes(now);
+        if suffices {
+            let id = self.propose_pipeline(replication, &members, members.first().copied(), now);
+            self.note(format!(
+                "creating pipeline {id} on full datanodes, for the archive of an OM"
+            ));
+        }
+        suffices
     }
 
     /// Closes the substitutes that are no longer needed.
@@ -166,13 +196,17 @@ impl Core {
     }
 
     /// Chooses up to three datanodes with the fewest pipelines, in two racks if possible.
-    fn choose_substitute(&self) -> SmallVec<[NodeIndex; 3]> {
+    fn choose_substitute(
+        &self,
+        replication: ReplicationConfig,
+        is_able: impl Fn(&Node) -> bool,
+    ) -> SmallVec<[NodeIndex; 3]> {
         let mut candidates: Vec<_> = (self.nodes.iter())
-            .filter(|node| self.is_able(node) && !self.substitutes.stragglers.contains(&node.id))
+            .filter(|node| is_able(node) && !self.substitutes.stragglers.contains(&node.id))
             .map(|node| Candidate::new(node, self.ledger.carried_by(node.id).threes))
             .collect();
         candidates.sort_by_key(|candidate| candidate.load);
-        let (count, racks) = (THREE.required_nodes(), self.usable_racks());
+        let (count, racks) = (replication.required_nodes(), self.usable_racks());
         choose(candidates.iter(), Wanted { count, beside: &[], racks, strict: false, compared: 1 })
     }
 

@@ -13,7 +13,7 @@ use hdds_proto::recovery::{Describe, Hold};
 use hdds_types::container::UNKNOWN_OWNER;
 use hdds_types::{
     ContainerEvent, ContainerId, ContainerState, DatanodeId, Ec, EcCodec, PipelineState,
-    ReplicationConfig, ReplicationFactor, lost_ids,
+    ReplicationConfig, ReplicationFactor, archive, lost_ids,
 };
 use ozone_db::Batch;
 use prost::Message;
@@ -131,6 +131,11 @@ impl Ledger {
         Some((words.next()?.parse().ok()?, words.next()?.parse().ok()?))
     }
 
+    /// Whether these tables were ever restored, recovered or rebuilt.
+    pub fn has_lost_history(&self) -> bool {
+        self.lost_containers().is_some()
+    }
+
     /// Whether a container with this id belongs to a lost history.
     fn is_lost(&self, id: ContainerId) -> bool {
         self.lost_containers().is_some_and(|(first, _)| first <= id.0)
@@ -246,6 +251,22 @@ impl Core {
         self.adoption.unknown.keys().copied().filter(|id| self.ledger.container(*id).is_none())
     }
 
+    /// The unknown containers that are not erasure-coded, with their datanodes.
+    pub(super) fn unknown_replicated(
+        &self,
+    ) -> impl Iterator<Item = (ContainerId, impl Iterator<Item = DatanodeId>)> {
+        let unknown = self.unknown_ids().map(|id| (id, &self.adoption.unknown[&id]));
+        let replicated =
+            unknown.filter(|(_, replicas)| replicas.iter().all(|(_, index)| *index == 0));
+        replicated.map(|(id, replicas)| (id, replicas.iter().map(|(node, _)| *node)))
+    }
+
+    /// Whether datanodes have containers that no OM has examined yet, while this SCM has not skipped their ids.
+    pub(crate) fn may_reuse_container_ids(&self) -> bool {
+        self.unknown_ids()
+            .any(|id| !self.ledger.is_lost(id) && !self.adoption.unreferenced.contains_key(&id))
+    }
+
     /// How many reported containers the tables lack: those that keys may refer to, and those that no key does.
     pub fn unknown_containers(&self) -> (usize, usize) {
         let unreferenced =
@@ -283,7 +304,7 @@ impl Core {
         let Describe { owner, containers, adopts_unreferenced } = describe;
         let has_one_owner = *adopts_unreferenced
             && (self.ledger.containers_from(ContainerId(0)))
-                .all(|it| [owner, UNKNOWN_OWNER].contains(&&*it.owner));
+                .all(|it| it.is_archive() || [owner, UNKNOWN_OWNER].contains(&&*it.owner));
         let (mut calls, mut first_lost) = (Vec::new(), None::<u64>);
         for description in containers {
             let id = ContainerId(description.container);
@@ -294,7 +315,7 @@ impl Core {
             if let Some(gone) = self.ledger.container(id)
                 && *adopts_unreferenced
                 && stated.is_none()
-                && &*gone.owner == owner
+                && archive::service_of(&gone.owner).unwrap_or(&gone.owner) == owner
                 && self.ledger.may_be_deleted(gone)
             {
                 let hidden = ContainerInfoProto { suppressed: Some(true), ..gone.to_proto() };
@@ -302,6 +323,9 @@ impl Core {
                 continue;
             }
             let Some(indexes) = self.replica_indexes(id) else { continue };
+            if stated.is_none() && self.ledger.container(id).is_some_and(Container::is_archive) {
+                continue;
+            }
             let replication = match stated {
                 Some(stated) if fits(stated, indexes.iter().copied()) => stated,
                 None if has_one_owner => self.likely_replication(id, &indexes),

@@ -3,13 +3,15 @@
 //! | file | job |
 //! |---|---|
 //! | `epochs` | which history of an OM service may delete blocks, and the hold after a new one has begun |
-//! | `protection` | the blocks that backups need |
+//! | `protection` | the blocks that backups and the windows of archives need |
+//! | `archives` | where the archives of OM services are |
 //! | `adoption` | containers that SCM's own tables lack |
 //!
 //! The state is stored among the settings of services, which Java Ozone and earlier releases
 //! replicate without reading them.
 
 mod adoption;
+mod archives;
 mod epochs;
 mod protection;
 #[cfg(test)]
@@ -21,7 +23,6 @@ use prost::Message;
 
 pub(crate) use adoption::Adoption;
 pub(crate) use epochs::Announcements;
-pub(crate) use protection::is_protected;
 
 use crate::{Core, Ledger, Millis, ReplicatedCall, ScmError};
 
@@ -99,6 +100,7 @@ impl Core {
                 plan.protection = self.begin_backup(&mut state, begin, now)?;
             }
             Command::EndBackup(end) => self.end_backup(&mut state, end)?,
+            Command::Retain(retain) => self.retain(&mut state, retain, now)?,
             Command::Unprotect(drop) => protection::unprotect(&mut state, drop.protection)?,
         }
         if state != before {

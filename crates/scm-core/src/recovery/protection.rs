@@ -2,24 +2,27 @@
 //!
 //! A protection needs no list of blocks. It is added before the checkpoint of `om.db`, so every block of the backup is either
 //! live then or deleted by a later transaction; and it ends at the last local id that was allocated when the backup was complete.
+//! The window of an archive is a series of protections without such an end, which deletions renew.
 
 use hdds_proto::hdds::DeletedBlocksTransaction;
-use hdds_proto::recovery::{Backup, BeginBackup, EndBackup, Protection, State};
+use hdds_proto::recovery::{Backup, BeginBackup, Command, EndBackup, Protection, Retain, State};
+use hdds_types::ContainerId;
 
 use super::{RECORDS_MAX, rejected, service_mut};
-use crate::ledger::sequence;
+use crate::ledger::{Container, sequence};
 use crate::{Core, Millis, ScmError};
 
-pub fn is_protected(state: &State, transaction: &DeletedBlocksTransaction) -> bool {
-    let covering = state.protections.iter().filter(|it| transaction.tx_id > it.after_transaction);
-    let last = covering.map(|protection| protection.last_local_id).max();
-    last.is_some_and(|last| transaction.local_id.iter().any(|id| *id <= last))
-}
+/// A window is covered by about this many protections, so blocks stay for this fraction of it longer than they must.
+const PROTECTIONS_PER_WINDOW: u64 = 24;
+const WINDOW_STEP_MIN_MS: u64 = 2_000;
 
 pub(super) fn unprotect(state: &mut State, id: Option<u64>) -> Result<(), ScmError> {
     let Some(id) = id else {
         state.protections.clear();
-        state.services.iter_mut().for_each(|service| service.newest_backup = None);
+        state
+            .services
+            .iter_mut()
+            .for_each(|service| (service.newest_backup, service.window_ms) = (None, 0));
         return Ok(());
     };
     if id == 0 || id > state.last_protection {
@@ -30,6 +33,67 @@ pub(super) fn unprotect(state: &mut State, id: Option<u64>) -> Result<(), ScmErr
 }
 
 impl Core {
+    pub(crate) fn is_protected(
+        &self,
+        state: &State,
+        transaction: &DeletedBlocksTransaction,
+    ) -> bool {
+        let covering =
+            state.protections.iter().filter(|it| transaction.tx_id > it.after_transaction);
+        let last = covering.map(|protection| protection.last_local_id).max();
+        let container = ContainerId(transaction.container_id.cast_unsigned());
+        last.is_some_and(|last| transaction.local_id.iter().any(|id| *id <= last))
+            && !self.ledger.container(container).is_some_and(Container::is_archive)
+    }
+
+    /// The command that must precede a deletion, so that its blocks stay for the longest window of an archive.
+    pub fn window_renewal(&self, now: Millis) -> Option<Command> {
+        let state = self.ledger.recovery(now);
+        self.uncovered_window(&state, now).map(|_| Command::Retain(Retain::default()))
+    }
+
+    fn uncovered_window(&self, state: &State, now: Millis) -> Option<u64> {
+        let window_ms = state.services.iter().map(|service| service.window_ms).max()?;
+        let needed_until = self.ledger.wall(now).saturating_add(window_ms);
+        let is_covered =
+            state.protections.iter().any(|it| it.is_window && it.until_ms >= needed_until);
+        (window_ms > 0 && !is_covered).then_some(window_ms)
+    }
+
+    pub(super) fn retain(
+        &self,
+        state: &mut State,
+        retain: &Retain,
+        now: Millis,
+    ) -> Result<(), ScmError> {
+        if let Some(service) = &retain.service {
+            service_mut(state, service)?.window_ms = retain.window_ms;
+        }
+        if let Some(window_ms) = self.uncovered_window(state, now) {
+            let step_ms = (window_ms / PROTECTIONS_PER_WINDOW).max(WINDOW_STEP_MIN_MS);
+            let protection = self.new_protection(state, window_ms.saturating_add(step_ms), now);
+            state.protections.push(Protection { is_window: true, ..protection });
+        }
+        Ok(())
+    }
+
+    /// A protection of all blocks that are deleted from now on.
+    fn new_protection(&self, state: &mut State, duration_ms: u64, now: Millis) -> Protection {
+        // During a hold, the deletion queue may have blocks that the namespace refers to again, so
+        // the protection covers the whole queue.
+        let queued = self.ledger.deleted.last_id().filter(|_| state.holds.is_empty());
+        let since_ms = self.ledger.wall(now);
+        state.last_protection += 1;
+        Protection {
+            id: state.last_protection,
+            since_ms,
+            until_ms: since_ms.saturating_add(duration_ms),
+            after_transaction: queued.unwrap_or(0),
+            last_local_id: i64::MAX,
+            ..Protection::default()
+        }
+    }
+
     pub(super) fn begin_backup(
         &self,
         state: &mut State,
@@ -45,19 +109,8 @@ impl Core {
                 "{RECORDS_MAX} backups are protected already; see `ozone admin recovery status`"
             )));
         }
-        // During a hold, the deletion queue may have blocks that the namespace refers to again, so
-        // the protection covers the whole queue.
-        let queued = self.ledger.deleted.last_id().filter(|_| state.holds.is_empty());
-        let since_ms = self.ledger.wall(now);
-        state.last_protection += 1;
-        state.protections.push(Protection {
-            id: state.last_protection,
-            directory: begin.directory.clone(),
-            since_ms,
-            until_ms: since_ms.saturating_add(begin.protect_ms),
-            after_transaction: queued.unwrap_or(0),
-            last_local_id: i64::MAX,
-        });
+        let protection = self.new_protection(state, begin.protect_ms, now);
+        state.protections.push(Protection { directory: begin.directory.clone(), ..protection });
         Ok(Some(state.last_protection))
     }
 
@@ -89,7 +142,7 @@ impl Core {
         let Some(first) = state.protections.iter().map(|it| it.after_transaction).min() else {
             return (0, 0);
         };
-        let protected = self.ledger.deleted.after(first).filter(|it| is_protected(state, it));
+        let protected = self.ledger.deleted.after(first).filter(|it| self.is_protected(state, it));
         protected.fold((0, 0), |(blocks, bytes), transaction| {
             let size = transaction.total_block_replicated_size.unwrap_or(0);
             (blocks + transaction.local_id.len() as u64, size.saturating_add(bytes))

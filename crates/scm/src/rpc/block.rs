@@ -115,6 +115,7 @@ impl BlockProtocol {
                 response.allocate_scm_block_response = Some(Box::new(blocks));
             }
             Ok(Type::DeleteScmKeyBlocks) => {
+                super::recovery::renew_window(&self.0).await?;
                 let _shared = self.0.recovery.read().await;
                 // Java Ozone, earlier releases and fsck name no epoch.
                 if let Some(epoch) = decode::<Sender>(encoded)?.epoch {

@@ -1,4 +1,4 @@
-//! The methods on port 9860 that Java Ozone lacks: the transactions of the deleted block log, and recovery.
+//! The methods on port 9860 that Java Ozone lacks: the transactions of the deleted block log, recovery, and the location of archives.
 
 use std::sync::Arc;
 
@@ -7,6 +7,7 @@ use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
 use hdds_client::addresses::ScmPort;
 use hdds_client::scm::location::{METHOD, PENDING_DELETIONS};
+use hdds_proto::archive;
 use hdds_proto::container::{
     GetFailedDeletedBlocksTxnRequestProto, GetFailedDeletedBlocksTxnResponseProto,
 };
@@ -21,8 +22,7 @@ use crate::authorization;
 /// A page ends with the transaction that reaches this many blocks.
 const PAGE_BLOCKS_MAX: usize = 20_000;
 
-/// Wraps the container location protocol, and adds Ozonide's pending deletions and recovery
-/// methods.
+/// Wraps the container location protocol, and adds Ozonide's methods.
 pub struct WithOwnMethods(pub Arc<dyn Protocol>, pub Service);
 
 #[async_trait]
@@ -32,12 +32,12 @@ impl Protocol for WithOwnMethods {
     }
 
     fn methods(&self) -> &'static [&'static str] {
-        &[METHOD, PENDING_DELETIONS, RECOVERY]
+        &[METHOD, PENDING_DELETIONS, RECOVERY, archive::METHOD]
     }
 
     fn placement(&self, method: &str, request: &Bytes) -> Placement {
         match method {
-            PENDING_DELETIONS | RECOVERY => Placement::Task,
+            PENDING_DELETIONS | RECOVERY | archive::METHOD => Placement::Task,
             _ => self.0.placement(method, request),
         }
     }
@@ -52,6 +52,16 @@ impl Protocol for WithOwnMethods {
         if method == RECOVERY {
             let response = super::recovery::serve(service, &context, decode(request)?).await?;
             return Ok(response.encode_to_vec().into());
+        }
+        if method == archive::METHOD {
+            service.authorize(authorization::ARCHIVES, &context).await?;
+            service.require_leader(ScmPort::Client).await?;
+            let archive::Request { start } = decode(request)?;
+            return Ok(service
+                .shared
+                .read(|core| core.locate_archives(start))
+                .encode_to_vec()
+                .into());
         }
         if method != PENDING_DELETIONS {
             return location.call(context, method, request).await;

@@ -29,16 +29,31 @@ pub(super) async fn serve(
     // SCM waits, not the client, so that clients of earlier releases need not know of it.
     let started = Instant::now();
     while started.elapsed() < WAIT_MAX {
-        // Run the command in its own task, so that it completes even if the caller disconnects.
-        let done =
-            tokio::spawn(execute(service.clone(), context.user.to_string(), command.clone())).await;
-        match done.map_err(|error| RpcError::new(class::RETRY_HERE, error.to_string()))?? {
+        match execute_detached(service, &context.user, command.clone()).await? {
             Some(response) => return Ok(response),
             None => tokio::time::sleep(WAIT_INTERVAL).await,
         }
     }
     let message = "timed out observing whether the former Ozone Managers have stopped; retry";
     Err(RpcError::new("java.io.IOException", message.to_owned()))
+}
+
+/// Protects the blocks that are deleted next for the windows of archives, whichever client deletes them.
+pub(super) async fn renew_window(service: &Service) -> Result<(), RpcError> {
+    let Some(command) = service.shared.with(|core, now| core.window_renewal(now)) else {
+        return Ok(());
+    };
+    execute_detached(service, "scm", command).await.map(drop)
+}
+
+/// Runs a command in its own task, so that it completes even if the caller disconnects.
+async fn execute_detached(
+    service: &Service,
+    user: &str,
+    command: Command,
+) -> Result<Option<Response>, RpcError> {
+    let done = tokio::spawn(execute(service.clone(), user.to_owned(), command)).await;
+    done.map_err(|error| RpcError::new(class::RETRY_HERE, error.to_string()))?
 }
 
 /// `None` if the command must wait. It does that without the lock, which announcements need.

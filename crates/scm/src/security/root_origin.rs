@@ -46,7 +46,7 @@ impl RootOrigin {
         Ok(Self {
             is_first: own == first,
             stands_in: is_lowest && is_first_gone && (voters.len() == 1 || roots.is_empty()),
-            root_serial: if roots.is_empty() {
+            root_serial: if roots.is_empty() && !ledger.has_lost_history() {
                 FIRST_ROOT_SERIAL
             } else {
                 last_serial.saturating_sub(1)

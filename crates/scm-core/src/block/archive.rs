@@ -1,0 +1,66 @@
+//! Chooses the container for a block of an OM's archive.
+//!
+//! An archive has one open container, not one on every pipeline and disk. No block of a key is freed before its deletion is
+//! archived, so the archive gets containers and pipelines on full datanodes too. They keep a reserve for it.
+
+use hdds_proto::block::Status;
+use hdds_types::{ContainerId, PipelineId};
+
+use super::{Allocation, BlockRequest};
+use crate::ledger::Container;
+use crate::{Core, Millis};
+
+impl Core {
+    pub(super) fn writable_archive_container(
+        &mut self,
+        request: &BlockRequest,
+        now: Millis,
+    ) -> Result<(ContainerId, PipelineId), Allocation> {
+        if self.may_reuse_container_ids() {
+            return Err(Allocation::Wait("adopting containers".to_owned()));
+        }
+        let pipelines = self.best_archive_pipelines(request);
+        let fits = |container: &Container| {
+            *container.owner == request.owner
+                && container.used_bytes.saturating_add(request.size) <= self.rules.container_bytes
+                && !request.excluded_containers.contains(&container.id.0.cast_signed())
+        };
+        let open = pipelines.iter().flat_map(|pipeline| {
+            self.ledger.open_containers(*pipeline).map(move |id| (id, *pipeline))
+        });
+        if let Some(found) =
+            open.filter(|(id, _)| self.ledger.container(*id).is_some_and(fits)).max()
+        {
+            return Ok(found);
+        }
+        let Some(&pipeline) = self.rng.pick(&pipelines) else {
+            return Err(self.request_archive_pipeline(request, now));
+        };
+        if !pipelines.iter().any(|id| self.is_container_coming(*id, &request.owner)) {
+            self.propose_unreserved_container(pipeline, &request.owner, now);
+        }
+        Err(Allocation::Wait("creating a container".to_owned()))
+    }
+
+    /// The open pipelines with the fewest drawbacks; of those, the ones without a full member if there are any.
+    fn best_archive_pipelines(&self, request: &BlockRequest) -> Vec<PipelineId> {
+        let open = self.ledger.open_pipelines(request.replication).iter();
+        let ranked: Vec<_> = (open.filter_map(|id| self.ledger.pipeline(*id)))
+            .map(|it| ((self.drawbacks(it, request), self.has_full_member(it.id)), it.id))
+            .collect();
+        let best = ranked.iter().map(|(rank, _)| *rank).min();
+        ranked.into_iter().filter(|(rank, _)| Some(*rank) == best).map(|(_, id)| id).collect()
+    }
+
+    fn request_archive_pipeline(&mut self, request: &BlockRequest, now: Millis) -> Allocation {
+        match self.request_pipeline(request, now) {
+            Allocation::NoPipeline(error)
+                if error.code == Status::FailedToFindNodesWithSpace
+                    && self.ensure_pipeline_without_space(request.replication, now) =>
+            {
+                Allocation::Wait(format!("creating a {} pipeline", request.replication))
+            }
+            outcome => outcome,
+        }
+    }
+}
