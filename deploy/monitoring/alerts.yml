@@ -98,6 +98,16 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "The newest backup of {{ $labels.service }} is {{ $value | humanizeDuration }} old"}
+      - alert: ArchiveLagging
+        expr: archive_metrics_lag_seconds > 120
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The archive of {{ $labels.instance }} lacks the changes of the last {{ $value | humanizeDuration }}"}
+      - alert: ArchiveSuspended
+        expr: archive_metrics_suspended > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} frees blocks that its archive still refers to"}
       - alert: DeletionsOnHold
         expr: max(scm_recovery_metrics_deletion_holds and on(instance) scmha_metrics_scmha_leader_state == 1) > 0
         for: 1d

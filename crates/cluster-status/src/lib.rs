@@ -19,6 +19,7 @@ mod text;
 
 use futures_util::future::try_join;
 use ozone_config::Configuration;
+use ozone_http::diagnosis::ArchiveState;
 use serde::Serialize;
 
 pub use availability::Availability;
@@ -42,6 +43,8 @@ pub struct Report {
     pub members: Members,
     /// Datanodes and containers; `None` without a leading SCM.
     pub storage: Option<Storage>,
+    /// The leading OM's archive, or else the best of another member, with the size of all.
+    pub archive: Option<ArchiveState>,
     /// Those that have run since the Ozone Managers started.
     pub gateways: Vec<Gateway>,
     /// Running daemons whose HTTP port returned no diagnosis.
@@ -81,5 +84,17 @@ pub async fn report(
     let storage = storage.and_then(Result::ok);
     let datanodes = storage.as_ref().map(|it| it.datanodes.as_slice()).unwrap_or_default();
     let not_diagnosed = problems::Daemons::new(&members, datanodes).not_diagnosed();
-    Ok(Report { status, problems, members, storage, gateways, not_diagnosed })
+    let archive = archive_of(&members.ozone_managers);
+    Ok(Report { status, problems, members, storage, archive, gateways, not_diagnosed })
+}
+
+fn archive_of(members: &[Member]) -> Option<ArchiveState> {
+    let states =
+        members.iter().filter_map(|it| Some((it.role, it.findings.diagnosis.archive.as_ref()?)));
+    let best = states
+        .clone()
+        .min_by_key(|(role, it)| (*role != Role::Leader, !it.restorable, it.lag_seconds));
+    let mut archive = best?.1.clone();
+    archive.bytes = states.fold(0, |sum, (_, it)| it.bytes.saturating_add(sum));
+    Some(archive)
 }

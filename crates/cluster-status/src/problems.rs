@@ -1,5 +1,6 @@
 //! What is wrong, by the observations alone.
 
+mod archive;
 mod daemons;
 mod recovery;
 mod service;
@@ -100,6 +101,7 @@ pub(crate) fn of(members: &Members, storage: Option<&anyhow::Result<Storage>>) -
     problems.extend(of_service("om", "Ozone Manager", &members.ozone_managers, &daemons));
     problems.extend(of_service("scm", "SCM", &members.scms, &daemons));
     problems.extend(daemons.problems());
+    problems.extend(archive::of(&members.ozone_managers));
     problems.extend(recovery::of_ozone_managers(&members.ozone_managers));
     match storage {
         Some(Ok(storage)) => {

@@ -17,7 +17,7 @@ pub struct Recovery {
     pub newest_backup_age_seconds: Option<u64>,
     /// Backups whose blocks are kept.
     pub protected_backups: usize,
-    /// Deleted blocks that are kept for them, on all replicas.
+    /// Deleted blocks that are kept for them and for the window of an archive, on all replicas.
     pub protected_bytes: u64,
 }
 
@@ -34,7 +34,9 @@ fn cause(hold: &Hold) -> String {
         Some(epoch) if epoch.cause() == Cause::Recover => {
             format!("the OM service {} was recovered from a survivor", epoch.service)
         }
-        Some(epoch) => format!("the OM service {} was restored from a backup", epoch.service),
+        Some(epoch) => {
+            format!("the OM service {} was restored from a backup or its archive", epoch.service)
+        }
         None => "SCM was restored, recovered or rebuilt".to_owned(),
     }
 }
@@ -51,7 +53,7 @@ impl From<Response> for Recovery {
                 .collect(),
             on_hold: !state.holds.is_empty(),
             newest_backup_age_seconds: complete.map(|backup| seconds(backup.taken_ms)).max(),
-            protected_backups: state.protections.len(),
+            protected_backups: state.protections.iter().filter(|it| !it.is_window).count(),
             protected_bytes,
         }
     }

@@ -48,6 +48,14 @@ impl Display for Report {
         write!(f, "\nOzone Managers  {}", members(&self.members.ozone_managers))?;
         write!(f, "\nSCMs            {}", members(&self.members.scms))?;
         self.storage.iter().try_for_each(|storage| write!(f, "\n{storage}"))?;
+        if let Some(archive) = &self.archive {
+            let (lag, bytes) = (duration(archive.lag_seconds), HumanBytes(archive.bytes));
+            let state = if archive.restorable { "lag" } else { "no complete checkpoint for" };
+            write!(f, "\nArchive         {state} {lag}, {bytes} before replication")?;
+            if archive.window_seconds > 0 {
+                write!(f, ", window {}", duration(archive.window_seconds))?;
+            }
+        }
         let mut gateways = BTreeMap::<String, u64>::new();
         for gateway in &self.gateways {
             *gateways.entry(format!("{} {}", gateway.kind, upper(gateway.state))).or_default() += 1;
@@ -94,7 +102,8 @@ impl Display for Recovery {
             None => write!(f, "none")?,
         }
         match (self.protected_backups, HumanBytes(self.protected_bytes)) {
-            (0, _) => Ok(()),
+            (0, HumanBytes(0)) => Ok(()),
+            (0, bytes) => write!(f, "; the archive's window keeps {bytes} of deleted data"),
             (count, bytes) => write!(f, "; {count} protected, keeping {bytes} of deleted data"),
         }
     }

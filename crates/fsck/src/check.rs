@@ -124,6 +124,7 @@ impl<C: Cluster> Check<'_, C> {
         if let Some(service) = self.service.clone()
             && self.options.scope.volume.is_empty()
         {
+            self.report.is_archived = service.is_archived;
             let mut queued = FxHashSet::default();
             let mut pending = |(container, local_id)| {
                 let blocks = references.containers.entry(container).or_default();
@@ -138,6 +139,7 @@ impl<C: Cluster> Check<'_, C> {
                 summary.unreferenced_checked = true;
                 let mut sort = |id, owner: &str| match owner == service.id {
                     true => drop(owned.insert(id)),
+                    false if hdds_types::archive::service_of(owner).is_some() => {}
                     false => summary.foreign_containers += 1,
                 };
                 self.cluster.containers(&mut sort).await?;
@@ -422,6 +424,11 @@ impl<C: Cluster> Check<'_, C> {
             let problem =
                 "nothing was reclaimed: deletions are on hold until `ozone admin recovery release`";
             return self.problem(problem.to_owned());
+        }
+        if service.lacks_checkpoint {
+            return self.problem(
+                "nothing was reclaimed: the archive has no complete checkpoint yet".to_owned(),
+            );
         }
         let expiry = Duration::from_millis(service.open_key_expiry_ms);
         let is_old = |block: &&mut Unreferenced| {

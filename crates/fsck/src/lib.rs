@@ -10,6 +10,7 @@
 //!
 //! `check` has the passes and `verdict` the rules for one block; `remote` is the cluster over the network.
 
+mod archive;
 mod check;
 mod cluster;
 mod disks;
@@ -29,6 +30,7 @@ use ozone_client::{ClientError, OzoneClient};
 use ozone_config::Configuration;
 use thiserror::Error;
 
+pub use archive::ask_archive;
 pub use om_proto::fsck::Scope;
 pub use release::{Released, epoch};
 pub use report::{Outcome, Report};
@@ -102,6 +104,9 @@ pub fn check<'a>(
         let mut report =
             check::run(&remote::Remote::new(client, scm, conf, None)?, options, progress).await?;
         disks::check(client, &mut report).await;
+        if report.is_archived {
+            archive::check(client.om(), &mut report).await;
+        }
         Ok(report)
     })
 }

@@ -101,6 +101,8 @@ pub(crate) async fn run(om: &OmClient, scm: &ScmClient) -> Result<Released, Fsck
     for batch in kept.chunks(BATCH) {
         send(Command::Cancel(Cancel { transactions: batch.to_vec() })).await?;
     }
+    // With this call, the OM describes the containers of archives that were reported meanwhile.
+    epoch(om, false).await?;
     let configs = comparison.configs.into_iter();
     let configs: Vec<_> =
         configs.map(|(container, replication)| Description { container, replication }).collect();

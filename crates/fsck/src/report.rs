@@ -42,6 +42,9 @@ pub struct Report {
     /// The block volumes in the scope.
     #[serde(skip)]
     pub(crate) disks: Vec<crate::disks::DiskPath>,
+    /// Whether there is an archive to check.
+    #[serde(skip)]
+    pub(crate) is_archived: bool,
 }
 
 impl Report {

@@ -146,6 +146,12 @@ pub struct ServiceInfo {
     /// on the datanodes.
     #[prost(bool, tag = "5")]
     pub is_on_hold: bool,
+    /// The leader archives its database.
+    #[prost(bool, tag = "6")]
+    pub is_archived: bool,
+    /// Its archive has no complete checkpoint, and an older state may refer to other blocks.
+    #[prost(bool, tag = "7")]
+    pub lacks_checkpoint: bool,
 }
 
 /// A key, or something else that refers to blocks.

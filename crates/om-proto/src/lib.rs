@@ -2,6 +2,7 @@
 #![allow(clippy::all, clippy::pedantic, missing_docs, non_camel_case_types)]
 
 pub mod abort;
+pub mod archive;
 pub mod conversion;
 pub mod disks;
 pub mod extended;

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
 use om_proto::recovery::{self, EpochRequest, EpochResponse};
 use om_proto::{
-    CompactRequest, CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragResponse, fsck,
+    CompactRequest, CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragResponse,
+    archive, fsck,
 };
 use prost::Message;
 
@@ -44,11 +45,8 @@ impl OmAdminProtocol {
     ) -> Result<EpochResponse, RpcError> {
         let Context { raft, history, settings, .. } = &self.context;
         // A backup asks for the epoch, and needs an administrator only in a secure cluster.
-        if (request.releases || self.access.secured.is_some())
-            && let Err(denied) = self.access.check_admin(call, "back up or recover the cluster")
-        {
-            let message = denied.message.unwrap_or_default();
-            return Err(RpcError::new(hadoop_rpc::class::ACCESS_CONTROL, message));
+        if request.releases || self.access.secured.is_some() {
+            self.access.check_admin(call, "back up or recover the cluster").map_err(denied)?;
         }
         raft.check_leader()?;
         let failed = |error: anyhow::Error| RpcError::io(format!("{error:#}"));
@@ -56,6 +54,10 @@ impl OmAdminProtocol {
             history.release_locally().await.map_err(failed)?;
         }
         let is_on_hold = history.announce_now().await.map_err(|it| failed(it.into()))?.is_on_hold;
+        // A release follows, which gives the containers without an owner to this service.
+        if is_on_hold && !history.is_read_only {
+            self.context.archive.blocks.describe_containers().await.map_err(failed)?;
+        }
         let epoch = history.epoch().map_err(|it| failed(it.into()))?;
         Ok(EpochResponse {
             epoch,
@@ -76,12 +78,13 @@ impl Protocol for OmAdminProtocol {
             "triggerSnapshotDefrag",
             fsck::METHOD,
             recovery::METHOD,
+            archive::METHOD,
         ]
     }
 
     fn placement(&self, method: &str, _: &Bytes) -> Placement {
         match method {
-            fsck::METHOD | recovery::METHOD => Placement::Task,
+            fsck::METHOD | recovery::METHOD | archive::METHOD => Placement::Task,
             _ => Placement::Connection,
         }
     }
@@ -107,6 +110,11 @@ impl Protocol for OmAdminProtocol {
             }
             fsck::METHOD => encode(&self.scans.serve(&context, parse(request)?).await?),
             recovery::METHOD => encode(&self.epoch(&context, parse(request)?).await?),
+            archive::METHOD => {
+                self.access.check_known_admin(&context, "manage the archive").map_err(denied)?;
+                self.context.raft.check_leader()?;
+                encode(&self.context.archive.serve(parse(request)?).await)
+            }
             "compactDB" => {
                 let CompactRequest { column_family } = parse(request)?;
                 let error_msg = match self.access.check_admin(&context, "compact om.db") {
@@ -136,6 +144,10 @@ impl Protocol for OmInterServiceProtocol {
     async fn call(&self, _: CallContext, _: &str, request: Bytes) -> Result<Bytes, RpcError> {
         Ok(encode(&self.0.add_member(parse(request)?).await?))
     }
+}
+
+fn denied(error: om_core::OmError) -> RpcError {
+    RpcError::new(hadoop_rpc::class::ACCESS_CONTROL, error.message.unwrap_or_default())
 }
 
 fn parse<M: Message + Default>(bytes: Bytes) -> Result<M, RpcError> {

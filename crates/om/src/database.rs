@@ -9,6 +9,8 @@ use ozone_daemon::exchange;
 use ozone_db::DbError;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 
+use crate::archive::Recording;
+
 /// Returns the path of `om.db` in an OM's database directory.
 pub(crate) fn path(directory: &Path) -> PathBuf {
     directory.join("om.db")
@@ -34,7 +36,15 @@ pub(crate) fn recover(directory: &Path) -> anyhow::Result<()> {
 }
 
 /// Opens `om.db` for reading and writing, behind a table cache.
-pub(crate) fn open(directory: &Path) -> Result<TableCache, DbError> {
+pub(crate) fn open(directory: &Path, recording: Option<&Recording>) -> Result<TableCache, DbError> {
+    let mut store = open_store(directory)?;
+    recording.map(|it| it.attach(&mut store)).transpose()?;
+    parts::import(&store)?;
+    Ok(TableCache::new(Arc::new(store)))
+}
+
+/// Opens `om.db` for reading and writing, and changes no row.
+pub(crate) fn open_store(directory: &Path) -> Result<RocksStore, DbError> {
     let settings = RocksSettings {
         progress: Some((tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY)),
         often_absent: const {
@@ -49,7 +59,5 @@ pub(crate) fn open(directory: &Path) -> Result<TableCache, DbError> {
         ..RocksSettings::default()
     };
     let names = [&tables::ALL[..], &usage::TABLES].concat();
-    let store = RocksStore::open(&path(directory), &names, &settings)?;
-    parts::import(&store)?;
-    Ok(TableCache::new(Arc::new(store)))
+    RocksStore::open(&path(directory), &names, &settings)
 }

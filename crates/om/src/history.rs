@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use hdds_client::addresses::{self, ScmPort};
 use hdds_client::scm::{ScmClient, ScmClientSettings, ScmError};
-use hdds_proto::recovery::{Cause, Command, Epoch, METHOD, Request, Response, Standing};
+use hdds_proto::recovery::{Cause, Command, Epoch, METHOD, Request, Response, Retain, Standing};
 use om_core::epoch;
 use ozone_config::Configuration;
 use ozone_daemon::{durable, removed};
@@ -43,6 +43,8 @@ pub(crate) struct Announced {
     pub is_on_hold: bool,
     /// The last log index of the newest backup, if one was ever begun.
     pub backup_index: Option<u64>,
+    /// For how long SCM keeps deleted blocks for this service's archive.
+    window_ms: u64,
     /// Containers whose replication config SCM needs.
     pub undescribed: Vec<u64>,
     /// When SCM was last found to lack the recovery method.
@@ -104,6 +106,29 @@ impl History {
         known.map_or(epoch.number != 0, |it| it.is_on_hold)
     }
 
+    /// Whether SCM's last response was that this epoch is the current one, without a hold. Does no I/O.
+    pub fn is_confirmed(&self) -> bool {
+        self.announced.lock().as_ref().is_some_and(|it| !it.is_on_hold)
+    }
+
+    /// Tells SCM the window of the archive, if its last response had another. A trial restore, which is on hold, must not shorten it.
+    pub async fn state_window(&self) -> Result<(), Stopped> {
+        let window_ms = self.settings.archive.window_ms();
+        let is_stale =
+            self.announced.lock().as_ref().map_or(window_ms > 0 && !self.is_read_only, |it| {
+                it.unsupported.is_none()
+                    && (it.window_ms < window_ms || it.window_ms > window_ms && !it.is_on_hold)
+            });
+        if is_stale {
+            self.send(Command::Retain(Retain {
+                service: Some(self.settings.service.clone()),
+                window_ms,
+            }))
+            .await?;
+        }
+        Ok(())
+    }
+
     /// Whether SCM's last response listed containers that need a description.
     pub fn has_undescribed_containers(&self) -> bool {
         self.announced.lock().as_ref().is_some_and(|it| !it.undescribed.is_empty())
@@ -150,6 +175,8 @@ impl History {
                 let service = response.state.service(&epoch.service);
                 announced.backup_index =
                     service.and_then(|it| Some(it.newest_backup.as_ref()?.om_index));
+                announced.window_ms =
+                    response.state.service(&self.settings.service).map_or(0, |it| it.window_ms);
                 announced.is_on_hold = response.standing() != Standing::Current;
                 if response.standing() == Standing::Superseded {
                     self.stop_superseded(&epoch).await;
@@ -229,7 +256,9 @@ impl History {
     pub async fn watch(self: Arc<Self>, raft: Arc<RaftHandle>, stop: CancellationToken) {
         let watching = async {
             loop {
-                let is_answered = raft.check_leader().is_ok() && self.announce().await.is_ok();
+                let is_answered = raft.check_leader().is_ok()
+                    && self.announce().await.is_ok()
+                    && self.state_window().await.is_ok();
                 let interval = if is_answered { ANNOUNCE_INTERVAL } else { RETRY_INTERVAL };
                 tokio::time::sleep(interval).await;
             }

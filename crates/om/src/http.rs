@@ -33,6 +33,8 @@ pub(crate) fn serve(
     crate::metrics::register(&registry, &service.context(), service.audit.clone());
     let buffer = Arc::clone(&service.tables.buffer);
     registry.register(move |records| buffer.collect(records));
+    let archive = service.archive.clone();
+    registry.register(move |records| archive.collect(records));
     let suspension = service.raft.suspension.clone();
     registry.register(move |records| suspension.collect(records));
     registry.register(rpc.source("OzoneManagerService"));
@@ -65,7 +67,7 @@ fn diagnosis(service: &Service) -> Router {
     let (metrics, history) = (service.metrics.clone(), service.history.clone());
     let (scm, scm_blocks) = (service.scm.clone(), service.scm_blocks.clone());
     let (cluster_id, access) = (service.cluster_id.clone(), service.access.clone());
-    let member = service.raft.clone();
+    let (member, archive) = (service.raft.clone(), service.archive.clone());
     diagnosis::routes(move || {
         let mut findings = metrics.conversions.findings();
         if member.accepts_writes() {
@@ -85,12 +87,12 @@ fn diagnosis(service: &Service) -> Router {
         let tls = access.secured.as_ref().and_then(|secured| secured.security.tls());
         let invalid = tls.and_then(|tls| certificate::why_invalid(&tls.own_chain(), now_ms()));
         findings.extend(invalid.map(|why| Finding::new(Kind::CertificateInvalid, "").because(why)));
-        let cluster_id = Some(cluster_id.clone());
+        let (cluster_id, archive) = (Some(cluster_id.clone()), archive.state());
         let (readiness, raft, checks) = (readiness(), raft.clone(), checks.clone());
         async move {
             let mut seen = Observation::new(&readiness.await, checks);
             seen.findings.extend(findings);
-            seen.cluster_id = cluster_id;
+            (seen.cluster_id, seen.archive) = (cluster_id, archive);
             for follower in raft.silent_followers().await {
                 seen.unreachable(follower.id, follower.silence);
             }

@@ -148,7 +148,7 @@ fn complete(settings: &Settings, cluster_id: String) -> anyhow::Result<()> {
 }
 
 /// The layout that an upgrade left in the database.
-fn upgraded_to(database: &Path) -> anyhow::Result<Option<u32>> {
+pub(crate) fn upgraded_to(database: &Path) -> anyhow::Result<Option<u32>> {
     if !database.join("CURRENT").exists() {
         return Ok(None);
     }

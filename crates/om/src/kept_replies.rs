@@ -17,6 +17,7 @@ use prost::Message;
 
 /// `metaTable`, whose values are strings for the Java OM: hence base64.
 const TABLE: &str = "metaTable";
+const PREFIX: &str = "#REPLIES/";
 /// The number of flushes whose replies are kept, which covers some seconds under load.
 const SLOTS: u64 = 128;
 /// The largest reply that is persisted. Replies to commits, renames and deletions are short, and
@@ -137,7 +138,12 @@ impl KeptReplies {
 }
 
 fn key(number: u64) -> String {
-    format!("#REPLIES/{:03}", number % SLOTS)
+    format!("{PREFIX}{:03}", number % SLOTS)
+}
+
+/// Whether a row has replies.
+pub fn is_row(table: &str, key: &[u8]) -> bool {
+    table == TABLE && key.starts_with(PREFIX.as_bytes())
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@
 mod abort;
 mod admin;
 mod allocator;
+mod archive;
 mod audit;
 mod balance;
 mod blocks;

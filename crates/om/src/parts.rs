@@ -18,6 +18,7 @@ use ozone_daemon::audit::AuditLog;
 use ozone_http::{Ports, digests};
 
 use crate::allocator::BlockAllocator;
+use crate::archive::Archive;
 use crate::encryption::KeyProvider;
 use crate::ha::change::Membership;
 use crate::history::History;
@@ -61,6 +62,7 @@ pub(crate) struct Service {
     pub cluster_id: String,
     pub metrics: Arc<OmMetrics>,
     pub history: Arc<History>,
+    pub archive: Arc<Archive>,
     pub audit: Option<Arc<AuditLog>>,
     pub gateways: crate::gateways::GatewayRegistry,
 }
@@ -91,6 +93,7 @@ impl Service {
         scm.expect_cluster(opened.cluster_id);
         let (entries_max, ttl) = (settings.location_cache_entries, settings.location_cache_ttl);
         let locations = Arc::new(Locations::new(scm.clone(), entries_max, ttl));
+        let archive = Arc::new(Archive::new(conf, opened, tables.clone(), scm.clone())?);
         Ok(Self {
             preparer: Arc::new(Preparer {
                 settings: settings.clone(),
@@ -114,7 +117,9 @@ impl Service {
                 tables: tables.clone(),
                 metrics: metrics.clone(),
                 history: opened.history.clone(),
+                archive: archive.clone(),
             })),
+            archive,
             service_list: opened.service_list(conf)?,
             locations,
             conversions_changed: Arc::default(),
@@ -146,6 +151,7 @@ impl Service {
             tables: self.tables.clone(),
             metrics: self.metrics.clone(),
             history: self.history.clone(),
+            archive: self.archive.clone(),
         }
     }
 }

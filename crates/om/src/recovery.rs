@@ -1,4 +1,4 @@
-//! Offline recovery of an Ozone Manager: from a backup, as the lone survivor, or from the other members.
+//! Offline recovery of an Ozone Manager: from a backup or the archive, as the lone survivor, or from the other members.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -7,15 +7,17 @@ use anyhow::{Context, ensure};
 use hdds_proto::recovery::{Cause, Epoch};
 use hdds_types::lost_ids;
 use multiraft::{Committed, StateMachine, TermIndex};
+pub use om_archive::Progress;
 use om_core::epoch;
 use om_core::{Agreed, Applied, deletion, tables};
 use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
 use ozone_daemon::recovery::{Backup, Repair, require_stopped};
 use ozone_daemon::{diverged, durable, properties, removed};
-use ozone_db::{Batch, Durability};
+use ozone_db::{Batch, Durability, Range, Store};
 use ozone_http::PageClient;
 
+pub use crate::archive::fetch::{ArchiveQuery, Archived};
 use crate::ha::Member;
 use crate::ha::install::ORIGIN;
 use crate::ids::now_ms;
@@ -43,58 +45,148 @@ pub fn restore(
     inspection: bool,
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<()> {
-    let settings = &Settings::read(conf)?;
+    let source = Source {
+        name: "backup",
+        description: vec![backup.description()],
+        cluster_id: &backup.cluster_id,
+        service: backup.om_service.as_deref(),
+        layout: backup.layout_version("om/current/VERSION")?,
+        index: &|| Ok(database::applied(linked(backup)?.path())?.map_or(0, |at| at.index)),
+        place: &|name, target| backup.copy(name, target),
+    };
+    install(&Settings::read(conf)?, &source, inspection, repair)
+}
+
+/// As [`restore`], with a state from the archive.
+///
+/// # Errors
+/// See [`restore`].
+pub fn restore_archived(
+    conf: &Configuration,
+    archived: Archived,
+    inspection: bool,
+    repair: &mut Repair<'_>,
+) -> anyhow::Result<()> {
+    let fetched = &archived.fetched;
+    // The service may have been finalized after the checkpoint.
+    let finalized = init::upgraded_to(&database::path(&fetched.directory))?;
+    let source = Source {
+        name: "archived state",
+        description: archived.description(),
+        cluster_id: &fetched.cluster_id,
+        service: Some(&fetched.writer.service),
+        layout: finalized.max(Some(fetched.layout_version)),
+        index: &|| Ok(fetched.end.index),
+        place: &|name, target| {
+            let path = fetched.directory.join(name);
+            if path.try_exists()? {
+                durable::rename(&path, target)?;
+            }
+            Ok(())
+        },
+    };
+    install(&Settings::read(conf)?, &source, inspection, repair)?;
+    archived.remove()
+}
+
+/// A state to restore.
+struct Source<'a> {
+    name: &'a str,
+    description: Vec<String>,
+    cluster_id: &'a str,
+    service: Option<&'a str>,
+    layout: Option<u32>,
+    /// Returns its last log index.
+    index: &'a dyn Fn() -> anyhow::Result<u64>,
+    /// Puts its directory of this name, if it has one, at the path.
+    place: &'a dyn Fn(&str, &Path) -> anyhow::Result<()>,
+}
+
+fn install(
+    settings: &Settings,
+    source: &Source<'_>,
+    inspection: bool,
+    repair: &mut Repair<'_>,
+) -> anyhow::Result<()> {
     let (own, directory) = (voter(settings)?, &settings.directory);
+    let Source { name, cluster_id, layout, .. } = *source;
     require_stopped(settings.members.iter().map(named))?;
     let version = init::version_path(directory);
     let cluster = properties::read_torn(&version)?.and_then(|mut pairs| pairs.remove("clusterID"));
-    if let Some(cluster) = cluster.filter(|cluster| *cluster != backup.cluster_id) {
-        anyhow::bail!(
-            "{} belongs to the cluster {cluster}, the backup to {}. Nothing was changed",
-            version.display(),
-            backup.cluster_id
+    if let Some(cluster) = cluster.filter(|cluster| cluster != cluster_id) {
+        ensure!(
+            is_unused(directory),
+            "{} belongs to the cluster {cluster}, the {name} to {cluster_id}. Nothing was changed",
+            version.display()
         );
     }
-    let layout = backup.layout_version("om/current/VERSION")?;
     ensure!(
         layout.is_none_or(|layout| layout <= init::LAYOUT_VERSION),
-        "the backup was written by a newer release. Nothing was changed"
+        "the {name} was written by a newer release. Nothing was changed"
     );
-    repair.note(&backup.description());
+    source.description.iter().for_each(|line| repair.note(line));
     // A corrupt database is a reason to restore.
     if let Ok(Some(replaced)) = database::applied(directory) {
-        let links = linked(backup)?;
-        let restored = database::applied(links.path())?.map_or(0, |at| at.index);
         repair.note(&format!(
-            "The database here is at log entry {}, the backup at {restored}",
-            replaced.index
+            "The database here is at log entry {}, the {name} at {}",
+            replaced.index,
+            (source.index)()?
         ));
     }
     repair.atomically(directory, "om", |repair| {
         state(settings).iter().chain([&version]).try_for_each(|path| repair.set_aside(path))?;
         let what = format!("Restoring {}", database::path(directory).display());
         repair.step(&what, || {
-            backup.copy("om.db", &database::path(directory))?;
-            backup.copy(SNAPSHOTS, &directory.join(SNAPSHOTS))?;
-            let service = backup.om_service.as_deref().unwrap_or(&settings.service);
+            (source.place)("om.db", &database::path(directory))?;
+            (source.place)(SNAPSHOTS, &directory.join(SNAPSHOTS))?;
             let cause = if inspection { Cause::Inspection } else { Cause::Restore };
-            let applied = begin_epoch(directory, service, cause)?;
-            init::write_restored(settings, &backup.cluster_id, layout)?;
+            let applied =
+                begin_epoch(directory, source.service.unwrap_or(&settings.service), cause)?;
+            init::write_restored(settings, cluster_id, layout)?;
             force_sole_member(settings, own, applied)
         })
     })?;
     if inspection {
-        repair.note(
-            "Start the Ozone Manager. It serves the backup read-only, and changes nothing in SCM.",
-        );
+        repair.note(&format!(
+            "Start the Ozone Manager. It serves the {name} read-only, and changes nothing in SCM."
+        ));
         return Ok(());
     }
     repair.note(&format!(
-        "Writes after the backup are lost. Access keys and permissions that were revoked since are valid again: revoke them \
+        "Writes after the {name} are lost. Access keys and permissions that were revoked since are valid again: revoke them \
          once more. {}, and run `ozone admin fsck` for the keys whose blocks were deleted since. {HOLD}",
         next_steps(settings)
     ));
     Ok(())
+}
+
+/// Whether there is no database, or one of a new service without a bucket, as a start on an empty disk creates it.
+fn is_unused(directory: &Path) -> bool {
+    let (path, mut has_bucket) = (database::path(directory), false);
+    let mut is_new = || {
+        let store = database::look(&path)?;
+        store.visit(tables::BUCKET.def.name, Range::ALL, &mut |_, _| {
+            has_bucket = true;
+            ControlFlow::Break(())
+        })?;
+        anyhow::Ok(!has_bucket && epoch::read(&store, "")?.number == 0)
+    };
+    !path.exists() || is_new().unwrap_or(false)
+}
+
+/// Whether this Ozone Manager has a namespace, which a rebuild leaves alone. The result of an interrupted repair is none.
+///
+/// # Errors
+/// The configuration is malformed, or names no Ozone Manager on this machine.
+pub fn has_namespace(conf: &Configuration) -> anyhow::Result<bool> {
+    let directory = &Settings::read(conf)?.directory;
+    Ok(ozone_daemon::recovery::check(directory, "om").is_ok() && !is_unused(directory))
+}
+
+/// # Errors
+/// A member of this Ozone Manager's service is running.
+pub fn require_all_stopped(conf: &Configuration) -> anyhow::Result<()> {
+    require_stopped(Settings::read(conf)?.members.iter().map(named))
 }
 
 /// Makes this Ozone Manager, the last one with a state, the only member of its service.
@@ -256,7 +348,7 @@ fn state(settings: &Settings) -> Vec<PathBuf> {
 
 /// Moves the log index beyond any that the service has used, and names the new epoch after it.
 fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<TermIndex> {
-    let cache = database::open(directory)?;
+    let cache = database::open(directory, None)?;
     let (store, now) = (&**cache.store(), now_ms());
     let at = Applied::in_store(store)?.context("om.db has no transaction info")?;
     let at = Applied {

@@ -75,11 +75,10 @@ impl ReferenceScans {
         call: &CallContext,
         request: ScanRequest,
     ) -> Result<ScanResponse, RpcError> {
-        let (raft, rules) = (&self.context.raft, self.context.settings.current_rules());
-        let knows_users = rules.acls_enforced || self.access.secured.is_some();
-        if knows_users && !rules.is_admin(&self.access.caller(&call.user)) {
-            let message = "PERMISSION_DENIED Only Ozone admins are allowed to run fsck";
-            return Ok(ended(ScanState::Failed, message));
+        let raft = &self.context.raft;
+        if let Err(denied) = self.access.check_known_admin(call, "run fsck") {
+            let message = format!("PERMISSION_DENIED {}", denied.message.unwrap_or_default());
+            return Ok(ended(ScanState::Failed, &message));
         }
         let Some(id) = request.scan else {
             raft.check_leader()?;
@@ -144,6 +143,8 @@ fn spawn(
         open_key_expiry_ms: settings.open_key_expiry.as_millis().try_into().unwrap_or(u64::MAX),
         epoch: context.history.epoch()?.number,
         is_on_hold: context.history.is_on_hold(),
+        is_archived: context.archive.is_enabled(),
+        lacks_checkpoint: context.archive.lacks_checkpoint(),
     };
     // Read reserved blocks before the checkpoint: they move into the key tables, never back, so
     // none is missed.

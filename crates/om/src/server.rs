@@ -15,7 +15,7 @@ use ozone_config::Configuration;
 use ozone_http::{HttpServer, PageClient, Ports, digests};
 use ozone_transport::{Credentials, Dialer, Peers};
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::admin::{self, OmAdminProtocol, OmInterServiceProtocol};
 use crate::grpc::GrpcServer;
@@ -63,6 +63,8 @@ pub struct Om {
     http: HttpServer,
     stop: CancellationToken,
     background: Vec<JoinHandle<()>>,
+    /// Stops after the last write.
+    archiving: (DropGuard, JoinHandle<()>),
 }
 
 impl Om {
@@ -141,7 +143,12 @@ impl Om {
                     .push(tokio::spawn(empty::rejoin(service.membership.clone(), stop.clone())));
             }
         }
-        Ok(Self { service, machine: storage.machine, rpc, grpc, http, stop, background })
+        let stop_archive = CancellationToken::new();
+        let archiving = (
+            stop_archive.clone().drop_guard(),
+            tokio::spawn(service.archive.clone().run(stop_archive)),
+        );
+        Ok(Self { service, machine: storage.machine, rpc, grpc, http, stop, background, archiving })
     }
 
     /// Ends when this Ozone Manager was removed from its service, or its epoch was superseded: shut it down then.
@@ -188,6 +195,8 @@ impl Om {
             }
         }
         self.service.raft.server.shutdown().await;
+        drop(self.archiving.0);
+        self.archiving.1.await?;
         let tables = self.service.tables.clone();
         let (buffer, tables) = (tables.buffer.clone(), tables.current.get());
         let stop = move || buffer.stop().and_then(|()| om_core::parts::export(&**tables.store()));
@@ -216,7 +225,7 @@ async fn initialize(
     init::read_version(settings)?.with_context(|| {
         format!(
             "{} is not initialized; run `ozone om --init` in a new cluster. If the directory was lost, see docs/recovery.md \
-             for `ozone repair restore` and for replacing a member",
+             for `ozone repair rebuild`, `ozone repair restore` and for replacing a member",
             settings.directory.display()
         )
     })
@@ -345,7 +354,12 @@ fn spawn_member_services(service: &Service, stop: &CancellationToken) -> Vec<Joi
     let Service { membership, tables, raft, .. } = service;
     let mut tasks = vec![
         tokio::spawn(feature_level::watch(membership.clone(), stop.clone())),
-        tokio::spawn(agreement::watch(membership.clone(), tables.clone(), stop.clone())),
+        tokio::spawn(agreement::watch(
+            membership.clone(),
+            tables.clone(),
+            service.archive.clone(),
+            stop.clone(),
+        )),
         tokio::spawn(raft.clone().give_way_without_disk(tables.current.clone(), stop.clone())),
     ];
     if let Some(provider) = service.preparer.key_provider.clone() {

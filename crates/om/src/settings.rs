@@ -17,6 +17,7 @@ use ozone_daemon::directories::{Component, metadata_directory, ratis_directory};
 use ozone_http::suspension::Suspension;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
+use crate::archive::ArchiveSettings;
 use crate::encryption;
 use crate::grpc::GrpcSettings;
 use crate::ha::{self, Member, Tuning};
@@ -99,6 +100,8 @@ pub struct Settings {
     pub snapshot_deleting_interval: Duration,
     /// The settings of snapshot diff jobs.
     pub(crate) snapshot_diff: DiffSettings,
+    /// `ozonide.om.archive.*`.
+    pub(crate) archive: ArchiveSettings,
     /// When checkpoints of the trash are made and deleted; `None` where there is no trash.
     pub trash: Option<Schedule>,
 }
@@ -149,6 +152,8 @@ impl Settings {
         };
         let seconds =
             |key: &str, default: u64, unit| conf.duration(key, Duration::from_secs(default), unit);
+        let rules = rules(conf, encryption.address.is_some())?;
+        let archive = ArchiveSettings::read(conf, rules.agreed.default_replication)?;
         Ok(Self {
             rpc,
             members,
@@ -180,7 +185,7 @@ impl Settings {
             ratis_directory,
             directory_mode: ozone_daemon::permissions::mode(conf, "ozone.om.db.dirs.permissions")?,
             raft: Tuning::read(conf)?,
-            rules: rules(conf, encryption.address.is_some())?,
+            rules,
             encryption,
             location_cache_entries: conf
                 .integer("ozone.om.container.location.cache.size", 100_000)?,
@@ -239,6 +244,7 @@ impl Settings {
             )?
             .max(Duration::from_millis(100)),
             snapshot_diff: DiffSettings::read(conf)?,
+            archive,
             trash: Schedule::read(conf)?,
             service,
             node,

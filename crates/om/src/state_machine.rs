@@ -127,6 +127,11 @@ impl OmStateMachine {
             path: crate::snapshots::FOLDER.to_owned(),
             message: format!("{error:#}"),
         })?;
+        if let Some(recording) = &self.installer.recording
+            && matches!(effect, CheckpointEffect::Create { .. } | CheckpointEffect::Edit(_))
+        {
+            recording.recorder.interrupt("a snapshot in Java Ozone's format has changed");
+        }
         apply();
         if let Err(error) = checkpoints.after_rows(effect, at, &self.buffer) {
             tracing::warn!(

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use crate::archive::Recording;
 use crate::current::CurrentTables;
 use crate::double_buffer::DoubleBuffer;
 use crate::ha::Member;
@@ -66,7 +67,8 @@ impl Storage {
         version: &init::Version,
         pages: PageClient,
     ) -> anyhow::Result<Self> {
-        let tables = CurrentTables::new(database::open(&settings.directory)?);
+        let recording = Recording::of(settings);
+        let tables = CurrentTables::new(database::open(&settings.directory, recording.as_ref())?);
         create_s3_volume(&tables.get(), settings)?;
         let upgrade = Upgrade::restore(settings, version, &**tables.get().store())?;
         let buffer = Arc::new(DoubleBuffer::start(tables.clone())?);
@@ -74,6 +76,7 @@ impl Storage {
         let installer = Arc::new(Installer {
             tables,
             upgrade: Arc::new(upgrade),
+            recording,
             members: settings.members.clone(),
             checkpoints: Arc::new(SnapshotCheckpoints::new(&settings.directory)),
             directory: settings.directory.clone(),

@@ -131,9 +131,15 @@ pub(super) struct Bar(RefCell<Option<ProgressBar>>);
 
 impl Bar {
     pub fn show(&self, progress: Progress) {
-        if progress.done == 0 {
+        let verb = if progress.is_recheck { "Rechecking" } else { "Checking" };
+        self.show_step(format_args!("{verb} {}", progress.unit), progress.done, progress.total);
+    }
+
+    /// A step begins with nothing done.
+    pub fn show_step(&self, step: impl std::fmt::Display, done: u64, total: Option<u64>) {
+        if done == 0 {
             self.clear();
-            let (bar, template) = match progress.total {
+            let (bar, template) = match total {
                 Some(total) => {
                     (ProgressBar::new(total), "{msg} [{bar:30}] {human_pos}/{human_len} {eta}")
                 }
@@ -142,13 +148,12 @@ impl Bar {
             if let Ok(style) = ProgressStyle::with_template(template) {
                 bar.set_style(style.progress_chars("=> "));
             }
-            let verb = if progress.is_recheck { "Rechecking" } else { "Checking" };
-            bar.set_message(format!("{verb} {}", progress.unit));
+            bar.set_message(step.to_string());
             bar.enable_steady_tick(TICK);
             self.0.replace(Some(bar));
         }
         if let Some(bar) = &*self.0.borrow() {
-            bar.set_position(progress.done);
+            bar.set_position(done);
         }
     }
 

@@ -1,5 +1,6 @@
 //! `ozone admin`: what operators ask of a running cluster.
 
+mod archive;
 #[cfg(feature = "daemons")]
 mod backup;
 pub mod balancer;
@@ -59,6 +60,8 @@ pub enum AdminCommand {
     /// Back up the metadata of the Ozone Managers and SCMs to a directory
     #[cfg(feature = "daemons")]
     Backup(backup::BackupArgs),
+    /// Show, test and delete the archive of the namespace on the datanodes
+    Archive(archive::ArchiveArgs),
     /// Show and release the hold after a restore; list and drop the protections of backups
     Recovery(recovery::RecoveryArgs),
     /// Ozone Managers: roles, leadership, upgrades, open files
@@ -114,6 +117,7 @@ pub fn run(global: &GlobalArgs, command: AdminCommand) -> Result<(), Failure> {
         AdminCommand::Status(args) => status::run(&session, &args),
         #[cfg(feature = "daemons")]
         AdminCommand::Backup(args) => backup::run(&session, &args),
+        AdminCommand::Archive(args) => archive::run(&session, &args),
         AdminCommand::Recovery(args) => recovery::run(&session, &args),
         AdminCommand::Om(args) => om::run(&session, args.command),
         AdminCommand::Scm(args) => scm::run(&session, args.command),

@@ -31,7 +31,7 @@ enum RecoveryCommand {
         /// As `ozone admin recovery status` lists it
         #[arg(value_name = "ID", required_unless_present = "all")]
         id: Option<u64>,
-        /// Drop all protections, and stop keeping the old blocks of converted keys for the newest backup
+        /// Drop all protections, also those for the archive's window, and stop keeping the old blocks of converted keys for the newest backup
         #[arg(long, conflicts_with = "id")]
         all: bool,
         #[command(flatten)]
@@ -113,7 +113,14 @@ fn status(response: &Response) -> Vec<String> {
     let backups: Vec<_> = backups.collect();
     lines.extend(backups.is_empty().then(|| "No backup".to_owned()));
     lines.extend(backups);
-    for it in &state.protections {
+    for service in state.services.iter().filter(|service| service.window_ms > 0) {
+        let window = indicatif::HumanDuration(Duration::from_millis(service.window_ms));
+        lines.push(format!(
+            "Deleted blocks are kept for {window}, the window of the archive of {}",
+            service.id
+        ));
+    }
+    for it in state.protections.iter().filter(|it| !it.is_window) {
         let (since, until) = (time(it.since_ms), time(it.until_ms));
         lines.push(format!(
             "Protection {}: backup of {since} in {}, until {until}",

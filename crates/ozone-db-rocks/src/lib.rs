@@ -18,7 +18,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use ozone_db::{Batch, DbError, Durability, Edit, Range, Store, Updates, UpdatesError, Visitor};
+use ozone_db::{
+    Batch, DbError, Durability, Edit, Range, Store, Updates, UpdatesError, Visitor, WriteObserver,
+};
 use parking_lot::Mutex;
 use rust_rocksdb::checkpoint::Checkpoint;
 use rust_rocksdb::{
@@ -116,6 +118,7 @@ pub struct RocksStore {
     settings: RocksSettings,
     statistics: Arc<Statistics>,
     last_read_failure: Mutex<Option<(Instant, DbError)>>,
+    observer: Option<Arc<dyn WriteObserver>>,
 }
 
 impl RocksStore {
@@ -176,6 +179,7 @@ impl RocksStore {
             settings: settings.clone(),
             statistics,
             last_read_failure: Mutex::default(),
+            observer: None,
         }
     }
 
@@ -215,6 +219,52 @@ impl RocksStore {
             None => Err(DbError::NoTable(name.to_owned())),
             table => Ok(table),
         }
+    }
+
+    /// Passes all further writes through `observer`.
+    pub fn observe_writes(&mut self, observer: Arc<dyn WriteObserver>) {
+        self.observer = Some(observer);
+    }
+
+    /// The sequence number of the last write. Each edit has one.
+    ///
+    /// # Errors
+    /// The database could not be reopened after an error.
+    pub fn sequence(&self) -> Result<u64, DbError> {
+        self.look(|db| Ok(db.latest_sequence_number()))
+    }
+
+    fn write_batch(&self, batch: &Batch, durability: Durability) -> Result<(), DbError> {
+        if durability == Durability::Memory {
+            self.opened.note_unlogged();
+        }
+        self.note_tried(batch);
+        // Edits are idempotent, so the batch can safely be retried.
+        self.insist(|db| {
+            let mut writes = WriteBatch::default();
+            for edit in &batch.edits {
+                match edit {
+                    Edit::Put { table, key, value } => writes.put_cf(known(db, table)?, key, value),
+                    Edit::Delete { table, key } => writes.delete_cf(known(db, table)?, key),
+                    Edit::DeleteRange { table, from, to } => {
+                        writes.delete_range_cf(known(db, table)?, from, to);
+                    }
+                }
+            }
+            let mut options = WriteOptions::default();
+            match durability {
+                Durability::Synced => options.set_sync(true),
+                Durability::Logged => {}
+                Durability::Memory => options.disable_wal(true),
+            }
+            db.write_opt(&writes, &options).map_err(|e| self.error(&e))?;
+            self.statistics.keys_written.add(writes.len() as u64);
+            self.statistics.bytes_written.add(writes.size_in_bytes() as u64);
+            self.opened.note_sequence(db.latest_sequence_number());
+            Ok(())
+        })?;
+        self.note_written();
+        Ok(())
     }
 
     /// Returns the oldest sequence number in the write-ahead log.
@@ -284,36 +334,11 @@ impl Store for RocksStore {
     }
 
     fn write(&self, batch: Batch, durability: Durability) -> Result<(), DbError> {
-        if durability == Durability::Memory {
-            self.opened.note_unlogged();
+        let write = || self.write_batch(&batch, durability);
+        match &self.observer {
+            Some(observer) => observer.observe(&batch, &|| write().and_then(|()| self.sequence())),
+            None => write(),
         }
-        self.note_tried(&batch);
-        // Edits are idempotent, so the batch can safely be retried.
-        self.insist(|db| {
-            let mut writes = WriteBatch::default();
-            for edit in &batch.edits {
-                match edit {
-                    Edit::Put { table, key, value } => writes.put_cf(known(db, table)?, key, value),
-                    Edit::Delete { table, key } => writes.delete_cf(known(db, table)?, key),
-                    Edit::DeleteRange { table, from, to } => {
-                        writes.delete_range_cf(known(db, table)?, from, to);
-                    }
-                }
-            }
-            let mut options = WriteOptions::default();
-            match durability {
-                Durability::Synced => options.set_sync(true),
-                Durability::Logged => {}
-                Durability::Memory => options.disable_wal(true),
-            }
-            db.write_opt(&writes, &options).map_err(|e| self.error(&e))?;
-            self.statistics.keys_written.add(writes.len() as u64);
-            self.statistics.bytes_written.add(writes.size_in_bytes() as u64);
-            self.opened.note_sequence(db.latest_sequence_number());
-            Ok(())
-        })?;
-        self.note_written();
-        Ok(())
     }
 
     fn flush(&self) -> Result<(), DbError> {

@@ -210,6 +210,19 @@ pub enum UpdatesError {
     Engine(#[from] DbError),
 }
 
+/// Sees every batch that an engine writes.
+pub trait WriteObserver: Send + Sync {
+    /// Must call `write` once, which returns the number of edits that were ever written.
+    ///
+    /// # Errors
+    /// That of `write`.
+    fn observe(
+        &self,
+        batch: &Batch,
+        write: &dyn Fn() -> Result<u64, DbError>,
+    ) -> Result<(), DbError>;
+}
+
 /// A key-value engine with tables. Calls may block on the disk.
 pub trait Store: Send + Sync + 'static {
     /// The value of a key.

@@ -13,7 +13,8 @@ use ozone_cli::{GlobalArgs, Session};
 
 #[cfg(feature = "daemons")]
 use crate::offline::{
-    certificates, fso_tree, ldb, members, skip_transaction, snapshot, transaction_info, unpack,
+    certificates, fso_tree, ldb, members, rebuild, skip_transaction, snapshot, transaction_info,
+    unpack,
 };
 
 /// `ozone repair`.
@@ -31,6 +32,9 @@ pub enum RepairCommand {
     #[cfg(feature = "daemons")]
     #[command(flatten)]
     Member(members::MemberCommand),
+    /// Rebuild SCM and the Ozone Manager from the datanodes, after all their members are lost
+    #[cfg(feature = "daemons")]
+    Rebuild(rebuild::RebuildArgs),
     /// Repair an Ozone Manager
     #[command(subcommand)]
     Om(OmCommand),
@@ -130,6 +134,8 @@ pub fn run(global: &GlobalArgs, command: RepairCommand) -> Result<(), Failure> {
     let session = &Session::new(global.configuration()?, global.verbose);
     match command {
         RepairCommand::Om(command) => run_om(session, &command),
+        #[cfg(feature = "daemons")]
+        RepairCommand::Rebuild(args) => rebuild::run(session, &args),
         #[cfg(feature = "daemons")]
         RepairCommand::Member(command) => members::run(session, &command),
         #[cfg(feature = "daemons")]

@@ -98,7 +98,7 @@ function problem({ severity, subject, message, forSeconds, clusterAction, advice
 }
 
 /** @type {(cluster: Cluster) => Content} */
-function tiles({ storage, keys: count, forecast }) {
+function tiles({ storage, keys: count, forecast, archive }) {
   const keys =
     count === null
       ? tile("Keys", UNKNOWN, "No Ozone Manager leader reports its metrics.")
@@ -126,7 +126,20 @@ function tiles({ storage, keys: count, forecast }) {
     ),
     keys,
     backup(storage.recovery),
+    archive && archiveTile(archive),
   ];
+}
+
+/** @param {NonNullable<Cluster["archive"]>} archive */
+function archiveTile(archive) {
+  const lag = archive.lagSeconds < 2 ? "Up to date" : `${duration(archive.lagSeconds)} behind`;
+  return tile(
+    "Archive",
+    archive.restorable ? lag : "Incomplete",
+    `${bytes(archive.bytes)} of the namespace on the datanodes`,
+    archive.windowSeconds > 0 && `Restores up to ${duration(archive.windowSeconds)} back`,
+    archive.suspended && badge("warning", "Suspended"),
+  );
 }
 
 /** @param {Cluster["forecast"]} forecast */

@@ -40,6 +40,7 @@ interface Cluster {
   status: "OK" | "WARNING" | "CRITICAL";
   problems: Problem[];
   notDiagnosed: number;
+  archive: { restorable: boolean; suspended: boolean; lagSeconds: number; windowSeconds: number; bytes: number } | null;
   ozoneManagers: Member[];
   scms: Member[];
   gateways: { kind: string; host: string; address: string; state: string }[];

@@ -44,6 +44,7 @@ async fn cluster(State(cluster): State<Arc<Cluster>>) -> Reply {
         "notDiagnosed": report.not_diagnosed.len(),
         "ozoneManagers": report.members.ozone_managers,
         "scms": report.members.scms,
+        "archive": report.archive,
         "gateways": report.gateways,
         "keys": snapshot.om_metrics.as_ref().map(|it| it.keys),
         "forecast": cluster.growth.lock().forecast(),

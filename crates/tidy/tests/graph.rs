@@ -183,6 +183,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "om",
         &[
+            "om-archive",
             "hadoop-groups",
             "ozone-reconfig",
             "hadoop-auth",
@@ -273,6 +274,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-config",
         ],
     ),
+    ("om-archive", &["hdds-client", "hdds-proto", "hdds-types", "ozone-daemon", "ozone-db"]),
     ("backup", &["ozone-daemon", "ozone-db", "ozone-db-rocks", "ozone-http"]),
     (
         "cluster-status",

@@ -185,7 +185,10 @@ impl<'a> Replicas<'a> {
             found.is_plain = answer.read_container.is_none();
             described = answer.read_container.or(described);
             let page = answer.list_block.map(|list| list.block_data).unwrap_or_default();
-            found.blocks.extend(page.iter().map(|block| held(block, found.is_plain)));
+            // The container of an archive may have been adopted as one of keys, which never refer to its blocks.
+            let of_keys =
+                page.iter().filter(|it| found.is_plain || it.flags() & inventory::ARCHIVE == 0);
+            found.blocks.extend(of_keys.map(|block| held(block, found.is_plain)));
             let stored_index = page.iter().find_map(|block| block.block_id.replica_index);
             if let Some(stored @ 1..) = stored_index {
                 *index = stored.cast_unsigned();

@@ -74,6 +74,11 @@ pub fn invalidate(batch: &mut Batch) {
     batch.delete(tables::ALL[tables::META_SLOT], stamp::KEY);
 }
 
+/// Whether a row is derived again after [`invalidate`].
+pub fn is_derived(table: &str, key: &[u8]) -> bool {
+    TABLES.contains(&table) || key == stamp::KEY && table == tables::ALL[tables::META_SLOT]
+}
+
 /// The exact number of flushed rows of a table, unless it is not counted or the rebuild has not passed it.
 ///
 /// # Errors

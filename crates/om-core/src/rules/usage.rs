@@ -9,7 +9,7 @@ use om_proto::usage::Response;
 use crate::error::Failure;
 use crate::namespace::Namespace;
 pub use crate::namespace::derived::{
-    CONTAINER_TABLE, TABLES, USAGE_TABLE, invalidate, is_ready, row_count,
+    CONTAINER_TABLE, TABLES, USAGE_TABLE, invalidate, is_derived, is_ready, row_count,
 };
 use crate::rules::caller::Caller;
 

@@ -11,6 +11,7 @@ use ozone_http::digests::{self, Comparison, Other};
 use tokio_util::sync::CancellationToken;
 
 use super::change::Membership;
+use crate::archive::Archive;
 use crate::settings::Settings;
 use crate::tables::Tables;
 
@@ -92,6 +93,7 @@ pub(crate) async fn check_members(
 pub(crate) async fn watch(
     membership: Arc<Membership>,
     tables: Arc<Tables>,
+    archive: Arc<Archive>,
     stop: CancellationToken,
 ) {
     let others = others(&membership);
@@ -109,5 +111,6 @@ pub(crate) async fn watch(
         "this Ozone Manager has diverged from the majority and stops: {reason}. Run `ozone repair reset --om`, then \
          `ozone om --bootstrap`"
     );
+    archive.mark_diverged().await;
     std::process::abort();
 }

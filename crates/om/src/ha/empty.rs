@@ -30,7 +30,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 const CONTAINERS_PER_PAGE: u32 = 1_000;
 const ADVICE: &str = "Bring a majority of the Ozone Managers back; or run `ozone repair recover --om` on the one that \
-                      has survived; or `ozone repair restore DIR --om` on one of them (docs/recovery.md)";
+                      has survived; or `ozone repair rebuild --om` or `ozone repair restore DIR --om` on one of them (docs/recovery.md)";
 
 /// Chooses the start mode of an OM without `--bootstrap`. Unless `may_be_empty`, an empty OM first
 /// asks its peers and SCM whether the service has data.
@@ -57,7 +57,7 @@ pub fn choose_start(
         };
         if settings.members.len() == 1 {
             bail!(
-                "{} has no namespace, but {evidence}. Mount its disk, or run `ozone repair restore DIR --om`. To start \
+                "{} has no namespace, but {evidence}. Mount its disk, or run `ozone repair rebuild --om` or `ozone repair restore DIR --om`. To start \
                  with an empty namespace, in which the existing blocks are unreferenced, run `ozone om --empty` once",
                 settings.directory.display()
             );
@@ -109,6 +109,7 @@ async fn evidence_of_service(
 async fn has_containers(scm: &ScmClient, service: &str) -> Result<bool, ScmError> {
     // The service may have run without an id. Older versions of Java Ozone then name the Ozone Manager's UUID.
     let is_own = |owner: &str| {
+        let owner = hdds_types::archive::service_of(owner).unwrap_or(owner);
         [service, identity::SERVICE_DEFAULT, hdds_types::container::UNKNOWN_OWNER].contains(&owner)
             || Uuid::try_parse(owner).is_ok()
     };

@@ -24,6 +24,7 @@ use ozone_http::checkpoint::{self, Fetched, FileMap, SOURCE};
 use parking_lot::Mutex;
 
 use super::member::Member;
+use crate::archive::Recording;
 use crate::current::CurrentTables;
 use crate::database;
 use crate::snapshots::{self, SnapshotCheckpoints};
@@ -40,6 +41,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct Installer {
     pub tables: CurrentTables,
     pub upgrade: Arc<Upgrade>,
+    /// With the archive enabled.
+    pub recording: Option<Recording>,
     pub members: Vec<Member>,
     pub checkpoints: Arc<SnapshotCheckpoints>,
     /// The directory that contains `om.db`.
@@ -115,7 +118,8 @@ impl Installer {
             return Err(error);
         }
         drop(old);
-        let exchanged = exchange(&own, &new, || Ok(database::open(&self.directory)?));
+        let exchanged =
+            exchange(&own, &new, || Ok(database::open(&self.directory, self.recording.as_ref())?));
         match exchanged.unwrap_or_else(|error| stop(&error)) {
             Exchanged::New(tables) => self.tables.put(Arc::new(tables)),
             Exchanged::Old(tables, error) => {
@@ -256,7 +260,7 @@ mod tests {
     fn the_files_of_a_corrupt_download_are_not_reused() {
         let home = tempfile::tempdir().unwrap();
         let (directory, folder) = (home.path(), home.path().join(FOLDER));
-        drop(database::open(directory).unwrap());
+        drop(database::open_store(directory).unwrap());
         fs::write(database::path(directory).join("000099.sst"), "of another leader").unwrap();
         fs::write(directory.join(ORIGIN), "om1\n000099.sst\tinode-7\n").unwrap();
         recall(directory, &folder, "om1").unwrap();
@@ -267,6 +271,6 @@ mod tests {
 
         recall(directory, &folder, "om1").unwrap();
         assert!(!folder.join("inode-7").exists());
-        database::open(directory).unwrap();
+        database::open_store(directory).unwrap();
     }
 }

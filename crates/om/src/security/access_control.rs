@@ -62,8 +62,17 @@ impl AccessControl {
     }
 
     pub fn check_admin(&self, context: &CallContext, operation: &str) -> Result<(), OmError> {
+        if !self.settings.current_rules().acls_enforced {
+            return Ok(());
+        }
+        self.check_known_admin(context, operation)
+    }
+
+    /// As [`Self::check_admin`], but also in a secure cluster that enforces no ACLs.
+    pub fn check_known_admin(&self, context: &CallContext, operation: &str) -> Result<(), OmError> {
         let rules = self.settings.current_rules();
-        if !rules.acls_enforced || rules.is_admin(&self.caller(&context.user)) {
+        let knows_users = rules.acls_enforced || self.secured.is_some();
+        if !knows_users || rules.is_admin(&self.caller(&context.user)) {
             return Ok(());
         }
         let message = format!("Only Ozone admins are allowed to {operation}");

@@ -48,6 +48,7 @@ async fn round(context: &Context, stop: CancellationToken) -> anyhow::Result<()>
         scan_all(checkpoint.path(), &tables.directory, &tables.agreed(), &mut visit)?;
         anyhow::Ok(configs)
     });
+    context.archive.blocks.describe_containers().await?;
     let configs = scanning.await??;
     // The scan has covered the containers that were reported meanwhile too.
     let ids = context.history.announce().await?.undescribed;
@@ -61,6 +62,7 @@ async fn round(context: &Context, stop: CancellationToken) -> anyhow::Result<()>
         let describe = Describe { owner, containers, adopts_unreferenced: false };
         context.history.send(Command::Describe(describe)).await?;
     }
+    context.archive.blocks.describe_containers().await?;
     tracing::info!(containers = ids.len(), "described containers to SCM");
     context.history.announce().await?;
     Ok(())

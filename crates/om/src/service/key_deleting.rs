@@ -130,7 +130,7 @@ pub(super) struct Rejected {
     pub error: Option<Stopped>,
 }
 
-/// The one place where this Ozone Manager has SCM delete blocks.
+/// The one place where this Ozone Manager has SCM delete the blocks of keys.
 pub(super) async fn delete_blocks(
     context: &Context,
     scm: &ScmBlockClient,
@@ -140,6 +140,7 @@ pub(super) async fn delete_blocks(
     if blocks.is_empty() {
         return Ok(Rejected::default());
     }
+    context.archive.before_freeing().await?;
     tracing::debug!(keys = blocks.len(), ?why, "deleting blocks");
     let mut keys: HashSet<String> = blocks.iter().map(|key| key.key.clone()).collect();
     let sender = Sender { epoch: Some(context.history.epoch()?) }.encode_to_vec();

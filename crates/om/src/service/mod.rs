@@ -22,6 +22,7 @@ use om_proto::{OmRequest, OmResponse, UserInfo};
 use ozone_db::DbError;
 use tokio_util::sync::CancellationToken;
 
+use crate::archive::Archive;
 use crate::history::History;
 use crate::metrics::OmMetrics;
 use crate::prepare::Preparer;
@@ -42,6 +43,8 @@ pub(crate) enum Stopped {
     Rejected(String),
     #[error("SCM failed to delete the blocks of {keys} keys: {reason}")]
     NotTaken { keys: usize, reason: &'static str },
+    #[error("the deletions are not in the archive yet; see `ozone admin status`")]
+    NotArchived,
     #[error("a background task failed: {0}")]
     Task(#[from] tokio::task::JoinError),
 }
@@ -64,6 +67,7 @@ pub(crate) struct Context {
     pub tables: Arc<Tables>,
     pub metrics: Arc<OmMetrics>,
     pub history: Arc<History>,
+    pub archive: Arc<Archive>,
 }
 
 /// The client version of the OM's own requests.

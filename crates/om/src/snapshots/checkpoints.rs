@@ -87,6 +87,12 @@ impl SnapshotCheckpoints {
         Ok(found)
     }
 
+    /// Runs `read` while no checkpoint is edited or removed.
+    pub fn while_unchanged<T>(&self, read: impl FnOnce() -> T) -> T {
+        let _open = self.open.lock();
+        read()
+    }
+
     fn folder(&self) -> PathBuf {
         self.directory.join(FOLDER).join(CHECKPOINTS)
     }
@@ -261,7 +267,7 @@ mod tests {
     #[test]
     fn a_migration_removes_the_yaml_files_of_its_own_chain_only() {
         let home = tempfile::tempdir().unwrap();
-        drop(database::open(home.path()).unwrap());
+        drop(database::open_store(home.path()).unwrap());
         let checkpoints = SnapshotCheckpoints::new(home.path());
         let chains = [
             ("purged", None),

@@ -132,8 +132,30 @@ pub struct Diagnosis {
     /// The cluster id, which only an OM or SCM reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
+    /// Only from an OM that archives its database.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveState>,
     /// Empty for a healthy daemon.
     pub findings: Vec<Finding>,
+}
+
+/// The archive of an Ozone Manager.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct ArchiveState {
+    /// It has a checkpoint and all changes since, up to the lag.
+    pub restorable: bool,
+    /// Blocks are freed without waiting for it.
+    pub suspended: bool,
+    /// The age of the oldest change that it lacks.
+    pub lag_seconds: u64,
+    /// How far back a state can be restored.
+    pub window_seconds: u64,
+    /// Its size on one replica.
+    pub bytes: u64,
+    /// The current failure.
+    pub error: Option<String>,
 }
 
 impl Diagnosis {

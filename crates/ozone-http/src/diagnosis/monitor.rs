@@ -35,6 +35,8 @@ pub struct Observation {
     pub checks: Vec<Check>,
     /// See [`Diagnosis::cluster_id`].
     pub cluster_id: Option<String>,
+    /// See [`Diagnosis::archive`].
+    pub archive: Option<super::ArchiveState>,
 }
 
 impl Observation {
@@ -46,7 +48,7 @@ impl Observation {
             readiness.conditions.contains(&Condition::NotFinalized).then_some(Kind::NotFinalized),
         ];
         let findings = kinds.into_iter().flatten().map(|kind| Finding::new(kind, ""));
-        Self { findings: findings.collect(), checks, cluster_id: None }
+        Self { findings: findings.collect(), checks, cluster_id: None, archive: None }
     }
 
     /// Adds a daemon that has not responded for this long.
@@ -66,12 +68,12 @@ where
     let respond = move || {
         let monitor = monitor.clone();
         async move {
-            let Observation { findings, checks, cluster_id } = (monitor.observe)().await;
+            let Observation { findings, checks, cluster_id, archive } = (monitor.observe)().await;
             let running = monitor.history.lock().start(checks, CHECK_INTERVAL_MIN);
             let _ = tokio::time::timeout(REQUEST_WAIT, join_all(running)).await;
             let diagnosis = monitor.history.lock().record(findings, time_seconds());
-            let json =
-                serde_json::to_string(&Diagnosis { cluster_id, ..diagnosis }).unwrap_or_default();
+            let json = serde_json::to_string(&Diagnosis { cluster_id, archive, ..diagnosis })
+                .unwrap_or_default();
             typed(StatusCode::OK, "application/json", json + "\n")
         }
     };
@@ -163,6 +165,12 @@ impl History {
             self.clock_jumped = Some(now);
         }
         let seconds_since_clock_jump = self.clock_jumped.map(|at| (now - at).as_secs());
-        Diagnosis { time_seconds, seconds_since_clock_jump, cluster_id: None, findings }
+        Diagnosis {
+            time_seconds,
+            seconds_since_clock_jump,
+            cluster_id: None,
+            archive: None,
+            findings,
+        }
     }
 }

@@ -8,15 +8,23 @@ use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 use ozone_daemon::recovery::Repair;
 
+use super::archive::{self, Selection};
+
 /// Each keeps what it replaces, as `NAME.before-TIME`.
 #[derive(Subcommand, Debug)]
 pub enum MemberCommand {
-    /// Restore a stopped OM or SCM from a backup, as the only member of its Raft group
+    /// Restore a stopped OM or SCM from a backup or the archive, as the only member of its Raft group
     Restore {
         /// Directory written by `ozone admin backup`
-        #[arg(value_name = "DIR")]
-        directory: PathBuf,
-        /// Restore a read-only Ozone Manager that changes nothing in SCM, to look at the backup beside the running service
+        #[arg(value_name = "DIR", required_unless_present = "from_datanodes", conflicts_with_all = ["at", "epoch", "stream", "service", "force"])]
+        directory: Option<PathBuf>,
+        /// Restore the Ozone Manager from its archive; SCM and the datanodes must be running
+        #[arg(long, conflicts_with_all = ["directory", "scm"])]
+        from_datanodes: bool,
+        /// Which state of the archive.
+        #[command(flatten)]
+        selection: Selection,
+        /// Restore a read-only Ozone Manager that changes nothing in SCM, to look at that state beside the running service
         #[arg(long, conflicts_with = "scm")]
         inspect: bool,
         /// Whose state.
@@ -52,6 +60,8 @@ pub(crate) fn run(session: &Session, command: &MemberCommand) -> Result<(), Fail
     if target.scm {
         match command {
             Restore { directory, .. } => {
+                let directory =
+                    directory.as_ref().ok_or_else(|| Failure::usage("--scm requires DIR"))?;
                 scm::recovery::restore(conf, &backup::open(directory, Daemon::Scm)?, repair)?;
             }
             Recover(_) => scm::recovery::recover(conf, repair)?,
@@ -60,7 +70,14 @@ pub(crate) fn run(session: &Session, command: &MemberCommand) -> Result<(), Fail
     }
     if target.om {
         match command {
-            Restore { directory, inspect, .. } => {
+            Restore { directory: None, inspect, selection, .. } => {
+                let mut query = selection.query(target.dry_run);
+                query.accepts_any_service = *inspect;
+                session.block_on_transfer(async {
+                    Ok(archive::restore(session, &query, *inspect, repair).await?)
+                })?;
+            }
+            Restore { directory: Some(directory), inspect, .. } => {
                 om::recovery::restore(
                     conf,
                     &backup::open(directory, Daemon::OzoneManager)?,

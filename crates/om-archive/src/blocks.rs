@@ -1,0 +1,60 @@
+//! What the archive needs of the block layer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use hdds_client::BlockLocation;
+
+use crate::format::{BlockRef, Extent};
+
+/// The blocks of one service's archive.
+#[async_trait]
+pub trait Blocks: Send + Sync {
+    /// Allocates a block. It exists once something is appended. An urgent one may use the last free space.
+    async fn create(&self, is_urgent: bool) -> anyhow::Result<Box<dyn NewBlock>>;
+
+    /// Lists the blocks, including those whose deletion is pending.
+    async fn list(&self) -> anyhow::Result<Listing>;
+
+    /// Reads the first `bytes` of a block.
+    async fn read(&self, block: &Stored, bytes: u64) -> anyhow::Result<Bytes>;
+
+    /// Queues blocks for deletion.
+    async fn delete(&self, blocks: &[Extent]) -> anyhow::Result<()>;
+}
+
+/// A block that is being written.
+#[async_trait]
+pub trait NewBlock: Send + Sync {
+    /// Its id.
+    fn id(&self) -> BlockRef;
+
+    /// Appends all of `data` or nothing, durably; `label` is the same in every call. After an error the block must be dropped, and
+    /// may have the data.
+    async fn append(&mut self, label: &str, data: Bytes) -> anyhow::Result<Stored>;
+}
+
+/// A block as the datanodes have it.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    /// Its label, not verified.
+    pub label: String,
+    /// Its length, and where to read it.
+    pub location: BlockLocation,
+}
+
+/// What the datanodes have of an archive.
+#[derive(Clone, Debug, Default)]
+pub struct Listing {
+    /// The blocks that were found.
+    pub blocks: BTreeMap<BlockRef, Stored>,
+    /// Containers that may have more, each with the reason why it was not listed.
+    pub unlisted: Vec<String>,
+    /// The other services that have an archive in the cluster.
+    pub other_services: BTreeSet<String>,
+    /// The UUIDs of the datanodes that are in use and respond.
+    pub datanodes: BTreeSet<String>,
+    /// Those of the decommissioned ones.
+    pub decommissioned: BTreeSet<String>,
+}

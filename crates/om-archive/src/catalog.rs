@@ -1,0 +1,142 @@
+//! The labels of an archive's blocks, and the chains that they form. Does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, ensure};
+
+use crate::blocks::{Listing, Stored};
+use crate::format::{Base, BlockRef, Extent, Label, LogLabel};
+use crate::seal::Keys;
+
+pub struct Block {
+    pub label: Label,
+    pub stored: Stored,
+    /// Why the block must not be used. Its label is then only a claim.
+    pub defect: Option<String>,
+}
+
+impl Block {
+    pub fn extent(&self) -> Extent {
+        Extent { block: self.label.block, bytes: self.stored.location.length }
+    }
+}
+
+pub struct Catalog {
+    pub blocks: BTreeMap<BlockRef, Block>,
+    /// Blocks whose label this release cannot parse.
+    pub unknown: Vec<BlockRef>,
+    /// The rest of the listing.
+    pub listing: Listing,
+}
+
+/// A log block, as far as it belongs to a chain.
+#[derive(Clone, Copy)]
+pub struct Link<'a> {
+    pub extent: Extent,
+    pub label: &'a Label,
+    pub log: &'a LogLabel,
+}
+
+/// Log blocks without a gap.
+pub struct Chain<'a> {
+    /// The oldest first; never empty.
+    pub links: Vec<Link<'a>>,
+    /// Why the block before the first cannot be used, if there was one.
+    gap: Option<String>,
+}
+
+impl Catalog {
+    pub fn new(mut listing: Listing, service: &str, keys: &Keys) -> Self {
+        let (mut blocks, mut unknown) = (BTreeMap::new(), Vec::new());
+        for (id, stored) in std::mem::take(&mut listing.blocks) {
+            let Some((label, cipher)) = keys.open(&stored.label) else {
+                unknown.push(id);
+                continue;
+            };
+            let is_misplaced = label.block != id || label.writer.service != service;
+            let defect = cipher.err().map(|error| error.to_string());
+            let defect = defect
+                .or(is_misplaced
+                    .then(|| "it is forged: its label is that of another block".to_owned()));
+            blocks.insert(id, Block { label: Label { block: id, ..label }, stored, defect });
+        }
+        Self { blocks, unknown, listing }
+    }
+
+    /// The usable block that has all of `extent`.
+    pub fn find(&self, Extent { block: id, bytes }: Extent) -> anyhow::Result<&Block> {
+        let block = self.blocks.get(&id).with_context(|| format!("{id} is missing"))?;
+        if let Some(defect) = &block.defect {
+            anyhow::bail!("{id} was rejected: {defect}");
+        }
+        let found = block.extent().bytes;
+        ensure!(found >= bytes, "{id} has only {found} of {bytes} bytes");
+        Ok(block)
+    }
+
+    /// The usable log blocks.
+    pub fn links(&self) -> impl Iterator<Item = Link<'_>> {
+        self.blocks.values().filter_map(|block| self.link(block.extent()).ok())
+    }
+
+    fn link(&self, extent: Extent) -> anyhow::Result<Link<'_>> {
+        let label = &self.find(extent)?.label;
+        Ok(Link {
+            extent,
+            label,
+            log: label.log.as_ref().context("a piece is named as a log block")?,
+        })
+    }
+
+    /// The chains that no block continues, the newest first.
+    pub fn chains(&self) -> Vec<Chain<'_>> {
+        let continued: BTreeSet<Extent> = self.links().filter_map(|it| it.log.previous).collect();
+        let mut heads: Vec<_> = self.links().filter(|it| !continued.contains(&it.extent)).collect();
+        heads.sort_by_key(|head| std::cmp::Reverse((head.label.time_ms, head.extent.block.local)));
+        heads.into_iter().filter_map(|head| self.chain(head.extent).ok()).collect()
+    }
+
+    /// The chain that ends with `head`.
+    pub fn chain(&self, head: Extent) -> anyhow::Result<Chain<'_>> {
+        let (mut links, mut gap) = (vec![self.link(head)?], None);
+        while let Some(previous) =
+            links.last().and_then(|it| it.log.previous).filter(|_| gap.is_none())
+        {
+            ensure!(links.len() <= self.blocks.len(), "the log blocks form a cycle");
+            match self.link(previous) {
+                Ok(link) => links.push(link),
+                Err(error) => gap = Some(error.to_string()),
+            }
+        }
+        links.reverse();
+        Ok(Chain { links, gap })
+    }
+
+    pub fn has_diverged(&self, stream: u64) -> bool {
+        self.links().any(|it| it.log.is_diverged && it.log.stream == stream)
+    }
+}
+
+impl<'a> Chain<'a> {
+    pub fn head(&self) -> Link<'a> {
+        self.links[self.links.len() - 1]
+    }
+
+    /// The checkpoints that the labels name, the newest first.
+    pub fn bases(&self) -> Vec<&'a Base> {
+        let mut bases: Vec<_> =
+            self.links.iter().rev().filter_map(|it| it.log.base.as_ref()).collect();
+        bases.dedup();
+        bases
+    }
+
+    /// The blocks with the frames after a checkpoint, and with a label that names it.
+    pub fn since(&self, base: &Base) -> anyhow::Result<&[Link<'a>]> {
+        let named = self.links.iter().rposition(|it| it.log.base.as_ref() == Some(base));
+        let links = &self.links[..named.map_or(0, |at| at + 1)];
+        let first = links.iter().rposition(|it| it.log.start.position <= base.from);
+        let gap =
+            || self.gap.clone().unwrap_or_else(|| "the log begins after its checkpoint".to_owned());
+        Ok(&self.links[first.with_context(gap)?..])
+    }
+}

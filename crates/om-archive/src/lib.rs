@@ -1,0 +1,42 @@
+//! The archive: each Ozone Manager keeps checkpoints of its `om.db`, and every later change, in HDDS blocks.
+//!
+//! ```text
+//!  om.db ─► Recorder: frames ─► log block ◄─ log block ◄─ log block    each label names the block before it
+//!    │                                                        │        and the newest complete checkpoint
+//!    └────► checkpoint ─► pieces ◄─ manifest ◄────────────────┘
+//! ```
+//! There is no root: a reader lists the labels of the blocks, and takes the complete chain that reaches furthest.
+//!
+//! Invariants
+//! * A chain has the batches of one database, without a gap. Members never share a block, so a failover needs no hand-over.
+//! * Blocks refer to each other by id, and ids never recur. A member that continues from an old state forks its chain.
+//! * No write to `om.db` waits for a datanode. Only the freeing of blocks waits: [`Archiver::await_archived`].
+//! * A member frees blocks of the archive only after it has found its own chain complete.
+//!
+//! Start reading at `format.rs`, then [`Archiver`] and [`Reader`].
+
+mod blocks;
+mod catalog;
+mod format;
+mod hdds;
+mod read;
+pub mod rows;
+mod seal;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub use blocks::{Blocks, Listing, NewBlock, Stored};
+pub use format::{BlockRef, Extent, Point};
+pub use hdds::{Hdds, HddsSettings, Tokens};
+pub use read::{Fetched, Progress, Reader, StreamSummary, Target, Wanted};
+pub use seal::Keys;
+pub use write::{
+    Archiver, Checkpoint, Identity, Member, Opened, Policy, Recorder, Role, Schema, Status,
+};
+
+/// Formats milliseconds since 1970 for an operator.
+pub fn utc(time_ms: u64) -> String {
+    let time = chrono::DateTime::from_timestamp_millis(time_ms.cast_signed()).unwrap_or_default();
+    time.format("%Y-%m-%d %H:%M:%S%.3f UTC").to_string()
+}

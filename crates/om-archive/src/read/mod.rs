@@ -1,0 +1,85 @@
+//! Reads an archive: `choice.rs` decides what to restore, and `fetch.rs` builds a database of it.
+
+mod choice;
+mod fetch;
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use bytes::Bytes;
+use prost::Message;
+
+pub use choice::{StreamSummary, Wanted};
+pub use fetch::{Fetched, Progress, Target};
+
+use crate::blocks::Blocks;
+use crate::catalog::{Catalog, Link};
+use crate::format::{Base, BlockRef, Entry, Extent, Manifest, decompress};
+use crate::seal::Keys;
+
+/// Access to the archive of one service.
+#[derive(Clone)]
+pub struct Reader {
+    /// The id of the service.
+    pub service: String,
+    /// Its blocks.
+    pub blocks: Arc<dyn Blocks>,
+    /// Its keys.
+    pub keys: Arc<Keys>,
+}
+
+/// A block was listed, but its contents cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("failed to read {block}: {cause}")]
+pub(crate) struct Unreadable {
+    pub block: BlockRef,
+    pub cause: String,
+}
+
+impl Reader {
+    pub(crate) async fn catalog(&self) -> anyhow::Result<Catalog> {
+        let (listing, Self { service, keys, .. }) = (self.blocks.list().await?, self.clone());
+        Ok(tokio::task::spawn_blocking(move || Catalog::new(listing, &service, &keys)).await?)
+    }
+
+    async fn records(&self, catalog: &Catalog, extent: Extent) -> anyhow::Result<Vec<Bytes>> {
+        let stored = &catalog.find(extent)?.stored;
+        let cipher = self.keys.open(&stored.label).context("a label is corrupt")?.1?;
+        let records = match self.blocks.read(stored, extent.bytes).await {
+            Ok(data) => tokio::task::spawn_blocking(move || cipher.open(data)).await?,
+            Err(error) => Err(error),
+        };
+        Ok(records
+            .map_err(|error| Unreadable { block: extent.block, cause: format!("{error:#}") })?)
+    }
+
+    /// The frames of a log block, and its last list of datanodes.
+    pub(crate) async fn log(&self, catalog: &Catalog, link: Link<'_>) -> anyhow::Result<Entry> {
+        let mut whole = Entry::default();
+        for record in self.records(catalog, link.extent).await? {
+            let corrupt = |_| Unreadable {
+                block: link.extent.block,
+                cause: "an entry is corrupt".to_owned(),
+            };
+            let Entry { frames, datanodes } = Entry::decode(record).map_err(corrupt)?;
+            whole.frames.extend(frames);
+            if !datanodes.is_empty() {
+                whole.datanodes = datanodes;
+            }
+        }
+        Ok(whole)
+    }
+
+    pub(crate) async fn manifest(
+        &self,
+        catalog: &Catalog,
+        base: &Base,
+    ) -> anyhow::Result<Manifest> {
+        let mut records = Vec::new();
+        for piece in &base.manifest {
+            records.extend(self.records(catalog, *piece).await?);
+        }
+        let manifest = tokio::task::spawn_blocking(move || decompress(&records.concat())).await?;
+        manifest.context("the manifest of a checkpoint is corrupt")
+    }
+}

@@ -1,0 +1,75 @@
+//! The edits of one write batch, as the archive stores them. Rows replay in any later release; commands would need the old rules.
+
+use anyhow::Context;
+use bytes::Bytes;
+use ozone_db::{Batch, Edit};
+use prost::Message;
+
+use crate::format::{compress, decompress};
+
+#[derive(Message)]
+struct Rows {
+    #[prost(message, repeated, tag = "1")]
+    runs: Vec<Run>,
+}
+
+/// Consecutive edits of one table.
+#[derive(Message)]
+struct Run {
+    #[prost(string, tag = "1")]
+    table: String,
+    #[prost(message, repeated, tag = "2")]
+    rows: Vec<Row>,
+}
+
+/// A put with `value`, the deletion of a range with `end`, and otherwise that of one key.
+#[derive(Message)]
+struct Row {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    value: Option<Bytes>,
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    end: Option<Bytes>,
+}
+
+/// Compresses the edits whose table and key `is_archived` accepts; `None` if there are none.
+pub fn encode(batch: &Batch, is_archived: fn(&str, &[u8]) -> bool) -> Option<Bytes> {
+    let mut runs = Vec::<Run>::new();
+    for edit in &batch.edits {
+        let (table, key, value, end) = match edit {
+            Edit::Put { table, key, value } => (*table, key, Some(value), None),
+            Edit::Delete { table, key } => (*table, key, None, None),
+            Edit::DeleteRange { table, from, to } => (*table, from, None, Some(to)),
+        };
+        if !is_archived(table, key) {
+            continue;
+        }
+        let row = Row { key: key.clone(), value: value.cloned(), end: end.cloned() };
+        match runs.last_mut().filter(|run| run.table == table) {
+            Some(run) => run.rows.push(row),
+            None => runs.push(Run { table: table.to_owned(), rows: vec![row] }),
+        }
+    }
+    (!runs.is_empty()).then(|| compress(&Rows { runs }))
+}
+
+/// The batch that [`encode`] has kept.
+///
+/// # Errors
+/// The bytes are corrupt, or name a table that is not among `tables`.
+pub fn decode(encoded: &[u8], tables: &[&'static str]) -> anyhow::Result<Batch> {
+    let mut batch = Batch::default();
+    for Run { table, rows } in decompress::<Rows>(encoded)?.runs {
+        let known = tables.iter().find(|known| **known == table);
+        let table = *known.with_context(|| format!("the table {table:?} is of a newer release"))?;
+        for Row { key, value, end } in rows {
+            match (value, end) {
+                (Some(value), _) => batch.put(table, key, value),
+                (None, Some(end)) => batch.delete_range(table, key, end),
+                (None, None) => batch.delete(table, key),
+            }
+        }
+    }
+    Ok(batch)
+}

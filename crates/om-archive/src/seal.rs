@@ -1,0 +1,115 @@
+//! Authenticates labels and encrypts records.
+//!
+//! ```text
+//!  label    Base64(Label, tag)                       AES-256-GCM with nonce 0 and no plaintext
+//!  record   length (4 bytes), ciphertext, tag        AES-256-GCM with the record's number, from 1, as the nonce
+//! ```
+//! A block's key is derived by HKDF from the master key and the whole label, which has a random salt. Without a key file the master
+//! key is all zeros: the tags then detect corruption, and nothing is secret.
+
+use anyhow::{Context, anyhow, bail, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::{Buf, Bytes, BytesMut};
+use ozone_daemon::master_keys::MasterKeys;
+use prost::Message;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce};
+use ring::hkdf::{HKDF_SHA256, Salt};
+
+use crate::format::{FORMAT, Label};
+
+const LENGTH_BYTES: usize = 4;
+const PUBLIC_KEY: [u8; 32] = [0; 32];
+
+/// The master keys of an archive, if it is encrypted.
+pub struct Keys(pub Option<MasterKeys>);
+
+impl Keys {
+    /// The setting that names the key file.
+    pub const SETTING: &str = "ozonide.om.archive.keys.file";
+
+    /// The name of the key for new blocks.
+    pub(crate) fn current(&self) -> Option<&String> {
+        self.0.as_ref().map(|keys| &keys.usual)
+    }
+
+    /// Completes the label of a new block. Returns it as text, with the cipher for the block's records.
+    pub(crate) fn seal(&self, label: Label) -> anyhow::Result<(String, Cipher)> {
+        let (key, salt) = (self.current().cloned(), rand::random::<[u8; 16]>().to_vec());
+        let mut encoded = Label { format: FORMAT, key, salt, ..label }.encode_to_vec();
+        let mut cipher = self.cipher(self.current(), &encoded)?;
+        encoded.extend_from_slice(&cipher.seal(&[])?[LENGTH_BYTES..]);
+        Ok((STANDARD.encode(encoded), cipher))
+    }
+
+    /// Parses a label of this format. It is authentic only if there is a cipher.
+    pub(crate) fn open(&self, text: &str) -> Option<(Label, anyhow::Result<Cipher>)> {
+        let mut encoded = STANDARD.decode(text).ok()?;
+        let tag = encoded.split_off(encoded.len().checked_sub(MAX_TAG_LEN)?);
+        let label = Label::decode(&*encoded).ok().filter(|label| label.format == FORMAT)?;
+        let cipher = self.cipher(label.key.as_ref(), &encoded).and_then(|mut cipher| {
+            let opened = cipher.open_one(tag[..].into());
+            opened
+                .context("its label is forged, or was written with another key of the same name")?;
+            Ok(cipher)
+        });
+        Some((label, cipher))
+    }
+
+    fn cipher(&self, name: Option<&String>, label: &[u8]) -> anyhow::Result<Cipher> {
+        let master = match (&self.0, name) {
+            (None, None) => &PUBLIC_KEY,
+            (Some(_), None) => bail!("it is not encrypted, although {} is set", Self::SETTING),
+            (keys, Some(name)) => (keys.as_ref().and_then(|it| it.keys.get(name)))
+                .with_context(|| format!("its key {name:?} is not in {}", Self::SETTING))?,
+        };
+        let (secret, info) = (Salt::new(HKDF_SHA256, b"ozonide archive").extract(master), [label]);
+        let key =
+            secret.expand(&info, &AES_256_GCM).map_err(|_| anyhow!("failed to derive a key"))?;
+        Ok(Cipher { key: Box::new(LessSafeKey::new(key.into())), records: 0 })
+    }
+}
+
+/// Encrypts or decrypts the records of one block, in order.
+pub(crate) struct Cipher {
+    key: Box<LessSafeKey>,
+    records: u64,
+}
+
+impl Cipher {
+    fn next_nonce(&mut self) -> Nonce {
+        let mut nonce = [0; NONCE_LEN];
+        nonce[..8].copy_from_slice(&self.records.to_le_bytes());
+        self.records += 1;
+        Nonce::assume_unique_for_key(nonce)
+    }
+
+    pub fn seal(&mut self, plain: &[u8]) -> anyhow::Result<Bytes> {
+        let length = u32::try_from(plain.len() + MAX_TAG_LEN).context("a record is too long")?;
+        let mut record = Vec::with_capacity(LENGTH_BYTES + length as usize);
+        record.extend_from_slice(&length.to_be_bytes());
+        record.extend_from_slice(plain);
+        let nonce = self.next_nonce();
+        let tag =
+            self.key.seal_in_place_separate_tag(nonce, Aad::empty(), &mut record[LENGTH_BYTES..]);
+        record.extend_from_slice(tag.map_err(|_| anyhow!("failed to encrypt a record"))?.as_ref());
+        Ok(record.into())
+    }
+
+    /// The records of a block. Every append commits whole records, so a partial one is corruption.
+    pub fn open(mut self, block: Bytes) -> anyhow::Result<Vec<Bytes>> {
+        let (mut rest, mut records) = (BytesMut::from(block), Vec::new());
+        while !rest.is_empty() {
+            let length = rest.try_get_u32().map_or(usize::MAX, |length| length as usize);
+            ensure!(length <= rest.len(), "it is truncated or corrupt");
+            records.push(self.open_one(rest.split_to(length)).context("it is corrupt or forged")?);
+        }
+        Ok(records)
+    }
+
+    fn open_one(&mut self, mut sealed: BytesMut) -> Option<Bytes> {
+        let nonce = self.next_nonce();
+        let length = self.key.open_in_place(nonce, Aad::empty(), &mut sealed).ok()?.len();
+        Some(sealed.freeze().slice(..length))
+    }
+}

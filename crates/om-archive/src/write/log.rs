@@ -1,0 +1,175 @@
+//! Appends the recorder's frames to the log.
+
+use std::time::Duration;
+
+use prost::Message;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::journal::Cursor;
+use super::{Archiver, retry_pause};
+use crate::blocks::NewBlock;
+use crate::format::{Base, Entry, Extent, Label, LogLabel};
+use crate::seal::Cipher;
+
+/// The time between two appends, unless a deletion waits.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// An append ends with the frame that reaches this size.
+const APPEND_BYTES: usize = 2 << 20;
+/// The appends to one block. Each commit lists all earlier ones.
+const APPENDS_MAX: usize = 512;
+/// While a block is open, the log waits so long for the next one, and tries again after the pause.
+const ROLL_TIMEOUT: Duration = Duration::from_secs(1);
+const ROLL_PAUSE: Duration = Duration::from_secs(5);
+
+struct Tail {
+    block: Box<dyn NewBlock>,
+    label: String,
+    log: LogLabel,
+    cipher: Cipher,
+    bytes: u64,
+    appends: usize,
+    datanodes: Vec<String>,
+}
+
+struct LogWriter<'a> {
+    archiver: &'a Archiver,
+    tail: Option<Tail>,
+    /// The requests for a new block that were served.
+    rolls: u64,
+    next_roll: Instant,
+}
+
+enum Step {
+    Idle,
+    CaughtUp,
+    Behind,
+}
+
+pub(super) async fn run(archiver: &Archiver) {
+    let mut writer = LogWriter { archiver, tail: None, rolls: 0, next_roll: Instant::now() };
+    let mut failures = 0;
+    loop {
+        let began = Instant::now();
+        let step = writer.step().await;
+        let error = step.as_ref().err().map(|error| format!("{error:#}"));
+        failures = if error.is_some() { failures + 1 } else { 0 };
+        archiver.shared.send_modify(|shared| shared.log_error = error);
+        match step {
+            Ok(Step::Idle) => archiver.recorder.work.notified().await,
+            Ok(Step::CaughtUp) => {
+                drop(timeout_at(began + INTERVAL, archiver.hurry.notified()).await)
+            }
+            Ok(Step::Behind) => {}
+            Err(error) => {
+                tracing::debug!(failures, "failed to append to the archive: {error:#}");
+                sleep(retry_pause(failures)).await;
+            }
+        }
+    }
+}
+
+impl LogWriter<'_> {
+    async fn step(&mut self) -> anyhow::Result<Step> {
+        let archiver = self.archiver;
+        // The frames come first, so that none that follows a request for a new block gets into the old one.
+        let (cursor, frames) = archiver.recorder.waiting(APPEND_BYTES);
+        let end = frames.last().map_or(cursor.archived, |frame| frame.end);
+        let (uploaded, rolls, datanodes) = {
+            let shared = archiver.shared.borrow();
+            (shared.uploaded.clone(), shared.rolls, shared.datanodes.clone())
+        };
+        let uploaded = uploaded.filter(|(stream, base)| {
+            *stream == cursor.stream && base.until.position <= end.position
+        });
+        let base = uploaded.map(|(_, base)| base).or_else(|| cursor.base.clone());
+        self.tail.take_if(|tail| tail.log.stream != cursor.stream);
+        let needs_label = base != cursor.base || rolls != self.rolls;
+        let has_news =
+            !frames.is_empty() || self.tail.as_ref().is_some_and(|it| it.datanodes != datanodes);
+        if datanodes.is_empty() || !needs_label && !has_news {
+            return Ok(Step::Idle);
+        }
+        let mut tail = self.next_tail(&cursor, base, needs_label).await?;
+        let is_new = tail.appends == 0;
+        if !is_new && !has_news {
+            self.tail = Some(tail);
+            return Ok(Step::CaughtUp);
+        }
+        let changed = if tail.datanodes == datanodes { Vec::new() } else { datanodes.clone() };
+        let bytes = tail.append(&Entry { frames, datanodes: changed }).await?;
+        let log_bytes = bytes + if tail.log.base == cursor.base { cursor.log_bytes } else { 0 };
+        archiver.recorder.acknowledge(Cursor {
+            archived: end,
+            tail: Some(Extent { block: tail.block.id(), bytes: tail.bytes }),
+            base: tail.log.base.clone(),
+            former_base: cursor.former_base.filter(|_| tail.log.base.is_none()),
+            log_bytes,
+            ..cursor
+        });
+        archiver.shared.send_modify(|shared| shared.written_bytes += bytes);
+        self.rolls = if is_new { rolls } else { self.rolls };
+        self.tail = Some(Tail { datanodes, ..tail });
+        Ok(if bytes < APPEND_BYTES as u64 { Step::CaughtUp } else { Step::Behind })
+    }
+
+    /// The block to append to. While SCM is down, that stays the open one.
+    async fn next_tail(
+        &mut self,
+        cursor: &Cursor,
+        base: Option<Base>,
+        needs_label: bool,
+    ) -> anyhow::Result<Tail> {
+        let archiver = self.archiver;
+        let begin = Tail::begin(archiver, cursor, LogLabel { base, ..log_label(archiver, cursor) });
+        let Some(open) = self.tail.take() else { return begin.await };
+        let is_full =
+            open.appends >= APPENDS_MAX || open.bytes >= archiver.policy.block_bytes as u64;
+        if (needs_label || is_full) && self.next_roll <= Instant::now() {
+            match timeout(ROLL_TIMEOUT, begin).await {
+                Ok(Ok(next)) => return Ok(next),
+                _ => self.next_roll = Instant::now() + ROLL_PAUSE,
+            }
+        }
+        Ok(open)
+    }
+}
+
+fn log_label(archiver: &Archiver, cursor: &Cursor) -> LogLabel {
+    LogLabel {
+        stream: cursor.stream,
+        start: cursor.archived,
+        previous: cursor.tail,
+        window_ms: archiver.window_ms(),
+        is_current: archiver.shared.borrow().role.is_current_leader,
+        ..LogLabel::default()
+    }
+}
+
+pub(super) async fn mark_diverged(archiver: &Archiver) -> anyhow::Result<()> {
+    let cursor = archiver.recorder.cursor();
+    let log = LogLabel { is_diverged: true, ..log_label(archiver, &cursor) };
+    Tail::begin(archiver, &cursor, log).await?.append(&Entry::default()).await.map(drop)
+}
+
+impl Tail {
+    async fn begin(archiver: &Archiver, cursor: &Cursor, log: LogLabel) -> anyhow::Result<Self> {
+        let block = archiver.reader.blocks.create(true).await?;
+        let (label, cipher) = archiver.reader.keys.seal(Label {
+            block: block.id(),
+            writer: cursor.writer.clone(),
+            time_ms: archiver.now_ms(),
+            log: Some(log.clone()),
+            ..Label::default()
+        })?;
+        Ok(Self { block, label, log, cipher, bytes: 0, appends: 0, datanodes: Vec::new() })
+    }
+
+    /// Returns the size of the record.
+    async fn append(&mut self, entry: &Entry) -> anyhow::Result<u64> {
+        let record = self.cipher.seal(&entry.encode_to_vec())?;
+        let bytes = record.len() as u64;
+        self.block.append(&self.label, record).await?;
+        (self.bytes, self.appends) = (self.bytes + bytes, self.appends + 1);
+        Ok(bytes)
+    }
+}

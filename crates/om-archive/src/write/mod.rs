@@ -1,0 +1,227 @@
+//! Writes one member's part of the archive.
+//!
+//! | file | job |
+//! |---|---|
+//! | `recorder`, `journal` | the frames that are not archived yet |
+//! | `log` | appends them |
+//! | `upkeep` | checks the chain, and decides when to take a checkpoint and to free blocks |
+//! | `checkpoint` | uploads one |
+//! | `garbage` | which blocks are no longer needed |
+
+mod checkpoint;
+mod garbage;
+mod journal;
+mod log;
+mod recorder;
+mod upkeep;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+
+pub use recorder::{Opened, Recorder, Schema};
+
+use crate::format::Base;
+pub use crate::format::Identity;
+use crate::read::Reader;
+
+/// The Ozone Manager whose database is archived.
+pub trait Member: Send + Sync {
+    /// Makes and verifies a checkpoint. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The disk failed, or the database is corrupt.
+    fn checkpoint(&self) -> anyhow::Result<Checkpoint>;
+
+    /// Its place in the service.
+    fn role(&self) -> Role;
+}
+
+/// A member's place in its service.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Role {
+    /// It has a leader and has caught up.
+    pub is_ready: bool,
+    /// It leads, and there is no hold.
+    pub is_current_leader: bool,
+    /// The ids of all members.
+    pub members: Vec<String>,
+}
+
+/// Files that do not change while this value lives.
+pub struct Checkpoint {
+    /// Each with its path below the OM's directory.
+    pub files: Vec<(String, PathBuf)>,
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// The OM's layout version.
+    pub layout_version: u32,
+    /// Removes the files when dropped.
+    pub guard: Box<dyn Send + Sync>,
+}
+
+/// What the operator has set.
+#[derive(Clone, Copy, Debug)]
+pub struct Policy {
+    /// How far back a state can be restored.
+    pub window: Duration,
+    /// A checkpoint is taken when the log exceeds this size and a quarter of the database.
+    pub log_bytes_min: u64,
+    /// The limit on the upload of a checkpoint; 0 means none.
+    pub bytes_per_second: u64,
+    /// The size of a block.
+    pub block_bytes: usize,
+    /// How often the blocks are listed.
+    pub check_interval: Duration,
+}
+
+/// The state of a member's archive.
+#[derive(Clone, Debug, Default)]
+pub struct Status {
+    /// Whether its chain was found complete.
+    pub is_restorable: bool,
+    /// The age of the oldest change that it cannot restore.
+    pub lag: Duration,
+    /// The size of its blocks on one replica, at the last check.
+    pub bytes: u64,
+    /// What it has written since the start.
+    pub written_bytes: u64,
+    /// The checkpoints since the start.
+    pub checkpoints: u64,
+    /// Whether blocks of keys are freed without waiting for it.
+    pub is_suspended: bool,
+    /// The current failure.
+    pub error: Option<String>,
+}
+
+/// What the log writer and the upkeep tell each other.
+#[derive(Default)]
+struct Shared {
+    /// The stream whose chain was found complete.
+    sound_stream: Option<u64>,
+    /// Since when there has been none.
+    unsound_since_ms: Option<u64>,
+    /// A checkpoint of a stream that no label names yet.
+    uploaded: Option<(u64, Base)>,
+    /// Counts the requests for a new log block.
+    rolls: u64,
+    /// The log is written only once SCM has named these.
+    datanodes: Vec<String>,
+    role: Role,
+    is_suspended: bool,
+    bytes: u64,
+    written_bytes: u64,
+    checkpoints: u64,
+    log_error: Option<String>,
+    upkeep_error: Option<String>,
+}
+
+/// Archives the database of one member.
+pub struct Archiver {
+    reader: Reader,
+    recorder: Arc<Recorder>,
+    member: Arc<dyn Member>,
+    policy: Policy,
+    /// Also changes with the recorder's cursor.
+    shared: watch::Sender<Shared>,
+    /// Ends the pause between two appends.
+    hurry: Notify,
+}
+
+impl Archiver {
+    /// Does nothing until it [runs](Self::run).
+    pub fn new(
+        reader: Reader,
+        recorder: Arc<Recorder>,
+        member: Arc<dyn Member>,
+        policy: Policy,
+    ) -> Self {
+        let shared = Shared { unsound_since_ms: Some((recorder.clock)()), ..Shared::default() };
+        Self {
+            reader,
+            recorder,
+            member,
+            policy,
+            shared: watch::Sender::new(shared),
+            hurry: Notify::new(),
+        }
+    }
+
+    /// Never returns; it can be dropped at any time.
+    pub async fn run(&self) {
+        tokio::join!(Box::pin(log::run(self)), Box::pin(upkeep::run(self)));
+    }
+
+    /// Returns once this member's chain can restore the log index `index`, which the database has reached, or the archive is
+    /// suspended.
+    pub async fn await_archived(&self, index: u64) {
+        self.hurry.notify_one();
+        let is_archived = |shared: &Shared| {
+            let cursor = self.recorder.cursor();
+            shared.is_suspended
+                || shared.sound_stream == Some(cursor.stream) && cursor.archived.index >= index
+        };
+        // The wait cannot fail, because `self` owns the sender.
+        drop(self.shared.subscribe().wait_for(is_archived).await);
+    }
+
+    /// Lifts the wait for the archive until it has caught up. Returns false if it already has.
+    pub fn suspend(&self) -> bool {
+        let status = self.status();
+        let is_stuck = !status.is_restorable || status.error.is_some() && !status.lag.is_zero();
+        self.shared.send_modify(|shared| shared.is_suspended |= is_stuck);
+        is_stuck
+    }
+
+    /// Marks the stream so that it is never restored.
+    ///
+    /// # Errors
+    /// The block was not written.
+    pub async fn mark_diverged(&self) -> anyhow::Result<()> {
+        log::mark_diverged(self).await
+    }
+
+    /// Does no I/O.
+    pub fn status(&self) -> Status {
+        let (shared, (cursor, waiting)) = (self.shared.borrow(), self.recorder.waiting(1));
+        let since_ms = waiting
+            .first()
+            .map(|it| it.end.time_ms)
+            .into_iter()
+            .chain(shared.unsound_since_ms)
+            .min();
+        Status {
+            is_restorable: shared.sound_stream == Some(cursor.stream),
+            lag: Duration::from_millis(
+                since_ms.map_or(0, |since| self.now_ms().saturating_sub(since)),
+            ),
+            bytes: shared.bytes,
+            written_bytes: shared.written_bytes,
+            checkpoints: shared.checkpoints,
+            is_suspended: shared.is_suspended,
+            error: shared.log_error.clone().or_else(|| shared.upkeep_error.clone()),
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        (self.recorder.clock)()
+    }
+
+    fn window_ms(&self) -> u64 {
+        u64::try_from(self.policy.window.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Changes what the log writer is to write, and wakes it.
+    fn tell_log(&self, change: impl FnOnce(&mut Shared)) {
+        self.shared.send_modify(change);
+        self.recorder.work.notify_one();
+        self.hurry.notify_one();
+    }
+}
+
+/// The pause after consecutive failures. The first retry comes at once: most failures are closed containers.
+fn retry_pause(failures: u32) -> Duration {
+    Duration::from_millis(200) * failures.saturating_sub(1).min(10)
+}

@@ -1,0 +1,347 @@
+//! Checks a member's chain against what the datanodes have, frees its garbage, and takes checkpoints, one after the other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+
+use super::checkpoint::{self, Uploaded};
+use super::garbage::Collector;
+use super::journal::Cursor;
+use super::{Archiver, Role};
+use crate::catalog::{Catalog, Chain};
+use crate::format::{Base, BlockRef, Extent, Manifest};
+
+const TICK: Duration = Duration::from_millis(500);
+/// Listings take at most this fraction of the time.
+const LISTING_SHARE: u32 = 20;
+/// Changes are in a checkpoint after this time at the latest, so that the log with erased secrets goes.
+const CHECKPOINT_AGE_MAX_MS: u64 = 7 * 86_400_000;
+/// A deletion that has had no effect for so long is repeated: SCM may have lost its queue.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(86_400);
+/// A failure is logged once it has lasted so long, and then at this interval.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+struct Upkeep<'a> {
+    archiver: &'a Archiver,
+    /// Without their inline files, by their pieces.
+    manifests: BTreeMap<Vec<Extent>, Arc<Manifest>>,
+    uploaded: Uploaded,
+    deleted: BTreeMap<BlockRef, Instant>,
+    damaged_since: Option<Instant>,
+    /// The checkpoint that the journal named at the start. The disk may have been rolled back since.
+    inherited: Option<Base>,
+    /// The last time at which a later epoch was seen writing.
+    rival_ms: u64,
+    /// How long the last listing took.
+    listing: Duration,
+}
+
+pub(super) async fn run(archiver: &Archiver) {
+    tokio::join!(Upkeep::new(archiver).run(), observe(archiver));
+}
+
+/// Keeps the shared state true, also during a long upload.
+async fn observe(archiver: &Archiver) {
+    let mut logged = Instant::now();
+    loop {
+        let (role, status) = (archiver.member.role(), archiver.status());
+        if role != archiver.shared.borrow().role {
+            archiver.tell_log(|shared| {
+                shared.rolls += u64::from(role.is_current_leader != shared.role.is_current_leader);
+                shared.role = role;
+            });
+        }
+        if !status.is_restorable {
+            archiver.shared.send_modify(|it| {
+                it.unsound_since_ms = it.unsound_since_ms.or(Some(archiver.now_ms()))
+            });
+        } else if status.is_suspended
+            && status.lag <= 2 * TICK
+            && archiver.shared.borrow().log_error.is_none()
+        {
+            tracing::info!("the archive has caught up, and is no longer suspended");
+            archiver.shared.send_modify(|shared| shared.is_suspended = false);
+        }
+        match status.error {
+            Some(_) if logged.elapsed() < LOG_INTERVAL => {}
+            error => {
+                error.inspect(|error| tracing::warn!(lag = ?status.lag, error, "failed to archive om.db; will retry"));
+                logged = Instant::now();
+            }
+        }
+        sleep(TICK).await;
+    }
+}
+
+impl<'a> Upkeep<'a> {
+    fn new(archiver: &'a Archiver) -> Self {
+        let Cursor { base, former_base, .. } = archiver.recorder.cursor();
+        let (manifests, uploaded, deleted, listing) = Default::default();
+        let inherited = base.or(former_base);
+        Self {
+            archiver,
+            manifests,
+            uploaded,
+            deleted,
+            damaged_since: None,
+            inherited,
+            rival_ms: 0,
+            listing,
+        }
+    }
+
+    async fn run(mut self) {
+        let (archiver, mut interval) = (self.archiver, TICK);
+        loop {
+            let (role, cursor) = (archiver.member.role(), archiver.recorder.cursor());
+            if !role.is_ready {
+                sleep(TICK / 5).await;
+                continue;
+            }
+            let began = Instant::now();
+            let round = self.round(&cursor, &role).await;
+            let error = round.as_ref().err().map(|error| format!("{error:#}"));
+            archiver.shared.send_modify(|shared| shared.upkeep_error = error);
+            match round {
+                Ok(true) => continue,
+                // Datanodes often register just after the start, so the first intervals are short.
+                Ok(false) => interval = (interval * 2).min(archiver.policy.check_interval),
+                Err(_) => {
+                    sleep(began.elapsed().clamp(TICK, 4 * TICK).max(self.listing)).await;
+                    continue;
+                }
+            }
+            let due = Instant::now() + interval.max(self.listing * LISTING_SHARE);
+            while Instant::now() < due && self.is_unchanged(&cursor, &role) {
+                sleep(TICK).await;
+            }
+        }
+    }
+
+    fn is_unchanged(&self, before: &Cursor, role: &Role) -> bool {
+        let now = self.archiver.recorder.cursor();
+        now.stream == before.stream
+            && !self.is_log_too_long(&now)
+            && self.archiver.member.role() == *role
+    }
+
+    fn is_log_too_long(&self, cursor: &Cursor) -> bool {
+        cursor.base.as_ref().is_some_and(|base| {
+            let age_ms = self.archiver.now_ms().saturating_sub(base.until.time_ms);
+            cursor.archived.position > base.from
+                && (cursor.log_bytes > self.archiver.policy.log_bytes_min.max(base.bytes / 4)
+                    || age_ms > CHECKPOINT_AGE_MAX_MS)
+        })
+    }
+
+    /// Returns whether the next round is due at once.
+    async fn round(&mut self, cursor: &Cursor, role: &Role) -> anyhow::Result<bool> {
+        let (archiver, began) = (self.archiver, Instant::now());
+        let catalog = archiver.reader.catalog().await?;
+        self.listing = began.elapsed();
+        self.take_note(&catalog, cursor);
+        if catalog.has_diverged(cursor.stream) {
+            let recorder = archiver.recorder.clone();
+            tokio::task::spawn_blocking(move || {
+                recorder.interrupt("its stream is marked as diverged")
+            })
+            .await?;
+            return Ok(true);
+        }
+        let checked = self.check(&catalog, cursor).await;
+        archiver.shared.send_modify(|shared| {
+            shared.sound_stream = checked.is_ok().then_some(cursor.stream);
+            shared.unsound_since_ms.take_if(|_| checked.is_ok());
+        });
+        match checked {
+            Ok(chain) => {
+                (self.damaged_since, self.inherited) = (None, None);
+                if let Err(error) = self.collect(&catalog, cursor, role, &chain).await {
+                    // SCM rejects the deletions of a restored epoch until its hold is released.
+                    match role.is_current_leader {
+                        true => tracing::warn!(
+                            "failed to free blocks of the archive; will retry: {error:#}"
+                        ),
+                        false => tracing::debug!("failed to free blocks of the archive: {error:#}"),
+                    }
+                }
+                let mut manifest = cursor.base.iter().flat_map(|base| &base.manifest);
+                if !self.is_log_too_long(cursor)
+                    && manifest.all(|it| self.is_reusable(&catalog, *it))
+                {
+                    return Ok(false);
+                }
+            }
+            Err(error) if cursor.base.is_some() => {
+                // Datanodes that restart bring their blocks back.
+                let damaged_for = self.damaged_since.get_or_insert(began).elapsed();
+                if !catalog.listing.unlisted.is_empty()
+                    && damaged_for < archiver.policy.check_interval
+                {
+                    return Err(error);
+                }
+                tracing::warn!("the archive is incomplete, and gets a new checkpoint: {error:#}");
+            }
+            Err(_) => {}
+        }
+        self.take_checkpoint(&catalog, cursor).await.map(|()| true)
+    }
+
+    fn take_note(&mut self, catalog: &Catalog, cursor: &Cursor) {
+        self.manifests.retain(|pieces, _| pieces.iter().all(|it| catalog.find(*it).is_ok()));
+        self.deleted.retain(|_, since| since.elapsed() < DELETION_TIMEOUT);
+        let own = catalog.blocks.values().filter(|block| block.label.writer == cursor.writer);
+        // A new label shows a reader that this epoch has outlived the start of a later one, even if it is idle.
+        let later = catalog.links().filter(|it| it.label.writer.epoch > cursor.writer.epoch);
+        let rival_ms = later.map(|it| it.label.time_ms).fold(self.rival_ms, u64::max);
+        let has_rival = std::mem::replace(&mut self.rival_ms, rival_ms) < rival_ms;
+        self.archiver.tell_log(|shared| {
+            shared.bytes = own.map(|block| block.extent().bytes).sum();
+            shared.rolls += u64::from(has_rival);
+            if !catalog.listing.datanodes.is_empty() {
+                shared.datanodes = catalog.listing.datanodes.iter().cloned().collect();
+            }
+        });
+    }
+
+    /// The member's chain, if all blocks that a restore needs are there.
+    async fn check<'c>(
+        &mut self,
+        catalog: &'c Catalog,
+        cursor: &Cursor,
+    ) -> anyhow::Result<Chain<'c>> {
+        let (tail, base) =
+            cursor.tail.zip(cursor.base.as_ref()).context("there is no checkpoint yet")?;
+        ensure!(
+            !self.is_superseded(catalog, cursor, base),
+            "om.db is older than its last checkpoint"
+        );
+        let chain = catalog.chain(tail)?;
+        chain.since(base)?;
+        self.manifest(catalog, base)
+            .await?
+            .pieces()
+            .try_for_each(|it| catalog.find(*it).map(drop))?;
+        Ok(chain)
+    }
+
+    /// Whether an earlier process went on from this checkpoint, and may have queued its blocks for deletion.
+    fn is_superseded(&self, catalog: &Catalog, cursor: &Cursor, base: &Base) -> bool {
+        let own = catalog.links().filter(|it| it.label.writer == cursor.writer);
+        self.inherited.as_ref() == Some(base)
+            && own
+                .filter_map(|it| it.log.base.as_ref())
+                .any(|other| other.until.time_ms > base.until.time_ms)
+    }
+
+    async fn manifest(&mut self, catalog: &Catalog, base: &Base) -> anyhow::Result<Arc<Manifest>> {
+        if let Some(known) = self.manifests.get(&base.manifest) {
+            return Ok(known.clone());
+        }
+        let mut manifest = self.archiver.reader.manifest(catalog, base).await?;
+        manifest.files.iter_mut().for_each(|file| file.inline = Bytes::new());
+        Ok(self.manifests.entry(base.manifest.clone()).or_insert(Arc::new(manifest)).clone())
+    }
+
+    fn is_reusable(&self, catalog: &Catalog, piece: Extent) -> bool {
+        let key = self.archiver.reader.keys.current();
+        !self.deleted.contains_key(&piece.block)
+            && catalog.find(piece).is_ok_and(|it| it.label.key.as_ref() == key)
+    }
+
+    async fn take_checkpoint(&mut self, catalog: &Catalog, cursor: &Cursor) -> anyhow::Result<()> {
+        let (archiver, mut uploaded) = (self.archiver, std::mem::take(&mut self.uploaded));
+        if let Some(last) = cursor.base.as_ref().or(cursor.former_base.as_ref())
+            && !self.is_superseded(catalog, cursor, last)
+            && let Ok(manifest) = self.manifest(catalog, last).await
+        {
+            for file in manifest.files.iter().filter(|file| !file.fingerprint.is_empty()) {
+                uploaded.entry(file.fingerprint.clone()).or_insert_with(|| file.pieces.clone());
+            }
+        }
+        let is_own =
+            |it: &Extent| catalog.find(*it).is_ok_and(|it| it.label.writer == cursor.writer);
+        uploaded.retain(|_, pieces| {
+            pieces.iter().all(|it| is_own(it) && self.is_reusable(catalog, *it))
+        });
+        let taken = checkpoint::take(archiver, cursor, &mut uploaded).await;
+        let base = taken.inspect_err(|_| self.uploaded = uploaded)?;
+        archiver.tell_log(|shared| shared.uploaded = Some((cursor.stream, base.clone())));
+        let is_settled = |_: &_| {
+            let now = archiver.recorder.cursor();
+            now.stream != cursor.stream || now.base.as_ref() == Some(&base)
+        };
+        drop(archiver.shared.subscribe().wait_for(is_settled).await);
+        archiver.shared.send_modify(|shared| {
+            (shared.uploaded, shared.checkpoints) = (None, shared.checkpoints + 1)
+        });
+        tracing::info!(
+            index = base.until.index,
+            bytes = base.bytes,
+            "archived a checkpoint of om.db"
+        );
+        self.save().await
+    }
+
+    async fn save(&self) -> anyhow::Result<()> {
+        let recorder = self.archiver.recorder.clone();
+        Ok(tokio::task::spawn_blocking(move || recorder.save()).await?)
+    }
+
+    async fn collect<'c>(
+        &mut self,
+        catalog: &'c Catalog,
+        cursor: &'c Cursor,
+        role: &'c Role,
+        own: &Chain<'c>,
+    ) -> anyhow::Result<()> {
+        let archiver = self.archiver;
+        // What refers to a block within the window may be in the container that was not listed.
+        if !archiver.policy.window.is_zero() && !catalog.listing.unlisted.is_empty() {
+            return Ok(());
+        }
+        let cutoff_ms = archiver.now_ms().saturating_sub(archiver.window_ms());
+        let mut collector =
+            Collector { catalog, cursor, role, cutoff_ms, further: BTreeSet::new() };
+        for chain in catalog.chains() {
+            let head = chain.head();
+            if head.label.writer.epoch == cursor.writer.epoch
+                && collector.may_free(&head.label.writer)
+                && !self.deleted.contains_key(&head.extent.block)
+                && head.extent.block != own.head().extent.block
+            {
+                let log = archiver.reader.log(catalog, head).await.unwrap_or_default();
+                let end = log.frames.last().map_or(head.log.start, |frame| frame.end);
+                collector
+                    .further
+                    .extend((end.index > cursor.archived.index).then_some(head.extent.block));
+            }
+        }
+        let mut retained = collector.retained(own);
+        for base in &retained.bases {
+            if base.manifest.iter().all(|it| catalog.find(*it).is_ok()) {
+                let manifest = self.manifest(catalog, base).await?;
+                retained.blocks.extend(manifest.pieces().chain(&base.manifest).map(|it| it.block));
+            }
+        }
+        retained.blocks.extend(self.uploaded.values().flatten().map(|it| it.block));
+        let mut garbage = collector.garbage(&retained);
+        garbage.retain(|it| !self.deleted.contains_key(&it.block));
+        // The blocks of a stream that has begun meanwhile are in no chain that was kept.
+        if garbage.is_empty()
+            || archiver.recorder.cursor().stream != cursor.stream
+            || archiver.member.role() != *role
+        {
+            return Ok(());
+        }
+        self.save().await?;
+        archiver.reader.blocks.delete(&garbage).await?;
+        self.deleted.extend(garbage.iter().map(|it| (it.block, Instant::now())));
+        tracing::info!(blocks = garbage.len(), "freed blocks of the archive");
+        Ok(())
+    }
+}

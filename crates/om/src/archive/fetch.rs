@@ -1,0 +1,226 @@
+//! Builds an `om.db` from the archive, with an Ozone Manager's configuration and credentials but without its process.
+
+use std::fs::{self, File, TryLockError};
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use futures_util::future::LocalBoxFuture;
+use hdds_client::scm::{ScmBlockClient, ScmClient};
+use hdds_client::security::{ScmSecurityClient, SecretKeySource, SecuritySettings, Service};
+use hdds_client::{BlockSettings, Datanodes};
+use om_archive::{Fetched, Hdds, HddsSettings, Progress, Target, Wanted};
+use om_core::{Agreed, tables};
+use om_proto::fsck::Referrer;
+use ozone_config::Configuration;
+use ozone_daemon::{durable, permissions};
+use ozone_transport::{Credentials, Dialer, Peers};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::tokens::ArchiveTokens;
+use crate::ids::now_ms;
+use crate::reference_scan::scan_all;
+use crate::settings::Settings;
+use crate::{database, users};
+
+/// The directory for the download, beside `om.db`.
+const FOLDER: &str = "om.db.from-archive";
+/// A new SCM has no secret key before it leads.
+const SECRET_KEY_WAIT: Duration = Duration::from_secs(30);
+
+/// What to fetch from the archive.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ArchiveQuery {
+    /// The cluster that SCM must belong to.
+    pub cluster_id: Option<String>,
+    /// The OM service, if it is not the configured one.
+    pub service: Option<String>,
+    /// Takes the cluster's only archive if the configured service has none.
+    pub accepts_any_service: bool,
+    /// The last state up to this time, in milliseconds since 1970.
+    pub at_ms: Option<u64>,
+    /// Only a state of this epoch.
+    pub epoch: Option<u64>,
+    /// Only a state of this stream.
+    pub stream: Option<u64>,
+    /// Goes on although the archive may be incomplete.
+    pub force: bool,
+    /// How long to wait for datanodes to register.
+    pub patience: Duration,
+    /// Where to download, if not beside `om.db`.
+    pub directory: Option<PathBuf>,
+    /// Only chooses the state.
+    pub is_dry_run: bool,
+}
+
+/// A state from the archive, on this machine. Its downloads stay for another attempt until it is [removed](Self::remove).
+pub struct Archived {
+    pub(crate) fetched: Fetched,
+    /// With its lock.
+    folder: Option<(PathBuf, File)>,
+}
+
+impl Archived {
+    /// Downloads and verifies a state. Blocks on the disk: for a runtime that does nothing else on this thread.
+    ///
+    /// # Errors
+    /// The archive is missing, incomplete or forged; or SCM or the disk failed.
+    pub fn fetch<'a>(
+        conf: &'a Configuration,
+        query: &'a ArchiveQuery,
+        report: &'a dyn Fn(Progress<'_>),
+    ) -> LocalBoxFuture<'a, anyhow::Result<Self>> {
+        // Boxed, so that it is compiled here and not in its unoptimized caller.
+        Box::pin(fetch(conf, query, report))
+    }
+
+    /// Lines for the operator: the defects of the archive, and up to which moment the state goes.
+    pub fn description(&self) -> Vec<String> {
+        let Fetched { writer, end, warnings, .. } = &self.fetched;
+        let seconds = now_ms().saturating_sub(end.time_ms) / 1_000;
+        let reached = format!(
+            "The state has all changes up to {} ({} h {} min {} s ago): log entry {} of {} in epoch {} of {}",
+            om_archive::utc(end.time_ms),
+            seconds / 3_600,
+            seconds / 60 % 60,
+            seconds % 60,
+            end.index,
+            writer.node,
+            writer.epoch,
+            writer.service
+        );
+        warnings.iter().map(|warning| format!("Warning: {warning}")).chain([reached]).collect()
+    }
+
+    /// Visits every block reference, and returns the read errors. Does blocking I/O.
+    ///
+    /// # Errors
+    /// The database cannot be opened.
+    pub fn scan(&self, visit: &mut dyn FnMut(Referrer)) -> anyhow::Result<Vec<String>> {
+        let directory = &self.fetched.directory;
+        scan_all(&database::path(directory), directory, &Agreed::default(), &mut |referrer| {
+            visit(referrer);
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// Removes what was downloaded and not put to use.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn remove(self) -> anyhow::Result<()> {
+        let Some((folder, _lock)) = self.folder else { return Ok(()) };
+        fs::remove_dir_all(&folder)
+            .with_context(|| format!("failed to remove {}", folder.display()))
+    }
+}
+
+async fn fetch(
+    conf: &Configuration,
+    query: &ArchiveQuery,
+    report: &dyn Fn(Progress<'_>),
+) -> anyhow::Result<Archived> {
+    let settings = Settings::read(conf)?;
+    if let Some(at_ms) = query.at_ms.filter(|at_ms| *at_ms > now_ms()) {
+        bail!("--at {} is in the future; check its time zone", om_archive::utc(at_ms));
+    }
+    let folder = query.directory.as_ref().unwrap_or(&settings.directory).join(FOLDER);
+    let lock = (!query.is_dry_run).then(|| lock(&folder)).transpose();
+    let lock = lock.with_context(|| format!("failed to use {}", folder.display()))?;
+    let (access, _renewal) = connect(conf, &settings).await?;
+    let cluster_id = access.scm.get_scm_info().await.context("failed to reach SCM")?.cluster_id;
+    let bare = |id: &str| id.trim().trim_start_matches("CID-").to_ascii_lowercase();
+    ensure!(
+        query.cluster_id.as_ref().is_none_or(|wanted| bare(wanted) == bare(&cluster_id)),
+        "the running SCM belongs to another cluster, {cluster_id}. If it was initialized by mistake, stop it and repeat this command"
+    );
+    let mut service = query.service.clone().unwrap_or_else(|| settings.service.clone());
+    let own = Hdds::new(access);
+    if query.service.is_none() && query.accepts_any_service {
+        let mut listing = om_archive::Blocks::list(&own).await?;
+        if listing.blocks.is_empty() && listing.other_services.len() == 1 {
+            service = listing.other_services.pop_first().unwrap_or(service);
+        }
+    }
+    let ArchiveQuery { at_ms, epoch, stream, force, patience, .. } = *query;
+    let absent_max = settings.archive.replication.required_nodes() / 2;
+    let target = Target {
+        directory: lock.as_ref().map(|_| &*folder),
+        open: &|directory| Ok(Arc::new(database::open_store(directory)?)),
+        tables: &tables::ALL,
+        patience,
+        report,
+    };
+    let wanted = Wanted { at_ms, epoch, stream, now_ms: now_ms(), absent_max, force };
+    let fetched =
+        super::reader(conf, &service, &own.of_service(&service))?.fetch(&wanted, &target).await?;
+    ensure!(
+        fetched.cluster_id == cluster_id,
+        "the archive is of the cluster {}, but SCM of {cluster_id}",
+        fetched.cluster_id
+    );
+    if lock.is_some() {
+        database::look(&database::path(&fetched.directory))?
+            .verify()
+            .context("the archived om.db is corrupt")?;
+    }
+    Ok(Archived { fetched, folder: lock.map(|lock| (folder, lock)) })
+}
+
+fn lock(folder: &Path) -> anyhow::Result<File> {
+    durable::create_directory(folder)?;
+    // The database has the S3 secrets.
+    permissions::restrict(folder, 0o700);
+    let file = File::create(folder.join("lock"))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => bail!("another command is downloading the archive"),
+        Err(TryLockError::Error(error)) => Err(error.into()),
+    }
+}
+
+/// Also returns the task that keeps the key for tokens current.
+async fn connect(
+    conf: &Configuration,
+    settings: &Settings,
+) -> anyhow::Result<(HddsSettings, Option<AbortOnDropHandle<()>>)> {
+    let mut conf = SecuritySettings::logged_in(conf, Service::OzoneManager, &settings.rpc.host)?;
+    conf.set("hdds.scmclient.max.retry.timeout", "30s");
+    let (mut dialer, mut tokens, mut renewal) = (Dialer::default(), None, None);
+    if let Some(security) = SecuritySettings::read(&conf)? {
+        let scm = ScmSecurityClient::from_conf(&conf, Service::OzoneManager)?;
+        let (secrets, began) = (SecretKeySource::new(scm.clone(), &security), Instant::now());
+        while let Err(error) = secrets.refetch().await {
+            ensure!(
+                began.elapsed() < SECRET_KEY_WAIT,
+                "failed to get the key for block tokens from SCM: {error}"
+            );
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        if security.tls {
+            let credentials = Credentials::default();
+            credentials.set_roots(scm.roots().await?);
+            dialer = Dialer::secure(credentials.client(Peers::Anybody)?);
+        }
+        renewal = Some(AbortOnDropHandle::new(tokio::spawn(
+            secrets.clone().run(CancellationToken::new()),
+        )));
+        tokens = Some(Arc::new(ArchiveTokens::new(secrets, &security)) as _);
+    }
+    let access = HddsSettings {
+        service: settings.service.clone(),
+        replication: settings.archive.replication,
+        scm: ScmClient::from_conf(&conf, &users::process_user())?,
+        scm_blocks: ScmBlockClient::from_conf(&conf, &users::process_user())?,
+        datanodes: Datanodes::dialled_by(BlockSettings::load(&conf)?, dialer),
+        tokens,
+        sender: Arc::new(|| bail!("a restore deletes nothing")),
+        is_thorough: true,
+    };
+    Ok((access, renewal))
+}

@@ -1,0 +1,151 @@
+//! What is archived of an Ozone Manager: which rows, and which files.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context;
+use hdds_proto::recovery::Cause;
+use om_archive::{Checkpoint, Identity, Opened, Recorder, Role, Schema};
+use om_core::{Applied, epoch, tables, usage};
+use ozone_db::{Batch, DbError, Edit};
+use ozone_db_rocks::RocksStore;
+
+use crate::history::History;
+use crate::ids::now_ms;
+use crate::raft_handle::RaftHandle;
+use crate::settings::Settings;
+use crate::tables::Tables;
+use crate::{database, init, kept_replies, snapshots};
+
+/// The compressed changes that may wait for the datanodes, in memory and in the journal: about a million keys.
+const QUEUE_BYTES_MAX: usize = 128 << 20;
+
+/// Records the writes to whichever `om.db` is open.
+pub(crate) struct Recording {
+    pub recorder: Arc<Recorder>,
+    service: String,
+    node: String,
+}
+
+impl Recording {
+    /// `None` if the archive is disabled.
+    pub fn of(settings: &Settings) -> Option<Self> {
+        settings.archive.is_enabled.then(|| Self {
+            recorder: Arc::new(Recorder::new(
+                Schema { is_archived, index_of },
+                QUEUE_BYTES_MAX,
+                Arc::new(now_ms),
+            )),
+            service: settings.service.clone(),
+            node: settings.node.clone(),
+        })
+    }
+
+    /// Must precede the first write to `store`.
+    pub fn attach(&self, store: &mut RocksStore) -> Result<(), DbError> {
+        let epoch = epoch::read(store, &self.service)?;
+        if epoch.cause() != Cause::Inspection {
+            self.recorder.attach(Opened {
+                path: store.path(),
+                writer: Identity {
+                    service: self.service.clone(),
+                    node: self.node.clone(),
+                    epoch: epoch.number,
+                },
+                sequence: store.sequence()?,
+                index: Applied::in_store(store)?.map_or(0, |at| at.index),
+            });
+            store.observe_writes(self.recorder.clone());
+        }
+        Ok(())
+    }
+}
+
+/// A restore derives the usage tables again, and no client retries a call across it.
+fn is_archived(table: &str, key: &[u8]) -> bool {
+    !usage::is_derived(table, key) && !kept_replies::is_row(table, key)
+}
+
+fn index_of(batch: &Batch) -> Option<u64> {
+    batch.edits.iter().rev().find_map(|edit| match edit {
+        Edit::Put { table: tables::TRANSACTION_INFO, key, value }
+            if key == tables::TRANSACTION_INFO_KEY =>
+        {
+            Some(Applied::from_row(value)?.index)
+        }
+        _ => None,
+    })
+}
+
+pub(super) struct OwnMember {
+    pub settings: Arc<Settings>,
+    pub raft: Arc<RaftHandle>,
+    pub tables: Arc<Tables>,
+    pub history: Arc<History>,
+}
+
+impl om_archive::Member for OwnMember {
+    fn checkpoint(&self) -> anyhow::Result<Checkpoint> {
+        let version = init::read_version(&self.settings)?.context("the VERSION file is missing")?;
+        let (copy, mut files) = (self.tables.checkpoint()?, Vec::new());
+        for entry in fs::read_dir(copy.path())? {
+            let entry = entry?;
+            files.push((format!("om.db/{}", entry.file_name().to_string_lossy()), entry.path()));
+        }
+        self.tables.checkpoints.while_unchanged(|| {
+            keep_files(&self.tables.directory, snapshots::FOLDER, copy.path(), &mut files)
+        })?;
+        // A corrupt file must not replace the last good checkpoint.
+        database::look(copy.path())?.verify()?;
+        Ok(Checkpoint {
+            files,
+            cluster_id: version.cluster_id,
+            layout_version: version.layout,
+            guard: Box::new(copy),
+        })
+    }
+
+    fn role(&self) -> Role {
+        let raft = &self.raft;
+        let is_ready = raft.suspension.check().is_ok()
+            && raft
+                .server
+                .info(raft.group)
+                .is_some_and(|it| it.readiness(&self.settings.node).is_ok());
+        let is_current_leader = raft.check_leader().is_ok() && self.history.is_confirmed();
+        Role { is_ready, is_current_leader, members: raft.peer_ids() }
+    }
+}
+
+/// Links the SST files below `from/folder` to `to/folder`, and copies the other files that a restore needs.
+fn keep_files(
+    from: &Path,
+    folder: &str,
+    to: &Path,
+    files: &mut Vec<(String, PathBuf)>,
+) -> std::io::Result<()> {
+    if !from.join(folder).try_exists()? {
+        return Ok(());
+    }
+    fs::create_dir_all(to.join(folder))?;
+    for entry in fs::read_dir(from.join(folder))? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if ["draft", "LOG", "LOCK"].iter().any(|prefix| name.starts_with(prefix)) {
+            continue;
+        }
+        let name = format!("{folder}/{name}");
+        if entry.file_type()?.is_dir() {
+            keep_files(from, &name, to, files)?;
+            continue;
+        }
+        let kept = to.join(&name);
+        match name.ends_with(".sst") {
+            true => fs::hard_link(entry.path(), &kept)?,
+            false => drop(fs::copy(entry.path(), &kept)?),
+        }
+        files.push((name, kept));
+    }
+    Ok(())
+}

@@ -1,0 +1,155 @@
+//! The Ozone Manager's side of the archive, whose format and rules are in [`om_archive`].
+//!
+//! | file | job |
+//! |---|---|
+//! | `settings` | what the operator sets |
+//! | `member` | what is archived of this OM |
+//! | `tokens` | access to the blocks in a secure cluster |
+//! | `admin` | the requests of administrators, and what `status` and the metrics show |
+//! | `fetch` | the archive as a stopped OM's commands read it |
+
+mod admin;
+pub(crate) mod fetch;
+mod member;
+mod settings;
+mod tokens;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hdds_client::scm::ScmClient;
+use hdds_proto::recovery::Sender;
+use om_archive::{Archiver, Hdds, HddsSettings, Keys, Reader};
+use ozone_config::Configuration;
+use prost::Message;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use member::Recording;
+pub(crate) use settings::ArchiveSettings;
+
+use crate::parts::Opened;
+use crate::service::Stopped;
+use crate::tables::Tables;
+use member::OwnMember;
+use tokens::ArchiveTokens;
+
+/// How long a round of deletions waits for the archive.
+const DELETION_WAIT: Duration = Duration::from_secs(10);
+/// How long the end of the process does.
+const EXIT_WAIT: Duration = Duration::from_secs(2);
+
+/// The archive of this OM's service. It can be examined even if this OM does not write to it.
+pub(crate) struct Archive {
+    pub blocks: Hdds,
+    reader: Reader,
+    member: Arc<OwnMember>,
+    archiver: Option<Archiver>,
+}
+
+impl Archive {
+    pub fn new(
+        conf: &Configuration,
+        opened: &Opened<'_>,
+        tables: Arc<Tables>,
+        scm: ScmClient,
+    ) -> anyhow::Result<Self> {
+        let (settings, history) = (&opened.settings, opened.history.clone());
+        let tokens =
+            opened.security.as_ref().map(|it| ArchiveTokens::new(it.secrets.clone(), &it.settings));
+        let blocks = Hdds::new(HddsSettings {
+            service: settings.service.clone(),
+            replication: settings.archive.replication,
+            scm,
+            scm_blocks: opened.scm_blocks.clone(),
+            datanodes: opened.datanodes.clone(),
+            tokens: tokens.map(|it| Arc::new(it) as _),
+            sender: Arc::new(move || Ok(Sender { epoch: Some(history.epoch()?) }.encode_to_vec())),
+            is_thorough: false,
+        });
+        let reader = reader(conf, &settings.service, &blocks)?;
+        let member = Arc::new(OwnMember {
+            settings: settings.clone(),
+            raft: opened.raft.clone(),
+            history: opened.history.clone(),
+            tables,
+        });
+        let recording =
+            opened.storage.installer.recording.as_ref().filter(|_| !opened.history.is_read_only);
+        let archiver = recording.map(|it| {
+            Archiver::new(
+                reader.clone(),
+                it.recorder.clone(),
+                member.clone(),
+                settings.archive.policy,
+            )
+        });
+        Ok(Self { blocks, reader, member, archiver })
+    }
+
+    /// Archives until `stop` is cancelled, and briefly afterwards for the last changes.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let Some(archiver) = &self.archiver else { return };
+        let stopping = async {
+            stop.cancelled().await;
+            // What is left stays in the journal.
+            if archiver.status().is_restorable {
+                drop(self.catch_up(archiver, EXIT_WAIT).await);
+            }
+        };
+        tokio::select! {
+            () = archiver.run() => {}
+            () = stopping => {}
+        }
+    }
+
+    /// Returns once the archive has everything that is applied, so that a restore cannot bring back a key whose blocks are freed
+    /// next, and once SCM knows the window.
+    pub async fn before_freeing(&self) -> Result<(), Stopped> {
+        let Some(archiver) = &self.archiver else { return Ok(()) };
+        self.member.history.state_window().await?;
+        self.catch_up(archiver, DELETION_WAIT).await
+    }
+
+    async fn catch_up(&self, archiver: &Archiver, patience: Duration) -> Result<(), Stopped> {
+        let tables = self.member.tables.clone();
+        let flush =
+            move || tables.buffer.write_applied().and_then(|()| tables.current.get().flushed());
+        let waiting = async {
+            let applied = tokio::task::spawn_blocking(flush).await??.ok_or(Stopped::NotArchived)?;
+            archiver.await_archived(applied.index).await;
+            Ok(())
+        };
+        timeout(patience, waiting).await.unwrap_or(Err(Stopped::NotArchived))
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.archiver.is_some()
+    }
+
+    /// Whether a restore would take the state of an earlier epoch or stream, whose keys may refer to other blocks.
+    pub fn lacks_checkpoint(&self) -> bool {
+        self.archiver
+            .as_ref()
+            .map(Archiver::status)
+            .is_some_and(|it| !it.is_restorable && !it.is_suspended)
+    }
+
+    /// Keeps this member's stream from being restored.
+    pub async fn mark_diverged(&self) {
+        let Some(archiver) = &self.archiver else { return };
+        let marked = timeout(EXIT_WAIT, archiver.mark_diverged()).await;
+        if let Err(error) = marked.map_err(anyhow::Error::from).flatten() {
+            tracing::error!("failed to mark this member's archive as diverged: {error:#}");
+        }
+    }
+}
+
+fn reader(conf: &Configuration, service: &str, blocks: &Hdds) -> anyhow::Result<Reader> {
+    let keys = Keys(ozone_daemon::master_keys::MasterKeys::load(conf, Keys::SETTING)?);
+    Ok(Reader {
+        service: service.to_owned(),
+        blocks: Arc::new(blocks.clone()),
+        keys: Arc::new(keys),
+    })
+}
