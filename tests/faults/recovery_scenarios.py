@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from deployed import deployed
 from machines import BUCKET, DISK_BYTES, Options
-from operated import KINDS, SIZES, Operated, remove, require
+from operated import KINDS, SIZES, Operated, require
 
 STOP_SECONDS_MAX = 10
 # The defaults of ozone.scm.dead.node.interval and hdds.scm.wait.time.after.safemode.exit.
@@ -175,15 +175,10 @@ def scm_without_backup(options: Options) -> str:
     """All SCMs of a secure cluster are lost, and there is no backup."""
     with operated(options) as it:
         write_to_new_containers(it)
-        version = (it.data("om1") / "om/current/VERSION").read_text().splitlines()
-        cluster_id = next(line.removeprefix("clusterID=") for line in version if line.startswith("clusterID="))
         it.wipe(*it.scms)
-        it.down(*it.oms, *it.datanodes)
-        it.follow("Rebuild SCM without a backup", "scm1", CID=cluster_id)
-        for name in (*it.oms, *it.datanodes):
-            for path in it.files(name):
-                remove([*path.rglob("certs"), *path.rglob("keys")])
-        it.up(*it.oms, *it.datanodes)
+        it.down(*it.oms, "dn1")
+        it.follow("Rebuild SCM", "scm1", CID=it.cluster_id())
+        it.up(*it.oms, "dn1")
         it.replace("scm2", "scm3")
         it.release()
         return it.verify()

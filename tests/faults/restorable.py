@@ -7,6 +7,7 @@ import random
 import shutil
 import subprocess
 import time
+import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
@@ -29,6 +30,7 @@ SETTINGS = {
     "ozone.scm.block.size": "16MB",
     "ozone.scm.ec.pipeline.minimum": "1",
 }
+ARCHIVE: dict[str, object] = {"ozonide.om.archive.enabled": "true", "ozonide.om.archive.check.interval": "2s"}
 # Several rounds of each service on the way from a deleted key to its datanodes.
 DELETION_SECONDS = 6
 THREE, ONE = ("RATIS", "THREE"), ("RATIS", "ONE")
@@ -106,11 +108,41 @@ class Restorable(Machines):
 
     def lose_scm(self) -> None:
         """Replaces SCM by an empty one."""
-        version = (self.root / "data/om1/om/current/VERSION").read_text().splitlines()
         self.processes.pop("scm1").kill()
         shutil.rmtree(self.root / "data/scm1")
-        self.offline("scm1", "scm", "--init", "--clusterid", next(line[10:] for line in version if line.startswith("clusterID=")))
+        self.offline("scm1", "scm", "--init", "--clusterid", self.cluster_id())
         self.up("scm1")
+
+    def wipe_managers(self) -> None:
+        for name in reversed(self.managers):
+            self.processes.pop(name).kill()
+            shutil.rmtree(self.root / "data" / name)
+
+    def rebuild(self) -> None:
+        self.offline("om1", *self.as_scm("scm1"), "repair", "rebuild", "--clusterid", self.cluster_id())
+        self.up(*self.managers)
+        self.await_hold()
+
+    def lose_everything(self) -> None:
+        """Rebuilds the OM and SCM from the datanodes, once the archive has caught up."""
+        self.await_archive()
+        self.wipe_managers()
+        self.rebuild()
+
+    def await_archive(self) -> None:
+        # The OM flushes within 0.1 s, and only then knows that its archive lags.
+        time.sleep(1)
+        self.until(
+            "the archive is current", lambda: self.om_metric("archive_metrics_restorable") and not self.om_metric("archive_metrics_lag_seconds")
+        )
+
+    def om_metric(self, name: str) -> float:
+        url = f"http://{cluster.read_site(self.conf)['ozone.om.http-address']}/prom"
+        try:
+            page = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=10).read().decode()
+        except OSError as error:
+            raise RuntimeError(f"{url}: {error}") from None
+        return next(float(line.split()[-1]) for line in page.splitlines() if line.startswith(name + "{"))
 
     def await_hold(self) -> None:
         def is_held() -> bool:
@@ -135,6 +167,11 @@ class Restorable(Machines):
         self.release()
         self.admin.run("admin", "recovery", "unprotect", "--all")
         self.delete(*self.names())
+        if self.status().get("archive"):
+            self.configure("om1", {"ozonide.om.archive.enabled": "false"})
+            self.down("om1")
+            self.up("om1")
+            self.admin.run("admin", "archive", "delete", "omServiceIdDefault")
 
         def is_empty() -> bool:
             self.close_containers()

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from machines import BUCKET, Options
 from operated import require
-from restorable import ONE, THREE, Restorable, restorable
+from restorable import ARCHIVE, ONE, THREE, Restorable, restorable
 
 STEPS = 45
 SNAPSHOTS_MAX = 2
@@ -116,6 +116,14 @@ class Model:
             return
         self.it.lose_scm()
         self.it.await_hold()
+        self.after_empty_scm()
+
+    def lose_everything(self) -> None:
+        self.it.lose_everything()
+        require(self.it.names() == self.keys.keys(), "the cluster was rebuilt with other keys")
+        self.after_empty_scm()
+
+    def after_empty_scm(self) -> None:
         self.of_scm = None
         for backup in self.backups:
             backup.is_protected = False
@@ -149,11 +157,20 @@ class Model:
 
 def random_sequence(options: Options) -> str:
     """No key returns wrong bytes, every promised key is readable after its restore, and no space is left over in the end."""
-    with restorable(options, 5) as it:
+    return run(options, is_archived=False)
+
+
+def archived_sequence(options: Options) -> str:
+    """The same with the archive, and with the loss of both the OM and SCM among the steps."""
+    return run(options, is_archived=True)
+
+
+def run(options: Options, is_archived: bool) -> str:
+    with restorable(options, 5, ARCHIVE | {"ozonide.om.archive.log.size": "16KB"} if is_archived else {}) as it:
         model = Model(it)
         weights: dict[Callable[[], None], int] = {model.put: 12, model.delete: 3, model.convert: 1, model.back_up: 4, model.restore_om: 3}
         weights |= {model.restore_scm: 1, model.lose_scm: 1, model.recover_om: 1, model.recover_scm: 1, model.release: 2, model.reclaim: 1}
-        weights[model.snapshot] = 2
+        weights |= {model.snapshot: 2, model.lose_everything: 4 * is_archived}
         with (it.root / "steps.txt").open("w", buffering=1) as log:
             for step in model.random.choices(list(weights), list(weights.values()), k=STEPS):
                 print(step.__name__, file=log)

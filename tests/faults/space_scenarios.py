@@ -11,6 +11,7 @@ from environment import run
 from machines import Options
 from objects import S3_BUCKET
 from operated import require, seconds_of
+from restorable import ARCHIVE
 from small_disks import MB, SmallDisks, small_disks
 
 CYCLES = 5
@@ -104,6 +105,26 @@ def left_at_zero(options: Options) -> str:
         it.binary = previous
         it.up(*it.datanodes)
         return f"{it.verify()}, also with {previous.name}"
+
+
+def archived(options: Options) -> str:
+    """With the archive, a full cluster deletes its way out: without pipelines, and after other software has taken the last byte."""
+    disks = of_datanodes("/hdds")
+    with small_disks(options, disks, DISK_BYTES, settings=ARCHIVE) as it:
+        it.serve()
+        stored = [it.fill(LARGE, DISK_BYTES / 2)]
+        for pipeline in it.admin.pipelines("OPEN"):
+            it.admin.run("admin", "pipeline", "close", pipeline)
+        it.down("om1")
+        it.up("om1")
+        it.delete_a_third()
+        stored.append(it.fill(LARGE, REFILLED_SHARE_MIN * stored[0]))
+        for disk in disks:
+            it.disks.fill(disk, 0)
+        it.delete_a_third()
+        stored.append(it.fill(LARGE, it.stored() + 4 * MB))
+        require("is complete" in it.admin.run("admin", "fsck"), "the archive is incomplete")
+        return f"full at {', '.join(str(size // MB) for size in stored)} MB; {it.verify()}"
 
 
 def failing_deletion(options: Options) -> str:
@@ -293,6 +314,7 @@ ALL = [
     mixed_objects,
     open_containers,
     left_at_zero,
+    archived,
     failing_deletion,
     datanode_log_full,
     datanode_metadata_full,

@@ -308,6 +308,18 @@ class Separate(Cluster):
     def config(self, name):
         return ["--config", str(self.root / "conf" / name)]
 
+    def as_scm(self, name: str) -> list[str]:
+        """The options with which a command for another daemon also has the settings of this SCM, as on a machine with both."""
+        site = read_site(self.root / "conf" / name)
+        home = site["ozone.metadata.dirs"]
+        own = {key: value for key, value in site.items() if key == "ozone.scm.node.id" or key.startswith("hdds.scm.") and "keytab" in key}
+        own |= {"ozone.scm.db.dirs": home, "hdds.metadata.dir": home, "ozone.scm.ha.ratis.storage.dir": f"{home}/scm.ratis"}
+        return [word for key, value in own.items() for word in ("-D", f"{key}={value}")]
+
+    def cluster_id(self) -> str:
+        """As the datanodes' disks have it."""
+        return next(self.root.glob("data/*/*/hdds/CID-*")).name
+
     def configure(self, name: str, settings: dict[str, object]) -> None:
         """Changes settings of one daemon, from its next start on."""
         conf = self.root / "conf" / name

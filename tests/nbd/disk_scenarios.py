@@ -17,6 +17,7 @@ from collections.abc import Iterator
 import cluster
 import served as nbd
 from machines import BUCKET, Failed, Options
+from nbd_tls import certificates
 from served import BLOCK, DISK, MB, Served, attempt, compare, fails, image, need, require, run, served, wait_until
 from suite import Unavailable
 
@@ -305,22 +306,6 @@ def iscsi(options: Options) -> str:
         it.io(DISK, "read -P 7 0 1M")
         require(it.info(DISK)["allocatedBytes"] == MB, f"the discard has freed too little: {it.info(DISK)}")
     return "32 MB both ways"
-
-
-def certificates(root: pathlib.Path, issuer: str, name: str, kind: str) -> pathlib.Path:
-    """A directory as QEMU and libnbd expect it, with a certificate for `name`. It trusts the authority `ca`."""
-    new_key = ("-newkey", "rsa:2048", "-nodes", "-days", 2)
-    if not (root / f"{issuer}.pem").exists():
-        usage = ("-addext", "keyUsage=critical,keyCertSign,cRLSign")
-        run("openssl", "req", "-x509", *new_key, *usage, "-subj", f"/CN={issuer}", "-keyout", root / f"{issuer}.key", "-out", root / f"{issuer}.pem")
-    directory = root / f"{name}-of-{issuer}"
-    directory.mkdir()
-    extensions = ("basicConstraints=critical,CA:FALSE", f"extendedKeyUsage={kind}Auth", f"subjectAltName=IP:{cluster.HOST}")
-    signing = ("-CA", root / f"{issuer}.pem", "-CAkey", root / f"{issuer}.key", *(word for it in extensions for word in ("-addext", it)))
-    files = ("-keyout", directory / f"{kind}-key.pem", "-out", directory / f"{kind}-cert.pem")
-    run("openssl", "req", "-x509", *new_key, *signing, "-subj", f"/CN={name}", *files)
-    (directory / "ca-cert.pem").write_bytes((root / "ca.pem").read_bytes())
-    return directory
 
 
 def secure(options: Options) -> str:

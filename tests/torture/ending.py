@@ -5,6 +5,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+import cluster
+import environment
 from admin import LIFECYCLE_STATES
 from place import Place
 
@@ -84,7 +86,7 @@ def held_bytes(place: Place) -> int:
 
 def fsck(place: Place, unreferenced: bool) -> str | None:
     """What `ozone admin fsck` finds: keys with missing or under-replicated blocks, and if asked, unreferenced blocks."""
-    done = place.admin.attempt("admin", "fsck", "--json")
+    done = place.admin.attempt("admin", "fsck", "--json", *(["--reclaim"] if unreferenced and place.was_rebuilt else []))
     if not done.stdout:
         return f"fsck failed: {done.stderr.strip()[-500:]}"
     (place.root / "fsck.json").write_text(done.stdout)
@@ -102,6 +104,18 @@ def all_keys_replicated(place: Place, pause: Pause) -> str | None:
     return until_none(lambda: fsck(place, unreferenced=False), FSCK_SECONDS_MAX, pause)
 
 
+def test_and_delete_archive(place: Place, pause: Pause) -> str | None:
+    tested = environment.run(*place.launcher("om1"), place.binary, *place.config("om1"), "admin", "archive", "test", check=False)
+    if tested.returncode:
+        return f"the test of the archive failed: {tested.stdout}{tested.stderr}"
+    for name in place.oms:
+        place.terminate(name)
+        place.configure(name, {"ozonide.om.archive.enabled": "false"})
+        place.start_daemon(name)
+    service = cluster.SERVICE if len(place.oms) > 1 else "omServiceIdDefault"
+    return until_none(lambda: place.admin.run("admin", "archive", "delete", service) and None, FSCK_SECONDS_MAX, pause)
+
+
 def delete_everything(place: Place, written_bytes: int, pause: Pause) -> tuple[dict[str, Any] | None, str | None]:
     """Deletes the volume, and waits until the space is free and `fsck` finds nothing. Returns the figures, and the problem."""
     began, before = time.monotonic(), held_bytes(place)
@@ -115,6 +129,8 @@ def delete_everything(place: Place, written_bytes: int, pause: Pause) -> tuple[d
 
     def left() -> str | None:
         place.admin.close_containers()
+        if place.was_rebuilt:
+            fsck(place, unreferenced=True)
         held = held_bytes(place)
         return (
             f"the datanodes hold {held} bytes of {written_bytes} written" if held > written_bytes * LEFT_SHARE_MAX else fsck(place, unreferenced=True)

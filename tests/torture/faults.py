@@ -6,12 +6,15 @@ has to be durable.
 """
 
 import contextlib
+import json
 import os
 import pathlib
 import re
 import shutil
 import signal
 import time
+from collections.abc import Callable
+from typing import Any
 
 import attribution
 import cluster
@@ -20,6 +23,7 @@ import environment
 DATANODES = "datanodes"
 EVERY = "every"
 PACKED = "ozonide.datanode.small.blocks.packed"
+ARCHIVE_LAG_SECONDS = 2
 # How long SCM may take to remove a pipeline whose datanodes are away.
 REMOVAL_SECONDS_MAX = 180
 
@@ -97,6 +101,52 @@ class KillAll(Fault):
         self.note = "started again: " + " ".join(names)
         for name in names:
             self.place.start_daemon(name)
+
+
+class TotalLoss(Fault):
+    """All OMs and SCMs lose their disks. The load stands still for the time that the archive may lack, so nothing acknowledged may be lost."""
+
+    name = "loss of all OMs and SCMs"
+    targets = ("all",)
+    hold = (0, 3)
+    takes_replicas = True
+
+    def begin(self) -> None:
+        place = self.place
+        self.retry(lambda: json.loads(place.admin.attempt("admin", "status", "--json").stdout)["archive"]["restorable"])
+        place.load.send_signal(signal.SIGSTOP)
+        place.pause(ARCHIVE_LAG_SECONDS)
+        for name in place.oms + place.scms:
+            place.kill(name)
+        place.load.send_signal(signal.SIGCONT)
+        for name in place.oms + place.scms:
+            place.wipe(name)
+        place.was_rebuilt = True
+
+    def end(self) -> None:
+        place = self.place
+        for name, kind in (("scm1", "--scm"), ("om1", "--om")):
+            environment.run(*place.launcher(name), place.binary, *place.config(name), "repair", "rebuild", kind, "--clusterid", place.cluster_id())
+            place.start_daemon(name)
+            self.retry(lambda: cluster.listens(place.scm_address("scm1")))
+        for name in place.scms[1:]:
+            place.format_now(name, "scm")
+            place.start_daemon(name)
+        self.retry(lambda: place.admin.attempt("admin", "recovery", "release").returncode == 0)
+        for name in place.oms[1:]:
+            place.spawn(name, *place.config(name), "om", "--bootstrap")
+        self.retry(lambda: all(it["readiness"] and it["readiness"]["ready"] for it in self.members()))
+
+    def members(self) -> list[dict[str, Any]]:
+        report = json.loads(self.place.admin.attempt("admin", "status", "--json").stdout)
+        return report["ozoneManagers"] + report["scms"]
+
+    def retry(self, is_done: Callable[[], object]) -> None:
+        end = time.monotonic() + REMOVAL_SECONDS_MAX
+        while not is_done():
+            if time.monotonic() > end:
+                raise RuntimeError(f"{self.name} timed out: {self.place.admin.attempt('admin', 'status').stdout}")
+            self.place.pause(0.5)
 
 
 class KillTwice(Fault):
@@ -628,4 +678,5 @@ ALL = (
     LostDatanode,
     LostDisk,
 )
+ARCHIVED = (TotalLoss,)
 ERASURE_CODED = (ReplacedDatanode, FlipSeveral)

@@ -51,6 +51,8 @@ SETTINGS = {
     "ozone.directory.deleting.service.interval": "2s",
 }
 
+ARCHIVE = {"ozonide.om.archive.enabled": "true", "ozonide.om.archive.log.size": "128KB", "ozonide.om.archive.check.interval": "10s"}
+
 # A Java datanode does not start with segments smaller than its largest request, and keeps 20 GB of each disk free.
 JAVA_SETTINGS: dict[str, object] = {"hdds.container.ratis.segment.size": "64MB", "hdds.datanode.volume.min.free.space": "64MB"}
 
@@ -76,6 +78,10 @@ class Place(cluster.Separate):
         root.mkdir(parents=True, exist_ok=True)
         self.names = [*(f"scm{i}" for i in range(1, scms + 1)), *(f"om{i}" for i in range(1, oms + 1)), *(f"dn{i}" for i in range(1, datanodes + 1))]
         self.missing = {}
+        # The process of the load generator.
+        self.load = None
+        # A rebuild forgets open keys and queued deletions, whose blocks are then unreferenced.
+        self.was_rebuilt = False
         self.admin = Admin(self)
         self.spares = datanodes > cluster.DATANODES
         # Containers of which one replica is damaged.

@@ -46,6 +46,7 @@ impl Action {
                 | SetQuota(..)
                 | DenyWrites(_)
                 | RestoreOm(_)
+                | LoseMetadata
                 | Wait(_)
                 | Release
         )
@@ -65,6 +66,7 @@ impl Action {
                 | DeleteBlocks
                 | Reclaim
                 | Backup(_)
+                | Archive
                 | Unprotect
                 | Flush
                 | Read(_)
@@ -145,6 +147,8 @@ impl World {
             Convert(target) => self.convert(target).await?,
 
             Backup(is_protected) => self.back_up(is_protected).await?,
+            Archive => self.archive(),
+            LoseMetadata => self.lose_metadata()?,
             RestoreOm(nth) => self.restore_om(nth)?,
             Release => self.release().await?,
             Unprotect => self.unprotect()?,

@@ -115,6 +115,13 @@ impl Servers {
         self.announce().standing() != Standing::Current
     }
 
+    /// Replaces SCM by one without a deletion queue, protections or epochs.
+    pub fn rebuild_scm(&mut self) {
+        // Ids follow from the time, and a rebuild takes some.
+        self.skipped_ms += 1_000;
+        self.scm = scm::Scm::rebuilt(self.now());
+    }
+
     /// Replaces the OMs by ones that were restored from a backup.
     pub fn restore(&mut self, backup: &Database) {
         self.om.restore(backup);

@@ -151,6 +151,8 @@ const FEATURES: &[(usize, &[Choice])] = &[
         40,
         &[
             (2, |d| Some(Backup(d.percent(50)))),
+            (2, |_| Some(Archive)),
+            (1, |d| d.world.archived.borrow().is_some().then_some(LoseMetadata)),
             (1, |d| Some(RestoreOm(d.backup()?))),
             (4, |d| d.world.cluster.lock().is_on_hold().then_some(Release)),
             (1, |d| d.backup().filter(|_| d.percent(30)).map(|_| Unprotect)),
@@ -297,7 +299,7 @@ impl<'a> Generator<'a> {
             let (_, choice) = self.choices[draw.below(self.choices.len())];
             choice(&mut draw).filter(|action| !self.without.contains(&action.name()))
         })?;
-        if matches!(action, RestoreOm(_)) && draw.percent(50) {
+        if matches!(action, RestoreOm(_) | LoseMetadata) && draw.percent(50) {
             // A backup is tested hardest if all that can be freed is freed, before its restore and after it.
             self.planned.extend(world.oracle().bucket.snapshots.iter().map(|_| DeleteSnapshot(0)));
             self.planned.extend([Wait(3_600), Reclaim, action, Release, Unprotect, Reclaim]);

@@ -175,6 +175,8 @@ pub struct Oracle {
     /// By the task that opened them.
     protected_writers: BTreeSet<u64>,
     backups: Vec<Backup>,
+    /// The archive promises all of it.
+    archived: Bucket,
     /// The name whose current version this step may have deleted.
     uncovered: Option<String>,
     /// If this step restored an unprotected backup: the files that it promised.
@@ -489,6 +491,20 @@ impl Oracle {
             file.is_lost |= !is_protected && !promised.contains(&file.id);
         }
         self.backups[index + 1..].iter_mut().for_each(|later| later.promised.clear());
+        self.begin_epoch();
+    }
+
+    pub fn archive(&mut self) {
+        self.archived = self.bucket.clone();
+    }
+
+    pub fn restore_archive(&mut self) {
+        self.bucket = self.archived.clone();
+        self.unprotect();
+        self.begin_epoch();
+    }
+
+    fn begin_epoch(&mut self) {
         self.streams.values_mut().for_each(|stream| stream.predates_restore = true);
         for restore in self.restores.values_mut().filter(|it| it.has_begun && it.is_planned) {
             (restore.is_outdated, restore.removed) = (true, Vec::new());

@@ -144,6 +144,10 @@ pub enum Action {
     /// Takes a backup; if true, a protected one.
     Backup(bool),
     RestoreOm(Nth),
+    /// The archive catches up. The first of these steps enables it.
+    Archive,
+    /// Loses all OMs and SCMs, and rebuilds them from the archive.
+    LoseMetadata,
     Release,
     Unprotect,
 

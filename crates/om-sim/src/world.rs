@@ -38,6 +38,8 @@ pub struct World {
     /// The names and ids of uploads.
     pub uploads: RefCell<BTreeMap<Slot, (Path, String)>>,
     pub backups: RefCell<Vec<Database>>,
+    /// What a rebuild would restore.
+    pub archived: RefCell<Option<Database>>,
     /// The services that are in a round.
     pub running: RefCell<BTreeSet<&'static str>>,
     /// The blocks that an OM restore has left to `fsck --reclaim`.
@@ -86,6 +88,7 @@ impl World {
             writers,
             uploads,
             backups,
+            archived: RefCell::default(),
             running,
             orphans,
             reads,

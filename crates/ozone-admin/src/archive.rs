@@ -39,7 +39,7 @@ enum ArchiveCommand {
     /// Free all blocks of an archive that is no longer written
     Delete {
         /// The id of the OM service whose archive it is
-        #[arg(value_name = "SERVICE")]
+        #[arg(id = "archived_service", value_name = "SERVICE")]
         service: String,
         #[command(flatten)]
         target: Target,

@@ -251,10 +251,13 @@ impl World {
     /// Allocates `count` blocks, and applies the calls for any ids, containers or pipelines that
     /// they need.
     pub fn allocate(&mut self, count: usize) -> Vec<AllocatedBlock> {
-        let request = block_request(count);
+        self.serve(&block_request(count))
+    }
+
+    pub fn serve(&mut self, request: &BlockRequest) -> Vec<AllocatedBlock> {
         let mut blocks = Vec::new();
         for _ in 0..20 {
-            match self.core.allocate_blocks(&request, &mut blocks, self.now) {
+            match self.core.allocate_blocks(request, &mut blocks, self.now) {
                 Allocation::Done => {
                     self.settle();
                     return blocks;

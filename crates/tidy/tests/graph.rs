@@ -362,6 +362,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "om-sim",
         &[
+            "om-archive",
             "block-volume",
             "nbd",
             "s3-lifecycle",

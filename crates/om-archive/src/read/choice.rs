@@ -246,11 +246,9 @@ impl Reader {
                 Err(error) => passed.push((chosen, error)),
             }
         }
-        let causes = passed
-            .iter()
-            .take(NAMED_MAX)
-            .map(|(it, error)| format!("\n  {}: {error:#}", it.name()));
-        bail!("the archive is incomplete:{}", causes.collect::<String>())
+        let causes =
+            passed.iter().take(NAMED_MAX).map(|(it, error)| format!("{}: {error:#}", it.name()));
+        bail!("the archive is incomplete: {}", causes.collect::<Vec<_>>().join("; "))
     }
 
     fn why_nothing(&self, catalog: &Catalog, wanted: &Wanted) -> String {
@@ -348,12 +346,12 @@ fn choose_epoch(candidates: &[Candidate<'_>], until_ms: u64) -> anyhow::Result<O
     };
     let last = epochs.iter().find(is_last).map(|(epoch, _)| *epoch);
     let line = |(epoch, it): (&u64, &Activity)| {
-        format!("\n  epoch {epoch}: {} to {}", utc(it.first_ms), utc(it.last_ms))
+        format!("{epoch} ran from {} to {}", utc(it.first_ms), utc(it.last_ms))
     };
     ensure!(
         last.is_some() || epochs.is_empty(),
-        "several histories of the service ran at the same time, as after a trial restore. Choose one with --epoch:{}",
-        epochs.iter().map(line).collect::<String>()
+        "several histories of the service ran at the same time, as after a trial restore. Choose one with --epoch: {}",
+        epochs.iter().map(line).collect::<Vec<_>>().join("; ")
     );
     Ok(last)
 }

@@ -150,8 +150,8 @@ impl Reader {
         let doubts = [&plan.awaited[..], &plan.doubts].concat();
         ensure!(
             doubts.is_empty() || wanted.force,
-            "the archive may be incomplete:\n  {}\nWith --force, the state of {} is restored nevertheless",
-            doubts.join("\n  "),
+            "the archive may be incomplete: {}. With --force, the state of {} is restored nevertheless",
+            doubts.join("; "),
             utc(plan.end.time_ms)
         );
         let state = target.directory.map(|it| it.join("state")).unwrap_or_default();

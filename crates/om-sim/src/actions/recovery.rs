@@ -1,10 +1,10 @@
-//! Backups, OM restores and the release of their hold.
+//! Backups, the archive, OM restores and the release of their hold.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use hdds_proto::recovery::{Backup, BeginBackup, Command, EndBackup, Unprotect};
 
 use super::index_of;
-use crate::cluster::SERVICE;
+use crate::cluster::{Database, SERVICE, Servers};
 use crate::pause;
 use crate::step::Nth;
 use crate::world::World;
@@ -39,13 +39,34 @@ impl World {
 
     pub(super) fn restore_om(&self, nth: Nth) -> Result<()> {
         let _round = self.exclusively(BACKUPS)?;
-        let (backups, mut servers) = (self.backups.borrow(), self.cluster.lock());
+        let backups = self.backups.borrow();
         let index = index_of(nth, backups.len())?;
-        let waits = !backups[index].snapshots.is_empty() && !self.oracle().restores.is_empty();
+        self.replace_oms(&backups[index], |_| ())?;
+        self.oracle().restore_backup(index);
+        // The new epoch has no archive yet.
+        self.archived.take();
+        Ok(())
+    }
+
+    pub(super) fn archive(&self) {
+        self.archived.replace(Some(self.cluster.lock().om.archived()));
+        self.oracle().archive();
+    }
+
+    pub(super) fn lose_metadata(&self) -> Result<()> {
+        let (_round, archived) = (self.exclusively(BACKUPS)?, self.archived.borrow());
+        self.replace_oms(archived.as_ref().context("there is no archive")?, Servers::rebuild_scm)?;
+        self.oracle().restore_archive();
+        Ok(())
+    }
+
+    fn replace_oms(&self, database: &Database, before: fn(&mut Servers)) -> Result<()> {
+        let waits = !database.snapshots.is_empty() && !self.oracle().restores.is_empty();
         ensure!(!waits, "a snapshot restore would wait for the migration");
         self.reads.take();
-        servers.restore(&backups[index]);
-        self.oracle().restore_backup(index);
+        let mut servers = self.cluster.lock();
+        before(&mut servers);
+        servers.restore(database);
         let referenced = servers.scan_references().referrers.into_iter().flat_map(|it| it.blocks);
         self.orphans
             .replace(&servers.blocks.allocated() - &referenced.map(|it| it.local_id).collect());

@@ -120,6 +120,9 @@ impl World {
             });
             pause::point().await;
             ensure!(self.cluster.lock().om.last.term == round.term, "the leader has changed");
+            if self.archived.borrow().is_some() {
+                self.archive();
+            }
             let now = self.cluster.now();
             self.cluster.lock().scm.queue_deletion(&blocks.collect::<Vec<_>>(), now);
             let purge_keys_request = Some(Box::new(deleted_keys::purge(found.rows)));

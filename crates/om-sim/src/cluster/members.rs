@@ -35,6 +35,8 @@ pub struct Members {
     /// How the members were found to differ.
     pub divergence: Option<String>,
     follower: TableCache,
+    /// What replaying the archives of the leader and of the follower gives.
+    archives: [MemoryStore; 2],
     /// The last index that the follower has applied.
     followed: u64,
     log: Vec<(At, Vec<u8>)>,
@@ -51,6 +53,7 @@ impl Members {
             follower,
             last: At { term: 1, index: 0 },
             divergence: None,
+            archives: Default::default(),
             followed: 0,
             log: Vec::new(),
             agreed,
@@ -94,7 +97,7 @@ impl Members {
                 OmRequest::decode(&entry[..]).expect("it was encoded here"),
             );
             if at.index.is_multiple_of(FOLLOWER_FLUSH_ENTRIES) {
-                flush(&self.follower);
+                flush(&self.follower, &self.archives[1]);
             }
         }
         for (slot, table) in tables::ALL.iter().enumerate() {
@@ -105,16 +108,22 @@ impl Members {
         let restarted = TableCache::new(self.leader.store().clone());
         self.followed = restarted.flushed().expect(IN_MEMORY).map_or(0, |at| at.index);
         self.leader = std::mem::replace(&mut self.follower, restarted);
+        self.archives.reverse();
         self.last.term += 1;
     }
 
     pub fn flush(&self) {
-        flush(&self.leader);
+        flush(&self.leader, &self.archives[0]);
     }
 
     pub fn checkpoint(&self) -> Database {
         self.flush();
         Database { store: copy(&**self.leader.store()), snapshots: self.snapshots.clone() }
+    }
+
+    pub fn archived(&self) -> Database {
+        self.flush();
+        Database { store: copy(&self.archives[0]), snapshots: self.snapshots.clone() }
     }
 
     pub fn open_snapshot(&self, id: &str) -> Result<Arc<TableCache>, String> {
@@ -145,6 +154,7 @@ impl Members {
     pub fn restart(&mut self, database: &Database, changes: Batch) {
         let store = copy(&database.store);
         store.write(changes, Durability::Memory).expect(IN_MEMORY);
+        self.archives = [copy(&store), copy(&store)];
         self.follower = TableCache::new(Arc::new(copy(&store)));
         self.leader = TableCache::new(Arc::new(store));
         (self.snapshots, self.followed) = (database.snapshots.clone(), self.last.index);
@@ -157,9 +167,16 @@ impl Members {
     }
 }
 
-fn flush(member: &TableCache) {
+fn flush(member: &TableCache, archive: &MemoryStore) {
     if let Some(mut flush) = member.begin_flush() {
         member.derive(&mut flush).expect(IN_MEMORY);
+        if let Some(frame) =
+            om_archive::rows::encode(&flush.batch, |table, key| !usage::is_derived(table, key))
+        {
+            let batch =
+                om_archive::rows::decode(&frame, &tables::ALL).expect("it was encoded here");
+            archive.write(batch, Durability::Memory).expect(IN_MEMORY);
+        }
         member.store().write(flush.batch, Durability::Memory).expect(IN_MEMORY);
         member.finish_flush();
     }

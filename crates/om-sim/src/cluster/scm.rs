@@ -24,9 +24,20 @@ pub struct Scm(Core);
 
 impl Scm {
     pub fn new(now: Millis) -> Self {
+        Self::start(now, |_| ())
+    }
+
+    pub fn rebuilt(now: Millis) -> Self {
+        Self::start(now, |ledger| {
+            ledger.skip_lost_history(now, &mut Batch::default()).expect("the tables are empty")
+        })
+    }
+
+    fn start(now: Millis, repair: impl FnOnce(&mut Ledger)) -> Self {
         let tables = MemoryStore::default();
         let mut ledger = Ledger::load(&tables, now).expect("tables in memory are readable");
         ledger.start_sequences(&tables, 0).expect("and writable");
+        repair(&mut ledger);
         let identity = Identity { cluster_id: CLUSTER_ID.to_owned(), scm_id: "scm".to_owned() };
         let rules = Rules { wait_after_safe_mode_ms: 0, ..Rules::default() };
         let mut core = Core::new(identity, rules, ledger, 0, now);

@@ -64,3 +64,59 @@ impl Core {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use hdds_types::{PipelineState, ReplicationConfig, archive};
+
+    use super::*;
+    use crate::test_world::{World, block_request, node_report};
+
+    fn request(count: usize) -> BlockRequest {
+        BlockRequest { owner: archive::owner("om"), ..block_request(count) }
+    }
+
+    fn full() -> World {
+        let mut world = World::ready(3);
+        for number in 1..=3 {
+            let mut heartbeat = world.heartbeat(number);
+            heartbeat.node_report = Some(node_report(0));
+            world.beat(&heartbeat);
+        }
+        world
+    }
+
+    #[test]
+    fn an_archive_has_one_open_container_which_scm_locates_before_its_first_report() {
+        let mut world = World::ready(9);
+        world.allocate(10);
+        let blocks = world.serve(&request(50));
+        assert!(blocks.iter().all(|block| block.container == blocks[0].container));
+        let located = world.core.locate_archives(0).containers;
+        assert!(
+            matches!(&located[..], [it] if it.id == blocks[0].container.0 && it.datanodes.len() == 3),
+            "{located:?}"
+        );
+    }
+
+    #[test]
+    fn a_full_cluster_serves_the_archive_and_still_counts_as_full() {
+        let mut world = full();
+        assert_eq!(world.serve(&request(1)).len(), 1);
+        assert!(world.core.space_shortage(ReplicationConfig::DEFAULT, world.now).is_some());
+    }
+
+    #[test]
+    fn a_full_cluster_without_pipelines_creates_one_for_the_archive() {
+        let mut world = full();
+        for id in world.pipelines(ReplicationConfig::DEFAULT, PipelineState::Open) {
+            world.core.close_pipeline(id, world.now);
+        }
+        for _ in 0..3 {
+            world.settle();
+            let outcome = world.core.allocate_blocks(&request(1), &mut Vec::new(), world.now);
+            assert!(matches!(outcome, Allocation::Wait(_)), "{outcome:?}");
+        }
+        assert_eq!(world.pipelines(ReplicationConfig::DEFAULT, PipelineState::Allocated).len(), 1);
+    }
+}

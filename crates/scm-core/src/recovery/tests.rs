@@ -3,7 +3,7 @@ use hdds_proto::hdds::scm_command_proto::Type;
 use hdds_proto::hdds::{ContainerReplicaProto, DeletedBlocksTransaction};
 use hdds_proto::recovery::{
     Backup, BeginBackup, Cancel, Cause, Describe, Description, EndBackup, Epoch, KeptBlocks,
-    Standing, Unprotect,
+    Retain, Standing, Unprotect,
 };
 use hdds_types::{ContainerId, ContainerState};
 use ozone_db::{Batch, Durability, Store};
@@ -427,4 +427,44 @@ fn the_release_hides_a_container_that_the_lost_history_deleted_and_ends_safe_mod
     let containers = vec![Description { container: container.0, replication: String::new() }];
     world.command(Command::Describe(Describe { owner, containers, adopts_unreferenced: true }));
     assert!(!world.core.safe_mode.is_active());
+}
+
+#[test]
+fn a_window_keeps_each_deleted_block_for_its_length_and_little_longer() {
+    let mut it = Deleting::new();
+    it.world.command(Command::Retain(Retain { service: Some("om".to_owned()), window_ms: 10_000 }));
+    let (mut deleted, mut freed) = (Vec::new(), 0);
+    for _ in 0..30 {
+        if let Some(renewal) = it.world.core.window_renewal(it.world.now) {
+            it.world.command(renewal);
+        }
+        deleted.push((it.allocate(), it.world.now));
+        it.delete(&[deleted[deleted.len() - 1].0]);
+        it.world.now += 700;
+        for block in it.sent() {
+            let (expected, since) = deleted[freed];
+            assert!(block == expected && (10_000..13_000).contains(&(it.world.now - since)));
+            freed += 1;
+        }
+    }
+    assert!(freed >= 10, "{freed}");
+}
+
+#[test]
+fn the_release_leaves_an_archive_its_containers_and_still_adopts_the_others() {
+    let ((mut world, id), other) = (restored(3), ContainerId(501));
+    for container in [id, other] {
+        world.report(1, replica(container.0, Wire::Closed, 7, 10));
+    }
+    let containers = vec![Description { container: id.0, replication: "RATIS/THREE".to_owned() }];
+    world.command(Command::Describe(Describe {
+        owner: "om#archive".to_owned(),
+        containers,
+        adopts_unreferenced: false,
+    }));
+    let owners = [id, other].map(|container| {
+        world.describe(container, "", true);
+        world.core.ledger.container(container).unwrap().owner.to_string()
+    });
+    assert_eq!(owners, ["om#archive", "om"]);
 }

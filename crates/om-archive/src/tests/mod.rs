@@ -1,0 +1,257 @@
+//! The archive's behaviours, over blocks in memory and in virtual time.
+
+mod cluster;
+mod seeded;
+mod service;
+
+use std::fs;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use crate::{BlockRef, Wanted};
+use service::{Om, Service, keys};
+
+const SETTLED: Duration = Duration::from_secs(15);
+
+/// One member with a checkpoint at index 400, and a log up to 480 in several blocks.
+async fn archived(window: Duration) -> (Service, Om) {
+    let service = Service::new(0, window);
+    let om = service.start("om1", 0, 400);
+    sleep(SETTLED).await;
+    advance(&om, 480).await;
+    service.cluster.run_deletions(1.0);
+    (service, om)
+}
+
+async fn advance(om: &Om, to: u64) {
+    let from = om.disk.lock().index;
+    for index in (from + 10..=to).step_by(10) {
+        om.apply(index);
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+async fn reached(service: &Service) -> u64 {
+    service.rebuild(Wanted::default()).await.unwrap().end.index
+}
+
+async fn rejection(service: &Service, wanted: Wanted) -> String {
+    format!("{:#}", service.rebuild(wanted).await.unwrap_err())
+}
+
+fn forced() -> Wanted {
+    Wanted { force: true, ..Wanted::default() }
+}
+
+fn block_ids(service: &Service) -> Vec<BlockRef> {
+    service.cluster.lock().blocks.keys().copied().collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_or_corrupt_block_is_named_unless_another_member_makes_up_for_it() {
+    let (service, _om) = archived(Duration::ZERO).await;
+    let ids = block_ids(&service);
+    let damaged = |id: &BlockRef, is_missing: bool| {
+        let cluster = service.cluster.frozen();
+        cluster.lock().blocks.get_mut(id).unwrap().1[7] ^= 1;
+        cluster.lock().blocks.retain(|other, _| !is_missing || other != id);
+        service.rebuild_from(cluster, Wanted::default())
+    };
+    // Nothing refers to the last block; only the absence of its datanodes shows that it is missing.
+    let cases = || ids.iter().flat_map(|id| [(id, false), (id, true)]).take(2 * ids.len() - 1);
+    for (id, is_missing) in cases() {
+        let error = format!("{:#}", damaged(id, is_missing).await.unwrap_err());
+        assert!(error.contains(&id.to_string()), "{id}: {error}");
+    }
+    let _other = service.start("om2", 0, 480);
+    sleep(SETTLED).await;
+    for (id, is_missing) in cases() {
+        assert_eq!(damaged(id, is_missing).await.unwrap().end.index, 480);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_replaces_any_block_that_the_datanodes_lose() {
+    for lost in block_ids(&archived(Duration::ZERO).await.0) {
+        let (service, _om) = archived(Duration::ZERO).await;
+        service.cluster.lock().blocks.remove(&lost);
+        sleep(SETTLED).await;
+        assert_eq!(reached(&service).await, 480, "{lost}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_state_without_the_key_is_never_restored() {
+    for names in [&[][..], &["z"]] {
+        let (mut service, _om) = archived(Duration::ZERO).await;
+        let own = std::mem::replace(&mut service.keys, keys(names));
+        let _forger = service.start("om2", 0, 900);
+        sleep(SETTLED).await;
+        service.keys = own;
+        assert!(rejection(&service, Wanted::default()).await.contains("was rejected"));
+        assert_eq!(service.rebuild(forced()).await.unwrap().end.index, 480);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_is_valid_only_under_its_own_id() {
+    let (service, _om) = archived(Duration::ZERO).await;
+    let ids = block_ids(&service);
+    let other = service.cluster.lock().blocks[&ids[0]].clone();
+    service.cluster.lock().blocks.insert(ids[1], other);
+    assert!(rejection(&service, forced()).await.contains("forged"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_absent_datanodes_may_hide_the_end_of_the_log() {
+    let (service, om) = archived(Duration::ZERO).await;
+    om.kill().await;
+    service.cluster.lock().datanodes.pop_first();
+    assert_eq!(reached(&service).await, 480);
+    service.cluster.lock().datanodes.pop_first();
+    assert!(rejection(&service, Wanted::default()).await.contains("2 of 3 datanodes are absent"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_with_waiting_changes_needs_no_checkpoint_but_another_programs_write_does() {
+    let (service, mut om) = archived(Duration::ZERO).await;
+    om.apply(485);
+    let journal = om.fail_to_apply(490);
+    service.restart(&mut om, |disk| fs::write(disk.journal(), journal).unwrap()).await;
+    sleep(SETTLED).await;
+    assert_eq!((reached(&service).await, om.archiver.status().checkpoints), (485, 0));
+
+    let database_bytes = om.archiver.status().bytes;
+    service.restart(&mut om, |disk| (disk.index, disk.sequence) = (490, disk.sequence + 9)).await;
+    sleep(SETTLED).await;
+    assert_eq!((reached(&service).await, om.archiver.status().checkpoints), (490, 1));
+    assert!(
+        om.archiver.status().written_bytes < database_bytes / 2,
+        "unchanged files were uploaded again"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rolled_back_disk_does_not_rely_on_blocks_whose_deletion_is_queued() {
+    let (service, mut om) = archived(Duration::ZERO).await;
+    let journal = fs::read(om.disk.lock().journal()).unwrap();
+    let sequence = om.disk.lock().sequence;
+    advance(&om, 560).await;
+    om.recorder.interrupt("to take a checkpoint");
+    sleep(SETTLED).await;
+    service
+        .restart(&mut om, |disk| {
+            (disk.index, disk.sequence) = (480, sequence);
+            fs::write(disk.journal(), journal).unwrap();
+        })
+        .await;
+    om.apply(561);
+    om.archiver.await_archived(561).await;
+    service.cluster.run_deletions(1.0);
+    assert_eq!(reached(&service).await, 561);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_continues_while_scm_is_down() {
+    let (service, om) = archived(Duration::ZERO).await;
+    service.cluster.lock().is_scm_down = true;
+    advance(&om, 900).await;
+    assert_eq!(reached(&service).await, 900);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deletions_wait_for_a_failing_archive_until_it_is_suspended() {
+    let (service, om) = archived(Duration::ZERO).await;
+    assert!(!om.archiver.suspend());
+    service.cluster.lock().failures = 1.0;
+    om.apply(481);
+    timeout(SETTLED, om.archiver.await_archived(481)).await.unwrap_err();
+    assert!(om.archiver.suspend());
+    sleep(SETTLED).await;
+    timeout(SETTLED, om.archiver.await_archived(481)).await.unwrap();
+    service.cluster.lock().failures = 0.0;
+    sleep(SETTLED).await;
+    assert!(!om.archiver.status().is_suspended);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_trial_restore_does_not_replace_an_idle_service() {
+    let (service, om) = archived(Duration::ZERO).await;
+    let trial = service.start("om1", 1_000, 1_000);
+    sleep(SETTLED).await;
+    trial.kill().await;
+    assert!(rejection(&service, forced()).await.contains("--epoch"));
+    assert_eq!(
+        service.rebuild(Wanted { epoch: Some(0), ..Wanted::default() }).await.unwrap().end.index,
+        480
+    );
+    om.disk.lock().role.is_current_leader = true;
+    sleep(SETTLED).await;
+    assert_eq!(reached(&service).await, 480);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_former_epoch_stays_until_the_hold_is_released() {
+    let (service, om) = archived(Duration::ZERO).await;
+    om.kill().await;
+    let restored = service.start("om1", 1_000, 1_000);
+    for is_released in [false, true] {
+        restored.disk.lock().role.is_current_leader = is_released;
+        sleep(SETTLED).await;
+        service.cluster.run_deletions(1.0);
+        assert_eq!(reached(&service).await, 1_000);
+        assert_eq!(
+            service.rebuild(Wanted { epoch: Some(0), ..Wanted::default() }).await.is_err(),
+            is_released
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_stream_of_a_diverged_member_is_not_restored() {
+    let (service, om) = archived(Duration::ZERO).await;
+    let _sound = service.start("om2", 0, 470);
+    sleep(SETTLED).await;
+    om.archiver.mark_diverged().await.unwrap();
+    om.kill().await;
+    assert_eq!(service.rebuild(forced()).await.unwrap().writer.node, "om2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_window_that_is_set_after_a_deletion_does_not_cover_it() {
+    let (mut service, mut om) = archived(Duration::ZERO).await;
+    let at = |service: &Service| Wanted { at_ms: Some(service.now_ms() - 1), ..Wanted::default() };
+    let before = at(&service);
+    advance(&om, 490).await;
+    service.policy.window = Duration::from_secs(3_600);
+    om.recorder.save();
+    service.restart(&mut om, |_| ()).await;
+    sleep(SETTLED).await;
+    let after = at(&service);
+    advance(&om, 500).await;
+    assert!(rejection(&service, before).await.contains("outside ozonide.om.archive.window"));
+    assert_eq!(service.rebuild(after).await.unwrap().end.index, 490);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_rotation_the_old_key_is_not_needed() {
+    let (mut service, mut om) = archived(Duration::ZERO).await;
+    service.keys = keys(&["b", "a"]);
+    service.restart(&mut om, |_| ()).await;
+    sleep(SETTLED).await;
+    service.keys = keys(&["b"]);
+    assert_eq!(reached(&service).await, 480);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_with_an_unknown_label_is_never_freed() {
+    let (service, om) = archived(Duration::ZERO).await;
+    om.disk.lock().role.is_current_leader = true;
+    let id = BlockRef { container: 1, local: 0 };
+    service.cluster.lock().blocks.insert(id, ("of a later release".to_owned(), vec![1]));
+    advance(&om, 900).await;
+    let queued = service.cluster.lock().queued.clone();
+    assert!(!queued.is_empty() && !queued.contains(&id));
+    assert!(rejection(&service, Wanted::default()).await.contains("newer release"));
+}

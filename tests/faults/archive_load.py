@@ -1,0 +1,147 @@
+"""What clients have stored when a cluster loses all its OMs and SCMs, and what must be back afterwards."""
+
+import contextlib
+import http.client
+import math
+import random
+import re
+import shutil
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+
+import cluster
+import signed
+from nbd_tls import certificates
+from objects import S3_BUCKET, digest
+from operated import Operated, require
+
+# The archive may lack writes that were acknowledged within so many seconds of the loss.
+LOSS_SECONDS = 2
+NAMES = 60
+FILES = "/vol1/files"
+DISK = "/vol1/vms/disk"
+
+
+class Writer(threading.Thread):
+    """Writes, overwrites and deletes its objects through S3 until it is stopped."""
+
+    def __init__(self, it: Operated, name: str) -> None:
+        super().__init__(name=name, daemon=True)
+        self.objects, self.random = it.objects, random.Random(f"{it.options.seed} {name}")
+        # Of each object: its digests, `None` for a deletion, with the time of the acknowledgement.
+        self.history: dict[str, list[tuple[str | None, float]]] = {}
+        self.stopped = threading.Event()
+
+    def request(self, method: str, name: str, body: bytes = b"") -> tuple[int, bytes]:
+        try:
+            return signed.request(self.objects.s3_address, method, f"{S3_BUCKET}/{name}", *self.objects.s3_credentials, body, seconds=60)
+        except (OSError, http.client.HTTPException) as error:
+            return 0, repr(error).encode()
+
+    def run(self) -> None:
+        while not self.stopped.wait(0.03):
+            name = f"{self.name}-{self.random.randrange(NAMES)}"
+            data = self.random.randbytes(self.random.choice((100, 10_000, 200_000))) if self.random.random() < 0.75 else None
+            status, _ = self.request("PUT", name, data) if data else self.request("DELETE", name)
+            acknowledged = time.monotonic() if status in (200, 204) else math.inf
+            self.history.setdefault(name, [(None, -math.inf)]).append((digest(data) if data else None, acknowledged))
+
+    def read(self, name: str) -> list[str | None]:
+        status, body = self.request("GET", name)
+        if status not in (200, 404):
+            raise RuntimeError(f"GET {name}: {status} {body[:300]!r}")
+        return [digest(body) if status == 200 else None]
+
+    def verify(self, it: Operated, lost_at: float) -> float:
+        """Returns the age of the oldest acknowledged write that is gone. What was found must stay."""
+        oldest = 0.0
+        for name, writes in self.history.items():
+            (found,) = it.until(f"{name} is readable", lambda name=name: self.read(name))
+            places = [at for at, (written, _) in enumerate(writes) if written == found]
+            require(places, f"{name} has bytes that were never written, or is gone")
+            age = max([0.0, *(lost_at - acknowledged for _, acknowledged in writes[places[-1] + 1 :])])
+            require(age < LOSS_SECONDS, f"{name} lacks a write that was acknowledged {age:.1f} s before the loss")
+            oldest, writes[:] = max(oldest, age), [(found, -math.inf)]
+        return oldest
+
+
+class Features:
+    """One use of each feature that has rows of its own."""
+
+    def __init__(self, it: Operated, name: str) -> None:
+        self.it, self.name, run = it, name, it.admin.run
+        self.bucket, self.disk, self.pattern = f"{FILES}-{name}", f"{DISK}-{name}", sum(name.encode()) % 255 + 1
+        self.files: dict[str, bytes] = {}
+        run("sh", "bucket", "create", self.bucket)
+        self.put("file", 50_000)
+        run("sh", "snapshot", "create", self.bucket, "before")
+        self.files[".snapshot/before/file"] = self.files["file"]
+        self.put("file", 60_000)
+        if len(it.datanodes) >= 5:
+            self.put("coded", 3_500_000, "--type", "EC", "--replication", "rs-3-2-1024k")
+        run("sh", "bucket", "permissions", "enable", self.bucket)
+        run("fs", "-chmod", "641", f"{self.bucket}/file")
+        self.user = re.findall(r"AWS_(?:SECRET_)?ACCESS_KEY(?:_ID)?='?([^'\s]+)", run("admin", "user", "add", f"user-{name}", "-e"))
+        self.s3("PUT", "")
+        self.s3("PUT", "?versioning", b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
+        for body in (b"first", b"second"):
+            self.s3("PUT", "/object", body)
+        self.s3("DELETE", "/object")
+        it.admin.attempt("sh", "bucket", "create", DISK.rsplit("/", 1)[0])
+        run("disk", "create", self.disk, "--size", "64MB")
+        (tls := it.root / f"tls-{name}").mkdir()
+        self.server_tls, self.client_tls = certificates(tls, "ca", "server", "server"), certificates(tls, "ca", "admin", "client")
+        self.use_disk("write")
+
+    def put(self, name: str, size: int, *options: str) -> None:
+        source, self.files[name] = self.it.root / "source", self.it.objects.new(name, size)[1]
+        source.write_bytes(self.files[name])
+        self.it.until(f"{name} is written", lambda: [self.it.admin.run("sh", "key", "put", *options, f"{self.bucket}/{name}", source)])
+
+    def s3(self, method: str, path: str, body: bytes = b"") -> bytes:
+        objects = self.it.objects
+        status, response = signed.request(objects.s3_address, method, f"/versions-{self.name}{path}", *objects.s3_credentials, body, seconds=60)
+        require(status in (200, 204), f"{method} {path}: {status} {response[:300]!r}")
+        return response
+
+    @contextlib.contextmanager
+    def nbd(self) -> Iterator[str]:
+        """A server without the journal of an earlier one."""
+        it, address = self.it, f"{cluster.HOST}:{cluster.free_ports(1)}"
+        own = {"address": address, "http.enabled": "false", "journal.dir": it.root / "journal", "tls.dir": self.server_tls}
+        if (keytab := it.root / "realm/admin.keytab").exists():
+            own |= {"kerberos.keytab.file": keytab, "kerberos.principal": "admin@EXAMPLE.COM"}
+        words = [word for key, value in own.items() for word in ("-D", f"ozonide.nbd.{key}={value}")]
+        with (
+            (it.root / "nbd.log").open("ab") as log,
+            subprocess.Popen([it.binary, "--config", it.conf, "nbd", *words], stderr=log, stdout=log) as server,
+        ):
+            try:
+                it.until("the NBD server listens", lambda: server.poll() is not None or cluster.listens(address))
+                yield address
+            finally:
+                server.terminate()
+        shutil.rmtree(it.root / "journal", ignore_errors=True)
+
+    def use_disk(self, operation: str) -> None:
+        with self.nbd() as address:
+            disk = f"driver=nbd,server.type=inet,server.host={address.replace(':', ',server.port=')},export={self.disk},tls-creds=tls"
+            command = ["qemu-io", "--object", f"tls-creds-x509,id=tls,endpoint=client,dir={self.client_tls}", "--image-opts", disk]
+            command += ["-c", f"{operation} -P {self.pattern} 1M 2M", "-c", "flush"]
+            done = subprocess.run(command, capture_output=True, text=True, timeout=self.it.options.patience, check=False)
+            require(not done.returncode, f"failed to {operation} {self.disk}: {done.stdout}{done.stderr}")
+
+    def verify(self) -> None:
+        it, target = self.it, self.it.root / "target"
+        for name, data in self.files.items():
+            it.until(f"{name} is readable", lambda name=name: [it.admin.run("sh", "key", "get", "--force", f"{self.bucket}/{name}", target)])
+            require(target.read_bytes() == data, f"{name} has wrong bytes")
+        require("rw-r----x" in it.admin.run("fs", "-ls", f"{self.bucket}/file"), "the mode is gone")
+        listed = self.s3("GET", "?versions").decode()
+        versions = [self.s3("GET", f"/object?versionId={id}") for id in re.findall(r"<Version>.*?<VersionId>(.*?)<", listed)]
+        require(versions == [b"second", b"first"] and "<DeleteMarker>" in listed, f"the versions have changed: {listed}")
+        status, response = signed.request(it.objects.s3_address, "GET", "/", *self.user, b"", seconds=60)
+        require(status == 200 or b"<Code>AccessDenied" in response, f"the user's key is gone: {response!r}")
+        self.use_disk("read")

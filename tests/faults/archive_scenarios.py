@@ -1,0 +1,270 @@
+"""The scenarios of `archive`."""
+
+import base64
+import datetime
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import time
+from collections.abc import Callable
+
+import manual
+from archive_load import Features, Writer
+from deployed import GATEWAY
+from kerberos_scenarios import kerberized
+from machines import BUCKET, Machines, Options
+from operated import Operated, require
+from restorable import ARCHIVE, SETTINGS, Restorable, restorable
+from suite import Unavailable
+
+PAGE = "archive.md"
+KEYS_FILE = "ozonide.om.archive.keys.file"
+# Blocks are freed within seconds, and checkpoints are frequent.
+BUSY = ARCHIVE | {key: value for key, value in SETTINGS.items() if "deleting" in key} | {"ozonide.om.archive.log.size": "32KB"}
+WINDOW = {"ozonide.om.archive.window": "10m"}
+NBD_PROXY = {f"hadoop.proxyuser.{user}.{what}": "*" for user in ("nbd", "admin") for what in ("users", "hosts")}
+LOAD_SECONDS = 4
+
+
+class Wide(Operated):
+    """Erasure-coded keys can be repaired after two losses."""
+
+    DATANODES = 7
+
+
+def new_key(root: pathlib.Path, name: str = "key1") -> dict[str, object]:
+    path = root / "archive.keys"
+    path.touch(mode=0o600)
+    path.write_text(f"{name} = {base64.b64encode(os.urandom(32)).decode()}\n{path.read_text()}")
+    return {KEYS_FILE: path}
+
+
+def await_complete(it: Machines) -> None:
+    def count() -> int:
+        return len(re.findall(r"B\)\n  complete from", it.admin.run("admin", "archive", "status")))
+
+    it.until("each OM has a complete archive", lambda: count() == len(it.oms), lambda: it.admin.attempt("admin", "archive", "status"))
+
+
+def lose_twice(it: Operated, start_gateway: Callable[[], object], replace_datanode: Callable[[str], object]) -> str:
+    if not shutil.which("qemu-io"):
+        raise Unavailable("install qemu-utils")
+    features, writers, lost = [], [], []
+    for turn in ("one", "two"):
+        await_complete(it)
+        features.append(Features(it, turn))
+        active = [Writer(it, f"{turn}{number}") for number in range(2)]
+        writers += active
+        for writer in active:
+            writer.start()
+        for service in ("scms", "ozoneManagers", "ozoneManagers"):
+            time.sleep(LOAD_SECONDS)
+            it.admin.close_containers()
+            it.crash(leader := it.leader(service))
+            it.leader(service)
+            it.up(leader)
+        it.on("om2", "admin", "archive", "test")
+        time.sleep(LOAD_SECONDS)
+        # A datanode with the end of the log.
+        newest = max(row["containerID"] for row in it.admin.query("container", "list", "--all") if row["owner"].endswith("#archive"))
+        victim, cluster_id = min(it.until("it has replicas", lambda newest=newest: it.admin.replicas(newest))), it.cluster_id()
+        lost_at = time.monotonic()
+        it.wipe(*it.oms, *it.scms, victim)
+        it.crash(GATEWAY)
+        for writer in active:
+            writer.stopped.set()
+            writer.join()
+
+        (_, *rebuild), *_ = manual.commands(PAGE, "Rebuild the cluster")
+        output = it.on("om1", *it.as_scm("scm1"), *(cluster_id if word == "CID" else word for word in rebuild))
+        require("has all changes up to" in output, output)
+        it.up("scm1", "om1")
+        it.await_ready("om1")
+        start_gateway()
+        lost.append(max(writer.verify(it, lost_at) for writer in writers))
+        replace_datanode(victim)
+        it.replace("scm2", "scm3", "om2", "om3")
+        it.release()
+        for stored in features:
+            stored.verify()
+        it.verify()
+    return f"{sum(len(writer.history) for writer in writers)} objects; the oldest lost writes were {lost[0]:.2f} and {lost[1]:.2f} s old"
+
+
+def total_loss(options: Options) -> str:
+    """Under load and failovers, a secure cluster loses all OMs, all SCMs and a datanode, twice. Every write of 2 s before is back."""
+    with Wide(options, SETTINGS | BUSY | NBD_PROXY | new_key(options.root)).running() as it:
+        it.up(*it.datanodes[3:])
+        it.await_registration(*it.datanodes)
+        it.objects.s3_credentials = [line.split("=", 1)[1] for line in it.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]
+        it.objects.start_gateway()
+        return lose_twice(it, it.objects.start_gateway, it.datanodes.remove)
+
+
+def total_loss_with_kerberos(options: Options) -> str:
+    """The same with Kerberos, on three machines with host names."""
+    quick = Operated.BASE_SETTINGS | {"hdds.heartbeat.interval": "1s", "hdds.scm.wait.time.after.safemode.exit": "1s"}
+    options.settings.update({key: str(value) for key, value in (quick | BUSY | NBD_PROXY | new_key(options.root)).items()})
+    with kerberized(options) as (it, _):
+        it.POLL_SECONDS = Operated.POLL_SECONDS
+        it.add_gateway()
+        return lose_twice(it, lambda: (it.up(GATEWAY), it.await_ready(GATEWAY)), it.up)
+
+
+def moment() -> str:
+    time.sleep(0.5)
+    return datetime.datetime.now(datetime.UTC).isoformat()
+
+
+def failure_of(it: Restorable, name: str, *words: object) -> str:
+    try:
+        return f"it succeeded: {it.offline(name, *words)}"
+    except RuntimeError as error:
+        return str(error)
+
+
+def mass_deletion(options: Options) -> str:
+    """Deleted keys are read from an earlier state; then the namespace goes back, forward again, and through a total loss."""
+    with restorable(options, settings=ARCHIVE | WINDOW) as it:
+        await_complete(it)
+        keys = {f"key{number}": it.put(f"key{number}", 300_000) for number in range(5)}
+        before = moment()
+        it.delete(*keys)
+        later = {"later": it.put("later", 1_000)}
+        after = moment()
+        it.let_deletions_run()
+        inspect, restore = (
+            [before if word == "TIME" else word for word in manual.commands(PAGE, "Undo a mass deletion", block)[0][1:]] for block in (0, 1)
+        )
+        spare = it.spare_om()
+        it.offline("om2", *inspect)
+        it.up("om2")
+        it.verify(keys, spare)
+        require(it.status()["status"] == "OK" and it.names() == {"later"}, "the inspection has changed the service")
+        it.down("om2", "om1")
+        error = failure_of(it, "om1", *restore[:-1], "1h ago")
+        require("no state before" in error, error)
+        for at, expected in ((before, keys), (after, later), (before, keys)):
+            it.offline("om1", *restore[:-1], at)
+            it.up("om1")
+            it.await_hold()
+            require(it.names() == expected.keys(), f"at {at} there were not {it.names()}")
+            it.verify(expected)
+            await_complete(it)
+            it.down("om1")
+        it.up("om1")
+        it.release()
+        it.admin.run("admin", "recovery", "unprotect", "--all")
+        it.let_deletions_run()
+        it.lose_everything()
+        it.verify(keys)
+        return f"{len(keys)} keys came back"
+
+
+def rejections(options: Options) -> str:
+    """A rebuild names a wrong cluster id, absent datanodes and a wrong key; killed at any moment, it can be repeated."""
+    with restorable(options, settings=ARCHIVE | new_key(options.root)) as it:
+        keys = {"very-secret-name": it.put("very-secret-name", 1_000)}
+        it.offline("om1", "admin", "archive", "test")
+        require(not any(b"very-secret" in file.read_bytes() for file in it.stored_files()), "a name is stored in the clear")
+        it.wipe_managers()
+        rebuild = [*it.as_scm("scm1"), "repair", "rebuild", "--wait", "8s", "--clusterid", it.cluster_id()]
+
+        def expect(text: str, *words: object) -> None:
+            require(text in (error := failure_of(it, "om1", *words)), f"expected {text!r}, but {error}")
+
+        expect("--clusterid is required", *rebuild[:-2])
+        expect("no archive was found", *rebuild[:-1], "CID-11111111-2222-3333-4444-555555555555")
+        it.down("dn1", "dn2")
+        expect("2 of 3 datanodes are absent", *rebuild)
+        it.up("dn1", "dn2")
+        expect('key "key1" is not in', "-D", f"{KEYS_FILE}=", *rebuild)
+        (other := it.root / "other").mkdir()
+        expect("forged", "-D", f"{KEYS_FILE}={new_key(other)[KEYS_FILE]}", *rebuild)
+        shutil.rmtree(it.root / "data/scm1")
+        for step in ("Initializing SCM", "Searching", "Downloading", "Replaying", "Restoring"):
+            with subprocess.Popen([it.binary, *it.config("om1"), *rebuild], stdout=subprocess.PIPE, text=True) as command:
+                require(any(line.startswith(step) for line in command.stdout), f"the command ended before {step}")
+                command.kill()
+        it.rebuild()
+        it.verify(keys)
+        return "five rejections, five interruptions"
+
+
+def restarts(options: Options) -> str:
+    """An idle OM writes nothing; its stream continues across a restart and a crash, and across a new SCM; a key is rotated."""
+    with restorable(options, settings=ARCHIVE | new_key(options.root)) as it:
+        keys = {"key": it.put("key", 1_000)}
+        await_complete(it)
+        it.let_deletions_run()
+        written = it.om_metric("archive_metrics_written_bytes")
+        time.sleep(6)
+        require(it.om_metric("archive_metrics_written_bytes") == written, "an idle OM has written to the archive")
+        for end in ("stop", "kill"):
+            keys[end] = it.put(end, 1_000)
+            getattr(it.processes.pop("om1"), end)()
+            it.up("om1")
+            it.offline("om1", "admin", "archive", "test")
+            require(it.om_metric("archive_metrics_checkpoints") == 0, f"a {end} has cost a checkpoint")
+        it.lose_scm()
+        it.await_hold()
+        it.release()
+        require(not it.fsck()["summary"]["unreferencedBlocks"], "the archive's blocks count as unreferenced")
+        path = pathlib.Path(str(new_key(options.root, "key2")[KEYS_FILE]))
+        it.down("om1")
+        it.up("om1")
+        it.until("there is a new checkpoint", lambda: it.om_metric("archive_metrics_checkpoints"))
+        path.write_text(path.read_text().splitlines()[0])
+        it.lose_everything()
+        it.verify(keys)
+        it.require_no_space_left_over()
+        return "no checkpoint after a restart"
+
+
+def churn(options: Options) -> str:
+    """The same keys are written and deleted again and again. The archive's space stays bounded."""
+    with restorable(options, settings=BUSY) as it:
+        volume, bucket = BUCKET.split("/")[1:]
+        sizes = []
+        while it.om_metric("archive_metrics_checkpoints") < 20:
+            for generator in ("omkg", "ockr"):
+                it.admin.run("freon", generator, "-n", 1_000, "-t", 8, "--volume", volume, "--bucket", bucket, "--prefix", "churn")
+            sizes.append(it.om_metric("archive_metrics_stored_bytes"))
+        written = it.om_metric("archive_metrics_written_bytes")
+
+        def stored() -> int:
+            return sum(file.stat().st_size for file in it.stored_files() if file.exists()) // 3
+
+        it.until("the garbage is freed", lambda: stored() < written / 4, stored)
+        it.offline("om1", "admin", "archive", "test")
+        return f"{written / 1e6:.1f} MB written, at most {max(sizes) / 1e6:.1f} MB stored, {stored() / 1e6:.1f} MB in the end"
+
+
+def outage(options: Options) -> str:
+    """Without datanodes, clients change the namespace, nothing is freed, and status says why; a suspension ends by itself."""
+    with restorable(options, settings=ARCHIVE) as it:
+        keys = {name: it.put(name, 1_000) for name in ("kept", "deleted")}
+        await_complete(it)
+        require(it.admin.attempt("admin", "archive", "suspend").returncode, "a working archive was suspended")
+        it.down(*it.datanodes)
+        it.delete("deleted")
+
+        def has_freed() -> bool:
+            return "sent the blocks of deleted keys" in (it.root / "om1.log").read_text()
+
+        it.until("status shows the failure", lambda: any("archive suspend" in found["advice"] for found in it.status()["problems"]), it.status)
+        require(not has_freed(), "blocks were freed that the archive refers to")
+        it.admin.run("admin", "archive", "suspend")
+        it.until("blocks are freed", has_freed)
+        require(it.status()["archive"]["suspended"], "status hides the suspension")
+        it.up(*it.datanodes)
+        it.await_clean_status()
+        it.lose_everything()
+        require(it.names() == {"kept"}, f"the archive has not caught up: {it.names()}")
+        it.verify({"kept": keys["kept"]})
+        return "the archive caught up"
+
+
+ALL = (total_loss, mass_deletion, rejections, restarts, churn, outage, total_loss_with_kerberos)
