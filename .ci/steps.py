@@ -80,6 +80,7 @@ SUITES = [
     Step("linearizability-ha", "tests/torture/linear --seconds 15 --seed 1 --om 3", 25, 1, (*NAMESPACE, *RAFT)),
     Step("recovery", "tests/faults/recovery --seed 1 two-oms-lost all-scms-lost", 60, 0.5, ("crates/backup", "crates/ozone-repair", "tests/faults")),
     Step("restores", "tests/faults/restores --seed 1 --jobs 2", 180, 1, (*NAMESPACE, "crates/backup", "crates/fsck", "crates/scm", "tests/faults")),
+    Step("archive", "tests/faults/archive --seed 1 mass-deletion rejections restarts", 150, 0.5, (*NAMESPACE, "crates/scm", "crates/ozone-repair")),
     Step("separate-daemons", "tests/interop/run --separate volume bucket key restart daemons", 240, 1.5, ("crates/ozone/", "crates/ozone-daemon")),
     Step("deploy", "tests/deploy/run", 150, 0.5, ("deploy/", "README.md", "docs/quick-start.md", "tests/deploy")),
     Step("package", f"tools/package archive --binary {OZONE}", 20, 0.5, ("deploy/", "tools/package")),

@@ -31,6 +31,8 @@ TURNS = [
     *scenarios("snapshots", 420, "export", "mixed-group", "distcp", "left-by-java"),
     *scenarios("recovery", 240, "one-om-lost all-oms-lost former-members corrupt-om", "one-scm-lost two-scms-lost scm-without-backup corrupt-scm"),
     *scenarios("recovery", 240, "torn-log full-disk lost-disk datanode-lost", "becomes-secure key-rotation stops-without-leader"),
+    *scenarios("archive", 420, "total-loss", "total-loss-with-kerberos", "churn outage", "archived-sequence"),
+    *scenarios("space", 120, "archived"),
     *scenarios("service", 300, "slow-s3-clients slow-webhdfs-clients webhooks", "datanodes-down datanodes-dead gateways-down"),
     *scenarios("degraded", 420, "survivors-restart", "lagging-member-moves", "lagging-survivor lagging-member closing-container unwritten-block"),
     # With default timings, these mostly wait.
@@ -47,6 +49,7 @@ TURNS = [
     *slices("guest", "tests/nbd/guest --seed 1", 420, "virtio", "kernel-clients"),
     Step("transfer", "tests/faults/transfer --rounds 40 --clusters 2", 120),
     Step("lost-replicas", "tests/faults/lost-replicas --seed 1 --containers 20 --rate 2", 180),
+    Step("torture-archive", "tests/torture/run --seconds 90 --seed 4 --om 3 --archive --first 'loss of all OMs and SCMs'", 360),
     Step("torture-erasure-coded", "tests/torture/run --seconds 60 --seed 3 --erasure-coded", 360),
     *slices("swap-om", "tests/interop/swap-om --first", 480, "java", "ours"),
     *slices("members", "tests/interop/members", 600, "om", "scm"),

@@ -123,6 +123,7 @@ class Features:
                 yield address
             finally:
                 server.terminate()
+        it.admin.attempt("admin", "status", "--forget-gateways")
         shutil.rmtree(it.root / "journal", ignore_errors=True)
 
     def use_disk(self, operation: str) -> None:

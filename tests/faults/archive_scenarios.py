@@ -106,7 +106,7 @@ def total_loss(options: Options) -> str:
 def total_loss_with_kerberos(options: Options) -> str:
     """The same with Kerberos, on three machines with host names."""
     quick = Operated.BASE_SETTINGS | {"hdds.heartbeat.interval": "1s", "hdds.scm.wait.time.after.safemode.exit": "1s"}
-    options.settings.update({key: str(value) for key, value in (quick | BUSY | NBD_PROXY | new_key(options.root)).items()})
+    options.settings.update(quick | BUSY | NBD_PROXY | new_key(options.root))
     with kerberized(options) as (it, _):
         it.POLL_SECONDS = Operated.POLL_SECONDS
         it.add_gateway()

@@ -30,7 +30,7 @@ SETTINGS = {
     "ozone.scm.block.size": "16MB",
     "ozone.scm.ec.pipeline.minimum": "1",
 }
-ARCHIVE: dict[str, object] = {"ozonide.om.archive.enabled": "true", "ozonide.om.archive.check.interval": "2s"}
+ARCHIVE: dict[str, object] = {"ozonide.om.archive.enabled": None, "ozonide.om.archive.check.interval": "2s"}
 # Several rounds of each service on the way from a deleted key to its datanodes.
 DELETION_SECONDS = 6
 THREE, ONE = ("RATIS", "THREE"), ("RATIS", "ONE")

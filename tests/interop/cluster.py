@@ -219,7 +219,9 @@ class Separate(Cluster):
     kind = "separate processes"
 
     def __init__(self, binary, root, settings, oms=1, scms=1, datanodes=DATANODES):
-        super().__init__(binary, root, settings)
+        # Most suites count containers, replicas or bytes, so the archive is off unless they set it; `None` leaves it to the cluster.
+        settings = {"ozonide.om.archive.enabled": "false"} | settings
+        super().__init__(binary, root, {key: value for key, value in settings.items() if value is not None})
         self.datanodes = [f"dn{i}" for i in range(1, datanodes + 1)]
         self.oms = [f"om{i}" for i in range(1, oms + 1)]
         self.scms = [f"scm{i}" for i in range(1, scms + 1)]

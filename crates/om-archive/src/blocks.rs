@@ -58,3 +58,8 @@ pub struct Listing {
     /// Those of the decommissioned ones.
     pub decommissioned: BTreeSet<String>,
 }
+
+/// An error of [`Blocks::list`].
+#[derive(Debug, thiserror::Error)]
+#[error("the leading SCM is Java Ozone or an earlier release, which has no archive")]
+pub struct Unsupported;

@@ -22,7 +22,7 @@ use hdds_types::{BlockId, ContainerId, LocalId, PipelineId, ReplicationConfig, a
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::blocks::{Blocks, Listing, NewBlock, Stored};
+use crate::blocks::{Blocks, Listing, NewBlock, Stored, Unsupported};
 use crate::format::{BlockRef, Extent};
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -38,8 +38,6 @@ const EXCLUSION: Duration = Duration::from_secs(120);
 const CONTAINERS_AT_ONCE: usize = 64;
 /// Blocks or containers in one request to SCM.
 const BATCH: usize = 2_000;
-const UNSUPPORTED: &str =
-    "the leading SCM is Java Ozone or an earlier release, which has no archive";
 
 /// Issues the tokens of a secure cluster, for the user [`archive::OWNER_SUFFIX`].
 pub trait Tokens: Send + Sync {
@@ -237,7 +235,7 @@ impl Blocks for Hdds {
         let HddsSettings { scm, service, is_thorough, .. } = &self.0.settings;
         // It may not know all replicas yet, and the archive would look damaged.
         ensure!(*is_thorough || !ask_scm(scm.in_safe_mode()).await?, "SCM is in safe mode");
-        let locations = ask_scm(Locations::query(scm)).await?.context(UNSUPPORTED)?;
+        let locations = ask_scm(Locations::query(scm)).await?.ok_or(Unsupported)?;
         let mut listing = Listing::default();
         for (id, datanode) in &locations.datanodes {
             if datanode.is_decommissioned {

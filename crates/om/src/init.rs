@@ -16,6 +16,7 @@ use ozone_db::Store;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use uuid::Uuid;
 
+use crate::archive::{DEFAULT_MARK, archives_by_default};
 use crate::ids::now_ms;
 use crate::settings::Settings;
 use crate::users;
@@ -59,7 +60,11 @@ async fn prepare(conf: &Configuration) -> anyhow::Result<Initialized> {
     let info = scm.get_agreed_scm_info().await.context("failed to get the cluster id from SCM")?;
     let path = version_path(&settings.directory);
     if is_torn(&settings)? {
-        complete(&settings, info.cluster_id.clone())?;
+        complete(
+            &settings,
+            info.cluster_id.clone(),
+            archives_by_default(conf, &settings.service).await,
+        )?;
     }
     if let Some(version) = read_version(&settings)? {
         if version.cluster_id != info.cluster_id {
@@ -73,7 +78,8 @@ async fn prepare(conf: &Configuration) -> anyhow::Result<Initialized> {
         let Version { cluster_id, om_id, .. } = version;
         return Ok(Initialized { cluster_id, om_id, is_new: false });
     }
-    let pairs = new_version(&settings, info.cluster_id.clone(), LAYOUT_VERSION);
+    let archives = archives_by_default(conf, &settings.service).await;
+    let pairs = new_version(&settings, info.cluster_id.clone(), LAYOUT_VERSION, archives);
     let om_id = pairs["omUuid"].clone();
     properties::write(&path, &pairs).with_context(|| format!("writing {}", path.display()))?;
     Ok(Initialized { cluster_id: info.cluster_id, om_id, is_new: true })
@@ -84,15 +90,21 @@ pub(crate) fn write_restored(
     settings: &Settings,
     cluster_id: &str,
     layout: Option<u32>,
+    archives: bool,
 ) -> anyhow::Result<()> {
     let layout =
         layout.or(upgraded_to(&settings.directory.join("om.db"))?).unwrap_or(LAYOUT_VERSION);
     let path = version_path(&settings.directory);
-    let pairs = new_version(settings, cluster_id.to_owned(), layout);
+    let pairs = new_version(settings, cluster_id.to_owned(), layout, archives);
     properties::write(&path, &pairs).with_context(|| format!("writing {}", path.display()))
 }
 
-fn new_version(settings: &Settings, cluster_id: String, layout: u32) -> BTreeMap<String, String> {
+fn new_version(
+    settings: &Settings,
+    cluster_id: String,
+    layout: u32,
+    archives: bool,
+) -> BTreeMap<String, String> {
     let pairs = [
         ("nodeType", "OM".to_owned()),
         ("clusterID", cluster_id),
@@ -101,7 +113,8 @@ fn new_version(settings: &Settings, cluster_id: String, layout: u32) -> BTreeMap
         ("nodeId", settings.node.clone()),
         ("layoutVersion", layout.to_string()),
     ];
-    pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+    let mark = archives.then(|| (DEFAULT_MARK, "true".to_owned()));
+    pairs.into_iter().chain(mark).map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
 /// Whether `om/current/VERSION` is there and a power cut left it empty, or without its end.
@@ -125,7 +138,7 @@ pub(crate) fn is_torn(settings: &Settings) -> anyhow::Result<bool> {
 
 /// Rebuilds a torn `VERSION` file from SCM's cluster id and the layout version in `om.db`, if an
 /// upgrade recorded one.
-fn complete(settings: &Settings, cluster_id: String) -> anyhow::Result<()> {
+fn complete(settings: &Settings, cluster_id: String, archives: bool) -> anyhow::Result<()> {
     let path = version_path(&settings.directory);
     // A line may be truncated, so only values that have no other source are reused.
     let left = properties::read_torn(&path)?.unwrap_or_default();
@@ -133,7 +146,7 @@ fn complete(settings: &Settings, cluster_id: String) -> anyhow::Result<()> {
         Some(layout) => layout,
         None => upgraded_to(&settings.directory.join("om.db"))?.unwrap_or(LAYOUT_VERSION),
     };
-    let mut pairs = new_version(settings, cluster_id, layout);
+    let mut pairs = new_version(settings, cluster_id, layout, archives);
     if let Some(id) = value::<Uuid>(&left, "omUuid") {
         pairs.insert("omUuid".to_owned(), id.to_string());
     }

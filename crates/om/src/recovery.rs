@@ -17,6 +17,7 @@ use ozone_daemon::{diverged, durable, properties, removed};
 use ozone_db::{Batch, Durability, Range, Store};
 use ozone_http::PageClient;
 
+use crate::archive::DEFAULT_MARK;
 pub use crate::archive::fetch::{ArchiveQuery, Archived};
 use crate::ha::Member;
 use crate::ha::install::ORIGIN;
@@ -45,8 +46,11 @@ pub fn restore(
     inspection: bool,
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<()> {
+    let version =
+        backup.files.get("om/current/VERSION").map(|path| properties::read(path)).transpose()?;
     let source = Source {
         name: "backup",
+        archives: version.flatten().is_some_and(|pairs| pairs.contains_key(DEFAULT_MARK)),
         description: vec![backup.description()],
         cluster_id: &backup.cluster_id,
         service: backup.om_service.as_deref(),
@@ -72,6 +76,7 @@ pub fn restore_archived(
     let finalized = init::upgraded_to(&database::path(&fetched.directory))?;
     let source = Source {
         name: "archived state",
+        archives: true,
         description: archived.description(),
         cluster_id: &fetched.cluster_id,
         service: Some(&fetched.writer.service),
@@ -96,6 +101,8 @@ struct Source<'a> {
     cluster_id: &'a str,
     service: Option<&'a str>,
     layout: Option<u32>,
+    /// Whether the restored OM archives by default.
+    archives: bool,
     /// Returns its last log index.
     index: &'a dyn Fn() -> anyhow::Result<u64>,
     /// Puts its directory of this name, if it has one, at the path.
@@ -142,7 +149,7 @@ fn install(
             let cause = if inspection { Cause::Inspection } else { Cause::Restore };
             let applied =
                 begin_epoch(directory, source.service.unwrap_or(&settings.service), cause)?;
-            init::write_restored(settings, cluster_id, layout)?;
+            init::write_restored(settings, cluster_id, layout, source.archives)?;
             force_sole_member(settings, own, applied)
         })
     })?;

@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::admin::{self, OmAdminProtocol, OmInterServiceProtocol};
+use crate::archive::ArchiveSettings;
 use crate::grpc::GrpcServer;
 use crate::ha::change::Bootstrapper;
 use crate::ha::{agreement, empty, feature_level};
@@ -87,9 +88,16 @@ impl Om {
     }
 
     async fn open(conf: &Configuration, start: Start) -> anyhow::Result<Self> {
-        let settings = Arc::new(Settings::read(conf)?);
+        let mut settings = Settings::read(conf)?;
         let conf = &SecuritySettings::logged_in(conf, Daemon::OzoneManager, &settings.rpc.host)?;
         let version = initialize(conf, &settings, start).await?;
+        // Its default is in the `VERSION` file, which may be new.
+        settings.archive = ArchiveSettings::read(
+            conf,
+            &settings.directory,
+            settings.rules.agreed.default_replication,
+        )?;
+        let settings = Arc::new(settings);
         let cluster_id = version.cluster_id.as_str();
         cluster::check_scms(conf, cluster_id).await?;
         storage::recover(&settings)?;

@@ -153,7 +153,7 @@ impl Settings {
         let seconds =
             |key: &str, default: u64, unit| conf.duration(key, Duration::from_secs(default), unit);
         let rules = rules(conf, encryption.address.is_some())?;
-        let archive = ArchiveSettings::read(conf, rules.agreed.default_replication)?;
+        let archive = ArchiveSettings::read(conf, &directory, rules.agreed.default_replication)?;
         Ok(Self {
             rpc,
             members,

@@ -38,9 +38,12 @@ fn of_state(subject: &str, state: &ArchiveState, leads: bool) -> Option<Problem>
         _ if state.suspended => problem(
             Severity::Critical,
             subject,
-            "suspended",
+            &state
+                .error
+                .as_ref()
+                .map_or("suspended".to_owned(), |error| format!("suspended: {error}")),
             "blocks are freed although it refers to them; it resumes once it can be written",
-            "free space, or add datanodes",
+            "remove the cause, or set ozonide.om.archive.enabled to false",
         ),
         _ if state.lag_seconds < LAG_WARNING_SECONDS => return None,
         Some(error) => problem(

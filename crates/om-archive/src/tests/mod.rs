@@ -255,3 +255,20 @@ async fn a_block_with_an_unknown_label_is_never_freed() {
     assert!(!queued.is_empty() && !queued.contains(&id));
     assert!(rejection(&service, Wanted::default()).await.contains("newer release"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn by_default_no_deletion_waits_until_the_cluster_is_large_enough_and_all_do_afterwards() {
+    let mut service = Service::new(0, Duration::ZERO);
+    service.policy.optional_below = Some(4);
+    let om = service.start("om1", 0, 400);
+    om.apply(410);
+    timeout(SETTLED, om.archiver.await_archived(410)).await.unwrap();
+    assert_eq!(service.cluster.lock().written_bytes, 0);
+    service.cluster.lock().datanodes.insert("dn4".to_owned());
+    sleep(SETTLED).await;
+    assert_eq!(reached(&service).await, 410);
+    service.cluster.lock().datanodes.clear();
+    service.cluster.lock().failures = 1.0;
+    om.apply(420);
+    timeout(SETTLED, om.archiver.await_archived(420)).await.unwrap_err();
+}

@@ -168,6 +168,7 @@ impl Service {
     pub fn new(seed: u64, window: Duration) -> Self {
         let check_interval = Duration::from_secs(4);
         let policy = Policy {
+            optional_below: None,
             window,
             log_bytes_min: 6_000,
             bytes_per_second: 20_000,

@@ -39,8 +39,6 @@ pub(super) async fn take(
     cursor: &Cursor,
     uploaded: &mut Uploaded,
 ) -> anyhow::Result<Base> {
-    // A checkpoint flushes the database, which is not worth it while nothing can be written.
-    archiver.reader.blocks.create(false).await?;
     // The log after the checkpoint must not depend on a block that may be damaged.
     archiver.tell_log(|shared| shared.rolls += 1);
     let (recorder, member) = (archiver.recorder.clone(), archiver.member.clone());

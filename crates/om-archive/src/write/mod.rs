@@ -65,6 +65,9 @@ pub struct Checkpoint {
 /// What the operator has set.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
+    /// For an archive that is on only by default, the datanodes that it needs. It then does not begin in a smaller cluster, and
+    /// suspends itself under an SCM that cannot serve it.
+    pub optional_below: Option<usize>,
     /// How far back a state can be restored.
     pub window: Duration,
     /// A checkpoint is taken when the log exceeds this size and a quarter of the database.
@@ -80,6 +83,8 @@ pub struct Policy {
 /// The state of a member's archive.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
+    /// Whether it has not begun, since the cluster is too small.
+    pub is_dormant: bool,
     /// Whether its chain was found complete.
     pub is_restorable: bool,
     /// The age of the oldest change that it cannot restore.
@@ -110,6 +115,7 @@ struct Shared {
     /// The log is written only once SCM has named these.
     datanodes: Vec<String>,
     role: Role,
+    is_dormant: bool,
     is_suspended: bool,
     bytes: u64,
     written_bytes: u64,
@@ -161,6 +167,7 @@ impl Archiver {
         let is_archived = |shared: &Shared| {
             let cursor = self.recorder.cursor();
             shared.is_suspended
+                || shared.is_dormant
                 || shared.sound_stream == Some(cursor.stream) && cursor.archived.index >= index
         };
         // The wait cannot fail, because `self` owns the sender.
@@ -200,6 +207,7 @@ impl Archiver {
             bytes: shared.bytes,
             written_bytes: shared.written_bytes,
             checkpoints: shared.checkpoints,
+            is_dormant: shared.is_dormant,
             is_suspended: shared.is_suspended,
             error: shared.log_error.clone().or_else(|| shared.upkeep_error.clone()),
         }

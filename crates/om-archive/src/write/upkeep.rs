@@ -12,6 +12,7 @@ use super::checkpoint::{self, Uploaded};
 use super::garbage::Collector;
 use super::journal::Cursor;
 use super::{Archiver, Role};
+use crate::blocks::Unsupported;
 use crate::catalog::{Catalog, Chain};
 use crate::format::{Base, BlockRef, Extent, Manifest};
 
@@ -36,6 +37,9 @@ struct Upkeep<'a> {
     inherited: Option<Base>,
     /// The last time at which a later epoch was seen writing.
     rival_ms: u64,
+    /// The attempts at a checkpoint since a new one was last found complete, and that one.
+    fruitless: u32,
+    sound_base: Option<Base>,
     /// How long the last listing took.
     listing: Duration,
 }
@@ -90,6 +94,8 @@ impl<'a> Upkeep<'a> {
             damaged_since: None,
             inherited,
             rival_ms: 0,
+            fruitless: 0,
+            sound_base: None,
             listing,
         }
     }
@@ -141,15 +147,18 @@ impl<'a> Upkeep<'a> {
     /// Returns whether the next round is due at once.
     async fn round(&mut self, cursor: &Cursor, role: &Role) -> anyhow::Result<bool> {
         let (archiver, began) = (self.archiver, Instant::now());
-        let catalog = archiver.reader.catalog().await?;
+        let catalog = archiver.reader.catalog().await.inspect_err(|error| {
+            if error.is::<Unsupported>() && archiver.policy.optional_below.is_some() {
+                archiver.suspend();
+            }
+        })?;
         self.listing = began.elapsed();
+        if self.stays_dormant(&catalog, cursor).await? {
+            return Ok(false);
+        }
         self.take_note(&catalog, cursor);
         if catalog.has_diverged(cursor.stream) {
-            let recorder = archiver.recorder.clone();
-            tokio::task::spawn_blocking(move || {
-                recorder.interrupt("its stream is marked as diverged")
-            })
-            .await?;
+            self.interrupt("its stream is marked as diverged").await?;
             return Ok(true);
         }
         let checked = self.check(&catalog, cursor).await;
@@ -160,6 +169,9 @@ impl<'a> Upkeep<'a> {
         match checked {
             Ok(chain) => {
                 (self.damaged_since, self.inherited) = (None, None);
+                if self.sound_base != cursor.base {
+                    (self.sound_base, self.fruitless) = (cursor.base.clone(), 0);
+                }
                 if let Err(error) = self.collect(&catalog, cursor, role, &chain).await {
                     // SCM rejects the deletions of a restored epoch until its hold is released.
                     match role.is_current_leader {
@@ -188,7 +200,37 @@ impl<'a> Upkeep<'a> {
             }
             Err(_) => {}
         }
+        // A checkpoint flushes the database, which is not worth it while nothing can be written.
+        archiver.reader.blocks.create(false).await?;
+        sleep(
+            (TICK * (2_u32.saturating_pow(self.fruitless) - 1)).min(archiver.policy.check_interval),
+        )
+        .await;
+        self.fruitless += 1;
         self.take_checkpoint(&catalog, cursor).await.map(|()| true)
+    }
+
+    /// Without any block of an archive, there is no state whose blocks must be kept.
+    async fn stays_dormant(&self, catalog: &Catalog, cursor: &Cursor) -> anyhow::Result<bool> {
+        let (archiver, listing) = (self.archiver, &catalog.listing);
+        let is_dormant =
+            archiver.policy.optional_below.is_some_and(|needed| listing.datanodes.len() < needed)
+                && cursor.tail.is_none()
+                && catalog.blocks.is_empty()
+                && listing.unlisted.is_empty();
+        archiver.shared.send_modify(|shared| {
+            shared.unsound_since_ms.take_if(|_| shared.is_dormant);
+            shared.is_dormant = is_dormant;
+        });
+        if is_dormant && !archiver.recorder.waiting(1).1.is_empty() {
+            self.interrupt("there are too few datanodes").await?;
+        }
+        Ok(is_dormant)
+    }
+
+    async fn interrupt(&self, reason: &'static str) -> anyhow::Result<()> {
+        let recorder = self.archiver.recorder.clone();
+        Ok(tokio::task::spawn_blocking(move || recorder.interrupt(reason)).await?)
     }
 
     fn take_note(&mut self, catalog: &Catalog, cursor: &Cursor) {

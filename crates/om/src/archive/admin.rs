@@ -58,6 +58,7 @@ impl Archive {
     fn enabled(&self) -> anyhow::Result<&Archiver> {
         self.archiver
             .as_ref()
+            .filter(|_| self.is_enabled())
             .context("the archive is not enabled on the leader (ozonide.om.archive.enabled)")
     }
 
@@ -109,7 +110,7 @@ impl Archive {
 
     /// `None` if this OM does not archive.
     pub fn state(&self) -> Option<ArchiveState> {
-        let (status, mut state) = (self.archiver.as_ref()?.status(), ArchiveState::default());
+        let (status, mut state) = (self.status()?, ArchiveState::default());
         (state.restorable, state.suspended) = (status.is_restorable, status.is_suspended);
         (state.lag_seconds, state.bytes, state.error) =
             (status.lag.as_secs(), status.bytes, status.error);
@@ -119,7 +120,7 @@ impl Archive {
 
     /// Adds the metrics `archive_metrics_*`.
     pub fn collect(&self, records: &mut Records) {
-        let status = self.archiver.as_ref().map(Archiver::status).unwrap_or_default();
+        let status = self.status().unwrap_or_default();
         (records.record("ArchiveMetrics"))
             .gauge("Enabled", u64::from(self.is_enabled()))
             .gauge("Restorable", u64::from(status.is_restorable))

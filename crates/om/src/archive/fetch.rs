@@ -54,6 +54,8 @@ pub struct ArchiveQuery {
     pub patience: Duration,
     /// Where to download, if not beside `om.db`.
     pub directory: Option<PathBuf>,
+    /// Tells a rebuilt SCM which containers the archive has, so that the members which join next write one too.
+    pub describes_containers: bool,
     /// Only chooses the state.
     pub is_dry_run: bool,
 }
@@ -140,13 +142,14 @@ async fn fetch(
         "the running SCM belongs to another cluster, {cluster_id}. If it was initialized by mistake, stop it and repeat this command"
     );
     let mut service = query.service.clone().unwrap_or_else(|| settings.service.clone());
-    let own = Hdds::new(access);
+    let mut own = Hdds::new(access);
     if query.service.is_none() && query.accepts_any_service {
         let mut listing = om_archive::Blocks::list(&own).await?;
         if listing.blocks.is_empty() && listing.other_services.len() == 1 {
             service = listing.other_services.pop_first().unwrap_or(service);
         }
     }
+    own = own.of_service(&service);
     let ArchiveQuery { at_ms, epoch, stream, force, patience, .. } = *query;
     let absent_max = settings.archive.replication.required_nodes() / 2;
     let target = Target {
@@ -157,8 +160,7 @@ async fn fetch(
         report,
     };
     let wanted = Wanted { at_ms, epoch, stream, now_ms: now_ms(), absent_max, force };
-    let fetched =
-        super::reader(conf, &service, &own.of_service(&service))?.fetch(&wanted, &target).await?;
+    let fetched = super::reader(conf, &service, &own)?.fetch(&wanted, &target).await?;
     ensure!(
         fetched.cluster_id == cluster_id,
         "the archive is of the cluster {}, but SCM of {cluster_id}",
@@ -168,6 +170,9 @@ async fn fetch(
         database::look(&database::path(&fetched.directory))?
             .verify()
             .context("the archived om.db is corrupt")?;
+    }
+    if query.describes_containers {
+        own.describe_containers().await?;
     }
     Ok(Archived { fetched, folder: lock.map(|lock| (folder, lock)) })
 }

@@ -19,14 +19,14 @@ use std::time::Duration;
 
 use hdds_client::scm::ScmClient;
 use hdds_proto::recovery::Sender;
-use om_archive::{Archiver, Hdds, HddsSettings, Keys, Reader};
+use om_archive::{Archiver, Hdds, HddsSettings, Keys, Reader, Status};
 use ozone_config::Configuration;
 use prost::Message;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use member::Recording;
-pub(crate) use settings::ArchiveSettings;
+pub(crate) use settings::{ArchiveSettings, DEFAULT_MARK, archives_by_default};
 
 use crate::parts::Opened;
 use crate::service::Stopped;
@@ -67,6 +67,12 @@ impl Archive {
             sender: Arc::new(move || Ok(Sender { epoch: Some(history.epoch()?) }.encode_to_vec())),
             is_thorough: false,
         });
+        if settings.archive.is_default && !settings.archive.is_enabled {
+            tracing::warn!(
+                "the namespace is not archived: a secure cluster needs {} for that (docs/archive.md)",
+                Keys::SETTING
+            );
+        }
         let reader = reader(conf, &settings.service, &blocks)?;
         let member = Arc::new(OwnMember {
             settings: settings.clone(),
@@ -123,16 +129,18 @@ impl Archive {
         timeout(patience, waiting).await.unwrap_or(Err(Stopped::NotArchived))
     }
 
+    /// `None` if this OM does not archive.
+    fn status(&self) -> Option<Status> {
+        self.archiver.as_ref().map(Archiver::status).filter(|status| !status.is_dormant)
+    }
+
     pub fn is_enabled(&self) -> bool {
-        self.archiver.is_some()
+        self.status().is_some()
     }
 
     /// Whether a restore would take the state of an earlier epoch or stream, whose keys may refer to other blocks.
     pub fn lacks_checkpoint(&self) -> bool {
-        self.archiver
-            .as_ref()
-            .map(Archiver::status)
-            .is_some_and(|it| !it.is_restorable && !it.is_suspended)
+        self.status().is_some_and(|it| !it.is_restorable && !it.is_suspended)
     }
 
     /// Keeps this member's stream from being restored.

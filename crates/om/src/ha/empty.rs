@@ -106,7 +106,7 @@ async fn evidence_of_service(
     Ok(found.then(|| "SCM has containers of this service".to_owned()))
 }
 
-async fn has_containers(scm: &ScmClient, service: &str) -> Result<bool, ScmError> {
+pub(crate) async fn has_containers(scm: &ScmClient, service: &str) -> Result<bool, ScmError> {
     // The service may have run without an id. Older versions of Java Ozone then name the Ozone Manager's UUID.
     let is_own = |owner: &str| {
         let owner = hdds_types::archive::service_of(owner).unwrap_or(owner);

@@ -93,6 +93,7 @@ async fn rebuild(
         };
         let mut query = args.selection.query(false);
         (query.patience, query.cluster_id) = (args.wait, args.cluster_id.clone());
+        query.describes_containers = true;
         let restored = archive::restore(session, &query, false, repair).await;
         if let Some(scm) = scm {
             scm.shutdown().await.context("failed to stop SCM")?;

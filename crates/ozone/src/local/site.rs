@@ -237,6 +237,8 @@ fn common(plan: &mut Plan) -> anyhow::Result<Pairs> {
         ("hdds.datanode.use.datanode.hostname", "true".to_owned()),
         // Each open container reserves its size on its disk, and all datanodes share one here.
         ("ozone.scm.container.size", "1GB".to_owned()),
+        // The archive would be on the same disk as om.db.
+        ("ozonide.om.archive.enabled", "false".to_owned()),
         // A laptop's disk is shared with everything else on it.
         ("hdds.datanode.dir.du.reserved.percent", "0".to_owned()),
     ];
