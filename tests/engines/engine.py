@@ -67,6 +67,8 @@ class Site(cluster.Local):
 
     def __init__(self, binary: pathlib.Path, work: pathlib.Path, jars: str) -> None:
         users = {"ozone.administrators": ADMINISTRATOR, "hadoop.user.group.static.mapping.overrides": f"{USER}=users"}
+        # Hive connects as a proxy for HADOOP_USER_NAME even if that is its own user, which a NameNode must allow too.
+        users |= {f"hadoop.proxyuser.{USER}.users": USER, f"hadoop.proxyuser.{USER}.hosts": "*"}
         super().__init__(binary, work, users | {"ozonide.hdfs.root": ROOT_BUCKET, "ozonide.hdfs.block-size": "1MB"})
         self.classes = work / "classes"
         self.classes.mkdir()
