@@ -95,6 +95,23 @@ class Site(cluster.Local):
             self.webhdfs("PUT", "/tmp", "MKDIRS")
             self.webhdfs("PUT", "/tmp", "SETPERMISSION", permission="1777")
 
+    def add_gateway(self, port: int) -> None:
+        """Starts a second HDFS gateway on this port and the next, and lists both as the NameNodes of hdfs://prod."""
+        address = f"{cluster.HOST}:{port}"
+        own = {"address": address, "data-address": f"{cluster.HOST}:{port + 1}", "http.enabled": "false"}
+        settings = self.settings | {f"ozonide.hdfs.{key}": value for key, value in own.items()}
+        gateway = self.spawn("gateway", "--config", str(self.conf), *(f"-D{key}={value}" for key, value in settings.items()), "hdfs")
+        self.wait_for("the second gateway", lambda: cluster.listens(address), gateway)
+        nameservice = {
+            "dfs.nameservices": "prod",
+            "dfs.ha.namenodes.prod": "a,b",
+            "dfs.namenode.rpc-address.prod.a": self.uri.removeprefix("hdfs://"),
+            "dfs.namenode.rpc-address.prod.b": address,
+            "dfs.client.failover.proxy.provider.prod": "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider",
+            "dfs.client.failover.random.order": "true",
+        }
+        self.write_xml("hdfs-site.xml", nameservice)
+
     def enforce_permissions(self) -> None:
         self.ozone("sh", "bucket", "permissions", "enable", ROOT_BUCKET)
         try:
