@@ -6,6 +6,7 @@ import java.util.List;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.hdfs.DistributedFileSystem;
 import org.apache.hadoop.hdfs.protocol.HdfsFileStatus;
+import org.apache.hadoop.hdfs.protocol.SnapshotAccessControlException;
 import org.junit.Test;
 
 /** Snapshots, times and status fields that scripts and tools read. */
@@ -26,6 +27,19 @@ public class Metadata extends Scenario {
       if (IS_HDFS) {
         fs.disallowSnapshot(bucket);
       }
+    }
+  }
+
+  @Test public void callsWithoutEffectAreRejectedInASnapshot() throws Exception {
+    Path root = new Path("/"), frozen = new Path("/.snapshot/frozen" + file);
+    finish(a.create(file), "data");
+    allowSnapshots(a, root);
+    a.createSnapshot(root, "frozen");
+    try {
+      assertFails(SnapshotAccessControlException.class, () -> a.setReplication(frozen, (short) 2));
+      assertFails(SnapshotAccessControlException.class, () -> a.recoverLease(frozen));
+    } finally {
+      a.deleteSnapshot(root, "frozen");
     }
   }
 

@@ -5,7 +5,8 @@ use om_proto::inode::{
     Access, Action, Create, Creation, Delete, Entry, Lease, Location, Names, Query, Question,
     Quota, Rename, Times,
 };
-use ozone_client::fs::CreateOptions;
+use om_proto::snapshot;
+use ozone_client::fs::{CreateOptions, ResolvedPath};
 use ozone_client::key::{KeyWriter, OpenedFile};
 
 use super::path::below_reserved;
@@ -105,8 +106,22 @@ impl Namespace {
         or_else(self.send(renewal).await.map(drop), || async { Ok(()) }).await
     }
 
+    /// For the calls that may end without a change, which the Ozone Manager would reject.
+    fn check_outside_snapshots(&self, path: &Path) -> Result<()> {
+        match self.fs.resolve_path(&path.text) {
+            Ok(ResolvedPath::Key { key, .. })
+                if key.split('/').next() == Some(snapshot::DIRECTORY) =>
+            {
+                Err(Class::ReadOnlySnapshot
+                    .with("Modification on a read-only snapshot is disallowed"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns whether the file was open.
     pub async fn recover_lease(&self, path: &Path) -> Result<bool> {
+        self.check_outside_snapshots(path)?;
         if !self.is_open(path).await? {
             return Ok(false);
         }
@@ -227,6 +242,7 @@ impl Namespace {
         let limit = match replication {
             0 => "is less than the required minimum of 1".to_owned(),
             1..=REPLICATION_MAX => {
+                self.check_outside_snapshots(path)?;
                 return Ok(found(self.access(path, Access::WRITE).await)?
                     .is_some_and(|it| !it.is_directory));
             }

@@ -137,7 +137,7 @@ async fn append(namespace: &Namespace, server: &Server, path: &Path, body: Body)
     if written.is_ok() {
         return Ok(writer.close().await.map(drop)?);
     }
-    // A lease recovery could close the file of whoever writes at this path now.
+    // A lease recovery could close the file of the client that writes at this path now.
     if let Err(error) = writer.abort_append().await {
         tracing::warn!(path = path.text, %error, "failed to close a file after a failed append");
     }
