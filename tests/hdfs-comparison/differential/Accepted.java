@@ -19,6 +19,8 @@ final class Accepted {
       new Row(BOTH_FAIL, "a reserved name is rejected first", "reserved name"),
       new Row("rename( .WebHDFS.)?: outcome: HDFS ok, .*", "a reserved name is rejected first", "reserved name"),
       new Row(BOTH_FAIL, "a change in a snapshot is rejected first", "in snapshot", "read-only"),
+      new Row(BOTH_FAIL, "a change in a snapshot is rejected first", "directory of snapshots", "read-only"),
+      new Row("(modifyAclEntries|setAcl).*: outcome: HDFS ok, .*|-setfacl" + FAILURE, "an ACL entry must not be named twice", "repeated ACL entry"),
       new Row("rename2.*: outcome: HDFS ok, .*", "a rename cannot replace a file that the sticky bit protects", "ours names the sticky bit"),
       new Row("(getQuotaUsage|-count|snapshotDiff).*" + FAILURE, "the sticky bit restricts no read", "HDFS names the sticky bit"),
       new Row("-?concat.*" + FAILURE, "concat accepts sources that are in a snapshot", "source in snapshot"),
@@ -26,6 +28,9 @@ final class Accepted {
       new Row("after \\S+Snapshot.*: mtime: HDFS changed, ours unchanged", "a snapshot leaves the time of the root"),
       new Row(".*: mtime: HDFS changed, ours unchanged", "nothing changes in a snapshot", "in snapshot"),
       new Row("read.*: bytes|isFileClosed: result: HDFS false, .*", "nothing changes in a snapshot", "in snapshot", "open file"),
+      new Row("isFileClosed: result: HDFS false, .*", "nothing changes in a snapshot", "in snapshot", "open now"),
+      new Row("snapshotDiff.*: change: HDFS none, ours MODIFY", "later changes do not affect a diff", "attributes changed back later"),
+      new Row("snapshotDiff.*: change: HDFS MODIFY, ours none", "later changes do not affect a diff", "attributes changed only later"),
       new Row("snapshotDiff.*: change: .*", "nothing changes in a snapshot", "open file"),
       new Row("snapshotDiff.*: change: HDFS MODIFY, ours none", "a diff compares states, not calls", "same in both"),
       new Row("snapshotDiff.*: (outcome: HDFS ok, ours \\S+AccessControlException|exit code: HDFS 0, .*)", "a diff needs read access to the present state", "to the present"),
@@ -53,6 +58,7 @@ final class Accepted {
       new Row(".*: replication", "the bucket decides the replication"),
       new Row(".*: block size", "the gateway decides the block size"),
       new Row(".*: space consumed", "space counts the replicated bytes that were written, and no reserved block"),
+      new Row("\\w+Snapshot.*: outcome: HDFS security.AccessControlException, .*", "only the root is snapshottable", "not snapshottable"),
       new Row("allowSnapshot-below-root: outcome: HDFS ok, .*", "only the root is snapshottable"));
 
   private Accepted() { }

@@ -15,6 +15,7 @@ final class Episode {
       "source in snapshot", "Concat: .* in (some )?snapshot");
   private static final Map<String, String> OUR_WORDS = Map.of("ours names the sticky bit", "by sticky bit", "read-only", "read-only snapshot",
       "no such snapshot", "Snapshot .* is not found", "ours needs a superuser", "Superuser privilege",
+      "not snapshottable", "only a bucket is",
       "reserved name", "has only raw|Invalid (snapshot name|inode path)|is a reserved name", "unreachable", "access=EXECUTE|is not a directory");
   private static final ExecutorService OUR_THREAD = Executors.newSingleThreadExecutor();
 
@@ -84,6 +85,7 @@ final class Episode {
     Set<String> found = new TreeSet<>(hdfs.tree.snapshots.isEmpty() ? Set.of() : Set.of("snapshots exist"));
     for (Target target : call.targets()) {
       Map.of("in snapshot", !target.snapshot().isEmpty(), "root", target.path().equals("/"), "open file", hdfs.tree.hasOpenFile(target),
+          "open now", hdfs.tree.isOpenNow(target), "directory of snapshots", target.path().equals("/.snapshot"),
           "exists", hdfs.tree.entries.containsKey(target.path()), "raw", target.form() == Target.Form.RAW, "inodes", target.form() == Target.Form.INODES).forEach((name, holds) -> {
             if (holds) {
               found.add(name);
@@ -97,6 +99,9 @@ final class Episode {
     Set<String> found = new TreeSet<>();
     THEIR_WORDS.forEach((name, words) -> found.addAll(Pattern.compile(words).matcher(theirs).find() ? Set.of(name) : Set.of()));
     OUR_WORDS.forEach((name, words) -> found.addAll(Pattern.compile(words).matcher(ours).find() ? Set.of(name) : Set.of()));
+    if (ours.contains("multiple entries with same scope") && repeatsAclEntry(call)) {
+      found.add("repeated ACL entry");
+    }
     if (Set.of("alice", "bob", "carol").contains(call.caller().user())) {
       found.add("ordinary user");
     }
@@ -104,6 +109,11 @@ final class Episode {
       found.add("to the present");
     }
     return found;
+  }
+
+  private static boolean repeatsAclEntry(Call call) {
+    List<String> keys = Pattern.compile("(default:)?\\w+:\\w*:").matcher(call.arguments()).results().map(it -> it.group()).toList();
+    return Set.copyOf(keys).size() < keys.size();
   }
 
   private Set<String> circumstances(Call call, Facts.Difference difference) {

@@ -16,6 +16,10 @@ final class Tree {
       return List.of(toString(), status.getModificationTime(), status.isFile() ? status.getAccessTime() : 0, xattrs);
     }
 
+    List<Object> attributes() {
+      return List.of(toString(), xattrs);
+    }
+
     long id() {
       return idOf(status);
     }
@@ -31,6 +35,10 @@ final class Tree {
   /** The ids of the files that are open, by snapshot. The empty name is the live tree. */
   private final Map<String, Set<Long>> open = new HashMap<>(Map.of("", new HashSet<>()));
   private final Map<Long, String> origins = new HashMap<>();
+  /** The last state of each inode, also of a deleted one. */
+  private final Map<Long, Entry> latest = new HashMap<>();
+  /** The names of the snapshots, the newest last. A deleted one stays. */
+  private final List<String> order = new ArrayList<>();
   private final DistributedFileSystem fs;
   boolean hasXattrs;
   int callNumber = -1;
@@ -66,12 +74,19 @@ final class Tree {
     return view(target.snapshot()).entrySet().stream().anyMatch(it -> ids.contains(it.getValue().id()) && Target.isWithin(it.getKey(), target.path()));
   }
 
+  boolean isOpenNow(Target target) {
+    Entry entry = view(target.snapshot()).get(target.path());
+    return entry != null && openFiles("").contains(entry.id());
+  }
+
   Optional<String> pathOf(long id) {
     return entries.entrySet().stream().filter(it -> it.getValue().id() == id).map(Map.Entry::getKey).findFirst();
   }
 
   void snapshotCreated(String name) {
     snapshots.put(name, entries);
+    order.remove(name);
+    order.add(name);
     open.put(name, Set.copyOf(openFiles("")));
   }
 
@@ -79,11 +94,19 @@ final class Tree {
     if (snapshots.containsKey(from)) {
       snapshots.put(to, snapshots.remove(from));
       open.put(to, open.remove(from));
+      order.removeIf(name -> name.equals(to) && !name.equals(from));
+      Collections.replaceAll(order, from, to);
     }
   }
 
   private Entry known(String snapshot, long id) {
     return view(snapshot).values().stream().filter(entry -> entry.id() == id).findFirst().orElse(null);
+  }
+
+  /** The names and ids of the entries of a directory. */
+  private List<String> children(String snapshot, long id) {
+    return view(snapshot).entrySet().stream().filter(it -> view(snapshot).get(Target.parent(it.getKey())).id() == id)
+        .map(it -> it.getKey().replaceFirst(".*/", "") + " " + it.getValue().id()).toList();
   }
 
   /** Its entries stand for its time, which every snapshot changes. */
@@ -100,6 +123,15 @@ final class Tree {
       Entry earlier = known(from, id), later = known(to, id);
       if (path.equals("/") ? rootState(from).equals(rootState(to)) : earlier != null && later != null && earlier.state().equals(later.state())) {
         found.add("same in both");
+      }
+      // HDFS compares the attributes of a directory in the older snapshot with its present ones, not with those in the newer snapshot.
+      if (earlier != null && later != null && earlier.status.isDirectory() && order.containsAll(List.of(from, to))
+          && children(from, id).equals(children(to, id))) {
+        Entry older = order.indexOf(from) < order.indexOf(to) ? earlier : later;
+        boolean isSame = earlier.attributes().equals(later.attributes());
+        if (isSame != older.attributes().equals(latest.get(id).attributes())) {
+          found.add(isSame ? "attributes changed only later" : "attributes changed back later");
+        }
       }
       if (openFiles(from).contains(id) || openFiles(to).contains(id)) {
         found.add("open file");
@@ -141,6 +173,7 @@ final class Tree {
       }
     }
     entries = next;
+    next.values().forEach(entry -> latest.put(entry.id(), entry));
   }
 
   private void visit(String path, FileStatus status, List<String> targets, Effect effect, Map<String, Entry> next, Facts facts)
