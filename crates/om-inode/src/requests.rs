@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{Action, Change, Query, Question};
+use crate::{Access, Action, Change, Query, Question};
 
 /// Identifies the call of an HDFS client, whichever gateway forwards it. It is a prefix of the request's `clientId`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,6 +19,10 @@ impl fmt::Display for CallOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "hdfs:{:032x}:", self.0)
     }
+}
+
+fn or_unchanged(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "unchanged".to_owned(), |it| it.to_string())
 }
 
 impl Change {
@@ -54,6 +58,17 @@ impl Change {
     /// The parameters in the audit log. The values of extended attributes are data, and stay out.
     pub fn parameters(&self) -> String {
         let own = match &self.action {
+            Some(Action::MakeDirectory(it)) => format!("mode={:o}", it.mode),
+            Some(Action::Create(it)) => format!(
+                "mode={:o}, overwrite={}",
+                it.creation.unwrap_or_default().mode,
+                it.overwrites
+            ),
+            Some(Action::SetTimes(it)) => format!(
+                "mtime={}, atime={}",
+                or_unchanged(it.modification),
+                or_unchanged(it.access)
+            ),
             Some(Action::Truncate(length)) => format!("length={length}"),
             Some(Action::Concat(sources)) => format!("sources={}", sources.names.join(",")),
             Some(Action::Rename(it)) => format!("toKeyName={}, overwrite={}", it.to, it.overwrites),
@@ -67,7 +82,9 @@ impl Change {
                 format!("name={}", it.xattr.as_ref().map_or("", |it| &it.name))
             }
             Some(Action::RemoveXattr(name)) => format!("name={name}"),
-            Some(Action::SetQuota(it)) => format!("names={:?}, bytes={:?}", it.names, it.bytes),
+            Some(Action::SetQuota(it)) => {
+                format!("names={}, bytes={}", or_unchanged(it.names), or_unchanged(it.bytes))
+            }
             Some(Action::Enforce(is_enforced)) => format!("enabled={is_enforced}"),
             _ => return format!("key={}", self.path),
         };
@@ -96,6 +113,18 @@ impl Query {
             Question::Renew(_) => "RENEW_LEASE",
             Question::IsCancelled(_) => "CHECK_GATEWAY_TOKEN",
         }
+    }
+
+    /// The parameters in the audit log.
+    pub fn parameters(&self) -> String {
+        let own = match &self.question {
+            Some(Question::Locate(id)) => return format!("objectId={id}"),
+            Some(Question::Renew(client)) => return format!("client={client:.512}"),
+            Some(Question::Access(bits)) => format!("access={}", Access::from_bits(*bits).symbol()),
+            Some(Question::Diff(it)) => format!("fromSnapshot={}, toSnapshot={}", it.from, it.to),
+            _ => return format!("key={}", self.path),
+        };
+        format!("key={}, {own}", self.path)
     }
 
     /// Whether the answer comes from tables that only a flush updates.

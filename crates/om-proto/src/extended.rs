@@ -226,7 +226,7 @@ impl Extended {
             Self::Usage(query) => format!("key={}", query.parts().2),
             Self::ContainerKeys(query) => return format!("containerId={}", query.container),
             Self::ChangeInode(change) => change.parameters(),
-            Self::ReadInode(query) => format!("key={}", query.path),
+            Self::ReadInode(query) => query.parameters(),
             Self::Capacity(_) | Self::CancelToken(_) => return String::new(),
         };
         let (volume, bucket) = self.bucket();

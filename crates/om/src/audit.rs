@@ -83,6 +83,9 @@ fn parameters(request: &OmRequest) -> String {
         return text;
     }
     let r = request;
+    if let Some(q) = &r.recover_lease_request {
+        return format!("{}, key={}", bucket(q.volume_name(), q.bucket_name()), q.key_name());
+    }
     if let Some(args) = r.delete_keys_request.as_ref().and_then(|q| q.delete_keys.as_ref()) {
         let bucket = bucket(&args.volume_name, &args.bucket_name);
         return format!("{bucket}, deletedKeysList={}", args.keys.join(","));
@@ -172,7 +175,7 @@ fn identity_parameters(r: &OmRequest) -> Option<String> {
         .or(of!(tenant_revoke_admin_request, "tenant" tenant_id, "accessId" access_id))
 }
 
-fn key_args(request: &OmRequest) -> Option<&KeyArgs> {
+pub(crate) fn key_args(request: &OmRequest) -> Option<&KeyArgs> {
     let r = request;
     let found = [
         r.create_key_request.as_ref().map(|q| &q.key_args),
@@ -198,6 +201,7 @@ fn key_args(request: &OmRequest) -> Option<&KeyArgs> {
 #[cfg(test)]
 mod tests {
     use om_proto::InfoBucketRequest;
+    use om_proto::inode::{Action, Change, Create, Creation, Query, Question, Quota};
 
     use super::*;
 
@@ -216,6 +220,30 @@ mod tests {
             request.delete_keys_request.get_or_insert_default().delete_keys.get_or_insert_default();
         args.keys = vec!["a".to_owned(), "d/b".to_owned()];
         assert!(parameters(&request).ends_with(", deletedKeysList=a,d/b"));
+    }
+
+    #[test]
+    fn a_lease_recovery_names_its_file() {
+        let mut request = OmRequest::default();
+        request.recover_lease_request.get_or_insert_default().key_name = Some("log".to_owned());
+        assert!(parameters(&request).ends_with(", key=log"));
+    }
+
+    #[test]
+    fn a_call_of_an_hdfs_client_is_logged_with_its_arguments() {
+        let change = |action| Extended::ChangeInode(Change::new("v", "b", "k", action));
+        let creation = Some(Creation::standard(false));
+        let create = Create { creation, overwrites: true, ..Create::default() };
+        for (call, expected) in [
+            (change(Action::Create(create)), "key=k, mode=644, overwrite=true"),
+            (
+                change(Action::SetQuota(Quota { names: Some(5), bytes: None })),
+                "key=k, names=5, bytes=unchanged",
+            ),
+            (Extended::ReadInode(Query::new("v", "b", "", Question::Locate(7))), "objectId=7"),
+        ] {
+            assert_eq!(call.parameters(), format!("volume=v, bucket=b, {expected}"));
+        }
     }
 
     #[test]
