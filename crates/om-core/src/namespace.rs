@@ -458,6 +458,9 @@ impl<'a> Namespace<'a> {
     /// VOLUME_NOT_FOUND, BUCKET_NOT_FOUND, DETECTED_LOOP_IN_BUCKET_LINKS.
     pub fn resolve(&self, volume: &str, bucket: &str) -> Result<Bucket, Failure> {
         let mut info = self.bucket_row(volume, bucket)?;
+        if info.source_bucket.is_none() {
+            return self.with_ids(info);
+        }
         let mut visited = vec![(volume.to_owned(), bucket.to_owned())];
         while let (Some(volume), Some(bucket)) = (&info.source_volume, &info.source_bucket) {
             let next = (volume.clone(), bucket.clone());

@@ -73,6 +73,14 @@ impl<'a> Permission<'a> {
         parse().unwrap_or_default()
     }
 
+    /// Whether a stored form has a usual mode of directories with all three execute bits, and no ACL. This is faster than parsing it.
+    pub fn lets_all_execute(text: &str) -> bool {
+        let mut fields = text.as_bytes().splitn(4, |byte| *byte == b';');
+        let has_bits =
+            matches!(fields.next(), Some([b'7', b'1' | b'5' | b'7', b'1' | b'5' | b'7']));
+        has_bits && fields.nth(1).is_some_and(<[u8]>::is_empty) && fields.next().is_some()
+    }
+
     /// The entries of [`Self::acl`].
     pub fn entries(&self) -> impl Iterator<Item = AclEntry<'a>> + use<'a> {
         self.acl.split_terminator(',').filter_map(AclEntry::parse)
@@ -183,6 +191,19 @@ mod tests {
         let acl = "444;hr;user:bob:---,group::---,group:dev:r--;alice";
         assert!(!reads(acl, "bob", Some(&["dev"])) && !reads(acl, "carol", Some(&["hr"])));
         assert!(reads(acl, "carol", Some(&["hr", "dev"])));
+    }
+
+    #[test]
+    fn the_quick_check_of_a_directory_admits_no_user_that_the_full_one_denies() {
+        assert!(Permission::lets_all_execute("755;hr;;alice"));
+        for rest in ["hr;;alice", "hr;user:bob:---,group::r-x;alice", "hr;"] {
+            let texts = (0..=0o1777).map(|mode| format!("{mode:o};{rest}"));
+            for text in texts.filter(|it| Permission::lets_all_execute(it)) {
+                let allows =
+                    |user| Permission::parse(&text).allows(user, |_| None, Access::EXECUTE);
+                assert!(allows("alice") && allows("bob"), "{text}");
+            }
+        }
     }
 
     #[test]

@@ -63,6 +63,7 @@ fields! {
         CREATION_TIME = 8,
         MODIFICATION_TIME = 9,
         METADATA = 11,
+        ACLS = 13,
         FILE_ENCRYPTION_INFO = 12,
         EC_REPLICATION_CONFIG = 17,
         IS_FILE = 19,

@@ -5,23 +5,28 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, RpcError};
 use om_core::{Failure, Namespace, command};
-use om_proto::OmRequest;
 use om_proto::extended::{Extended, write_result};
 use om_proto::inode::{Action, Query, Question};
-use prost::Message;
+use om_proto::{OmRequest, fields, partial};
+use prost::encoding::{decode_key, decode_varint};
 
 use crate::parts::Service;
 use crate::submit::encode;
 
-/// Longer requests are not worth decoding twice.
+/// A longer request may name many paths.
 const QUICK_BYTES_MAX: usize = 2048;
 
+/// Skips the rest of the `OMRequest`, which is large when decoded and has no type yet.
+fn envelope(request: &[u8]) -> Option<Extended> {
+    let mut field = &request[partial::find_field(request, fields::om_request::AGREED)?];
+    decode_key(&mut field).and_then(|_| decode_varint(&mut field)).ok()?;
+    Extended::decode(field)
+}
+
 /// Whether an encoded request reads only the rows along its paths, so that its connection can serve it without a task.
-pub(crate) fn is_quick(request: &Bytes) -> bool {
-    let request = Some(request)
-        .filter(|it| it.len() <= QUICK_BYTES_MAX)
-        .and_then(|it| OmRequest::decode(it.clone()).ok());
-    match request.as_ref().and_then(Extended::from_request) {
+pub(crate) fn is_quick(request: &[u8]) -> bool {
+    let request = Some(request).filter(|it| it.len() <= QUICK_BYTES_MAX);
+    match request.and_then(envelope) {
         Some(Extended::ReadInode(query)) => {
             !query.is_slow() && !matches!(query.question, Some(Question::List(_)))
         }
@@ -43,7 +48,7 @@ impl Service {
     ) -> Result<Bytes, RpcError> {
         self.raft.check_leader()?;
         if !self.raft.server.can_read_locally(self.raft.group) {
-            self.raft.read_barrier().await?;
+            Box::pin(self.raft.read_barrier()).await?;
         }
         let (service, user, principal) =
             (self.clone(), context.user.clone(), context.principal.clone());
@@ -69,5 +74,31 @@ impl Service {
         tokio::task::spawn_blocking(answer)
             .await
             .map_err(|error| RpcError::io(format!("failed to read an inode: {error}")))?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use om_proto::inode::{Change, Delete, Empty};
+    use prost::Message;
+
+    use super::*;
+
+    #[test]
+    fn only_calls_about_many_rows_get_a_task() {
+        let is_quick = |it: Extended| {
+            is_quick(&OmRequest { cmd_type: 0, ..it.into_request() }.encode_to_vec())
+        };
+        let query = |question| Extended::ReadInode(Query::new("v", "b", "k", question));
+        let delete = |is_recursive| {
+            Extended::ChangeInode(Change::new(
+                "v",
+                "b",
+                "k",
+                Action::Delete(Delete { is_recursive }),
+            ))
+        };
+        assert!(is_quick(query(Question::Status(Empty {}))) && is_quick(delete(false)));
+        assert!(!is_quick(query(Question::List(String::new()))) && !is_quick(delete(true)));
     }
 }

@@ -153,7 +153,7 @@ impl Protocol for OzoneManagerProtocol {
         if let Err(error) = self.identify(&mut context, &operation, &mut request) {
             return self.0.unless_unreadable(begun, error_response(&request, error));
         }
-        if self.0.tables.current.get().has_inode_settings() {
+        if self.0.modes_need_groups(&operation, &request) {
             self.0.access.groups.resolve(&context.user).await;
         } else {
             self.0.access.resolve_groups(&context.user).await;
@@ -181,22 +181,25 @@ impl Protocol for OzoneManagerProtocol {
             self.0.audit.as_ref().map(|log| (log, audit::begin(&context, &operation, &request)));
         let answer = trace::traced(carried.as_deref(), name, async {
             let is_logged = self.0.access.secured.is_some() && delegation_token::is_about(&request);
-            let query = operation.extended().filter(|it| it.is_read()).cloned();
-            let answer = if let Some(Extended::PlanRestore(query)) = query {
-                Box::pin(self.0.plan_restore(&context, request, query)).await
-            } else if let Some(Extended::ReadInode(query)) = query {
-                Box::pin(self.0.read_inode(&context, request, query)).await
-            } else if let Some(query) = query {
-                Box::pin(self.0.read_usage(&context, request, query)).await
-            } else if command::is_read(&request) && !is_logged {
-                self.0.read(&context, &request).await
-            } else {
-                let has_secret = vault::has_secret(&request);
-                // Boxed, to keep the future small for reads, which rarely wait.
-                let reply = Box::pin(self.0.write(&context, operation, request)).await;
-                reply.map(|reply| {
-                    if has_secret { vault::open(&self.0.settings.rules, reply) } else { reply }
-                })
+            let answer = match operation {
+                Operation::Extended(query) if query.is_read() => match *query {
+                    Extended::PlanRestore(query) => {
+                        Box::pin(self.0.plan_restore(&context, request, query)).await
+                    }
+                    Extended::ReadInode(query) => self.0.read_inode(&context, request, query).await,
+                    query => Box::pin(self.0.read_usage(&context, request, query)).await,
+                },
+                _ if command::is_read(&request) && !is_logged => {
+                    self.0.read(&context, &request).await
+                }
+                operation => {
+                    let has_secret = vault::has_secret(&request);
+                    // Boxed, to keep the future small for reads, which rarely wait.
+                    let reply = Box::pin(self.0.write(&context, operation, request)).await;
+                    reply.map(|reply| {
+                        if has_secret { vault::open(&self.0.settings.rules, reply) } else { reply }
+                    })
+                }
             };
             tracing::debug!(
                 op = name,
@@ -253,6 +256,18 @@ fn parse(bytes: Bytes) -> Result<Box<OmRequest>, RpcError> {
 }
 
 impl Service {
+    /// Reads of a bucket that enforces no modes must not wait for a lookup of groups.
+    fn modes_need_groups(&self, operation: &Operation, request: &OmRequest) -> bool {
+        if !self.tables.current.get().has_inode_settings() {
+            return false;
+        }
+        let of_key = || audit::key_args(request).map(|it| (&*it.volume_name, &*it.bucket_name));
+        let rules = self.settings.current_rules();
+        operation.extended().map(Extended::bucket).or_else(of_key).is_none_or(|bucket| {
+            self.tables.look(|ns| om_core::rights::modes_need_groups(bucket, request, ns, rules))
+        })
+    }
+
     /// Makes the client fail over if a rejection may be due to this member's disk. A failed read can also surface as a denial.
     fn unless_unreadable(&self, begun: Instant, reply: Bytes) -> Result<Bytes, RpcError> {
         if partial::is_rejection(&reply)

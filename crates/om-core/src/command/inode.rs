@@ -21,7 +21,7 @@ pub use reads::read;
 use crate::command::{Caller, Transaction};
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::namespace::inodes::{Inode, InodePath};
+use crate::namespace::inodes::{Detail, Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::rows::attributes::is_enforced;
 use crate::rules::limits;
@@ -40,11 +40,12 @@ struct Call<'a> {
     is_raw: bool,
     /// Only the leader has a clock and settings.
     leader: Option<&'a Caller<'a>>,
+    detail: Detail,
 }
 
 impl Call<'_> {
     fn reach(&self, name: &str, below_file: Status) -> Result<InodePath, Failure> {
-        let path = InodePath::resolve(self.ns, self.bucket, name)?;
+        let path = InodePath::resolve_with(self.detail, self.ns, self.bucket, name)?;
         self.may.traverse(&path)?;
         match path.ancestors().iter().position(|it| !it.is_directory()) {
             Some(position) => {
@@ -141,9 +142,7 @@ fn tree(ns: &Namespace<'_>, volume: &str, name: &str) -> Result<Bucket, Failure>
 
 /// Clients send normalized names.
 fn check_name(name: &str) -> Result<(), Failure> {
-    if !name.is_empty()
-        && name.split('/').any(|part| matches!(part, "" | "." | "..") || part.contains(':'))
-    {
+    if !name.is_empty() && (!crate::rows::names::is_normal(name) || name.contains(':')) {
         return rejected(Status::InvalidKeyName, format!("Invalid file name: /{name:.1000}"));
     }
     Ok(())
@@ -201,6 +200,10 @@ pub(super) fn prepare(
             may,
             is_raw: change.is_raw,
             leader: Some(caller),
+            detail: match action {
+                Action::Rename(_) | Action::Delete(_) => Detail::Status,
+                _ => Detail::Whole,
+            },
         };
         let paths = call.check(&change.path, action)?;
         if may.binds() {
@@ -262,8 +265,9 @@ pub(super) fn apply(
         may,
         is_raw: change.is_raw,
         leader: None,
+        detail: Detail::Whole,
     };
-    let paths = call.check(&change.path, action)?;
+    let mut paths = call.check(&change.path, action)?;
     let (path, mut edit) = (&paths[0], Edit { tx, bucket, stamp });
     if !stamp.checked.is_empty() && stamp.checked != fingerprints(&paths) {
         return conflict(path);
@@ -278,8 +282,8 @@ pub(super) fn apply(
         }
         Action::Truncate(length) => edit.truncate(path, *length),
         Action::Concat(_) => edit.concat(path, &paths[1..]),
-        Action::Rename(_) => edit.rename(path, &paths[1]),
-        Action::Delete(_) => edit.delete(path),
+        Action::Rename(_) => edit.rename(paths.swap_remove(0), &paths[0]),
+        Action::Delete(_) => edit.unlink(paths.swap_remove(0)),
         other => edit.set_attributes(path, other),
     }
 }

@@ -4,13 +4,19 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use hdds_proto::hdds::KeyValue;
+use om_proto::fields::key_info::{ACLS, BUCKET_NAME, KEY_LOCATION_LIST, KEY_NAME, VOLUME_NAME};
 use om_proto::inode::{Permission, property};
 use om_proto::{BucketInfo, DirectoryInfo, KeyInfo};
 use ozone_db::DbError;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
+use prost::{DecodeError, Message};
 
 use crate::namespace::layout::Bucket;
 use crate::namespace::{Namespace, each_row};
 use crate::rows::{attributes, tables};
+
+/// An object id in a row key, with its slash.
+const ID_BYTES_MAX: usize = 21;
 
 /// The row of a file or directory.
 #[derive(Clone, Debug)]
@@ -114,6 +120,28 @@ impl Inode {
     }
 }
 
+/// How much of a file's row is decoded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Detail {
+    Whole,
+    /// Without its names, blocks and Ozone ACL, which take most allocations. Such a file must not be written back.
+    Status,
+}
+
+fn decode_status(mut row: &[u8]) -> Result<Box<KeyInfo>, DecodeError> {
+    let mut file = Box::<KeyInfo>::default();
+    while !row.is_empty() {
+        let ((number, wire_type), context) = (decode_key(&mut row)?, DecodeContext::default());
+        match number {
+            VOLUME_NAME | BUCKET_NAME | KEY_NAME | KEY_LOCATION_LIST | ACLS => {
+                skip_field(wire_type, number, &mut row, context)?
+            }
+            _ => file.merge_field(number, wire_type, &mut row, context)?,
+        }
+    }
+    Ok(file)
+}
+
 /// A normalized key name, resolved as far as it exists.
 #[derive(Clone, Debug)]
 pub(crate) struct InodePath {
@@ -128,20 +156,36 @@ pub(crate) struct InodePath {
 
 impl InodePath {
     pub fn resolve(ns: &Namespace<'_>, bucket: &Bucket, name: &str) -> Result<Self, DbError> {
-        let parts = name.split_terminator('/');
+        Self::resolve_with(Detail::Whole, ns, bucket, name)
+    }
+
+    pub fn resolve_with(
+        detail: Detail,
+        ns: &Namespace<'_>,
+        bucket: &Bucket,
+        name: &str,
+    ) -> Result<Self, DbError> {
+        let bytes = name.strip_suffix('/').unwrap_or(name).as_bytes();
+        let parts = bytes.split(|byte| *byte == b'/').skip(name.is_empty().into());
         let (depth, mut parent, mut row) = (parts.clone().count(), bucket.id(), bucket.rows());
         let (mut inodes, prefix) = (Vec::with_capacity(depth.min(16) + 1), row.len());
         inodes.push(Inode::Root(bucket.info.clone()));
+        row.reserve(ID_BYTES_MAX + name.len());
         let mut file_row = None;
         for part in parts {
             row.truncate(prefix);
-            for piece in [itoa::Buffer::new().format(parent.cast_signed()), "/", part] {
-                row.extend_from_slice(piece.as_bytes());
-            }
+            row.extend_from_slice(itoa::Buffer::new().format(parent.cast_signed()).as_bytes());
+            row.push(b'/');
+            row.extend_from_slice(part);
             let Some(directory) = ns.directory(&row)? else {
                 file_row = ns.get_bytes(tables::FILE.slot, &row)?;
-                if let Some(value) = file_row.clone() {
-                    inodes.push(Inode::File(tables::FILE.decode(&row, value)?.into()));
+                if let Some(value) = &file_row {
+                    inodes.push(Inode::File(
+                        match (detail == Detail::Status).then(|| decode_status(value)) {
+                            Some(Ok(file)) => file,
+                            _ => tables::FILE.decode(&row, value.clone())?.into(),
+                        },
+                    ));
                 }
                 break;
             };

@@ -132,7 +132,7 @@ pub fn check_key_characters(key: &str) -> Result<(), OmError> {
 /// The path without leading, doubled and trailing slashes, and `.`/`..` resolved as Hadoop's `Path`
 /// does (`OmUtils.normalizeKey`).
 pub fn normalize(key: &str, keep_trailing_slash: bool) -> String {
-    if key.trim().is_empty() {
+    if is_normal(key) || key.trim().is_empty() {
         return key.to_owned();
     }
     let mut parts: Vec<&str> = Vec::new();
@@ -150,6 +150,11 @@ pub fn normalize(key: &str, keep_trailing_slash: bool) -> String {
         path.push('/');
     }
     path
+}
+
+/// Whether no component of a name is empty, `.` or `..`.
+pub(crate) fn is_normal(key: &str) -> bool {
+    !key.as_bytes().split(|byte| *byte == b'/').any(|part| matches!(part, b"" | b"." | b".."))
 }
 
 /// Normalises a name that is about to be written, and checks its parts.

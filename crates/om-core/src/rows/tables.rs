@@ -211,7 +211,8 @@ pub fn path_key(volume: u64, bucket: u64, parent: u64, name: &str) -> Vec<u8> {
 
 /// The row prefix of all files and directories of an FSO bucket: `/<volume id>/<bucket id>/`.
 pub fn bucket_tree(volume: u64, bucket: u64) -> Vec<u8> {
-    format!("/{}/{}/", volume.cast_signed(), bucket.cast_signed()).into_bytes()
+    let [mut first, mut second] = [itoa::Buffer::new(); 2];
+    joined(&[first.format(volume.cast_signed()), second.format(bucket.cast_signed()), ""])
 }
 
 /// Appends `/<text>` to a row key, as for the upload id of a multipart upload.

@@ -26,11 +26,12 @@ pub(crate) mod users;
 
 use std::collections::BTreeSet;
 
-use om_proto::{OmRequest, Status, Type, VolumeInfo};
+use om_proto::inode::Access;
+use om_proto::{KeyInfo, OmRequest, Status, Type, VolumeInfo};
 
 use crate::error::Failure;
 use crate::namespace::Namespace;
-use crate::namespace::inodes::InodePath;
+use crate::namespace::inodes::{Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::rows::attributes::is_enforced;
 use crate::rows::tables;
@@ -209,6 +210,38 @@ pub(crate) fn is_superuser(
     caller: &Caller<'_>,
 ) -> Result<bool, Failure> {
     Gate::with_modes(ns, caller).map_or(Ok(true), |gate| gate.is_superuser(bucket))
+}
+
+/// Whether the checks of modes may ask for the caller's groups, for a request about the keys of this bucket.
+pub fn modes_need_groups(
+    (volume, bucket): (&str, &str),
+    request: &OmRequest,
+    ns: &Namespace<'_>,
+    rules: &crate::rules::Rules,
+) -> bool {
+    let is_in_s3 = request.get_key_info_request.as_ref().is_some_and(|it| it.assume_s3_context());
+    let home = is_in_s3.then(|| crate::rules::tenants::s3_home(request, ns, rules).ok()).flatten();
+    let volume = home.as_ref().map_or(volume, |(home, _)| home);
+    !rules.admins.groups.is_empty()
+        || !ns.resolve(volume, bucket).is_ok_and(|it| !is_enforced(&it.info))
+}
+
+/// Rejects a caller whom an enforced mode does not let read this file.
+///
+/// # Errors
+/// PERMISSION_DENIED, or the bucket does not exist.
+pub fn check_readable_mode(
+    file: KeyInfo,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let Some(gate) = Gate::with_modes(ns, caller) else { return Ok(()) };
+    let (bucket, name) = (ns.resolve(&file.volume_name, &file.bucket_name)?, file.key_name.clone());
+    ModeCheck::new(&gate, &bucket, is_enforced(&bucket.info))?.inode(
+        &Inode::File(file.into()),
+        Access::READ,
+        || name,
+    )
 }
 
 /// Authorizes a call of a NameNode in the order of [`check`], but the handler's `run` asks for the modes itself.

@@ -1,13 +1,17 @@
 //! `rename`, `rename2` and `delete`.
 
+use std::sync::Arc;
+
 use om_proto::inode::{Delete, Rename};
-use om_proto::{DeleteKeyRequest, KeyArgs, RenameKeyRequest, Status};
+use om_proto::{DeleteKeyRequest, KeyArgs, KeyInfo, RenameKeyRequest, Status};
 
 use super::{Call, Edit, existing, rejected};
 use crate::command::Write;
 use crate::error::Failure;
-use crate::namespace::inodes::InodePath;
-use crate::rows::tables;
+use crate::namespace::inodes::{Inode, InodePath};
+use crate::rows::{key, names, tables};
+use crate::rules::snapshots::checkpoints;
+use crate::rules::{inheritance, key_table};
 
 impl Call<'_> {
     pub(super) fn check_rename(
@@ -95,15 +99,59 @@ impl Call<'_> {
     }
 }
 
+/// Takes the file out of an existing path, under its full name.
+fn take_closed_file(path: &mut InodePath) -> Option<KeyInfo> {
+    match path.inodes.pop_if(|it| it.file().is_some_and(|it| key::hsync_client(it).is_none()))? {
+        Inode::File(file) => Some(KeyInfo { key_name: path.name.clone(), ..*file }),
+        _ => None,
+    }
+}
+
 impl Edit<'_, '_, '_> {
-    pub(super) fn rename(&mut self, from: &InodePath, to: &InodePath) -> Result<(), Failure> {
+    pub(super) fn rename(&mut self, mut from: InodePath, to: &InodePath) -> Result<(), Failure> {
         if from.name == to.name {
             return Ok(());
         }
         if to.leaf().is_some() {
             self.delete(to)?;
+        } else if let Some(parent) = to.parent()
+            && let Some(file) = take_closed_file(&mut from)
+        {
+            return self.move_file(file, &from, parent, names::leaf(&to.name));
         }
-        RenameKeyRequest { key_args: self.args(from), to_key_name: to.name.clone() }.apply(self.tx)
+        RenameKeyRequest { key_args: self.args(&from), to_key_name: to.name.clone() }.apply(self.tx)
+    }
+
+    /// Writes the rows of a `RenameKey`, without resolving the paths again.
+    fn move_file(
+        &mut self,
+        mut file: KeyInfo,
+        from: &InodePath,
+        parent: &Inode,
+        name: &str,
+    ) -> Result<(), Failure> {
+        let (row, index) = (self.bucket.row_of(&file), self.tx.at.index);
+        checkpoints::note_rename(self.tx.ns, &self.bucket, &file, &row)?;
+        (file.parent_id, file.update_id) = (Some(parent.id()), Some(index));
+        name.clone_into(&mut file.key_name);
+        key_table::move_entry(self.tx.ns, &self.bucket, row, &file, false)?;
+        let other = from.parent().filter(|it| it.id() != parent.id());
+        for mut directory in other.into_iter().chain([parent]).cloned() {
+            directory.set_modification_time(self.stamp.now);
+            if let Inode::Directory(it) = &mut directory {
+                Arc::make_mut(it).update_id = index;
+            }
+            directory.put(self.tx.ns, &self.bucket);
+        }
+        Ok(())
+    }
+
+    /// As [`Self::delete`] for the first edit of a transaction, which need not resolve a file again.
+    pub(super) fn unlink(&mut self, mut path: InodePath) -> Result<(), Failure> {
+        let Some(file) = take_closed_file(&mut path) else { return self.delete(&path) };
+        let now = self.stamp.now;
+        inheritance::touch(self.tx.ns, &self.bucket, file.parent_id(), &file.metadata, now)?;
+        key_table::remove_key(self.tx.ns, &self.bucket, file, (now, self.tx.at)).map(drop)
     }
 
     pub(super) fn delete(&mut self, path: &InodePath) -> Result<(), Failure> {

@@ -17,7 +17,7 @@ use crate::namespace::Namespace;
 use crate::namespace::derived::rows::{Node, tree_key};
 use crate::namespace::derived::{self, locations};
 use crate::namespace::history::View;
-use crate::namespace::inodes::{Inode, InodePath};
+use crate::namespace::inodes::{Detail, Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::rows::{attributes, key, replication, tables};
 use crate::rules::operation;
@@ -90,7 +90,15 @@ fn read_path(
                 may,
                 is_raw: query.is_raw,
                 leader: Some(caller),
+                detail: match question {
+                    Question::Status(_) | Question::Access(_) => Detail::Status,
+                    _ => Detail::Whole,
+                },
             };
+            // The top of a snapshot is an entry of the root.
+            if snapshot.is_some() && name.is_empty() {
+                may.leaf(&call.resolve("")?, Access::EXECUTE)?;
+            }
             match question {
                 _ if query.path == snapshot::DIRECTORY => call.snapshot_directory(question),
                 _ => call.answer(name, question, query.counts_children),
@@ -290,7 +298,7 @@ impl Call<'_> {
     }
 }
 
-/// A path is shown to the file's writer, and to whoever may see its status.
+/// A path is shown to the file's writer, and to each user who may see its status.
 fn locate(
     query: &Query,
     id: u64,

@@ -138,3 +138,32 @@ fn older_clients_do_not_see_that_a_truncated_file_is_open() {
     let has = |name| file.metadata.iter().any(|it| it.key == name);
     assert!(has(om_proto::inode::property::WRITER) && !has("hsyncClientId"));
 }
+
+#[test]
+fn a_rename_and_a_deletion_write_the_rows_of_ozones_requests() {
+    let rows_after = |request| {
+        let mut om = Om::with_hsync(TREE);
+        om.ok(mkdirs("a/b", 0o755));
+        om.put("a/file", 5);
+        om.now = 2_000;
+        om.ok(request);
+        let mut rows = Vec::new();
+        for slot in 0..tables::ALL.len() {
+            let mut add = |key: &[u8], value: &[u8]| {
+                rows.push((slot, key.to_vec(), value.to_vec()));
+                std::ops::ControlFlow::Continue(())
+            };
+            om.ns().scan_prefix(slot, b"/", None, &mut add).unwrap();
+        }
+        rows
+    };
+    for to in ["a/new", "a/b", "new"] {
+        assert_eq!(
+            rows_after(rename_inode("a/file", to)),
+            rows_after(rename_key("a/file", to)),
+            "{to}"
+        );
+    }
+    let deletion = change("a/file", Action::Delete(Default::default()));
+    assert_eq!(rows_after(deletion), rows_after(delete_key("a/file", false)));
+}

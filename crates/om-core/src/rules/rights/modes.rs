@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::ops::ControlFlow;
 
-use om_proto::inode::Access;
+use om_proto::inode::{Access, Permission, property};
 use om_proto::ozone_obj::ObjectType;
 use om_proto::{KeyInfo, Status};
 
@@ -11,7 +11,7 @@ use super::Right;
 use super::gate::Gate;
 use super::needs::{Need, Purpose};
 use crate::error::Failure;
-use crate::namespace::inodes::{Inode, InodePath};
+use crate::namespace::inodes::{Detail, Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::namespace::{Namespace, each_row, uploads};
 use crate::rows::names::trash_user;
@@ -62,7 +62,7 @@ impl<'a> ModeCheck<'a> {
         self.gate.is_none_or(|gate| gate.membership(group) == Some(true))
     }
 
-    fn inode(
+    pub(super) fn inode(
         &self,
         inode: &Inode,
         access: Access,
@@ -98,8 +98,14 @@ impl<'a> ModeCheck<'a> {
 
     /// The caller may reach the name. All other checks assume this one.
     pub fn traverse(&self, path: &InodePath) -> Result<(), Failure> {
-        let directories = path.ancestors().iter().take_while(|it| it.is_directory()).count();
-        (0..directories).try_for_each(|position| self.at(path, Some(position), Access::EXECUTE))
+        let directories =
+            path.ancestors().iter().take_while(|it| self.binds() && it.is_directory());
+        directories
+            .enumerate()
+            .filter(|(_, it)| {
+                !it.attribute(property::PERMISSION).is_none_or(Permission::lets_all_execute)
+            })
+            .try_for_each(|(position, _)| self.at(path, Some(position), Access::EXECUTE))
     }
 
     /// The caller may see the status.
@@ -123,7 +129,7 @@ impl<'a> ModeCheck<'a> {
     /// The caller may add the name, with its missing parents.
     pub fn link(&self, path: &InodePath) -> Result<(), Failure> {
         self.at(path, path.ancestors().len().checked_sub(1), Access::WRITE)?;
-        // Whoever creates a trash owns it, and so could read what its user deletes.
+        // The creator of a trash owns it, and so could read what its user deletes.
         match self.gate.map(|it| it.caller.user).zip(trash_user(&path.name)) {
             Some((user, owner)) if user != owner && path.ancestors().len() <= 2 => denied(format!(
                 "Permission denied: user={user} may not create the trash of {owner}"
@@ -291,7 +297,12 @@ impl<'a> ModeCheck<'a> {
         {
             (name, writer) = (file, Some(client));
         }
-        let mut path = InodePath::resolve(self.ns, self.bucket, &self.bucket.key_name(name))?;
+        let mut path = InodePath::resolve_with(
+            Detail::Status,
+            self.ns,
+            self.bucket,
+            &self.bucket.key_name(name),
+        )?;
         if let Some(source) = need.moved_from {
             path = path.into_target_of(source, self.ns, self.bucket)?;
             if trash_user(&path.name).is_some() && trash_user(source).is_none() {
