@@ -206,6 +206,7 @@ pub fn prepare_decoded(
     let wanted =
         wanted.map_err(|failure| rights::denial_or(failure, operation, request, ns, caller))?;
     rights::check(operation, request, ns, caller)?;
+    inheritance::mark_kept_permission(request, ns, caller)?;
     if let Some(extended) = operation.extended() {
         request.agreed = Some(extended.clone().encoded());
     } else if request.rename_keys_request.is_some() {

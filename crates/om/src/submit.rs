@@ -8,7 +8,7 @@ use hadoop_rpc::server::{CallContext, RpcError};
 use md5::{Digest, Md5};
 use om_core::command;
 use om_core::command::server::delegation_token;
-use om_core::{OmError, Operation};
+use om_core::{OmError, Operation, rights};
 use om_proto::extended::Extended;
 use om_proto::inode::{Action, CallOrigin};
 use om_proto::partial::is_rejection;
@@ -58,7 +58,7 @@ impl Service {
         }));
         // Each cancellation keeps a row, so only a trusted proxy may send one.
         if matches!(operation.extended(), Some(Extended::CancelToken(_)))
-            && !(context.real_user.is_some() && context.proof.is_own())
+            && !is_trusted_proxy(context)
         {
             return Ok(error_response(
                 &request,
@@ -84,7 +84,7 @@ impl Service {
             && let Some(reply) = cached().await
         {
             return Ok(if is_recovery {
-                Box::pin(self.with_pipelines(&context.user, reply)).await
+                Box::pin(self.with_pipelines(context, reply)).await
             } else {
                 reply
             });
@@ -104,9 +104,7 @@ impl Service {
             Ok(reply) if origin.is_some() && is_rejection(&reply) => {
                 Ok(cached().await.unwrap_or(reply))
             }
-            Ok(reply) if is_recovery => {
-                Ok(Box::pin(self.with_pipelines(&context.user, reply)).await)
-            }
+            Ok(reply) if is_recovery => Ok(Box::pin(self.with_pipelines(context, reply)).await),
             reply => reply,
         }
     }
@@ -154,9 +152,20 @@ impl Service {
         reply
     }
 
+    /// A recovery needs only the permission to write, but a read token for the length of a block whose pipeline is closed. A gateway
+    /// does not pass tokens on, so it always gets one.
+    fn may_read_recovered(&self, context: &CallContext, reply: &OmResponse) -> bool {
+        let file = reply.recover_lease_response.as_ref().and_then(|it| it.key_info.clone());
+        let caller = self.access.caller(&context.user);
+        is_trusted_proxy(context)
+            || file.is_some_and(|file| {
+                self.tables.look(|ns| rights::check_readable_mode(file, ns, &caller)).is_ok()
+            })
+    }
+
     /// Adds pipelines and tokens to the last blocks in a lease recovery response. If the lookup
     /// fails, the client gets an error and may retry.
-    async fn with_pipelines(&self, user: &str, bytes: Bytes) -> Bytes {
+    async fn with_pipelines(&self, context: &CallContext, bytes: Bytes) -> Bytes {
         let Ok(mut reply) = OmResponse::decode(bytes.clone()) else { return bytes };
         let blocks = command::blocks_under_recovery(&mut reply);
         if blocks.is_empty() {
@@ -166,7 +175,8 @@ impl Service {
         match futures_util::future::try_join_all(filled).await {
             Ok(_) => {
                 if let Some(secured) = &self.access.secured {
-                    secured.security.let_recover(user, &mut reply);
+                    let may_read = self.may_read_recovered(context, &reply);
+                    secured.security.let_recover(&context.user, &mut reply, may_read);
                 }
                 encode(&reply)
             }
@@ -178,6 +188,10 @@ impl Service {
             }
         }
     }
+}
+
+fn is_trusted_proxy(context: &CallContext) -> bool {
+    context.real_user.is_some() && context.proof.is_own()
 }
 
 /// The call of an HDFS client has the same key through every gateway. Its user is part of it, so nobody gets another's reply.

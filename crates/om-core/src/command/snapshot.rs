@@ -15,6 +15,7 @@ use om_proto::{OmRequest, Status};
 use crate::command::Caller;
 use crate::error::Failure;
 use crate::namespace::Namespace;
+use crate::namespace::inodes::Inode;
 use crate::namespace::layout::Bucket;
 use crate::rows::{attributes, names};
 use crate::rules::rights::{self, Right, needs};
@@ -35,6 +36,22 @@ fn bucket_of(
     };
     rights::require(&[need], ns, caller)?;
     Ok(bucket)
+}
+
+/// As [`bucket_to_change`], for requests that leave the keys alone. As in HDFS, modes also admit the owner of the root directory.
+fn bucket_to_manage(
+    names: (&str, &str),
+    verb: &str,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<Bucket, Failure> {
+    let bucket = ns.resolve(names.0, names.1)?;
+    let owns_root = attributes::is_enforced(&bucket.info)
+        && Inode::Root(bucket.info.clone()).permission().is_some_and(|it| it.owner == caller.user);
+    if owns_root && !rights::is_blacklisted(ns, caller) {
+        return Ok(bucket);
+    }
+    bucket_to_change(names, verb, ns, caller)
 }
 
 /// The bucket whose snapshots the caller wants to `verb`.

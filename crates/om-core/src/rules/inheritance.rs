@@ -2,7 +2,7 @@
 
 use hdds_proto::hdds::KeyValue;
 use om_proto::inode::{Creation, Permission, property};
-use om_proto::{KeyInfo, OmRequest};
+use om_proto::{KeyInfo, OmRequest, Type};
 
 use crate::FeatureLevel;
 use crate::error::Failure;
@@ -10,6 +10,8 @@ use crate::namespace::Namespace;
 use crate::namespace::inodes::Inode;
 use crate::namespace::layout::Bucket;
 use crate::rows::attributes;
+use crate::rules::caller::Caller;
+use crate::rules::rights;
 use crate::rules::transaction::Transaction;
 
 /// HDFS's default of `dfs.permissions.superusergroup`.
@@ -31,6 +33,40 @@ pub(crate) fn strip(request: &mut OmRequest) {
             .and_then(|it| Some(&mut it.bucket_args.as_mut()?.metadata)),
     ];
     lists.into_iter().flatten().for_each(|it| it.retain(|pair| !property::is_reserved(&pair.key)));
+}
+
+/// Marks a superuser's prepared S3 upload over a file with an enforced mode. S3 changes metadata or the storage class by copying an
+/// object onto itself, and that must neither take the file from its owner nor publish it.
+pub(crate) fn mark_kept_permission(
+    request: &mut OmRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let is_relevant = request.s3_authentication.is_some()
+        && ns.cache().has_inode_settings()
+        && ns.has_level(FeatureLevel::INTEGRITY);
+    let args = match request.cmd_type() {
+        Type::CreateKey => request
+            .create_key_request
+            .as_mut()
+            .map(|it| &mut it.key_args)
+            .filter(|it| !it.is_multipart_key()),
+        Type::InitiateMultiPartUpload => {
+            request.initiate_multi_part_upload_request.as_mut().map(|it| &mut it.key_args)
+        }
+        _ => None,
+    };
+    let Some(args) = args.filter(|_| is_relevant) else { return Ok(()) };
+    let bucket = ns.resolve(&args.volume_name, &args.bucket_name)?;
+    if attributes::is_enforced(&bucket.info)
+        && rights::is_superuser(&bucket, ns, caller)?
+        && bucket
+            .file_row(ns, &args.key_name)?
+            .is_some_and(|it| attributes::may_have(&it, property::PERMISSION))
+    {
+        attributes::set(&mut args.metadata, property::KEEPS_PERMISSION, Some(true.to_string()));
+    }
+    Ok(())
 }
 
 /// What the entries of a directory inherit from, also if it has no permission of its own.
@@ -127,16 +163,19 @@ pub(crate) fn complete_file(
     if !bucket.layout.is_tree() || !tx.ns.has_level(FeatureLevel::INTEGRITY) {
         return Ok(());
     }
+    let keeps = attributes::get(&key.metadata, property::KEEPS_PERMISSION).is_some();
+    attributes::set(&mut key.metadata, property::KEEPS_PERMISSION, None);
     if !attributes::has_any(&key.metadata) {
-        let owner = creator(bucket, tx.user, key.owner_name.as_deref().unwrap_or_default());
+        let mut owner = creator(bucket, tx.user, key.owner_name.as_deref().unwrap_or_default());
         match replaced.map(|it| attributes::get(&it.metadata, property::PERMISSION)) {
             Some(None) => {}
-            Some(Some(kept)) if Permission::parse(kept).owner == owner => {
+            Some(Some(kept)) if keeps || Permission::parse(kept).owner == owner => {
+                owner = Permission::parse(kept).owner;
                 attributes::set(&mut key.metadata, property::PERMISSION, Some(kept.to_owned()));
             }
             _ => inherit(tx.ns, bucket, (parent, owner), &mut key.metadata, NewEntry::File)?,
         }
-        if attributes::has_any(&key.metadata) {
+        if keeps || attributes::has_any(&key.metadata) {
             // It may have the id of a file that had its name. Engines cache data by that id.
             (key.owner_name, key.object_id) = (Some(owner.to_owned()), Some(tx.at.object_id(0)));
         }

@@ -63,9 +63,13 @@ impl Security {
         reply.encode_to_vec().into()
     }
 
-    /// Adds read and write tokens to the last blocks of a file under lease recovery.
-    pub fn let_recover(&self, owner: &str, reply: &mut OmResponse) {
+    /// Adds write tokens to the last blocks of a file under lease recovery.
+    pub fn let_recover(&self, owner: &str, reply: &mut OmResponse, may_read: bool) {
         let blocks = command::blocks_under_recovery(reply).into_iter();
-        self.grant(owner, blocks, &[Access::Read, Access::Write]);
+        self.grant(
+            owner,
+            blocks,
+            if may_read { &[Access::Read, Access::Write] } else { &[Access::Write] },
+        );
     }
 }

@@ -7,7 +7,7 @@ use om_proto::{
     CreateSnapshotRequest, CreateSnapshotResponse, SnapshotInfo, SnapshotStatusProto, Status,
 };
 
-use super::{bucket_to_change, real_names};
+use super::{bucket_to_manage, real_names};
 use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
@@ -35,7 +35,7 @@ impl Write for CreateSnapshotRequest {
             self.snapshot_name = Some(now.format(DEFAULT_NAME).to_string());
         }
         let bucket =
-            bucket_to_change((self.volume_name(), self.bucket_name()), "create", ns, caller)?;
+            bucket_to_manage((self.volume_name(), self.bucket_name()), "create", ns, caller)?;
         let (count, limit) = (ns.cache().snapshots.read()?.count(), caller.rules.snapshots_max);
         // The OM follows schedules as an administrator.
         let may_rotate = !caller.rules.acls_enforced || caller.rules.is_admin(caller);

@@ -2,7 +2,7 @@
 
 use om_proto::{DeleteSnapshotRequest, SnapshotStatusProto, Status};
 
-use super::{bucket_to_change, real_names};
+use super::{bucket_to_manage, real_names};
 use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
@@ -25,7 +25,7 @@ impl Write for DeleteSnapshotRequest {
             names::check_snapshot(self.snapshot_name())?;
         }
         let bucket =
-            bucket_to_change((self.volume_name(), self.bucket_name()), "delete", ns, caller)?;
+            bucket_to_manage((self.volume_name(), self.bucket_name()), "delete", ns, caller)?;
         (self.volume_name, self.bucket_name) = real_names(&bucket);
         self.deletion_time = Some(caller.now);
         Ok(None)

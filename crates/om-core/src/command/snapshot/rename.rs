@@ -2,7 +2,7 @@
 
 use om_proto::{RenameSnapshotRequest, RenameSnapshotResponse, Status};
 
-use super::{bucket_to_change, real_names};
+use super::{bucket_to_manage, real_names};
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
@@ -21,7 +21,7 @@ impl Write for RenameSnapshotRequest {
             return Err(Failure::new(Status::FeatureNotEnabled, message));
         }
         let bucket =
-            bucket_to_change((self.volume_name(), self.bucket_name()), "rename", ns, caller)?;
+            bucket_to_manage((self.volume_name(), self.bucket_name()), "rename", ns, caller)?;
         (self.volume_name, self.bucket_name) = real_names(&bucket);
         self.rename_time = Some(caller.now);
         Ok(None)

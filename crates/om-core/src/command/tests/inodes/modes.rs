@@ -1,8 +1,9 @@
 //! A bucket that enforces modes, with and without Ozone's ACLs.
 
-use om_proto::inode::property;
+use om_proto::inode::{Owner, property};
 use om_proto::ozone_obj::ObjectType;
 
+use super::super::snapshots::cluster::{create_snapshot, delete_snapshot, restore};
 use super::requests::*;
 use super::*;
 
@@ -323,5 +324,74 @@ fn the_trash_is_no_way_around_modes() {
             requests.filter(|it| om.serve(user, it.clone()).status() == Status::Ok).count()
         });
         assert!(served[0] > 0 && served[1] == 0, "{served:?}");
+    }
+}
+
+#[test]
+fn the_top_of_a_snapshot_needs_the_execute_bit_of_the_root() {
+    let om = &mut Home::new(false, [0o777, 0o666]).om;
+    let status = query(".snapshot/one", Question::Status(Empty {}));
+    om.served("bob", status.clone());
+    om.ok(change("", Action::SetMode(0o744)));
+    assert!(is_denied(&om.serve("bob", status)));
+}
+
+#[test]
+fn the_owner_of_the_root_manages_snapshots_but_restores_none() {
+    for has_acls in [false, true] {
+        let om = &mut Home::new(has_acls, [0o700, 0o600]).om;
+        om.ok(change("", Action::SetOwner(Owner { user: Some("bob".into()), group: None })));
+        om.served("bob", create_snapshot("two"));
+        om.served("bob", delete_snapshot("two"));
+        assert!(is_denied(&om.serve("bob", restore("one", &["home/file".into()], false))));
+    }
+}
+
+#[test]
+fn a_file_that_a_superuser_overwrites_through_s3_keeps_its_owner_and_mode() {
+    let signed = |request| OmRequest { s3_authentication: Some(Box::default()), ..request };
+    for is_multipart in [false, true] {
+        let (om, name) = (&mut Home::new(true, [0o755, 0o600]).om, "home/file");
+        let last = if is_multipart {
+            let begun = om.ok(signed(request!(InitiateMultiPartUpload, initiate_multi_part_upload_request, key_args: args(name))));
+            let upload = begun.initiate_multi_part_upload_response.unwrap().multipart_upload_id;
+            multipart::put_part(om, name, &upload, 1, 7);
+            multipart::complete(name, &upload, &[(1, "etag1")])
+        } else {
+            commit_key(name, &om.ok(signed(create_key(name, 7))).create_key_response.unwrap(), 7)
+        };
+        om.ok(signed(last));
+        let entry = om.entry(name);
+        assert_eq!((&*entry.owner, entry.mode, entry.length), ("alice", 0o600, 7));
+        assert!(!format!("{:?}", om.info(name)).contains(property::KEEPS_PERMISSION));
+    }
+}
+
+#[test]
+fn a_recovery_does_not_make_a_file_readable() {
+    let om = &mut Home::new(true, [0o755, 0o622]).om;
+    let reply = om.served("bob", keys::recover("home/log", true));
+    let file = reply.recover_lease_response.unwrap().key_info.unwrap();
+    let reads = |user| {
+        let caller = Caller { user, groups: &Host, ..om.caller() };
+        crate::rights::check_readable_mode(file.clone(), &om.ns(), &caller).is_ok()
+    };
+    assert_eq!(["alice", USER, "bob"].map(reads), [true, true, false]);
+}
+
+#[test]
+fn only_a_bucket_that_enforces_modes_needs_groups() {
+    let om = &mut Home::new(false, [0o755, 0o644]).om;
+    for is_enforced in [true, false] {
+        om.ok(change("", Action::Enforce(is_enforced)));
+        let needs = |name| {
+            crate::rights::modes_need_groups(
+                ("vol", name),
+                &OmRequest::default(),
+                &om.ns(),
+                &om.rules,
+            )
+        };
+        assert_eq!(["buck", "link"].map(needs), [is_enforced; 2]);
     }
 }
