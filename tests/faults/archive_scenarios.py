@@ -113,6 +113,25 @@ def total_loss_with_kerberos(options: Options) -> str:
         return lose_twice(it, lambda: (it.up(GATEWAY), it.await_ready(GATEWAY)), it.up)
 
 
+def rebuilt_twice(options: Options) -> str:
+    """The command is run on two machines. The first OM serves all features alone; the second SCM and OM do not start beside it."""
+    with Operated(options, ARCHIVE).running(secure=False) as it:
+        it.on("om1", "admin", "archive", "test")
+        it.wipe(*it.oms, *it.scms)
+        for number in (2, 1):
+            it.on(f"om{number}", *it.as_scm(f"scm{number}"), "repair", "rebuild", "--clusterid", it.cluster_id())
+        it.up("scm1", "om1")
+        it.await_ready("om1")
+        it.leader("scms")
+        it.admin.run("sh", "snapshot", "create", BUCKET, "alone")
+        for kind in ("scm", "om"):
+            require("the only member of its service, but" in (error := it.on(f"{kind}2", kind, fails=True)), error)
+        it.follow("Replace a member", "scm2", "om2")
+        it.replace("scm2", "scm3", "om2", "om3")
+        it.release()
+        return it.verify()
+
+
 def moment() -> str:
     time.sleep(0.5)
     return datetime.datetime.now(datetime.UTC).isoformat()
@@ -139,6 +158,9 @@ def mass_deletion(options: Options) -> str:
             [before if word == "TIME" else word for word in manual.commands(PAGE, "Undo a mass deletion", block)[0][1:]] for block in (0, 1)
         )
         spare = it.spare_om()
+        error = failure_of(it, "om2", "-D", f"ozone.metadata.dirs={it.root / 'data/om1'}", *inspect)
+        require("in use by a running daemon" in error, error)
+        it.offline("om1", *restore, "--dry-run")
         it.offline("om2", *inspect)
         it.up("om2")
         it.verify(keys, spare)
@@ -157,6 +179,7 @@ def mass_deletion(options: Options) -> str:
         it.up("om1")
         it.release()
         it.admin.run("admin", "recovery", "unprotect", "--all")
+        require("has freed the blocks" in (error := failure_of(it, "om2", *inspect)), error)
         it.let_deletions_run()
         it.lose_everything()
         it.verify(keys)
@@ -267,4 +290,4 @@ def outage(options: Options) -> str:
         return "the archive caught up"
 
 
-ALL = (total_loss, mass_deletion, rejections, restarts, churn, outage, total_loss_with_kerberos)
+ALL = (total_loss, rebuilt_twice, mass_deletion, rejections, restarts, churn, outage, total_loss_with_kerberos)

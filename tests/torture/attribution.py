@@ -43,6 +43,9 @@ RULES = (
 )
 # The exception to NEVER: an Ozone Manager without peers has no leader to send its clients to.
 ONLY_OM = Rule(r"^METADATA_ERROR The Ozone Manager rejects writes because its database cannot be written", ("om",), (DISK,))
+# A restore drops the open keys, so a write that began before it is rejected and never acknowledged.
+TOTAL_LOSS = "loss of all OMs and SCMs"
+OPEN_KEY_DROPPED = re.compile(r"^KEY_NOT_FOUND .*(OpenKey table|Open Key not found)")
 # The blocks of a key may be deleted while it is read, without any fault.
 DELETED_UNDER_READER = re.compile(r"NO_SUCH_BLOCK|CONTAINER_NOT_FOUND|UNABLE_TO_FIND_CHUNK")
 
@@ -74,6 +77,8 @@ def cause(error: dict[str, Any], windows: list[Window], oms: int) -> str | None:
         return None
     if error["op"] == "racing read" and DELETED_UNDER_READER.search(error["message"]):
         return "key deleted during the read"
+    if error["op"] in WRITES and OPEN_KEY_DROPPED.search(error["message"]):
+        return next((window.fault for window in windows if window.fault == TOTAL_LOSS and window.overlaps(error)), None)
     rules = [rule for rule in RULES if re.search(rule.message, error["message"]) and error["op"] in (rule.operations or [error["op"]])]
     return next((window.fault for window in reversed(windows) if window.overlaps(error) and any(map(window.fits, rules))), None)
 

@@ -106,7 +106,7 @@ class KillAll(Fault):
 class TotalLoss(Fault):
     """All OMs and SCMs lose their disks. The load stands still for the time that the archive may lack, so nothing acknowledged may be lost."""
 
-    name = "loss of all OMs and SCMs"
+    name = attribution.TOTAL_LOSS
     targets = ("all",)
     hold = (0, 3)
     takes_replicas = True

@@ -113,6 +113,7 @@ pub(crate) fn of(members: &Members, storage: Option<&anyhow::Result<Storage>>) -
             problems.extend(of_writes(storage, &scm));
             problems.extend(storage.datanodes.iter().flat_map(of_datanode));
             problems.extend(of_containers(storage, &scm));
+            problems.extend(recovery::of_rivals(members, storage));
             problems.extend(recovery::of_scm(storage, &scm));
         }
         Some(Err(error)) => {

@@ -26,7 +26,9 @@ pub struct Recovery {
 pub fn hold_causes(state: &State) -> Vec<(String, u64)> {
     let own = state.holds.iter().find(|hold| hold.epoch.is_none());
     let holds = own.map_or(&state.holds[..], std::slice::from_ref);
-    holds.iter().map(|hold| (cause(hold), hold.since_ms)).collect()
+    let mut causes: Vec<_> = holds.iter().map(|hold| (cause(hold), hold.since_ms)).collect();
+    causes.dedup_by(|later, earlier| later.0 == earlier.0);
+    causes
 }
 
 fn cause(hold: &Hold) -> String {

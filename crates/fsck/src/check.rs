@@ -392,7 +392,7 @@ impl<C: Cluster> Check<'_, C> {
         }
         if let foreign @ 1.. = self.report.summary.foreign_containers {
             let note = format!(
-                "{foreign} containers of other OM services were not checked for unreferenced blocks"
+                "{foreign} containers of other or unknown OM services were not checked for unreferenced blocks"
             );
             self.report.notes.push(note);
         }

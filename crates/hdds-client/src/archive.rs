@@ -69,6 +69,8 @@ pub struct Registered {
 pub struct Locations {
     /// The containers of archives, and those whose owner SCM does not know.
     pub containers: Vec<Container>,
+    /// When an administrator last freed what the windows kept, in milliseconds since 1970.
+    pub window_dropped_ms: u64,
     /// By UUID.
     pub datanodes: BTreeMap<String, Registered>,
 }
@@ -83,6 +85,7 @@ impl Locations {
         while let Some(start) = next {
             let page = scm.call_extension::<Response>(METHOD, &Request { start }).await?;
             let Some(page) = page else { return Ok(None) };
+            all.window_dropped_ms = page.window_dropped_ms;
             all.containers.extend(page.containers);
             all.datanodes.extend(page.datanodes.into_iter().filter_map(|it| {
                 let node = Node::from_wire(&it.details)?;

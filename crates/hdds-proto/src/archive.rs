@@ -27,6 +27,9 @@ pub struct Response {
     /// All that have registered; only in the first page.
     #[prost(message, repeated, tag = "3")]
     pub datanodes: Vec<Datanode>,
+    /// See [`crate::recovery::State::window_dropped_ms`].
+    #[prost(uint64, tag = "4")]
+    pub window_dropped_ms: u64,
 }
 
 /// A container that may have blocks of an archive.

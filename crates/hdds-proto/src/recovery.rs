@@ -231,6 +231,9 @@ pub struct State {
     /// The id of the last protection that was added.
     #[prost(uint64, tag = "4")]
     pub last_protection: u64,
+    /// When a protection for a window was last dropped before its end, in milliseconds since 1970.
+    #[prost(uint64, tag = "5")]
+    pub window_dropped_ms: u64,
 }
 
 impl State {

@@ -51,6 +51,8 @@ pub struct Listing {
     pub blocks: BTreeMap<BlockRef, Stored>,
     /// Containers that may have more, each with the reason why it was not listed.
     pub unlisted: Vec<String>,
+    /// When an administrator last freed what the window kept.
+    pub window_dropped_ms: u64,
     /// The other services that have an archive in the cluster.
     pub other_services: BTreeSet<String>,
     /// The UUIDs of the datanodes that are in use and respond.

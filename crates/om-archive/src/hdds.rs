@@ -236,7 +236,8 @@ impl Blocks for Hdds {
         // It may not know all replicas yet, and the archive would look damaged.
         ensure!(*is_thorough || !ask_scm(scm.in_safe_mode()).await?, "SCM is in safe mode");
         let locations = ask_scm(Locations::query(scm)).await?.ok_or(Unsupported)?;
-        let mut listing = Listing::default();
+        let mut listing =
+            Listing { window_dropped_ms: locations.window_dropped_ms, ..Listing::default() };
         for (id, datanode) in &locations.datanodes {
             if datanode.is_decommissioned {
                 listing.decommissioned.insert(id.clone());

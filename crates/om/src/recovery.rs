@@ -19,8 +19,8 @@ use ozone_http::PageClient;
 
 use crate::archive::DEFAULT_MARK;
 pub use crate::archive::fetch::{ArchiveQuery, Archived};
-use crate::ha::Member;
 use crate::ha::install::ORIGIN;
+use crate::ha::{Member, feature_level};
 use crate::ids::now_ms;
 use crate::reference_scan::scan_all;
 use crate::settings::Settings;
@@ -117,7 +117,9 @@ fn install(
 ) -> anyhow::Result<()> {
     let (own, directory) = (voter(settings)?, &settings.directory);
     let Source { name, cluster_id, layout, .. } = *source;
-    require_stopped(settings.members.iter().map(named))?;
+    if !repair.is_dry_run() {
+        require_stopped(settings.members.iter().map(named))?;
+    }
     let version = init::version_path(directory);
     let cluster = properties::read_torn(&version)?.and_then(|mut pairs| pairs.remove("clusterID"));
     if let Some(cluster) = cluster.filter(|cluster| cluster != cluster_id) {
@@ -150,6 +152,9 @@ fn install(
             let applied =
                 begin_epoch(directory, source.service.unwrap_or(&settings.service), cause)?;
             init::write_restored(settings, cluster_id, layout, source.archives)?;
+            if source.archives {
+                feature_level::assume_for_lost_members(settings)?;
+            }
             force_sole_member(settings, own, applied)
         })
     })?;

@@ -21,7 +21,7 @@ use crate::admin::{self, OmAdminProtocol, OmInterServiceProtocol};
 use crate::archive::ArchiveSettings;
 use crate::grpc::GrpcServer;
 use crate::ha::change::Bootstrapper;
-use crate::ha::{agreement, empty, feature_level};
+use crate::ha::{agreement, empty, feature_level, rival};
 use crate::history::History;
 use crate::parts::{Opened, Service};
 use crate::reference_scan::ReferenceScans;
@@ -113,6 +113,7 @@ impl Om {
         history.check_at_start().await?;
         let raft = storage.start_raft(&settings, cluster_id, address, tls.clone(), start);
         let raft = Arc::new(raft.await?);
+        rival::reject(&settings, &raft, &history, &pages).await?;
 
         let scm_blocks = ScmBlockClient::from_conf(conf, &users::process_user())?;
         scm_blocks.expect_cluster(cluster_id);

@@ -100,7 +100,7 @@ fn describe(stream: &Stream) -> String {
     let size =
         if stream.is_live { HumanBytes(stream.bytes).to_string() } else { "ended".to_owned() };
     let state = match (&stream.problem, stream.since_ms) {
-        (None, Some(since_ms)) => format!("complete from {}", time(since_ms)),
+        (None, Some(since_ms)) => format!("complete from the checkpoint of {}", time(since_ms)),
         (Some(problem), _) if stream.has_checkpoint => format!("INCOMPLETE: {problem}"),
         _ => "no checkpoint yet".to_owned(),
     };

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -94,6 +95,11 @@ impl<'a> Repair<'a> {
         Self { is_dry_run, suffix, report }
     }
 
+    /// Whether the steps are only reported.
+    pub fn is_dry_run(&self) -> bool {
+        self.is_dry_run
+    }
+
     /// Reports an informational line to the operator.
     pub fn note(&mut self, line: &str) {
         (self.report)(line);
@@ -150,11 +156,29 @@ impl<'a> Repair<'a> {
         if self.is_dry_run {
             return steps(self);
         }
+        require_unlocked(&directory.join(format!("{service}.db")))?;
         let marker = marker(directory, service);
         durable::replace(&marker, self.suffix.as_bytes())?;
         steps(self)?;
         Ok(durable::remove(&marker)?)
     }
+}
+
+/// Fails if another process has a database open. Its daemon may listen on other ports than those of the repair's configuration.
+fn require_unlocked(database: &Path) -> anyhow::Result<()> {
+    let Ok(file) = File::options().write(true).open(database.join("LOCK")) else { return Ok(()) };
+    // SAFETY: the descriptor is open, and the call takes no pointer.
+    let has_failed = unsafe { libc::lockf(file.as_raw_fd(), libc::F_TEST, 0) } != 0;
+    ensure!(
+        !has_failed
+            || !matches!(
+                std::io::Error::last_os_error().raw_os_error(),
+                Some(libc::EACCES | libc::EAGAIN)
+            ),
+        "{} is in use by a running daemon; stop it, or configure another directory. Nothing was changed",
+        database.display()
+    );
+    Ok(())
 }
 
 fn marker(directory: &Path, service: &str) -> PathBuf {

@@ -106,6 +106,18 @@ pub fn prepare<'a>(
     })
 }
 
+/// Fails if this SCM, which a repair has made the only member of its service, would lead beside another one.
+pub(crate) async fn reject_rival(conf: &Configuration) -> anyhow::Result<()> {
+    let Peers(peers) = peers(conf).await?;
+    match peers.iter().find(|(_, status)| matches!(status, ScmStatus::Leader(_))) {
+        Some((leader, _)) => bail!(
+            "a repair has made this SCM the only member of its service, but the SCM at {leader} leads it. Stop that one, or join it \
+             with `ozone repair reset --scm` and `ozone scm --bootstrap`"
+        ),
+        None => Ok(()),
+    }
+}
+
 const WITHOUT_LEADER: &str = "another SCM of this service is running without a leader, so no new cluster is created. Bring a \
                               majority back, or run `ozone repair recover --scm` on the survivor (docs/recovery.md)";
 

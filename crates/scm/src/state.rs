@@ -65,6 +65,9 @@ impl State {
         let opened = tokio::task::spawn_blocking(move || opening.open()).await?;
         let (store, ledger) = opened.context("failed to load the state of SCM from disk")?;
         let voters = restore::voters(&settings.ratis_directory, group);
+        if ledger.has_lost_history() && voters == [identity.scm_id.clone()] {
+            Box::pin(crate::prepare::reject_rival(conf)).await?;
+        }
         let origin =
             RootOrigin::read(&*store, &ledger, &identity.scm_id, &version.first_scm, &voters)?;
         let seed = rand::random();

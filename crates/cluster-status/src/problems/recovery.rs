@@ -4,7 +4,7 @@ use ozone_http::diagnosis::Kind;
 
 use super::{Problem, Severity, member_subject, problem};
 use crate::findings::Findings;
-use crate::{Member, Role, Storage};
+use crate::{Member, Members, Role, Storage};
 
 fn hold(cause: &str) -> Problem {
     problem(
@@ -31,6 +31,28 @@ pub(super) fn of_ozone_managers(members: &[Member]) -> Vec<Problem> {
         }
     }
     problems
+}
+
+/// Outside a hold, two leaders are only a failover between two probes.
+pub(super) fn of_rivals(members: &Members, storage: &Storage) -> Vec<Problem> {
+    let is_on_hold = storage.recovery.as_ref().is_some_and(|it| it.on_hold);
+    let of_service = |(subject, members): (&str, &Vec<Member>)| {
+        let leaders: Vec<_> =
+            members.iter().filter(|it| it.role == Role::Leader).map(|it| &*it.id).collect();
+        (is_on_hold && leaders.len() > 1).then(|| {
+            problem(
+                Severity::Critical,
+                subject,
+                &format!("several leaders: {}", leaders.join(", ")),
+                "each was restored or rebuilt, and has a state of its own",
+                "stop all but one, and replace them (docs/recovery.md)",
+            )
+        })
+    };
+    [("Ozone Manager", &members.ozone_managers), ("SCM", &members.scms)]
+        .into_iter()
+        .filter_map(of_service)
+        .collect()
 }
 
 pub(super) fn of_scm(storage: &Storage, scm: &Findings) -> Vec<Problem> {

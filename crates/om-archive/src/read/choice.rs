@@ -268,7 +268,7 @@ impl Reader {
             (None, None, Some(block)) => format!("{block} was written by a newer release"),
             _ if !others.is_empty() => {
                 format!(
-                    "the OM service {} has no archive; name one of these with --service: {others}",
+                    "the OM service {} has no archive, but these have: {others}. To read one beside its service, add --inspect; --service names it",
                     self.service
                 )
             }
@@ -378,7 +378,13 @@ fn outside_window(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) ->
         catalog.links().filter(|it| it.log.start.index > chosen.end.index).collect();
     let windows =
         later.iter().chain(chosen.is_cut.then_some(&chosen.last)).map(|it| it.log.window_ms);
-    let window_ms = windows.min()?;
+    let (window_ms, dropped_ms) = (windows.min()?, catalog.listing.window_dropped_ms);
+    if at_ms < dropped_ms {
+        return Some(format!(
+            "`ozone admin recovery unprotect` has freed the blocks of keys that were deleted before {}",
+            utc(dropped_ms)
+        ));
+    }
     (at_ms.saturating_add(window_ms) < wanted.now_ms).then(|| {
         format!(
             "{} is outside ozonide.om.archive.window, which was {} s, so keys that were deleted since may have lost their blocks",

@@ -26,7 +26,7 @@ pub(crate) struct ArchiveSettings {
     pub is_enabled: bool,
     /// Whether the service archives by default, and the operator has not decided.
     pub is_default: bool,
-    /// RATIS/THREE, unless the cluster's default is RATIS/ONE. An erasure-coded container cannot be read before the OM is back.
+    /// RATIS/THREE, unless the operator enables it where the default is RATIS/ONE. An erasure-coded container cannot be read before the OM is back.
     pub replication: ReplicationConfig,
     pub policy: Policy,
 }
@@ -61,7 +61,7 @@ impl ArchiveSettings {
             Unit::Seconds,
         )?;
         let factor = match default_replication.required_nodes() {
-            1 => ReplicationFactor::One,
+            1 if conf.is_set(ENABLED) => ReplicationFactor::One,
             _ => ReplicationFactor::Three,
         };
         let policy = Policy {

@@ -241,6 +241,18 @@ impl FeatureLevels {
     }
 }
 
+/// Lets an OM that was restored on an empty disk serve all features before the lost members are back. Each reports its own level
+/// when it joins.
+pub(crate) fn assume_for_lost_members(settings: &Settings) -> anyhow::Result<()> {
+    let (file, lost) = (settings.directory.join(FILE), others(settings, Vec::new()));
+    if !lost.is_empty() && !file.try_exists()? {
+        let levels: BTreeMap<_, _> =
+            lost.iter().map(|node| (node, FeatureLevel::CURRENT.number())).collect();
+        durable::replace(&file, &serde_json::to_vec(&levels)?)?;
+    }
+    Ok(())
+}
+
 /// The other nodes in the settings or in the Raft configuration.
 fn others(settings: &Settings, peers: Vec<String>) -> BTreeSet<String> {
     let configured = settings.members.iter().map(|member| member.node.clone());

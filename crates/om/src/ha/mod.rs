@@ -18,6 +18,7 @@ pub(crate) mod empty;
 pub(crate) mod feature_level;
 pub(crate) mod install;
 mod member;
+pub(crate) mod rival;
 mod tuning;
 
 pub(crate) use member::{Member, RATIS_PORT, members};

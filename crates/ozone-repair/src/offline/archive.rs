@@ -93,7 +93,9 @@ pub async fn restore(
     inspection: bool,
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<()> {
-    om::recovery::require_all_stopped(&session.conf)?;
+    if !query.is_dry_run {
+        om::recovery::require_all_stopped(&session.conf)?;
+    }
     repair.note("Searching the datanodes for the archive");
     let printed = Cell::new(Instant::now());
     let report = |progress: Progress<'_>| {

@@ -92,7 +92,7 @@ mod tests {
         world.allocate(10);
         let blocks = world.serve(&request(50));
         assert!(blocks.iter().all(|block| block.container == blocks[0].container));
-        let located = world.core.locate_archives(0).containers;
+        let located = world.core.locate_archives(0, world.now).containers;
         assert!(
             matches!(&located[..], [it] if it.id == blocks[0].container.0 && it.datanodes.len() == 3),
             "{located:?}"

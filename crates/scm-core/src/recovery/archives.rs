@@ -5,15 +5,15 @@ use hdds_types::archive::service_of;
 use hdds_types::container::UNKNOWN_OWNER;
 use hdds_types::{ContainerId, ContainerState, OperationalState, ReplicationConfig};
 
-use crate::Core;
 use crate::ledger::Container;
+use crate::{Core, Millis};
 
 /// The containers that are examined for one page, which bounds how long SCM's lock is held.
 const PAGE_CONTAINERS: usize = 20_000;
 
 impl Core {
     /// The page that begins at the container `start`.
-    pub fn locate_archives(&self, start: u64) -> Response {
+    pub fn locate_archives(&self, start: u64, now: Millis) -> Response {
         let mut known = self.ledger.containers_from(ContainerId(start));
         let page = known.by_ref().take(PAGE_CONTAINERS);
         let mut containers: Vec<_> = page.filter_map(|it| self.possible_archive(it)).collect();
@@ -30,7 +30,8 @@ impl Core {
             is_alive: node.is_alive(),
             is_decommissioned: node.operational == OperationalState::Decommissioned,
         });
-        Response { containers, next, datanodes: datanodes.collect() }
+        let window_dropped_ms = self.ledger.recovery(now).window_dropped_ms;
+        Response { containers, next, window_dropped_ms, datanodes: datanodes.collect() }
     }
 
     fn possible_archive(&self, container: &Container) -> Option<archive::Container> {

@@ -101,7 +101,16 @@ impl Core {
             }
             Command::EndBackup(end) => self.end_backup(&mut state, end)?,
             Command::Retain(retain) => self.retain(&mut state, retain, now)?,
-            Command::Unprotect(drop) => protection::unprotect(&mut state, drop.protection)?,
+            Command::Unprotect(drop) => {
+                protection::unprotect(&mut state, drop.protection)?;
+                if before
+                    .protections
+                    .iter()
+                    .any(|it| it.is_window && !state.protections.contains(it))
+                {
+                    state.window_dropped_ms = self.ledger.wall(now);
+                }
+            }
         }
         if state != before {
             let keeps_own_hold = state.holds.iter().any(|hold| hold.epoch.is_none());

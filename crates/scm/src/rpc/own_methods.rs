@@ -59,7 +59,7 @@ impl Protocol for WithOwnMethods {
             let archive::Request { start } = decode(request)?;
             return Ok(service
                 .shared
-                .read(|core| core.locate_archives(start))
+                .with(|core, now| core.locate_archives(start, now))
                 .encode_to_vec()
                 .into());
         }
