@@ -60,6 +60,10 @@ fn required(settings: &Settings, tables: &Tables, request: &OmRequest) -> Member
     }
 }
 
+fn was_repaired(tables: &Tables) -> bool {
+    om_core::epoch::read(&**tables.current.get().store(), "").is_ok_and(|epoch| epoch.number != 0)
+}
+
 /// Rejects what a member may be unable to apply. Java Ozone would reclaim the versions that the others keep, and it stops
 /// at a log entry that it cannot read, at every start.
 ///
@@ -76,6 +80,11 @@ pub(crate) async fn check_members(
     }
     let mut doubtful = others(membership);
     doubtful.retain(|other| required == Members::OzonideNow || !membership.ours.has(other));
+    if !doubtful.is_empty() && was_repaired(tables) {
+        // The lost members are still configured, but apply nothing until they have been added again.
+        let group = membership.raft.peer_ids();
+        doubtful.retain(|other| group.contains(&other.name));
+    }
     let silent = Box::pin(digests::silent(&membership.pages, doubtful, &membership.ours)).await;
     if silent.is_empty() {
         return Ok(());
