@@ -45,6 +45,9 @@ impl Core {
         }
         if let Some(reports) = &request.pipeline_reports {
             self.take_pipeline_reports(id, reports, now);
+            if self.leader_term.is_some() {
+                self.close_lost_pipelines(id, reports, false, now);
+            }
         }
         if let Some(actions) = &request.pipeline_actions {
             self.take_pipeline_actions(actions, now);

@@ -66,7 +66,7 @@ impl Core {
         self.admit(id, Arc::new(details), layout.metadata_layout_version, now);
         self.take_node_report(id, &request.node_report, now);
         self.take_pipeline_reports(id, &request.pipeline_reports, now);
-        self.close_lost_pipelines(id, &request.pipeline_reports, now);
+        self.close_lost_pipelines(id, &request.pipeline_reports, true, now);
         self.announce_pending_pipelines(id);
         self.evaluate_safe_mode(now);
         if self.safe_mode.is_active() || self.lacks_pipelines(id) {

@@ -46,13 +46,14 @@ impl Core {
         }
     }
 
-    /// Closes the open RATIS pipelines that a registering member no longer reports: it has lost
-    /// them with its Raft log disk. Otherwise the other members, and safe mode, would wait minutes
-    /// for it.
+    /// Closes the open RATIS pipelines that a member no longer reports: it has lost them with its Raft log disk, or another SCM
+    /// has removed them. Otherwise writes, the other members and safe mode would wait minutes for it. Unless the member
+    /// `is_registering`, its report may be older than a pipeline that it has not yet reported to this SCM.
     pub(crate) fn close_lost_pipelines(
         &mut self,
         node: DatanodeId,
         reports: &PipelineReportsProto,
+        is_registering: bool,
         now: Millis,
     ) {
         let named: Vec<PipelineId> = reports
@@ -64,6 +65,7 @@ impl Core {
             pipeline.state == PipelineState::Open
                 && matches!(pipeline.replication, ReplicationConfig::Ratis(_))
                 && !named.contains(&pipeline.id)
+                && (is_registering || pipeline.reported.contains(&node))
         });
         let lost: Vec<PipelineId> = lost.map(|pipeline| pipeline.id).collect();
         for id in lost {

@@ -235,12 +235,11 @@ fn a_datanode_leaves_an_unknown_pipeline() {
     let unknown: PipelineId = "00000000-0000-4000-8000-000000000009".parse().unwrap();
     world.beat_plain(1);
     let mut heartbeat = world.heartbeat(1);
-    heartbeat.pipeline_reports = Some(PipelineReportsProto {
-        pipeline_report: vec![PipelineReport {
-            pipeline_id: convert::pipeline_id_proto(unknown),
-            is_leader: true,
-            ..PipelineReport::default()
-        }],
+    let reports = heartbeat.pipeline_reports.insert(world.pipeline_reports(1));
+    reports.pipeline_report.push(PipelineReport {
+        pipeline_id: convert::pipeline_id_proto(unknown),
+        is_leader: true,
+        ..PipelineReport::default()
     });
     assert_eq!(kinds(&world.beat(&heartbeat)), [Type::ClosePipelineCommand]);
 }
@@ -336,4 +335,21 @@ fn hundreds_of_datanodes_all_get_their_pipelines() {
     world.open_pipelines();
     assert_eq!(world.pipelines(ONE, PipelineState::Open).len(), 250);
     assert_eq!(world.pipelines(THREE, PipelineState::Open).len(), 166);
+}
+
+#[test]
+fn a_pipeline_that_a_running_member_no_longer_reports_is_closed() {
+    let mut world = World::ready(3);
+    let open = world.pipelines(ReplicationConfig::DEFAULT, PipelineState::Open);
+    let without_first = |world: &mut World| {
+        let (mut heartbeat, mut reports) = (world.heartbeat(2), world.pipeline_reports(2));
+        reports.pipeline_report.retain(|it| convert::pipeline_id(&it.pipeline_id) != Some(open[0]));
+        heartbeat.pipeline_reports = Some(reports);
+        world.beat(&heartbeat);
+        world.pipelines(ReplicationConfig::DEFAULT, PipelineState::Open)
+    };
+    world.core.ledger.pipeline_mut(open[0]).unwrap().reported.clear();
+    assert_eq!(without_first(&mut world), open, "the report may be older than the pipeline");
+    world.open_pipelines();
+    assert_eq!(without_first(&mut world), open[1..]);
 }
