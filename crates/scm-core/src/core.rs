@@ -344,7 +344,9 @@ impl Core {
             }
             // The replication config of an adopted container may have been corrected.
             ReplicatedCall::UpdateContainerInfo(info) if info.pipeline_id.is_none() => {
-                self.suspect(ContainerId(info.container_id.cast_unsigned()), None);
+                let id = ContainerId(info.container_id.cast_unsigned());
+                self.forget_repairs(id);
+                self.suspect(id, None);
             }
             ReplicatedCall::AllocateBatch { name, expected, last } => {
                 self.ids.add(name, expected + 1..=*last);

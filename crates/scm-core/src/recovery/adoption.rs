@@ -55,6 +55,8 @@ pub struct Adoption {
     unreferenced: FxHashMap<ContainerId, SmallVec<[String; 1]>>,
     /// The containers whose adoption is proposed but not applied yet.
     pub(crate) proposed: FxHashSet<ContainerId>,
+    /// When a container was last adopted. Until its datanodes have reported again, it seems to lack replicas.
+    pub(crate) last_ms: Millis,
 }
 
 impl Adoption {
@@ -237,6 +239,7 @@ impl Core {
         if !self.adoption.proposed.remove(&id) {
             return;
         }
+        self.adoption.last_ms = now;
         let replicas = self.adoption.unknown.remove(&id).unwrap_or_default();
         self.early.extend(replicas.into_iter().map(|(node, _)| node));
         self.closing.insert(id, now + self.rules.close_wait_ms);
@@ -302,9 +305,12 @@ impl Core {
         now: Millis,
     ) -> Vec<ReplicatedCall> {
         let Describe { owner, containers, adopts_unreferenced } = describe;
+        let is_own = |it: &Container| {
+            [owner, UNKNOWN_OWNER].contains(&archive::service_of(&it.owner).unwrap_or(&it.owner))
+        };
         let has_one_owner = *adopts_unreferenced
-            && (self.ledger.containers_from(ContainerId(0)))
-                .all(|it| it.is_archive() || [owner, UNKNOWN_OWNER].contains(&&*it.owner));
+            && !self.announcements.has_several_services()
+            && self.ledger.containers_from(ContainerId(0)).all(is_own);
         let (mut calls, mut first_lost) = (Vec::new(), None::<u64>);
         for description in containers {
             let id = ContainerId(description.container);

@@ -13,6 +13,7 @@
 use std::collections::BTreeMap;
 
 use hdds_proto::recovery::{Cause, Epoch, Hold, Standing, State};
+use hdds_types::lost_ids;
 
 use super::{RECORDS_MAX, rejected, service_mut};
 use crate::{Core, Millis, ScmError};
@@ -20,6 +21,9 @@ use crate::{Core, Millis, ScmError};
 /// How long an epoch counts as running after its last announcement, which its OM leader repeats
 /// every few seconds.
 const RUNNING_MS: Millis = 20_000;
+
+/// The rate at which the clock raises the number of a new epoch; see `ENTRIES_PER_SECOND_MAX` in `om::recovery`.
+const NUMBERS_PER_SECOND: u64 = 1_000_000;
 
 /// After this long without any announcement or activation, SCM itself may have been paused or cut off.
 const CONTACT_GAP_MS: Millis = 10_000;
@@ -38,6 +42,13 @@ impl Announcements {
     fn contact(&mut self, now: Millis) -> Millis {
         let unbroken = self.listening.filter(|(_, last)| now <= last + CONTACT_GAP_MS);
         self.listening.insert((unbroken.map_or(now, |(since, _)| since), now)).0
+    }
+
+    /// Whether more than one OM service has announced an epoch.
+    pub(super) fn has_several_services(&self) -> bool {
+        let service =
+            |entry: Option<(&(String, u64), _)>| entry.map(|((service, _), _)| service.clone());
+        service(self.heard.first_key_value()) != service(self.heard.last_key_value())
     }
 
     fn record(&mut self, epoch: &Epoch, now: Millis) {
@@ -100,12 +111,21 @@ impl Core {
         if epoch.number == 0 || known.is_some_and(|known| known.contains(&epoch.number)) {
             return Ok(());
         }
+        // An unknown epoch is not always new: this SCM may have lost its history, or a recovered member may start late. Numbers
+        // follow from the time, so one in the future says nothing.
+        let may_be_former = self.ledger.has_lost_history() || epoch.cause() == Cause::Recover;
+        let now_number = lost_ids::skip(0, 0, NUMBERS_PER_SECOND, self.ledger.wall(now));
+        let precedes = |later: u64| may_be_former && epoch.number < later && later <= now_number;
+        if precedes(current(state, &epoch.service)) {
+            return Ok(());
+        }
+        let is_former = known.is_some_and(|known| known.iter().copied().any(precedes));
         let known = &mut service_mut(state, &epoch.service)?.known_epochs;
         // An epoch that is forgotten counts as new again, which only causes a hold.
         known.drain(..known.len().saturating_sub(RECORDS_MAX));
         known.push(epoch.number);
         state.holds.push(Hold { epoch: Some(epoch.clone()), since_ms: self.ledger.wall(now) });
-        if epoch.cause() == Cause::Recover {
+        if epoch.cause() == Cause::Recover && !is_former {
             make_current(state, epoch)?;
         }
         self.note(format!(

@@ -468,3 +468,100 @@ fn the_release_leaves_an_archive_its_containers_and_still_adopts_the_others() {
     });
     assert_eq!(owners, ["om#archive", "om"]);
 }
+
+#[test]
+fn the_release_takes_no_container_that_may_be_another_services() {
+    for has_archive in [true, false] {
+        let ((mut world, id), archive) = (restored(3), ContainerId(501));
+        for container in [id, archive] {
+            world.report(1, replica(container.0, Wire::Closed, 7, 10));
+        }
+        world.standing(&original());
+        if has_archive {
+            let replication = "RATIS/THREE".to_owned();
+            world.command(Command::Describe(Describe {
+                owner: "second#archive".to_owned(),
+                containers: vec![Description { container: archive.0, replication }],
+                adopts_unreferenced: false,
+            }));
+        } else {
+            world.standing(&Epoch { service: "second".to_owned(), ..original() });
+        }
+        world.describe(id, "", true);
+        assert_eq!(&*world.core.ledger.container(id).unwrap().owner, "unknown", "{has_archive}");
+    }
+}
+
+#[test]
+fn an_epoch_that_scm_has_lost_does_not_supersede_the_rebuilt_one() {
+    for cause in [Cause::Recover, Cause::Restore] {
+        for is_released in [false, true] {
+            let (mut world, rebuilt) = (restored(3).0, epoch(900, Cause::Restore));
+            world.standing(&rebuilt);
+            if is_released {
+                world.release(&rebuilt);
+            }
+            let expected = match is_released {
+                true => [Standing::Superseded, Standing::Current],
+                false => [Standing::OnHold; 2],
+            };
+            let found = [world.standing(&epoch(500, cause)), world.standing(&rebuilt)];
+            assert_eq!(found, expected, "{cause:?}, released: {is_released}");
+        }
+    }
+}
+
+#[test]
+fn an_adopted_container_is_not_repaired_before_its_datanodes_have_reported_again() {
+    let (mut world, id) = restored(5);
+    world.pass(world.core.rules.wait_after_safe_mode_ms);
+    (1..=5).for_each(|node| drop(world.report(node, coded(id, node.into()))));
+    assert!(world.core.replicates(world.now));
+    world.describe(id, "EC/rs-3-2-1024k", false);
+    assert!(!world.core.replicates(world.now));
+    assert!(world.core.replicates(world.now + world.core.rules.wait_after_safe_mode_ms));
+}
+
+/// One service is restored, recovered and released, SCM loses everything, and former members return at any moment.
+#[test]
+fn no_former_epoch_deposes_the_live_one_or_outlasts_its_release() {
+    for seed in 0..200 {
+        println!("seed {seed}");
+        let (mut rng, mut world) = (crate::rng::Rng::new(seed), World::ready(3));
+        let (mut epochs, mut is_released) = (vec![original()], true);
+        for step in 1..=30 {
+            let live = epochs[epochs.len() - 1].clone();
+            match rng.below(6) {
+                0 => {
+                    let cause = [Cause::Restore, Cause::Recover][rng.below(2)];
+                    epochs.push(epoch(step * 1_000, cause));
+                    // A restored OM that starts late is a trial restore, which causes a hold.
+                    if cause == Cause::Restore {
+                        world.standing(&epoch(step * 1_000, cause));
+                    }
+                    is_released = false;
+                }
+                1 => (world, is_released) = (restored(3).0, false),
+                2 => {
+                    world.pass(60_000);
+                    world.standing(&live);
+                    world.release(&live);
+                    is_released = true;
+                }
+                _ => {
+                    let returning = &epochs[rng.below(epochs.len())];
+                    let is_fenced = world.standing(returning) == Standing::Superseded;
+                    assert!(is_fenced || !is_released || *returning == live, "{returning:?}");
+                }
+            }
+            // After a loss, a former member may be the first to reach SCM.
+            if is_released || rng.below(2) == 0 {
+                let standing = world.standing(&epochs[epochs.len() - 1]);
+                assert_eq!(
+                    standing,
+                    if is_released { Standing::Current } else { Standing::OnHold }
+                );
+            }
+        }
+    }
+}

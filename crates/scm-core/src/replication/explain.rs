@@ -166,7 +166,7 @@ impl Core {
     /// it.
     pub(crate) fn why_not_now(&self, now: Millis) -> Option<String> {
         let wait = self.rules.wait_after_safe_mode_ms;
-        let rest = wait.saturating_sub(now.saturating_sub(self.leads_since)) / 1000;
+        let rest = wait.saturating_sub(now.saturating_sub(self.awaits_reports_since())) / 1000;
         let text = if !self.replication.running {
             "the replication manager is stopped; start it with `ozone admin replicationmanager start`".to_owned()
         } else if self.safe_mode.is_active() {

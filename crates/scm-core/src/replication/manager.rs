@@ -325,7 +325,11 @@ impl Core {
         self.leader_term.is_some()
             && self.replication.running
             && !self.safe_mode.waits_after_exit(now, wait)
-            && now.saturating_sub(self.leads_since) >= wait
+            && now.saturating_sub(self.awaits_reports_since()) >= wait
+    }
+
+    pub(super) fn awaits_reports_since(&self) -> Millis {
+        self.leads_since.max(self.adoption.last_ms)
     }
 
     /// Checks the containers that have changed. It runs at the end of each step of the core.

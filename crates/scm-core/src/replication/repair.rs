@@ -103,6 +103,13 @@ impl Core {
         &mut all[at]
     }
 
+    /// Ends the backoff after repairs that may have failed with a wrong replication config.
+    pub(crate) fn forget_repairs(&mut self, id: ContainerId) {
+        if self.replication.under_way(id) == 0 {
+            self.replication.repairs.remove(&id);
+        }
+    }
+
     /// Whether the replica's datanode supports in-place repair.
     pub(super) fn is_repairable(&self, copy: &Held<'_>) -> bool {
         copy.node.repairs_cells
