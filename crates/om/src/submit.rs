@@ -167,10 +167,9 @@ impl Service {
     /// fails, the client gets an error and may retry.
     async fn with_pipelines(&self, context: &CallContext, bytes: Bytes) -> Bytes {
         let Ok(mut reply) = OmResponse::decode(bytes.clone()) else { return bytes };
+        let Some(recovery) = &mut reply.recover_lease_response else { return bytes };
+        Box::pin(self.locations.omit_unwritten(recovery)).await;
         let blocks = command::blocks_under_recovery(&mut reply);
-        if blocks.is_empty() {
-            return bytes;
-        }
         let filled = blocks.into_iter().map(|block| self.preparer.lengths.guard(block));
         match futures_util::future::try_join_all(filled).await {
             Ok(_) => {

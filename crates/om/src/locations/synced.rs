@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
+use hdds_client::scm::ScmError;
+use hdds_proto::block::Status;
 use hdds_proto::convert;
 use hdds_proto::hdds::{
     ContainerWithPipeline, DatanodeDetailsProto, LifeCycleState, Pipeline, PipelineState,
@@ -13,7 +15,7 @@ use hdds_proto::hdds::{
 };
 use hdds_types::ContainerId;
 use om_core::key;
-use om_proto::{KeyInfo, KeyLocation};
+use om_proto::{KeyInfo, KeyLocation, RecoverLeaseResponse};
 
 use super::cache::required_replicas;
 use super::nodes::Health;
@@ -36,6 +38,31 @@ impl Locations {
         );
         block.pipeline = Some(found.pipeline);
         Ok(found.container_info.state())
+    }
+
+    /// Cuts the keys of a lease recovery before the first block in which no hsync has reported data, and whose container SCM does
+    /// not know. An SCM that has lost its history knows only the containers that were written to.
+    pub(crate) async fn omit_unwritten(&self, recovery: &mut RecoverLeaseResponse) {
+        fn blocks(key: &mut Option<KeyInfo>) -> Option<&mut Vec<KeyLocation>> {
+            Some(&mut key.as_mut()?.key_location_list.last_mut()?.key_locations)
+        }
+        let id = |block: &KeyLocation| block.block_id.container_block_id;
+        let Some(open) = blocks(&mut recovery.open_key_info) else { return };
+        let mut none = Vec::new();
+        let visible = blocks(&mut recovery.key_info).unwrap_or(&mut none);
+        let has_data =
+            |block: &KeyLocation| visible.iter().any(|it| id(it) == id(block) && it.length > 0);
+        for at in open.iter().rposition(has_data).map_or(0, |last| last + 1)..open.len() {
+            match self.find([container_of(&open[at])].into(), true).await {
+                Ok(_) => {}
+                Err(ScmError::Refused { status: Status::ContainerNotFound, .. }) => {
+                    let omitted = open.split_off(at);
+                    return visible.retain(|it| omitted.iter().all(|other| id(other) != id(it)));
+                }
+                // The recovery reports it.
+                Err(_) => return,
+            }
+        }
     }
 
     /// The last block of a key, if readers take its length from the replicas and these may be behind.

@@ -224,3 +224,35 @@ async fn readers_of_an_open_file_distrust_a_closed_container_until_its_replicas_
         assert_eq!(it.1.cache.lock().may_be_behind(0), is_doubtful);
     }
 }
+
+#[tokio::test]
+async fn a_recovery_skips_a_block_of_an_unknown_container_unless_an_hsync_has_reported_data() {
+    let it = Fixture::new(LifeCycleState::Closed, 3).await;
+    // A letter is a block: `k` in the known container, `u` in another, and `e` in another without data.
+    let key = |letters: &str| {
+        let block = |(letter, local_id)| {
+            let mut block = KeyLocation { length: u64::from(letter != 'e'), ..Default::default() };
+            let id = &mut block.block_id.container_block_id;
+            (id.container_id, id.local_id) = (i64::from(letter != 'k'), local_id);
+            block
+        };
+        let key_locations = letters.chars().zip(1..).map(block).collect();
+        let list = om_proto::KeyLocationList { key_locations, ..Default::default() };
+        Some(KeyInfo { key_location_list: vec![list], ..Default::default() })
+    };
+    let recovery = |(visible, open)| om_proto::RecoverLeaseResponse {
+        key_info: key(visible),
+        open_key_info: key(open),
+        ..Default::default()
+    };
+    for (before, after) in [
+        (("", "u"), ("", "")),
+        (("e", "u"), ("", "")),
+        (("k", "kku"), ("k", "kk")),
+        (("ku", "ku"), ("ku", "ku")),
+    ] {
+        let mut found = recovery(before);
+        it.1.omit_unwritten(&mut found).await;
+        assert_eq!(found, recovery(after), "{before:?}");
+    }
+}
