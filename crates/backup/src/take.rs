@@ -1,14 +1,15 @@
 //! Takes a backup.
 
 use std::collections::{HashMap, HashSet};
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail, ensure};
 use ozone_daemon::exchange::sync_directory;
-use ozone_daemon::{durable, permissions, properties};
+use ozone_daemon::recovery::lock_private_directory;
+use ozone_daemon::{durable, properties};
 use ozone_db::Store;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use ozone_http::PageClient;
@@ -143,14 +144,7 @@ fn lock(directory: &Path) -> anyhow::Result<File> {
             || entries.all(|name| name == "lost+found"),
         "it is neither empty nor a backup"
     );
-    // The OM's database holds the S3 secrets.
-    permissions::restrict(directory, 0o700);
-    let file = File::create(path)?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => bail!("another backup is writing to it"),
-        Err(TryLockError::Error(error)) => Err(error.into()),
-    }
+    lock_private_directory(directory, LOCK)?.context("another backup is writing to it")
 }
 
 fn modified(path: &Path) -> std::io::Result<SystemTime> {

@@ -74,6 +74,9 @@ pub struct Label {
     pub time_ms: u64,
     #[prost(message, optional, tag = "7")]
     pub log: Option<LogLabel>,
+    /// How many replicas the writer asked for.
+    #[prost(uint32, tag = "8")]
+    pub replicas: u32,
 }
 
 /// Whose database is archived.
@@ -112,6 +115,19 @@ pub struct LogLabel {
     /// The writer has diverged from the other members, so that its stream must not be restored.
     #[prost(bool, tag = "7")]
     pub is_diverged: bool,
+    #[prost(message, required, tag = "8")]
+    pub notes: Notes,
+}
+
+/// What a restore must know, but is not in the database.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Notes {
+    /// When an administrator last freed what the window kept. A rebuilt SCM has forgotten it.
+    #[prost(uint64, tag = "1")]
+    pub window_dropped_ms: u64,
+    /// The feature level of the previous release, while an upgrade is not finalized.
+    #[prost(uint32, optional, tag = "2")]
+    pub held_level: Option<u32>,
 }
 
 /// A complete checkpoint. It was made while batches were written: replaying all frames after `from` gives a true state at `until`

@@ -233,7 +233,7 @@ impl Blocks for Hdds {
 
     async fn list(&self) -> anyhow::Result<Listing> {
         let HddsSettings { scm, service, is_thorough, .. } = &self.0.settings;
-        // It may not know all replicas yet, and the archive would look damaged.
+        // It may not know all replicas yet, and the archive would look incomplete.
         ensure!(*is_thorough || !ask_scm(scm.in_safe_mode()).await?, "SCM is in safe mode");
         let locations = ask_scm(Locations::query(scm)).await?.ok_or(Unsupported)?;
         let mut listing =

@@ -27,7 +27,7 @@ mod tests;
 mod write;
 
 pub use blocks::{Blocks, Listing, NewBlock, Stored};
-pub use format::{BlockRef, Extent, Point};
+pub use format::{BlockRef, Extent, Notes, Point};
 pub use hdds::{Hdds, HddsSettings, Tokens};
 pub use read::{Fetched, Progress, Reader, StreamSummary, Target, Wanted};
 pub use seal::Keys;

@@ -45,6 +45,8 @@ pub(crate) struct Announced {
     pub backup_index: Option<u64>,
     /// For how long SCM keeps deleted blocks for this service's archive.
     window_ms: u64,
+    /// When an administrator last freed what the window kept.
+    window_dropped_ms: u64,
     /// Containers whose replication config SCM needs.
     pub undescribed: Vec<u64>,
     /// When SCM was last found to lack the recovery method.
@@ -109,6 +111,11 @@ impl History {
     /// Whether SCM's last response was that this epoch is the current one, without a hold. Does no I/O.
     pub fn is_confirmed(&self) -> bool {
         self.announced.lock().as_ref().is_some_and(|it| !it.is_on_hold)
+    }
+
+    /// When an administrator last freed what the archive's window kept, by SCM's last response.
+    pub fn window_dropped_ms(&self) -> u64 {
+        self.announced.lock().as_ref().map_or(0, |it| it.window_dropped_ms)
     }
 
     /// Tells SCM the window of the archive, if its last response had another. A trial restore, which is on hold, must not shorten it.
@@ -177,6 +184,7 @@ impl History {
                     service.and_then(|it| Some(it.newest_backup.as_ref()?.om_index));
                 announced.window_ms =
                     response.state.service(&self.settings.service).map_or(0, |it| it.window_ms);
+                announced.window_dropped_ms = response.state.window_dropped_ms;
                 announced.is_on_hold = response.standing() != Standing::Current;
                 if response.standing() == Standing::Superseded {
                     self.stop_superseded(&epoch).await;

@@ -9,7 +9,7 @@ use hdds_types::lost_ids;
 use multiraft::{Committed, StateMachine, TermIndex};
 pub use om_archive::Progress;
 use om_core::epoch;
-use om_core::{Agreed, Applied, deletion, tables};
+use om_core::{Agreed, Applied, FeatureLevel, deletion, tables};
 use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
 use ozone_daemon::recovery::{Backup, Repair, require_stopped};
@@ -19,14 +19,15 @@ use ozone_http::PageClient;
 
 use crate::archive::DEFAULT_MARK;
 pub use crate::archive::fetch::{ArchiveQuery, Archived};
+use crate::ha::Member;
 use crate::ha::install::ORIGIN;
-use crate::ha::{Member, feature_level};
 use crate::ids::now_ms;
 use crate::reference_scan::scan_all;
 use crate::settings::Settings;
 use crate::snapshots::FOLDER as SNAPSHOTS;
 pub use crate::snapshots::export::export as export_snapshots;
 use crate::storage::{Storage, group_id};
+use crate::upgrade::LevelHold;
 use crate::{database, identity, init, takeover};
 
 /// An upper bound on the rate of log entries, used to skip past lost indexes. Object ids, update
@@ -55,13 +56,15 @@ pub fn restore(
         cluster_id: &backup.cluster_id,
         service: backup.om_service.as_deref(),
         layout: backup.layout_version("om/current/VERSION")?,
+        held_level: None,
+        first_step: None,
         index: &|| Ok(database::applied(linked(backup)?.path())?.map_or(0, |at| at.index)),
         place: &|name, target| backup.copy(name, target),
     };
     install(&Settings::read(conf)?, &source, inspection, repair)
 }
 
-/// As [`restore`], with a state from the archive.
+/// As [`restore`], with a state from the archive. `first_step` is what the operator must do before starting the Ozone Manager.
 ///
 /// # Errors
 /// See [`restore`].
@@ -69,6 +72,7 @@ pub fn restore_archived(
     conf: &Configuration,
     archived: Archived,
     inspection: bool,
+    first_step: Option<&str>,
     repair: &mut Repair<'_>,
 ) -> anyhow::Result<()> {
     let fetched = &archived.fetched;
@@ -81,6 +85,8 @@ pub fn restore_archived(
         cluster_id: &fetched.cluster_id,
         service: Some(&fetched.writer.service),
         layout: finalized.max(Some(fetched.layout_version)),
+        held_level: fetched.held_level,
+        first_step,
         index: &|| Ok(fetched.end.index),
         place: &|name, target| {
             let path = fetched.directory.join(name);
@@ -103,6 +109,10 @@ struct Source<'a> {
     layout: Option<u32>,
     /// Whether the restored OM archives by default.
     archives: bool,
+    /// The feature level of an upgrade that was not finalized.
+    held_level: Option<u32>,
+    /// What the operator must do before starting the OM.
+    first_step: Option<&'a str>,
     /// Returns its last log index.
     index: &'a dyn Fn() -> anyhow::Result<u64>,
     /// Puts its directory of this name, if it has one, at the path.
@@ -152,8 +162,8 @@ fn install(
             let applied =
                 begin_epoch(directory, source.service.unwrap_or(&settings.service), cause)?;
             init::write_restored(settings, cluster_id, layout, source.archives)?;
-            if source.archives {
-                feature_level::assume_for_lost_members(settings)?;
+            if let Some(level) = source.held_level {
+                LevelHold::restore(directory).hold(FeatureLevel::from_number(level))?;
             }
             force_sole_member(settings, own, applied)
         })
@@ -166,7 +176,11 @@ fn install(
     }
     repair.note(&format!(
         "Writes after the {name} are lost. Access keys and permissions that were revoked since are valid again: revoke them \
-         once more. {}, and run `ozone admin fsck` for the keys whose blocks were deleted since. {HOLD}",
+         once more."
+    ));
+    source.first_step.inspect(|step| repair.note(step));
+    repair.note(&format!(
+        "{}, and run `ozone admin fsck` for the keys whose blocks were deleted since. {HOLD}",
         next_steps(settings)
     ));
     Ok(())
@@ -392,7 +406,7 @@ fn next_steps(settings: &Settings) -> &'static str {
     match settings.members.len() {
         1 => "Start the Ozone Manager",
         _ => {
-            "Start this Ozone Manager; on each of the others run `ozone repair reset --om`, then `ozone om --bootstrap`"
+            "Start this Ozone Manager; on each of the others run `ozone repair reset --om` if it has files, then `ozone om --bootstrap`"
         }
     }
 }

@@ -140,6 +140,11 @@ impl OmStateMachine {
                 "failed to remove the checkpoints of snapshots"
             );
         }
+        if let Some(recording) = &self.installer.recording
+            && matches!(effect, CheckpointEffect::Purge(_) | CheckpointEffect::Migrated(_))
+        {
+            recording.recorder.note_removed_files();
+        }
         Ok(())
     }
 

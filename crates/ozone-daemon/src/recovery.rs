@@ -4,7 +4,7 @@
 //! on the result of an interrupted repair.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 
 use crate::exchange::sync_directory;
-use crate::{durable, properties};
+use crate::{durable, permissions, properties};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -179,6 +179,22 @@ fn require_unlocked(database: &Path) -> anyhow::Result<()> {
         database.display()
     );
     Ok(())
+}
+
+/// Creates a directory for a copy of `om.db`, which has the S3 secrets, and locks it through its file `name`. Returns `None` if
+/// another process has the lock.
+///
+/// # Errors
+/// The disk failed.
+pub fn lock_private_directory(directory: &Path, name: &str) -> std::io::Result<Option<File>> {
+    durable::create_directory(directory)?;
+    permissions::restrict(directory, 0o700);
+    let file = File::create(directory.join(name))?;
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(error)) => Err(error),
+    }
 }
 
 fn marker(directory: &Path, service: &str) -> PathBuf {

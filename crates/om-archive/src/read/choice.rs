@@ -8,7 +8,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 
 use super::Reader;
 use crate::catalog::{Catalog, Chain, Link};
-use crate::format::{Base, Identity, Manifest, Point};
+use crate::format::{Base, Identity, Manifest, Notes, Point};
 use crate::utc;
 
 /// The most datanodes or blocks that a message names.
@@ -88,6 +88,7 @@ pub(super) struct Plan<'a> {
     pub manifest: Manifest,
     pub log: Vec<Link<'a>>,
     pub end: Point,
+    pub notes: Notes,
     /// Doubts that end when more datanodes have reported.
     pub awaited: Vec<String>,
     pub doubts: Vec<String>,
@@ -205,6 +206,7 @@ impl Reader {
                     manifest,
                     log,
                     end: *end,
+                    notes: last.log.notes,
                     awaited,
                     doubts,
                     warnings,
@@ -240,6 +242,7 @@ impl Reader {
                     plan.awaited.extend(catalog.listing.unlisted.iter().take(NAMED_MAX).cloned());
                     plan.awaited.extend(absent_datanodes(catalog, chosen, wanted));
                     plan.doubts.extend(outside_window(catalog, chosen, wanted));
+                    plan.doubts.extend(within_gap(catalog, &candidates, chosen, wanted));
                     plan.doubts.extend(begun_anew(&candidates, chosen));
                     return Ok(plan);
                 }
@@ -378,7 +381,9 @@ fn outside_window(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) ->
         catalog.links().filter(|it| it.log.start.index > chosen.end.index).collect();
     let windows =
         later.iter().chain(chosen.is_cut.then_some(&chosen.last)).map(|it| it.log.window_ms);
-    let (window_ms, dropped_ms) = (windows.min()?, catalog.listing.window_dropped_ms);
+    let noted = catalog.links().map(|it| it.log.notes.window_dropped_ms);
+    let (window_ms, dropped_ms) =
+        (windows.min()?, noted.fold(catalog.listing.window_dropped_ms, u64::max));
     if at_ms < dropped_ms {
         return Some(format!(
             "`ozone admin recovery unprotect` has freed the blocks of keys that were deleted before {}",
@@ -390,6 +395,28 @@ fn outside_window(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) ->
             "{} is outside ozonide.om.archive.window, which was {} s, so keys that were deleted since may have lost their blocks",
             utc(at_ms),
             window_ms / 1_000
+        )
+    })
+}
+
+/// The changes between two streams have no time. They may be from before the wanted one.
+fn within_gap(
+    catalog: &Catalog,
+    candidates: &[Candidate<'_>],
+    chosen: &Candidate<'_>,
+    wanted: &Wanted,
+) -> Option<String> {
+    let at_ms = wanted.at_ms?;
+    let is_later = |it: &Link<'_>| {
+        it.label.writer.epoch == chosen.writer().epoch && it.log.start.time_ms > at_ms
+    };
+    let next = catalog.links().filter(is_later).map(|it| it.log.start).min_by_key(|it| it.index)?;
+    let is_continued = candidates.iter().any(|it| it.is_cut && it.end.index == chosen.end.index);
+    (next.index > chosen.end.index && !is_continued).then(|| {
+        format!(
+            "it lacks changes between {} and {}, when it was disabled or interrupted",
+            utc(chosen.end.time_ms),
+            utc(next.time_ms)
         )
     })
 }

@@ -67,6 +67,8 @@ pub struct Fetched {
     pub cluster_id: String,
     /// The layout version at the time of the checkpoint.
     pub layout_version: u32,
+    /// See [`crate::Notes::held_level`].
+    pub held_level: Option<u32>,
     /// Its last change.
     pub end: Point,
     /// Defects of the archive, and doubts that were overruled.
@@ -167,6 +169,7 @@ impl Reader {
             writer: plan.writer,
             cluster_id: plan.manifest.cluster_id,
             layout_version: plan.manifest.layout_version,
+            held_level: plan.notes.held_level,
             end: plan.end,
             warnings: [doubts, plan.warnings].concat(),
         })

@@ -1,6 +1,7 @@
 //! The archive's behaviours, over blocks in memory and in virtual time.
 
 mod cluster;
+mod format;
 mod seeded;
 mod service;
 
@@ -271,4 +272,79 @@ async fn by_default_no_deletion_waits_until_the_cluster_is_large_enough_and_all_
     service.cluster.lock().failures = 1.0;
     om.apply(420);
     timeout(SETTLED, om.archiver.await_archived(420)).await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_window_that_was_dropped_stays_so_when_scm_is_lost() {
+    let (service, om) = archived(Duration::from_secs(3_600)).await;
+    let at = || Wanted { at_ms: Some(service.now_ms() - 1), ..Wanted::default() };
+    let before = at();
+    advance(&om, 490).await;
+    om.disk.lock().role.notes.window_dropped_ms = service.now_ms();
+    sleep(Duration::from_secs(1)).await;
+    let after = at();
+    assert!(rejection(&service, before).await.contains("unprotect"));
+    advance(&om, 500).await;
+    assert_eq!(service.rebuild(after).await.unwrap().end.index, 490);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_state_knows_whether_its_upgrade_was_finalized() {
+    let (service, om) = archived(Duration::ZERO).await;
+    for held_level in [Some(3), None] {
+        om.disk.lock().role.notes.held_level = held_level;
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(service.rebuild(Wanted::default()).await.unwrap().held_level, held_level);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocks_with_one_replica_are_replaced_when_three_are_wanted() {
+    let (mut service, mut om) = archived(Duration::ZERO).await;
+    let single = block_ids(&service);
+    service.policy.replicas = 3;
+    service.restart(&mut om, |_| ()).await;
+    sleep(SETTLED).await;
+    service.cluster.run_deletions(1.0);
+    assert!(block_ids(&service).iter().all(|id| !single.contains(id)));
+    assert_eq!(reached(&service).await, 480);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_time_at_which_the_archive_was_disabled_is_in_doubt_unless_nothing_changed() {
+    for (index, is_in_doubt) in [(480, false), (490, true)] {
+        let (service, mut om) = archived(Duration::from_secs(3_600)).await;
+        om.kill().await;
+        let meanwhile = Wanted { at_ms: Some(service.now_ms()), ..Wanted::default() };
+        service
+            .restart(&mut om, |disk| (disk.index, disk.sequence) = (index, disk.sequence + 9))
+            .await;
+        sleep(SETTLED).await;
+        let error = service.rebuild(meanwhile).await.err().map(|error| format!("{error:#}"));
+        assert_eq!(
+            error.as_ref().map(|it| it.contains("disabled")),
+            is_in_doubt.then_some(true),
+            "{error:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_member_records_that_datanodes_were_replaced_although_its_block_was_closed() {
+    let (service, _om) = archived(Duration::ZERO).await;
+    service.cluster.lock().failures = 1.0;
+    service.cluster.lock().datanodes = ["dn4", "dn5", "dn6"].map(str::to_owned).into();
+    sleep(SETTLED).await;
+    service.cluster.lock().failures = 0.0;
+    sleep(SETTLED).await;
+    assert_eq!(reached(&service).await, 480);
+}
+
+#[tokio::test(start_paused = true)]
+async fn removed_files_cost_one_checkpoint() {
+    let (_service, om) = archived(Duration::ZERO).await;
+    let before = om.archiver.status().checkpoints;
+    om.recorder.note_removed_files();
+    sleep(SETTLED).await;
+    assert_eq!(om.archiver.status().checkpoints, before + 1);
 }

@@ -169,6 +169,7 @@ impl Service {
         let check_interval = Duration::from_secs(4);
         let policy = Policy {
             optional_below: None,
+            replicas: 1,
             window,
             log_bytes_min: 6_000,
             bytes_per_second: 20_000,

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::journal::Cursor;
 use super::{Archiver, Checkpoint, retry_pause};
-use crate::format::{Base, Extent, File, Identity, Label, Manifest, compress};
+use crate::format::{Base, Extent, File, Identity, Manifest, compress};
 
 /// A file is part of the manifest if it is smaller than this fraction of a block, until such files fill half a block.
 const INLINE_SHARE: usize = 16;
@@ -39,7 +39,7 @@ pub(super) async fn take(
     cursor: &Cursor,
     uploaded: &mut Uploaded,
 ) -> anyhow::Result<Base> {
-    // The log after the checkpoint must not depend on a block that may be damaged.
+    // The log after the checkpoint must not depend on a block that may be missing or corrupt.
     archiver.tell_log(|shared| shared.rolls += 1);
     let (recorder, member) = (archiver.recorder.clone(), archiver.member.clone());
     let made =
@@ -127,11 +127,10 @@ impl Upload<'_> {
     }
 
     async fn write(&self, data: Bytes, is_urgent: bool) -> anyhow::Result<Extent> {
-        let (reader, time_ms) = (&self.archiver.reader, self.archiver.now_ms());
+        let reader = &self.archiver.reader;
         let mut block = reader.blocks.create(is_urgent).await?;
-        let label =
-            Label { block: block.id(), writer: self.writer.clone(), time_ms, ..Label::default() };
-        let (label, mut cipher) = reader.keys.seal(label)?;
+        let (label, mut cipher) =
+            reader.keys.seal(self.archiver.new_label(&*block, &self.writer))?;
         let record = spawn_blocking(move || cipher.seal(&data)).await??;
         let (stored, bytes) = (block.append(&label, record.clone()).await?, record.len() as u64);
         self.archiver.shared.send_modify(|shared| shared.written_bytes += bytes);

@@ -28,7 +28,6 @@ struct Tail {
     cipher: Cipher,
     bytes: u64,
     appends: usize,
-    datanodes: Vec<String>,
 }
 
 struct LogWriter<'a> {
@@ -36,6 +35,8 @@ struct LogWriter<'a> {
     tail: Option<Tail>,
     /// The requests for a new block that were served.
     rolls: u64,
+    /// As in the last append. A reader waits for them.
+    datanodes: Vec<String>,
     next_roll: Instant,
 }
 
@@ -46,7 +47,8 @@ enum Step {
 }
 
 pub(super) async fn run(archiver: &Archiver) {
-    let mut writer = LogWriter { archiver, tail: None, rolls: 0, next_roll: Instant::now() };
+    let (datanodes, next_roll) = (Vec::new(), Instant::now());
+    let mut writer = LogWriter { archiver, tail: None, rolls: 0, datanodes, next_roll };
     let mut failures = 0;
     loop {
         let began = Instant::now();
@@ -84,8 +86,7 @@ impl LogWriter<'_> {
         let base = uploaded.map(|(_, base)| base).or_else(|| cursor.base.clone());
         self.tail.take_if(|tail| tail.log.stream != cursor.stream);
         let needs_label = base != cursor.base || rolls != self.rolls;
-        let has_news =
-            !frames.is_empty() || self.tail.as_ref().is_some_and(|it| it.datanodes != datanodes);
+        let has_news = !frames.is_empty() || self.datanodes != datanodes;
         if datanodes.is_empty() || !needs_label && !has_news {
             return Ok(Step::Idle);
         }
@@ -95,7 +96,8 @@ impl LogWriter<'_> {
             self.tail = Some(tail);
             return Ok(Step::CaughtUp);
         }
-        let changed = if tail.datanodes == datanodes { Vec::new() } else { datanodes.clone() };
+        let changed =
+            if is_new || self.datanodes != datanodes { datanodes.clone() } else { Vec::new() };
         let bytes = tail.append(&Entry { frames, datanodes: changed }).await?;
         let log_bytes = bytes + if tail.log.base == cursor.base { cursor.log_bytes } else { 0 };
         archiver.recorder.acknowledge(Cursor {
@@ -108,7 +110,7 @@ impl LogWriter<'_> {
         });
         archiver.shared.send_modify(|shared| shared.written_bytes += bytes);
         self.rolls = if is_new { rolls } else { self.rolls };
-        self.tail = Some(Tail { datanodes, ..tail });
+        (self.tail, self.datanodes) = (Some(tail), datanodes);
         Ok(if bytes < APPEND_BYTES as u64 { Step::CaughtUp } else { Step::Behind })
     }
 
@@ -135,12 +137,14 @@ impl LogWriter<'_> {
 }
 
 fn log_label(archiver: &Archiver, cursor: &Cursor) -> LogLabel {
+    let role = &archiver.shared.borrow().role;
     LogLabel {
         stream: cursor.stream,
         start: cursor.archived,
         previous: cursor.tail,
         window_ms: archiver.window_ms(),
-        is_current: archiver.shared.borrow().role.is_current_leader,
+        is_current: role.is_current_leader,
+        notes: role.notes,
         ..LogLabel::default()
     }
 }
@@ -154,14 +158,9 @@ pub(super) async fn mark_diverged(archiver: &Archiver) -> anyhow::Result<()> {
 impl Tail {
     async fn begin(archiver: &Archiver, cursor: &Cursor, log: LogLabel) -> anyhow::Result<Self> {
         let block = archiver.reader.blocks.create(true).await?;
-        let (label, cipher) = archiver.reader.keys.seal(Label {
-            block: block.id(),
-            writer: cursor.writer.clone(),
-            time_ms: archiver.now_ms(),
-            log: Some(log.clone()),
-            ..Label::default()
-        })?;
-        Ok(Self { block, label, log, cipher, bytes: 0, appends: 0, datanodes: Vec::new() })
+        let label = Label { log: Some(log.clone()), ..archiver.new_label(&*block, &cursor.writer) };
+        let (label, cipher) = archiver.reader.keys.seal(label)?;
+        Ok(Self { block, label, log, cipher, bytes: 0, appends: 0 })
     }
 
     /// Returns the size of the record.

@@ -23,8 +23,9 @@ use tokio::sync::{Notify, watch};
 
 pub use recorder::{Opened, Recorder, Schema};
 
-use crate::format::Base;
+use crate::blocks::NewBlock;
 pub use crate::format::Identity;
+use crate::format::{Base, Label, Notes};
 use crate::read::Reader;
 
 /// The Ozone Manager whose database is archived.
@@ -48,6 +49,8 @@ pub struct Role {
     pub is_current_leader: bool,
     /// The ids of all members.
     pub members: Vec<String>,
+    /// For the labels of its log.
+    pub notes: Notes,
 }
 
 /// Files that do not change while this value lives.
@@ -68,6 +71,8 @@ pub struct Policy {
     /// For an archive that is on only by default, the datanodes that it needs. It then does not begin in a smaller cluster, and
     /// suspends itself under an SCM that cannot serve it.
     pub optional_below: Option<usize>,
+    /// The replicas of new blocks. Those with fewer are replaced.
+    pub replicas: u32,
     /// How far back a state can be restored.
     pub window: Duration,
     /// A checkpoint is taken when the log exceeds this size and a quarter of the database.
@@ -219,6 +224,16 @@ impl Archiver {
 
     fn window_ms(&self) -> u64 {
         u64::try_from(self.policy.window.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn new_label(&self, block: &dyn NewBlock, writer: &Identity) -> Label {
+        Label {
+            block: block.id(),
+            writer: writer.clone(),
+            time_ms: self.now_ms(),
+            replicas: self.policy.replicas,
+            ..Label::default()
+        }
     }
 
     /// Changes what the log writer is to write, and wakes it.

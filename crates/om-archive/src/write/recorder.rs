@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ozone_db::{Batch, DbError, WriteObserver};
 use parking_lot::Mutex;
@@ -50,6 +51,8 @@ pub struct Recorder {
     queue: Mutex<Queue>,
     /// Notified when there is something to append.
     pub(super) work: Notify,
+    /// Whether the last checkpoint has files that were removed since.
+    pub(super) has_obsolete_files: AtomicBool,
 }
 
 #[derive(Default)]
@@ -105,8 +108,8 @@ impl Recorder {
         queue_bytes_max: usize,
         clock: Arc<dyn Fn() -> u64 + Send + Sync>,
     ) -> Self {
-        let (disk, queue, work) = Default::default();
-        Self { schema, queue_bytes_max, clock, disk, queue, work }
+        let (disk, queue, work, has_obsolete_files) = Default::default();
+        Self { schema, queue_bytes_max, clock, disk, queue, work, has_obsolete_files }
     }
 
     /// Continues the stream of a database if its journal has every batch, and otherwise begins one. Blocks on the disk.
@@ -138,6 +141,11 @@ impl Recorder {
     /// Begins a new stream, because files that belong to the database have changed. Blocks on the disk.
     pub fn interrupt(&self, reason: &str) {
         self.begin_stream(&mut self.disk.lock(), reason);
+    }
+
+    /// Asks for a checkpoint, because files that belonged to the database were removed. The stream stays restorable meanwhile.
+    pub fn note_removed_files(&self) {
+        self.has_obsolete_files.store(true, Ordering::Relaxed);
     }
 
     /// Writes the cursor to the journal. Blocks on the disk.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -14,7 +15,7 @@ use super::journal::Cursor;
 use super::{Archiver, Role};
 use crate::blocks::Unsupported;
 use crate::catalog::{Catalog, Chain};
-use crate::format::{Base, BlockRef, Extent, Manifest};
+use crate::format::{Base, BlockRef, Extent, Label, Manifest};
 
 const TICK: Duration = Duration::from_millis(500);
 /// Listings take at most this fraction of the time.
@@ -32,7 +33,7 @@ struct Upkeep<'a> {
     manifests: BTreeMap<Vec<Extent>, Arc<Manifest>>,
     uploaded: Uploaded,
     deleted: BTreeMap<BlockRef, Instant>,
-    damaged_since: Option<Instant>,
+    incomplete_since: Option<Instant>,
     /// The checkpoint that the journal named at the start. The disk may have been rolled back since.
     inherited: Option<Base>,
     /// The last time at which a later epoch was seen writing.
@@ -55,7 +56,8 @@ async fn observe(archiver: &Archiver) {
         let (role, status) = (archiver.member.role(), archiver.status());
         if role != archiver.shared.borrow().role {
             archiver.tell_log(|shared| {
-                shared.rolls += u64::from(role.is_current_leader != shared.role.is_current_leader);
+                let in_label = |role: &Role| (role.is_current_leader, role.notes);
+                shared.rolls += u64::from(in_label(&role) != in_label(&shared.role));
                 shared.role = role;
             });
         }
@@ -91,7 +93,7 @@ impl<'a> Upkeep<'a> {
             manifests,
             uploaded,
             deleted,
-            damaged_since: None,
+            incomplete_since: None,
             inherited,
             rival_ms: 0,
             fruitless: 0,
@@ -131,16 +133,17 @@ impl<'a> Upkeep<'a> {
     fn is_unchanged(&self, before: &Cursor, role: &Role) -> bool {
         let now = self.archiver.recorder.cursor();
         now.stream == before.stream
-            && !self.is_log_too_long(&now)
+            && !self.is_checkpoint_due(&now)
             && self.archiver.member.role() == *role
     }
 
-    fn is_log_too_long(&self, cursor: &Cursor) -> bool {
+    fn is_checkpoint_due(&self, cursor: &Cursor) -> bool {
         cursor.base.as_ref().is_some_and(|base| {
             let age_ms = self.archiver.now_ms().saturating_sub(base.until.time_ms);
             cursor.archived.position > base.from
                 && (cursor.log_bytes > self.archiver.policy.log_bytes_min.max(base.bytes / 4)
                     || age_ms > CHECKPOINT_AGE_MAX_MS)
+                || self.archiver.recorder.has_obsolete_files.load(Ordering::Relaxed)
         })
     }
 
@@ -168,7 +171,7 @@ impl<'a> Upkeep<'a> {
         });
         match checked {
             Ok(chain) => {
-                (self.damaged_since, self.inherited) = (None, None);
+                (self.incomplete_since, self.inherited) = (None, None);
                 if self.sound_base != cursor.base {
                     (self.sound_base, self.fruitless) = (cursor.base.clone(), 0);
                 }
@@ -182,7 +185,7 @@ impl<'a> Upkeep<'a> {
                     }
                 }
                 let mut manifest = cursor.base.iter().flat_map(|base| &base.manifest);
-                if !self.is_log_too_long(cursor)
+                if !self.is_checkpoint_due(cursor)
                     && manifest.all(|it| self.is_reusable(&catalog, *it))
                 {
                     return Ok(false);
@@ -190,9 +193,9 @@ impl<'a> Upkeep<'a> {
             }
             Err(error) if cursor.base.is_some() => {
                 // Datanodes that restart bring their blocks back.
-                let damaged_for = self.damaged_since.get_or_insert(began).elapsed();
+                let incomplete_for = self.incomplete_since.get_or_insert(began).elapsed();
                 if !catalog.listing.unlisted.is_empty()
-                    && damaged_for < archiver.policy.check_interval
+                    && incomplete_for < archiver.policy.check_interval
                 {
                     return Err(error);
                 }
@@ -290,9 +293,10 @@ impl<'a> Upkeep<'a> {
     }
 
     fn is_reusable(&self, catalog: &Catalog, piece: Extent) -> bool {
-        let key = self.archiver.reader.keys.current();
+        let (key, replicas) = (self.archiver.reader.keys.current(), self.archiver.policy.replicas);
+        let is_current = |label: &Label| label.key.as_ref() == key && label.replicas >= replicas;
         !self.deleted.contains_key(&piece.block)
-            && catalog.find(piece).is_ok_and(|it| it.label.key.as_ref() == key)
+            && catalog.find(piece).is_ok_and(|it| is_current(&it.label))
     }
 
     async fn take_checkpoint(&mut self, catalog: &Catalog, cursor: &Cursor) -> anyhow::Result<()> {
@@ -310,8 +314,13 @@ impl<'a> Upkeep<'a> {
         uploaded.retain(|_, pieces| {
             pieces.iter().all(|it| is_own(it) && self.is_reusable(catalog, *it))
         });
+        let has_obsolete_files = &archiver.recorder.has_obsolete_files;
+        let was_requested = has_obsolete_files.swap(false, Ordering::Relaxed);
         let taken = checkpoint::take(archiver, cursor, &mut uploaded).await;
-        let base = taken.inspect_err(|_| self.uploaded = uploaded)?;
+        let base = taken.inspect_err(|_| {
+            self.uploaded = uploaded;
+            has_obsolete_files.fetch_or(was_requested, Ordering::Relaxed);
+        })?;
         archiver.tell_log(|shared| shared.uploaded = Some((cursor.stream, base.clone())));
         let is_settled = |_: &_| {
             let now = archiver.recorder.cursor();

@@ -1,6 +1,6 @@
 //! Builds an `om.db` from the archive, with an Ozone Manager's configuration and credentials but without its process.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use om_archive::{Fetched, Hdds, HddsSettings, Progress, Target, Wanted};
 use om_core::{Agreed, tables};
 use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
-use ozone_daemon::{durable, permissions};
+use ozone_daemon::recovery::lock_private_directory;
 use ozone_transport::{Credentials, Dialer, Peers};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -178,15 +178,7 @@ async fn fetch(
 }
 
 fn lock(folder: &Path) -> anyhow::Result<File> {
-    durable::create_directory(folder)?;
-    // The database has the S3 secrets.
-    permissions::restrict(folder, 0o700);
-    let file = File::create(folder.join("lock"))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => bail!("another command is downloading the archive"),
-        Err(TryLockError::Error(error)) => Err(error.into()),
-    }
+    lock_private_directory(folder, "lock")?.context("another command is downloading the archive")
 }
 
 /// Also returns the task that keeps the key for tokens current.

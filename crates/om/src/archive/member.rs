@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use hdds_proto::recovery::Cause;
-use om_archive::{Checkpoint, Identity, Opened, Recorder, Role, Schema};
-use om_core::{Applied, epoch, tables, usage};
+use om_archive::{Checkpoint, Identity, Notes, Opened, Recorder, Role, Schema};
+use om_core::{Applied, FeatureLevel, epoch, tables, usage};
 use ozone_db::{Batch, DbError, Edit};
 use ozone_db_rocks::RocksStore;
 
@@ -16,6 +16,7 @@ use crate::ids::now_ms;
 use crate::raft_handle::RaftHandle;
 use crate::settings::Settings;
 use crate::tables::Tables;
+use crate::upgrade::Upgrade;
 use crate::{database, init, kept_replies, snapshots};
 
 /// The compressed changes that may wait for the datanodes, in memory and in the journal: about a million keys.
@@ -83,6 +84,7 @@ pub(super) struct OwnMember {
     pub raft: Arc<RaftHandle>,
     pub tables: Arc<Tables>,
     pub history: Arc<History>,
+    pub upgrade: Arc<Upgrade>,
 }
 
 impl om_archive::Member for OwnMember {
@@ -114,7 +116,12 @@ impl om_archive::Member for OwnMember {
                 .info(raft.group)
                 .is_some_and(|it| it.readiness(&self.settings.node).is_ok());
         let is_current_leader = raft.check_leader().is_ok() && self.history.is_confirmed();
-        Role { is_ready, is_current_leader, members: raft.peer_ids() }
+        let level = self.upgrade.finalization.hold.level();
+        let notes = Notes {
+            window_dropped_ms: self.history.window_dropped_ms(),
+            held_level: (level < FeatureLevel::CURRENT).then(|| level.number()),
+        };
+        Role { is_ready, is_current_leader, members: raft.peer_ids(), notes }
     }
 }
 

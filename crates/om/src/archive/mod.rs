@@ -78,6 +78,7 @@ impl Archive {
             settings: settings.clone(),
             raft: opened.raft.clone(),
             history: opened.history.clone(),
+            upgrade: opened.storage.installer.upgrade.clone(),
             tables,
         });
         let recording =

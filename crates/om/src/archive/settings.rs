@@ -66,6 +66,7 @@ impl ArchiveSettings {
         };
         let policy = Policy {
             optional_below: is_default.then(|| factor.count()),
+            replicas: factor.count() as u32,
             window: if is_enabled { window } else { Duration::ZERO },
             log_bytes_min: conf.size("ozonide.om.archive.log.size", 64 << 20)?.max(16 << 10),
             bytes_per_second: conf.size("ozonide.om.archive.bandwidth", 32 << 20)?,

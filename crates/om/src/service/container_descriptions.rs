@@ -48,7 +48,10 @@ async fn round(context: &Context, stop: CancellationToken) -> anyhow::Result<()>
         scan_all(checkpoint.path(), &tables.directory, &tables.agreed(), &mut visit)?;
         anyhow::Ok(configs)
     });
-    context.archive.blocks.describe_containers().await?;
+    // The archive need not wait for the scan. A failure is repeated below, without wasting the scan.
+    if let Err(error) = context.archive.blocks.describe_containers().await {
+        tracing::debug!("failed to describe the archive's containers: {error:#}");
+    }
     let configs = scanning.await??;
     // The scan has covered the containers that were reported meanwhile too.
     let ids = context.history.announce().await?.undescribed;
@@ -62,8 +65,7 @@ async fn round(context: &Context, stop: CancellationToken) -> anyhow::Result<()>
         let describe = Describe { owner, containers, adopts_unreferenced: false };
         context.history.send(Command::Describe(describe)).await?;
     }
-    context.archive.blocks.describe_containers().await?;
     tracing::info!(containers = ids.len(), "described containers to SCM");
     context.history.announce().await?;
-    Ok(())
+    context.archive.blocks.describe_containers().await
 }

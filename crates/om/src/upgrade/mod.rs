@@ -14,6 +14,7 @@ use om_proto::{OmRequest, OmResponse, Status};
 pub use prepared::cancel_prepare;
 
 pub(crate) use finalization::Finalization;
+pub(crate) use level_hold::LevelHold;
 pub(crate) use prepared::Prepared;
 
 use crate::double_buffer::DoubleBuffer;

@@ -86,13 +86,12 @@ fn time(text: &str, now: DateTime<Utc>) -> Result<u64, &'static str> {
     u64::try_from(millis).map_err(|_| "the time must be after 1970")
 }
 
-/// Restores this machine's Ozone Manager. SCM and the datanodes must be running.
-pub async fn restore(
+/// Downloads a state for this machine's Ozone Manager. SCM and the datanodes must be running.
+pub async fn fetch(
     session: &Session,
     query: &ArchiveQuery,
-    inspection: bool,
     repair: &mut Repair<'_>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Archived> {
     if !query.is_dry_run {
         om::recovery::require_all_stopped(&session.conf)?;
     }
@@ -113,8 +112,7 @@ pub async fn restore(
             drop(session.print(&line));
         }
     };
-    let archived = Archived::fetch(&session.conf, query, &report).await?;
-    om::recovery::restore_archived(&session.conf, archived, inspection, repair)
+    Archived::fetch(&session.conf, query, &report).await
 }
 
 #[cfg(test)]

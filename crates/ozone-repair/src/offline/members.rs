@@ -74,7 +74,8 @@ pub(crate) fn run(session: &Session, command: &MemberCommand) -> Result<(), Fail
                 let mut query = selection.query(target.dry_run);
                 query.accepts_any_service = *inspect;
                 session.block_on_transfer(async {
-                    Ok(archive::restore(session, &query, *inspect, repair).await?)
+                    let archived = archive::fetch(session, &query, repair).await?;
+                    Ok(om::recovery::restore_archived(conf, archived, *inspect, None, repair)?)
                 })?;
             }
             Restore { directory: Some(directory), inspect, .. } => {

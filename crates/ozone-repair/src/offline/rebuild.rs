@@ -1,7 +1,7 @@
 //! `ozone repair rebuild`: SCM and the Ozone Manager from the datanodes.
 //!
 //! ```text
-//!  initialize SCM ─► run it in this process: datanodes register ─► restore the OM from its archive ─► stop SCM
+//!  initialize SCM ─► run it in this process: datanodes register ─► download the archive ─► stop SCM ─► restore the OM
 //! ```
 //! Each step is skipped if it is done, so the command can be repeated after a crash.
 
@@ -85,6 +85,10 @@ async fn rebuild(
     if of_scm {
         scm::recovery::rebuild(conf, args.cluster_id.as_deref(), repair)?;
     }
+    let start_scm = match scms.len() {
+        1 => "Start this SCM",
+        _ => "Start this SCM; on each of the other SCMs run `ozone scm --bootstrap`, and start it",
+    };
     if needs_om {
         let scm = if of_scm {
             Some(Scm::start(conf).await.context("failed to start SCM")?)
@@ -94,24 +98,27 @@ async fn rebuild(
         let mut query = args.selection.query(false);
         (query.patience, query.cluster_id) = (args.wait, args.cluster_id.clone());
         query.describes_containers = true;
-        let restored = archive::restore(session, &query, false, repair).await;
+        let archived = archive::fetch(session, &query, repair).await;
         if let Some(scm) = scm {
             scm.shutdown().await.context("failed to stop SCM")?;
         }
-        restored?;
-    } else if of_om {
+        let first_step = of_scm.then(|| format!("{start_scm}."));
+        return om::recovery::restore_archived(
+            conf,
+            archived?,
+            false,
+            first_step.as_deref(),
+            repair,
+        );
+    }
+    if of_om {
         repair.note("The Ozone Manager here has a namespace, which is kept. `ozone repair restore --from-datanodes --om` replaces it.");
     }
     if of_scm {
-        let others = if scms.len() > 1 {
-            "; on each of the other SCMs run `ozone scm --bootstrap`, and start it"
-        } else {
-            ""
-        };
         repair.note(&match of_om {
-            true => format!("Start this SCM before the Ozone Manager{others}."),
+            true => format!("{start_scm}. Then start the Ozone Manager."),
             false => format!(
-                "Start this SCM{others}. If the Ozone Managers are lost too, run `ozone repair rebuild --om` on the machine of one. \
+                "{start_scm}. If the Ozone Managers are lost too, run `ozone repair rebuild --om` on the machine of one. \
                  No block is deleted until `ozone admin recovery release`."
             ),
         });
