@@ -6,6 +6,7 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 import subprocess
 import time
 from collections.abc import Callable
@@ -113,21 +114,82 @@ def total_loss_with_kerberos(options: Options) -> str:
         return lose_twice(it, lambda: (it.up(GATEWAY), it.await_ready(GATEWAY)), it.up)
 
 
+def rebuild_on_two_machines(it: Operated) -> None:
+    """The first gets the lower Raft term, and the datanodes have the certificates of the second."""
+    it.on("om1", "admin", "archive", "test")
+    it.wipe(*it.oms, *it.scms)
+    for number in (1, 2):
+        it.on(f"om{number}", *it.as_scm(f"scm{number}"), "repair", "rebuild", "--clusterid", it.cluster_id())
+
+
+def serve_alone(it: Operated) -> None:
+    it.up("scm1", "om1")
+    it.await_ready("scm1", "om1")
+    it.objects.put([10_000])
+    it.admin.run("sh", "snapshot", "create", BUCKET, "alone")
+
+
+def replace_the_others(it: Operated) -> str:
+    it.follow("Replace a member", "scm2", "om2")
+    it.replace("scm2", "scm3", "om2", "om3")
+    it.release()
+    return it.verify()
+
+
+def is_rival(it: Operated, name: str) -> bool:
+    return "RIVAL" in it.readiness(name).get("conditions", ())
+
+
 def rebuilt_twice(options: Options) -> str:
-    """The command is run on two machines. The first OM serves all features alone; the second SCM and OM do not start beside it."""
-    with Operated(options, ARCHIVE).running(secure=False) as it:
-        it.on("om1", "admin", "archive", "test")
-        it.wipe(*it.oms, *it.scms)
-        for number in (2, 1):
-            it.on(f"om{number}", *it.as_scm(f"scm{number}"), "repair", "rebuild", "--clusterid", it.cluster_id())
-        it.up("scm1", "om1")
-        it.await_ready("om1")
-        it.leader("scms")
-        it.admin.run("sh", "snapshot", "create", BUCKET, "alone")
+    """The command is run on two machines. The first serves all features alone; the second SCM and OM do not start beside it."""
+    with Operated(options, ARCHIVE | new_key(options.root)).running() as it:
+        rebuild_on_two_machines(it)
+        serve_alone(it)
         for kind in ("scm", "om"):
             require("the only member of its service, but" in (error := it.on(f"{kind}2", kind, fails=True)), error)
-        it.follow("Replace a member", "scm2", "om2")
-        it.replace("scm2", "scm3", "om2", "om3")
+        return replace_the_others(it)
+
+
+def two_leaders(options: Options) -> str:
+    """Two rebuilt machines start without seeing each other. All four daemons suspend themselves, and the manual's procedure keeps one pair."""
+    with Operated(options, ARCHIVE).running(secure=False) as it:
+        rebuild_on_two_machines(it)
+        it.up("scm1", "om1")
+        it.await_ready("scm1", "om1")
+        for name in ("scm1", "om1"):
+            it.processes[name].child.send_signal(signal.SIGSTOP)
+        it.up("scm2", "om2")
+        it.await_ready("scm2", "om2")
+        for name in ("scm1", "om1"):
+            it.processes[name].child.send_signal(signal.SIGCONT)
+        rivals = ("scm1", "scm2", "om1", "om2")
+        it.until("all are suspended", lambda: all(is_rival(it, name) for name in rivals))
+        it.await_problem("Ozone Manager", "Two leaders")
+        it.down(*rivals)
+        serve_alone(it)
+        return replace_the_others(it)
+
+
+def former_leaders(options: Options) -> str:
+    """Two machines return with their disks after a rebuild on the third. Their leaders give way, and clients are served."""
+    with Operated(options, ARCHIVE).running(secure=False) as it:
+        it.on("om3", "admin", "archive", "test")
+        former = ("scm1", "scm2", "om1", "om2")
+        it.crash(*former)
+        it.wipe("om3", "scm3")
+        it.on("om3", *it.as_scm("scm3"), "repair", "rebuild", "--clusterid", it.cluster_id())
+        it.up("scm3", "om3")
+        it.await_ready("scm3", "om3")
+        it.objects.put([10_000])
+        it.up(*former)
+        for service in (former[:2], former[2:]):
+            it.until(f"one of {service} is suspended", lambda service=service: any(is_rival(it, name) for name in service))
+        it.restart("om3")
+        it.objects.put([10_000])
+        it.objects.verify()
+        it.down(*former)
+        it.follow("Replace a member", *former)
+        it.replace(*former)
         it.release()
         return it.verify()
 
@@ -183,6 +245,7 @@ def mass_deletion(options: Options) -> str:
         it.let_deletions_run()
         it.lose_everything()
         it.verify(keys)
+        require("has freed the blocks" in (error := failure_of(it, "om2", *inspect)), f"after a rebuild, {error}")
         return f"{len(keys)} keys came back"
 
 
@@ -290,4 +353,4 @@ def outage(options: Options) -> str:
         return "the archive caught up"
 
 
-ALL = (total_loss, rebuilt_twice, mass_deletion, rejections, restarts, churn, outage, total_loss_with_kerberos)
+ALL = (total_loss, rebuilt_twice, two_leaders, former_leaders, mass_deletion, rejections, restarts, churn, outage, total_loss_with_kerberos)

@@ -169,8 +169,10 @@ fn of_service(
     let has_leader = count(Role::Leader) > 0;
     let without_leader = members.iter().filter_map(|it| it.readiness.as_ref()?.for_seconds).min();
     let mut problems = Vec::new();
-    let has_diverged = members.iter().any(|member| member.has(Condition::Diverged));
-    if !has_leader && !has_diverged && count(Role::Follower) > 0 {
+    let is_suspended = members
+        .iter()
+        .any(|member| member.has(Condition::Diverged) || member.has(Condition::Rival));
+    if !has_leader && !is_suspended && count(Role::Follower) > 0 {
         let (running, all) = (members.len() - count(Role::Down), members.len());
         let message = format!("no leader; {running} of {all} members are running");
         let advice = format!(
@@ -198,14 +200,14 @@ fn of_service(
         }
         let error = member.error.as_deref().unwrap_or_default();
         let unready =
-            member.readiness.as_ref().filter(|it| !it.ready && (has_leader || has_diverged));
+            member.readiness.as_ref().filter(|it| !it.ready && (has_leader || is_suspended));
         problems.extend(match (member.role, unready) {
             (Role::Down, _) => {
                 let action = if has_leader { "the other members serve" } else { "requests wait" };
-                let rebuild = if command == "scm" { ", or without a backup `ozone scm --init --clusterid CID`" } else { "" };
+                let lost = format!("`ozone repair rebuild --{command}`, or from a backup `ozone repair restore DIR --{command}`");
                 let advice = match members.len() {
-                    1 => format!("start `ozone {command}`. If its disk is lost: `ozone repair restore DIR --{command}`{rebuild}"),
-                    all if count(Role::Down) == all => format!("start `ozone {command}`. If the disks of all members are lost: `ozone repair restore DIR --{command}`{rebuild}"),
+                    1 => format!("start `ozone {command}`. If its disk is lost: {lost}"),
+                    all if count(Role::Down) == all => format!("start `ozone {command}`. If the disks of all members are lost: {lost}"),
                     _ => format!("start `ozone {command}`. If its disk is lost: `ozone {command} --bootstrap`. If another member was restored or recovered: `ozone repair reset --{command}` before that"),
                 };
                 let down = problem(severity, subject, &format!("down: {error}"), action, &advice);
@@ -221,6 +223,11 @@ fn of_service(
                 let advice = format!("start the members that are down. If all differ: stop them, and `ozone repair recover --{command}` on the one to keep");
                 let diverged = problem(severity, subject, &readiness.reason, "it rejects requests until a majority agrees", &advice);
                 Some(diverged.lasting(member.findings.seconds(Kind::NotReady, "")))
+            }
+            (_, Some(readiness)) if member.has(Condition::Rival) => {
+                let advice = format!("stop it, `ozone repair reset --{command}`, and `ozone {command} --bootstrap`. To keep it instead, stop the other leader and restart this one");
+                let rival = problem(severity, subject, &readiness.reason, "it rejects requests until it is restarted", &advice);
+                Some(rival.lasting(member.findings.seconds(Kind::NotReady, "")))
             }
             (_, Some(readiness)) => {
                 let message = format!("not ready: {}", readiness.reason);

@@ -345,6 +345,13 @@ impl MultiRaft {
         self.engine.group(id).ok().map(|group| group.info())
     }
 
+    /// The term and the number of members of a group that this node leads.
+    pub fn led_group(&self, id: GroupId) -> Option<(u64, usize)> {
+        let GroupInfo { leadership, peers, .. } = self.info(id)?;
+        matches!(leadership.role, crate::Role::Leader { .. })
+            .then(|| (leadership.term, peers.len()))
+    }
+
     /// The ids of all groups that run on this node, sorted.
     pub fn groups(&self) -> Vec<GroupId> {
         self.engine.group_ids()

@@ -11,7 +11,7 @@ use ozone_config::Configuration;
 use ozone_http::axum::{Router, response::IntoResponse, routing::get};
 use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
 use ozone_http::health::{self, Condition, Probe, Readiness};
-use ozone_http::{Bean, Daemon, HttpServer, Ports, checkpoint, digests};
+use ozone_http::{Bean, Daemon, HttpServer, Ports, checkpoint, digests, rivals};
 use serde_json::{Map, Value, json};
 
 use crate::ha::checkpoint::Checkpoints;
@@ -128,7 +128,7 @@ fn own_routes(service: &Service) -> Router {
         let kind = [("content-type", "application/json; charset=utf8")];
         std::future::ready((kind, text).into_response())
     };
-    let tables = service.tables.current.clone();
+    let (tables, raft) = (service.tables.current.clone(), service.raft.clone());
     Router::new()
         .route("/serviceList", get(page))
         .merge(checkpoint::routes(Checkpoints {
@@ -137,6 +137,7 @@ fn own_routes(service: &Service) -> Router {
         }))
         .merge(diagnosis(service))
         .merge(feature_level::route(service.upgrade.clone()))
+        .merge(rivals::page(move || raft.as_leader()))
         .merge(digests::page(move || tables.get().digests()))
 }
 

@@ -1,5 +1,6 @@
 //! The Raft group of the OMs as its users see it: who leads, and how an entry gets into the log.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,8 +9,10 @@ use anyhow::Context;
 use bytes::Bytes;
 use hadoop_rpc::server::RpcError;
 use multiraft::{ClientRequest, GroupId, Leadership, MultiRaft, PeerId, RaftError, Reply, Role};
+use om_core::epoch;
 use om_core::{OmError, command};
 use om_proto::{LayoutVersion, OmRequest, OmResponse, Status, Type};
+use ozone_http::rivals::Leader;
 use ozone_http::suspension::Suspension;
 use prost::Message;
 use tokio::sync::watch;
@@ -19,6 +22,7 @@ use uuid::Uuid;
 use crate::current::CurrentTables;
 use crate::double_buffer::DoubleBuffer;
 use crate::ha::feature_level::FeatureLevels;
+use crate::ha::install::Installer;
 use crate::service::Stopped;
 use crate::settings::Settings;
 use crate::submit::encode;
@@ -40,6 +44,9 @@ pub(crate) struct RaftHandle {
     pub levels: Arc<FeatureLevels>,
     pub suspension: Suspension,
     node: String,
+    /// The node ids in the settings.
+    configured: Vec<String>,
+    tables: CurrentTables,
     upgrade: Arc<Upgrade>,
     buffer: Arc<DoubleBuffer>,
     /// Client id of the OM's own writes in the log.
@@ -54,17 +61,18 @@ impl RaftHandle {
         settings: &Settings,
         server: MultiRaft,
         group: GroupId,
-        upgrade: Arc<Upgrade>,
+        installer: &Installer,
         buffer: Arc<DoubleBuffer>,
     ) -> anyhow::Result<Self> {
+        let (upgrade, tables) = (installer.upgrade.clone(), installer.tables.clone());
+        let configured: Vec<_> = settings.members.iter().map(|it| it.node.clone()).collect();
+        let others = other_members(&settings.node, &configured, peer_ids(&server, group), &tables);
         Ok(Self {
             leadership: server.leadership(group).context("the OM's Raft group is not open")?,
-            levels: Arc::new(FeatureLevels::restore(
-                settings,
-                peer_ids(&server, group),
-                upgrade.clone(),
-            )),
+            levels: Arc::new(FeatureLevels::restore(settings, others, upgrade.clone())),
             node: settings.node.clone(),
+            configured,
+            tables,
             suspension: settings.suspension.clone(),
             own_client: Uuid::new_v4(),
             own_calls: AtomicU64::new(1),
@@ -83,6 +91,16 @@ impl RaftHandle {
     /// Node ids of the members.
     pub fn peer_ids(&self) -> Vec<String> {
         peer_ids(&self.server, self.group)
+    }
+
+    /// The other nodes that apply this group's log, or may do so without being added.
+    pub fn other_members(&self) -> BTreeSet<String> {
+        other_members(&self.node, &self.configured, self.peer_ids(), &self.tables)
+    }
+
+    /// What other members need to recognize a rival, if this OM leads.
+    pub fn as_leader(&self) -> Option<Leader> {
+        self.server.led_group(self.group).map(Leader::from)
     }
 
     /// Raft address of a peer, for "not the leader" messages.
@@ -287,6 +305,23 @@ impl RaftHandle {
 fn peer_ids(server: &MultiRaft, group: GroupId) -> Vec<String> {
     let peers = server.info(group).map(|info| info.peers).unwrap_or_default();
     peers.iter().map(|peer| String::from_utf8_lossy(&peer.id).into_owned()).collect()
+}
+
+/// After a restore or recovery, the lost members are still configured, but apply nothing until they have been added again.
+fn other_members(
+    own: &str,
+    configured: &[String],
+    peers: Vec<String>,
+    tables: &CurrentTables,
+) -> BTreeSet<String> {
+    let was_repaired = || epoch::read(&**tables.get().store(), "").is_ok_and(|it| it.number != 0);
+    let mut members = BTreeSet::from_iter(peers);
+    let is_complete = configured.iter().all(|node| members.contains(node));
+    if !is_complete && !(members.contains(own) && was_repaired()) {
+        members.extend(configured.iter().cloned());
+    }
+    members.remove(own);
+    members
 }
 
 /// Records the layout version that the leader works with; every member dispatches by it.

@@ -107,8 +107,7 @@ impl Storage {
         let server =
             start_server(settings, cluster_id, rpc, tls, self.machine.clone(), group, start)
                 .await?;
-        let (upgrade, buffer) = (self.installer.upgrade.clone(), self.buffer.clone());
-        let raft = RaftHandle::new(settings, server, group, upgrade, buffer)?;
+        let raft = RaftHandle::new(settings, server, group, &self.installer, self.buffer.clone())?;
         if start == Start::Member && settings.members.len() == 1 {
             await_leader(raft.leadership.clone()).await?;
         }

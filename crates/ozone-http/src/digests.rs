@@ -16,9 +16,9 @@ use ozone_db::digest::{self, Digests, evaluate};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use crate::PageClient;
 use crate::client::NotShown;
 use crate::suspension::Suspension;
+use crate::{PageClient, rivals};
 
 const PATH: &str = "/digests";
 /// The interval between comparisons. Each costs one small request per member.
@@ -116,13 +116,29 @@ impl Comparison {
     }
 
     /// Compares periodically, and logs each difference. Returns the reason when a majority agrees on other rows than this
-    /// member has: it must stop.
-    pub async fn until_diverged(mut self, own: impl Fn() -> Digests) -> String {
-        loop {
-            sleep(INTERVAL).await;
-            if let Some(reason) = self.compare(&own).await {
-                return reason;
+    /// member has: it must stop. The rows of [rivals] have no log index in common, so it watches for those too.
+    pub async fn until_diverged(
+        mut self,
+        own: impl Fn() -> Digests,
+        leader: impl Fn() -> Option<rivals::Leader>,
+    ) -> String {
+        let (client, others) = (self.client.clone(), self.others.clone());
+        let suspension = self.suspension.clone();
+        let watching = async {
+            rivals::watch(&client, &others, leader, &suspension).await;
+            std::future::pending().await
+        };
+        let comparing = async {
+            loop {
+                sleep(INTERVAL).await;
+                if let Some(reason) = self.compare(&own).await {
+                    return reason;
+                }
             }
+        };
+        tokio::select! {
+            reason = comparing => reason,
+            never = watching => never,
         }
     }
 

@@ -53,6 +53,8 @@ pub enum Condition {
     DiskFull,
     /// The member is suspended because its database differs from another's and no majority agrees.
     Diverged,
+    /// The member is suspended because another one leads a Raft group of its own.
+    Rival,
     /// A condition from a later release.
     #[serde(other)]
     Unknown,

@@ -26,6 +26,7 @@ mod page;
 mod prom;
 mod query;
 mod redact;
+pub mod rivals;
 mod server;
 mod settings;
 mod stacks;

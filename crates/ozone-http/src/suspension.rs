@@ -1,5 +1,5 @@
 //! Suspends an OM or SCM whose database differs from another member's, until a majority shows which
-//! is correct.
+//! is correct; and one that has a [rival](crate::rivals), until it is restarted.
 //!
 //! A suspended member stays in its Raft group and keeps serving its digests, so that a returning
 //! member can break the tie.
@@ -24,6 +24,8 @@ pub struct Suspension {
 #[derive(Default, Debug)]
 struct State {
     reason: Option<String>,
+    /// Whether the reason is a rival, which no comparison of rows resolves.
+    has_rival: bool,
     /// The number of consecutive comparisons that favored changing the suspension state.
     rounds: u32,
     /// Members whose rows differed from this one's in the last comparison.
@@ -50,7 +52,9 @@ impl Suspension {
 
     /// Returns the `/health/ready` condition to report while suspended.
     pub fn condition(&self) -> Option<Condition> {
-        self.check().is_err().then_some(Condition::Diverged)
+        let state = self.state.borrow();
+        let condition = if state.has_rival { Condition::Rival } else { Condition::Diverged };
+        state.reason.is_some().then_some(condition)
     }
 
     /// The source of the record `DivergenceMetrics`.
@@ -68,12 +72,18 @@ impl Suspension {
         let _ = self.state.subscribe().wait_for(|it| it.reason.is_some() != is_suspended).await;
     }
 
+    pub(crate) fn suspend_for_rival(&self, cause: &str) {
+        let reason = format!("suspended: {cause}. See \"Two leaders\" in docs/recovery.md");
+        tracing::error!("this member is {reason}");
+        self.state.send_modify(|state| (state.reason, state.has_rival) = (Some(reason), true));
+    }
+
     /// Takes the result of a comparison. `has_majority`: the members that do not contradict this one are a majority.
     pub(crate) fn update(&self, differences: &[String], has_majority: bool) {
         self.state.send_if_modified(|state| {
             state.differing = differences.len();
             let should_change = match state.reason {
-                Some(_) => has_majority,
+                Some(_) => has_majority && !state.has_rival,
                 None => self.is_enabled && !has_majority && !differences.is_empty(),
             };
             state.rounds = if should_change { state.rounds + 1 } else { 0 };

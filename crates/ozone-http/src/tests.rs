@@ -13,7 +13,9 @@ use tower::ServiceExt;
 
 use crate::digests::{self, Comparison, Other, OzonideMembers};
 use crate::suspension::Suspension;
-use crate::{Bean, Daemon, HttpKeys, HttpServer, HttpSettings, PageClient, Ports};
+use crate::{
+    Bean, Daemon, HttpKeys, HttpServer, HttpSettings, PageClient, Ports, cluster, health, rivals,
+};
 
 /// Those of an Ozone Manager, without guard.
 pub fn keys() -> HttpKeys {
@@ -259,5 +261,42 @@ async fn a_difference_suspends_only_if_the_third_member_is_known_to_differ_too()
             assert_eq!(comparison.compare(|| digests_of(b"own")).await, None);
         }
         assert_eq!(suspension.check().is_ok(), serves, "the third member {third}");
+    }
+}
+
+#[tokio::test]
+async fn a_rival_suspends_a_leader_until_it_is_restarted() {
+    let alone = || Some(rivals::Leader::from((5, 1)));
+    for (own, other, page, is_suspended) in [
+        (alone(), "leads", rivals::page(alone), true),
+        (None, "leads", rivals::page(alone), false),
+        (alone(), "does not lead", rivals::page(|| None), false),
+        (alone(), "runs Java Ozone", axum::Router::new(), false),
+        (alone(), "is of another cluster", cluster::only_for("CID-2", rivals::page(alone)), false),
+    ] {
+        let (daemon, settings) = daemon(&[("ozone.om.http-address", "127.0.0.1:0")]);
+        let ports = Ports::open(&settings).await.unwrap();
+        let address = format!("127.0.0.1:{}", ports.plain_address().unwrap().port());
+        let _server = HttpServer::serve(ports, &settings, daemon, page);
+        let conf = Configuration::default();
+        let client = PageClient::read(&conf, None).unwrap().of_cluster("CID-1");
+        let (suspension, others) =
+            (Suspension::read(&conf).unwrap(), [Other { name: "om2".to_owned(), address }]);
+        // The second question follows the responses.
+        let (asked, second_round) = (std::cell::Cell::new(0), tokio::sync::Notify::new());
+        let leader = || {
+            if asked.replace(asked.get() + 1) == 1 {
+                second_round.notify_one();
+            }
+            own
+        };
+        tokio::select! {
+            biased;
+            () = rivals::watch(&client, &others, leader, &suspension) => {}
+            () = second_round.notified() => {}
+        }
+        (0..5).for_each(|_| suspension.update(&[], true));
+        let expected = is_suspended.then_some(health::Condition::Rival);
+        assert_eq!(suspension.condition(), expected, "the other member {other}");
     }
 }

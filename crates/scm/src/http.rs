@@ -9,7 +9,7 @@ use multiraft::{GroupId, MultiRaft};
 use ozone_config::Configuration;
 use ozone_http::health::{self, Condition, Probe, Readiness};
 use ozone_http::suspension::Suspension;
-use ozone_http::{Bean, Daemon, HttpServer, checkpoint, digests};
+use ozone_http::{Bean, Daemon, HttpServer, checkpoint, digests, rivals};
 use ozone_metrics::Records;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -125,6 +125,7 @@ pub async fn start(
     let diagnosis = crate::diagnosis::routes(about.clone(), readiness.clone(), disks.clone(), tls);
     let readiness = health::with_disks(readiness, disks);
     let checkpoints = HttpCheckpoints { machine: machine.clone(), shared: about.shared.clone() };
+    let (raft, group) = (about.raft.clone(), about.group);
     let daemon = Daemon {
         readiness,
         title: "Storage Container Manager",
@@ -133,7 +134,9 @@ pub async fn start(
         beans: Arc::new(move || vec![info(&about), nodes(&about), decommission(&about)]),
     };
     *pages.lock() = Some(daemon.clone());
-    let routes = digests::page(move || machine.digests()).merge(checkpoint::routes(checkpoints));
+    let routes = digests::page(move || machine.digests())
+        .merge(rivals::page(move || raft.led_group(group).map(Into::into)))
+        .merge(checkpoint::routes(checkpoints));
     let routes = ozone_http::cluster::only_for(&cluster_id, routes.merge(diagnosis));
     HttpServer::start(&settings.http, daemon, routes).await
 }

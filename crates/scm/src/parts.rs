@@ -245,8 +245,10 @@ impl<'a> Parts<'a> {
         let login = settings.http.guard.is_some().then(|| Login::shared(conf)).transpose()?;
         let page_client = PageClient::read(conf, login)?.of_cluster(&identity.cluster_id);
         let (own, members) = (settings.own.clone(), settings.members.clone());
+        let (raft, group) = (self.raft.clone(), self.state.group);
         tasks.spawn(agreement::watch(
             machine.clone(),
+            move || raft.led_group(group).map(Into::into),
             page_client,
             own,
             members,

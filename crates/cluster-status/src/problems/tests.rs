@@ -217,15 +217,17 @@ fn safe_mode_is_recognized_whatever_the_reason_says_and_names_the_missing_datano
 }
 
 #[test]
-fn diverged_members_are_reported_with_their_reason_and_not_as_a_missing_leader() {
-    let mut members = service(&[Role::Follower, Role::Follower]);
-    for member in &mut members {
-        let unready = ozone_http::health::Readiness::from(Err("suspended".to_owned()));
-        member.readiness = Some(unready.with(Some(Condition::Diverged)));
+fn suspended_members_are_reported_with_their_reason_and_not_as_a_missing_leader() {
+    for condition in [Condition::Diverged, Condition::Rival] {
+        let mut members = service(&[Role::Follower, Role::Follower]);
+        for member in &mut members {
+            let unready = ozone_http::health::Readiness::from(Err("suspended".to_owned()));
+            member.readiness = Some(unready.with(Some(condition)));
+        }
+        let problems = of_service("om", "Ozone Manager", &members, &Daemons::default());
+        let found: Vec<_> = problems.iter().map(|it| (it.severity, it.message.as_str())).collect();
+        assert_eq!(found, [(Severity::Critical, "suspended"); 2]);
     }
-    let problems = of_service("om", "Ozone Manager", &members, &Daemons::default());
-    let found: Vec<_> = problems.iter().map(|it| (it.severity, it.message.as_str())).collect();
-    assert_eq!(found, [(Severity::Critical, "suspended"); 2]);
 }
 
 #[test]

@@ -159,8 +159,11 @@ impl Endpoint {
         // Pin the cluster before any heartbeat, since another cluster's SCM could have a higher
         // term.
         self.client.expect_cluster(&cluster);
-        if self.scm_id.replace(scm_id.clone()).is_some_and(|before| before != scm_id) {
-            self.node.leadership.forget();
+        if let Some(before) = self.scm_id.replace(scm_id.clone()) {
+            if before != scm_id {
+                self.node.leadership.forget();
+            }
+            // Even the same SCM has another root if one that was rebuilt elsewhere ran meanwhile.
             self.node.security.iter().for_each(|security| security.scm_changed.notify_one());
         }
         let packs = match self.node.settings.packs_small_blocks {

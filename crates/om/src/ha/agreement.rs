@@ -60,10 +60,6 @@ fn required(settings: &Settings, tables: &Tables, request: &OmRequest) -> Member
     }
 }
 
-fn was_repaired(tables: &Tables) -> bool {
-    om_core::epoch::read(&**tables.current.get().store(), "").is_ok_and(|epoch| epoch.number != 0)
-}
-
 /// Rejects what a member may be unable to apply. Java Ozone would reclaim the versions that the others keep, and it stops
 /// at a log entry that it cannot read, at every start.
 ///
@@ -80,10 +76,9 @@ pub(crate) async fn check_members(
     }
     let mut doubtful = others(membership);
     doubtful.retain(|other| required == Members::OzonideNow || !membership.ours.has(other));
-    if !doubtful.is_empty() && was_repaired(tables) {
-        // The lost members are still configured, but apply nothing until they have been added again.
-        let group = membership.raft.peer_ids();
-        doubtful.retain(|other| group.contains(&other.name));
+    if !doubtful.is_empty() {
+        let members = membership.raft.other_members();
+        doubtful.retain(|other| members.contains(&other.name));
     }
     let silent = Box::pin(digests::silent(&membership.pages, doubtful, &membership.ours)).await;
     if silent.is_empty() {
@@ -112,7 +107,7 @@ pub(crate) async fn watch(
     let own = || tables.current.get().digests();
     let (pages, ours) = (membership.pages.clone(), membership.ours.clone());
     let compared = Comparison::new(pages, others, ours, membership.raft.suspension.clone())
-        .until_diverged(own);
+        .until_diverged(own, || membership.raft.as_leader());
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
     let noted = diverged::note(&membership.settings.directory, "om", &reason);
     tracing::error!(

@@ -79,19 +79,28 @@ fn has_state(settings: &Settings) -> anyhow::Result<bool> {
     Ok(database::applied(&settings.directory)?.is_some())
 }
 
+/// Another configured member whose readiness is as wanted.
+pub(super) async fn find_other<'a>(
+    settings: &'a Settings,
+    pages: &PageClient,
+    is_wanted: fn(Readiness) -> bool,
+) -> Option<&'a str> {
+    let others = settings.members.iter().filter(|member| member.node != settings.node);
+    let asking = others.map(|member| async move {
+        let readiness =
+            Readiness::fetch(pages, &member.pages(pages).to_string(), PEER_TIMEOUT).await;
+        is_wanted(readiness?).then_some(&*member.node)
+    });
+    join_all(asking).await.into_iter().flatten().next()
+}
+
 async fn evidence_of_service(
     conf: &Configuration,
     settings: &Settings,
 ) -> anyhow::Result<Option<String>> {
-    let pages = &PageClient::read(conf, None)?;
-    let others = settings.members.iter().filter(|member| member.node != settings.node);
-    let with_state = others.map(|member| async move {
-        let readiness =
-            Readiness::fetch(pages, &member.pages(pages).to_string(), PEER_TIMEOUT).await;
-        readiness?.applied_index.map(|_| format!("{} has the service's state", member.node))
-    });
-    if let Some(evidence) = join_all(with_state).await.into_iter().flatten().next() {
-        return Ok(Some(evidence));
+    let pages = PageClient::read(conf, None)?;
+    if let Some(other) = find_other(settings, &pages, |it| it.applied_index.is_some()).await {
+        return Ok(Some(format!("{other} has the service's state")));
     }
     let conf = SecuritySettings::logged_in(conf, Service::OzoneManager, &settings.rpc.host)?;
     let scm = ScmClient::from_conf(&conf, &users::process_user())?;

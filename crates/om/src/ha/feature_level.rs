@@ -147,15 +147,14 @@ impl Drop for Joining<'_> {
 }
 
 impl FeatureLevels {
-    /// Loads the members' reports saved by the previous run. `peers` are the node ids in the Raft
-    /// configuration.
-    pub fn restore(settings: &Settings, peers: Vec<String>, upgrade: Arc<Upgrade>) -> Self {
+    /// Loads the reports that the `others` gave in the previous run.
+    pub fn restore(settings: &Settings, others: BTreeSet<String>, upgrade: Arc<Upgrade>) -> Self {
         let file = settings.directory.join(FILE);
         let stored: Option<BTreeMap<String, u32>> =
             std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok());
         let members = Members {
             own: upgrade.finalization.hold.level(),
-            others: others(settings, peers),
+            others,
             joining: Vec::new(),
             reports: stored
                 .into_iter()
@@ -241,24 +240,6 @@ impl FeatureLevels {
     }
 }
 
-/// Lets an OM that was restored on an empty disk serve all features before the lost members are back. Each reports its own level
-/// when it joins.
-pub(crate) fn assume_for_lost_members(settings: &Settings) -> anyhow::Result<()> {
-    let (file, lost) = (settings.directory.join(FILE), others(settings, Vec::new()));
-    if !lost.is_empty() && !file.try_exists()? {
-        let levels: BTreeMap<_, _> =
-            lost.iter().map(|node| (node, FeatureLevel::CURRENT.number())).collect();
-        durable::replace(&file, &serde_json::to_vec(&levels)?)?;
-    }
-    Ok(())
-}
-
-/// The other nodes in the settings or in the Raft configuration.
-fn others(settings: &Settings, peers: Vec<String>) -> BTreeSet<String> {
-    let configured = settings.members.iter().map(|member| member.node.clone());
-    configured.chain(peers).filter(|node| *node != settings.node).collect()
-}
-
 /// Returns the HTTP route that reports this OM's feature level.
 pub(crate) fn route(upgrade: Arc<Upgrade>) -> Router {
     let page = move || {
@@ -293,7 +274,7 @@ pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) 
 
 async fn poll(membership: &Membership) {
     let settings = &*membership.settings;
-    let current = || others(settings, membership.raft.peer_ids());
+    let current = || membership.raft.other_members();
     let nodes = current();
     let mut known = settings.members.clone();
     if nodes.iter().any(|node| known.iter().all(|member| member.node != *node)) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ozone_daemon::diverged;
 use ozone_http::PageClient;
 use ozone_http::digests::{Comparison, Other, OzonideMembers};
+use ozone_http::rivals::Leader;
 use ozone_http::suspension::Suspension;
 use tokio_util::sync::CancellationToken;
 
@@ -12,9 +13,10 @@ use super::Member;
 use crate::machine::Machine;
 
 /// Keeps comparing database digests with the other SCMs, and stops this SCM if it diverges from the
-/// majority.
+/// majority. Also looks out for a rival.
 pub async fn watch(
     machine: Arc<Machine>,
+    leader: impl Fn() -> Option<Leader>,
     pages: PageClient,
     own: Member,
     members: Vec<Member>,
@@ -33,7 +35,7 @@ pub async fn watch(
         return;
     }
     let compared = Comparison::new(pages, others, OzonideMembers::default(), suspension)
-        .until_diverged(|| machine.digests());
+        .until_diverged(|| machine.digests(), leader);
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
     if let Err(error) = diverged::note(machine.directory(), "scm", &reason) {
         tracing::error!(%error, "failed to record that scm.db has diverged; reset this SCM before restarting it");

@@ -1,0 +1,110 @@
+//! Suspends a leader if another member of its service leads a Raft group of its own, as after a restore or a rebuild.
+//!
+//! A repaired member checks for a leader when it starts. That misses one that starts at the same moment, is unreachable then, or
+//! returns later.
+
+use std::time::Duration;
+
+use axum::Router;
+use axum::routing::get;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+use crate::PageClient;
+use crate::digests::Other;
+use crate::suspension::Suspension;
+
+const PATH: &str = "/leadership";
+const INTERVAL: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_BYTES_MAX: usize = 1_024;
+/// A repair skips twice as many terms. Two leaders of one group are never so far apart.
+const TERMS_OF_REPAIR: u64 = 500;
+
+/// A member that leads its Raft group, also if it is suspended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Leader {
+    term: u64,
+    /// The size of its group.
+    members: usize,
+}
+
+impl From<(u64, usize)> for Leader {
+    fn from((term, members): (u64, usize)) -> Self {
+        Self { term, members }
+    }
+}
+
+impl Leader {
+    /// Why this leader must not serve beside `other`. Former members give way to a repaired one; of two repaired ones, the
+    /// operator chooses.
+    fn conflict(self, other: Self) -> Option<&'static str> {
+        let follows =
+            |later: Self, earlier: Self| later.term.saturating_sub(earlier.term) >= TERMS_OF_REPAIR;
+        if self.members == 1 && (other.members == 1 || !follows(self, other)) {
+            Some("it was restored or rebuilt, but")
+        } else {
+            follows(other, self).then_some("its state is from before a restore or rebuild, and")
+        }
+    }
+}
+
+/// Returns the route that describes this member's leadership.
+pub fn page(own: impl Fn() -> Option<Leader> + Clone + Send + Sync + 'static) -> Router {
+    let page = move || {
+        let kind = [("content-type", "application/json; charset=utf8")];
+        std::future::ready((kind, serde_json::to_string(&own()).unwrap_or_default()))
+    };
+    Router::new().route(PATH, get(page))
+}
+
+/// Returns once it has suspended this member. Only a leader sends requests.
+pub async fn watch(
+    client: &PageClient,
+    others: &[Other],
+    own: impl Fn() -> Option<Leader>,
+    suspension: &Suspension,
+) {
+    loop {
+        if let Some(before) = own() {
+            let asking = others.iter().map(|other| async move {
+                let cause = before.conflict(ask(client, other).await?)?;
+                Some(format!("{cause} {} leads another Raft group", other.name))
+            });
+            let found = join_all(asking).await.into_iter().flatten().next();
+            // The other may have joined this group meanwhile, and taken over.
+            if let Some(cause) = found.filter(|_| own() == Some(before)) {
+                return suspension.suspend_for_rival(&cause);
+            }
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn ask(client: &PageClient, other: &Other) -> Option<Leader> {
+    let response = client.get(&other.address, PATH, RESPONSE_BYTES_MAX);
+    serde_json::from_slice(&timeout(RESPONSE_TIMEOUT, response).await.ok()?.ok()?).ok()?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_two_groups_at_most_one_serves_and_a_failover_suspends_no_leader() {
+        for (situation, one, other, serve) in [
+            ("a failover", (7, 3), (8, 3), [true, true]),
+            ("rebuilt at the same time", (9_000, 1), (9_005, 1), [false, false]),
+            ("rebuilt hours apart", (9_000, 1), (20_000, 1), [false, false]),
+            ("one of two rebuilt ones has got its peers", (9_000, 2), (9_005, 1), [true, false]),
+            ("the former members return", (9_000, 1), (7, 3), [true, false]),
+            ("they return after a recovery", (1_005, 2), (20, 5), [true, false]),
+        ] {
+            let (one, other) = (Leader::from(one), Leader::from(other));
+            let conflicts = [one.conflict(other), other.conflict(one)];
+            assert_eq!(conflicts.map(|it| it.is_none()), serve, "{situation}");
+        }
+    }
+}
