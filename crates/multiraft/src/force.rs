@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use ratis_core::TermIndex;
-use ratis_log::{Disk, GroupLog, LogError, LogListener, LogSettings, Metadata, Recovered, Ticket};
+use ratis_log::{Disk, LogError, LogListener, LogSettings, Metadata, Ticket};
 use ratis_proto::common::{LogEntryProto, RaftPeerProto};
 
 use crate::error::RaftError;
@@ -43,55 +43,33 @@ pub fn force_sole_member(
     own: RaftPeerProto,
     applied: Option<TermIndex>,
 ) -> Result<Option<u64>, RaftError> {
-    change_log(directory, group, |log, found| {
-        let wanted = applied.map_or(0, |at| at.index + 1);
-        if wanted < found.first {
-            return Err(format!("the log starts at {}, the database needs {wanted}", found.first));
-        }
-        if wanted > found.next {
-            log.reset(wanted);
-        }
-        let term = found.metadata.term.max(applied.map_or(0, |at| at.term)) + TERMS_SKIPPED;
-        let entry = LogEntryProto { term, index: log.next(), ..first_configuration(&[own]) };
-        log.save_metadata(Metadata { term, ..Metadata::default() });
-        log.work();
-        let appended = log.append(std::slice::from_ref(&entry));
-        log.work();
-        log.save_configuration(&entry);
-        appended.map(|_| entry.index.checked_sub(1)).map_err(|error| error.to_string())
-    })
-}
-
-/// Raises the term of a stopped member to the one that [`force_sole_member`] gives after an entry of `term`.
-///
-/// # Errors
-/// The log is corrupt or in use, or the disk failed.
-pub fn raise_term(directory: &Path, group: GroupId, term: u64) -> Result<(), RaftError> {
-    change_log(directory, group, |log, found| {
-        let term = term + TERMS_SKIPPED;
-        if term > found.metadata.term {
-            log.save_metadata(Metadata { term, ..Metadata::default() });
-        }
-        Ok(())
-    })
-}
-
-/// Returns once the change is durable.
-fn change_log<T>(
-    directory: &Path,
-    group: GroupId,
-    change: impl FnOnce(&mut GroupLog, Recovered) -> Result<T, String>,
-) -> Result<T, RaftError> {
     let failed =
         |error: &dyn std::fmt::Display| RaftError::Log { group, message: error.to_string() };
     let disk = Disk::open_without_thread(directory).map_err(|error| failed(&error))?;
     let failure = Arc::new(Failure::default());
     let opened = disk.open_group(group, LogSettings::default(), failure.clone(), None);
     let (mut log, found) = opened.map_err(|error| failed(&error))?;
-    let changed = change(&mut log, found);
+    let wanted = applied.map_or(0, |at| at.index + 1);
+    if wanted < found.first {
+        log.close();
+        return Err(failed(&format!(
+            "the log starts at {}, the database needs {wanted}",
+            found.first
+        )));
+    }
+    if wanted > found.next {
+        log.reset(wanted);
+    }
+    let term = found.metadata.term.max(applied.map_or(0, |at| at.term)) + TERMS_SKIPPED;
+    let entry = LogEntryProto { term, index: log.next(), ..first_configuration(&[own]) };
+    log.save_metadata(Metadata { term, ..Metadata::default() });
+    log.work();
+    let appended = log.append(std::slice::from_ref(&entry));
+    log.work();
+    log.save_configuration(&entry);
     log.work();
     log.close();
-    let changed = changed.map_err(|error| failed(&error))?;
+    appended.map_err(|error| failed(&error))?;
     let failure = failure.0.lock().take();
-    failure.map_or(Ok(changed), |error| Err(failed(&error)))
+    failure.map_or(Ok(entry.index.checked_sub(1)), |error| Err(failed(&error)))
 }

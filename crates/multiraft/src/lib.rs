@@ -63,7 +63,7 @@ mod watches;
 pub use durability::Durability;
 pub use engine::MultiRaft;
 pub use error::{RaftError, StartError};
-pub use force::{force_sole_member, raise_term};
+pub use force::force_sole_member;
 pub use look::{has_log, look_behind};
 pub use open::{Stored, open_stored};
 pub use ratis_core::{PeerId, Role, TermIndex};

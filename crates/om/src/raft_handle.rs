@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use bytes::Bytes;
 use hadoop_rpc::server::RpcError;
+use hdds_proto::recovery::Cause;
 use multiraft::{ClientRequest, GroupId, Leadership, MultiRaft, PeerId, RaftError, Reply, Role};
 use om_core::epoch;
 use om_core::{OmError, command};
@@ -98,9 +99,11 @@ impl RaftHandle {
         other_members(&self.node, &self.configured, self.peer_ids(), &self.tables)
     }
 
-    /// What other members need to recognize a rival, if this OM leads.
+    /// What other members need to recognize a rival, if this OM leads and is not restored for inspection.
     pub fn as_leader(&self) -> Option<Leader> {
-        self.server.led_group(self.group).map(Leader::from)
+        let led = self.server.led_group(self.group)?;
+        let epoch = epoch::read(&**self.tables.get().store(), "").ok()?;
+        (epoch.cause() != Cause::Inspection).then(|| Leader::new(self.group, led))
     }
 
     /// Raft address of a peer, for "not the leader" messages.
@@ -317,7 +320,7 @@ fn other_members(
     let was_repaired = || epoch::read(&**tables.get().store(), "").is_ok_and(|it| it.number != 0);
     let mut members = BTreeSet::from_iter(peers);
     let is_complete = configured.iter().all(|node| members.contains(node));
-    if !is_complete && !(members.contains(own) && was_repaired()) {
+    if !(is_complete || members.contains(own) && was_repaired()) {
         members.extend(configured.iter().cloned());
     }
     members.remove(own);

@@ -23,27 +23,36 @@ const RESPONSE_BYTES_MAX: usize = 1_024;
 const TERMS_OF_REPAIR: u64 = 500;
 
 /// A member that leads its Raft group, also if it is suspended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Leader {
+    /// The id that the groups of one service have in common.
+    group: String,
     term: u64,
     /// The size of its group.
     members: usize,
 }
 
-impl From<(u64, usize)> for Leader {
-    fn from((term, members): (u64, usize)) -> Self {
-        Self { term, members }
-    }
-}
-
 impl Leader {
+    /// The leader of `members` in `term`.
+    pub fn new(group: impl ToString, (term, members): (u64, usize)) -> Self {
+        Self { group: group.to_string(), term, members }
+    }
+
+    /// Whether its group has no other member.
+    pub fn is_alone(&self) -> bool {
+        self.members == 1
+    }
+
     /// Why this leader must not serve beside `other`. Former members give way to a repaired one; of two repaired ones, the
     /// operator chooses.
-    fn conflict(self, other: Self) -> Option<&'static str> {
-        let follows =
-            |later: Self, earlier: Self| later.term.saturating_sub(earlier.term) >= TERMS_OF_REPAIR;
-        if self.members == 1 && (other.members == 1 || !follows(self, other)) {
+    fn conflict(&self, other: &Self) -> Option<&'static str> {
+        let follows = |later: &Self, earlier: &Self| {
+            later.term.saturating_sub(earlier.term) >= TERMS_OF_REPAIR
+        };
+        if self.group != other.group {
+            None
+        } else if self.is_alone() && (other.is_alone() || !follows(self, other)) {
             Some("it was restored or rebuilt, but")
         } else {
             follows(other, self).then_some("its state is from before a restore or rebuild, and")
@@ -68,14 +77,14 @@ pub async fn watch(
     suspension: &Suspension,
 ) {
     loop {
-        if let Some(before) = own() {
+        if let Some(before) = &own() {
             let asking = others.iter().map(|other| async move {
-                let cause = before.conflict(ask(client, other).await?)?;
+                let cause = before.conflict(&ask(client, other).await?)?;
                 Some(format!("{cause} {} leads another Raft group", other.name))
             });
             let found = join_all(asking).await.into_iter().flatten().next();
             // The other may have joined this group meanwhile, and taken over.
-            if let Some(cause) = found.filter(|_| own() == Some(before)) {
+            if let Some(cause) = found.filter(|_| own().as_ref() == Some(before)) {
                 return suspension.suspend_for_rival(&cause);
             }
         }
@@ -102,8 +111,9 @@ mod tests {
             ("the former members return", (9_000, 1), (7, 3), [true, false]),
             ("they return after a recovery", (1_005, 2), (20, 5), [true, false]),
         ] {
-            let (one, other) = (Leader::from(one), Leader::from(other));
-            let conflicts = [one.conflict(other), other.conflict(one)];
+            assert_eq!(Leader::new("om", one).conflict(&Leader::new("second", other)), None);
+            let (one, other) = (Leader::new("om", one), Leader::new("om", other));
+            let conflicts = [one.conflict(&other), other.conflict(&one)];
             assert_eq!(conflicts.map(|it| it.is_none()), serve, "{situation}");
         }
     }

@@ -266,7 +266,7 @@ async fn a_difference_suspends_only_if_the_third_member_is_known_to_differ_too()
 
 #[tokio::test]
 async fn a_rival_suspends_a_leader_until_it_is_restarted() {
-    let alone = || Some(rivals::Leader::from((5, 1)));
+    let alone = || Some(rivals::Leader::new("om", (5, 1)));
     for (own, other, page, is_suspended) in [
         (alone(), "leads", rivals::page(alone), true),
         (None, "leads", rivals::page(alone), false),
@@ -288,7 +288,7 @@ async fn a_rival_suspends_a_leader_until_it_is_restarted() {
             if asked.replace(asked.get() + 1) == 1 {
                 second_round.notify_one();
             }
-            own
+            own.clone()
         };
         tokio::select! {
             biased;

@@ -129,6 +129,9 @@ pub struct Rules {
     pub safe_mode_reported_pipelines: f64,
     /// Services wait this long after safe mode (`hdds.scm.wait.time.after.safemode.exit`).
     pub wait_after_safe_mode_ms: Millis,
+    /// This SCM runs only during a repair, whose result may never be used. Datanodes do not learn its term, which would fence an
+    /// SCM that was rebuilt before it.
+    pub is_provisional: bool,
     /// Blocks deleted per round, counted per replica (`hdds.scm.block.deletion.per-interval.max`).
     pub deletion_blocks_max: usize,
     /// deleteBlocks commands that a datanode may have waiting (`hdds.datanode.block.delete.queue.limit`).
@@ -195,6 +198,7 @@ impl Default for Rules {
             safe_mode_healthy_pipelines: 0.10,
             safe_mode_reported_pipelines: 0.90,
             wait_after_safe_mode_ms: 5 * MINUTE,
+            is_provisional: false,
             deletion_blocks_max: 500_000,
             deletion_queue_max: 5,
             deletion_spread: 8,

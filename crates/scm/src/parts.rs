@@ -23,6 +23,7 @@ use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::racks::ClientRacks;
 use ozone_daemon::{durable, permissions};
+use ozone_http::rivals::Leader;
 use ozone_http::{HttpServer, PageClient};
 use ozone_reconfig::Interval;
 use ozone_transport::{Credentials, Dialer, Peers};
@@ -246,9 +247,17 @@ impl<'a> Parts<'a> {
         let page_client = PageClient::read(conf, login)?.of_cluster(&identity.cluster_id);
         let (own, members) = (settings.own.clone(), settings.members.clone());
         let (raft, group) = (self.raft.clone(), self.state.group);
+        let has_followers = move || raft.info(group).is_some_and(|it| it.peers.len() > 1);
+        let leaving = agreement::leave_former_group(
+            machine.clone(),
+            has_followers,
+            settings.suspension.clone(),
+        );
+        tasks.spawn(stop.clone().run_until_cancelled_owned(leaving));
+        let raft = self.raft.clone();
         tasks.spawn(agreement::watch(
             machine.clone(),
-            move || raft.led_group(group).map(Into::into),
+            move || raft.led_group(group).map(|led| Leader::new(group, led)),
             page_client,
             own,
             members,

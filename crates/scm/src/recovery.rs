@@ -293,15 +293,6 @@ fn skip_lost_history(store: &dyn Store) -> anyhow::Result<TermIndex> {
     Ok(at)
 }
 
-/// Takes the term that a repair would take now. If another SCM was rebuilt after this one, datanodes have seen its term.
-pub(crate) fn outrank_earlier_repairs(
-    settings: &ScmSettings,
-    group: GroupId,
-) -> anyhow::Result<()> {
-    let term = lost_ids::skip(0, 0, TERMS_PER_SECOND_MAX, wall_now());
-    Ok(multiraft::raise_term(&settings.ratis_directory, group, term)?)
-}
-
 fn force_sole_member(
     settings: &ScmSettings,
     version: &Initialized,

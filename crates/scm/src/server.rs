@@ -50,11 +50,20 @@ impl Scm {
     /// Not initialized, a setting is malformed, the database or a port cannot be opened.
     pub fn start(conf: &Configuration) -> BoxFuture<'_, anyhow::Result<Self>> {
         // Boxed so that the future is compiled here once, not in every crate that awaits it.
-        Box::pin(Self::open(conf))
+        Box::pin(Self::open(conf, false))
     }
 
-    async fn open(conf: &Configuration) -> anyhow::Result<Self> {
-        let settings = ScmSettings::read(conf)?;
+    /// As [`Self::start`], for the duration of a repair: it fences no other SCM on the datanodes.
+    ///
+    /// # Errors
+    /// See [`Self::start`].
+    pub fn start_provisional(conf: &Configuration) -> BoxFuture<'_, anyhow::Result<Self>> {
+        Box::pin(Self::open(conf, true))
+    }
+
+    async fn open(conf: &Configuration, is_provisional: bool) -> anyhow::Result<Self> {
+        let mut settings = ScmSettings::read(conf)?;
+        settings.rules.is_provisional = is_provisional;
         let conf = &SecuritySettings::logged_in(conf, Daemon::Scm, &settings.host)?;
         let (state, origin, proposals) = State::load(conf, &settings).await?;
         let security =

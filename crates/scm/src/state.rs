@@ -67,10 +67,6 @@ impl State {
         let voters = restore::voters(&settings.ratis_directory, group);
         if ledger.has_lost_history() && voters == [identity.scm_id.clone()] {
             Box::pin(crate::prepare::reject_rival(conf)).await?;
-            // After the hold, a replaced SCM that returns must stay fenced by its term.
-            if settings.members.len() > 1 && !ledger.recovery(clock.now()).holds.is_empty() {
-                crate::recovery::outrank_earlier_repairs(settings, group)?;
-            }
         }
         let origin =
             RootOrigin::read(&*store, &ledger, &identity.scm_id, &version.first_scm, &voters)?;

@@ -8,6 +8,7 @@ use om_core::request_type::{self, Members};
 use om_proto::{OmRequest, Status};
 use ozone_daemon::diverged;
 use ozone_http::digests::{self, Comparison, Other};
+use ozone_http::rivals::Leader;
 use tokio_util::sync::CancellationToken;
 
 use super::change::Membership;
@@ -105,9 +106,11 @@ pub(crate) async fn watch(
         return;
     }
     let own = || tables.current.get().digests();
+    // A group is never suspended: Raft and SCM remove former members, and the other leader may be a trial restore.
+    let leader = || membership.raft.as_leader().filter(Leader::is_alone);
     let (pages, ours) = (membership.pages.clone(), membership.ours.clone());
     let compared = Comparison::new(pages, others, ours, membership.raft.suspension.clone())
-        .until_diverged(own, || membership.raft.as_leader());
+        .until_diverged(own, leader);
     let Some(reason) = stop.run_until_cancelled(compared).await else { return };
     let noted = diverged::note(&membership.settings.directory, "om", &reason);
     tracing::error!(

@@ -65,7 +65,7 @@ impl Core {
     /// Dequeues the commands for a datanode's heartbeat response. An unregistered datanode gets a
     /// reregister command.
     pub fn take_commands(&mut self, id: DatanodeId) -> HeartbeatAnswer {
-        let term = self.leader_term.map(u64::cast_signed);
+        let term = self.leader_term.filter(|_| !self.rules.is_provisional).map(u64::cast_signed);
         let limit = self.rules.commands_per_heartbeat_max;
         let Some(node) = self.nodes.get_mut(id) else {
             let mut queue = super::CommandQueue::default();

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use multiraft::StateMachine;
 use ozone_daemon::diverged;
 use ozone_http::PageClient;
 use ozone_http::digests::{Comparison, Other, OzonideMembers};
+use ozone_http::health::Condition;
 use ozone_http::rivals::Leader;
 use ozone_http::suspension::Suspension;
 use tokio_util::sync::CancellationToken;
@@ -41,4 +43,21 @@ pub async fn watch(
         tracing::error!(%error, "failed to record that scm.db has diverged; reset this SCM before restarting it");
     }
     machine.stop(format!("scm.db has diverged from the majority: {reason}"));
+}
+
+/// Removes this SCM from its service once it is suspended as the leader of former members. Their followers would keep sending
+/// clients to it, and Raft cannot tell them, because a rebuilt SCM has another id.
+pub async fn leave_former_group(
+    machine: Arc<Machine>,
+    has_followers: impl Fn() -> bool,
+    suspension: Suspension,
+) {
+    let mut is_suspended = false;
+    while suspension.condition() != Some(Condition::Rival) {
+        suspension.changed_from(is_suspended).await;
+        is_suspended = !is_suspended;
+    }
+    if has_followers() {
+        machine.left();
+    }
 }
