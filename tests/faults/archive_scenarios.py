@@ -27,6 +27,7 @@ BUSY = ARCHIVE | {key: value for key, value in SETTINGS.items() if "deleting" in
 WINDOW = {"ozonide.om.archive.window": "10m"}
 NBD_PROXY = {f"hadoop.proxyuser.{user}.{what}": "*" for user in ("nbd", "admin") for what in ("users", "hosts")}
 LOAD_SECONDS = 4
+SHORT_WINDOW_SECONDS = 20
 
 
 class Wide(Operated):
@@ -122,13 +123,6 @@ def rebuild_on_two_machines(it: Operated) -> None:
         it.on(f"om{number}", *it.as_scm(f"scm{number}"), "repair", "rebuild", "--clusterid", it.cluster_id())
 
 
-def serve_alone(it: Operated) -> None:
-    it.up("scm1", "om1")
-    it.await_ready("scm1", "om1")
-    it.objects.put([10_000])
-    it.admin.run("sh", "snapshot", "create", BUCKET, "alone")
-
-
 def replace_the_others(it: Operated) -> str:
     it.follow("Replace a member", "scm2", "om2")
     it.replace("scm2", "scm3", "om2", "om3")
@@ -136,15 +130,14 @@ def replace_the_others(it: Operated) -> str:
     return it.verify()
 
 
-def is_rival(it: Operated, name: str) -> bool:
-    return "RIVAL" in it.readiness(name).get("conditions", ())
-
-
 def rebuilt_twice(options: Options) -> str:
     """The command is run on two machines. The first serves all features alone; the second SCM and OM do not start beside it."""
     with Operated(options, ARCHIVE | new_key(options.root)).running() as it:
         rebuild_on_two_machines(it)
-        serve_alone(it)
+        it.up("scm1", "om1")
+        it.await_ready("scm1", "om1")
+        it.objects.put([10_000])
+        it.admin.run("sh", "snapshot", "create", BUCKET, "alone")
         for kind in ("scm", "om"):
             require("the only member of its service, but" in (error := it.on(f"{kind}2", kind, fails=True)), error)
         return replace_the_others(it)
@@ -163,15 +156,16 @@ def two_leaders(options: Options) -> str:
         for name in ("scm1", "om1"):
             it.processes[name].child.send_signal(signal.SIGCONT)
         rivals = ("scm1", "scm2", "om1", "om2")
-        it.until("all are suspended", lambda: all(is_rival(it, name) for name in rivals))
+        it.until("all are suspended", lambda: all("RIVAL" in it.readiness(name).get("conditions", ()) for name in rivals))
         it.await_problem("Ozone Manager", "Two leaders")
         it.down(*rivals)
-        serve_alone(it)
+        it.up("scm1", "om1")
+        it.leader("scms")
         return replace_the_others(it)
 
 
 def former_leaders(options: Options) -> str:
-    """Two machines return with their disks after a rebuild on the third. Their leaders give way, and clients are served."""
+    """Two machines return with their disks after a rebuild on the third. Their daemons give way, and clients are served."""
     with Operated(options, ARCHIVE).running(secure=False) as it:
         it.on("om3", "admin", "archive", "test")
         former = ("scm1", "scm2", "om1", "om2")
@@ -181,13 +175,20 @@ def former_leaders(options: Options) -> str:
         it.up("scm3", "om3")
         it.await_ready("scm3", "om3")
         it.objects.put([10_000])
-        it.up(*former)
-        for service in (former[:2], former[2:]):
-            it.until(f"one of {service} is suspended", lambda service=service: any(is_rival(it, name) for name in service))
+        it.up("scm1", "scm2")
+        # One of them is expected to end.
+        returned = {name: it.processes.pop(name) for name in ("scm1", "scm2")}
+        try:
+            (leader,) = it.until("their leader stops", lambda: [name for name, process in returned.items() if not process.alive()])
+        finally:
+            it.processes |= {name: process for name, process in returned.items() if process.alive()}
+        require("no longer part of its service" in it.on(leader, "scm", fails=True), f"{leader} did not explain why it stays down")
+        for name in ("om1", "om2"):
+            require("removed from its Raft group" in it.on(name, "om"), f"{name} did not explain why it stopped")
         it.restart("om3")
         it.objects.put([10_000])
         it.objects.verify()
-        it.down(*former)
+        it.down(*returned.keys() - {leader})
         it.follow("Replace a member", *former)
         it.replace(*former)
         it.release()
@@ -247,6 +248,31 @@ def mass_deletion(options: Options) -> str:
         it.verify(keys)
         require("has freed the blocks" in (error := failure_of(it, "om2", *inspect)), f"after a rebuild, {error}")
         return f"{len(keys)} keys came back"
+
+
+def late_start(options: Options) -> str:
+    """The window ends between a restore and the start of its OM. Later the archive is disabled, and a restore says so."""
+    with restorable(options, settings=ARCHIVE | {"ozonide.om.archive.window": f"{SHORT_WINDOW_SECONDS}s"}) as it:
+        await_complete(it)
+        keys = {"key": it.put("key", 300_000)}
+        it.close_containers()
+        before = moment()
+        it.delete(*keys)
+        it.until("SCM has queued the block", lambda: "sent the blocks of deleted keys" in (it.root / "om1.log").read_text())
+        it.down("om1")
+        restore = ("repair", "restore", "--from-datanodes", "--om")
+        it.offline("om1", *restore, "--at", before)
+        time.sleep(SHORT_WINDOW_SECONDS)
+        it.let_deletions_run()
+        it.up("om1")
+        it.verify(keys)
+        it.release()
+        await_complete(it)
+        it.configure("om1", {"ozonide.om.archive.enabled": "false"})
+        it.down("om1")
+        it.up("om1")
+        it.until("a restore is rejected", lambda: "was disabled" in failure_of(it, "om1", *restore, "--dry-run"))
+        return "the key came back"
 
 
 def rejections(options: Options) -> str:
@@ -353,4 +379,16 @@ def outage(options: Options) -> str:
         return "the archive caught up"
 
 
-ALL = (total_loss, rebuilt_twice, two_leaders, former_leaders, mass_deletion, rejections, restarts, churn, outage, total_loss_with_kerberos)
+ALL = (
+    total_loss,
+    rebuilt_twice,
+    two_leaders,
+    former_leaders,
+    mass_deletion,
+    late_start,
+    rejections,
+    restarts,
+    churn,
+    outage,
+    total_loss_with_kerberos,
+)

@@ -112,6 +112,12 @@ impl Catalog {
         Ok(Chain { links, gap })
     }
 
+    /// When the member of a stream noted that it archives no more.
+    pub fn disabled_ms(&self, stream: u64) -> Option<u64> {
+        let mark = self.links().find(|it| it.log.is_disabled && it.log.stream == stream)?;
+        Some(mark.label.time_ms)
+    }
+
     pub fn has_diverged(&self, stream: u64) -> bool {
         self.links().any(|it| it.log.is_diverged && it.log.stream == stream)
     }

@@ -117,6 +117,9 @@ pub struct LogLabel {
     pub is_diverged: bool,
     #[prost(message, required, tag = "8")]
     pub notes: Notes,
+    /// The writer has gone on without the archive. Its stream would look like that of an idle member.
+    #[prost(bool, tag = "9")]
+    pub is_disabled: bool,
 }
 
 /// What a restore must know, but is not in the database.

@@ -170,7 +170,8 @@ fn install(
     })?;
     if inspection {
         repair.note(&format!(
-            "Start the Ozone Manager. It serves the {name} read-only, and changes nothing in SCM."
+            "Start the Ozone Manager. It serves the {name} read-only, and changes nothing in SCM: deleted keys stay readable only \
+             while a window or protection keeps their blocks."
         ));
         return Ok(());
     }

@@ -1,6 +1,4 @@
-//! Chooses the state to restore, and finds the reasons why it may not be the right one.
-//!
-//! An old end of the log looks complete. So whatever suggests a later one is a *doubt*, which only the operator may overrule.
+//! Chooses the state to restore.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +10,7 @@ use crate::format::{Base, Identity, Manifest, Notes, Point};
 use crate::utc;
 
 /// The most datanodes or blocks that a message names.
-const NAMED_MAX: usize = 5;
+pub(super) const NAMED_MAX: usize = 5;
 
 /// Which state to restore.
 #[derive(Clone, Debug, Default)]
@@ -32,7 +30,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    fn until_ms(&self) -> u64 {
+    pub(super) fn until_ms(&self) -> u64 {
         self.at_ms.unwrap_or(u64::MAX)
     }
 }
@@ -59,24 +57,28 @@ pub struct StreamSummary {
 }
 
 /// The last wanted state of a chain.
-struct Candidate<'a> {
+pub(super) struct Candidate<'a> {
     chain: Chain<'a>,
     /// The block in which it is reached.
-    last: Link<'a>,
-    end: Point,
-    /// Whether the chain goes on.
-    is_cut: bool,
-    datanodes: Vec<String>,
+    pub last: Link<'a>,
+    pub end: Point,
+    /// The time of the next frame, if the chain goes on.
+    pub next_ms: Option<u64>,
+    pub datanodes: Vec<String>,
     /// Why `last` was not read; the chain may then reach further than `end`.
     unread: Option<anyhow::Error>,
 }
 
 impl Candidate<'_> {
-    fn writer(&self) -> &Identity {
+    pub(super) fn writer(&self) -> &Identity {
         &self.last.label.writer
     }
 
-    fn name(&self) -> String {
+    pub(super) fn is_cut(&self) -> bool {
+        self.next_ms.is_some()
+    }
+
+    pub(super) fn name(&self) -> String {
         let Identity { node, epoch, .. } = self.writer();
         format!("stream {:016x} of {node} in epoch {epoch}", self.last.log.stream)
     }
@@ -161,17 +163,20 @@ impl Reader {
             };
             let reached = log.frames.partition_point(|it| it.end.time_ms <= wanted.until_ms());
             let end = log.frames[..reached].last().map_or(last.log.start, |frame| frame.end);
-            let is_cut = reached < log.frames.len();
+            let next_ms = log.frames.get(reached).map(|frame| frame.end.time_ms);
             candidates.push(Candidate {
                 chain,
                 last,
                 end,
-                is_cut,
+                next_ms,
                 datanodes: log.datanodes,
                 unread,
             });
         }
-        candidates.sort_by_key(|it| std::cmp::Reverse((it.writer().epoch, it.end.index)));
+        candidates.sort_by_cached_key(|it| {
+            let is_enabled = catalog.disabled_ms(it.last.log.stream).is_none();
+            std::cmp::Reverse((it.writer().epoch, it.end.index, is_enabled))
+        });
         candidates
     }
 
@@ -237,13 +242,7 @@ impl Reader {
         for chosen in &candidates {
             match self.complete(catalog, chosen, wanted.until_ms()).await {
                 Ok(mut plan) => {
-                    plan.weigh(catalog, passed);
-                    plan.weigh_rejected(catalog, chosen, wanted);
-                    plan.awaited.extend(catalog.listing.unlisted.iter().take(NAMED_MAX).cloned());
-                    plan.awaited.extend(absent_datanodes(catalog, chosen, wanted));
-                    plan.doubts.extend(outside_window(catalog, chosen, wanted));
-                    plan.doubts.extend(within_gap(catalog, &candidates, chosen, wanted));
-                    plan.doubts.extend(begun_anew(&candidates, chosen));
+                    plan.weigh(catalog, &candidates, (chosen, passed), wanted);
                     return Ok(plan);
                 }
                 Err(error) => passed.push((chosen, error)),
@@ -281,41 +280,6 @@ impl Reader {
                 catalog.listing.datanodes.len()
             ),
         }
-    }
-}
-
-impl Plan<'_> {
-    /// Notes the chains that were passed over.
-    fn weigh(&mut self, catalog: &Catalog, passed: Vec<(&Candidate<'_>, anyhow::Error)>) {
-        for (it, error) in passed {
-            let text = format!("{} reaches {}, but {error:#}", it.name(), utc(it.end.time_ms));
-            if (it.writer().epoch, it.end.index) > (self.writer.epoch, self.end.index) {
-                self.doubts.push(text);
-            } else if catalog.has_diverged(it.last.log.stream) || it.last.log.base.is_some() {
-                self.warnings.push(text);
-            }
-        }
-    }
-
-    /// Notes the blocks that cannot be used. One that claims to continue the chosen state may have later changes.
-    fn weigh_rejected(&mut self, catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) {
-        let (mut doubts, mut warnings) = (Vec::new(), Vec::new());
-        for block in catalog.blocks.values() {
-            let (Err(error), label) = (catalog.find(block.extent()), &block.label) else {
-                continue;
-            };
-            let is_later = label.log.as_ref().is_some_and(|log| {
-                (label.writer.epoch, log.start.index) >= (self.writer.epoch, self.end.index)
-                    && label.time_ms >= chosen.last.label.time_ms
-                    && log.start.time_ms <= wanted.until_ms()
-            });
-            if is_later { doubts.push(error.to_string()) } else { warnings.push(error.to_string()) }
-        }
-        doubts.extend(
-            catalog.unknown.iter().map(|block| format!("{block} is forged or of a newer release")),
-        );
-        self.doubts.extend(doubts.into_iter().take(NAMED_MAX));
-        self.warnings.extend(warnings.into_iter().take(NAMED_MAX));
     }
 }
 
@@ -357,81 +321,4 @@ fn choose_epoch(candidates: &[Candidate<'_>], until_ms: u64) -> anyhow::Result<O
         epochs.iter().map(line).collect::<Vec<_>>().join("; ")
     );
     Ok(last)
-}
-
-fn absent_datanodes(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
-    let listing = &catalog.listing;
-    let is_absent =
-        |id: &&String| !listing.datanodes.contains(*id) && !listing.decommissioned.contains(*id);
-    let absent: Vec<_> = chosen.datanodes.iter().filter(is_absent).map(String::as_str).collect();
-    (absent.len() > wanted.absent_max && !chosen.is_cut).then(|| {
-        let (count, all, named) =
-            (absent.len(), chosen.datanodes.len(), &absent[..absent.len().min(NAMED_MAX)]);
-        format!(
-            "{count} of {all} datanodes are absent, and may have later changes: {}",
-            named.join(", ")
-        )
-    })
-}
-
-/// The window that counts is the shortest since the wanted time, not the one that is set now.
-fn outside_window(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
-    let at_ms = wanted.at_ms?;
-    let later: Vec<_> =
-        catalog.links().filter(|it| it.log.start.index > chosen.end.index).collect();
-    let windows =
-        later.iter().chain(chosen.is_cut.then_some(&chosen.last)).map(|it| it.log.window_ms);
-    let noted = catalog.links().map(|it| it.log.notes.window_dropped_ms);
-    let (window_ms, dropped_ms) =
-        (windows.min()?, noted.fold(catalog.listing.window_dropped_ms, u64::max));
-    if at_ms < dropped_ms {
-        return Some(format!(
-            "`ozone admin recovery unprotect` has freed the blocks of keys that were deleted before {}",
-            utc(dropped_ms)
-        ));
-    }
-    (at_ms.saturating_add(window_ms) < wanted.now_ms).then(|| {
-        format!(
-            "{} is outside ozonide.om.archive.window, which was {} s, so keys that were deleted since may have lost their blocks",
-            utc(at_ms),
-            window_ms / 1_000
-        )
-    })
-}
-
-/// The changes between two streams have no time. They may be from before the wanted one.
-fn within_gap(
-    catalog: &Catalog,
-    candidates: &[Candidate<'_>],
-    chosen: &Candidate<'_>,
-    wanted: &Wanted,
-) -> Option<String> {
-    let at_ms = wanted.at_ms?;
-    let is_later = |it: &Link<'_>| {
-        it.label.writer.epoch == chosen.writer().epoch && it.log.start.time_ms > at_ms
-    };
-    let next = catalog.links().filter(is_later).map(|it| it.log.start).min_by_key(|it| it.index)?;
-    let is_continued = candidates.iter().any(|it| it.is_cut && it.end.index == chosen.end.index);
-    (next.index > chosen.end.index && !is_continued).then(|| {
-        format!(
-            "it lacks changes between {} and {}, when it was disabled or interrupted",
-            utc(chosen.end.time_ms),
-            utc(next.time_ms)
-        )
-    })
-}
-
-/// After `ozone om --empty`, the log index says nothing about which stream is the later one.
-fn begun_anew(candidates: &[Candidate<'_>], chosen: &Candidate<'_>) -> Option<String> {
-    let is_later = |it: &&Candidate<'_>| {
-        it.writer() == chosen.writer()
-            && it.end.index < chosen.end.index
-            && it.end.time_ms > chosen.end.time_ms
-    };
-    let later = candidates.iter().find(is_later)?;
-    Some(format!(
-        "{} is newer than {}, but at a lower log index; choose one with --stream",
-        later.name(),
-        chosen.name()
-    ))
 }

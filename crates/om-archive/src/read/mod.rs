@@ -1,6 +1,7 @@
-//! Reads an archive: `choice.rs` decides what to restore, and `fetch.rs` builds a database of it.
+//! Reads an archive: `choice.rs` decides what to restore, `doubts.rs` questions that, and `fetch.rs` builds a database of it.
 
 mod choice;
+mod doubts;
 mod fetch;
 
 use std::sync::Arc;

@@ -348,3 +348,35 @@ async fn removed_files_cost_one_checkpoint() {
     sleep(SETTLED).await;
     assert_eq!(om.archiver.status().checkpoints, before + 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_disabled_archive_is_in_doubt_until_it_is_enabled_again() {
+    let (service, mut om) = archived(Duration::ZERO).await;
+    om.kill().await;
+    let (reader, database) =
+        (service.reader(service.cluster.clone()), om.disk.lock().directory.path().to_owned());
+    reader.mark_disabled(&database, service.now_ms()).await.unwrap();
+    assert!(rejection(&service, Wanted::default()).await.contains("was disabled"));
+    assert_eq!(service.rebuild(forced()).await.unwrap().end.index, 480);
+    service.restart(&mut om, |_| ()).await;
+    sleep(SETTLED).await;
+    assert_eq!(reached(&service).await, 480);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_whose_clock_is_slow_does_not_silently_move_a_point_in_time() {
+    let (service, leader) = archived(Duration::from_secs(3_600)).await;
+    leader.disk.lock().role.is_current_leader = true;
+    let follower = service.start("om2", 0, 480);
+    sleep(SETTLED).await;
+    follower.apply(490);
+    let at = Wanted { at_ms: Some(service.now_ms()), ..Wanted::default() };
+    sleep(SETTLED).await;
+    leader.apply(490);
+    sleep(SETTLED).await;
+    let error = rejection(&service, at.clone()).await;
+    let stream = error
+        .split_once("--stream ")
+        .map(|(_, rest)| u64::from_str_radix(&rest[..16], 16).unwrap());
+    assert_eq!(service.rebuild(Wanted { stream, ..at }).await.unwrap().end.index, 480, "{error}");
+}

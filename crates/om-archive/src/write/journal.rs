@@ -71,6 +71,10 @@ impl Journal {
         (Self { path, file: None, bytes: 0 }, records)
     }
 
+    pub fn remove(self) -> io::Result<()> {
+        fs::remove_file(self.path)
+    }
+
     pub fn is_open(&self) -> bool {
         self.file.is_some()
     }

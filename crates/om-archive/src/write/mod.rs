@@ -7,8 +7,10 @@
 //! | `upkeep` | checks the chain, and decides when to take a checkpoint and to free blocks |
 //! | `checkpoint` | uploads one |
 //! | `garbage` | which blocks are no longer needed |
+//! | `disabled` | marks the end of a stream |
 
 mod checkpoint;
+mod disabled;
 mod garbage;
 mod journal;
 mod log;

@@ -94,6 +94,9 @@ impl Archive {
             !self.member.history.is_on_hold(),
             "deletions are on hold until `ozone admin recovery release`"
         );
+        if self.archiver.is_none() {
+            self.mark_disabled().await?;
+        }
         let archive = self.blocks.of_service(service);
         let blocks = archive.list().await?.blocks.into_iter();
         let blocks: Vec<_> =

@@ -11,6 +11,7 @@ use futures_util::future::LocalBoxFuture;
 use hdds_client::scm::{ScmBlockClient, ScmClient};
 use hdds_client::security::{ScmSecurityClient, SecretKeySource, SecuritySettings, Service};
 use hdds_client::{BlockSettings, Datanodes};
+use hdds_proto::recovery::{Command, METHOD, Request, Response, Retain};
 use om_archive::{Fetched, Hdds, HddsSettings, Progress, Target, Wanted};
 use om_core::{Agreed, tables};
 use om_proto::fsck::Referrer;
@@ -31,6 +32,8 @@ use crate::{database, users};
 const FOLDER: &str = "om.db.from-archive";
 /// A new SCM has no secret key before it leads.
 const SECRET_KEY_WAIT: Duration = Duration::from_secs(30);
+/// The time for a download, and for the operator to start the restored OM.
+const WINDOW_EXTENSION_MS: u64 = 7 * 86_400_000;
 
 /// What to fetch from the archive.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +59,8 @@ pub struct ArchiveQuery {
     pub directory: Option<PathBuf>,
     /// Tells a rebuilt SCM which containers the archive has, so that the members which join next write one too.
     pub describes_containers: bool,
+    /// The state will replace that of the stopped service, so SCM must keep its blocks until then.
+    pub extends_window: bool,
     /// Only chooses the state.
     pub is_dry_run: bool,
 }
@@ -142,7 +147,7 @@ async fn fetch(
         "the running SCM belongs to another cluster, {cluster_id}. If it was initialized by mistake, stop it and repeat this command"
     );
     let mut service = query.service.clone().unwrap_or_else(|| settings.service.clone());
-    let mut own = Hdds::new(access);
+    let (scm, mut own) = (access.scm.clone(), Hdds::new(access));
     if query.service.is_none() && query.accepts_any_service {
         let mut listing = om_archive::Blocks::list(&own).await?;
         if listing.blocks.is_empty() && listing.other_services.len() == 1 {
@@ -150,6 +155,9 @@ async fn fetch(
         }
     }
     own = own.of_service(&service);
+    if query.extends_window && query.at_ms.is_some() && !query.is_dry_run {
+        extend_window(&scm, &service).await.context("failed to extend the archive's window")?;
+    }
     let ArchiveQuery { at_ms, epoch, stream, force, patience, .. } = *query;
     let absent_max = settings.archive.replication.required_nodes() / 2;
     let target = Target {
@@ -175,6 +183,18 @@ async fn fetch(
         own.describe_containers().await?;
     }
     Ok(Archived { fetched, folder: lock.map(|lock| (folder, lock)) })
+}
+
+/// Keeps what the window has now until the restored OM's hold does. An OM that is not on hold sets its own window again.
+async fn extend_window(scm: &ScmClient, service: &str) -> anyhow::Result<()> {
+    let send = async |command| scm.call_extension::<Response>(METHOD, &Request { command }).await;
+    let state = send(None).await?.unwrap_or_default().state;
+    if let Some(known) = state.service(service).filter(|it| it.window_ms > 0) {
+        let (service, window_ms) =
+            (Some(service.to_owned()), known.window_ms.saturating_add(WINDOW_EXTENSION_MS));
+        send(Some(Command::Retain(Retain { service, window_ms }))).await?;
+    }
+    Ok(())
 }
 
 fn lock(folder: &Path) -> anyhow::Result<File> {

@@ -28,6 +28,8 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use member::Recording;
 pub(crate) use settings::{ArchiveSettings, DEFAULT_MARK, archives_by_default};
 
+use crate::database;
+use crate::ids::now_ms;
 use crate::parts::Opened;
 use crate::service::Stopped;
 use crate::tables::Tables;
@@ -38,6 +40,8 @@ use tokens::ArchiveTokens;
 const DELETION_WAIT: Duration = Duration::from_secs(10);
 /// How long the end of the process does.
 const EXIT_WAIT: Duration = Duration::from_secs(2);
+/// The pause before a disabled archive is marked again after a failure.
+const MARK_PAUSE: Duration = Duration::from_secs(2);
 
 /// The archive of this OM's service. It can be examined even if this OM does not write to it.
 pub(crate) struct Archive {
@@ -45,6 +49,8 @@ pub(crate) struct Archive {
     reader: Reader,
     member: Arc<OwnMember>,
     archiver: Option<Archiver>,
+    /// Keeps the mark of a disabled archive from being written after the archive was deleted.
+    marking: tokio::sync::Mutex<()>,
 }
 
 impl Archive {
@@ -91,12 +97,23 @@ impl Archive {
                 settings.archive.policy,
             )
         });
-        Ok(Self { blocks, reader, member, archiver })
+        Ok(Self { blocks, reader, member, archiver, marking: Default::default() })
     }
 
     /// Archives until `stop` is cancelled, and briefly afterwards for the last changes.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let Some(archiver) = &self.archiver else { return };
+        let Some(archiver) = &self.archiver else {
+            let marking = async {
+                while let Err(error) = self.mark_disabled().await {
+                    tracing::debug!(
+                        "failed to mark the archive as disabled; will retry: {error:#}"
+                    );
+                    tokio::time::sleep(MARK_PAUSE).await;
+                }
+            };
+            stop.run_until_cancelled(marking).await;
+            return;
+        };
         let stopping = async {
             stop.cancelled().await;
             // What is left stays in the journal.
@@ -142,6 +159,13 @@ impl Archive {
     /// Whether a restore would take the state of an earlier epoch or stream, whose keys may refer to other blocks.
     pub fn lacks_checkpoint(&self) -> bool {
         self.status().is_some_and(|it| !it.is_restorable && !it.is_suspended)
+    }
+
+    /// If this OM has archived before, records that it no longer does.
+    async fn mark_disabled(&self) -> anyhow::Result<()> {
+        let _marking = self.marking.lock().await;
+        let database = database::path(&self.member.settings.directory);
+        self.reader.mark_disabled(&database, now_ms()).await
     }
 
     /// Keeps this member's stream from being restored.

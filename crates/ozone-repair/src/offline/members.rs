@@ -72,7 +72,7 @@ pub(crate) fn run(session: &Session, command: &MemberCommand) -> Result<(), Fail
         match command {
             Restore { directory: None, inspect, selection, .. } => {
                 let mut query = selection.query(target.dry_run);
-                query.accepts_any_service = *inspect;
+                (query.accepts_any_service, query.extends_window) = (*inspect, !*inspect);
                 session.block_on_transfer(async {
                     let archived = archive::fetch(session, &query, repair).await?;
                     Ok(om::recovery::restore_archived(conf, archived, *inspect, None, repair)?)

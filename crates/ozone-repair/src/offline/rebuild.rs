@@ -91,13 +91,13 @@ async fn rebuild(
     };
     if needs_om {
         let scm = if of_scm {
-            Some(Scm::start(conf).await.context("failed to start SCM")?)
+            Some(Scm::start_provisional(conf).await.context("failed to start SCM")?)
         } else {
             None
         };
         let mut query = args.selection.query(false);
         (query.patience, query.cluster_id) = (args.wait, args.cluster_id.clone());
-        query.describes_containers = true;
+        (query.describes_containers, query.extends_window) = (true, true);
         let archived = archive::fetch(session, &query, repair).await;
         if let Some(scm) = scm {
             scm.shutdown().await.context("failed to stop SCM")?;

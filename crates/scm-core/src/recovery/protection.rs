@@ -16,6 +16,15 @@ use crate::{Core, Millis, ScmError};
 const PROTECTIONS_PER_WINDOW: u64 = 24;
 const WINDOW_STEP_MIN_MS: u64 = 2_000;
 
+fn longest_window(state: &State) -> u64 {
+    state.services.iter().map(|service| service.window_ms).max().unwrap_or(0)
+}
+
+/// For how long one protection of a window lasts.
+fn protection_ms(window_ms: u64) -> u64 {
+    window_ms.saturating_add((window_ms / PROTECTIONS_PER_WINDOW).max(WINDOW_STEP_MIN_MS))
+}
+
 pub(super) fn unprotect(state: &mut State, id: Option<u64>) -> Result<(), ScmError> {
     let Some(id) = id else {
         state.protections.clear();
@@ -53,7 +62,7 @@ impl Core {
     }
 
     fn uncovered_window(&self, state: &State, now: Millis) -> Option<u64> {
-        let window_ms = state.services.iter().map(|service| service.window_ms).max()?;
+        let window_ms = longest_window(state);
         let needed_until = self.ledger.wall(now).saturating_add(window_ms);
         let is_covered =
             state.protections.iter().any(|it| it.is_window && it.until_ms >= needed_until);
@@ -67,11 +76,17 @@ impl Core {
         now: Millis,
     ) -> Result<(), ScmError> {
         if let Some(service) = &retain.service {
+            let before = longest_window(state);
             service_mut(state, service)?.window_ms = retain.window_ms;
+            let after = longest_window(state);
+            // A longer window also applies to what is still kept. A shorter one begins now, and none lets the old one run out.
+            let latest = self.ledger.wall(now).saturating_add(protection_ms(after));
+            for it in state.protections.iter_mut().filter(|it| it.is_window && after > 0) {
+                it.until_ms = it.until_ms.saturating_add(after.saturating_sub(before)).min(latest);
+            }
         }
         if let Some(window_ms) = self.uncovered_window(state, now) {
-            let step_ms = (window_ms / PROTECTIONS_PER_WINDOW).max(WINDOW_STEP_MIN_MS);
-            let protection = self.new_protection(state, window_ms.saturating_add(step_ms), now);
+            let protection = self.new_protection(state, protection_ms(window_ms), now);
             state.protections.push(Protection { is_window: true, ..protection });
         }
         Ok(())

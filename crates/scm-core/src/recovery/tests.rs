@@ -451,6 +451,17 @@ fn a_window_keeps_each_deleted_block_for_its_length_and_little_longer() {
 }
 
 #[test]
+fn a_longer_window_extends_what_is_kept_and_a_shorter_one_begins_at_once() {
+    let mut world = World::ready(3);
+    let mut days_kept = |days: u64| {
+        let retain = Retain { service: Some("om".to_owned()), window_ms: days * DAY_MS };
+        let first = world.command(Command::Retain(retain)).state.protections.remove(0);
+        (first.id, (first.until_ms - world.now) / DAY_MS)
+    };
+    assert_eq!([1, 8, 2, 0].map(&mut days_kept), [(1, 1), (1, 8), (1, 2), (1, 2)]);
+}
+
+#[test]
 fn the_release_leaves_an_archive_its_containers_and_still_adopts_the_others() {
     let ((mut world, id), other) = (restored(3), ContainerId(501));
     for container in [id, other] {

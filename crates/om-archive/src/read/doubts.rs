@@ -1,0 +1,168 @@
+//! Finds the reasons why the chosen state may not be the right one.
+//!
+//! An old end of the log looks complete. So whatever suggests a later one is a *doubt*, which only the operator may overrule.
+
+use super::choice::{Candidate, NAMED_MAX, Plan, Wanted};
+use crate::catalog::{Catalog, Link};
+use crate::utc;
+
+/// Members write the same change to their databases within this time.
+const FLUSH_DELAY_MS: u64 = 1_000;
+
+impl Plan<'_> {
+    /// Adds all doubts and warnings. `passed` are the candidates that reach further than the chosen one, but are incomplete.
+    pub(super) fn weigh(
+        &mut self,
+        catalog: &Catalog,
+        candidates: &[Candidate<'_>],
+        (chosen, passed): (&Candidate<'_>, Vec<(&Candidate<'_>, anyhow::Error)>),
+        wanted: &Wanted,
+    ) {
+        self.weigh_passed(catalog, passed);
+        self.weigh_rejected(catalog, chosen, wanted);
+        self.awaited.extend(catalog.listing.unlisted.iter().take(NAMED_MAX).cloned());
+        self.awaited.extend(absent_datanodes(catalog, chosen, wanted));
+        self.doubts.extend(outside_window(catalog, chosen, wanted));
+        self.doubts.extend(within_gap(catalog, candidates, chosen, wanted));
+        self.doubts.extend(disabled(catalog, chosen));
+        self.doubts.extend(ahead_of_leader(candidates, chosen, wanted));
+        self.doubts.extend(begun_anew(candidates, chosen));
+    }
+
+    /// Notes the chains that were passed over.
+    fn weigh_passed(&mut self, catalog: &Catalog, passed: Vec<(&Candidate<'_>, anyhow::Error)>) {
+        for (it, error) in passed {
+            let text = format!("{} reaches {}, but {error:#}", it.name(), utc(it.end.time_ms));
+            if (it.writer().epoch, it.end.index) > (self.writer.epoch, self.end.index) {
+                self.doubts.push(text);
+            } else if catalog.has_diverged(it.last.log.stream) || it.last.log.base.is_some() {
+                self.warnings.push(text);
+            }
+        }
+    }
+
+    /// Notes the blocks that cannot be used. One that claims to continue the chosen state may have later changes.
+    fn weigh_rejected(&mut self, catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) {
+        let (mut doubts, mut warnings) = (Vec::new(), Vec::new());
+        for block in catalog.blocks.values() {
+            let (Err(error), label) = (catalog.find(block.extent()), &block.label) else {
+                continue;
+            };
+            let is_later = label.log.as_ref().is_some_and(|log| {
+                (label.writer.epoch, log.start.index) >= (self.writer.epoch, self.end.index)
+                    && label.time_ms >= chosen.last.label.time_ms
+                    && log.start.time_ms <= wanted.until_ms()
+            });
+            if is_later { doubts.push(error.to_string()) } else { warnings.push(error.to_string()) }
+        }
+        doubts.extend(
+            catalog.unknown.iter().map(|block| format!("{block} is forged or of a newer release")),
+        );
+        self.doubts.extend(doubts.into_iter().take(NAMED_MAX));
+        self.warnings.extend(warnings.into_iter().take(NAMED_MAX));
+    }
+}
+
+fn absent_datanodes(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
+    let listing = &catalog.listing;
+    let is_absent =
+        |id: &&String| !listing.datanodes.contains(*id) && !listing.decommissioned.contains(*id);
+    let absent: Vec<_> = chosen.datanodes.iter().filter(is_absent).map(String::as_str).collect();
+    (absent.len() > wanted.absent_max && !chosen.is_cut()).then(|| {
+        let (count, all, named) =
+            (absent.len(), chosen.datanodes.len(), &absent[..absent.len().min(NAMED_MAX)]);
+        format!(
+            "{count} of {all} datanodes are absent, and may have later changes: {}",
+            named.join(", ")
+        )
+    })
+}
+
+/// The window that counts is the shortest since the wanted time, not the one that is set now.
+fn outside_window(catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) -> Option<String> {
+    let at_ms = wanted.at_ms?;
+    let later: Vec<_> =
+        catalog.links().filter(|it| it.log.start.index > chosen.end.index).collect();
+    let windows =
+        later.iter().chain(chosen.is_cut().then_some(&chosen.last)).map(|it| it.log.window_ms);
+    let noted = catalog.links().map(|it| it.log.notes.window_dropped_ms);
+    let (window_ms, dropped_ms) =
+        (windows.min()?, noted.fold(catalog.listing.window_dropped_ms, u64::max));
+    if at_ms < dropped_ms {
+        return Some(format!(
+            "`ozone admin recovery unprotect` has freed the blocks of keys that were deleted before {}",
+            utc(dropped_ms)
+        ));
+    }
+    (at_ms.saturating_add(window_ms) < wanted.now_ms).then(|| {
+        format!(
+            "{} is outside ozonide.om.archive.window, which was {} s, so keys that were deleted since may have lost their blocks",
+            utc(at_ms),
+            window_ms / 1_000
+        )
+    })
+}
+
+fn disabled(catalog: &Catalog, chosen: &Candidate<'_>) -> Option<String> {
+    let since = utc(catalog.disabled_ms(chosen.last.log.stream)?);
+    Some(format!("it was disabled at {since}; it lacks later changes, which may have freed blocks"))
+}
+
+/// The changes between two streams have no time. They may be from before the wanted one.
+fn within_gap(
+    catalog: &Catalog,
+    candidates: &[Candidate<'_>],
+    chosen: &Candidate<'_>,
+    wanted: &Wanted,
+) -> Option<String> {
+    let at_ms = wanted.at_ms?;
+    let is_later = |it: &Link<'_>| {
+        it.label.writer.epoch == chosen.writer().epoch && it.log.start.time_ms > at_ms
+    };
+    let next = catalog.links().filter(is_later).map(|it| it.log.start).min_by_key(|it| it.index)?;
+    let is_continued = candidates.iter().any(|it| it.is_cut() && it.end.index == chosen.end.index);
+    (next.index > chosen.end.index && !is_continued).then(|| {
+        format!(
+            "it lacks changes between {} and {}, when it was disabled or interrupted",
+            utc(chosen.end.time_ms),
+            utc(next.time_ms)
+        )
+    })
+}
+
+/// Each member stamps its frames itself, but the operator has the time from the leader.
+fn ahead_of_leader(
+    candidates: &[Candidate<'_>],
+    chosen: &Candidate<'_>,
+    wanted: &Wanted,
+) -> Option<String> {
+    let latest_ms = wanted.at_ms?.saturating_add(FLUSH_DELAY_MS);
+    let is_behind = |it: &&Candidate<'_>| {
+        it.last.log.is_current
+            && it.writer().epoch == chosen.writer().epoch
+            && it.end.index < chosen.end.index
+            && it.next_ms > Some(latest_ms)
+    };
+    let leader = candidates.iter().find(is_behind).filter(|_| !chosen.last.log.is_current)?;
+    Some(format!(
+        "the clock of {} may have been slow: {} has changes that the leader made later. Choose the leader's with --stream {:016x}",
+        chosen.writer().node,
+        chosen.name(),
+        leader.last.log.stream
+    ))
+}
+
+/// After `ozone om --empty`, the log index says nothing about which stream is the later one.
+fn begun_anew(candidates: &[Candidate<'_>], chosen: &Candidate<'_>) -> Option<String> {
+    let is_later = |it: &&Candidate<'_>| {
+        it.writer() == chosen.writer()
+            && it.end.index < chosen.end.index
+            && it.end.time_ms > chosen.end.time_ms
+    };
+    let later = candidates.iter().find(is_later)?;
+    Some(format!(
+        "{} is newer than {}, but at a lower log index; choose one with --stream",
+        later.name(),
+        chosen.name()
+    ))
+}
