@@ -1,6 +1,6 @@
 //! The blocks that HDFS clients see. For readers they are equal ranges of a key, and the block token says which.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,6 +18,7 @@ use crate::proto::{
     Advertisement, Block, BlockGrant, BlockHeader, Datanode, LocatedBlock, LocatedBlocks, Token,
     datanode,
 };
+use crate::routes::Routes;
 use crate::settings::Hdfs;
 use crate::tokens::{BLOCK_TOKEN_LIFETIME, Purpose};
 use crate::users::Users;
@@ -34,6 +35,7 @@ pub struct Blocks {
     pub peers: Peers,
     data_address: SocketAddr,
     advertised_host: Option<String>,
+    routes: Routes,
     is_colocated: bool,
     uses_hostnames: bool,
     /// By user and content id.
@@ -99,6 +101,7 @@ impl Blocks {
             users,
             data_address,
             advertised_host: settings.advertised_host.clone(),
+            routes: Routes::default(),
             is_colocated: settings.is_colocated,
             uses_hostnames: settings.uses_hostnames,
             opened,
@@ -121,16 +124,7 @@ impl Blocks {
     pub fn own_datanode(&self, client: SocketAddr) -> Datanode {
         let mut ip = self.data_address.ip();
         if ip.is_unspecified() && self.advertised_host.is_none() {
-            // Connecting a UDP socket sends nothing and chooses the route.
-            let client = SocketAddr::new(client.ip().to_canonical(), client.port());
-            let any: IpAddr = if client.is_ipv4() {
-                Ipv4Addr::UNSPECIFIED.into()
-            } else {
-                Ipv6Addr::UNSPECIFIED.into()
-            };
-            let routed = UdpSocket::bind((any, 0))
-                .and_then(|socket| socket.connect(client).and_then(|()| socket.local_addr()));
-            ip = routed.map_or(ip, |address| address.ip());
+            ip = self.routes.source_for(client.ip()).unwrap_or(ip);
         }
         let host = self.advertised_host.clone().unwrap_or_else(|| ip.to_string());
         self.datanode(&host, &host)

@@ -25,6 +25,7 @@ mod open_file;
 mod pages;
 mod peers;
 mod pipeline;
+mod routes;
 mod security;
 mod settings;
 mod tokens;
