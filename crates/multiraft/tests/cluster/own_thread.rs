@@ -42,6 +42,7 @@ async fn writes_that_gather_are_all_answered_and_survive_a_restart() {
         write_together(&node, round * 16..round * 16 + 16).await;
     }
     node.restart().await;
+    assert_eq!(node.raft.info(GROUP).unwrap().peers.len(), 1, "the members are known at once");
     node.lead(GROUP).await;
     write_together(&node, 1000..1016).await;
     let applied = node.applied(GROUP);
