@@ -19,7 +19,7 @@ use ozone_http::{PageClient, digests};
 use prost::Message;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 
-use super::{Member, members};
+use super::{Member, feature_level, members};
 use crate::admin::{ADMIN, INTER_SERVICE};
 use crate::raft_handle::RaftHandle;
 use crate::settings::Settings;
@@ -83,7 +83,7 @@ impl Membership {
         listeners.retain(|peer| peer.id != new.id);
         if request.is_listener() { &mut listeners } else { &mut voters }.push(new);
         tracing::info!(node = request.node_id, ?role, "adding an Ozone Manager to the Raft group");
-        let joining = self.raft.levels.joining(&request.node_id);
+        let joining = feature_level::joining(self, &request.node_id).await;
         let done = self.raft.server.set_configuration(self.raft.group, voters, listeners).await;
         drop(joining);
         Ok(match done {

@@ -183,16 +183,6 @@ impl FeatureLevels {
         self.stamped.load().1.clone()
     }
 
-    /// Forgets what an earlier node of this id reported: the new one may run any release.
-    pub fn joining(&self, node: &str) -> Joining<'_> {
-        self.update(|members| {
-            members.reports.remove(node);
-            members.older.remove(node);
-            members.joining.push(node.to_owned());
-        });
-        Joining(self, node.to_owned())
-    }
-
     fn update(&self, change: impl FnOnce(&mut Members)) {
         let mut members = self.members.lock();
         change(&mut members);
@@ -272,10 +262,40 @@ pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) 
     }
 }
 
+/// Counts a node with what it reports now, so that the level does not drop while it joins. An earlier node of this id may have
+/// run any release.
+pub(crate) async fn joining<'a>(membership: &'a Membership, node: &str) -> Joining<'a> {
+    let (levels, reports) =
+        (&*membership.raft.levels, ask_all(membership, [node.to_owned()].into()).await);
+    levels.update(|members| {
+        members.reports.remove(node);
+        members.older.remove(node);
+        members.joining.push(node.to_owned());
+        for (node, (report, is_older)) in reports {
+            members.record(node, report, is_older);
+        }
+    });
+    Joining(levels, node.to_owned())
+}
+
 async fn poll(membership: &Membership) {
+    let mut nodes = membership.raft.other_members();
+    nodes.extend(membership.raft.levels.members.lock().joining.clone());
+    let reports = ask_all(membership, nodes).await;
+    membership.raft.levels.update(|members| {
+        members.others = membership.raft.other_members();
+        for (node, (report, is_older)) in reports {
+            members.record(node, report, is_older);
+        }
+    });
+}
+
+/// The results of [`ask`] for the nodes that respond.
+async fn ask_all(
+    membership: &Membership,
+    nodes: BTreeSet<String>,
+) -> Vec<(String, (Report, bool))> {
     let settings = &*membership.settings;
-    let current = || membership.raft.other_members();
-    let nodes = current();
     let mut known = settings.members.clone();
     if nodes.iter().any(|node| known.iter().all(|member| member.node != *node)) {
         // A member that joined after the start has its address in the site file only.
@@ -291,12 +311,7 @@ async fn poll(membership: &Membership) {
         Some((member.node.clone(), report.ok()??))
     }))
     .await;
-    membership.raft.levels.update(|members| {
-        members.others = current();
-        for (node, (report, is_older)) in reports.into_iter().flatten() {
-            members.record(node, report, is_older);
-        }
-    });
+    reports.into_iter().flatten().collect()
 }
 
 /// The member's report, and whether it runs an older release; `None` if it does not respond.
