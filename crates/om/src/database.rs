@@ -45,6 +45,14 @@ pub(crate) fn open(directory: &Path, recording: Option<&Recording>) -> Result<Ta
 
 /// Opens `om.db` for reading and writing, and changes no row.
 pub(crate) fn open_store(directory: &Path) -> Result<RocksStore, DbError> {
+    open_store_with(directory, RocksSettings::default())
+}
+
+/// As [`open_store`], with the memory limits of `limits`.
+pub(crate) fn open_store_with(
+    directory: &Path,
+    limits: RocksSettings,
+) -> Result<RocksStore, DbError> {
     let settings = RocksSettings {
         progress: Some((tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY)),
         often_absent: const {
@@ -56,7 +64,7 @@ pub(crate) fn open_store(directory: &Path) -> Result<RocksStore, DbError> {
                 tables::SNAPSHOT_BLOCK.def.name,
             ]
         },
-        ..RocksSettings::default()
+        ..limits
     };
     let names = [&tables::ALL[..], &usage::TABLES].concat();
     RocksStore::open(&path(directory), &names, &settings)

@@ -17,6 +17,7 @@ use om_core::{Agreed, tables};
 use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
 use ozone_daemon::recovery::lock_private_directory;
+use ozone_db_rocks::{RocksSettings, RocksStore};
 use ozone_transport::{Credentials, Dialer, Peers};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -32,6 +33,8 @@ use crate::{database, users};
 const FOLDER: &str = "om.db.from-archive";
 /// A new SCM has no secret key before it leads.
 const SECRET_KEY_WAIT: Duration = Duration::from_secs(30);
+/// RocksDB's cache and each write buffer. A replay reads no row, and its memory must not follow the size of the namespace.
+const BUFFER_BYTES: usize = 8 << 20;
 /// The time for a download, and for the operator to start the restored OM.
 const WINDOW_EXTENSION_MS: u64 = 7 * 86_400_000;
 
@@ -160,9 +163,14 @@ async fn fetch(
     }
     let ArchiveQuery { at_ms, epoch, stream, force, patience, .. } = *query;
     let absent_max = settings.archive.replication.required_nodes() / 2;
+    let limits = RocksSettings {
+        block_cache_bytes: BUFFER_BYTES,
+        write_buffer_bytes: BUFFER_BYTES,
+        ..RocksSettings::default()
+    };
     let target = Target {
         directory: lock.as_ref().map(|_| &*folder),
-        open: &|directory| Ok(Arc::new(database::open_store(directory)?)),
+        open: &|directory| Ok(Arc::new(database::open_store_with(directory, limits.clone())?)),
         tables: &tables::ALL,
         patience,
         report,
@@ -175,7 +183,7 @@ async fn fetch(
         fetched.cluster_id
     );
     if lock.is_some() {
-        database::look(&database::path(&fetched.directory))?
+        RocksStore::open_read_only(&database::path(&fetched.directory), &tables::ALL, &limits)?
             .verify()
             .context("the archived om.db is corrupt")?;
     }
