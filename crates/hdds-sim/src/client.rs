@@ -153,11 +153,13 @@ impl World {
 
     /// A new block, if SCM has one now.
     pub fn allocate(&mut self, replication: ReplicationConfig) -> Option<AllocatedBlock> {
+        // An archive has containers of its own, also on full datanodes.
+        let is_archive = replication == ReplicationConfig::DEFAULT && self.random.percent(10);
         let request = BlockRequest {
             size: BLOCK_BYTES_MAX,
             count: 1,
             replication,
-            owner: "om".to_owned(),
+            owner: if is_archive { hdds_types::archive::owner("om") } else { "om".to_owned() },
             excluded_nodes: Vec::new(),
             excluded_containers: Vec::new(),
             excluded_pipelines: Vec::new(),

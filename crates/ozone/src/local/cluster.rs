@@ -198,6 +198,13 @@ impl LocalCluster {
         &self.client
     }
 
+    /// The settings of the SCM or Ozone Manager with this name.
+    pub fn conf_of(&self, name: &str) -> Option<&Configuration> {
+        let scms = self.scms.iter().map(|it| (&it.name, &it.conf));
+        let mut members = scms.chain(self.oms.iter().map(|it| (&it.name, &it.conf)));
+        members.find(|(own, _)| *own == name).map(|(_, conf)| conf)
+    }
+
     /// Name, address and HTTP port of each Ozone Manager.
     pub fn oms(&self) -> impl Iterator<Item = (&str, SocketAddr, Option<SocketAddr>)> {
         self.oms.iter().map(|om| (om.name.as_str(), om.addresses.0, om.addresses.1))

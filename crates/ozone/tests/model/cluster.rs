@@ -58,6 +58,8 @@ impl Cluster {
             trial: false,
         };
         let settings = [
+            ("ozonide.om.archive.enabled", "true"),
+            ("ozonide.om.archive.keys.file", master_keys.to_str().unwrap()),
             ("hdds.scm.safemode.min.datanode", "5"),
             ("ozone.scm.block.size", "16MB"),
             ("ozone.scm.container.size", "256MB"),
@@ -80,11 +82,14 @@ impl Cluster {
 
     /// What `ozone admin fsck` counts.
     pub async fn fsck_summary(&self) -> anyhow::Result<serde_json::Value> {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ozone"));
-        command.env("OZONE_CONF_DIR", self.local.directory().join("conf"));
-        command.args(["admin", "fsck", "--json"]);
-        let output = tokio::task::spawn_blocking(move || command.output()).await??;
+        let output = self.run_as_admin(&["admin", "fsck", "--json"]).await?;
         Ok(serde_json::from_slice::<serde_json::Value>(&output.stdout)?["summary"].take())
+    }
+
+    pub async fn run_as_admin(&self, words: &[&str]) -> anyhow::Result<std::process::Output> {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ozone"));
+        command.env("OZONE_CONF_DIR", self.local.directory().join("conf")).args(words);
+        Ok(tokio::task::spawn_blocking(move || command.output()).await??)
     }
 
     async fn add_user(&self, name: String) -> anyhow::Result<Account> {

@@ -23,6 +23,7 @@ mod regressions;
 mod s3;
 mod snapshots;
 mod step;
+mod total_loss;
 mod usage;
 
 use std::time::{Duration, Instant};
@@ -170,6 +171,36 @@ async fn every_api_agrees_with_the_model_while_the_datanodes_stop_in_turn() {
             });
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_api_agrees_with_the_model_across_the_loss_of_the_om_and_scm() {
+    let (cluster, first) = (Cluster::start().await.unwrap(), setting("MODEL_SEED").unwrap_or(0));
+    let mut runs = Vec::new();
+    for seed in first..first + setting("MODEL_RUNS").unwrap_or(CONCURRENT_RUNS as u64) {
+        let run = generate::run(seed);
+        runs.push((seed, Session::open(&cluster, &run).await.unwrap(), Model::new(&run), run));
+    }
+    for (steps, is_lost_before) in [(0..25, false), (25..usize::MAX, true)] {
+        if is_lost_before {
+            Box::pin(total_loss::lose_and_rebuild(&cluster)).await.unwrap();
+        }
+        let continuing = runs.iter_mut().map(async |(seed, session, model, run)| {
+            let compared = Box::pin(session.compare(&Model::new(run), model, 0)).await;
+            compared
+                .unwrap_or_else(|error| panic!("MODEL_SEED={seed}: before {steps:?}: {error:#}"));
+            for (index, step) in run.steps.iter().enumerate().filter(|(at, _)| steps.contains(at)) {
+                let taken = Box::pin(take_step(session, model, step)).await;
+                taken.unwrap_or_else(|error| {
+                    panic!("MODEL_SEED={seed}: step {index}, {step:?}: {error:#}")
+                });
+            }
+            session.compare_usage().await.unwrap();
+        });
+        futures_util::future::join_all(continuing).await;
+    }
+    let summary = cluster.fsck_summary().await.unwrap();
+    assert_eq!(summary["missingKeys"], 0, "{summary}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
