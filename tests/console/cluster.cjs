@@ -27,6 +27,17 @@ describe("the console", () => {
   });
   after(() => browser.close());
 
+  test("the overview shows the archive's lag, size and window", async (t) => {
+    const local = await cluster("archived", ["ozonide.om.archive.enabled=true", "ozonide.om.archive.window=2h"], []);
+    t.after(() => local.stop());
+    const page = await open(t, browser, local.url);
+    const tile = page.locator(".tile", { hasText: "Archive" });
+    await tile.getByText("Up to date").waitFor();
+    await tile.getByText(/^[1-9].*B of the namespace on the datanodes$/).waitFor();
+    await tile.getByText(/^Restores up to 2 h/).waitFor();
+    await inspect(page, "overview-archive");
+  });
+
   describe("of an open cluster", () => {
     let local;
     const api = async (call) => (await fetch(`${local.url}api/v1/${call}`)).json();
