@@ -14,7 +14,7 @@ VOLUME, BUCKET = "/hdfs", "/hdfs/prod"
 class Ozonide(cluster.Separate):
     """`address` and `web` are where `gateways`, of `hdfs` and `httpfs`, listen."""
 
-    def __init__(self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, object], gateways: list[str]) -> None:
+    def __init__(self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, object], gateways: list[str], oms: int = 1) -> None:
         port = cluster.free_ports(3)
         self.gateways, self.address, self.web = gateways, f"{cluster.HOST}:{port}", f"{cluster.HOST}:{port + 1}"
         own = {
@@ -26,7 +26,7 @@ class Ozonide(cluster.Separate):
             "ozonide.hdfs.http.enabled": "false",
             "ozonide.httpfs.http-address": self.web,
         }
-        super().__init__(binary, root, own | settings)
+        super().__init__(binary, root, own | settings, oms=oms)
 
     def ozone(self, *words: str) -> str:
         command = [self.binary, *self.config("client"), *words]
