@@ -113,51 +113,63 @@ impl Om {
         history.check_at_start().await?;
         let raft = storage.start_raft(&settings, cluster_id, address, tls.clone(), start);
         let raft = Arc::new(raft.await?);
-        rival::reject(&settings, &raft, &history, &pages).await?;
-
-        let scm_blocks = ScmBlockClient::from_conf(conf, &users::process_user())?;
-        scm_blocks.expect_cluster(cluster_id);
-        let datanodes = datanode_client(conf, tls.as_ref())?;
-        let service = Arc::new(Service::new(
-            conf,
-            &Opened {
-                settings,
-                cluster_id,
-                storage: &storage,
-                raft,
-                security,
-                scm_blocks: scm_blocks.clone(),
-                history,
-                datanodes: datanodes.clone(),
-                http_ports: &http_ports,
-            },
-        )?);
-
         let stop = CancellationToken::new();
-        let rpc = serve_rpc(conf, &service, address).await?;
-        let grpc = serve_grpc(&service, rpc.address(), tls.as_ref(), &stop).await?;
-        let http = http::serve(http_ports, &service, &rpc, conf);
-        let pool = service.blocks.pool.clone();
-        let locations = service.locations.clone().watch(datanodes.clone(), pool, stop.clone());
-        let mut background = spawn_leader_services(&service, scm_blocks, datanodes, &stop);
-        background.push(tokio::spawn(locations));
-        background.extend(spawn_member_services(&service, &stop));
-        match start {
-            Start::Member => {}
-            Start::Bootstrap { .. } => {
-                Bootstrapper::of(conf, &service.settings)?.join(&pages).await?
+        let serving = async {
+            rival::reject(&settings, &raft, &history, &pages).await?;
+
+            let scm_blocks = ScmBlockClient::from_conf(conf, &users::process_user())?;
+            scm_blocks.expect_cluster(cluster_id);
+            let datanodes = datanode_client(conf, tls.as_ref())?;
+            let service = Arc::new(Service::new(
+                conf,
+                &Opened {
+                    settings,
+                    cluster_id,
+                    storage: &storage,
+                    raft: raft.clone(),
+                    security,
+                    scm_blocks: scm_blocks.clone(),
+                    history,
+                    datanodes: datanodes.clone(),
+                    http_ports: &http_ports,
+                },
+            )?);
+
+            let rpc = serve_rpc(conf, &service, address).await?;
+            let grpc = serve_grpc(&service, rpc.address(), tls.as_ref(), &stop).await?;
+            let http = http::serve(http_ports, &service, &rpc, conf);
+            let pool = service.blocks.pool.clone();
+            let locations = service.locations.clone().watch(datanodes.clone(), pool, stop.clone());
+            let mut background = spawn_leader_services(&service, scm_blocks, datanodes, &stop);
+            background.push(tokio::spawn(locations));
+            background.extend(spawn_member_services(&service, &stop));
+            match start {
+                Start::Member => {}
+                Start::Bootstrap { .. } => {
+                    Bootstrapper::of(conf, &service.settings)?.join(&pages).await?
+                }
+                Start::Replacement => {
+                    background.push(tokio::spawn(empty::rejoin(
+                        service.membership.clone(),
+                        stop.clone(),
+                    )));
+                }
             }
-            Start::Replacement => {
-                background
-                    .push(tokio::spawn(empty::rejoin(service.membership.clone(), stop.clone())));
-            }
+            let stop_archive = CancellationToken::new();
+            let archiving = (
+                stop_archive.clone().drop_guard(),
+                tokio::spawn(service.archive.clone().run(stop_archive)),
+            );
+            let (machine, stop) = (storage.machine.clone(), stop.clone());
+            Ok(Self { service, machine, rpc, grpc, http, stop, background, archiving })
+        };
+        let started = serving.await;
+        if started.is_err() {
+            // Otherwise the Raft group would keep writing to a directory that its caller considers closed.
+            stop.cancel();
+            raft.server.shutdown().await;
         }
-        let stop_archive = CancellationToken::new();
-        let archiving = (
-            stop_archive.clone().drop_guard(),
-            tokio::spawn(service.archive.clone().run(stop_archive)),
-        );
-        Ok(Self { service, machine: storage.machine, rpc, grpc, http, stop, background, archiving })
+        started
     }
 
     /// Ends when this Ozone Manager was removed from its service, or its epoch was superseded: shut it down then.
