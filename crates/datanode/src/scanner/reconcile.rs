@@ -16,7 +16,7 @@ use hdds_client::{Datanodes, Node as PeerAddress};
 use hdds_proto::datanode::read_chunk_response_proto::ResponseData;
 use hdds_proto::datanode::{
     ChunkInfo, ContainerChecksumInfo, ContainerCommandRequestProto as Request,
-    ContainerCommandResponseProto as Response, ContainerMerkleTree,
+    ContainerCommandResponseProto as Response, ContainerMerkleTree, DatanodeBlockId,
     GetContainerChecksumInfoRequestProto, Result as Code, Type,
 };
 use hdds_proto::hdds::ReconcileContainerCommandProto;
@@ -152,7 +152,32 @@ impl Repair<'_> {
             let (container, peer) = (self.container.id(), self.peer.name());
             tracing::info!(%container, peer, chunks, "repaired chunks from a peer");
         }
-        Ok(if BlockDiff::is_unrepairable(&own, &theirs) { 0 } else { bcsid })
+        if bcsid == 0 || BlockDiff::is_unrepairable(&own, &theirs) {
+            return Ok(0);
+        }
+        let live = theirs.block_merkle_tree.iter().filter(|block| !block.deleted());
+        for block in live {
+            self.adopt_block_bcsid(block.block_id())?;
+        }
+        Ok(bcsid)
+    }
+
+    /// Raises a block's BCSID to the peer's. A repeated `PutBlock` changes the BCSID and no
+    /// checksum, so the trees do not show that this replica missed it.
+    fn adopt_block_bcsid(&self, local_id: i64) -> anyhow::Result<()> {
+        let container_id = self.container.id().0.cast_signed();
+        let id = DatanodeBlockId { container_id, local_id, ..DatanodeBlockId::default() };
+        let own = match self.store.get_block(self.container, &id) {
+            Err(error) if error.code == Code::NoSuchBlock => return Ok(()),
+            own => own?.block_id.block_commit_sequence_id(),
+        };
+        let response = self.peer.exchange(self.commands(local_id, own + 1).get_block())?;
+        if matches!(response.result(), Code::BcsidMismatch | Code::UnknownBcsid | Code::NoSuchBlock)
+        {
+            return Ok(());
+        }
+        let block = successful(response)?.get_block.context("the response has no block")?;
+        Ok(self.store.repair_block(self.container, &block.block_data, &[])?)
     }
 
     fn commands(&self, local_id: i64, bcsid: u64) -> BlockCommands {
