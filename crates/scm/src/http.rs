@@ -8,7 +8,6 @@ use hdds_types::ContainerState;
 use multiraft::{GroupId, MultiRaft};
 use ozone_config::Configuration;
 use ozone_http::health::{self, Condition, Probe, Readiness};
-use ozone_http::rivals::Leader;
 use ozone_http::suspension::Suspension;
 use ozone_http::{Bean, Daemon, HttpServer, checkpoint, digests, rivals};
 use ozone_metrics::Records;
@@ -136,7 +135,7 @@ pub async fn start(
     };
     *pages.lock() = Some(daemon.clone());
     let routes = digests::page(move || machine.digests())
-        .merge(rivals::page(move || raft.led_group(group).map(|led| Leader::new(group, led))))
+        .merge(rivals::page(move || crate::ha::agreement::as_leader(&raft, group)))
         .merge(checkpoint::routes(checkpoints));
     let routes = ozone_http::cluster::only_for(&cluster_id, routes.merge(diagnosis));
     HttpServer::start(&settings.http, daemon, routes).await

@@ -23,7 +23,6 @@ use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::racks::ClientRacks;
 use ozone_daemon::{durable, permissions};
-use ozone_http::rivals::Leader;
 use ozone_http::{HttpServer, PageClient};
 use ozone_reconfig::Interval;
 use ozone_transport::{Credentials, Dialer, Peers};
@@ -257,7 +256,7 @@ impl<'a> Parts<'a> {
         let raft = self.raft.clone();
         tasks.spawn(agreement::watch(
             machine.clone(),
-            move || raft.led_group(group).map(|led| Leader::new(group, led)),
+            move || agreement::as_leader(&raft, group),
             page_client,
             own,
             members,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use multiraft::StateMachine;
+use multiraft::{GroupId, MultiRaft, StateMachine};
 use ozone_daemon::diverged;
 use ozone_http::PageClient;
 use ozone_http::digests::{Comparison, Other, OzonideMembers};
@@ -13,6 +13,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::Member;
 use crate::machine::Machine;
+
+/// What other members need to recognize a rival, if this SCM leads.
+pub fn as_leader(raft: &MultiRaft, group: GroupId) -> Option<Leader> {
+    raft.led_group(group).map(|led| Leader::new(group, led))
+}
 
 /// Keeps comparing database digests with the other SCMs, and stops this SCM if it diverges from the
 /// majority. Also looks out for a rival.
@@ -46,7 +51,7 @@ pub async fn watch(
 }
 
 /// Removes this SCM from its service once it is suspended as the leader of former members. Their followers would keep sending
-/// clients to it, and Raft cannot tell them, because a rebuilt SCM has another id.
+/// clients to it, and Raft cannot remove them, because a rebuilt SCM has another id.
 pub async fn leave_former_group(
     machine: Arc<Machine>,
     has_followers: impl Fn() -> bool,
