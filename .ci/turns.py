@@ -32,7 +32,13 @@ TURNS = [
     *scenarios("recovery", 240, "one-om-lost all-oms-lost former-members corrupt-om", "one-scm-lost two-scms-lost scm-without-backup corrupt-scm"),
     *scenarios("recovery", 240, "torn-log full-disk lost-disk datanode-lost", "becomes-secure key-rotation stops-without-leader"),
     *scenarios(
-        "archive", 420, "total-loss", "total-loss-with-kerberos", "churn outage late-start", "rebuilt-twice two-leaders former-leaders", "archived-sequence"
+        "archive",
+        420,
+        "total-loss",
+        "total-loss-with-kerberos",
+        "churn outage late-start",
+        "rebuilt-twice two-leaders former-leaders",
+        "archived-sequence",
     ),
     *scenarios("space", 120, "archived"),
     *scenarios("service", 300, "slow-s3-clients slow-webhdfs-clients webhooks", "datanodes-down datanodes-dead gateways-down"),
