@@ -11,6 +11,7 @@ import subprocess
 import time
 from collections.abc import Callable
 
+import cluster
 import manual
 from archive_load import Features, Writer
 from deployed import GATEWAY
@@ -379,11 +380,39 @@ def outage(options: Options) -> str:
         return "the archive caught up"
 
 
+def second_service(options: Options) -> str:
+    """Another OM service has no archive, and is down while SCM is rebuilt, released and reclaimed. It loses nothing."""
+    with restorable(options, settings=ARCHIVE | {"ozone.om.open.key.expire.threshold": "3s"}) as it:
+        second, site = it.spare_om(), cluster.read_site(it.root / "conf/om2")
+        own = {f"ozone.om.{key}.second.om2": site[f"ozone.om.{key}"] for key in ("address", "http-address", "grpc.port", "ratis.port")}
+        own |= {"ozone.om.service.ids": "second", "ozone.om.nodes.second": "om2", "ozone.om.node.id": "om2"}
+        it.configure("om2", {**own, "ozonide.om.archive.enabled": "false"})
+        it.format_now("om2", "om")
+        it.up("om2")
+        it.admin.run("sh", "volume", "create", f"o3://{second}/{BUCKET.split('/')[1]}")
+        it.admin.run("sh", "bucket", "create", f"o3://{second}{BUCKET}")
+        data = it.put("key", 300_000)
+        it.admin.run("sh", "key", "put", f"o3://{second}{BUCKET}/key", it.root / "source")
+        it.close_containers()
+        it.down("om2")
+        it.lose_everything()
+        it.release()
+        it.close_containers()
+        time.sleep(4)
+        reclaimed = it.fsck("--reclaim")["summary"]
+        require(not reclaimed["reclaimedBlocks"] and reclaimed["foreignContainers"], f"the first service took the containers: {reclaimed}")
+        it.let_deletions_run()
+        it.up("om2")
+        it.verify({"key": data}, second)
+        return "its key is intact"
+
+
 ALL = (
     total_loss,
     rebuilt_twice,
     two_leaders,
     former_leaders,
+    second_service,
     mass_deletion,
     late_start,
     rejections,

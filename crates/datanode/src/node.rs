@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::disk_balancer::DiskBalancer;
-use crate::heartbeat::{Commands, Leadership, Outbox};
+use crate::heartbeat::{Commands, Leadership, OmServices, Outbox};
 use crate::identity::Identity;
 use crate::metrics::HeartbeatMetrics;
 use crate::replication::ReplicationSupervisor;
@@ -74,6 +74,7 @@ pub struct Node {
     pub(crate) reconfig: OnceLock<Arc<dyn Protocol>>,
     /// The highest known SCM term, used to drop commands of a previous leader.
     pub leadership: Leadership,
+    pub(crate) om_services: OmServices,
     /// Start of the process, in milliseconds since 1970.
     pub started_ms: i64,
     /// The audit log, if it is enabled.
@@ -115,6 +116,7 @@ impl Node {
             block_deleting_interval: Interval::new(settings.block_deleting_interval),
             reconfig: OnceLock::new(),
             peers: OnceLock::new(),
+            om_services: OmServices::new(&settings.metadata),
             settings: Arc::new(settings),
             identity: Mutex::new(identity),
             network: Mutex::default(),

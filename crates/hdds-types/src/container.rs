@@ -6,6 +6,8 @@ use thiserror::Error;
 
 /// The owner of a container that SCM has adopted without knowing which service wrote it.
 pub const UNKNOWN_OWNER: &str = "unknown";
+/// How many OM services SCM names to a datanode, and the datanode remembers. Two show that SCM is shared.
+pub const OM_SERVICES_REMEMBERED_MAX: usize = 8;
 
 /// States of a container in SCM (`HddsProtos.LifeCycleState`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

@@ -1,5 +1,8 @@
 //! Where a sequence of ids continues after a restore or recovery, when the ids that the lost history used are unknown.
 
+/// An upper bound on the rate of the OM's log entries. Object ids, update ids, upload ids and the numbers of epochs derive from
+/// the log index.
+pub const OM_ENTRIES_PER_SECOND_MAX: u64 = 1_000_000;
 /// The time from which skipped ids are computed: 2026-01-01, in milliseconds since 1970.
 const ORIGIN_MS: u64 = 1_767_225_600_000;
 /// The seconds' worth of ids to skip when the clock does not yield an id above the last known one.

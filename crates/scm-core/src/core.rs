@@ -1,7 +1,7 @@
 //! [`Core`], the whole in-memory state of one SCM, and the changes that it has proposed to the Raft
 //! log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hdds_proto::hdds;
 use hdds_types::{
@@ -83,6 +83,8 @@ pub struct Core {
     pub(crate) leads_since: Millis,
     pub(crate) adoption: Adoption,
     pub(crate) announcements: Announcements,
+    /// The OM services that datanodes have named.
+    pub(crate) remembered_services: BTreeSet<String>,
     /// The datanodes that reported containers before this SCM had them in its tables. They must
     /// register again.
     pub(crate) early: FxHashSet<DatanodeId>,
@@ -168,6 +170,7 @@ impl Core {
             leads_since: now,
             adoption: Adoption::default(),
             announcements: Announcements::default(),
+            remembered_services: BTreeSet::new(),
             early: FxHashSet::default(),
             notes: Vec::new(),
             errors: Vec::new(),

@@ -13,6 +13,7 @@ use hdds_proto::hdds::{
 };
 use hdds_types::node::{CLUSTER_LAYOUT, PACKS_SMALL_BLOCKS};
 use rand::Rng;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -51,6 +52,7 @@ pub struct Endpoint {
     failures: u32,
     /// The id of the SCM that last responded at this address.
     scm_id: Option<String>,
+    remembering: Option<JoinHandle<()>>,
 }
 
 impl Endpoint {
@@ -64,7 +66,17 @@ impl Endpoint {
     ) -> Self {
         let now = Instant::now();
         let schedule = Schedule { node: now, containers: now, pipelines: now };
-        Self { node, client, mailbox, interval, passive, schedule, failures: 0, scm_id: None }
+        Self {
+            node,
+            client,
+            mailbox,
+            interval,
+            passive,
+            schedule,
+            failures: 0,
+            scm_id: None,
+            remembering: None,
+        }
     }
 
     /// Registers and sends heartbeats until `stop`.
@@ -175,6 +187,11 @@ impl Endpoint {
     }
 
     async fn register(&mut self, services: &Services) -> anyhow::Result<()> {
+        let om_services =
+            self.node.om_services.remember(Vec::new()).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "failed to read the list of OM services");
+                Vec::new()
+            });
         // The full reports below supersede the queued changes.
         self.mailbox.clear_changes();
         let request = ScmRegisterRequestProto {
@@ -190,7 +207,7 @@ impl Endpoint {
             pipeline_reports: reports::pipeline_report(services),
             data_node_layout_version: Some(reports::layout(services)),
         };
-        let response = self.client.register(request).await?;
+        let response = self.client.register_remembering(request, om_services).await?;
         if response.error_code() != ErrorCode::Success {
             bail!(
                 "SCM rejected the registration of this datanode; check that both have the same software layout version"
@@ -262,14 +279,14 @@ impl Endpoint {
         request.command_queue_report =
             Some(self.node.commands.queue_report(self.node.replication.count()));
         let begun = Instant::now();
-        let answer = self.client.send_heartbeat(request).await;
+        let answer = self.client.send_heartbeat_remembering(request).await;
         self.node.heartbeats.done(begun.elapsed(), answer.is_err());
         let mut undelivered = mail;
         undelivered.node_due |= node;
         undelivered.containers_due |= containers;
         undelivered.pipelines_due |= pipelines;
-        let response = match answer {
-            Ok(response) => response,
+        let (response, om_services) = match answer {
+            Ok(answer) => answer,
             Err(error) => {
                 self.mailbox.put_back(undelivered);
                 return Err(error.into());
@@ -293,7 +310,20 @@ impl Endpoint {
                 self.node.commands.add(QueuedCommand { command, services: services.clone() });
             }
         }
+        self.remember(om_services);
         Ok(registered)
+    }
+
+    /// Stores the names in the background, since a stalled metadata disk must not stop the heartbeats.
+    fn remember(&mut self, om_services: Vec<String>) {
+        if self.remembering.as_ref().is_none_or(JoinHandle::is_finished) {
+            let node = self.node.clone();
+            self.remembering = Some(self.node.tasks.spawn(async move {
+                if let Err(error) = node.om_services.remember(om_services).await {
+                    tracing::warn!(%error, "failed to store the list of OM services; will retry");
+                }
+            }));
+        }
     }
 
     fn log(&mut self, outcome: &anyhow::Result<()>) {

@@ -13,10 +13,12 @@ pub mod capacity;
 pub mod commands;
 pub mod endpoint;
 mod leadership;
+mod om_services;
 mod outbox;
 mod queue;
 pub mod reports;
 
 pub use leadership::Leadership;
+pub(crate) use om_services::OmServices;
 pub use outbox::{Mail, Mailbox, Outbox};
 pub use queue::{Commands, Executor, QueuedCommand};

@@ -103,7 +103,17 @@ impl ScmDatanodeClient {
         &self,
         request: ScmRegisterRequestProto,
     ) -> Result<ScmRegisteredResponseProto, ScmError> {
-        let mut message = envelope(Type::Register);
+        self.register_remembering(request, Vec::new()).await
+    }
+
+    /// As [`Self::register`], with the OM services that the datanode remembers.
+    #[doc(hidden)]
+    pub async fn register_remembering(
+        &self,
+        request: ScmRegisterRequestProto,
+        om_services: Vec<String>,
+    ) -> Result<ScmRegisteredResponseProto, ScmError> {
+        let mut message = ScmDatanodeRequest { om_services, ..envelope(Type::Register) };
         message.register_request = Some(Box::new(request));
         let response = self.send(&message).await?.register_response;
         Ok(*response.ok_or_else(|| missing("registerResponse"))?)
@@ -117,10 +127,20 @@ impl ScmDatanodeClient {
         &self,
         request: ScmHeartbeatRequestProto,
     ) -> Result<ScmHeartbeatResponseProto, ScmError> {
+        Ok(self.send_heartbeat_remembering(request).await?.0)
+    }
+
+    /// As [`Self::send_heartbeat`], and also returns the OM services that the datanode should remember.
+    #[doc(hidden)]
+    pub async fn send_heartbeat_remembering(
+        &self,
+        request: ScmHeartbeatRequestProto,
+    ) -> Result<(ScmHeartbeatResponseProto, Vec<String>), ScmError> {
         let mut message = envelope(Type::SendHeartbeat);
         message.send_heartbeat_request = Some(Box::new(request));
-        let response = self.send(&message).await?.send_heartbeat_response;
-        Ok(*response.ok_or_else(|| missing("sendHeartbeatResponse"))?)
+        let ScmDatanodeResponse { send_heartbeat_response: response, om_services, .. } =
+            self.send(&message).await?;
+        Ok((*response.ok_or_else(|| missing("sendHeartbeatResponse"))?, om_services))
     }
 
     async fn send(&self, request: &ScmDatanodeRequest) -> Result<ScmDatanodeResponse, ScmError> {

@@ -260,6 +260,11 @@ impl Ledger {
         self.sequences.get(name).copied().unwrap_or(0)
     }
 
+    /// The owners of all containers, and of those that were removed since the tables were loaded.
+    pub(crate) fn owners(&self) -> impl Iterator<Item = &str> {
+        self.owners.iter().map(|owner| &**owner)
+    }
+
     /// Interns an owner name, so that all containers of the owner share one string.
     pub(crate) fn owner(&mut self, name: &str) -> Arc<str> {
         if let Some(known) = self.owners.get(name) {

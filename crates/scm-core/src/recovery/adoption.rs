@@ -305,12 +305,7 @@ impl Core {
         now: Millis,
     ) -> Vec<ReplicatedCall> {
         let Describe { owner, containers, adopts_unreferenced } = describe;
-        let is_own = |it: &Container| {
-            [owner, UNKNOWN_OWNER].contains(&archive::service_of(&it.owner).unwrap_or(&it.owner))
-        };
-        let has_one_owner = *adopts_unreferenced
-            && !self.announcements.has_several_services()
-            && self.ledger.containers_from(ContainerId(0)).all(is_own);
+        let has_one_owner = *adopts_unreferenced && self.is_only_service(owner);
         let (mut calls, mut first_lost) = (Vec::new(), None::<u64>);
         for description in containers {
             let id = ContainerId(description.container);

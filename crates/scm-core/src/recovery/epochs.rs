@@ -22,9 +22,6 @@ use crate::{Core, Millis, ScmError};
 /// every few seconds.
 const RUNNING_MS: Millis = 20_000;
 
-/// The rate at which the clock raises the number of a new epoch; see `ENTRIES_PER_SECOND_MAX` in `om::recovery`.
-const NUMBERS_PER_SECOND: u64 = 1_000_000;
-
 /// After this long without any announcement or activation, SCM itself may have been paused or cut off.
 const CONTACT_GAP_MS: Millis = 10_000;
 
@@ -44,11 +41,9 @@ impl Announcements {
         self.listening.insert((unbroken.map_or(now, |(since, _)| since), now)).0
     }
 
-    /// Whether more than one OM service has announced an epoch.
-    pub(super) fn has_several_services(&self) -> bool {
-        let service =
-            |entry: Option<(&(String, u64), _)>| entry.map(|((service, _), _)| service.clone());
-        service(self.heard.first_key_value()) != service(self.heard.last_key_value())
+    /// The OM services that have announced an epoch, some of them repeatedly.
+    pub(super) fn services(&self) -> impl Iterator<Item = &str> {
+        self.heard.keys().map(|(service, _)| service.as_str())
     }
 
     fn record(&mut self, epoch: &Epoch, now: Millis) {
@@ -114,7 +109,8 @@ impl Core {
         // An unknown epoch is not always new: this SCM may have lost its history, or a recovered member may start late. Numbers
         // follow from the time, so one in the future says nothing.
         let may_be_former = self.ledger.has_lost_history() || epoch.cause() == Cause::Recover;
-        let now_number = lost_ids::skip(0, 0, NUMBERS_PER_SECOND, self.ledger.wall(now));
+        let now_number =
+            lost_ids::skip(0, 0, lost_ids::OM_ENTRIES_PER_SECOND_MAX, self.ledger.wall(now));
         let precedes = |later: u64| may_be_former && epoch.number < later && later <= now_number;
         if precedes(current(state, &epoch.service)) {
             return Ok(());

@@ -6,6 +6,7 @@
 //! | `protection` | the blocks that backups and the windows of archives need |
 //! | `archives` | where the archives of OM services are |
 //! | `adoption` | containers that SCM's own tables lack |
+//! | `services` | whether other OM services may own those containers |
 //!
 //! The state is stored among the settings of services, which Java Ozone and earlier releases
 //! replicate without reading them.
@@ -14,6 +15,7 @@ mod adoption;
 mod archives;
 mod epochs;
 mod protection;
+mod services;
 #[cfg(test)]
 mod tests;
 

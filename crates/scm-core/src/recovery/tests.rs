@@ -504,6 +504,18 @@ fn the_release_takes_no_container_that_may_be_another_services() {
 }
 
 #[test]
+fn the_release_takes_no_container_if_a_datanode_remembers_another_service() {
+    for (remembered, owner) in [("om", "om"), ("second", "unknown")] {
+        let (mut world, id) = restored(3);
+        world.core.remember_om_services(vec![remembered.to_owned()]);
+        world.report(1, replica(id.0, Wire::Closed, 7, 10));
+        world.describe(id, "", true);
+        assert_eq!(&*world.core.ledger.container(id).unwrap().owner, owner);
+        assert!(world.core.om_services().contains(&remembered.to_owned()));
+    }
+}
+
+#[test]
 fn an_epoch_that_scm_has_lost_does_not_supersede_the_rebuilt_one() {
     for cause in [Cause::Recover, Cause::Restore] {
         for is_released in [false, true] {

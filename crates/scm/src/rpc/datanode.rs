@@ -63,12 +63,14 @@ impl Protocol for DatanodeProtocol {
             }
             Ok(Type::Register) => {
                 let register = need(request.register_request)?;
+                self.0.shared.with(|core, _| core.remember_om_services(request.om_services));
                 let peer = context.remote.ip().to_canonical().to_string();
                 response.register_response = Some(Box::new(self.register(&register, &peer).await?));
             }
             Ok(Type::SendHeartbeat) => {
                 let heartbeat = need(request.send_heartbeat_request)?;
                 response.send_heartbeat_response = Some(Box::new(self.heartbeat(heartbeat).await?));
+                response.om_services = self.0.shared.read(Core::om_services);
             }
             Err(_) => {
                 let text = format!("unknown command type {}", request.cmd_type);
