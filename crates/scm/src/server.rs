@@ -69,11 +69,16 @@ impl Scm {
         let security =
             Security::open(conf, &settings, &state.identity, origin, &state.version_file).await?;
         let parts = Parts::join(conf, &settings, state, security, proposals).await?;
-        parts.await_leader().await?;
-        parts.resume_finalization();
-        let servers = parts.listen().await?;
-        let http = parts.serve_http(&servers).await?;
-        parts.run()?;
+        let (servers, http) = match Self::serve(&parts).await {
+            Ok(ports) => ports,
+            Err(error) => {
+                // Otherwise the Raft group would keep writing to a directory that its caller considers closed.
+                parts.stop_services.cancel();
+                parts.stop_driver.cancel();
+                parts.service.ha.raft().shutdown().await;
+                return Err(error);
+            }
+        };
 
         let Parts { state, service, tasks, stop_services, driver, stop_driver, .. } = parts;
         let State { identity, shared, machine, .. } = state;
@@ -106,6 +111,15 @@ impl Scm {
             tasks,
             driver,
         })
+    }
+
+    async fn serve(parts: &Parts<'_>) -> anyhow::Result<(Servers, HttpServer)> {
+        parts.await_leader().await?;
+        parts.resume_finalization();
+        let servers = parts.listen().await?;
+        let http = parts.serve_http(&servers).await?;
+        parts.run()?;
+        Ok((servers, http))
     }
 
     /// Returns the bound RPC address for clients and administrators (default port 9860).
