@@ -278,6 +278,10 @@ impl Channel {
             }
             if ends_round {
                 round = 0;
+                // Former members may suggest each other, so later rounds begin at each SCM in turn.
+                if pauses > 0 && advice != Advice::RetryHere {
+                    shared.current.store(pauses as usize % shared.nodes.len(), Ordering::Relaxed);
+                }
                 let waited = began.elapsed();
                 if waited >= REPORTED_WAIT_MIN.min(shared.settings.retry_interval) {
                     shared.is_away(at, &error);

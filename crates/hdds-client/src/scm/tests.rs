@@ -107,6 +107,16 @@ async fn a_client_follows_the_hint_to_the_leader_and_stays_there() {
 }
 
 #[tokio::test]
+async fn members_that_suggest_each_other_do_not_hide_the_leader() {
+    let (_s1, first, _) = scm(|_, _, _| Err(not_leader(None))).await;
+    let hint = first.clone();
+    let (_s2, second, _) = scm(move |_, _, _| Err(not_leader(Some(&hint)))).await;
+    let (_s3, leader, _) = scm(|_, _, request| info(request)).await;
+    let client = ScmBlockClient::new(vec![first, second, leader], settings(), "om");
+    assert_eq!(client.get_scm_info().await.unwrap().cluster_id, "CID-1");
+}
+
+#[tokio::test]
 async fn without_a_hint_every_scm_is_asked_in_turn_also_one_that_is_down() {
     let (down, gone, _) = scm(|_, _, request| info(request)).await;
     down.shutdown().await;

@@ -102,6 +102,10 @@ impl<'a> Failover<'a> {
         }
         self.moves += 1;
         let round_done = self.moves.is_multiple_of(self.count);
+        // Former members may suggest each other, so later rounds begin at each member in turn.
+        if round_done && self.moves > self.count {
+            self.target = self.moves / self.count % self.count;
+        }
         Next::Retry { wait: if round_done { self.next_wait() } else { Duration::ZERO } }
     }
 
@@ -192,6 +196,16 @@ mod tests {
         );
         failover.on(classify(&error, &targets()));
         assert_eq!(failover.target(), 2);
+    }
+
+    #[test]
+    fn members_that_suggest_each_other_do_not_hide_the_leader() {
+        let settings = settings();
+        let mut failover = Failover::new(3, 0, &settings);
+        while failover.target() != 2 {
+            let suggested = Some(1 - failover.target());
+            assert!(matches!(failover.on(Outcome::NotLeader { suggested }), Next::Retry { .. }));
+        }
     }
 
     #[test]
