@@ -23,6 +23,7 @@ use crate::stats::{Op, round};
 
 /// Tasks that verify.
 const VERIFIERS: usize = 4;
+const REPLICAS: usize = 3;
 /// Wait before an operation that failed is tried again.
 const RETRY_WAIT: Duration = Duration::from_millis(500);
 /// Violations after which verifying waits for nothing more.
@@ -313,7 +314,12 @@ async fn read_from(
         let mut location = location.clone();
         let Some(pipeline) = &location.pipeline else { return Err("no pipeline".to_owned()) };
         let mut pipeline = (**pipeline).clone();
-        let chosen = pipeline.nodes.get(node).cloned().ok_or("fewer replicas than others")?;
+        let count = pipeline.nodes.len();
+        // A container of the key may have a surplus replica, which the others need not match.
+        let is_surplus = node >= count && count >= REPLICAS;
+        let chosen = pipeline.nodes.get(if is_surplus { node % count } else { node }).cloned();
+        let chosen =
+            chosen.ok_or_else(|| format!("block {} has {count} replicas", location.block))?;
         let host = chosen.host.clone();
         pipeline.nodes = vec![chosen];
         pipeline.order = Vec::new();
