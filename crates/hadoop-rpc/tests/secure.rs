@@ -200,6 +200,28 @@ async fn who_may_speaks_for_others() {
 }
 
 #[tokio::test]
+async fn a_call_within_the_process_gets_the_verdict_of_one_over_a_connection() {
+    let server = serve("integrity").await;
+    let logged_in = || settings(Some(security("integrity")));
+    let clients = [
+        RpcClient::new(logged_in(), "mallory"),
+        RpcClient::proxy(logged_in(), "bob", "alice"),
+        RpcClient::proxy(logged_in(), "carol", "alice"),
+    ];
+    for client in &clients {
+        for protocol in [OM, KEYS] {
+            let (id, local) = (client.next_call(), server.local());
+            let remote = client.call(server.address(), protocol, "who", id, Bytes::new()).await;
+            let local = client.call_local(&local, protocol, "who", id, Bytes::new()).await;
+            assert_eq!(format!("{local:?}"), format!("{remote:?}"));
+        }
+    }
+    let (anonymous, local) = (RpcClient::new(settings(None), "alice"), server.local());
+    let answer = anonymous.call_local(&local, OM, "who", anonymous.next_call(), Bytes::new()).await;
+    assert!(rejected(answer.map(|_| String::new())).starts_with("AccessControlException"));
+}
+
+#[tokio::test]
 async fn a_proxy_user_rule_applies_to_the_name_that_the_mapping_rules_give() {
     let mut conf = conf("integrity");
     conf.set("hadoop.security.auth_to_local", "RULE:[1:$1@$0](bob@PARTNER)s/.*/admin/ DEFAULT");

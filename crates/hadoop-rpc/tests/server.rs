@@ -530,3 +530,18 @@ async fn many_tasks_share_one_connection() {
     }
     assert_eq!(server.load().connections, 1);
 }
+
+#[tokio::test]
+async fn a_call_within_the_process_is_finished_without_its_caller_and_none_begins_after_a_shutdown()
+{
+    let ((server, echo), client) = (start(ServerSettings::default()).await, client());
+    let local = server.local();
+    let call = |method| client.call_local(&local, ECHO, method, client.next_call(), Bytes::new());
+    assert!(call("task").await.is_ok());
+    assert!(matches!(call("unknown").await, Err(CallError::Remote { fatal: false, .. })));
+    assert!(futures_util::FutureExt::now_or_never(call("gate")).is_none());
+    echo.gate.0.add_permits(1);
+    server.shutdown().await;
+    assert_eq!(echo.finished.load(Ordering::SeqCst), 2);
+    assert!(matches!(call("echo").await, Err(CallError::Connection { .. })));
+}

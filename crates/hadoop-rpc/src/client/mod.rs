@@ -27,6 +27,7 @@ use thiserror::Error;
 
 use crate::proto::{IpcConnectionContextProto, RequestHeaderProto, UserInformationProto};
 use crate::sasl::ClientSecurity;
+use crate::server::local::{Admission, LocalClient, LocalServer};
 use crate::wire;
 use connection::{Connection, Enqueue};
 
@@ -172,6 +173,7 @@ struct Shared {
     next: AtomicI32,
     connections: Mutex<HashMap<(SocketAddr, &'static str), Arc<Connection>>>,
     check: OnceLock<ServerCheck>,
+    admission: Admission,
 }
 
 impl Drop for Shared {
@@ -211,6 +213,7 @@ impl RpcClient {
             next: AtomicI32::new(0),
             connections: Mutex::new(HashMap::new()),
             check: OnceLock::new(),
+            admission: Admission::default(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -267,6 +270,29 @@ impl RpcClient {
     ) -> BoxFuture<'_, Result<Bytes, CallError>> {
         // Boxed: compiled here once, and not again in every crate that awaits it.
         Box::pin(self.exchange(address, protocol, method, id, request))
+    }
+
+    /// As [`Self::call`], for a server in this process. It takes this client's login as proven, and checks the rest.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn call_local(
+        &self,
+        server: &LocalServer,
+        protocol: &'static str,
+        method: &'static str,
+        id: CallId,
+        request: Bytes,
+    ) -> Result<Bytes, CallError> {
+        let Shared { settings, user, real_user, admission, .. } = &*self.shared;
+        let identity = || {
+            let login = settings.security.as_ref().and_then(|it| it.login().principal().ok());
+            let own = login.clone().filter(|_| real_user.is_none());
+            let effective_user = own.or_else(|| Some(user.clone()));
+            (login, UserInformationProto { effective_user, real_user: real_user.clone() })
+        };
+        let client = LocalClient { id: self.shared.id, admission, identity: &identity };
+        server.call(client, (protocol, method), id, request).await
     }
 
     async fn exchange(

@@ -50,6 +50,7 @@ const SERVERS: &[(&str, &str)] = &[
     ("org.apache.hadoop.hdds.protocol.Reconfigure", "ozone.om.kerberos.principal"),
     ("org.apache.hadoop.hdds.protocol.Reconfigure", "hdds.scm.kerberos.principal"),
     ("org.apache.hadoop.hdds.protocol.Reconfigure", "hdds.datanode.kerberos.principal"),
+    ("org.apache.hadoop.hdfs.", "ozonide.hdfs.kerberos.principal"),
     ("org.apache.hadoop.", "hdds.scm.kerberos.principal"),
 ];
 

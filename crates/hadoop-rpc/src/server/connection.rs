@@ -47,8 +47,8 @@ const LINGER_BYTES_MAX: usize = 1 << 20;
 /// The largest response, in bytes. The frame length must fit an `int32`.
 const ANSWER_BYTES_MAX: usize = i32::MAX as usize - 1024;
 
-type Answer = Result<Bytes, RpcError>;
-type CallFuture = Pin<Box<dyn Future<Output = Answer> + Send>>;
+pub type Answer = Result<Bytes, RpcError>;
+pub type CallFuture = Pin<Box<dyn Future<Output = Answer> + Send>>;
 /// Yields a suspended frame once the groups of its user are resolved.
 type GroupLookup = Pin<Box<dyn Future<Output = (Suspended, Permits)> + Send>>;
 
@@ -508,7 +508,7 @@ impl Future for InService {
 }
 
 /// Polls a call and converts a panic into an error response, so that the connection survives.
-fn poll_guarded(future: &mut CallFuture, cx: &mut Context<'_>) -> Poll<Answer> {
+pub fn poll_guarded(future: &mut CallFuture, cx: &mut Context<'_>) -> Poll<Answer> {
     catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
         let text = text.or_else(|| panic.downcast_ref::<String>().cloned());

@@ -14,6 +14,7 @@
 
 mod connection;
 mod line;
+pub(crate) mod local;
 mod metrics;
 mod reactor;
 mod registry;
@@ -40,6 +41,7 @@ use tracing::{debug, warn};
 use crate::class;
 use crate::sasl::Proof;
 use line::{Lines, Signal};
+pub use local::LocalServer;
 pub use metrics::RpcMetrics;
 use reactor::Reactors;
 use registry::Registry;

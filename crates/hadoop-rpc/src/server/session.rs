@@ -14,9 +14,10 @@ use prost::Message;
 
 use super::registry::{Registry, Resolved};
 use crate::class;
+use crate::client::CallError;
 use crate::proto::rpc_response_header_proto::{RpcErrorCodeProto as Detail, RpcStatusProto};
 use crate::proto::rpc_sasl_proto::SaslState;
-use crate::proto::{IpcConnectionContextProto, RpcSaslProto};
+use crate::proto::{IpcConnectionContextProto, RpcSaslProto, UserInformationProto};
 use crate::proxy_user::{self, ProxyUsers};
 use crate::sasl::server::{Negotiation, Proven};
 use crate::sasl::{Proof, ServerSecurity, response};
@@ -135,6 +136,12 @@ impl Rejection {
         let status = if self.fatal { RpcStatusProto::Fatal } else { RpcStatusProto::Error };
         let Self { detail, class, message, .. } = self;
         wire::error_frame(call_id, client_id, retry, status, *detail, class, message)
+    }
+}
+
+impl From<Rejection> for CallError {
+    fn from(Rejection { fatal, class, message, .. }: Rejection) -> Self {
+        Self::Remote { class: class.to_owned(), message, fatal }
     }
 }
 
@@ -266,30 +273,73 @@ impl Session {
         self.interpret(frame.header, frame.payload)
     }
 
+    /// Admits a client in the server's own process with the checks of a connection. `login` is its Kerberos principal, and
+    /// `users` what its connection context would name.
+    pub async fn admit(
+        mut self,
+        login: Option<String>,
+        users: UserInformationProto,
+        protocol: &str,
+    ) -> Result<Arc<Peer>, Rejection> {
+        if self.security.is_some() {
+            let name = login.ok_or_else(|| {
+                Rejection::fatal(Detail::FatalUnauthorized, class::ACCESS_CONTROL, "not logged in")
+            })?;
+            let (real_user, proof, token, seal) = (None, Proof::Kerberos, None, None);
+            self.sasl = Sasl::Proven(Box::new(Proven { name, real_user, proof, token, seal }));
+        }
+        if let Some((mapping, user)) = self.groups_for_proxy(users.clone()) {
+            mapping.resolve(&user).await;
+        }
+        let peer = self.identify(users, protocol.to_owned())?;
+        if let Some((mapping, user)) = self.groups_for_protocol(&peer, protocol) {
+            mapping.resolve(&user).await;
+        }
+        self.check_protocol(&peer, protocol).map(|()| peer)
+    }
+
     /// The user whose groups a proxy user rule or a service ACL will check for this frame.
     fn groups_needed(&self, header: &RequestHeader, payload: &Bytes) -> Option<(Groups, String)> {
         if header.call_id == wire::CONTEXT_CALL {
-            let rules = self.proxy_users.as_ref()?;
             let message = wire::delimited(&mut payload.clone()).ok()?;
-            let info = IpcConnectionContextProto::decode(message).ok()?.user_info?;
-            let effective = info.effective_user?;
-            let (real, effective) = match (&self.sasl, &self.security) {
-                (Sasl::Proven(proven), Some(security)) if proven.name != effective => {
-                    let names = &security.names;
-                    (names.short(&proven.name).ok()?, names.short(&effective).ok()?)
-                }
-                (_, Some(_)) => return None,
-                (_, None) => (info.real_user?, proxy_user::short(&effective)),
-            };
-            return Some((rules.mapping_for(&real, &effective)?.clone(), effective));
+            return self
+                .groups_for_proxy(IpcConnectionContextProto::decode(message).ok()?.user_info?);
         }
-        let (security, peer) = (self.security.as_ref()?, self.peer.as_ref()?);
+        let peer = self.security.as_ref().and(self.peer.as_ref())?;
         let named = wire::delimited(&mut payload.clone()).ok()?;
         if self.last_target.as_ref().is_some_and(|(checked, _)| *checked == named) {
             return None;
         }
         let protocol = String::from_utf8_lossy(wire::Target::decode(&named).ok()?.protocol);
-        Some((security.policy.mapping_for(&protocol, &peer.user)?.clone(), peer.user.to_string()))
+        self.groups_for_protocol(peer, &protocol)
+    }
+
+    fn groups_for_proxy(&self, users: UserInformationProto) -> Option<(Groups, String)> {
+        let (rules, effective) = (self.proxy_users.as_ref()?, users.effective_user?);
+        let (real, effective) = match (&self.sasl, &self.security) {
+            (Sasl::Proven(proven), Some(security)) if proven.name != effective => {
+                let names = &security.names;
+                (names.short(&proven.name).ok()?, names.short(&effective).ok()?)
+            }
+            (_, Some(_)) => return None,
+            (_, None) => (users.real_user?, proxy_user::short(&effective)),
+        };
+        Some((rules.mapping_for(&real, &effective)?.clone(), effective))
+    }
+
+    fn groups_for_protocol(&self, peer: &Peer, protocol: &str) -> Option<(Groups, String)> {
+        let mapping = self.security.as_ref()?.policy.mapping_for(protocol, &peer.user)?;
+        Some((mapping.clone(), peer.user.to_string()))
+    }
+
+    /// Applies the service ACL.
+    fn check_protocol(&self, peer: &Peer, protocol: &str) -> Result<(), Rejection> {
+        let Some(security) = &self.security else { return Ok(()) };
+        let Peer { user, principal, proof, .. } = peer;
+        let allowed = security.policy.check(protocol, user, principal, *proof, self.remote.ip());
+        allowed.map_err(|message| {
+            Rejection::fatal(Detail::FatalUnauthorized, class::AUTHORIZATION, message)
+        })
     }
 
     fn interpret(&mut self, header: RequestHeader, frame: Bytes) -> Inbound {
@@ -347,10 +397,18 @@ impl Session {
         let message = wire::delimited(&mut payload).map_err(|e| undecodable(e.to_string()))?;
         let context =
             IpcConnectionContextProto::decode(message).map_err(|e| undecodable(e.to_string()))?;
-        let info = context.user_info.unwrap_or_default();
-        let claimed = info.effective_user.unwrap_or_default();
-        let real_user = info.real_user.filter(|real| !real.is_empty());
-        let protocol = context.protocol.unwrap_or_default();
+        let users = context.user_info.unwrap_or_default();
+        self.peer = Some(self.identify(users, context.protocol.unwrap_or_default())?);
+        Ok(Inbound::Nothing)
+    }
+
+    fn identify(
+        &mut self,
+        users: UserInformationProto,
+        protocol: String,
+    ) -> Result<Arc<Peer>, Rejection> {
+        let claimed = users.effective_user.unwrap_or_default();
+        let real_user = users.real_user.filter(|real| !real.is_empty());
         let peer = match std::mem::replace(&mut self.sasl, Sasl::Over) {
             Sasl::Proven(proven) => self.proven(*proven, claimed, protocol)?,
             _ => {
@@ -369,8 +427,7 @@ impl Session {
                 }
             }
         };
-        self.peer = Some(Arc::new(peer));
-        Ok(Inbound::Nothing)
+        Ok(Arc::new(peer))
     }
 
     /// Checks that `real` may impersonate `user`. Each is a pair of the short name, matched against
@@ -479,15 +536,7 @@ impl Session {
             Some((bytes, target)) if *bytes == named => target.clone(),
             _ => {
                 let target = wire::Target::decode(&named).map_err(malformed)?;
-                if let Some(security) = &self.security {
-                    let protocol = String::from_utf8_lossy(target.protocol);
-                    let Peer { user, principal, proof, .. } = &*peer;
-                    let remote = self.remote.ip();
-                    let allowed = security.policy.check(&protocol, user, principal, *proof, remote);
-                    allowed.map_err(|message| {
-                        Rejection::fatal(Detail::FatalUnauthorized, class::AUTHORIZATION, message)
-                    })?;
-                }
+                self.check_protocol(&peer, &String::from_utf8_lossy(target.protocol))?;
                 let target = self.registry.resolve(&target, &peer.protocol)?;
                 // A copy: a slice would keep the whole read buffer alive.
                 self.last_target = Some((Bytes::copy_from_slice(&named), target.clone()));
