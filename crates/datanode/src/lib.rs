@@ -21,6 +21,7 @@ mod http;
 pub mod identity;
 mod known_volumes;
 pub mod layout;
+mod local;
 mod metrics;
 pub mod node;
 pub mod pipeline;

@@ -54,7 +54,8 @@ impl Source {
     pub fn new(datanodes: &Datanodes, location: &BlockLocation) -> Result<Self, BlockError> {
         let wrong = |message| BlockError::Location { block: location.block, message };
         let pipeline = location.pipeline.as_ref().ok_or_else(|| wrong(NO_REPLICA))?;
-        let nodes: Vec<Node> = pipeline.read_order().into_iter().cloned().collect();
+        let mut nodes: Vec<Node> = pipeline.read_order().into_iter().cloned().collect();
+        nodes.sort_by_key(|node| datanodes.local(node).is_none());
         if nodes.is_empty() {
             return Err(wrong(NO_REPLICA));
         }

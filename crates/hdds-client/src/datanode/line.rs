@@ -45,8 +45,7 @@ impl Line {
 
     /// Sends one command and waits for its answer.
     pub async fn exchange(self: &Arc<Self>, request: Request) -> Result<Response, Status> {
-        let is_read =
-            matches!(request.cmd_type(), Type::GetBlock | Type::GetSmallFile | Type::ReadChunk);
+        let is_read = is_read(&request);
         let idle = self.idle.lock().as_mut().filter(|_| is_read).and_then(Vec::pop);
         if let Some(mut call) = idle {
             call.send(request.clone());
@@ -92,6 +91,11 @@ impl Line {
         };
         self.idle.lock().get_or_insert_with(first).push(call);
     }
+}
+
+/// Whether a command reads a block.
+pub(super) fn is_read(request: &Request) -> bool {
+    matches!(request.cmd_type(), Type::GetBlock | Type::GetSmallFile | Type::ReadChunk)
 }
 
 fn is_unsent(status: &Status) -> bool {

@@ -56,6 +56,8 @@ struct Inner {
     chunk_lists: ChunkLists,
     /// If set, commands use this transport instead of gRPC connections.
     transport: OnceLock<Arc<dyn Transport>>,
+    /// The UUID of the datanode in this process, and the transport for reads from it.
+    local: OnceLock<(String, Arc<dyn Transport>)>,
     health: Health,
     hedging: Hedging,
     /// For a pool of [`Datanodes::for_task`], the pool whose `health` counts.
@@ -72,6 +74,7 @@ impl Inner {
             dialer,
             chunk_lists: ChunkLists::default(),
             transport: parent.as_ref().map(|it| it.transport.clone()).unwrap_or_default(),
+            local: OnceLock::new(),
             health: Health::default(),
             hedging: Hedging::default(),
             parent,
@@ -123,6 +126,16 @@ impl Datanodes {
         let datanodes = Self::new(settings);
         datanodes.inner.transport.get_or_init(|| transport);
         datanodes
+    }
+
+    /// Makes this pool prefer the replicas of the datanode `uuid`, which runs in this process, and read them over `transport`.
+    #[doc(hidden)]
+    pub fn set_local(&self, uuid: String, transport: Arc<dyn Transport>) {
+        self.inner.local.get_or_init(|| (uuid, transport));
+    }
+
+    pub(crate) fn local(&self, node: &Node) -> Option<&dyn Transport> {
+        self.inner.local.get().filter(|(uuid, _)| *uuid == node.uuid).map(|(_, it)| &**it)
     }
 
     /// Returns the block read and write settings of this handle.
@@ -194,17 +207,17 @@ impl Datanodes {
             let response = transport.exchange(node, request).await;
             return response.inspect(|_| self.heard_from(node)).map_err(unreachable);
         }
-        let line = self.line(node, &address)?;
-        let _slot = line.slots.acquire().await.map_err(|error| unreachable(error.to_string()))?;
         let timeout = self.settings.read_timeout;
-        match tokio::time::timeout(timeout, line.exchange(request)).await {
-            Ok(Ok(answer)) => {
-                self.heard_from(node);
-                Ok(answer)
-            }
-            Ok(Err(status)) => Err(unreachable(status_text(&status))),
-            Err(_) => Err(unreachable(format!("timed out after {timeout:?}"))),
-        }
+        let answer = if let Some(local) = self.local(node).filter(|_| line::is_read(&request)) {
+            tokio::time::timeout(timeout, local.exchange(node, request)).await
+        } else {
+            let line = self.line(node, &address)?;
+            let _slot = line.slots.acquire().await.map_err(|it| unreachable(it.to_string()))?;
+            let answer = tokio::time::timeout(timeout, line.exchange(request)).await;
+            answer.map(|it| it.map_err(|status| status_text(&status)))
+        };
+        let answer = answer.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}")));
+        answer.inspect(|_| self.heard_from(node)).map_err(unreachable)
     }
 
     /// Sends one command, and treats any result code other than SUCCESS as an error.

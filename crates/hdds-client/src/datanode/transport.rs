@@ -1,4 +1,4 @@
-//! A replacement for gRPC to datanodes, for simulations and tests.
+//! A replacement for gRPC to datanodes, for one in the same process, simulations and tests.
 
 use std::sync::Arc;
 
