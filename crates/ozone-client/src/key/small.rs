@@ -273,8 +273,9 @@ impl OzoneClient {
             Session::Open { id, is_plain } => (id, is_plain),
         };
         let is_replicated = matches!(replication, ReplicationConfig::Ratis(_));
-        let reserves =
-            is_plain && is_replicated && is_small(&key_args) && self.ahead.wants(self, bucket);
+        // A writer that does not know its size in advance cannot use a reserved block.
+        let was_announced = is_small(bucket) && is_small(&key_args);
+        let reserves = is_plain && is_replicated && was_announced && self.ahead.wants(self, bucket);
         let commit = CommitKeyRequest {
             key_args: *key_args,
             client_id,

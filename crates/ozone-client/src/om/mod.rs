@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hadoop_rpc::client::{CallError, CallId, ClientSettings as RpcSettings, RpcClient};
+use hadoop_rpc::server::LocalServer;
 use hdds_client::RpcTransport;
 use hdds_client::addresses::om_services;
 use hdds_client::leader_search::{self, LeaderSearch};
@@ -78,6 +79,8 @@ const REPORTED_WAIT_MIN: Duration = Duration::from_millis(500);
 /// How long an administrative call waits before it also goes to the other OMs. It may itself change the leader.
 const ADMIN_SEARCH_DELAY: Duration = Duration::from_secs(1);
 
+const FOLLOWER_READS: &str = "ozone.client.follower.read.enabled";
+
 /// Reads that any member may answer (`OmUtils.shouldSendToFollower`).
 const READS: [Type; 17] = [
     Type::InfoVolume,
@@ -119,6 +122,9 @@ struct Inner {
     /// If set, calls use this transport instead of `rpc`.
     transport: OnceLock<Arc<dyn RpcTransport>>,
     targets: Vec<OmTarget>,
+    addresses: Arc<targets::Addresses>,
+    /// The node id of the OM in this process, and its server.
+    local: OnceLock<(String, LocalServer)>,
     /// Whether the host name that the user gave has never resolved. A resolution failure is then
     /// more likely a typo than an outage, and is not retried.
     doubtful: AtomicBool,
@@ -170,6 +176,8 @@ impl OmClient {
             rpc: other(&own.rpc),
             transport: own.transport.clone(),
             targets: own.targets.clone(),
+            addresses: own.addresses.clone(),
+            local: own.local.clone(),
             doubtful: own.doubtful.load(Ordering::Relaxed).into(),
             services: own.services.clone(),
             leader: own.leader.clone(),
@@ -242,14 +250,14 @@ impl OmClient {
                 rpc: RpcClient::new(rpc, user),
                 transport: OnceLock::new(),
                 targets,
+                addresses: Arc::default(),
+                local: OnceLock::new(),
                 doubtful: AtomicBool::new(doubtful),
                 services,
                 leader: Arc::default(),
                 search: Arc::default(),
-                follower: Arc::default(),
-                follower_reads: AtomicBool::new(
-                    conf.boolean("ozone.client.follower.read.enabled", true)?,
-                ),
+                follower: Arc::new(follower::Follower::new(conf.is_set(FOLLOWER_READS))),
+                follower_reads: AtomicBool::new(conf.boolean(FOLLOWER_READS, true)?),
                 name: format!(
                     "client-{:012X}{CLIENT_SUFFIX}",
                     rand::random::<u64>() & 0xffff_ffff_ffff
@@ -267,6 +275,18 @@ impl OmClient {
 
     pub(crate) fn set_transport(&self, transport: Arc<dyn RpcTransport>) {
         self.inner.transport.get_or_init(|| transport);
+    }
+
+    /// Makes a new client reach the OM `node`, or its only one, within this process.
+    #[doc(hidden)]
+    pub fn set_local(&self, node: &str, server: LocalServer) {
+        let Inner { targets, local, leader, follower_reads, .. } = &*self.inner;
+        let own = targets.iter().position(|it| it.node == node || targets.len() == 1);
+        if let Some(own) = own {
+            local.get_or_init(|| (targets[own].node.clone(), server));
+            leader.store(own, Ordering::Relaxed);
+            follower_reads.store(false, Ordering::Relaxed);
+        }
     }
 
     /// Calls `observer` whenever a call has to wait before it is tried again.
@@ -367,11 +387,12 @@ impl OmClient {
         // Signed requests go to the leader, because Java OMs lose the signer's identity on follower
         // reads.
         let is_signed = self.s3.as_ref().is_some_and(|caller| caller.signature.is_some());
-        let anywhere = self.inner.targets.len() > 1
+        let is_for_any_member = self.inner.targets.len() > 1
             && !is_signed
             && self.inner.follower_reads.load(Ordering::Relaxed)
-            && !self.inner.follower.is_avoided()
             && READS.contains(&request.cmd_type());
+        let read = is_for_any_member.then(|| self.inner.follower.begin_read());
+        let anywhere = read.as_ref().is_some_and(follower::Read::is_for_follower);
         let consistency = if anywhere {
             ReadConsistencyProto::LinearizableAllowFollower
         } else {
@@ -387,7 +408,7 @@ impl OmClient {
             Type::TransferLeadership => Method { search_delay: ADMIN_SEARCH_DELAY, ..SUBMIT },
             _ => SUBMIT,
         };
-        let response = self.ask_leader(method, body, anywhere);
+        let response = self.ask_leader(method, body, read);
         match &self.log_observer {
             Some(observer) => Box::pin(gateways::observed(observer, request, response)),
             None => Box::pin(response),
@@ -410,11 +431,11 @@ impl OmClient {
         &self,
         method: Method,
         body: Bytes,
-        anywhere: bool,
+        read: Option<follower::Read<'_>>,
     ) -> Result<Bytes, ClientError> {
         self.check_name().await?;
         let id = self.inner.rpc.next_call();
-        if anywhere {
+        if read.as_ref().is_some_and(follower::Read::is_for_follower) {
             self.read_anywhere(id, body).await
         } else {
             self.call(method, id, body).await
@@ -546,8 +567,12 @@ impl OmClient {
         if let Some(transport) = self.inner.transport.get() {
             return transport.call(method.name, call, body).await;
         }
-        let address = target.resolve().await?;
-        self.inner.rpc.call(address, method.protocol, method.name, call, body).await
+        let Inner { rpc, local, addresses, .. } = &*self.inner;
+        if let Some((_, server)) = local.get().filter(|(node, _)| *node == target.node) {
+            return Box::pin(rpc.call_local(server, method.protocol, method.name, call, body))
+                .await;
+        }
+        rpc.call(addresses.of(target).await?, method.protocol, method.name, call, body).await
     }
 
     pub(crate) fn notify_observer(&self, reason: &str) {

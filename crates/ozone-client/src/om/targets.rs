@@ -1,12 +1,18 @@
 //! Determines the Ozone Manager addresses from a URI or from the configuration.
 
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
 
 use hadoop_rpc::client::CallError;
 use hdds_client::addresses::{self, HostPort, OM_PORT};
 use ozone_config::Configuration;
+use parking_lot::Mutex;
 
 use crate::ClientError;
+
+/// An OM that returns with another IP address is found after this time.
+const ADDRESS_LIFETIME: Duration = Duration::from_millis(500);
 
 /// Selects the Ozone Managers that a client connects to.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -60,13 +66,26 @@ impl OmTarget {
     fn lone(rpc: HostPort) -> Self {
         Self { node: rpc.to_string(), rpc }
     }
+}
 
-    /// Resolves the OM's address. This is done on every call, because the IP address may change.
-    pub(super) async fn resolve(&self) -> Result<SocketAddr, CallError> {
-        self.rpc.resolve().await.map_err(|error| CallError::Connection {
-            address: SocketAddr::from(([0, 0, 0, 0], self.rpc.port)),
-            message: format!("{}: {error}", self.rpc),
-        })
+/// The recent results of name lookups, each of which takes a thread and may take a DNS query.
+#[derive(Default)]
+pub(super) struct Addresses(Mutex<HashMap<String, (SocketAddr, Instant)>>);
+
+impl Addresses {
+    pub async fn of(&self, target: &OmTarget) -> Result<SocketAddr, CallError> {
+        let OmTarget { node, rpc } = target;
+        if let Some((address, at)) = self.0.lock().get(node)
+            && at.elapsed() < ADDRESS_LIFETIME
+        {
+            return Ok(*address);
+        }
+        let address = rpc.resolve().await.map_err(|error| CallError::Connection {
+            address: SocketAddr::from(([0, 0, 0, 0], rpc.port)),
+            message: format!("{rpc}: {error}"),
+        })?;
+        self.0.lock().insert(node.clone(), (address, Instant::now()));
+        Ok(address)
     }
 }
 

@@ -12,6 +12,7 @@ async fn a_silent_follower_delays_only_the_first_read() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut conf = configuration(&[&leader, &leader]);
     conf.set("ozone.om.address.svc.om1", silent.local_addr().unwrap().to_string());
+    conf.set("ozone.client.follower.read.enabled", "true");
     let mut clients =
         std::iter::repeat_with(|| OzoneClient::new(&conf, &OmAddress::Configured).unwrap());
     let client = clients.find(|client| client.om().targets()[0].node == "om1").unwrap();
