@@ -107,6 +107,13 @@ impl Actor {
                 _ => {}
             }
         }
+        if self.core.check_leader().is_err() {
+            let mut log_data = entries.iter().filter_map(|entry| match &entry.log_entry_body {
+                Some(LogEntryBody::StateMachineLogEntry(body)) => Some(&body.log_data),
+                _ => None,
+            });
+            self.group.machine.received(&mut log_data);
+        }
         self.durability.hold(entries);
         self.release_held();
         self.evict();

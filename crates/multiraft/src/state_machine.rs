@@ -192,6 +192,9 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// Shows a follower the data of entries that it has appended, and will probably apply. It must not block.
+    fn received(&self, _log_data: &mut dyn Iterator<Item = &Bytes>) {}
+
     /// Whether [`Self::take_snapshot`] may run concurrently with `apply`, so that writes do not
     /// wait for it. Otherwise applying pauses during a snapshot.
     fn snapshots_beside_apply(&self) -> bool {

@@ -19,6 +19,7 @@ pub mod key;
 #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]
 pub mod multipart;
 mod old_clients;
+mod prefetch;
 pub mod server;
 pub mod snapshot;
 pub mod tenant;
@@ -49,6 +50,7 @@ use crate::rules::{inheritance, limits, rights, settlement};
 pub use crate::rules::caller::{Caller, Groups};
 pub use crate::rules::transaction::{Effect, Transaction};
 pub use adopt::adopt;
+pub use prefetch::prefetch;
 pub use unserved::unserved;
 
 /// Blocks that a request needs before it can be logged.
@@ -189,6 +191,7 @@ pub fn prepare_decoded(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<Option<BlocksWanted>, Failure> {
+    let ns = &ns.ahead();
     operation.check_level(ns)?;
     if old_clients::is_old(request) {
         old_clients::check_write(request, ns)?;
@@ -212,6 +215,8 @@ pub fn prepare_decoded(
     } else if request.rename_keys_request.is_some() {
         request.agreed =
             Some(Extension { now: Some(caller.now), ..Extension::default() }.encoded());
+    } else {
+        prefetch::keys(request, ns);
     }
     Ok(wanted)
 }

@@ -125,8 +125,8 @@ impl<'a> Namespace<'a> {
         self.view.as_ref().filter(|_| View::covers(slot))
     }
 
-    /// A prefetching view, with which the leader caches the rows that apply will read, so that
-    /// apply need not wait for the disk.
+    /// A prefetching view, which caches the rows that apply will read, so that apply need not wait
+    /// for the disk. It has no edits.
     pub(crate) fn ahead(&self) -> Self {
         Self { ahead: true, view: self.view.clone(), ..Self::new(self.cache, self.agreed) }
     }

@@ -11,6 +11,9 @@ use ozone_db_rocks::{RocksSettings, RocksStore};
 
 use crate::archive::Recording;
 
+/// The block cache of a command, and of an OM that cannot tell how much memory it has.
+pub(crate) const CACHE_BYTES_SMALL: usize = 64 << 20;
+
 /// Returns the path of `om.db` in an OM's database directory.
 pub(crate) fn path(directory: &Path) -> PathBuf {
     directory.join("om.db")
@@ -36,23 +39,20 @@ pub(crate) fn recover(directory: &Path) -> anyhow::Result<()> {
 }
 
 /// Opens `om.db` for reading and writing, behind a table cache.
-pub(crate) fn open(directory: &Path, recording: Option<&Recording>) -> Result<TableCache, DbError> {
-    let mut store = open_store(directory)?;
+pub(crate) fn open(
+    directory: &Path,
+    block_cache_bytes: usize,
+    recording: Option<&Recording>,
+) -> Result<TableCache, DbError> {
+    let limits = RocksSettings { block_cache_bytes, ..RocksSettings::default() };
+    let mut store = open_store(directory, limits)?;
     recording.map(|it| it.attach(&mut store)).transpose()?;
     parts::import(&store)?;
     Ok(TableCache::new(Arc::new(store)))
 }
 
-/// Opens `om.db` for reading and writing, and changes no row.
-pub(crate) fn open_store(directory: &Path) -> Result<RocksStore, DbError> {
-    open_store_with(directory, RocksSettings::default())
-}
-
-/// As [`open_store`], with the memory limits of `limits`.
-pub(crate) fn open_store_with(
-    directory: &Path,
-    limits: RocksSettings,
-) -> Result<RocksStore, DbError> {
+/// Opens `om.db` for reading and writing with the memory limits of `limits`, and changes no row.
+pub(crate) fn open_store(directory: &Path, limits: RocksSettings) -> Result<RocksStore, DbError> {
     let settings = RocksSettings {
         progress: Some((tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY)),
         often_absent: const {

@@ -41,6 +41,7 @@ mod locations;
 mod metrics;
 mod outstanding;
 mod parts;
+mod prefetch;
 mod prepare;
 mod quota_repair;
 mod raft_handle;

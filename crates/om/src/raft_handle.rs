@@ -29,7 +29,7 @@ use crate::settings::Settings;
 use crate::submit::encode;
 use crate::upgrade::Upgrade;
 
-const NOT_LEADER: &str = "org.apache.hadoop.ozone.om.exceptions.OMNotLeaderException";
+pub(crate) const NOT_LEADER: &str = "org.apache.hadoop.ozone.om.exceptions.OMNotLeaderException";
 const NOT_READY: &str = "org.apache.hadoop.ozone.om.exceptions.OMLeaderNotReadyException";
 const UNFIT_AFTER_FAILED_READ: Duration = Duration::from_secs(5);
 

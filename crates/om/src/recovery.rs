@@ -30,9 +30,6 @@ use crate::storage::{Storage, group_id};
 use crate::upgrade::LevelHold;
 use crate::{database, identity, init, takeover};
 
-/// An upper bound on the rate of log entries, used to skip past lost indexes. Object ids, update
-/// ids and upload ids derive from the log index.
-const ENTRIES_PER_SECOND_MAX: u64 = 1_000_000;
 const TERMS_PER_SECOND_MAX: u64 = 1;
 const HOLD: &str = "Nothing is deleted until `ozone admin recovery release`.";
 
@@ -375,12 +372,12 @@ fn state(settings: &Settings) -> Vec<PathBuf> {
 
 /// Moves the log index beyond any that the service has used, and names the new epoch after it.
 fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<TermIndex> {
-    let cache = database::open(directory, None)?;
+    let cache = database::open(directory, database::CACHE_BYTES_SMALL, None)?;
     let (store, now) = (&**cache.store(), now_ms());
     let at = Applied::in_store(store)?.context("om.db has no transaction info")?;
     let at = Applied {
         term: lost_ids::skip(at.term, 0, TERMS_PER_SECOND_MAX, now),
-        index: lost_ids::skip(at.index, 0, ENTRIES_PER_SECOND_MAX, now),
+        index: lost_ids::skip(at.index, 0, lost_ids::OM_ENTRIES_PER_SECOND_MAX, now),
     };
     let mut batch = Batch::default();
     // Open keys may have been committed since the backup, and their expiry would delete the blocks.

@@ -7,7 +7,7 @@ use anyhow::Context;
 use futures_util::future::BoxFuture;
 use hadoop_auth::Login;
 use hadoop_rpc::sasl::TokenPasswords;
-use hadoop_rpc::server::{Protocol, RpcServer, ServerSettings};
+use hadoop_rpc::server::{LocalServer, Protocol, RpcServer, ServerSettings};
 use hdds_client::scm::ScmBlockClient;
 use hdds_client::security::{SecuritySettings, Service as Daemon};
 use hdds_client::{BlockSettings, Datanodes};
@@ -24,6 +24,7 @@ use crate::ha::change::Bootstrapper;
 use crate::ha::{agreement, empty, feature_level, rival};
 use crate::history::History;
 use crate::parts::{Opened, Service};
+use crate::raft_handle::{NOT_LEADER, RaftHandle};
 use crate::reference_scan::ReferenceScans;
 use crate::rpc::{self, OzoneManagerProtocol};
 use crate::security::{self, Security};
@@ -66,6 +67,16 @@ pub struct Om {
     background: Vec<JoinHandle<()>>,
     /// Stops after the last write.
     archiving: (DropGuard, JoinHandle<()>),
+}
+
+/// An OM that takes part in its Raft group, and has no ports for clients yet.
+struct Started<'a> {
+    settings: Arc<Settings>,
+    cluster_id: &'a str,
+    storage: Storage,
+    raft: Arc<RaftHandle>,
+    history: Arc<History>,
+    security: Option<Arc<Security>>,
 }
 
 impl Om {
@@ -111,65 +122,88 @@ impl Om {
             History::new(conf, settings.clone(), storage.installer.tables.clone(), cluster_id);
         let history = Arc::new(history?);
         history.check_at_start().await?;
-        let raft = storage.start_raft(&settings, cluster_id, address, tls.clone(), start);
+        let raft = storage.start_raft(&settings, cluster_id, address, tls, start);
         let raft = Arc::new(raft.await?);
         let stop = CancellationToken::new();
-        let serving = async {
-            rival::reject(&settings, &raft, &history, &pages).await?;
-
-            let scm_blocks = ScmBlockClient::from_conf(conf, &users::process_user())?;
-            scm_blocks.expect_cluster(cluster_id);
-            let datanodes = datanode_client(conf, tls.as_ref())?;
-            let service = Arc::new(Service::new(
-                conf,
-                &Opened {
-                    settings,
-                    cluster_id,
-                    storage: &storage,
-                    raft: raft.clone(),
-                    security,
-                    scm_blocks: scm_blocks.clone(),
-                    history,
-                    datanodes: datanodes.clone(),
-                    http_ports: &http_ports,
-                },
-            )?);
-
-            let rpc = serve_rpc(conf, &service, address).await?;
-            let grpc = serve_grpc(&service, rpc.address(), tls.as_ref(), &stop).await?;
-            let http = http::serve(http_ports, &service, &rpc, conf);
-            let pool = service.blocks.pool.clone();
-            let locations = service.locations.clone().watch(datanodes.clone(), pool, stop.clone());
-            let mut background = spawn_leader_services(&service, scm_blocks, datanodes, &stop);
-            background.push(tokio::spawn(locations));
-            background.extend(spawn_member_services(&service, &stop));
-            match start {
-                Start::Member => {}
-                Start::Bootstrap { .. } => {
-                    Bootstrapper::of(conf, &service.settings)?.join(&pages).await?
-                }
-                Start::Replacement => {
-                    background.push(tokio::spawn(empty::rejoin(
-                        service.membership.clone(),
-                        stop.clone(),
-                    )));
-                }
-            }
-            let stop_archive = CancellationToken::new();
-            let archiving = (
-                stop_archive.clone().drop_guard(),
-                tokio::spawn(service.archive.clone().run(stop_archive)),
-            );
-            let (machine, stop) = (storage.machine.clone(), stop.clone());
-            Ok(Self { service, machine, rpc, grpc, http, stop, background, archiving })
-        };
-        let started = serving.await;
+        let opened = Started { settings, cluster_id, storage, raft, history, security };
+        let started = Self::serve(conf, start, &opened, (address, http_ports), &pages, &stop).await;
         if started.is_err() {
             // Otherwise the Raft group would keep writing to a directory that its caller considers closed.
             stop.cancel();
-            raft.server.shutdown().await;
+            opened.raft.server.shutdown().await;
         }
         started
+    }
+
+    /// Opens the ports and starts the background services.
+    async fn serve(
+        conf: &Configuration,
+        start: Start,
+        Started { settings, cluster_id, storage, raft, history, security }: &Started<'_>,
+        (address, http_ports): (SocketAddr, Ports),
+        pages: &PageClient,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<Self> {
+        rival::reject(settings, raft, history, pages).await?;
+        let tls = security.as_deref().and_then(Security::tls);
+        let scm_blocks = ScmBlockClient::from_conf(conf, &users::process_user())?;
+        scm_blocks.expect_cluster(cluster_id);
+        let datanodes = datanode_client(conf, tls)?;
+        let opened = Opened {
+            settings: settings.clone(),
+            cluster_id,
+            storage,
+            raft: raft.clone(),
+            security: security.clone(),
+            scm_blocks: scm_blocks.clone(),
+            history: history.clone(),
+            datanodes: datanodes.clone(),
+            http_ports: &http_ports,
+        };
+        let service = Arc::new(Service::new(conf, &opened)?);
+
+        let rpc = serve_rpc(conf, &service, address).await?;
+        let grpc = serve_grpc(&service, rpc.address(), tls, stop).await?;
+        let http = http::serve(http_ports, &service, &rpc, conf);
+        let pool = service.blocks.pool.clone();
+        let locations = service.locations.clone().watch(datanodes.clone(), pool, stop.clone());
+        let mut background = spawn_leader_services(&service, scm_blocks, datanodes, stop);
+        background.push(tokio::spawn(locations));
+        background.extend(spawn_member_services(&service, stop));
+        match start {
+            Start::Member => {}
+            Start::Bootstrap { .. } => Bootstrapper::of(conf, settings)?.join(pages).await?,
+            Start::Replacement => {
+                let rejoin = empty::rejoin(service.membership.clone(), stop.clone());
+                background.push(tokio::spawn(rejoin));
+            }
+        }
+        let stop_archive = CancellationToken::new();
+        let archiving = (
+            stop_archive.clone().drop_guard(),
+            tokio::spawn(service.archive.clone().run(stop_archive)),
+        );
+        let (machine, stop) = (storage.machine.clone(), stop.clone());
+        Ok(Self { service, machine, rpc, grpc, http, stop, background, archiving })
+    }
+
+    /// The ids of its service and of this member.
+    pub fn identity(&self) -> (&str, &str) {
+        (&self.service.settings.service, &self.service.settings.node)
+    }
+
+    /// Its RPC server, for a client in this process.
+    pub fn local(&self) -> LocalServer {
+        self.rpc.local()
+    }
+
+    /// Returns a function that gives the reason while clients must turn to another member.
+    pub fn standby_reason(&self) -> Box<dyn Fn() -> Option<String> + Send + Sync> {
+        let raft = self.service.raft.clone();
+        Box::new(move || {
+            let error = raft.check_leader().err();
+            error.filter(|error| error.class == NOT_LEADER).map(|error| error.message)
+        })
     }
 
     /// Ends when this Ozone Manager was removed from its service, or its epoch was superseded: shut it down then.

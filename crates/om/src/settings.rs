@@ -18,6 +18,7 @@ use ozone_http::suspension::Suspension;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
 use crate::archive::ArchiveSettings;
+use crate::database::CACHE_BYTES_SMALL;
 use crate::encryption;
 use crate::grpc::GrpcSettings;
 use crate::ha::{self, Member, Tuning};
@@ -54,6 +55,8 @@ pub struct Settings {
     pub ratis_port: u16,
     /// `ozone.om.db.dirs`, else `ozone.metadata.dirs`: holds `om/current/VERSION` and `om.db`.
     pub directory: PathBuf,
+    /// `ozonide.om.db.cache.size`, a quarter of the memory: RocksDB's block cache.
+    pub database_cache_bytes: usize,
     /// `ozone.metadata.dirs`, else the database directory: holds the prepare marker.
     pub metadata_directory: PathBuf,
     /// `ozone.om.ratis.storage.dir`, else `om.ratis` in the metadata directory.
@@ -104,6 +107,14 @@ pub struct Settings {
     pub(crate) archive: ArchiveSettings,
     /// When checkpoints of the trash are made and deleted; `None` where there is no trash.
     pub trash: Option<Schedule>,
+}
+
+fn database_cache_bytes(conf: &Configuration) -> anyhow::Result<usize> {
+    const KEY: &str = "ozonide.om.db.cache.size";
+    let default = ozone_daemon::memory::limit().map_or(CACHE_BYTES_SMALL as u64, |all| all / 4);
+    let bytes = conf.size(KEY, default)?;
+    anyhow::ensure!(bytes >= 1 << 20, conf.malformed(KEY, &format!("{bytes}B"), "1MB or more"));
+    Ok(usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
 impl Settings {
@@ -157,6 +168,7 @@ impl Settings {
         Ok(Self {
             rpc,
             members,
+            database_cache_bytes: database_cache_bytes(conf)?,
             grpc: GrpcSettings::read(conf, own)?,
             suspension: Suspension::read(conf)?,
             groups: Arc::new(Groups::read(conf)?),

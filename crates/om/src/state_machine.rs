@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use crate::current::CurrentTables;
 use crate::double_buffer::DoubleBuffer;
 use crate::ha::install::Installer;
+use crate::prefetch::Prefetcher;
 use crate::takeover;
 use crate::upgrade::Upgrade;
 use crate::users::{Groups, RetryingGroups};
@@ -34,6 +35,7 @@ pub struct OmStateMachine {
     buffer: Arc<DoubleBuffer>,
     upgrade: Arc<Upgrade>,
     installer: Arc<Installer>,
+    prefetcher: Arc<Prefetcher>,
     node: String,
     /// Set when this OM is removed from the Raft group.
     left: watch::Sender<bool>,
@@ -51,6 +53,7 @@ impl OmStateMachine {
         let (tables, upgrade) = (installer.tables.clone(), installer.upgrade.clone());
         let left = watch::Sender::new(false);
         Self {
+            prefetcher: Prefetcher::new(tables.clone(), agreed, installer.cache_bytes),
             tables,
             agreed,
             groups: RetryingGroups(groups),
@@ -228,6 +231,10 @@ impl StateMachine for OmStateMachine {
 
     fn may_block(&self, log_data: &[u8]) -> bool {
         RetryingGroups::may_block(log_data)
+    }
+
+    fn received(&self, log_data: &mut dyn Iterator<Item = &Bytes>) {
+        self.prefetcher.begin(log_data);
     }
 
     fn advance(&self, at: TermIndex) {

@@ -68,7 +68,9 @@ impl Storage {
         pages: PageClient,
     ) -> anyhow::Result<Self> {
         let recording = Recording::of(settings);
-        let tables = CurrentTables::new(database::open(&settings.directory, recording.as_ref())?);
+        let cache_bytes = settings.database_cache_bytes;
+        let tables = database::open(&settings.directory, cache_bytes, recording.as_ref())?;
+        let tables = CurrentTables::new(tables);
         create_s3_volume(&tables.get(), settings)?;
         let upgrade = Upgrade::restore(settings, version, &**tables.get().store())?;
         let buffer = Arc::new(DoubleBuffer::start(tables.clone())?);
@@ -80,6 +82,7 @@ impl Storage {
             members: settings.members.clone(),
             checkpoints: Arc::new(SnapshotCheckpoints::new(&settings.directory)),
             directory: settings.directory.clone(),
+            cache_bytes,
             pages,
             last_applied: Mutex::new(last_applied),
         });

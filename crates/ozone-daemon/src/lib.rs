@@ -28,6 +28,7 @@ pub mod limits;
 pub mod location;
 pub mod logging;
 pub mod master_keys;
+pub mod memory;
 pub mod pace;
 pub mod permissions;
 pub mod properties;

@@ -170,7 +170,7 @@ async fn fetch(
     };
     let target = Target {
         directory: lock.as_ref().map(|_| &*folder),
-        open: &|directory| Ok(Arc::new(database::open_store_with(directory, limits.clone())?)),
+        open: &|directory| Ok(Arc::new(database::open_store(directory, limits.clone())?)),
         tables: &tables::ALL,
         patience,
         report,

@@ -47,6 +47,8 @@ pub(crate) struct Installer {
     pub checkpoints: Arc<SnapshotCheckpoints>,
     /// The directory that contains `om.db`.
     pub directory: PathBuf,
+    /// The size of its block cache.
+    pub cache_bytes: usize,
     /// The client for the HTTP endpoints of the other OMs.
     pub pages: PageClient,
     /// The last applied log position. The lock is held while entries are applied.
@@ -118,8 +120,8 @@ impl Installer {
             return Err(error);
         }
         drop(old);
-        let exchanged =
-            exchange(&own, &new, || Ok(database::open(&self.directory, self.recording.as_ref())?));
+        let open = || database::open(&self.directory, self.cache_bytes, self.recording.as_ref());
+        let exchanged = exchange(&own, &new, || Ok(open()?));
         match exchanged.unwrap_or_else(|error| stop(&error)) {
             Exchanged::New(tables) => self.tables.put(Arc::new(tables)),
             Exchanged::Old(tables, error) => {
@@ -260,7 +262,7 @@ mod tests {
     fn the_files_of_a_corrupt_download_are_not_reused() {
         let home = tempfile::tempdir().unwrap();
         let (directory, folder) = (home.path(), home.path().join(FOLDER));
-        drop(database::open_store(directory).unwrap());
+        drop(database::open_store(directory, Default::default()).unwrap());
         fs::write(database::path(directory).join("000099.sst"), "of another leader").unwrap();
         fs::write(directory.join(ORIGIN), "om1\n000099.sst\tinode-7\n").unwrap();
         recall(directory, &folder, "om1").unwrap();
@@ -271,6 +273,6 @@ mod tests {
 
         recall(directory, &folder, "om1").unwrap();
         assert!(!folder.join("inode-7").exists());
-        database::open_store(directory).unwrap();
+        database::open_store(directory, Default::default()).unwrap();
     }
 }

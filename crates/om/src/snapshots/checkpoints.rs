@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn a_migration_removes_the_yaml_files_of_its_own_chain_only() {
         let home = tempfile::tempdir().unwrap();
-        drop(database::open_store(home.path()).unwrap());
+        drop(database::open_store(home.path(), Default::default()).unwrap());
         let checkpoints = SnapshotCheckpoints::new(home.path());
         let chains = [
             ("purged", None),

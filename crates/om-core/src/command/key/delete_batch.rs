@@ -53,9 +53,8 @@ impl Write for DeleteKeysRequest {
             {
                 DiskKeys { ns, bucket: &bucket }.check_garbage(&condition)?;
             }
-            let ahead = ns.ahead();
             for name in args.keys.iter().take(AHEAD_KEYS_MAX) {
-                bucket.walk(&ahead, &bucket.key_name(name), false)?;
+                bucket.walk(ns, &bucket.key_name(name), false)?;
             }
         }
         Ok(None)

@@ -362,3 +362,47 @@ fn restoring_one_changed_key_reads_the_same_rows_among_ten_times_the_keys() {
         assert!(few.iter().all(|(stepped, looked_up)| stepped + looked_up < 100), "{few:?}");
     }
 }
+
+#[test]
+fn apply_looks_up_no_row_after_a_prepare_or_a_prefetch() {
+    use om_proto::inode::{Action, Delete, Rename};
+
+    use super::inodes::{change, create_leased};
+
+    let rename = Rename { to: "other/new".into(), ..Rename::default() };
+    let of_trees = [
+        create_leased("dir/new"),
+        create_leased("dir/old"),
+        change("dir/old", Action::Rename(rename)),
+        change("dir/old", Action::Delete(Delete { is_recursive: false })),
+    ];
+    let of_keys = [
+        create_key("dir/new", 0),
+        create_key("dir/old", 0),
+        rename_key("dir/old", "other/new"),
+        delete_key("dir/old", false),
+    ];
+    let (tree, flat) = (BucketLayoutProto::FileSystemOptimized, BucketLayoutProto::ObjectStore);
+    let cases = of_trees.iter().chain(&of_keys).map(|request| (tree, request));
+    for (layout, request) in cases.chain(of_keys.iter().map(|request| (flat, request))) {
+        for is_follower in [false, true] {
+            let store = Arc::new(Counting::default());
+            let mut om = Om { cache: TableCache::new(store.clone()), ..Om::new() };
+            om.ok(create_volume("vol"));
+            om.ok(create_bucket("vol", "buck", layout));
+            om.put("dir/old", 1);
+            om.put("other/old", 1);
+            om.flush();
+            om.cache = TableCache::new(store.clone());
+            let mut entry = om.prepared(request.clone());
+            if is_follower {
+                om.cache = TableCache::new(store.clone());
+                prefetch(&entry, &om.ns());
+            }
+            provide(&mut entry, vec![om.block()]);
+            store.take();
+            assert_eq!(om.append(entry).status(), Status::Ok);
+            assert_eq!(store.take().1, 0, "{layout:?}, follower: {is_follower}, {request:?}");
+        }
+    }
+}
