@@ -71,7 +71,7 @@ SUITES = [
     # Alone: its tokens live for 10 s, which a JVM without a core of its own can exceed.
     Step("secure", "tests/interop/secure", 260, 2, SECURITY),
     Step("contract", "tests/contract/run", 110, 1.5, (*NAMESPACE, "tests/contract")),
-    Step("hdfs", "tests/hdfs/run", 90, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs")),
+    Step("hdfs", "tests/hdfs/run", 180, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs")),
     Step("hdfs-cases", "tests/hdfs-comparison/cases", 120, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs-comparison")),
     Step("block-volumes", "tests/nbd/run --jobs 2", 180, 1, ("crates/nbd", "crates/block-volume", "tests/nbd")),
     Step("console", "tests/console/run", 240, 1, ("crates/recon", "crates/cluster-status", "tests/console")),

@@ -32,6 +32,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     release = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", HERE.parents[1] / "target")) / "release" / "ozone"
     parser.add_argument("--ozone", type=pathlib.Path, default=release, help="the binary under test (default: the release build)")
     parser.add_argument("--hdfs", action="store_true", help="test Apache HDFS in place of Ozonide, which checks the test itself")
+    parser.add_argument("--embedded", action="store_true", help="the OM and the datanodes replace the first gateway")
 
 
 def work_directory() -> pathlib.Path:
@@ -65,8 +66,9 @@ class QuickHdfs(Hdfs):
 class TwoGateways(Ozonide):
     """`address` and `second` serve hdfs://, and `web` WebHDFS."""
 
-    def __init__(self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, object]) -> None:
-        super().__init__(binary.resolve(), root, USERS | {"ozone.administrators": getpass.getuser()} | settings, ["hdfs", "httpfs"])
+    def __init__(self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, object], embedded: bool) -> None:
+        own = USERS | {"ozone.administrators": getpass.getuser()} | settings
+        super().__init__(binary.resolve(), root, own, ["hdfs", "httpfs"], embedded=embedded)
         self.second, self.enforces = "", False
 
     def add_gateway(self, name: str, *settings: str) -> str:

@@ -12,9 +12,11 @@ VOLUME, BUCKET = "/hdfs", "/hdfs/prod"
 
 
 class Ozonide(cluster.Separate):
-    """`address` and `web` are where `gateways`, of `hdfs` and `httpfs`, listen."""
+    """`address` and `web` are where `gateways`, of `hdfs` and `httpfs`, listen. If `embedded`, the leading OM replaces the first."""
 
-    def __init__(self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, object], gateways: list[str], oms: int = 1) -> None:
+    def __init__(
+        self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, object], gateways: list[str], oms: int = 1, embedded: bool = False
+    ) -> None:
         port = cluster.free_ports(3)
         self.gateways, self.address, self.web = gateways, f"{cluster.HOST}:{port}", f"{cluster.HOST}:{port + 1}"
         own = {
@@ -27,10 +29,16 @@ class Ozonide(cluster.Separate):
             "ozonide.httpfs.http-address": self.web,
         }
         super().__init__(binary, root, own | settings, oms=oms)
+        self.namenodes = self.embed_hdfs() if embedded else {}
 
     def ozone(self, *words: str) -> str:
         command = [self.binary, *self.config("client"), *words]
         return subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+    def leader(self) -> str:
+        if len(self.oms) == 1:
+            return self.oms[0]
+        return next(line.split()[0] for line in self.ozone("admin", "om", "roles").splitlines() if "LEADER" in line)
 
     def enforce_permissions(self) -> None:
         self.ozone("sh", "bucket", "permissions", "enable", BUCKET)
@@ -41,6 +49,8 @@ class Ozonide(cluster.Separate):
         self.wait_for("a pipeline", lambda: "THREE" in self.ozone("admin", "pipeline", "list", "--state", "OPEN"), interval=0.5)
         self.ozone("sh", "volume", "create", VOLUME)
         self.ozone("sh", "bucket", "create", BUCKET, "--layout", "FILE_SYSTEM_OPTIMIZED", "--type", "RATIS", "--replication", "THREE")
-        for name in self.gateways:
+        if self.namenodes:
+            self.address = self.namenodes[self.leader()]
+        for name in [name for name in self.gateways if name != "hdfs" or not self.namenodes]:
             address = self.address if name == "hdfs" else self.web
             self.wait_for(name, lambda address=address: cluster.listens(address), self.spawn(name, *self.config("client"), name))

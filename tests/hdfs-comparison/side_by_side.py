@@ -38,7 +38,11 @@ def main(description: str, generator: str, calls: int) -> int:
     (client.root / "log4j.properties").write_text(LOG.format(level="OFF"))
     theirs = QuickHdfs(work / "hdfs", SERVER, 1, HEARTBEAT)
     ours: QuickHdfs | TwoGateways
-    ours = QuickHdfs(work / "second-hdfs", SERVER, 1, HEARTBEAT) if options.hdfs else TwoGateways(options.ozone, work / "ozonide", OZONIDE)
+    ours = (
+        QuickHdfs(work / "second-hdfs", SERVER, 1, HEARTBEAT)
+        if options.hdfs
+        else TwoGateways(options.ozone, work / "ozonide", OZONIDE, options.embedded)
+    )
     try:
         with concurrent.futures.ThreadPoolExecutor() as pool:
             sources = (HERE / "differential").glob("*.java")

@@ -50,6 +50,7 @@ class SecureGateways(Secure):
         }
         super().__init__(binary, root, realm, {**own, **settings})
         (root / "secret").write_text(os.urandom(32).hex())
+        self.namenodes: dict[str, str] = {}
 
     def ozone(self, *words: str, user: str = "admin") -> str:
         command = [self.binary, *self.config("client"), *words]
@@ -72,6 +73,7 @@ class SecureGateways(Secure):
 
     def start(self) -> None:
         super().start()
-        self.hdfs, port = self.gateway({}), cluster.free_ports(1)
+        self.hdfs = f"hdfs://{self.namenodes['om1']}" if self.namenodes else self.gateway({})
+        port = cluster.free_ports(1)
         self.webhdfs = f"webhdfs://{self.serve('httpfs', port, {'httpfs.http.port': port})}"
         self.ozone("admin", "safemode", "wait", "-t", str(cluster.START_SECONDS_MAX))

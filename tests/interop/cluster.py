@@ -327,6 +327,16 @@ class Separate(Cluster):
         conf = self.root / "conf" / name
         write_site(conf, read_site(conf) | settings)
 
+    def embed_hdfs(self) -> dict[str, str]:
+        """Makes OMs and datanodes serve hdfs:// from their next start on. Returns the NameNode address of each OM."""
+        ports = iter(range(free_ports(len(self.oms) + 2 * len(self.datanodes)), 65536))
+        namenodes = {name: f"{self.host(name)}:{next(ports)}" for name in self.oms}
+        for name in [*self.oms, *self.datanodes]:
+            own = {"address": namenodes[name]} if name in namenodes else {}
+            own = own or {key: f"{self.host(name)}:{next(ports)}" for key in ("data-address", "datanode.rpc-address")}
+            self.configure(name, {f"ozonide.hdfs.{key}": value for key, value in (own | {"embedded": "true", "http.enabled": "false"}).items()})
+        return namenodes
+
     def format(self, name, kind):
         if not (self.root / "data" / name).exists():
             self.format_now(name, kind)

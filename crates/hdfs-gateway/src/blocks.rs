@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hdds_client::Pipeline;
 use ozone_client::fs::FileHandle;
 use ozone_daemon::now_ms;
 use prost::Message;
@@ -13,13 +14,8 @@ use quick_cache::sync::Cache;
 use crate::content::{Content, block_id};
 use crate::exception::{Class, Result};
 use crate::namespace::{Path, file_id_of};
-use crate::peers::Peers;
-use crate::proto::{
-    Advertisement, Block, BlockGrant, BlockHeader, Datanode, LocatedBlock, LocatedBlocks, Token,
-    datanode,
-};
-use crate::routes::Routes;
-use crate::settings::Hdfs;
+use crate::ports::DataPorts;
+use crate::proto::{Block, BlockGrant, BlockHeader, Datanode, LocatedBlock, LocatedBlocks, Token};
 use crate::tokens::{BLOCK_TOKEN_LIFETIME, Purpose};
 use crate::users::Users;
 
@@ -32,12 +28,7 @@ const LOCATED_MAX: usize = 100_000;
 
 pub struct Blocks {
     users: Arc<Users>,
-    pub peers: Peers,
-    data_address: SocketAddr,
-    advertised_host: Option<String>,
-    routes: Routes,
-    is_colocated: bool,
-    uses_hostnames: bool,
+    pub ports: DataPorts,
     /// By user and content id.
     opened: Cache<(String, Bytes), FileHandle, ByBlocks>,
 }
@@ -49,6 +40,16 @@ impl Weighter<(String, Bytes), FileHandle> for ByBlocks {
     fn weight(&self, _: &(String, Bytes), file: &FileHandle) -> u64 {
         file.key().locations.len() as u64 + 1
     }
+}
+
+/// The replicas of the byte at `position`.
+fn replicas_at(file: &FileHandle, position: u64) -> Option<&Pipeline> {
+    let mut end = 0;
+    let stored = file.key().locations.iter().find(|location| {
+        end += location.length;
+        position < end
+    });
+    stored?.pipeline.as_deref()
 }
 
 impl Blocks {
@@ -93,81 +94,10 @@ impl Blocks {
         grant.ok_or_else(|| Class::InvalidToken.with("The block token is invalid or expired"))
     }
 
-    pub fn new(users: Arc<Users>, data_address: SocketAddr, settings: &Hdfs) -> Self {
+    pub fn new(users: Arc<Users>, ports: DataPorts) -> Self {
         let opened =
             Cache::with_weighter(LOCATIONS_CACHED_MAX as usize / 2, LOCATIONS_CACHED_MAX, ByBlocks);
-        Self {
-            peers: Peers::new(users.clone(), data_address, settings.advertised_host.clone()),
-            users,
-            data_address,
-            advertised_host: settings.advertised_host.clone(),
-            routes: Routes::default(),
-            is_colocated: settings.is_colocated,
-            uses_hostnames: settings.uses_hostnames,
-            opened,
-        }
-    }
-
-    fn datanode(&self, ip: &str, host: &str) -> Datanode {
-        let port = self.data_address.port();
-        let id = datanode::Id {
-            ip: ip.to_owned(),
-            host: host.to_owned(),
-            uuid: format!("{ip}-{port}"),
-            data_port: port.into(),
-            ..datanode::Id::default()
-        };
-        Datanode { id, rack: "/default-rack".to_owned() }
-    }
-
-    /// This gateway, at an address that `client` can reach.
-    pub fn own_datanode(&self, client: SocketAddr) -> Datanode {
-        let mut ip = self.data_address.ip();
-        if ip.is_unspecified() && self.advertised_host.is_none() {
-            ip = self.routes.source_for(client.ip()).unwrap_or(ip);
-        }
-        let host = self.advertised_host.clone().unwrap_or_else(|| ip.to_string());
-        self.datanode(&host, &host)
-    }
-
-    pub async fn peer_datanode(&self, own: &Datanode) -> Option<Datanode> {
-        let Advertisement { host, data_port, .. } = self.peers.successor().await?;
-        let host = if host.is_empty() { &own.id.ip } else { &host };
-        let mut node = self.datanode(host, host);
-        (node.id.uuid, node.id.data_port) = (format!("{host}-{data_port}"), data_port);
-        Some(node)
-    }
-
-    /// With colocated gateways, those beside the replicas of the byte at `position`, the client's own host first. Then this one.
-    fn datanodes(
-        &self,
-        file: &FileHandle,
-        position: u64,
-        own: &Datanode,
-        client: SocketAddr,
-    ) -> Vec<Datanode> {
-        let mut end = 0;
-        let stored =
-            file.key().locations.iter().take_while(|_| self.is_colocated).find(|location| {
-                end += location.length;
-                position < end
-            });
-        let pipeline = stored.and_then(|location| location.pipeline.as_deref());
-        let mut nodes: Vec<_> = pipeline.into_iter().flat_map(|it| &it.nodes).collect();
-        let client = client.ip().to_canonical().to_string();
-        // Even if it is reached by name, the client's host is recognized by the address that SCM has seen.
-        nodes.sort_by_key(|node| node.ip != client);
-        let beside = nodes.into_iter().map(|node| {
-            self.datanode(if self.uses_hostnames { &node.host } else { &node.ip }, &node.host)
-        });
-        let mut datanodes: Vec<Datanode> = Vec::new();
-        for node in beside.chain([own.clone()]) {
-            if datanodes.iter().all(|known| known.id.ip != node.id.ip) {
-                datanodes.push(node);
-            }
-        }
-        datanodes.sort_by_key(|node| node.id.ip != client);
-        datanodes
+        Self { users, ports, opened }
     }
 
     /// The blocks of a file that overlap a range.
@@ -179,10 +109,18 @@ impl Blocks {
         length: u64,
     ) -> Result<LocatedBlocks> {
         let file = self.users.namespace(user).open(path).await?;
-        let content = Content::of(&file);
-        let (content_id, size, own) =
-            (content.id(), self.users.view.block_bytes, self.own_datanode(client));
-        let peer = if self.is_colocated { None } else { self.peer_datanode(&own).await };
+        let without_blocks = LocatedBlocks {
+            file_length: file.length(),
+            is_under_construction: file.key().is_hsynced(),
+            // Otherwise the client asks a datanode for the length, which already includes all that was synced.
+            is_last_complete: true,
+            ..LocatedBlocks::default()
+        };
+        if file.length() == 0 {
+            return Ok(without_blocks);
+        }
+        let (content, ports) = (Content::of(&file), self.ports.for_reader(client).await?);
+        let (content_id, size) = (content.id(), self.users.view.block_bytes);
         let block = |index: u64| {
             let range = (index * size, size.min(file.length() - index * size));
             let grant = BlockGrant {
@@ -194,39 +132,32 @@ impl Blocks {
                 length: Some(range.1),
                 ..BlockGrant::default()
             };
-            self.located(
-                content.block_id(index, range.0),
-                range,
-                self.datanodes(&file, range.0, &own, client)
-                    .into_iter()
-                    .chain(peer.clone())
-                    .collect(),
-                &grant,
-            )
+            let replicas = self.ports.follow_replicas().then(|| replicas_at(&file, range.0));
+            let datanodes = ports.of_block(replicas.flatten(), client);
+            self.located(content.block_id(index, range.0), range, datanodes, &grant)
         };
         let end = offset.saturating_add(length.max(1)).min(file.length());
         let indexes = if offset < end { offset / size..end.div_ceil(size) } else { 0..0 };
         let blocks = LocatedBlocks {
-            file_length: file.length(),
             blocks: indexes.take(LOCATED_MAX).map(block).collect(),
-            is_under_construction: file.key().is_hsynced(),
-            last: file.length().checked_sub(1).map(|last| block(last / size)),
-            // Otherwise the client asks a datanode for the length, which already includes all that was synced.
-            is_last_complete: true,
+            last: Some(block((file.length() - 1) / size)),
+            ..without_blocks
         };
         self.opened.insert((user.to_owned(), content_id), file);
         Ok(blocks)
     }
 
-    /// The blocks of a listed file, for planning splits. Unless gateways are colocated, they need no lookup and cannot be read.
+    /// The blocks of a listed file, for planning splits. Unless ports follow the replicas, they need no lookup, name `any`
+    /// port, and cannot be read.
     pub async fn outline(
         &self,
         caller: (&str, SocketAddr),
         path: &Path,
         length: u64,
-        own: &Datanode,
+        any: Option<&Datanode>,
     ) -> LocatedBlocks {
-        if self.is_colocated
+        if self.ports.follow_replicas()
+            && any.is_some()
             && let Ok(blocks) = self.locate(caller, path, 0, length).await
         {
             return blocks;
@@ -237,7 +168,7 @@ impl Blocks {
             self.located(
                 block_id(path.text.as_bytes(), index),
                 range,
-                vec![own.clone()],
+                any.into_iter().cloned().collect(),
                 &BlockGrant::default(),
             )
         };

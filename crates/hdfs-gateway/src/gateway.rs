@@ -14,10 +14,13 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocks::Blocks;
+use crate::forwarder::Forwarder;
+use crate::host::{Host, StandbyReason};
 use crate::leases::Leases;
 use crate::memory::Memory;
 use crate::namenode::{self, NameNode};
 use crate::open_file::OpenFile;
+use crate::ports::{DataPorts, DatanodePorts, OwnPort};
 use crate::security::{self, Security};
 use crate::settings::{self, Hdfs, View};
 use crate::users::Users;
@@ -34,6 +37,9 @@ const RPC_FRAME_BYTES_MAX: usize = 1 << 20;
 pub struct Shared {
     pub users: Arc<Users>,
     pub blocks: Blocks,
+    /// In an Ozone Manager.
+    pub forwarder: Option<Arc<Forwarder>>,
+    standby_reason: Option<StandbyReason>,
     pub leases: Leases,
     pub memory: Memory,
     pub bytes_read: Counter,
@@ -59,19 +65,46 @@ impl HdfsGateway {
     /// # Errors
     /// A setting is wrong, or a port is taken.
     pub async fn start(conf: &Configuration) -> anyhow::Result<Self> {
+        Self::start_in(conf, Host::Own).await
+    }
+
+    /// As [`Self::start`], with the ports that a gateway has in this daemon.
+    ///
+    /// # Errors
+    /// A setting is wrong, or a port is taken.
+    pub async fn start_in(conf: &Configuration, host: Host) -> anyhow::Result<Self> {
         let (view, settings) = (View::read(conf)?, Hdfs::read(conf)?);
         let security = Security::read(conf, settings::PRINCIPAL, settings::KEYTAB)?;
-        let cannot_listen =
-            |address: &str, key: &str| format!("failed to listen on {address} ({key})");
-        let data = TcpListener::bind(&settings.data_address).await;
-        let data =
-            data.with_context(|| cannot_listen(&settings.data_address, settings::DATA_ADDRESS))?;
-        let sasl = transfer::Sasl::read(conf, security.is_some(), data.local_addr()?.port())?;
-        let users = Arc::new(Users::new(conf, view, security.as_ref())?);
+        let users = Arc::new(Users::new(conf, view, security.as_ref(), &host)?);
+        let (uuid, standby_reason) = match host {
+            Host::Own => (None, None),
+            Host::Datanode { uuid, .. } => (Some(uuid), None),
+            Host::OzoneManager { standby_reason, .. } => (None, Some(standby_reason)),
+        };
+        let rpc_address = match uuid {
+            Some(_) => (&settings.datanode_rpc_address, settings::DATANODE_RPC_ADDRESS),
+            None => (&settings.address, settings::ADDRESS),
+        };
+        let (ports, data, forwarder) = if standby_reason.is_some() {
+            let ports = Arc::new(DatanodePorts::new(settings.uses_hostnames));
+            let logged_in = security.as_ref().map_or(conf, |it| &it.logged_in);
+            let forwarder = Forwarder::new(logged_in, users.client.user(), ports.clone())?;
+            (DataPorts::OfDatanodes(ports), None, Some(Arc::new(forwarder)))
+        } else {
+            let data = TcpListener::bind(&settings.data_address).await;
+            let data = data
+                .with_context(|| cannot_listen((&settings.data_address, settings::DATA_ADDRESS)))?;
+            let address = data.local_addr()?;
+            let sasl = transfer::Sasl::read(conf, security.is_some(), address.port())?;
+            let port = OwnPort::new(Arc::clone(&users), address, &settings, uuid);
+            (DataPorts::Own(Box::new(port)), Some((data, sasl)), None)
+        };
         let shared = Arc::new(Shared {
-            blocks: Blocks::new(Arc::clone(&users), data.local_addr()?, &settings),
+            blocks: Blocks::new(Arc::clone(&users), ports),
             memory: Memory::new(conf, users.client.clone())?,
             users,
+            forwarder,
+            standby_reason,
             leases: Leases::default(),
             bytes_read: Counter::default(),
             bytes_written: Counter::default(),
@@ -79,28 +112,13 @@ impl HdfsGateway {
             resumed_files: Counter::default(),
             instance: rand::random(),
         });
-
-        // Calls use connections to datanodes that belong to this runtime.
-        let limits = ServerSettings {
-            io_threads: 0,
-            security: security::of_rpc(conf, security.as_ref())?,
-            frame_bytes_max: RPC_FRAME_BYTES_MAX,
-            ..ServerSettings::read(conf)?
-        };
-        let protocol: Arc<dyn Protocol> = Arc::new(NameNode::new(Arc::clone(&shared)));
-        let rpc = async {
-            let address = tokio::net::lookup_host(&settings.address)
-                .await?
-                .next()
-                .context("the host has no address")?;
-            anyhow::Ok(
-                RpcServer::start(address, limits, vec![(namenode::PROTOCOL, protocol)]).await?,
-            )
-        };
-        let rpc = rpc.await.with_context(|| cannot_listen(&settings.address, settings::ADDRESS))?;
+        let rpc = serve_rpc(conf, security.as_ref(), &shared, rpc_address).await?;
 
         let daemon =
-            pages::daemon(conf, ("HdfsGateway", "HDFS Gateway"), shared.users.client.clone());
+            pages::daemon(conf, ("HdfsGateway", "HDFS Gateway"), shared.users.client.clone(), {
+                let shared = Arc::clone(&shared);
+                move || shared.standby_reason().is_none()
+            });
         daemon.registry.register(rpc.source("HdfsGateway"));
         let counted = Arc::clone(&shared);
         daemon.registry.register(move |records| counted.collect(records));
@@ -112,23 +130,24 @@ impl HdfsGateway {
         let web = HttpServer::serve(ports, &settings.http, daemon, ozone_http::axum::Router::new());
 
         let stop = CancellationToken::new();
-        tokio::spawn(transfer::accept(
-            Arc::clone(&shared),
-            data,
-            sasl,
-            settings.connections_max,
-            stop.clone(),
-        ));
+        if let Some((data, sasl)) = data {
+            let limit = settings.connections_max;
+            tokio::spawn(transfer::accept(Arc::clone(&shared), data, sasl, limit, stop.clone()));
+        }
         let expiry = Arc::clone(&shared).expire_leases();
         tokio::spawn(stop.clone().run_until_cancelled_owned(expiry));
         let idle = Arc::clone(&shared).release_idle_memory();
         tokio::spawn(stop.clone().run_until_cancelled_owned(idle));
-        let heartbeats = Heartbeats::advertising(
-            shared.users.client.om(),
-            Kind::Hdfs,
-            rpc.address(),
-            shared.blocks.peers.advertisement(),
-        );
+        let advertisement = match &shared.blocks.ports {
+            DataPorts::Own(port) => port.peers.advertisement(rpc.address()),
+            DataPorts::OfDatanodes(ports) => {
+                let watch = Arc::clone(ports).watch(Arc::clone(&shared.users));
+                tokio::spawn(stop.clone().run_until_cancelled_owned(watch));
+                Vec::new()
+            }
+        };
+        let om = shared.users.client.om();
+        let heartbeats = Heartbeats::advertising(om, Kind::Hdfs, rpc.address(), advertisement);
         Ok(Self { shared, rpc, web, heartbeats, stop })
     }
 
@@ -149,8 +168,9 @@ impl HdfsGateway {
         let leases = &self.shared.leases;
         let closed = async {
             self.rpc.shutdown().await;
-            let has_peer =
-                leases.count() > 0 && self.shared.blocks.peers.successor().await.is_some();
+            // The files in an Ozone Manager are empty, and any gateway can continue them.
+            let Ok(port) = self.shared.blocks.ports.own() else { return };
+            let has_peer = leases.count() > 0 && port.peers.successor().await.is_some();
             leases.revoke(leases.matching(|file, _| !(has_peer && file.is_resumable()))).await;
         };
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, closed).await.is_err() {
@@ -162,7 +182,41 @@ impl HdfsGateway {
     }
 }
 
+fn cannot_listen((address, key): (&String, &str)) -> String {
+    format!("failed to listen on {address} ({key})")
+}
+
+/// `address` comes with the key of its setting.
+async fn serve_rpc(
+    conf: &Configuration,
+    security: Option<&Security>,
+    shared: &Arc<Shared>,
+    address: (&String, &str),
+) -> anyhow::Result<RpcServer> {
+    let mut limits = ServerSettings {
+        security: security::of_rpc(conf, security)?,
+        frame_bytes_max: RPC_FRAME_BYTES_MAX,
+        ..ServerSettings::read(conf)?
+    };
+    // The calls of writers share connections to datanodes with the data port, which belong to this runtime.
+    if shared.forwarder.is_none() {
+        limits.io_threads = 0;
+    }
+    let protocol: Arc<dyn Protocol> = Arc::new(NameNode::new(Arc::clone(shared)));
+    let rpc = async {
+        let resolved = tokio::net::lookup_host(address.0).await?.next();
+        let resolved = resolved.context("the host has no address")?;
+        anyhow::Ok(RpcServer::start(resolved, limits, vec![(namenode::PROTOCOL, protocol)]).await?)
+    };
+    rpc.await.with_context(|| cannot_listen(address))
+}
+
 impl Shared {
+    /// Why clients must turn to another NameNode, if they must.
+    pub fn standby_reason(&self) -> Option<String> {
+        self.standby_reason.as_ref().and_then(|reason| reason())
+    }
+
     async fn expire_leases(self: Arc<Self>) {
         loop {
             tokio::time::sleep(LEASE_CHECK_INTERVAL).await;

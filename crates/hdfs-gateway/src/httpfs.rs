@@ -11,6 +11,7 @@ use ozone_gateway::{Heartbeats, Kind};
 use ozone_http::axum::Router;
 use ozone_http::{HttpServer, Limits, Ports};
 
+use crate::host::Host;
 use crate::memory::Memory;
 use crate::security::Security;
 use crate::settings::{self, View};
@@ -39,8 +40,9 @@ impl HttpFs {
         let conf = &settings::with_httpfs_site(conf)?;
         let security = Security::read(conf, settings::HTTPFS_PRINCIPAL, settings::HTTPFS_KEYTAB)?;
         let settings = settings::HttpFs::read(conf, security.is_some())?;
-        let users = Users::new(conf, View::read(conf)?, security.as_ref())?;
-        let daemon = pages::daemon(conf, ("HttpFS", "HttpFS Gateway"), users.client.clone());
+        let users = Users::new(conf, View::read(conf)?, security.as_ref(), &Host::Own)?;
+        let daemon =
+            pages::daemon(conf, ("HttpFS", "HttpFS Gateway"), users.client.clone(), || true);
         let (memory, om) = (Memory::new(conf, users.client.clone())?, users.client.om().clone());
         let counted = memory.clone();
         daemon.registry.register(move |records| counted.collect(records));

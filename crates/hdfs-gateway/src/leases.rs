@@ -72,6 +72,10 @@ impl Leases {
         }
     }
 
+    pub fn find(&self, holder: &Holder, id: u64) -> Option<Arc<OpenFile>> {
+        self.0.lock().leases.get(holder)?.files.get(&id).cloned()
+    }
+
     /// A file that this gateway does not have is resumed when it is first used.
     pub fn file(&self, shared: &Shared, reference: FileRef) -> Result<Arc<OpenFile>> {
         let mut table = self.0.lock();

@@ -53,12 +53,13 @@ fn alias(mut node: Datanode) -> Datanode {
 
 impl Shared {
     /// The node that replaces a failed one: this gateway, or a peer if the `others` are all this gateway.
-    pub async fn replacement(&self, others: &[Datanode], client: SocketAddr) -> Datanode {
-        let own = self.blocks.own_datanode(client);
+    pub async fn replacement(&self, others: &[Datanode], client: SocketAddr) -> Result<Datanode> {
+        let port = self.blocks.ports.own()?;
+        let own = port.datanode_for(client);
         let is_own = |it: &Datanode| (&it.id.ip, it.id.data_port) == (&own.id.ip, own.id.data_port);
         let needs_peer = !others.is_empty() && others.iter().all(is_own);
-        let peer = if needs_peer { self.blocks.peer_datanode(&own).await } else { None };
-        alias(peer.unwrap_or(own))
+        let peer = if needs_peer { port.peer_of(&own).await } else { None };
+        Ok(alias(peer.unwrap_or(own)))
     }
 
     /// The block that begins at `start`, on a new pipeline.
@@ -68,23 +69,19 @@ impl Shared {
         (start, epoch): (u64, Option<Epoch>),
         client: SocketAddr,
         excluded: &[Datanode],
-    ) -> LocatedBlock {
+    ) -> Result<LocatedBlock> {
         let FileRef { holder, id, leased, .. } = &file.reference;
         let pool = leased.as_ref().zip(epoch).map_or_else(
             || format!("{POOL}/{id}"),
             |(it, epoch)| format!("{POOL}/{id}/{}/{}/{epoch}", it.volume, it.bucket),
         );
-        let mut nodes = vec![self.blocks.own_datanode(client)];
-        let peer =
-            if file.is_resumable() { self.blocks.peer_datanode(&nodes[0]).await } else { None };
+        let port = self.blocks.ports.own()?;
+        let mut nodes = vec![port.datanode_for(client)];
+        let peer = if file.is_resumable() { port.peer_of(&nodes[0]).await } else { None };
         nodes.extend(peer.filter(|peer| excluded.iter().all(|it| it.id.uuid != peer.id.uuid)));
-        nodes.resize_with(NODES, || alias(self.blocks.own_datanode(client)));
-        self.writable(
-            Block { pool, id: start + 1, generation: 1, length: Some(0) },
-            holder,
-            nodes,
-            Some(self.instance),
-        )
+        nodes.resize_with(NODES, || alias(port.datanode_for(client)));
+        let block = Block { pool, id: start + 1, generation: 1, length: Some(0) };
+        Ok(self.writable(block, holder, nodes, Some(self.instance)))
     }
 
     /// With a `gateway`, only that one accepts the token.

@@ -9,6 +9,8 @@ use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
 pub const ADDRESS: &str = "ozonide.hdfs.address";
 pub const DATA_ADDRESS: &str = "ozonide.hdfs.data-address";
+pub const DATANODE_RPC_ADDRESS: &str = "ozonide.hdfs.datanode.rpc-address";
+pub const EMBEDDED: &str = "ozonide.hdfs.embedded";
 pub const PRINCIPAL: &str = "ozonide.hdfs.kerberos.principal";
 pub const KEYTAB: &str = "ozonide.hdfs.kerberos.keytab.file";
 pub const HTTPFS_PRINCIPAL: &str = "httpfs.hadoop.authentication.kerberos.principal";
@@ -61,6 +63,8 @@ impl View {
 pub struct Hdfs {
     pub address: String,
     pub data_address: String,
+    /// Replaces `address` in a datanode.
+    pub datanode_rpc_address: String,
     pub advertised_host: Option<String>,
     /// A gateway runs beside every datanode, with the same data port.
     pub is_colocated: bool,
@@ -94,6 +98,7 @@ impl Hdfs {
         Ok(Self {
             address: with_port(conf.string(ADDRESS, "0.0.0.0")?, 8020),
             data_address: with_port(conf.string(DATA_ADDRESS, "0.0.0.0")?, 9866),
+            datanode_rpc_address: with_port(conf.string(DATANODE_RPC_ADDRESS, "0.0.0.0")?, 9867),
             advertised_host: conf
                 .get("ozonide.hdfs.advertised-host")?
                 .filter(|host| !host.is_empty()),

@@ -5,11 +5,12 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use ozone_client::OzoneClient;
 use ozone_client::fs::OzoneFileSystem;
-use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::Configuration;
 use quick_cache::sync::Cache;
 
+use crate::host::Host;
 use crate::namespace::Namespace;
 use crate::security::Security;
 use crate::settings::View;
@@ -32,11 +33,9 @@ impl Users {
         conf: &Configuration,
         view: View,
         security: Option<&Security>,
+        host: &Host,
     ) -> anyhow::Result<Self> {
-        let client = OzoneClient::new(
-            security.map_or(conf, |security| &security.logged_in),
-            &OmAddress::default(),
-        )?;
+        let client = host.client(security.map_or(conf, |security| &security.logged_in))?;
         let tokens = security.map(|security| Arc::clone(&security.tokens));
         let users = Self {
             client,

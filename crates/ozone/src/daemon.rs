@@ -18,6 +18,7 @@ use recon::{Console, Sampling};
 use s3_gateway::Gateway;
 use scm::{Preparation, Scm, Uninitialized};
 
+use crate::embedded_hdfs::EmbeddedHdfs;
 use crate::entrypoint;
 
 /// Options of `ozone scm`.
@@ -147,18 +148,22 @@ pub fn om(global: &GlobalArgs, args: OmArgs) -> anyhow::Result<ExitCode> {
             http = ?om.http_address(),
             "Ozone Manager is running"
         );
-        Ok(Some(om))
+        match EmbeddedHdfs::in_om(&conf, &om).await {
+            Ok(hdfs) => Ok(Some((om, hdfs))),
+            Err(error) => om.shutdown().await.and(Err(error)),
+        }
     };
     run(
         global,
         few_workers(),
         |conf| conf.reject_unsupported_security(Daemon::OzoneManager),
         start,
-        async |om, stop| {
+        async |(om, mut hdfs), stop| {
             tokio::select! {
                 _ = stop.requested() => {}
                 () = om.removed() => {}
             }
+            hdfs.shutdown().await;
             om.shutdown().await
         },
     )
@@ -177,15 +182,19 @@ pub fn datanode(global: &GlobalArgs, DatanodeArgs {}: DatanodeArgs) -> anyhow::R
             http = ?datanode.http_address(),
             "datanode is running"
         );
-        Ok(Some(datanode))
+        match EmbeddedHdfs::in_datanode(&conf, &datanode).await {
+            Ok(hdfs) => Ok(Some((datanode, hdfs))),
+            Err(error) => datanode.shutdown().await.and(Err(error)),
+        }
     };
     run(
         global,
         few_workers(),
         |conf| conf.reject_unsupported_security(Daemon::Datanode),
         start,
-        async |datanode, stop| {
+        async |(datanode, mut hdfs), stop| {
             stop.requested().await;
+            hdfs.shutdown().await;
             datanode.shutdown().await
         },
     )

@@ -27,6 +27,8 @@ pub mod daemon;
 pub mod daemonlog;
 pub mod disk;
 #[cfg(feature = "daemons")]
+mod embedded_hdfs;
+#[cfg(feature = "daemons")]
 mod entrypoint;
 pub mod genconf;
 pub mod getconf;

@@ -317,6 +317,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-gateway",
             "hadoop-auth",
             "hadoop-rpc",
+            "hdds-client",
             "hdds-types",
             "om-proto",
             "ozone-client",

@@ -3,6 +3,7 @@
 mod attributes;
 mod changes;
 mod delegation;
+mod forwarding;
 mod reads;
 mod snapshots;
 mod writes;
@@ -21,10 +22,12 @@ use prost::Message;
 use quick_cache::sync::Cache;
 
 use crate::exception::{Class, Result};
+use crate::forwarder;
 use crate::gateway::Shared;
 use crate::namespace::{Namespace, Path};
 
 pub const PROTOCOL: &str = "org.apache.hadoop.hdfs.protocol.ClientProtocol";
+const STANDBY: &str = "org.apache.hadoop.ipc.StandbyException";
 const REPLIES_CACHED_MAX: usize = 16_384;
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -82,16 +85,20 @@ fn origin(context: &CallContext, method: &str, request: &[u8]) -> Option<CallOri
         .then(|| CallOrigin(u128::from_be_bytes(digest().into())))
 }
 
+fn decode<T: Message + Default>(method: &str, request: Bytes) -> Result<T> {
+    let malformed = |error| format!("Malformed {method} request: {error}");
+    T::decode(request).map_err(|error| Class::IllegalArgument.with(malformed(error)))
+}
+
 macro_rules! calls {
     ($($($method:literal)|+ => $handler:ident,)* unsupported: $($unsupported:literal)*) => {
-        const METHODS: &[&str] = &[$($($method,)+)* $($unsupported,)*];
+        const METHODS: &[&str] = &[$($($method,)+)* $($unsupported,)* forwarder::METHOD];
 
         impl NamenodeCall<'_> {
             fn dispatch(&self, method: &str, request: Bytes) -> Result<BoxFuture<'_, Result<Bytes>>> {
-                let malformed = |error| Class::IllegalArgument.with(format!("Malformed {method} request: {error}"));
                 match method {
                     $($($method)|+ => {
-                        let request = Message::decode(request).map_err(malformed)?;
+                        let request = decode(method, request)?;
                         Ok(Box::pin(async move { Ok(self.$handler(request).await?.encode_to_vec().into()) }))
                     })*
                     _ => Err(Class::Unsupported.with(format!("{method} is not supported by the Ozonide HDFS gateway"))),
@@ -206,18 +213,26 @@ impl Protocol for NameNode {
         method: &str,
         request: Bytes,
     ) -> std::result::Result<Bytes, RpcError> {
+        if let Some(reason) = self.shared.standby_reason().filter(|_| method != "getHAServiceState")
+        {
+            return Err(RpcError::new(STANDBY, reason));
+        }
+        let (context, method, request) = match method {
+            forwarder::METHOD => forwarder::unwrap(context, decode(method, request)?)?,
+            _ => (context, method, request),
+        };
         let origin =
             AT_MOST_ONCE.contains(&method).then(|| origin(&context, method, &request)).flatten();
         let mut namespace = self.shared.users.namespace(&context.user);
         namespace.origin = origin;
         self.confirm_token(&context, &namespace).await?;
         let call = NamenodeCall { shared: &self.shared, context: &context, method, namespace };
-        let work = call.dispatch(method, request)?;
+        let work = call.serve(request);
         let reply = match origin {
             Some(CallOrigin(id)) => self.replies.get_or_insert_async(&id, work).await,
             None => work.await,
         };
         tracing::debug!(method, user = &*context.user, client = %context.remote, error = reply.as_ref().err().map(|it| &it.message), "call");
-        Ok(reply?)
+        reply
     }
 }

@@ -20,6 +20,7 @@ const SAFE_MODE_GET: u64 = 3;
 const ACL_BIT: u32 = 12;
 const SNAPSHOTTABLE_FLAG: u32 = 3;
 const HA_ACTIVE: u64 = 1;
+const HA_STANDBY: u64 = 2;
 
 impl NamenodeCall<'_> {
     fn caller(&self) -> (&str, SocketAddr) {
@@ -70,15 +71,19 @@ impl NamenodeCall<'_> {
         let Some(listing) = found(self.namespace.list(&path, &after).await)? else {
             return Ok(ListingReply::default());
         };
-        let own =
-            request.needs_locations.then(|| self.shared.blocks.own_datanode(self.context.remote));
+        let ports =
+            request.needs_locations.then(|| self.shared.blocks.ports.all(self.context.remote));
         let mut entries = Vec::with_capacity(listing.entries.len());
         for entry in listing.entries {
             let mut locations = None;
-            if let Some(own) = own.as_ref().filter(|_| !entry.is_directory) {
+            if let Some(ports) = ports.as_ref().filter(|_| !entry.is_directory) {
                 let file = Path { text: join(&path.text, &entry.name), is_raw: false };
-                locations =
-                    Some(self.shared.blocks.outline(self.caller(), &file, entry.length, own).await);
+                locations = Some(
+                    self.shared
+                        .blocks
+                        .outline(self.caller(), &file, entry.length, ports.first())
+                        .await,
+                );
             }
             entries.push(proto::FileStatus { locations, ..self.encode(entry) });
         }
@@ -186,9 +191,9 @@ impl NamenodeCall<'_> {
 
     pub(super) fn datanode_report(&self, kind: Number) -> Ready<Result<DatanodesReply>> {
         // ALL and LIVE.
-        let own = matches!(kind.value, 1 | 2)
-            .then(|| self.shared.blocks.own_datanode(self.context.remote));
-        ready(Ok(DatanodesReply { datanodes: own.into_iter().collect() }))
+        let all =
+            matches!(kind.value, 1 | 2).then(|| self.shared.blocks.ports.all(self.context.remote));
+        ready(Ok(DatanodesReply { datanodes: all.unwrap_or_default() }))
     }
 
     pub(super) fn safe_mode(&self, action: Number) -> Ready<Result<Flag>> {
@@ -202,7 +207,9 @@ impl NamenodeCall<'_> {
     }
 
     pub(super) fn ha_state(&self, _: Empty) -> Ready<Result<Number>> {
-        ready(Ok(Number { value: HA_ACTIVE }))
+        ready(Ok(Number {
+            value: if self.shared.standby_reason().is_some() { HA_STANDBY } else { HA_ACTIVE },
+        }))
     }
 
     pub(super) fn enclosing_root(&self, _: Empty) -> Ready<Result<Text>> {

@@ -26,7 +26,7 @@ const FAILED_NODES_MAX: usize = 100;
 const LOCAL_IDS: std::ops::Range<u64> = 1 << 62..1 << 63;
 
 impl NamenodeCall<'_> {
-    fn holder(&self, client: &str) -> Holder {
+    pub(super) fn holder(&self, client: &str) -> Holder {
         Holder { user: Arc::clone(&self.context.user), client: client.to_owned() }
     }
 
@@ -102,8 +102,11 @@ impl NamenodeCall<'_> {
             must_exist: request.flags & (CREATE | OVERWRITE) == OVERWRITE,
             lease: Some(self.new_lease(&request.client)?),
         };
-        let opened =
-            self.namespace.create(&path, create, request.flags & SHOULD_REPLICATE != 0).await?;
+        let must_replicate = request.flags & SHOULD_REPLICATE != 0;
+        let opened = match self.shared.forwarder {
+            Some(_) => self.namespace.create_resumable(&path, create, must_replicate).await?,
+            None => self.namespace.create(&path, create, must_replicate).await?,
+        };
         Ok(StatusReply { status: Some(self.keep(&request.client, path, opened).await?) })
     }
 
@@ -133,7 +136,7 @@ impl NamenodeCall<'_> {
             block: self
                 .shared
                 .new_block(&file, start, self.context.remote, &request.excluded)
-                .await,
+                .await?,
         })
     }
 
@@ -148,7 +151,7 @@ impl NamenodeCall<'_> {
         let file = self.shared.leases.file(self.shared, block.file(holder.clone())?)?;
         file.check(block.epoch())?;
         let others = if file.is_resumable() { &nodes[..] } else { &[] };
-        nodes.push(self.shared.replacement(others, self.context.remote).await);
+        nodes.push(self.shared.replacement(others, self.context.remote).await?);
         Ok(BlockReply { block: self.shared.writable(block, &holder, nodes, None) })
     }
 

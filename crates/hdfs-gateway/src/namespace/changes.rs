@@ -6,7 +6,7 @@ use om_proto::inode::{
     Quota, Rename, Times,
 };
 use om_proto::snapshot;
-use ozone_client::fs::{CreateOptions, ResolvedPath};
+use ozone_client::fs::{CreateOptions, ResolvedPath, TreePath};
 use ozone_client::key::{KeyWriter, OpenedFile};
 
 use super::path::below_reserved;
@@ -46,11 +46,24 @@ impl Namespace {
         action: Action,
         must_replicate: bool,
     ) -> Result<Opened> {
-        let creates_bucket = matches!(&action, Action::Create(it) if it.creation.is_some_and(|it| it.creates_parents));
+        self.open_at(self.place_of_writer(path, &action, must_replicate).await?, path, action).await
+    }
+
+    async fn place_of_writer(
+        &self,
+        path: &Path,
+        action: &Action,
+        must_replicate: bool,
+    ) -> Result<TreePath> {
+        let creates_bucket = matches!(action, Action::Create(it) if it.creation.is_some_and(|it| it.creates_parents));
         let mut found = self.in_tree(path, creates_bucket).await?;
         if must_replicate && is_striped(found.replication) {
             found.replication = ReplicationConfig::DEFAULT;
         }
+        Ok(found)
+    }
+
+    async fn open_at(&self, found: TreePath, path: &Path, action: Action) -> Result<Opened> {
         let opened = self.fs.client().open_inode(
             change_at(&found, path, action),
             found.replication,
@@ -83,6 +96,21 @@ impl Namespace {
                 .with(format!("{} cannot be replicated in this erasure-coded bucket", path.text)));
         }
         Ok(opened)
+    }
+
+    /// As [`Self::create`], but unsupported for a file that no other gateway could continue.
+    pub async fn create_resumable(
+        &self,
+        path: &Path,
+        create: Create,
+        must_replicate: bool,
+    ) -> Result<Opened> {
+        let action = Action::Create(create);
+        let found = self.place_of_writer(path, &action, must_replicate).await?;
+        if is_striped(found.replication) {
+            return Err(Class::Unsupported.with(format!("{} is erasure-coded", path.text)));
+        }
+        self.open_at(found, path, action).await
     }
 
     /// `check_unleased` runs first if the Ozone Manager does not see renewals.

@@ -31,20 +31,27 @@ impl Peers {
         users: Arc<Users>,
         data_address: SocketAddr,
         advertised_host: Option<String>,
+        datanode: Option<String>,
     ) -> Self {
         let bound =
             Some(data_address.ip()).filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string());
         let own = Advertisement {
             host: advertised_host.or(bound).unwrap_or_else(ozone_daemon::host_name),
             data_port: data_address.port().into(),
-            root: users.view.root.as_ref().map(|(volume, bucket)| format!("/{volume}/{bucket}")),
+            root: root(&users),
+            datanode,
+            rpc_address: None,
         };
         Self { users, own, successor: Mutex::new((None, Instant::now())) }
     }
 
     /// In a secure cluster it is signed, since clients send data and tokens to a peer.
-    pub fn advertisement(&self) -> Vec<u8> {
-        let identifier = self.own.encode_to_vec();
+    pub fn advertisement(&self, rpc: SocketAddr) -> Vec<u8> {
+        let rpc_address = self.own.datanode.as_ref().map(|_| match rpc.ip().is_unspecified() {
+            true => format!("{}:{}", self.own.host, rpc.port()),
+            false => rpc.to_string(),
+        });
+        let identifier = Advertisement { rpc_address, ..self.own.clone() }.encode_to_vec();
         let password = self.users.tokens.as_ref().map(|it| it.password(Purpose::Peer, &identifier));
         Token {
             identifier: identifier.into(),
@@ -60,27 +67,34 @@ impl Peers {
             let (due, now) = (&mut self.successor.lock().1, Instant::now());
             *due <= now && std::mem::replace(due, now + RETRY_INTERVAL) <= now
         };
-        if is_due
-            && let Ok(Ok(all)) =
-                timeout(LOOKUP_TIMEOUT, Box::pin(self.users.client.om().list_gateways())).await
-        {
+        if is_due && let Some((running, count)) = running(&self.users).await {
             let order = |it: &Advertisement| (it.host.clone(), it.data_port);
-            let running = all.iter().filter(|it| it.kind() == Kind::Hdfs && it.is_running());
-            let peers = running
-                .filter_map(|it| self.verify(&it.advertisement))
-                .filter(|it| it.root == self.own.root && *it != self.own);
+            let peers = running.into_iter().filter(|it| order(it) != order(&self.own));
             let mut next = peers.min_by_key(|it| (order(it) < order(&self.own), order(it)));
             next.iter_mut().filter(|it| it.host == self.own.host).for_each(|it| it.host.clear());
             *self.successor.lock() =
-                (next, Instant::now() + REFRESH_INTERVAL * all.len().max(1) as u32);
+                (next, Instant::now() + REFRESH_INTERVAL * count.max(1) as u32);
         }
         self.successor.lock().0.clone()
     }
+}
 
-    fn verify(&self, bytes: &[u8]) -> Option<Advertisement> {
-        let token = Token::decode(bytes).ok().filter(|token| {
-            self.users.tokens.as_ref().is_none_or(|it| it.is_signed(Purpose::Peer, token))
-        })?;
-        Advertisement::decode(token.identifier).ok().filter(|it| it.data_port != 0)
-    }
+fn root(users: &Users) -> Option<String> {
+    users.view.root.as_ref().map(|(volume, bucket)| format!("/{volume}/{bucket}"))
+}
+
+/// The running gateways with a data port and the same root, and the number of all gateways. `None` if the lookup fails.
+pub(super) async fn running(users: &Users) -> Option<(Vec<Advertisement>, usize)> {
+    let all =
+        timeout(LOOKUP_TIMEOUT, Box::pin(users.client.om().list_gateways())).await.ok()?.ok()?;
+    let running = all.iter().filter(|it| it.kind() == Kind::Hdfs && it.is_running());
+    let (verified, root) = (running.filter_map(|it| verify(users, &it.advertisement)), root(users));
+    Some((verified.filter(|it| it.root == root).collect(), all.len()))
+}
+
+fn verify(users: &Users, bytes: &[u8]) -> Option<Advertisement> {
+    let is_signed =
+        |token: &Token| users.tokens.as_ref().is_none_or(|it| it.is_signed(Purpose::Peer, token));
+    let token = Token::decode(bytes).ok().filter(is_signed)?;
+    Advertisement::decode(token.identifier).ok().filter(|it| it.data_port != 0)
 }
