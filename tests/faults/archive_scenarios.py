@@ -388,7 +388,7 @@ def second_service(options: Options) -> str:
         own |= {"ozone.om.service.ids": "second", "ozone.om.nodes.second": "om2", "ozone.om.node.id": "om2"}
         it.configure("om2", {**own, "ozonide.om.archive.enabled": "false"})
         it.format_now("om2", "om")
-        it.up("om2")
+        it.spawn("om2", *it.config("om2"), "om", "--empty")
         it.admin.run("sh", "volume", "create", f"o3://{second}/{BUCKET.split('/')[1]}")
         it.admin.run("sh", "bucket", "create", f"o3://{second}{BUCKET}")
         data = it.put("key", 300_000)
