@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, RpcError};
 use om_core::{Failure, Namespace, command};
 use om_proto::extended::{Extended, write_result};
-use om_proto::inode::{Action, Query, Question};
+use om_proto::inode::{Action, Change, Query, Question};
 use om_proto::{OmRequest, fields, partial};
 use prost::encoding::{decode_key, decode_varint};
 
@@ -24,14 +24,15 @@ fn envelope(request: &[u8]) -> Option<Extended> {
 }
 
 /// Whether an encoded request reads only the rows along its paths, so that its connection can serve it without a task.
-pub(crate) fn is_quick(request: &[u8]) -> bool {
+/// Most recursive deletions name a file, which `is_file` finds out.
+pub(crate) fn is_quick(request: &[u8], is_file: impl FnOnce(&Change) -> bool) -> bool {
     let request = Some(request).filter(|it| it.len() <= QUICK_BYTES_MAX);
     match request.and_then(envelope) {
         Some(Extended::ReadInode(query)) => {
             !query.is_slow() && !matches!(query.question, Some(Question::List(_)))
         }
-        Some(Extended::ChangeInode(change)) => match change.action {
-            Some(Action::Delete(it)) => !it.is_recursive,
+        Some(Extended::ChangeInode(change)) => match &change.action {
+            Some(Action::Delete(it)) => !it.is_recursive || is_file(&change),
             Some(Action::Rename(it)) => !it.is_to_trash,
             _ => true,
         },
@@ -79,7 +80,7 @@ impl Service {
 
 #[cfg(test)]
 mod tests {
-    use om_proto::inode::{Change, Delete, Empty};
+    use om_proto::inode::{Delete, Empty};
     use prost::Message;
 
     use super::*;
@@ -87,18 +88,16 @@ mod tests {
     #[test]
     fn only_calls_about_many_rows_get_a_task() {
         let is_quick = |it: Extended| {
-            is_quick(&OmRequest { cmd_type: 0, ..it.into_request() }.encode_to_vec())
+            let request = OmRequest { cmd_type: 0, ..it.into_request() }.encode_to_vec();
+            is_quick(&request, |change| change.path == "file")
         };
         let query = |question| Extended::ReadInode(Query::new("v", "b", "k", question));
-        let delete = |is_recursive| {
-            Extended::ChangeInode(Change::new(
-                "v",
-                "b",
-                "k",
-                Action::Delete(Delete { is_recursive }),
-            ))
+        let delete = |path, is_recursive| {
+            let action = Action::Delete(Delete { is_recursive });
+            Extended::ChangeInode(Change::new("v", "b", path, action))
         };
-        assert!(is_quick(query(Question::Status(Empty {}))) && is_quick(delete(false)));
-        assert!(!is_quick(query(Question::List(String::new()))) && !is_quick(delete(true)));
+        assert!(is_quick(query(Question::Status(Empty {}))) && is_quick(delete("tree", false)));
+        assert!(!is_quick(query(Question::List(String::new()))) && !is_quick(delete("tree", true)));
+        assert!(is_quick(delete("file", true)));
     }
 }

@@ -113,7 +113,10 @@ impl Protocol for OzoneManagerProtocol {
     }
 
     fn placement(&self, method: &str, request: &Bytes) -> Placement {
-        if method == extended::METHOD && !crate::inodes::is_quick(request) || takes_long(request) {
+        let is_file = |change: &_| self.0.tables.look(|ns| command::inode::names_file(change, ns));
+        if method == extended::METHOD && !crate::inodes::is_quick(request, is_file)
+            || takes_long(request)
+        {
             Placement::Task
         } else {
             Placement::Connection

@@ -13,8 +13,9 @@ use crate::gateway::Shared;
 use crate::proto::operation_reply::{BlockChecksum, ReadInfo};
 use crate::proto::{Checksum, ChecksumBlock, Empty, OperationReply, ReadBlock};
 
-/// Bytes for each checksum. The server chooses, and larger chunks than HDFS's 512 are cheaper for both sides.
-const CHUNK_BYTES: usize = 4096;
+/// Bytes for each checksum. The server chooses, and larger chunks than HDFS's 512 are cheaper for both sides. A datanode
+/// reads as much for one stored checksum.
+const CHUNK_BYTES: usize = 16 << 10;
 const PACKET_BYTES: usize = 256 << 10;
 const COMPOSITE_CRC: i32 = 2;
 

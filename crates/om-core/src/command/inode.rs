@@ -140,6 +140,15 @@ fn tree(ns: &Namespace<'_>, volume: &str, name: &str) -> Result<Bucket, Failure>
     }
 }
 
+/// Whether the path of a change is a file now. Its rows are cached for the change.
+pub fn names_file(change: &Change, ns: &Namespace<'_>) -> bool {
+    let ns = &ns.ahead();
+    tree(ns, &change.volume, &change.bucket).is_ok_and(|bucket| {
+        let path = InodePath::resolve_with(Detail::Status, ns, &bucket, &change.path);
+        path.is_ok_and(|path| path.file().is_some())
+    })
+}
+
 /// Clients send normalized names.
 fn check_name(name: &str) -> Result<(), Failure> {
     if !name.is_empty() && (!crate::rows::names::is_normal(name) || name.contains(':')) {
