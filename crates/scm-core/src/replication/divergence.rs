@@ -24,6 +24,8 @@ pub struct Reconciliation {
     /// The datanodes that the blocks are fetched from. A replica in doubt is never a peer, since
     /// its uncommitted blocks would be treated as committed.
     pub peers: SmallVec<[NodeIndex; 3]>,
+    /// How the replicas differ, for the log.
+    pub reason: &'static str,
 }
 
 /// The number of reconciliations of a container that still diverges, and the earliest time for the
@@ -104,7 +106,7 @@ impl Core {
         }
         let targets = able().filter(|copy| copy.counts).map(|copy| copy.replica.node).collect();
         let peers = peers().map(|copy| copy.replica.node).collect();
-        plan.add(Step::Reconcile(Reconciliation { targets, peers }), because);
+        plan.add(Step::Reconcile(Reconciliation { targets, peers, reason: because }), because);
     }
 
     /// Sends the reconcile commands, with exponential backoff. Datanodes do not report the end of a
@@ -112,7 +114,7 @@ impl Core {
     pub(super) fn schedule_reconciliation(
         &mut self,
         id: ContainerId,
-        Reconciliation { targets, peers }: &Reconciliation,
+        Reconciliation { targets, peers, reason }: &Reconciliation,
         now: Millis,
     ) -> Outcome {
         let attempts = self.replication.reconciled.get(&id).copied().unwrap_or_default();
@@ -136,7 +138,7 @@ impl Core {
         }
         let not_before = now + timeout.saturating_mul(1 << attempts.count.min(DOUBLINGS_MAX));
         self.replication.reconciled.insert(id, Attempts { count: attempts.count + 1, not_before });
-        self.note(format!("reconciling container {id}: its replicas differ"));
+        self.note(format!("reconciling container {id}: {reason}"));
         Outcome::Done
     }
 
