@@ -18,7 +18,7 @@ import org.junit.runners.MethodSorters;
 @FixMethodOrder(MethodSorters.NAME_ASCENDING)
 public class Embedded {
   private static final List<String> NAMENODES = List.of(System.getProperty("namenodes").split(","));
-  private static final List<String> BUCKETS = List.of("fso", "leg", "coded");
+  private static final List<String> BUCKETS = List.of("fso", "coded");
   private static final int HALF = (5 << 20) / 2;
   private static final byte[] DATA = new byte[2 * HALF];
 
@@ -64,6 +64,11 @@ public class Embedded {
     assertThat(active()).hasSize(1);
   }
 
+  @Test public void aLegacyBucketRejectsWriters() throws Exception {
+    Exception error = Assert.assertThrows(IOException.class, () -> nameservice().create(new Path("/vol1/leg/file")));
+    assertThat(error).hasMessageContaining("FILE_SYSTEM_OPTIMIZED");
+  }
+
   @Test public void blocksAreLocatedAtTheirReplicasAndOneMoreDatanode() throws Exception {
     FileSystem fs = nameservice();
     Path path = new Path("/vol1/fso/located");
@@ -88,18 +93,20 @@ public class Embedded {
       open.get(path).write(DATA, 0, HALF);
       open.get(path).hflush();
     }
-    FSDataOutputStream empty = fs.create(new Path("/vol1/fso/empty")), late = fs.create(new Path("/vol1/fso/late"));
+    FSDataOutputStream empty = fs.create(new Path("/vol1/coded/empty")), late = fs.create(new Path("/vol1/coded/late"));
+    Assert.assertTrue(fs.rename(new Path("/vol1/fso/across"), new Path("/vol1/fso/renamed")));
+    open.put(new Path("/vol1/fso/renamed"), open.remove(new Path("/vol1/fso/across")));
     kill(active().get(0));
     empty.close();
     late.write(DATA, 0, HALF);
-    open.put(new Path("/vol1/fso/late"), late);
+    open.put(new Path("/vol1/coded/late"), late);
     for (Map.Entry<Path, FSDataOutputStream> file : open.entrySet()) {
       ((HdfsDataOutputStream) file.getValue()).hsync(EnumSet.of(HdfsDataOutputStream.SyncFlag.UPDATE_LENGTH));
       file.getValue().write(DATA, HALF, HALF);
       file.getValue().close();
       verify(fs, file.getKey());
     }
-    assertThat(fs.getFileStatus(new Path("/vol1/fso/empty")).getLen()).isZero();
+    assertThat(fs.getFileStatus(new Path("/vol1/coded/empty")).getLen()).isZero();
   }
 
   @Test public void readersAndWritersOutliveTheirDatanode() throws Exception {

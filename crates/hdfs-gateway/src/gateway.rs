@@ -12,6 +12,7 @@ use ozone_http::{HttpServer, Ports};
 use ozone_metrics::{Counter, Records};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::blocks::Blocks;
 use crate::forwarder::Forwarder;
@@ -19,7 +20,7 @@ use crate::host::{Host, StandbyReason};
 use crate::leases::Leases;
 use crate::memory::Memory;
 use crate::namenode::{self, NameNode};
-use crate::open_file::OpenFile;
+use crate::open_file::{FileRef, OpenFile};
 use crate::ports::{DataPorts, DatanodePorts, OwnPort};
 use crate::security::{self, Security};
 use crate::settings::{self, Hdfs, View};
@@ -28,6 +29,7 @@ use crate::{pages, transfer};
 
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const ADVERTISEMENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a shutdown waits for open files to be closed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(6);
 /// No call of the client protocol carries file data.
@@ -55,7 +57,7 @@ pub struct HdfsGateway {
     shared: Arc<Shared>,
     rpc: RpcServer,
     web: HttpServer,
-    heartbeats: Heartbeats,
+    heartbeats: AbortOnDropHandle<()>,
     stop: CancellationToken,
 }
 
@@ -76,17 +78,17 @@ impl HdfsGateway {
         let (view, settings) = (View::read(conf)?, Hdfs::read(conf)?);
         let security = Security::read(conf, settings::PRINCIPAL, settings::KEYTAB)?;
         let users = Arc::new(Users::new(conf, view, security.as_ref(), &host)?);
-        let (uuid, standby_reason) = match host {
+        let (in_datanode, standby_reason) = match host {
             Host::Own => (None, None),
-            Host::Datanode { uuid, .. } => (Some(uuid), None),
+            Host::Datanode(it) => (Some(it), None),
             Host::OzoneManager { standby_reason, .. } => (None, Some(standby_reason)),
         };
-        let rpc_address = match uuid {
+        let rpc_address = match in_datanode {
             Some(_) => (&settings.datanode_rpc_address, settings::DATANODE_RPC_ADDRESS),
             None => (&settings.address, settings::ADDRESS),
         };
         let (ports, data, forwarder) = if standby_reason.is_some() {
-            let ports = Arc::new(DatanodePorts::new(settings.uses_hostnames));
+            let ports = Arc::new(DatanodePorts::default());
             let logged_in = security.as_ref().map_or(conf, |it| &it.logged_in);
             let forwarder = Forwarder::new(logged_in, users.client.user(), ports.clone())?;
             (DataPorts::OfDatanodes(ports), None, Some(Arc::new(forwarder)))
@@ -96,7 +98,7 @@ impl HdfsGateway {
                 .with_context(|| cannot_listen((&settings.data_address, settings::DATA_ADDRESS)))?;
             let address = data.local_addr()?;
             let sasl = transfer::Sasl::read(conf, security.is_some(), address.port())?;
-            let port = OwnPort::new(Arc::clone(&users), address, &settings, uuid);
+            let port = OwnPort::new(Arc::clone(&users), address, &settings, in_datanode);
             (DataPorts::Own(Box::new(port)), Some((data, sasl)), None)
         };
         let shared = Arc::new(Shared {
@@ -138,16 +140,12 @@ impl HdfsGateway {
         tokio::spawn(stop.clone().run_until_cancelled_owned(expiry));
         let idle = Arc::clone(&shared).release_idle_memory();
         tokio::spawn(stop.clone().run_until_cancelled_owned(idle));
-        let advertisement = match &shared.blocks.ports {
-            DataPorts::Own(port) => port.peers.advertisement(rpc.address()),
-            DataPorts::OfDatanodes(ports) => {
-                let watch = Arc::clone(ports).watch(Arc::clone(&shared.users));
-                tokio::spawn(stop.clone().run_until_cancelled_owned(watch));
-                Vec::new()
-            }
-        };
-        let om = shared.users.client.om();
-        let heartbeats = Heartbeats::advertising(om, Kind::Hdfs, rpc.address(), advertisement);
+        if let DataPorts::OfDatanodes(ports) = &shared.blocks.ports {
+            let watch = Arc::clone(ports).watch(Arc::clone(&shared.users));
+            tokio::spawn(stop.clone().run_until_cancelled_owned(watch));
+        }
+        let heartbeats = Arc::clone(&shared).send_heartbeats(rpc.address(), stop.clone());
+        let heartbeats = AbortOnDropHandle::new(tokio::spawn(heartbeats));
         Ok(Self { shared, rpc, web, heartbeats, stop })
     }
 
@@ -164,7 +162,7 @@ impl HdfsGateway {
     /// Closes its ports, and the open files that no other gateway can continue.
     pub async fn shutdown(self) {
         self.stop.cancel();
-        self.heartbeats.stop().await;
+        let _ = self.heartbeats.await;
         let leases = &self.shared.leases;
         let closed = async {
             self.rpc.shutdown().await;
@@ -217,6 +215,37 @@ impl Shared {
         self.standby_reason.as_ref().and_then(|reason| reason())
     }
 
+    /// How leases name this gateway; 0 unless it runs in a datanode.
+    pub fn id(&self) -> u64 {
+        self.blocks.ports.own().map_or(0, OwnPort::id)
+    }
+
+    async fn send_heartbeats(self: Arc<Self>, rpc: SocketAddr, stop: CancellationToken) {
+        let mut current: Option<(Vec<u8>, Heartbeats)> = None;
+        while !stop.is_cancelled() {
+            let wanted =
+                self.blocks.ports.own().map_or(Some(Vec::new()), |it| it.advertisement(rpc));
+            if let Some(wanted) =
+                wanted.filter(|it| current.as_ref().is_none_or(|(sent, _)| sent != it))
+            {
+                let om = self.users.client.om();
+                current =
+                    Some((wanted.clone(), Heartbeats::advertising(om, Kind::Hdfs, rpc, wanted)));
+            }
+            stop.run_until_cancelled(tokio::time::sleep(ADVERTISEMENT_CHECK_INTERVAL)).await;
+        }
+        if let Some((_, heartbeats)) = current {
+            heartbeats.stop().await;
+        }
+    }
+
+    /// A gateway in a datanode sees no renewals, so it keeps a file until the lease in the Ozone Manager has ended.
+    async fn still_has(&self, FileRef { holder, id, leased, .. }: &FileRef) -> bool {
+        let Some(last_seen) = leased.as_ref().filter(|_| self.id() != 0) else { return false };
+        let writer = self.users.namespace(&holder.user).writer_of(last_seen, *id).await;
+        writer.map_or(true, |writer| writer.is_some_and(|it| it.gateway == self.id()))
+    }
+
     async fn expire_leases(self: Arc<Self>) {
         loop {
             tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
@@ -227,12 +256,17 @@ impl Shared {
                     && (file.is_disposable() || file.is_resumable() && is_expired(age))
             };
             self.leases.matching(is_unused).iter().for_each(|file| self.leases.forget(file));
-            let expired = self.leases.matching(|file, age| !file.is_resumable() && is_expired(age));
-            for file in &expired {
+            let mut expired = Vec::new();
+            for file in self.leases.matching(|file, age| !file.is_resumable() && is_expired(age)) {
+                if self.still_has(&file.reference).await {
+                    self.leases.renew(&file.reference.holder);
+                    continue;
+                }
                 tracing::info!(
                     path = file.reference.path,
                     "closing a file whose client has stopped renewing its lease"
                 );
+                expired.push(file);
             }
             self.leases.revoke(expired).await;
         }

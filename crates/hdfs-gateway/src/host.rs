@@ -30,12 +30,27 @@ pub enum Host {
         standby_reason: StandbyReason,
     },
     /// The gateway serves the data port, and the calls that Ozone Managers forward.
-    Datanode {
-        /// The id of the datanode.
-        uuid: String,
-        /// Reads its replicas.
-        transport: Arc<dyn Transport>,
-    },
+    Datanode(InDatanode),
+}
+
+/// What a gateway needs of its datanode.
+pub struct InDatanode {
+    /// The id of the datanode.
+    pub uuid: String,
+    /// Reads its replicas.
+    pub transport: Arc<dyn Transport>,
+    /// `None` until it has registered.
+    pub registration: Box<dyn Fn() -> Option<Registration> + Send + Sync>,
+}
+
+/// A datanode as SCM knows it.
+pub struct Registration {
+    /// Its IP address.
+    pub ip: String,
+    /// Its host name.
+    pub host_name: String,
+    /// It is neither being decommissioned nor in maintenance.
+    pub is_in_service: bool,
 }
 
 impl Host {
@@ -62,7 +77,7 @@ impl Host {
         match self {
             Self::Own => {}
             Self::OzoneManager { node, server, .. } => client.om().set_local(node, server.clone()),
-            Self::Datanode { uuid, transport } => {
+            Self::Datanode(InDatanode { uuid, transport, .. }) => {
                 client.datanodes().set_local(uuid.clone(), transport.clone());
             }
         }

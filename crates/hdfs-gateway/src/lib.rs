@@ -9,7 +9,7 @@
 //! [`HdfsGateway`] is a NameNode and a datanode, but permissions, leases and the retry cache are the Ozone Manager's. A packet is
 //! acknowledged only after an hsync, so another gateway can continue the file. The blocks that readers see are ranges of the key, which any gateway can serve.
 //!
-//! It can also run inside other daemons ([`Host`]). In an Ozone Manager it has no data port, and `forwarder/` passes the calls of
+//! It can also run inside other daemons ([`Host`]). In an Ozone Manager it has no data port, and `forwarder.rs` passes the calls of
 //! writers on to the gateways in datanodes.
 //!
 //! Start reading at `namenode/mod.rs`, then `transfer/write.rs`.
@@ -43,7 +43,7 @@ mod proto {
 }
 
 pub use gateway::HdfsGateway;
-pub use host::{Host, StandbyReason};
+pub use host::{Host, InDatanode, Registration, StandbyReason};
 pub use httpfs::HttpFs;
 
 /// Decodes any bytes as the input of the data port and as a WebHDFS request, for fuzzing.

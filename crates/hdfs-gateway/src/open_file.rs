@@ -7,6 +7,7 @@
 //! other must ask the Ozone Manager before it relies on the cache.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -48,7 +49,7 @@ pub struct FileRef {
 pub struct OpenFile {
     pub reference: FileRef,
     /// Its data wait in this process until a stripe is full, so no other can continue it.
-    is_striped: bool,
+    is_striped: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -110,13 +111,17 @@ impl OpenFile {
         let writer = writer.map(|it| shared.memory.upload(it));
         Self {
             reference,
-            is_striped: writer.as_ref().is_some_and(Upload::is_striped),
+            is_striped: writer.as_ref().is_some_and(Upload::is_striped).into(),
             state: State::new(writer, length, space_quota, epoch).into(),
         }
     }
 
+    fn is_striped(&self) -> bool {
+        self.is_striped.load(Ordering::Relaxed)
+    }
+
     pub fn is_resumable(&self) -> bool {
-        self.reference.leased.is_some() && !self.is_striped
+        self.reference.leased.is_some() && !self.is_striped()
     }
 
     fn lost(&self) -> Exception {
@@ -181,6 +186,7 @@ impl OpenFile {
                 id: object_id_of(*id),
                 lease_epoch: epoch.map_or(0, Epoch::get),
                 is_first_block,
+                gateway: shared.id(),
             },
         );
         let resumed = namespace
@@ -204,6 +210,8 @@ impl OpenFile {
             Epoch::new(resumed.lease_epoch),
         );
         state.start = resumed.lease_start;
+        self.is_striped
+            .store(state.writer.as_ref().is_some_and(Upload::is_striped), Ordering::Relaxed);
         shared.resumed_files.inc();
         Ok(true)
     }
@@ -314,7 +322,7 @@ impl OpenFile {
             writer.writer().report_with_next_hsync();
             state.reported = state.length;
         }
-        if (reports || !state.is_synced) && !self.is_striped {
+        if (reports || !state.is_synced) && !self.is_striped() {
             writer.hsync().await?;
         }
         (state.writer, state.is_synced) = (Some(writer), true);
@@ -356,7 +364,7 @@ impl OpenFile {
     /// Closes the file without its client, with the data that has arrived. An erasure-coded file has promised nothing, and gets none.
     pub async fn revoke(&self) {
         let state = &mut *self.state.lock().await;
-        state.writer.take_if(|_| self.is_striped);
+        state.writer.take_if(|_| self.is_striped());
         if state.writer.is_some()
             && let Err(error) = self.take_step(state, Step::Close).await
         {

@@ -38,7 +38,7 @@ pub fn is_reserved(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
-/// The HDFS client that has a file open, stored as `EPOCH;START;HARD_LIMIT;LENGTH_OF_USER;USERCLIENT`.
+/// The HDFS client that has a file open, stored as `EPOCH;START[@GATEWAY];HARD_LIMIT;LENGTH_OF_USER;USERCLIENT`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Holder<'a> {
     /// The short name of the user.
@@ -51,31 +51,31 @@ pub struct Holder<'a> {
     pub epoch: u64,
     /// The length of the file at the grant.
     pub start: u64,
+    /// The gateway that has resumed the file last; 0 if none has named itself.
+    pub gateway: u64,
 }
 
 impl<'a> Holder<'a> {
     /// Reads the stored form.
     pub fn parse(text: &'a str) -> Option<Self> {
         let mut fields = text.splitn(5, ';');
-        let (epoch, start) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        let (epoch, start) = (fields.next()?.parse().ok()?, fields.next()?);
+        let (start, gateway) = start.split_once('@').unwrap_or((start, "0"));
+        let (start, gateway) = (start.parse().ok()?, gateway.parse().ok()?);
         let (hard_limit_ms, length) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
         let (user, client) = fields.next()?.split_at_checked(length)?;
-        Some(Self { user, client, hard_limit_ms, epoch, start })
+        Some(Self { user, client, hard_limit_ms, epoch, start, gateway })
     }
 }
 
 impl fmt::Display for Holder<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{};{};{};{};{}{}",
-            self.epoch,
-            self.start,
-            self.hard_limit_ms,
-            self.user.len(),
-            self.user,
-            self.client
-        )
+        let Self { user, client, hard_limit_ms, epoch, start, gateway } = *self;
+        write!(f, "{epoch};{start}")?;
+        if gateway != 0 {
+            write!(f, "@{gateway}")?;
+        }
+        write!(f, ";{hard_limit_ms};{};{user}{client}", user.len())
     }
 }
 
@@ -111,7 +111,14 @@ mod tests {
 
     #[test]
     fn the_names_of_a_holder_may_contain_separators() {
-        let holder = Holder { user: "a;é", client: ";1;b", hard_limit_ms: 5, epoch: 7, start: 9 };
+        let holder = Holder {
+            user: "a;é",
+            client: ";1;b",
+            hard_limit_ms: 5,
+            epoch: 7,
+            start: 9,
+            gateway: 3,
+        };
         assert_eq!(Holder::parse(&holder.to_string()), Some(holder));
         assert_eq!(Holder::parse("7;9;5;3;a;é"), None);
     }

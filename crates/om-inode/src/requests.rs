@@ -111,6 +111,7 @@ impl Query {
             Question::Locate(_) => "LOCATE_INODE",
             Question::Diff(_) => "GET_SNAPSHOT_DIFF_REPORT",
             Question::Renew(_) => "RENEW_LEASE",
+            Question::Writer(_) => "GET_LEASE",
             Question::IsCancelled(_) => "CHECK_GATEWAY_TOKEN",
         }
     }

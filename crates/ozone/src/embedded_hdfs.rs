@@ -2,7 +2,8 @@
 
 use anyhow::Context;
 use datanode::Datanode;
-use hdfs_gateway::{HdfsGateway, Host};
+use hdds_types::OperationalState;
+use hdfs_gateway::{HdfsGateway, Host, InDatanode, Registration};
 use om::Om;
 use ozone_config::Configuration;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -33,7 +34,17 @@ impl EmbeddedHdfs {
             this.own_runtime =
                 Some(Builder::new_multi_thread().thread_name("hdfs").enable_all().build()?);
             let (uuid, transport) = datanode.local();
-            this.start(conf, Host::Datanode { uuid, transport }).await?;
+            let node = datanode.node().clone();
+            let registration = Box::new(move || {
+                node.heartbeats.since_success()?;
+                let identity = node.identity.lock();
+                Some(Registration {
+                    ip: identity.ip_address.clone(),
+                    host_name: identity.host_name.clone(),
+                    is_in_service: identity.state == OperationalState::InService,
+                })
+            });
+            this.start(conf, Host::Datanode(InDatanode { uuid, transport, registration })).await?;
         }
         Ok(this)
     }

@@ -1,87 +1,89 @@
-//! Which calls a gateway in an Ozone Manager passes on: those that need the process with a file's data.
+//! Which calls a gateway in an Ozone Manager passes on, and to whom: those that need the process with a file's data.
 //!
-//! It creates and closes an empty file itself. With the first block, the gateway in a datanode resumes the file, as after a
-//! failover between gateways. A file that cannot be resumed is also created there.
+//! It opens a file itself, and closes one that got no data. With the first block, the gateway in a datanode resumes the file, as after
+//! a failover between gateways. The lease records that gateway, so every leader finds it.
 
 use bytes::Bytes;
 use hadoop_rpc::server::RpcError;
 
 use super::{NamenodeCall, decode};
-use crate::exception::{Class, Result};
-use crate::forwarder::Writer;
+use crate::exception::Result;
+use crate::forwarder::Route;
+use crate::open_file::FileRef;
 use crate::proto::{
-    AddBlockRequest, AdditionalNodeRequest, AppendRequest, Block, CompleteRequest, CreateRequest,
-    FsyncRequest, Text, UpdateBlockRequest,
+    AddBlockRequest, AdditionalNodeRequest, CompleteRequest, FsyncRequest, UpdateBlockRequest,
 };
+
+/// What a call does with an open file.
+enum Purpose {
+    /// It continues the file, and names the ports that its client has failed to reach.
+    Data(Vec<String>),
+    /// It follows a failed pipeline.
+    Recovery,
+    /// It shows that the client has written nothing, or needs nothing.
+    NoData,
+}
 
 impl NamenodeCall<'_> {
     pub(super) async fn serve(&self, request: Bytes) -> std::result::Result<Bytes, RpcError> {
-        let Some(forwarder) = &self.shared.forwarder else {
-            return Ok(self.dispatch(self.method, request)?.await?);
-        };
-        if self.method == "renewLease" {
-            let client: Text = decode(self.method, request.clone())?;
-            forwarder.notify(
-                self.writer(&client.text, 0),
-                self.context,
-                self.method,
-                request.clone(),
-            );
+        if let Some(forwarder) = &self.shared.forwarder
+            && let Some(route) = self.route(request.clone()).await?
+        {
+            return Box::pin(forwarder.call(&route, self.context, self.method, request)).await;
         }
-        let writer = match self.remote_writer(&request)? {
-            Some(writer) => writer,
-            None => match self.dispatch(self.method, request.clone())?.await {
-                Err(error) if error.class == Class::Unsupported && self.method == "create" => {
-                    self.writer(&decode::<CreateRequest>(self.method, request.clone())?.client, 0)
-                }
-                reply => return Ok(reply?),
-            },
-        };
-        if let Some(file) = self.shared.leases.find(&writer.holder, writer.file_id) {
-            self.shared.leases.forget(&file);
-        }
-        Box::pin(forwarder.call(&writer, self.context, self.method, request)).await
+        Ok(self.dispatch(self.method, request)?.await?)
     }
 
-    fn writer(&self, client: &str, file_id: u64) -> Writer {
-        Writer { holder: self.holder(client), file_id, excluded: Vec::new() }
+    /// `None` if the call is served here.
+    async fn route(&self, request: Bytes) -> Result<Option<Route>> {
+        let Some((file, purpose)) = self.open_file_of(request).await? else { return Ok(None) };
+        let mut route = Route { client: file.holder.client.clone(), ..Route::default() };
+        if let Some(opened_here) = self.shared.leases.find(&file.holder, file.id) {
+            if matches!(purpose, Purpose::NoData) {
+                return Ok(None);
+            }
+            self.shared.leases.forget(&opened_here);
+        }
+        if let Some(last_seen) = &file.leased
+            && let Some(writer) = Box::pin(self.namespace.writer_of(last_seen, file.id)).await?
+        {
+            route.gateway = writer.gateway;
+            route.is_bound = writer.is_bound && !matches!(purpose, Purpose::Recovery);
+        }
+        if let Purpose::Data(excluded) = purpose {
+            route.excluded = excluded;
+        }
+        Ok(Some(route))
     }
 
-    /// The writer whose gateway must serve this call, if any.
-    fn remote_writer(&self, request: &Bytes) -> Result<Option<Writer>> {
-        let (method, request) = (self.method, request.clone());
-        let of_block = |client: &str, block: &Block| {
-            block.file(self.holder(client)).map(|file| self.writer(client, file.id))
-        };
-        let unless_here = |writer: Writer, has_data: bool| {
-            let is_here =
-                !has_data && self.shared.leases.find(&writer.holder, writer.file_id).is_some();
-            (!is_here).then_some(writer)
-        };
-        Ok(match method {
-            "append" => Some(self.writer(&decode::<AppendRequest>(method, request)?.client, 0)),
+    async fn open_file_of(&self, request: Bytes) -> Result<Option<(FileRef, Purpose)>> {
+        let method = self.method;
+        let data_if = |has_data| if has_data { Purpose::Data(Vec::new()) } else { Purpose::NoData };
+        let (client, path, id, purpose) = match method {
             "addBlock" => {
                 let it: AddBlockRequest = decode(method, request)?;
-                let excluded = it.excluded.iter().map(|node| node.id.uuid.clone()).collect();
-                Some(Writer { excluded, ..self.writer(&it.client, it.file_id()) })
-            }
-            "updateBlockForPipeline" => {
-                let it: UpdateBlockRequest = decode(method, request)?;
-                Some(of_block(&it.client, &it.block)?)
-            }
-            "getAdditionalDatanode" => {
-                let it: AdditionalNodeRequest = decode(method, request)?;
-                Some(of_block(&it.client, &it.block)?)
+                let excluded = it.excluded.into_iter().map(|node| node.id.uuid).collect();
+                (it.client, it.path, it.file_id, Purpose::Data(excluded))
             }
             "fsync" => {
                 let it: FsyncRequest = decode(method, request)?;
-                unless_here(self.writer(&it.client, it.file_id()), it.last_block_length() >= 0)
+                let purpose = data_if(it.last_block_length() >= 0);
+                (it.client, it.path, it.file_id, purpose)
             }
             "complete" => {
                 let it: CompleteRequest = decode(method, request)?;
-                unless_here(self.writer(&it.client, it.file_id()), it.last.is_some())
+                (it.client, it.path, it.file_id, data_if(it.last.is_some()))
             }
-            _ => None,
-        })
+            "updateBlockForPipeline" => {
+                let it: UpdateBlockRequest = decode(method, request)?;
+                return Ok(Some((it.block.file(self.holder(&it.client))?, Purpose::Recovery)));
+            }
+            "getAdditionalDatanode" => {
+                let it: AdditionalNodeRequest = decode(method, request)?;
+                return Ok(Some((it.block.file(self.holder(&it.client))?, Purpose::Recovery)));
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some((Box::pin(self.file_ref(&client, &path, id.unwrap_or(0))).await?, purpose)))
     }
 }

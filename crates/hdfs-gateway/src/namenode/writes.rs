@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use om_proto::inode::{Create, Creation, Lease, Location};
+use om_proto::inode::{Action, Create, Creation, Lease, Location};
 use ozone_client::fs::ResolvedPath;
 
 use super::NamenodeCall;
 use crate::exception::{Class, Result, found};
 use crate::leases::SOFT_LIMIT;
-use crate::namespace::{Opened, Path, being_written};
+use crate::namespace::{HSYNC_REQUIRED, Opened, Path, being_written};
 use crate::open_file::{FileRef, Holder, OpenFile, Step};
 use crate::proto::{
     self, AddBlockRequest, AdditionalNodeRequest, AppendReply, AppendRequest, Block, BlockReply,
@@ -54,7 +54,7 @@ impl NamenodeCall<'_> {
         let file = OpenFile::new(self.shared, reference, Some(opened));
         if file.reference.leased.is_none() {
             file.sync(None, 0).await.map_err(|error| match error.class {
-                Class::Unsupported => Class::Io.with("Writing over hdfs:// requires ozone.fs.hsync.enabled and ozone.hbase.enhancements.allowed on the Ozone Managers"),
+                Class::Unsupported => Class::Io.with(HSYNC_REQUIRED),
                 _ => error,
             })?;
         }
@@ -62,8 +62,12 @@ impl NamenodeCall<'_> {
         Ok(status)
     }
 
+    async fn held(&self, client: &str, path: &str, id: u64) -> Result<Arc<OpenFile>> {
+        self.shared.leases.file(self.shared, self.file_ref(client, path, id).await?)
+    }
+
     /// The caller's open file, which it names by the path under which it opened it. Old clients send no id.
-    async fn held(&self, client: &str, path: &str, mut id: u64) -> Result<Arc<OpenFile>> {
+    pub(super) async fn file_ref(&self, client: &str, path: &str, mut id: u64) -> Result<FileRef> {
         let (holder, leases) = (self.holder(client), &self.shared.leases);
         let path = match found(self.namespace.resolve(path).await)? {
             Some(path) => path,
@@ -86,7 +90,7 @@ impl NamenodeCall<'_> {
             }
             _ => None,
         };
-        leases.file(self.shared, FileRef { holder, id, path: path.text, leased })
+        Ok(FileRef { holder, id, path: path.text, leased })
     }
 
     /// The client's replication and block size are ignored: the bucket decides.
@@ -104,7 +108,9 @@ impl NamenodeCall<'_> {
         };
         let must_replicate = request.flags & SHOULD_REPLICATE != 0;
         let opened = match self.shared.forwarder {
-            Some(_) => self.namespace.create_resumable(&path, create, must_replicate).await?,
+            Some(_) => {
+                self.namespace.open_leased(&path, Action::Create(create), must_replicate).await?
+            }
             None => self.namespace.create(&path, create, must_replicate).await?,
         };
         Ok(StatusReply { status: Some(self.keep(&request.client, path, opened).await?) })
@@ -113,6 +119,11 @@ impl NamenodeCall<'_> {
     /// The reply has no last block, so the client begins a new one.
     pub(super) async fn append(&self, request: AppendRequest) -> Result<AppendReply> {
         let path = self.namespace.resolve(&request.path).await?;
+        let lease = self.new_lease(&request.client)?;
+        if self.shared.forwarder.is_some() {
+            let opened = self.namespace.open_leased(&path, Action::Append(lease), false).await?;
+            return Ok(AppendReply { status: self.keep(&request.client, path, opened).await? });
+        }
         let check_unleased = async {
             let writers = self
                 .shared
@@ -124,8 +135,7 @@ impl NamenodeCall<'_> {
                 Ok(())
             }
         };
-        let opened =
-            self.namespace.append(&path, self.new_lease(&request.client)?, check_unleased).await?;
+        let opened = self.namespace.append(&path, lease, check_unleased).await?;
         Ok(AppendReply { status: self.keep(&request.client, path, opened).await? })
     }
 

@@ -3,16 +3,17 @@
 use hdds_types::ReplicationConfig;
 use om_proto::inode::{
     Access, Action, Create, Creation, Delete, Entry, Lease, Location, Names, Query, Question,
-    Quota, Rename, Times,
+    Quota, Rename, Reply, Times,
 };
 use om_proto::snapshot;
-use ozone_client::fs::{CreateOptions, ResolvedPath, TreePath};
+use ozone_client::fs::{CreateOptions, ResolvedPath};
 use ozone_client::key::{KeyWriter, OpenedFile};
 
-use super::path::below_reserved;
+use super::path::{below_reserved, object_id_of};
 use super::{Namespace, Path, change_at, or_else};
 use crate::exception::{Class, Exception, Result, found};
 
+pub const HSYNC_REQUIRED: &str = "Writing over hdfs:// requires ozone.fs.hsync.enabled and ozone.hbase.enhancements.allowed on the Ozone Managers";
 /// `dfs.replication.max`.
 const REPLICATION_MAX: u64 = 512;
 
@@ -46,24 +47,11 @@ impl Namespace {
         action: Action,
         must_replicate: bool,
     ) -> Result<Opened> {
-        self.open_at(self.place_of_writer(path, &action, must_replicate).await?, path, action).await
-    }
-
-    async fn place_of_writer(
-        &self,
-        path: &Path,
-        action: &Action,
-        must_replicate: bool,
-    ) -> Result<TreePath> {
-        let creates_bucket = matches!(action, Action::Create(it) if it.creation.is_some_and(|it| it.creates_parents));
+        let creates_bucket = matches!(&action, Action::Create(it) if it.creation.is_some_and(|it| it.creates_parents));
         let mut found = self.in_tree(path, creates_bucket).await?;
         if must_replicate && is_striped(found.replication) {
             found.replication = ReplicationConfig::DEFAULT;
         }
-        Ok(found)
-    }
-
-    async fn open_at(&self, found: TreePath, path: &Path, action: Action) -> Result<Opened> {
         let opened = self.fs.client().open_inode(
             change_at(&found, path, action),
             found.replication,
@@ -98,19 +86,34 @@ impl Namespace {
         Ok(opened)
     }
 
-    /// As [`Self::create`], but unsupported for a file that no other gateway could continue.
-    pub async fn create_resumable(
+    /// Creates or appends, but only with a lease, by which another gateway can continue the file.
+    pub async fn open_leased(
         &self,
         path: &Path,
-        create: Create,
+        action: Action,
         must_replicate: bool,
     ) -> Result<Opened> {
-        let action = Action::Create(create);
-        let found = self.place_of_writer(path, &action, must_replicate).await?;
-        if is_striped(found.replication) {
-            return Err(Class::Unsupported.with(format!("{} is erasure-coded", path.text)));
+        let opened = self.open_for_writing(path, action, must_replicate).await?;
+        match opened.leased {
+            Some(_) => Ok(opened),
+            None => Err(Class::Io.with(HSYNC_REQUIRED)),
         }
-        self.open_at(found, path, action).await
+    }
+
+    /// Where an open file is being written; `None` if the user has no lease on it. `last_seen` may be outdated.
+    pub async fn writer_of(&self, last_seen: &Location, file_id: u64) -> Result<Option<Reply>> {
+        let (client, id) = (self.fs.client(), object_id_of(file_id));
+        let ask = async |Location { volume, bucket, path }: &Location| {
+            let query = Query::new(volume, bucket, path, Question::Writer(id));
+            found(self.send(client.read_inode(query)).await)
+        };
+        if let Some(writer) = ask(last_seen).await? {
+            return Ok(Some(writer));
+        }
+        match self.send(client.locate_inode(&last_seen.volume, &last_seen.bucket, id)).await {
+            Ok(location) => ask(&location).await,
+            Err(_) => Ok(None),
+        }
     }
 
     /// `check_unleased` runs first if the Ozone Manager does not see renewals.

@@ -18,7 +18,7 @@ use ozone_client::ClientError;
 use ozone_client::fs::{OzoneFileSystem, TreePath};
 use ozone_daemon::now_ms;
 
-pub use self::changes::{Epoch, Opened};
+pub use self::changes::{Epoch, HSYNC_REQUIRED, Opened};
 use self::fallback::Fallback;
 pub use self::fallback::being_written;
 pub use self::path::{Path, file_id_of, join, normalize, object_id_of, split};

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use hdds_client::Pipeline;
 use hdds_client::addresses::HostPort;
+use md5::{Digest, Md5};
 use rand::seq::IndexedRandom;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -28,6 +29,8 @@ const RESOLVED_AT_ONCE: usize = 32;
 #[derive(Clone)]
 pub struct Port {
     advertised: Advertisement,
+    /// See [`id_of`].
+    pub id: u64,
     /// Its data port, with the UUID of the datanode.
     pub node: Datanode,
     pub rpc: SocketAddr,
@@ -37,30 +40,31 @@ pub struct Port {
 /// The running ones.
 #[derive(Default)]
 pub struct Directory {
-    /// In the order of [`Port::position`], so each is followed by its peer.
     ports: Vec<Port>,
-    by_uuid: HashMap<String, usize>,
+    by_id: HashMap<u64, usize>,
 }
 
 pub struct DatanodePorts {
     directory: watch::Sender<Arc<Directory>>,
     started: Instant,
-    uses_hostnames: bool,
+}
+
+/// The number by which a lease names the gateway in the datanode with this UUID.
+pub fn id_of(uuid: &str) -> u64 {
+    (u128::from_be_bytes(Md5::digest(uuid).into()) as u64).max(1)
 }
 
 impl Port {
-    /// `ip` is the address of its advertised host, if clients should use that instead of the name.
-    pub fn new(advertised: Advertisement, rpc: SocketAddr, ip: Option<IpAddr>) -> Self {
-        let Advertisement { host, data_port, datanode: uuid, .. } = &advertised;
-        let ip = ip.map_or_else(|| host.clone(), |ip| ip.to_string());
-        let node = datanode(&ip, host, *data_port, uuid.as_deref());
+    pub fn new(advertised: Advertisement, rpc: SocketAddr) -> Self {
+        let Advertisement { host, data_port, .. } = &advertised;
+        let node = datanode(host, advertised.host_name(), *data_port, Some(advertised.datanode()));
         // Spread out, so that no refresh resolves all names.
         let expiry = Instant::now() + ADDRESS_LIFETIME.mul_f64(rand::random_range(0.5..1.0));
-        Self { advertised, node, rpc, expiry }
+        Self { id: id_of(advertised.datanode()), advertised, node, rpc, expiry }
     }
 
-    pub fn position(&self) -> (&str, u32) {
-        (&self.advertised.host, self.advertised.data_port)
+    pub fn is_draining(&self) -> bool {
+        self.advertised.is_draining()
     }
 
     pub fn is_on(&self, host: IpAddr) -> bool {
@@ -69,24 +73,23 @@ impl Port {
 }
 
 impl Directory {
-    pub fn new(mut ports: Vec<Port>) -> Self {
-        ports.sort_by(|one, other| one.position().cmp(&other.position()));
-        let by_uuid = ports.iter().enumerate().map(|(at, it)| (it.node.id.uuid.clone(), at));
-        Self { by_uuid: by_uuid.collect(), ports }
+    pub fn new(ports: Vec<Port>) -> Self {
+        Self { by_id: ports.iter().enumerate().map(|(at, it)| (it.id, at)).collect(), ports }
     }
 
     pub fn ports(&self) -> &[Port] {
         &self.ports
     }
 
-    pub fn find(&self, uuid: &str) -> Option<&Port> {
-        self.by_uuid.get(uuid).map(|at| &self.ports[*at])
+    pub fn find(&self, id: u64) -> Option<&Port> {
+        self.by_id.get(&id).map(|at| &self.ports[*at])
     }
 
     /// The ports in the replicas' datanodes, and one more, since every port can serve every block.
     pub(super) fn of_block(&self, replicas: Option<&Pipeline>, client: IpAddr) -> Vec<Datanode> {
         let replicas = replicas.map(Pipeline::read_order).unwrap_or_default();
-        let mut ports: Vec<_> = replicas.iter().filter_map(|node| self.find(&node.uuid)).collect();
+        let mut ports: Vec<_> =
+            replicas.iter().filter_map(|node| self.find(id_of(&node.uuid))).collect();
         ports.sort_by_key(|port| !port.is_on(client));
         let mut drawn = self.ports.choose_multiple(&mut rand::rng(), ports.len() + 1);
         ports.extend(drawn.find(|other| ports.iter().all(|it| it.rpc != other.rpc)));
@@ -94,11 +97,13 @@ impl Directory {
     }
 }
 
-impl DatanodePorts {
-    pub fn new(uses_hostnames: bool) -> Self {
-        Self { directory: watch::Sender::default(), started: Instant::now(), uses_hostnames }
+impl Default for DatanodePorts {
+    fn default() -> Self {
+        Self { directory: watch::Sender::default(), started: Instant::now() }
     }
+}
 
+impl DatanodePorts {
     pub fn directory(&self) -> Arc<Directory> {
         self.directory.borrow().clone()
     }
@@ -109,8 +114,8 @@ impl DatanodePorts {
         match timeout_at(deadline, changes.wait_for(|it| !it.ports.is_empty())).await {
             Ok(Ok(directory)) => Ok(directory.clone()),
             _ => Err(Class::Io.with(
-                "No datanode serves the HDFS data port. Start the datanodes with ozonide.hdfs.embedded=true, and with the \
-                 ozonide.hdfs.root and token secret of the Ozone Managers",
+                "No datanode has reported an HDFS data port to this Ozone Manager. Datanodes need ozonide.hdfs.embedded=true, its \
+                 ozonide.hdfs.root and token secret, and its address in their configuration since their start",
             )),
         }
     }
@@ -120,10 +125,17 @@ impl DatanodePorts {
         self.await_any(discovered.max(Instant::now() + 2 * REFRESH_INTERVAL)).await
     }
 
+    /// Waits for a gateway that may not have been heard yet, and until `deadline` for one that may return.
+    pub async fn await_gateway(&self, id: u64, deadline: Option<Instant>) {
+        let (mut changes, discovered) = (self.directory.subscribe(), self.started + DISCOVERY_TIME);
+        let known = changes.wait_for(|it| it.find(id).is_some());
+        let _ = timeout_at(deadline.unwrap_or(discovered), known).await;
+    }
+
     /// Completes when a gateway has stopped, or its heartbeats have.
     pub async fn until_lost(&self, port: &Port) {
         let mut changes = self.directory.subscribe();
-        let _ = changes.wait_for(|it| it.find(&port.node.id.uuid).is_none()).await;
+        let _ = changes.wait_for(|it| it.find(port.id).is_none()).await;
     }
 
     /// Keeps the directory current.
@@ -133,7 +145,7 @@ impl DatanodePorts {
                 let known = self.directory();
                 let embedded = running.into_iter().filter(|it| it.datanode.is_some());
                 let ports = futures_util::stream::iter(embedded)
-                    .map(|advertised| self.port_of(advertised, &known))
+                    .map(|advertised| port_of(advertised, &known))
                     .buffer_unordered(RESOLVED_AT_ONCE);
                 let ports: Vec<_> = ports.collect().await;
                 let directory = Directory::new(ports.into_iter().flatten().collect());
@@ -142,23 +154,18 @@ impl DatanodePorts {
             sleep(REFRESH_INTERVAL).await;
         }
     }
+}
 
-    /// A failed name lookup keeps the earlier addresses.
-    async fn port_of(&self, advertised: Advertisement, known: &Directory) -> Option<Port> {
-        let known = known.find(advertised.datanode()).filter(|it| it.advertised == advertised);
-        if known.is_some_and(|it| Instant::now() < it.expiry) {
-            return known.cloned();
-        }
-        let resolve = async |address: Option<HostPort>| {
-            timeout(RESOLVE_TIMEOUT, address?.resolve()).await.ok()?.ok()
-        };
-        let Some(rpc) = resolve(HostPort::parse(advertised.rpc_address(), 0)).await else {
-            let address = advertised.rpc_address();
-            tracing::warn!(address, "failed to resolve the HDFS gateway of a datanode");
-            return known.cloned();
-        };
-        let host = HostPort { host: advertised.host.clone(), port: 0 };
-        let ip = resolve(Some(host).filter(|_| !self.uses_hostnames)).await;
-        Some(Port::new(advertised, rpc, ip.map(|it| it.ip())))
+/// A failed name lookup keeps the earlier address.
+async fn port_of(advertised: Advertisement, known: &Directory) -> Option<Port> {
+    let known = known.find(id_of(advertised.datanode())).filter(|it| it.advertised == advertised);
+    if known.is_some_and(|it| Instant::now() < it.expiry) {
+        return known.cloned();
     }
+    let address = HostPort::parse(advertised.rpc_address(), 0)?;
+    if let Ok(Ok(rpc)) = timeout(RESOLVE_TIMEOUT, address.resolve()).await {
+        return Some(Port::new(advertised, rpc));
+    }
+    tracing::warn!(%address, "failed to resolve the HDFS gateway of a datanode");
+    known.cloned()
 }

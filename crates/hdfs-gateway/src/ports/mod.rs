@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use hdds_client::Pipeline;
 
-pub use self::datanodes::{DatanodePorts, Directory, Port};
+pub use self::datanodes::{DatanodePorts, Directory, Port, id_of};
 pub use self::own::OwnPort;
 use crate::exception::{Class, Result};
 use crate::proto::{Datanode, datanode};

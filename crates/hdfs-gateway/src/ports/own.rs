@@ -4,10 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hdds_client::Pipeline;
+use hdds_client::addresses::HostPort;
 
-use super::datanode;
 use super::peers::Peers;
 use super::routes::Routes;
+use super::{datanode, id_of};
+use crate::host::{InDatanode, Registration};
 use crate::proto::{Advertisement, Datanode};
 use crate::settings::Hdfs;
 use crate::users::Users;
@@ -19,8 +21,8 @@ pub struct OwnPort {
     advertised_host: Option<String>,
     routes: Routes,
     uses_hostnames: bool,
-    /// The UUID of the datanode that this gateway runs in.
-    uuid: Option<String>,
+    /// The datanode that this gateway runs in.
+    in_datanode: Option<InDatanode>,
 }
 
 impl OwnPort {
@@ -28,18 +30,46 @@ impl OwnPort {
         users: Arc<Users>,
         address: SocketAddr,
         settings: &Hdfs,
-        uuid: Option<String>,
+        in_datanode: Option<InDatanode>,
     ) -> Self {
-        let advertised_host = settings.advertised_host.clone();
         Self {
-            peers: Peers::new(users, address, advertised_host.clone(), uuid.clone()),
+            peers: Peers::new(users),
             is_colocated: settings.is_colocated,
             address,
-            advertised_host,
+            advertised_host: settings.advertised_host.clone(),
             routes: Routes::default(),
             uses_hostnames: settings.uses_hostnames,
-            uuid,
+            in_datanode,
         }
+    }
+
+    fn uuid(&self) -> Option<&str> {
+        self.in_datanode.as_ref().map(|it| &*it.uuid)
+    }
+
+    /// How leases name this gateway; 0 unless it runs in a datanode.
+    pub fn id(&self) -> u64 {
+        self.uuid().map_or(0, id_of)
+    }
+
+    /// What heartbeats say about this gateway, whose RPC port is `rpc`; `None` until its datanode has registered.
+    pub fn advertisement(&self, rpc: SocketAddr) -> Option<Vec<u8>> {
+        let bound = |it: SocketAddr| (!it.ip().is_unspecified()).then(|| it.ip().to_string());
+        let host = self.advertised_host.clone().or_else(|| bound(self.address));
+        let mut own =
+            Advertisement { data_port: self.address.port().into(), ..Advertisement::default() };
+        let Some(datanode) = &self.in_datanode else {
+            own.host = host.unwrap_or_else(ozone_daemon::host_name);
+            return Some(self.peers.advertise(own));
+        };
+        let Registration { ip, host_name, is_in_service } = (datanode.registration)()?;
+        let registered = if self.uses_hostnames { host_name.clone() } else { ip };
+        let rpc =
+            HostPort { host: bound(rpc).unwrap_or_else(|| registered.clone()), port: rpc.port() };
+        (own.host, own.host_name) = (host.unwrap_or(registered), Some(host_name));
+        (own.datanode, own.rpc_address) = (Some(datanode.uuid.clone()), Some(rpc.to_string()));
+        own.is_draining = Some(!is_in_service);
+        Some(self.peers.advertise(own))
     }
 
     /// This gateway, at an address that `client` can reach.
@@ -49,7 +79,7 @@ impl OwnPort {
             ip = self.routes.source_for(client.ip()).unwrap_or(ip);
         }
         let host = self.advertised_host.clone().unwrap_or_else(|| ip.to_string());
-        datanode(&host, &host, self.address.port().into(), self.uuid.as_deref())
+        datanode(&host, &host, self.address.port().into(), self.uuid())
     }
 
     pub async fn peer_of(&self, own: &Datanode) -> Option<Datanode> {

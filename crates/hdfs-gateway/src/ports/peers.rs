@@ -1,6 +1,5 @@
 //! Another gateway that clients can turn to when this one dies in the middle of a block.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,37 +20,21 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct Peers {
     users: Arc<Users>,
-    own: Advertisement,
+    own: Mutex<Advertisement>,
     /// With the time of the next lookup.
     successor: Mutex<(Option<Advertisement>, Instant)>,
 }
 
 impl Peers {
-    pub fn new(
-        users: Arc<Users>,
-        data_address: SocketAddr,
-        advertised_host: Option<String>,
-        datanode: Option<String>,
-    ) -> Self {
-        let bound =
-            Some(data_address.ip()).filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string());
-        let own = Advertisement {
-            host: advertised_host.or(bound).unwrap_or_else(ozone_daemon::host_name),
-            data_port: data_address.port().into(),
-            root: root(&users),
-            datanode,
-            rpc_address: None,
-        };
-        Self { users, own, successor: Mutex::new((None, Instant::now())) }
+    pub fn new(users: Arc<Users>) -> Self {
+        Self { users, own: Mutex::default(), successor: Mutex::new((None, Instant::now())) }
     }
 
     /// In a secure cluster it is signed, since clients send data and tokens to a peer.
-    pub fn advertisement(&self, rpc: SocketAddr) -> Vec<u8> {
-        let rpc_address = self.own.datanode.as_ref().map(|_| match rpc.ip().is_unspecified() {
-            true => format!("{}:{}", self.own.host, rpc.port()),
-            false => rpc.to_string(),
-        });
-        let identifier = Advertisement { rpc_address, ..self.own.clone() }.encode_to_vec();
+    pub fn advertise(&self, own: Advertisement) -> Vec<u8> {
+        let own = Advertisement { root: root(&self.users), ..own };
+        let identifier = own.encode_to_vec();
+        *self.own.lock() = own;
         let password = self.users.tokens.as_ref().map(|it| it.password(Purpose::Peer, &identifier));
         Token {
             identifier: identifier.into(),
@@ -68,10 +51,11 @@ impl Peers {
             *due <= now && std::mem::replace(due, now + RETRY_INTERVAL) <= now
         };
         if is_due && let Some((running, count)) = running(&self.users).await {
+            let own = self.own.lock().clone();
             let order = |it: &Advertisement| (it.host.clone(), it.data_port);
-            let peers = running.into_iter().filter(|it| order(it) != order(&self.own));
-            let mut next = peers.min_by_key(|it| (order(it) < order(&self.own), order(it)));
-            next.iter_mut().filter(|it| it.host == self.own.host).for_each(|it| it.host.clear());
+            let peers = running.into_iter().filter(|it| order(it) != order(&own));
+            let mut next = peers.min_by_key(|it| (order(it) < order(&own), order(it)));
+            next.iter_mut().filter(|it| it.host == own.host).for_each(|it| it.host.clear());
             *self.successor.lock() =
                 (next, Instant::now() + REFRESH_INTERVAL * count.max(1) as u32);
         }

@@ -89,6 +89,7 @@ impl World {
             id: inode,
             lease_epoch: epoch,
             is_first_block: false,
+            gateway: epoch,
         };
         self.oracle().protect_writer();
         let resumed = self.owner.resume_inode(&Location { volume, bucket, path }, resume).await?;

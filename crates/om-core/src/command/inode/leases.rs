@@ -13,6 +13,7 @@ use crate::command::key::recover_lease;
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::inodes::{Inode, InodePath};
+use crate::namespace::layout::Bucket;
 use crate::rows::key::{self, mark};
 use crate::rows::{attributes, replication, tables};
 use crate::rules::lease;
@@ -34,6 +35,30 @@ pub(super) fn grant(lease: &Lease, ns: &Namespace<'_>, caller: &Caller<'_>) -> R
     }
     ns.cache().renewals.search_at(caller.now.saturating_add(lease.hard_limit_ms));
     Ok(())
+}
+
+/// Whether no other gateway can continue an open key, because stripes may wait in the memory of this one.
+fn is_bound(open: &KeyInfo) -> bool {
+    matches!(replication::of_stored(open), ReplicationConfig::Ec(_))
+        && key::blocks(open).next().is_some()
+}
+
+/// Answers [`om_proto::inode::Question::Writer`]. The lease is all the permission that this needs.
+pub(super) fn writer(
+    ns: &Namespace<'_>,
+    bucket: &Bucket,
+    (name, id): (&str, u64),
+    user: &str,
+) -> Result<Reply, Failure> {
+    let path = InodePath::resolve(ns, bucket, name)?;
+    let file = path.file().filter(|it| it.object_id() == id);
+    let Some((file, holder)) =
+        file.zip(file.and_then(attributes::holder).filter(|it| it.user == user))
+    else {
+        return rejected(Status::FileNotFound, format!("No lease on {path}"));
+    };
+    let is_bound = lease::open_half(ns, bucket, file)?.is_some_and(|(_, open)| is_bound(&open));
+    Ok(Reply { gateway: holder.gateway, is_bound, ..Reply::default() })
 }
 
 impl Call<'_> {
@@ -96,15 +121,14 @@ impl Call<'_> {
                 && [0, it.epoch].contains(&resume.lease_epoch)
         });
         let open = lease::open_half(self.ns, self.bucket, file)?;
-        if !is_held
-            || open.is_none_or(|(_, open)| key::metadata(&open, mark::LEASE_RECOVERY).is_some())
-        {
+        let is_writable = |open: &KeyInfo| key::metadata(open, mark::LEASE_RECOVERY).is_none();
+        let Some((_, open)) = open.filter(|(_, open)| is_held && is_writable(open)) else {
             return rejected(
                 Status::KeyAlreadyClosed,
                 format!("No lease on {path}: it is not open for writing by {:.512}", resume.client),
             );
-        }
-        if matches!(replication::of_stored(file), ReplicationConfig::Ec(_)) {
+        };
+        if is_bound(&open) {
             return rejected(
                 Status::KeyAlreadyClosed,
                 format!("No lease on {path}: an erasure-coded file is written through one gateway"),
@@ -122,6 +146,7 @@ impl Edit<'_, '_, '_> {
             hard_limit_ms: lease.hard_limit_ms,
             epoch: self.tx.at.index,
             start,
+            gateway: 0,
         }
         .to_string()
     }
@@ -165,10 +190,9 @@ impl Edit<'_, '_, '_> {
             return super::conflict(path);
         };
         let holder = attributes::holder(&file).map(|it| {
-            match resume.is_first_block && it.start == file.data_size {
-                true => Holder { epoch: self.tx.at.index, ..it }.to_string(),
-                false => it.to_string(),
-            }
+            let is_new_stream = resume.is_first_block && it.start == file.data_size;
+            let epoch = if is_new_stream { self.tx.at.index } else { it.epoch };
+            Holder { epoch, gateway: resume.gateway, ..it }.to_string()
         });
         for half in [&mut file, &mut open] {
             attributes::set(&mut half.metadata, property::LEASE, holder.clone());

@@ -8,7 +8,7 @@ use om_proto::inode::{
 };
 use om_proto::{Status, snapshot};
 
-use super::{Call, check_name, existing, rejected, tokens, tree};
+use super::{Call, check_name, existing, leases, rejected, tokens, tree};
 use crate::FeatureLevel;
 use crate::command::Caller;
 use crate::command::file::list;
@@ -47,6 +47,10 @@ pub fn read(query: &Query, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<Re
         Some(Question::Renew(client)) => ns.cache().renewals.renew(caller.user, client, caller.now),
         Some(Question::IsCancelled(token)) => reply.is_cancelled = tokens::is_cancelled(token, ns)?,
         Some(Question::Locate(id)) => reply.location = Some(locate(query, *id, ns, caller)?),
+        Some(Question::Writer(id)) => {
+            let bucket = tree(ns, &query.volume, &query.bucket)?;
+            reply = leases::writer(ns, &bucket, (&query.path, *id), caller.user)?;
+        }
         Some(question) => reply = read_path(query, question, ns, caller)?,
     }
     Ok(reply)

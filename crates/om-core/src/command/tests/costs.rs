@@ -364,7 +364,7 @@ fn restoring_one_changed_key_reads_the_same_rows_among_ten_times_the_keys() {
 }
 
 #[test]
-fn apply_looks_up_no_row_after_a_prepare_or_a_prefetch() {
+fn apply_looks_up_no_key_or_directory_after_a_prepare_or_a_prefetch() {
     use om_proto::inode::{Action, Delete, Rename};
 
     use super::inodes::{change, create_leased};
@@ -388,6 +388,7 @@ fn apply_looks_up_no_row_after_a_prepare_or_a_prefetch() {
         for is_follower in [false, true] {
             let store = Arc::new(Counting::default());
             let mut om = Om { cache: TableCache::new(store.clone()), ..Om::new() };
+            om.rules.hsync = true;
             om.ok(create_volume("vol"));
             om.ok(create_bucket("vol", "buck", layout));
             om.put("dir/old", 1);
@@ -402,7 +403,10 @@ fn apply_looks_up_no_row_after_a_prepare_or_a_prefetch() {
             provide(&mut entry, vec![om.block()]);
             store.take();
             assert_eq!(om.append(entry).status(), Status::Ok);
-            assert_eq!(store.take().1, 0, "{layout:?}, follower: {is_follower}, {request:?}");
+            // A deletion checks that its row in the small table of deleted keys is free.
+            let is_deletion = [&of_trees[3], &of_keys[3]].contains(&request);
+            let found = store.take().1;
+            assert!(found <= is_deletion.into(), "{found}: {layout:?}, {is_follower}, {request:?}");
         }
     }
 }

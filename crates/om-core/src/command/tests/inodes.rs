@@ -6,7 +6,7 @@ mod requests;
 
 use om_proto::extended::Extended;
 use om_proto::inode::{
-    Action, Change, Create, Creation, Empty, Entry, Lease, Query, Question, Reply, Token,
+    Action, Change, Create, Creation, Empty, Entry, Lease, Query, Question, Reply, Resume, Token,
 };
 
 use super::rights::{Host, strict};
@@ -166,4 +166,22 @@ fn a_rename_and_a_deletion_write_the_rows_of_ozones_requests() {
     }
     let deletion = change("a/file", Action::Delete(Default::default()));
     assert_eq!(rows_after(deletion), rows_after(delete_key("a/file", false)));
+}
+
+#[test]
+fn a_lease_names_the_gateway_that_resumed_it_last_but_only_to_its_holder() {
+    let mut om = Om::with_hsync(TREE);
+    om.ok(create_leased("file"));
+    let id = om.entry("file").id;
+    assert_eq!(om.ask(USER, "file", Question::Writer(id)).gateway, 0);
+    for gateway in [7, 8, 0] {
+        let resume = Resume { client: "client".into(), id, gateway, ..Resume::default() };
+        om.ok(change("file", Action::Resume(resume)));
+        assert_eq!(om.ask(USER, "file", Question::Writer(id)).gateway, gateway);
+    }
+    let (query, bob) = (Query::new("vol", "buck", "file", Question::Writer(id)), "bob");
+    assert!(
+        crate::command::inode::read(&query, &om.ns(), &Caller { user: bob, ..om.caller() })
+            .is_err()
+    );
 }

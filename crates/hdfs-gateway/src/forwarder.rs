@@ -1,8 +1,8 @@
 //! Carries a writer's calls from a gateway in an Ozone Manager to one in a datanode, as the same user.
 
-mod assignments;
-
 use std::convert::Infallible;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,27 +12,17 @@ use hadoop_rpc::server::{CallContext, RpcError};
 use ozone_config::Configuration;
 use prost::Message;
 use quick_cache::sync::Cache;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
-use self::assignments::Assignments;
-pub use self::assignments::Writer;
 use crate::exception::{Class, Result};
 use crate::namenode::PROTOCOL;
-use crate::ports::{DatanodePorts, Port};
+use crate::ports::{DatanodePorts, Directory, Port};
 use crate::proto::ForwardedCall;
 
 /// The method of the client protocol that takes a [`ForwardedCall`].
 pub const METHOD: &str = "ozonideForward";
-const FORWARDED: [&str; 8] = [
-    "create",
-    "append",
-    "addBlock",
-    "updateBlockForPipeline",
-    "getAdditionalDatanode",
-    "fsync",
-    "complete",
-    "renewLease",
-];
+const FORWARDED: [&str; 5] =
+    ["addBlock", "updateBlockForPipeline", "getAdditionalDatanode", "fsync", "complete"];
 /// No further gateway is tried after this time.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(45);
 /// After all gateways have failed.
@@ -41,9 +31,21 @@ const ROUND_PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS_PER_GATEWAY: usize = 2;
 const USERS_CACHED_MAX: usize = 1024;
 
+/// Where a call should go.
+#[derive(Default)]
+pub struct Route {
+    /// The name of the client.
+    pub client: String,
+    /// The gateway that has the file; 0 if none has.
+    pub gateway: u64,
+    /// No other gateway can continue the file, so the call waits for that one.
+    pub is_bound: bool,
+    /// The UUIDs of the ports that the client has failed to reach.
+    pub excluded: Vec<String>,
+}
+
 pub struct Forwarder {
     ports: Arc<DatanodePorts>,
-    assignments: Assignments,
     own: RpcClient,
     is_secure: bool,
     clients: Cache<Arc<str>, RpcClient>,
@@ -75,6 +77,25 @@ pub fn unwrap(
     Ok((CallContext { client_id, call_id, retry_count, remote, ..context }, method, request))
 }
 
+/// The file's gateway, else one on the client's `host`, else the one that the client's name selects, so that its files share
+/// connections. Datanodes that leave service come last. `None` if all are among the `failed`.
+fn choose<'a>(
+    directory: &'a Directory,
+    route: &Route,
+    host: IpAddr,
+    failed: &[u64],
+) -> Option<&'a Port> {
+    let is_reachable = |port: &Port| !route.excluded.contains(&port.node.id.uuid);
+    let own = directory.find(route.gateway).filter(|it| route.is_bound || is_reachable(it));
+    let rank = |port: &&Port| {
+        let hash =
+            BuildHasherDefault::<DefaultHasher>::default().hash_one((&route.client, port.id));
+        (is_reachable(port), !port.is_draining(), port.is_on(host), hash)
+    };
+    let is_alive = |port: &&Port| !failed.contains(&port.id);
+    own.filter(is_alive).or_else(|| directory.ports().iter().filter(is_alive).max_by_key(rank))
+}
+
 impl Forwarder {
     /// `conf` has the gateway's login, and `user` is its name.
     pub fn new(
@@ -85,35 +106,42 @@ impl Forwarder {
         let settings = ClientSettings::read(conf)?;
         Ok(Self {
             ports,
-            assignments: Assignments::default(),
             is_secure: settings.security.is_some(),
             own: RpcClient::new(settings, user),
             clients: Cache::new(USERS_CACHED_MAX),
         })
     }
 
-    /// Returns the response of the writer's gateway or, if that has failed, of the next one.
+    /// Returns the response of the file's gateway or, if there is none or it has failed, of another.
     pub async fn call(
         &self,
-        writer: &Writer,
+        route: &Route,
         context: &CallContext,
         method: &str,
         request: Bytes,
     ) -> std::result::Result<Bytes, RpcError> {
-        let (mut call, client) =
-            (wrap(context, method, request), context.remote.ip().to_canonical());
+        let (mut call, host) = (wrap(context, method, request), context.remote.ip().to_canonical());
         let (mut failed, deadline) = (Vec::new(), Instant::now() + FAILOVER_TIMEOUT);
+        if route.gateway != 0 {
+            self.ports.await_gateway(route.gateway, route.is_bound.then_some(deadline)).await;
+        }
         loop {
             let directory = self.ports.await_any(deadline).await?;
-            let Some(port) = self.assignments.choose(&directory, writer, client, &failed) else {
+            let Some(port) = choose(&directory, route, host, &failed) else {
                 failed.clear();
                 sleep(ROUND_PAUSE).await;
                 continue;
             };
+            let silence = async {
+                self.ports.until_lost(port).await;
+                if route.is_bound {
+                    sleep_until(deadline).await;
+                }
+            };
             let sent = tokio::select! {
                 biased;
                 sent = self.send(port, &context.user, &mut call) => sent,
-                () = self.ports.until_lost(port) => Err(format!("{} sends no heartbeats", port.rpc)),
+                () = silence => Err(format!("{} sends no heartbeats", port.rpc)),
             };
             let error = match sent {
                 Ok(response) => return response,
@@ -125,20 +153,8 @@ impl Forwarder {
                     "Failed to reach the HDFS gateway of a datanode: {error}"
                 )));
             }
-            failed.push(port.node.id.uuid.clone());
+            failed.push(port.id);
         }
-    }
-
-    /// Forwards a call in the background, and ignores its result.
-    pub fn notify(
-        self: &Arc<Self>,
-        writer: Writer,
-        context: &CallContext,
-        method: &str,
-        request: Bytes,
-    ) {
-        let (this, context, method) = (self.clone(), context.clone(), method.to_owned());
-        tokio::spawn(async move { this.call(&writer, &context, &method, request).await });
     }
 
     /// Fails if the gateway is unreachable. Every later attempt of the call counts as a retry.
@@ -167,5 +183,47 @@ impl Forwarder {
                 Err(_) => {}
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::ports::id_of;
+    use crate::proto::Advertisement;
+
+    const DRAINING: u8 = 4;
+
+    /// Among the gateways 1 to 4, each on the host of its number.
+    fn chosen(route: &Route, host: u8, failed: &[&str]) -> String {
+        let port = |number: u8| {
+            let (datanode, is_draining) = (Some(number.to_string()), Some(number == DRAINING));
+            let advertised = Advertisement { datanode, is_draining, ..Advertisement::default() };
+            Port::new(advertised, ([10, 0, 0, number], 9867).into())
+        };
+        let directory = Directory::new((1..=DRAINING).map(port).collect());
+        let failed: Vec<_> = failed.iter().map(|uuid| id_of(uuid)).collect();
+        let port = choose(&directory, route, [10, 0, 0, host].into(), &failed);
+        port.map(|port| port.node.id.uuid.clone()).unwrap_or_default()
+    }
+
+    #[test]
+    fn a_new_file_goes_to_the_host_of_its_client_or_else_to_any_datanode_in_service() {
+        assert_eq!(chosen(&Route::default(), 2, &[]), "2");
+        let of =
+            |n: u32| chosen(&Route { client: n.to_string(), ..Route::default() }, DRAINING, &[]);
+        assert_eq!(Vec::from_iter(BTreeSet::from_iter((0..50).map(of))), ["1", "2", "3"]);
+    }
+
+    #[test]
+    fn a_file_stays_with_its_gateway_until_that_fails_or_its_client_excludes_it() {
+        let route = || Route { gateway: id_of("4"), ..Route::default() };
+        assert_eq!([chosen(&route(), 2, &[]), chosen(&route(), 2, &["4"])], ["4", "2"]);
+        let excluding = Route { excluded: vec!["4".into(), "2".into(), "1".into()], ..route() };
+        assert_eq!(chosen(&excluding, 2, &[]), "3");
+        assert_eq!(chosen(&Route { is_bound: true, ..excluding }, 2, &[]), "4");
+        assert_eq!(chosen(&route(), 2, &["1", "2", "3", "4"]), "");
     }
 }
