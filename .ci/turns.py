@@ -36,7 +36,7 @@ TURNS = [
         420,
         "total-loss",
         "total-loss-with-kerberos",
-        "churn outage late-start second-service",
+        "churn outage late-start second-service lost-reply",
         "rebuilt-twice two-leaders former-leaders",
         "archived-sequence",
     ),

@@ -18,6 +18,7 @@ from deployed import GATEWAY
 from kerberos_scenarios import kerberized
 from machines import BUCKET, Machines, Options
 from operated import Operated, require
+from reply_dropper import ReplyDropper
 from restorable import ARCHIVE, SETTINGS, Restorable, restorable
 from suite import Unavailable
 
@@ -407,12 +408,31 @@ def second_service(options: Options) -> str:
         return "its key is intact"
 
 
+def lost_reply(options: Options) -> str:
+    """A rename is applied, and all OMs and SCMs are lost before its client has the reply. The retry gets that reply."""
+    with restorable(options, settings=ARCHIVE) as it, ReplyDropper(it.om, b"renamed") as relay:
+        it.put("key", 1_000)
+        command = [it.binary, *it.config("client"), "sh", "key", "rename", f"o3://{relay.address}{BUCKET}", "key", "renamed"]
+        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as rename:
+            try:
+                it.until("the rename is applied", lambda: it.names() == {"renamed"})
+                data = it.put("key", 2_000)
+                it.lose_everything()
+                output, _ = rename.communicate(timeout=60)
+            finally:
+                rename.kill()
+        require(rename.returncode == 0, f"the retry was applied again: {output}")
+        it.verify({"key": data})
+        return "it took effect once"
+
+
 ALL = (
     total_loss,
     rebuilt_twice,
     two_leaders,
     former_leaders,
     second_service,
+    lost_reply,
     mass_deletion,
     late_start,
     rejections,

@@ -141,11 +141,6 @@ fn key(number: u64) -> String {
     format!("{PREFIX}{:03}", number % SLOTS)
 }
 
-/// Whether a row has replies.
-pub fn is_row(table: &str, key: &[u8]) -> bool {
-    table == TABLE && key.starts_with(PREFIX.as_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use ozone_db::{Durability, MemoryStore};

@@ -17,7 +17,7 @@ use crate::raft_handle::RaftHandle;
 use crate::settings::Settings;
 use crate::tables::Tables;
 use crate::upgrade::Upgrade;
-use crate::{database, init, kept_replies, snapshots};
+use crate::{database, init, snapshots};
 
 /// The compressed changes that may wait for the datanodes, in memory and in the journal: about a million keys.
 const QUEUE_BYTES_MAX: usize = 128 << 20;
@@ -63,9 +63,9 @@ impl Recording {
     }
 }
 
-/// A restore derives the usage tables again, and no client retries a call across it.
+/// A restore derives the usage tables again. The retry cache is archived, since clients wait through a rebuild.
 fn is_archived(table: &str, key: &[u8]) -> bool {
-    !usage::is_derived(table, key) && !kept_replies::is_row(table, key)
+    !usage::is_derived(table, key)
 }
 
 fn index_of(batch: &Batch) -> Option<u64> {
