@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::{Enumeration, Message};
 
-/// The RPC method that takes a [`Gateway`]. Every Ozone Manager serves these methods, whatever its role.
+/// The RPC method that takes a [`Gateway`], and returns [`Gateways`] with the members. Every Ozone Manager serves these methods, whatever its role.
 pub const HEARTBEAT: &str = "gatewayHeartbeat";
 /// The RPC method that returns [`Gateways`].
 pub const LIST: &str = "listGateways";
@@ -78,13 +78,35 @@ impl Gateway {
     }
 }
 
-/// The response to [`LIST`].
+/// The response to [`LIST`] and [`HEARTBEAT`].
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct Gateways {
     /// Those that have reported since the Ozone Manager started.
     #[prost(message, repeated, tag = "1")]
     pub gateways: Vec<Gateway>,
+    /// The voting Ozone Managers. One may have been added since the gateway read its configuration.
+    #[prost(message, repeated, tag = "2")]
+    pub members: Vec<Member>,
+}
+
+/// An Ozone Manager of the service.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Member {
+    /// Its node id.
+    #[prost(string, tag = "1")]
+    pub node: String,
+    /// Its RPC port, as `host:port`.
+    #[prost(string, tag = "2")]
+    pub address: String,
+}
+
+impl Member {
+    /// The member `node` at `address`.
+    pub fn new(node: String, address: String) -> Self {
+        Self { node, address }
+    }
 }
 
 /// A further field of `OMResponse`.

@@ -86,6 +86,7 @@ impl Service {
                 gateway.ok_or_else(|| RpcError::io("malformed gateway heartbeat"))?,
                 Instant::now(),
             );
+            response.members = self.membership.voters();
         }
         Ok(response.encode_to_vec().into())
     }

@@ -190,6 +190,7 @@ impl Opened<'_> {
             pages: self.storage.installer.pages.clone(),
             ours: digests::OzonideMembers::default(),
             changing: tokio::sync::Mutex::default(),
+            reloaded: Default::default(),
         })
     }
 

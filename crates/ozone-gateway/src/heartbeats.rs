@@ -3,10 +3,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use om_proto::Status;
 use om_proto::gateways::{Gateway, HEARTBEAT_INTERVAL, Kind};
-use ozone_client::om::{OmClient, OmTarget};
+use ozone_client::om::OmClient;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -19,7 +21,7 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct Heartbeats {
     om: OmClient,
     gateway: Gateway,
-    tasks: Vec<AbortOnDropHandle<()>>,
+    task: AbortOnDropHandle<()>,
 }
 
 impl Heartbeats {
@@ -37,27 +39,37 @@ impl Heartbeats {
     ) -> Self {
         let mut gateway = Gateway::new(kind, ozone_daemon::host_name(), address);
         gateway.advertisement = advertisement;
-        let spawn =
-            |target: &OmTarget| tokio::spawn(run(om.clone(), target.clone(), gateway.clone()));
-        let tasks = om.targets().iter().map(spawn).map(AbortOnDropHandle::new).collect();
-        Self { om: om.clone(), gateway, tasks }
+        let task = AbortOnDropHandle::new(tokio::spawn(run_all(om.clone(), gateway.clone())));
+        Self { om: om.clone(), gateway, task }
     }
 
     /// Reports that the gateway was stopped on purpose.
     pub async fn stop(self) {
-        let Self { om, mut gateway, tasks } = self;
-        drop(tasks);
+        let Self { om, mut gateway, task } = self;
+        task.abort();
+        let _ = task.await;
         gateway.is_stopped = true;
+        let members = om.members();
         let reports: Vec<_> =
-            om.targets().iter().map(|target| om.report_gateway(target, &gateway)).collect();
+            members.iter().map(|target| om.report_gateway(target, &gateway)).collect();
         let _ = timeout(STOP_TIMEOUT, join_all(reports)).await;
     }
 }
 
-async fn run(om: OmClient, target: OmTarget, gateway: Gateway) {
+/// Also reports to the members that the responses name.
+async fn run_all(om: OmClient, gateway: Gateway) {
+    let mut running = FuturesUnordered::new();
     loop {
-        let began = Instant::now();
-        let pause = match timeout(HEARTBEAT_INTERVAL, om.report_gateway(&target, &gateway)).await {
+        let known = om.members().len();
+        running.extend((running.len()..known).map(|member| run(&om, member, &gateway)));
+        let _ = timeout(RETRY_INTERVAL, running.next()).await;
+    }
+}
+
+async fn run(om: &OmClient, member: usize, gateway: &Gateway) {
+    loop {
+        let (began, target) = (Instant::now(), om.members()[member].clone());
+        let pause = match timeout(HEARTBEAT_INTERVAL, om.report_gateway(&target, gateway)).await {
             Ok(Err(error)) if error.status() == Some(Status::NotSupportedOperation) => {
                 UNSUPPORTED_INTERVAL
             }

@@ -114,8 +114,8 @@ impl DatanodePorts {
         match timeout_at(deadline, changes.wait_for(|it| !it.ports.is_empty())).await {
             Ok(Ok(directory)) => Ok(directory.clone()),
             _ => Err(Class::Io.with(
-                "No datanode has reported an HDFS data port to this Ozone Manager. Datanodes need ozonide.hdfs.embedded=true, its \
-                 ozonide.hdfs.root and token secret, and its address in their configuration since their start",
+                "No datanode has reported an HDFS data port to this Ozone Manager. Datanodes need ozonide.hdfs.embedded=true, and its \
+                 ozonide.hdfs.root and token secret",
             )),
         }
     }

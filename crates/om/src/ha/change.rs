@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
@@ -12,10 +12,11 @@ use hdds_client::addresses::HostPort;
 use om_core::OmError;
 use om_proto::{
     BootstrapOmRequest, BootstrapOmResponse, DecommissionOmRequest, DecommissionOmResponse,
-    ErrorCode, NodeState, OmConfigurationResponse, OmNodeInfo, Status,
+    ErrorCode, NodeState, OmConfigurationResponse, OmNodeInfo, Status, gateways,
 };
 use ozone_config::Configuration;
 use ozone_http::{PageClient, digests};
+use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 
@@ -27,6 +28,7 @@ use crate::settings::Settings;
 /// How many times a new member asks the other OMs to add it before it fails.
 const JOIN_TRIES: u32 = 30;
 const JOIN_PAUSE: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The members of the HA service, and the changes to them.
 pub(crate) struct Membership {
@@ -40,6 +42,8 @@ pub(crate) struct Membership {
     pub ours: digests::OzonideMembers,
     /// Serializes membership changes, so that each starts from the result of the previous one.
     pub changing: tokio::sync::Mutex<()>,
+    /// The members of the reloaded configuration, and when it was read.
+    pub reloaded: Mutex<Option<(Instant, Vec<Member>)>>,
 }
 
 impl Membership {
@@ -56,6 +60,31 @@ impl Membership {
             }
         }
         peers.into_iter().partition(|peer| peer.startup_role() != RaftPeerRole::Listener)
+    }
+
+    /// The voters and their RPC addresses, unless there is only one. That of a later member is in the reloaded configuration.
+    pub(crate) fn voters(&self) -> Vec<gateways::Member> {
+        let voters = Some(self.group_members().0).filter(|voters| voters.len() > 1);
+        let found = voters.into_iter().flatten().filter_map(|peer| {
+            let of = |members: &[Member]| {
+                let member = members.iter().find(|member| peer.id == member.node.as_bytes())?;
+                Some(gateways::Member::new(member.node.clone(), member.rpc.to_string()))
+            };
+            of(&self.settings.members).or_else(|| {
+                let mut reloaded = self.reloaded.lock();
+                reloaded.take_if(|(at, _)| at.elapsed() > RELOAD_INTERVAL);
+                of(&reloaded.get_or_insert_with(|| (Instant::now(), self.reload_members())).1)
+            })
+        });
+        found.collect()
+    }
+
+    fn reload_members(&self) -> Vec<Member> {
+        let conf = self.conf.reloaded().map_err(anyhow::Error::from);
+        conf.and_then(|conf| members(&conf, &self.settings.service)).unwrap_or_else(|error| {
+            tracing::warn!("failed to read the address of a new Ozone Manager: {error:#}");
+            Vec::new()
+        })
     }
 
     /// Adds an OM that was started with `--bootstrap` to the Raft group.

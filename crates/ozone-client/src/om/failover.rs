@@ -109,6 +109,11 @@ impl<'a> Failover<'a> {
         Next::Retry { wait: if round_done { self.next_wait() } else { Duration::ZERO } }
     }
 
+    /// Includes the targets that were added since the search began.
+    pub fn extend_to(&mut self, count: usize) {
+        self.count = count;
+    }
+
     /// Continues the search at `target`, which responded while the current target was silent.
     pub fn move_to(&mut self, target: usize) {
         self.target = target;

@@ -49,7 +49,7 @@ impl OmClient {
             .map_err(|_| ClientError::Malformed("the list of gateways"))
     }
 
-    /// Sends a gateway's heartbeat to one Ozone Manager, without retries.
+    /// Sends a gateway's heartbeat to one Ozone Manager, without retries. Later calls also go to the members that it names.
     ///
     /// # Errors
     /// It is unreachable or denies the call; `NOT_SUPPORTED_OPERATION` if it is Java Ozone or an earlier release.
@@ -65,7 +65,11 @@ impl OmClient {
             {
                 Err(status_error(Status::NotSupportedOperation.into(), Some(text)))
             }
-            response => response.map(drop),
+            response => {
+                let members = super::decode::<gateways::Gateways>(response?)?.members;
+                members.iter().for_each(|it| self.inner.members.learn(self.targets().len(), it));
+                Ok(())
+            }
         }
     }
 }

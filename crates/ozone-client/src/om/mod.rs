@@ -121,7 +121,9 @@ struct Inner {
     rpc: RpcClient,
     /// If set, calls use this transport instead of `rpc`.
     transport: OnceLock<Arc<dyn RpcTransport>>,
+    /// The configured ones, with which `members` begins.
     targets: Vec<OmTarget>,
+    members: Arc<targets::Members>,
     addresses: Arc<targets::Addresses>,
     /// The node id of the OM in this process, and its server.
     local: OnceLock<(String, LocalServer)>,
@@ -130,7 +132,7 @@ struct Inner {
     doubtful: AtomicBool,
     /// The configured OM service ids (`ozone.om.service.ids`), for error messages.
     services: Vec<String>,
-    /// The index in `targets` of the last known leader.
+    /// The index in `members` of the last known leader.
     leader: Arc<AtomicUsize>,
     search: Arc<LeaderSearch>,
     follower: Arc<follower::Follower>,
@@ -176,6 +178,7 @@ impl OmClient {
             rpc: other(&own.rpc),
             transport: own.transport.clone(),
             targets: own.targets.clone(),
+            members: own.members.clone(),
             addresses: own.addresses.clone(),
             local: own.local.clone(),
             doubtful: own.doubtful.load(Ordering::Relaxed).into(),
@@ -249,6 +252,7 @@ impl OmClient {
             inner: Arc::new(Inner {
                 rpc: RpcClient::new(rpc, user),
                 transport: OnceLock::new(),
+                members: Arc::new(targets::Members::new(&targets)),
                 targets,
                 addresses: Arc::default(),
                 local: OnceLock::new(),
@@ -299,7 +303,12 @@ impl OmClient {
         *self.inner.pipeline_timeout.write() = timeout;
     }
 
-    /// The Ozone Managers this client goes to.
+    /// The configured Ozone Managers, and those that they have named in response to [`Self::report_gateway`].
+    pub fn members(&self) -> Arc<[OmTarget]> {
+        self.inner.members.get()
+    }
+
+    /// The configured Ozone Managers.
     pub fn targets(&self) -> &[OmTarget] {
         &self.inner.targets
     }
@@ -501,12 +510,11 @@ impl OmClient {
     /// result with the index of the OM that responded.
     async fn call_or_find(
         &self,
-        at: usize,
+        (at, targets): (usize, &[OmTarget]),
         method: Method,
         call: CallId,
         body: &Bytes,
     ) -> (usize, Result<Bytes, CallError>) {
-        let targets = &self.inner.targets;
         let ask = |to: usize| {
             let id = if to == at { call } else { call.again() };
             self.call_one(&targets[to], method, id, body.clone())
@@ -525,8 +533,11 @@ impl OmClient {
         let mut unreachable = Vec::new();
         loop {
             let call = CallId { retry, ..id };
-            let (at, answer) = self.call_or_find(failover.target(), method, call, &body).await;
-            let target = &inner.targets[at];
+            let members = self.members();
+            failover.extend_to(members.len());
+            let (at, answer) =
+                self.call_or_find((failover.target(), &members), method, call, &body).await;
+            let target = &members[at];
             failover.move_to(at);
             let error = match answer {
                 Ok(answer) => {
@@ -536,8 +547,8 @@ impl OmClient {
                 Err(error) => error,
             };
             retry = retry.saturating_add(1);
-            let outcome = failover::classify(&error, &inner.targets);
-            unreachable.resize(inner.targets.len(), false);
+            let outcome = failover::classify(&error, &members);
+            unreachable.resize(members.len(), false);
             unreachable[at] = outcome == failover::Outcome::Unreachable;
             match failover.on(outcome) {
                 Next::Retry { wait } => {

@@ -2,17 +2,20 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hadoop_rpc::client::CallError;
 use hdds_client::addresses::{self, HostPort, OM_PORT};
+use om_proto::gateways::Member;
 use ozone_config::Configuration;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use crate::ClientError;
 
 /// An OM that returns with another IP address is found after this time.
 const ADDRESS_LIFETIME: Duration = Duration::from_millis(500);
+const MEMBERS_MAX: usize = 64;
 
 /// Selects the Ozone Managers that a client connects to.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -65,6 +68,32 @@ impl OmTarget {
 
     fn lone(rpc: HostPort) -> Self {
         Self { node: rpc.to_string(), rpc }
+    }
+}
+
+/// The configured targets, followed by those that they have named since. A target keeps its position.
+pub(super) struct Members(RwLock<Arc<[OmTarget]>>);
+
+impl Members {
+    pub fn new(configured: &[OmTarget]) -> Self {
+        Self(RwLock::new(configured.into()))
+    }
+
+    pub fn get(&self) -> Arc<[OmTarget]> {
+        self.0.read().clone()
+    }
+
+    /// A configured address stays: the client may have to reach that member by another name than its peers do.
+    pub fn learn(&self, configured: usize, member: &Member) {
+        let Some(rpc) = HostPort::parse(&member.address, OM_PORT) else { return };
+        let mut known = self.0.write();
+        let at = known.iter().position(|it| it.node == member.node).unwrap_or(known.len());
+        if (configured..MEMBERS_MAX).contains(&at) && known.iter().all(|it| it.rpc != rpc) {
+            tracing::info!(om = member.node, address = %rpc, "discovered a new Ozone Manager");
+            let mut all = known.to_vec();
+            all.splice(at..known.len().min(at + 1), [OmTarget::new(&member.node, rpc)]);
+            *known = all.into();
+        }
     }
 }
 
@@ -197,6 +226,17 @@ mod tests {
         assert_eq!(port_of(OmAddress::Configured), 4711);
         assert_eq!(port_of(OmAddress::Named("there".to_owned(), None)), 4711);
         assert_eq!(port_of(OmAddress::Named("there".to_owned(), Some(5))), 5);
+    }
+
+    #[test]
+    fn a_named_member_is_added_once_and_changes_no_configured_address() {
+        let members = Members::new(&[OmTarget::new("om1", HostPort::parse("a:1", 0).unwrap())]);
+        for (node, address) in [("om1", "b:1"), ("om2", "c:1"), ("om3", "a:1"), ("om2", "d:1")] {
+            members.learn(1, &Member::new(node.into(), address.into()));
+        }
+        let known = members.get();
+        let known: Vec<_> = known.iter().map(|it| format!("{} {}", it.node, it.rpc)).collect();
+        assert_eq!(known, ["om1 a:1", "om2 d:1"]);
     }
 
     #[test]
