@@ -18,7 +18,7 @@ impl FeatureLevel {
     /// implicit directories.
     pub const SNAPSHOTS: Self = Self(3);
     /// Transactions that would lose data are rejected, and a bucket's usage is derived from its changed rows.
-    /// The requests of [`om_proto::inode`].
+    /// The requests of [`om_proto::inode`]. Entries without the pipelines of new blocks.
     pub const INTEGRITY: Self = Self(4);
     /// The highest level that this release applies.
     pub const CURRENT: Self = Self::INTEGRITY;

@@ -23,10 +23,13 @@ fields! {
         CMD_TYPE = 1,
         TRACE_ID = 2,
         SUCCESS = 3,
+        CREATE_KEY_RESPONSE = 31,
         LOOKUP_KEY_RESPONSE = 32,
         LIST_KEYS_RESPONSE = 35,
         COMMIT_KEY_RESPONSE = 36,
+        ALLOCATE_BLOCK_RESPONSE = 37,
         GET_FILE_STATUS_RESPONSE = 70,
+        CREATE_FILE_RESPONSE = 72,
         LOOKUP_FILE_RESPONSE = 73,
         LIST_STATUS_RESPONSE = 74,
         GET_KEY_INFO_RESPONSE = 111,
@@ -34,6 +37,9 @@ fields! {
         LIST_STATUS_LIGHT_RESPONSE = 129,
         LIST_VERSIONS_RESPONSE = 1003,
     }
+    create_key_response "CreateKeyResponse" { KEY_INFO = 2 }
+    create_file_response "CreateFileResponse" { KEY_INFO = 1 }
+    allocate_block_response "AllocateBlockResponse" { KEY_LOCATION = 2 }
     commit_key_response "CommitKeyResponse" { RESERVED_BLOCK = 1001 }
     lookup_key_response "LookupKeyResponse" { KEY_INFO = 2 }
     get_file_status_response "GetFileStatusResponse" { STATUS = 1 }

@@ -7,6 +7,7 @@ use om_proto::{KeyLocation, OmRequest, Status};
 
 use crate::abort::Writers;
 use crate::blocks::BlockPool;
+use crate::new_blocks::Pipelines;
 use crate::reserved_blocks::{Reserved, ReservedBlocks};
 use crate::settings::Settings;
 
@@ -45,7 +46,7 @@ impl BlockAllocator {
         &self,
         request: &OmRequest,
         wanted: &BlocksWanted,
-    ) -> Result<Vec<KeyLocation>, OmError> {
+    ) -> Result<(Vec<KeyLocation>, Pipelines), OmError> {
         let session = session_that_writes(request).unwrap_or(0);
         let key = request.create_key_request.as_ref().map(|create| &create.key_args);
         let file = request.create_file_request.as_ref().map(|create| &create.key_args);

@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 
 use crate::balance::SizeClass;
 use crate::locations::Known;
+use crate::new_blocks::{Pipelines, add_pipelines};
 use crate::outstanding::{Outstanding, Session, Writer};
 
 #[cfg(test)]
@@ -119,14 +120,16 @@ impl BlockPool {
         wanted: &BlocksWanted,
         session: Session,
     ) -> Result<Vec<KeyLocation>, ScmError> {
-        self.take_for(wanted, Writer { session, bytes: 0 }).await
+        let (mut blocks, pipelines) = self.take_for(wanted, Writer { session, bytes: 0 }).await?;
+        add_pipelines(&mut blocks, &pipelines);
+        Ok(blocks)
     }
 
     async fn take_for(
         &self,
         wanted: &BlocksWanted,
         writer: Writer,
-    ) -> Result<Vec<KeyLocation>, ScmError> {
+    ) -> Result<(Vec<KeyLocation>, Pipelines), ScmError> {
         let blocks = if is_empty(&wanted.exclude) {
             self.take_pooled(wanted.replication, wanted.count, writer).await?
         } else {
@@ -141,21 +144,21 @@ impl BlockPool {
             blocks.iter().for_each(|block| outstanding.handed_out(block, writer, Instant::now()));
             blocks
         };
-        let located = blocks.iter().filter_map(|block| {
-            let pipeline = block.pipeline.as_ref().map(|known| known.pipeline.clone());
-            Some(KeyLocation { pipeline, ..self.location(block)? })
-        });
-        Ok(located.collect())
+        let locations = blocks.iter().filter_map(|block| self.location(block)).collect();
+        let pipelines = blocks
+            .into_iter()
+            .filter_map(|block| Some((block.container_block_id?.container_id, block.pipeline?)));
+        Ok((locations, pipelines.collect()))
     }
 
-    /// Like [`Self::take`], for a client. A further request without a failure means that the client
+    /// Like [`Self::take`], for a client, and with the pipelines apart. A further request without a failure means that the client
     /// has filled its previous block.
     pub(crate) async fn take_next(
         &self,
         wanted: &BlocksWanted,
         session: Session,
         key_bytes: u64,
-    ) -> Result<Vec<KeyLocation>, ScmError> {
+    ) -> Result<(Vec<KeyLocation>, Pipelines), ScmError> {
         let has_filled = self.outstanding.lock().filled(session, !is_empty(&wanted.exclude));
         let is_large = has_filled || key_bytes > self.block_bytes;
         // A key of unknown size is opened with the size of one block.

@@ -20,8 +20,7 @@ const TABLE: &str = "metaTable";
 const PREFIX: &str = "#REPLIES/";
 /// The number of flushes whose replies are kept, which covers some seconds under load.
 const SLOTS: u64 = 128;
-/// The largest reply that is persisted. Replies to commits, renames and deletions are short, and
-/// opening a key twice is harmless.
+/// The largest reply that is persisted. Replies to commits, renames and deletions are short.
 const REPLY_BYTES_MAX: usize = 512;
 /// The limit on the replies of one flush, in bytes. The oldest are dropped first.
 const ROW_BYTES_MAX: usize = 256 << 10;

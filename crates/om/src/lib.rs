@@ -39,6 +39,7 @@ mod inodes;
 mod kept_replies;
 mod locations;
 mod metrics;
+mod new_blocks;
 mod outstanding;
 mod parts;
 mod prefetch;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use om_core::quota::directories;
 use om_core::snapshots::open_files::Query;
-use om_core::{Failure, OmError, Operation, command};
+use om_core::{Failure, FeatureLevel, OmError, Operation, command};
 use om_proto::OmRequest;
 
 use crate::allocator::{self, BlockAllocator};
@@ -12,6 +12,7 @@ use crate::directory_quotas::{Admission, DirectoryQuotas};
 use crate::encryption::KeyProvider;
 use crate::ha::agreement;
 use crate::ha::change::Membership;
+use crate::new_blocks::{Pipelines, add_pipelines};
 use crate::raft_handle::{RaftHandle, kind_of, stamp_layout_version};
 use crate::reserved_blocks::Reserved;
 use crate::security::AccessControl;
@@ -36,15 +37,23 @@ pub(crate) struct Preparer {
     pub key_provider: Option<Arc<KeyProvider>>,
 }
 
+/// What the leader keeps until a request is applied.
+#[derive(Default)]
+pub(crate) struct Prepared {
+    _admissions: Vec<Admission>,
+    /// Of the allocated blocks, for the response.
+    pub pipelines: Pipelines,
+}
+
 impl Preparer {
-    /// Makes a request ready for the log. The result must be kept until it is applied.
+    /// Makes a request ready for the log.
     pub async fn prepare(
         &self,
         user: &str,
         principal: &str,
         operation: &mut Operation,
         request: &mut OmRequest,
-    ) -> Result<Vec<Admission>, OmError> {
+    ) -> Result<Prepared, OmError> {
         self.prepare_with(user, principal, operation, request, None).await
     }
 
@@ -57,7 +66,7 @@ impl Preparer {
         operation: &mut Operation,
         request: &mut OmRequest,
         reserved: Option<&Reserved>,
-    ) -> Result<Vec<Admission>, OmError> {
+    ) -> Result<Prepared, OmError> {
         stamp_layout_version(request);
         self.upgrade.check(request)?;
         agreement::check_members(&self.membership, &self.tables, request).await?;
@@ -90,14 +99,20 @@ impl Preparer {
         }
         vault::seal(&self.settings.rules, request)?;
         self.blocks.note_commit(request);
+        let mut prepared = Prepared { _admissions: admissions, pipelines: Vec::new() };
         if let Some(reserved) = reserved {
             let location = allocator::reserved_location(reserved, wanted.as_ref())?;
             command::provide(request, vec![location]);
         } else if let Some(wanted) = wanted {
-            let mut blocks = self.blocks.allocate(request, &wanted).await?;
+            let mut blocks;
+            (blocks, prepared.pipelines) = self.blocks.allocate(request, &wanted).await?;
+            // An older member would send the logged response to a retry as it is.
+            if self.tables.agreed().level < FeatureLevel::INTEGRITY {
+                add_pipelines(&mut blocks, &prepared.pipelines);
+            }
             self.access.let_write(user, &mut blocks);
             command::provide(request, blocks);
         }
-        Ok(admissions)
+        Ok(prepared)
     }
 }

@@ -30,7 +30,8 @@ use crate::submit::encode;
 use crate::upgrade::Upgrade;
 
 pub(crate) const NOT_LEADER: &str = "org.apache.hadoop.ozone.om.exceptions.OMNotLeaderException";
-const NOT_READY: &str = "org.apache.hadoop.ozone.om.exceptions.OMLeaderNotReadyException";
+pub(crate) const NOT_READY: &str =
+    "org.apache.hadoop.ozone.om.exceptions.OMLeaderNotReadyException";
 const UNFIT_AFTER_FAILED_READ: Duration = Duration::from_secs(5);
 
 /// The client id and call id by which a retried write is recognized.

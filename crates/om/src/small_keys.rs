@@ -28,8 +28,8 @@ use om_proto::{CommitKeyRequest, CreateKeyRequest, OmRequest, OmResponse, Status
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-use crate::directory_quotas::Admission;
 use crate::parts::Service;
+use crate::prepare::Prepared;
 use crate::raft_handle::RetryKey;
 use crate::reserved_blocks::{Reserved, Taken};
 use crate::submit::{encode, error_response};
@@ -125,7 +125,7 @@ impl Service {
         taken: Taken<'_>,
     ) -> Result<Bytes, RpcError> {
         let (user, principal, begun) = (&context.user, &context.principal, Instant::now());
-        let (mut create, _admissions) =
+        let (mut create, _prepared) =
             match self.open_with(user, principal, &mut request, &taken.block).await {
                 Ok(create) => create,
                 Err(error) => return Ok(error_response(&request, error)),
@@ -166,7 +166,7 @@ impl Service {
         principal: &str,
         request: &mut OmRequest,
         reserved: &Reserved,
-    ) -> Result<(Box<OmRequest>, Vec<Admission>), OmError> {
+    ) -> Result<(Box<OmRequest>, Prepared), OmError> {
         let commit = request.commit_key_request.take();
         let mut key_args =
             commit.as_ref().map(|commit| commit.key_args.clone()).unwrap_or_default();
@@ -176,7 +176,7 @@ impl Service {
         create.set_cmd_type(Type::CreateKey);
         create.create_key_request =
             Some(Box::new(CreateKeyRequest { key_args, ..CreateKeyRequest::default() }));
-        let admissions = self
+        let prepared = self
             .preparer
             .prepare_with(
                 user,
@@ -191,7 +191,7 @@ impl Service {
             // The key needs encryption, but the client has already written plain data.
             return Err(not_open());
         }
-        Ok((create, admissions))
+        Ok((create, prepared))
     }
 
     /// Aborts the open key of a commit that was rejected: the client does not know its id. It expires if this fails.

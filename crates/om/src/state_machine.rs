@@ -13,7 +13,7 @@ use om_core::command::{Effect, Outcome};
 use om_core::namespace::At;
 use om_core::snapshots::checkpoints::CheckpointEffect;
 use om_core::{Agreed, Applied, FeatureLevel, Namespace, TableCache, command};
-use om_proto::OmRequest;
+use om_proto::{OmRequest, Type};
 use ozone_db::DbError;
 use prost::Message;
 use tokio::sync::watch;
@@ -92,6 +92,8 @@ impl OmStateMachine {
                 Err(what) => self.stop_before(committed.at, &what),
             },
         };
+        // Opening a key twice is harmless, and the responses are long.
+        let is_kept = !matches!(request.cmd_type(), Type::CreateKey | Type::CreateFile);
         let Outcome { mut reply, changes, effect } = self.run(tables, request, at, &agreed)?;
         reply.leader_om_node_id = Some(self.node.clone());
         let applied = Applied { term: at.term, index: at.index };
@@ -105,7 +107,9 @@ impl OmStateMachine {
         }
         let reply = Bytes::from(reply.encode_to_vec());
         let apply = || {
-            self.buffer.replies().add(&client, call, at.index, &reply);
+            if is_kept {
+                self.buffer.replies().add(&client, call, at.index, &reply);
+            }
             tables.apply(applied, changes);
         };
         match &effect {

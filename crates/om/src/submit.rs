@@ -7,6 +7,7 @@ use hadoop_rpc::name_uuid_of_client;
 use hadoop_rpc::server::{CallContext, RpcError};
 use md5::{Digest, Md5};
 use om_core::command;
+use om_core::command::key::new_blocks::NewBlocks;
 use om_core::command::server::delegation_token;
 use om_core::{OmError, Operation, rights};
 use om_proto::extended::Extended;
@@ -16,8 +17,10 @@ use om_proto::{OmRequest, OmResponse, Status, UserInfo, conversion};
 use prost::Message;
 
 use crate::allocator::{session_that_ends, session_that_opens};
+use crate::new_blocks::{self, Located};
 use crate::parts::Service;
-use crate::raft_handle::RetryKey;
+use crate::prepare::Prepared;
+use crate::raft_handle::{NOT_READY, RetryKey};
 use crate::small_keys;
 use crate::write_metrics::Counted;
 
@@ -80,28 +83,35 @@ impl Service {
         let is_recovery = request.recover_lease_request.is_some()
             || matches!(operation.inode_action(), Some(Action::Resume(_)));
         // A retry must not be prepared again, because the first attempt may already be applied.
+        let mut key = (client, call);
         if context.retry_count > 0
             && let Some(reply) = cached().await
         {
-            return Ok(if is_recovery {
-                Box::pin(self.with_pipelines(context, reply)).await
-            } else {
-                reply
-            });
+            if is_recovery {
+                return Ok(Box::pin(self.with_pipelines(context, reply)).await);
+            }
+            let Some(blocks) = NewBlocks::of(request.cmd_type()) else { return Ok(reply) };
+            match self.locate_new_blocks(blocks, &reply, Vec::new()).await? {
+                Located::Response(reply) => return Ok(reply),
+                // The client has seen neither the blocks nor the open key, so it may get others.
+                Located::Unwritable(containers) => new_blocks::exclude(&mut request, containers),
+            }
+            key = self.raft.own_call();
         }
+        let may_be_cached = origin.is_some() && NewBlocks::of(request.cmd_type()).is_none();
         let counted = Counted::of(&request, &self.tables);
         let reply = if small_keys::is_more(&request) {
             // Boxed, like other rare paths, to keep the future of ordinary writes small.
-            Box::pin(self.commit_more(context, (client, call), request)).await
+            Box::pin(self.commit_more(context, key, request)).await
         } else {
-            self.prepare_and_propose(context, (client, call), operation, request).await
+            self.prepare_and_propose(context, key, operation, request).await
         };
         if let Some(counted) = counted {
             self.metrics.writes.count(counted, reply.as_ref().is_ok_and(|it| !is_rejection(it)));
         }
         match reply {
             // Another gateway may have sent the same call. The log recognizes that, but the call may now be rejected before.
-            Ok(reply) if origin.is_some() && is_rejection(&reply) => {
+            Ok(reply) if may_be_cached && is_rejection(&reply) => {
                 Ok(cached().await.unwrap_or(reply))
             }
             Ok(reply) if is_recovery => Ok(Box::pin(self.with_pipelines(context, reply)).await),
@@ -121,7 +131,7 @@ impl Service {
             Some(secured) if delegation_token::is_about(&request) => secured
                 .security
                 .prepare_token(&secured.tokens, context, &mut request)
-                .map(|()| Vec::new()),
+                .map(|()| Prepared::default()),
             _ => {
                 self.preparer
                     .prepare(&context.user, &context.principal, &mut operation, &mut request)
@@ -130,13 +140,14 @@ impl Service {
         };
         let proposed = Instant::now();
         self.metrics.prepare.took(proposed - begun);
-        let _admissions = match prepared {
-            Ok(admissions) => admissions,
+        let prepared = match prepared {
+            Ok(prepared) => prepared,
             Err(error) => return Ok(error_response(&request, error)),
         };
         let (opening, closing) = (session_that_opens(&request), session_that_ends(&request));
         let changes_conversion = changes_conversion(&request);
         let snapshot_signal = self.snapshot_signals.of(&operation, &request);
+        let blocks = NewBlocks::of(request.cmd_type());
         let reply = self.raft.propose(call, request).await;
         snapshot_signal.into_iter().for_each(tokio::sync::Notify::notify_one);
         if changes_conversion {
@@ -149,7 +160,14 @@ impl Service {
             _ => {}
         }
         self.metrics.submit.took(proposed.elapsed());
-        reply
+        let Some(blocks) = blocks else { return reply };
+        match self.locate_new_blocks(blocks, &reply?, prepared.pipelines).await? {
+            Located::Response(reply) => Ok(reply),
+            // Another attempt of this call was logged first. The next finds it in the retry cache.
+            Located::Unwritable(_) => {
+                Err(RpcError::new(NOT_READY, "The blocks of an earlier attempt are closed"))
+            }
+        }
     }
 
     /// A recovery needs only the permission to write, but a read token for the length of a block whose pipeline is closed. A gateway

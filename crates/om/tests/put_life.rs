@@ -2,6 +2,7 @@
 
 mod encrypted;
 mod ha;
+mod new_blocks;
 mod other_cluster;
 mod outages;
 mod scm;

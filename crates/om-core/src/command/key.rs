@@ -16,6 +16,7 @@ pub mod list;
 pub mod list_open;
 pub mod list_versions;
 pub mod lookup;
+pub mod new_blocks;
 pub(crate) mod open;
 pub mod purge;
 pub mod recover_lease;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hdds_client::scm::{ScmClient, ScmError};
-use hdds_proto::hdds::{ContainerWithPipeline, Pipeline};
+use hdds_proto::hdds::{ContainerWithPipeline, LifeCycleState, Pipeline};
 use hdds_types::ContainerId;
 use hdds_types::network::{DEFAULT_RACK, Schema};
 use om_proto::{KeyInfo, KeyLocation};
@@ -155,6 +155,18 @@ impl Locations {
         }
         let found = self.find(containers.clone(), false).await?;
         Ok(found.into_iter().map(|(container, known)| (container, known.encoded.clone())).collect())
+    }
+
+    /// The write pipelines of those containers that SCM has open; none if it is unreachable.
+    pub(crate) async fn of_open(&self, containers: &[i64]) -> Vec<(i64, Arc<Known>)> {
+        let ids = containers.iter().map(|id| ContainerId(id.cast_unsigned()));
+        let found = self.scm.get_existing_containers_with_pipeline(ids).await;
+        let found = found.inspect_err(|error| tracing::debug!(%error, "failed to locate blocks"));
+        let open = found.into_iter().flatten().filter(|it| {
+            it.container_info.state() == LifeCycleState::Open
+                && it.container_info.pipeline_id.as_ref() == Some(&it.pipeline.id)
+        });
+        open.map(|it| (it.container_info.container_id, Known::new(it.pipeline).into())).collect()
     }
 
     /// The current health of the datanodes.

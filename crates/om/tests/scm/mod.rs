@@ -18,7 +18,7 @@ use hdds_proto::container::{
 };
 use hdds_proto::hdds::{
     BlockId, ContainerBlockId, ContainerInfoProto, ContainerWithPipeline, GetScmInfoResponseProto,
-    Pipeline,
+    LifeCycleState, Pipeline,
 };
 use hdds_proto::{block, convert};
 use hdds_types::PipelineId;
@@ -36,6 +36,7 @@ struct State {
     deleted: Mutex<Vec<BlockId>>,
     rejected_deletions: AtomicI64,
     denies_listing: AtomicBool,
+    are_containers_closed: AtomicBool,
     cluster_id: String,
 }
 
@@ -122,12 +123,17 @@ impl FakeScm {
         self.state.denies_listing.store(true, Ordering::SeqCst);
     }
 
+    /// Allocations go on, as if SCM had opened other containers.
+    pub fn report_containers_closed(&self) {
+        self.state.are_containers_closed.store(true, Ordering::SeqCst);
+    }
+
     pub fn set_safe_mode(&self, on: bool) {
         self.state.safe_mode.store(on, Ordering::SeqCst);
     }
 }
 
-fn pipeline() -> Pipeline {
+pub fn pipeline() -> Pipeline {
     Pipeline {
         id: convert::pipeline_id_proto(PipelineId(Uuid::from_u128(7))),
         ..Default::default()
@@ -230,8 +236,17 @@ impl Protocol for Containers {
         if let Some(batch) = request.get_exist_container_with_pipelines_in_batch_request {
             let reported = !self.0.leaving_safe_mode.swap(false, Ordering::SeqCst);
             let ids = batch.container_i_ds.iter().filter(|_| reported);
+            let state = match self.0.are_containers_closed.load(Ordering::SeqCst) {
+                true => LifeCycleState::Closed,
+                false => LifeCycleState::Open,
+            };
             let found = ids.map(|id| ContainerWithPipeline {
-                container_info: ContainerInfoProto { container_id: *id, ..Default::default() },
+                container_info: ContainerInfoProto {
+                    container_id: *id,
+                    state: state.into(),
+                    pipeline_id: Some(pipeline().id),
+                    ..Default::default()
+                },
                 pipeline: pipeline(),
             });
             let response = GetExistContainerWithPipelinesInBatchResponseProto {

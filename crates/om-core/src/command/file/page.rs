@@ -328,7 +328,7 @@ fn put_block(to: &mut Vec<u8>, block: &[u8], pipelines: Pipelines<'_>) -> Result
     Ok(())
 }
 
-fn container_of(block: &[u8]) -> Result<i64, CodecError> {
+pub(crate) fn container_of(block: &[u8]) -> Result<i64, CodecError> {
     for field in Fields::of(block) {
         let field = field?;
         if field.number == BLOCK_ID {

@@ -1,0 +1,56 @@
+//! A writer gets the pipelines of its blocks, although the log and the retry cache lack them.
+
+use super::*;
+
+fn allocate(key: &str, client_id: u64) -> OmRequest {
+    let allocate = AllocateBlockRequest { key_args: args(key), client_id, ..Default::default() };
+    OmRequest { allocate_block_request: Some(allocate.into()), ..kind(Type::AllocateBlock) }
+}
+
+fn only_block(reply: &OmResponse) -> KeyLocation {
+    let block = match &reply.create_key_response {
+        Some(open) => open.key_info.as_ref().unwrap().key_location_list[0].key_locations[0].clone(),
+        None => reply.allocate_block_response.clone().unwrap().key_location.unwrap(),
+    };
+    assert_eq!(block.pipeline, Some(scm::pipeline()));
+    block
+}
+
+fn is_in_any_file(directory: &Path, wanted: &[u8]) -> bool {
+    std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).any(|path| match path
+        .is_dir()
+    {
+        true => is_in_any_file(&path, wanted),
+        false => std::fs::read(path).unwrap().windows(wanted.len()).any(|it| it == wanted),
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_gets_the_same_blocks_while_their_container_is_open_and_else_new_ones() {
+    let (directory, scm) = (tempfile::tempdir().unwrap(), FakeScm::start().await);
+    let mut conf = conf(directory.path(), &scm);
+    conf.set("ozone.om.open.key.expire.threshold", "1d");
+    om::init(&conf).await.unwrap();
+    let om = Om::start(&conf).await.unwrap();
+    let client = Client::new(om.rpc_address());
+    client.ok(create_volume("vol")).await;
+    client.ok(create_bucket(BucketLayoutProto::ObjectStore)).await;
+    let open = client.ok(create_key("the-open-key", 5)).await.create_key_response.unwrap();
+    let mut calls = Vec::new();
+    for request in [create_key("other", 5), allocate("the-open-key", open.id())] {
+        let id = client.rpc.next_call();
+        let first = client.send_as(id, &request).await;
+        assert_eq!(client.send_as(id.again(), &request).await, first);
+        // A duplicate that does not say so is recognized only by the log.
+        assert_eq!(client.send_as(id, &request).await, first);
+        calls.push((id, request, only_block(&first)));
+    }
+    scm.report_containers_closed();
+    for (id, request, first) in calls {
+        let again = only_block(&client.send_as(id.again(), &request).await);
+        assert_ne!(again.block_id, first.block_id);
+    }
+    om.shutdown().await.unwrap();
+    assert!(is_in_any_file(directory.path(), b"the-open-key"));
+    assert!(!is_in_any_file(directory.path(), &scm::pipeline().id.encode_to_vec()));
+}
