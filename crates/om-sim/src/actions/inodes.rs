@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result};
 use om_proto::inode::{
-    Action, Change, Create, Creation, Delete, Lease, Location, Names, Rename, Resume, SetXattr,
-    Xattr,
+    Action, Change, Create, Creation, Delete, Lease, Location, Names, Query, Question, Rename,
+    Resume, SetXattr, Xattr,
 };
 use ozone_client::key::OpenedFile;
 
@@ -82,7 +82,8 @@ impl World {
 
     pub(super) async fn resume(&self, slot: Slot, nth: Nth) -> Result<()> {
         let leases = self.oracle().open_leases();
-        let (stream, Leased { path, inode, epoch, task }) = leases[index_of(nth, leases.len())?];
+        let (stream, Leased { path, inode, epoch, task, is_handed_over }) =
+            leases[index_of(nth, leases.len())?];
         let [volume, bucket, path] = [VOLUME, BUCKET, path].map(str::to_owned);
         let resume = Resume {
             client: client_of(task),
@@ -92,8 +93,15 @@ impl World {
             gateway: epoch,
         };
         self.oracle().protect_writer();
+        // A gateway in the Ozone Manager forwards a writer's calls to the one that the lease names.
+        let query = Query::new(&volume, &bucket, &path, Question::Writer(inode));
+        if is_handed_over && self.owner.read_inode(query).await.is_ok_and(|it| it.gateway == 0) {
+            let oracle = self.oracle();
+            oracle.check_goes_on(oracle.task, stream, Some("the lease has lost its gateway"))?;
+        }
         let resumed = self.owner.resume_inode(&Location { volume, bucket, path }, resume).await?;
         self.oracle().check_resumed(stream, resumed.entry.length as usize)?;
+        self.oracle().hand_over(stream);
         self.keep_opened(slot, resumed, stream)
     }
 

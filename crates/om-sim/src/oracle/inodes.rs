@@ -11,12 +11,20 @@ pub struct Leased {
     pub epoch: u64,
     /// The task that opened it.
     pub task: u64,
+    /// A gateway has resumed it.
+    pub is_handed_over: bool,
 }
 
 impl Oracle {
     pub fn lease(&mut self, stream: Id, path: Path, inode: u64, epoch: u64) {
         self.streams.entry(stream).or_default().lease =
-            Some(Leased { path, inode, epoch, task: self.task });
+            Some(Leased { path, inode, epoch, task: self.task, is_handed_over: false });
+    }
+
+    pub fn hand_over(&mut self, stream: Id) {
+        if let Some(lease) = self.streams.get_mut(&stream).and_then(|it| it.lease.as_mut()) {
+            lease.is_handed_over = true;
+        }
     }
 
     /// The streams with a lease whose files are open.
