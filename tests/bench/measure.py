@@ -113,7 +113,9 @@ def number(value, form):
     return form.format(value) if value is not None else "–"
 
 
-def fill_bucket(database: pathlib.Path, volume: str, bucket: str, keys: int, program: pathlib.Path | None = None) -> None:
-    """Writes keys like the bucket's only one into the om.db of a stopped Ozone Manager. Cargo builds `program` unless it is given."""
+def fill_bucket(database: pathlib.Path, volume: str, bucket: str, keys: int, program: pathlib.Path | None = None, prefix: str = "") -> None:
+    """Writes keys like the bucket's only one into the om.db of a stopped Ozone Manager, with random names if they have a `prefix`.
+    Cargo builds `program` unless it is given."""
     command = [str(program.resolve())] if program else ["cargo", "bench", "-q", "-p", "benches", "--bench", "fill_bucket", "--"]
-    subprocess.run([*command, str(database), volume, bucket, str(keys)], cwd=HERE.parents[1], stdout=subprocess.DEVNULL, check=True)
+    command += [str(database), volume, bucket, str(keys), *filter(None, [prefix])]
+    subprocess.run(command, cwd=HERE.parents[1], stdout=subprocess.DEVNULL, check=True)

@@ -1,16 +1,18 @@
 //! Fills a bucket with keys by writing rows into the database of a stopped Ozone Manager: a hundred million in minutes.
 //!
 //! ```text
-//! cargo bench -p benches --bench fill_bucket -- PATH/om.db VOLUME BUCKET KEYS
+//! cargo bench -p benches --bench fill_bucket -- PATH/om.db VOLUME BUCKET KEYS [PREFIX]
 //! ```
 //! The bucket has the layout OBJECT_STORE and a single key, after which all others are made, with the names of
-//! `ozone freon ommg`. Their blocks are said to be in its container, and do not exist. A copy of the database serves other members.
+//! `ozone freon ommg`, or with a prefix the random ones of `ozone freon ockrw`.
+//! Their blocks are said to be in its container, and do not exist. A copy of the database serves other members.
 
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use md5::{Digest, Md5};
 use om_core::tables;
 use om_proto::KeyInfo;
 use ozone_db::{Batch, DbError, Durability, Range, Store, Visitor};
@@ -24,7 +26,7 @@ const OBJECTS_PER_TRANSACTION: u64 = 256;
 
 fn main() {
     let words: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
-    let [path, volume, bucket, keys] = &words[..] else {
+    let [path, volume, bucket, keys, prefix @ ..] = &words[..] else {
         println!("fill_bucket: nothing to do without PATH/om.db VOLUME BUCKET KEYS");
         return;
     };
@@ -44,7 +46,9 @@ fn main() {
                     }
                     let numbers = first..keys.min(first + KEYS_PER_FILE);
                     let file = Path::new(path).with_extension(format!("rows-{first}"));
-                    let rows = |visitor: Visitor<'_>| rows(&model, numbers, visitor);
+                    let rows = |visitor: Visitor<'_>| {
+                        rows(&model, names(numbers, prefix.first()), visitor)
+                    };
                     write_rows(&settings, &file, rows).expect("rows are written");
                     store.import_rows(tables::KEY.def.name, &file).expect("rows are taken in");
                     std::fs::remove_file(&file).expect("the file is there");
@@ -79,15 +83,25 @@ fn only_key(store: &RocksStore, volume: &str, bucket: &str) -> Option<KeyInfo> {
     found
 }
 
-/// The rows of keys, in order.
-fn rows(
-    model: &KeyInfo,
-    numbers: std::ops::Range<u64>,
-    visitor: Visitor<'_>,
-) -> Result<(), DbError> {
+/// The names of keys with their numbers, in order.
+fn names(numbers: std::ops::Range<u64>, prefix: Option<&String>) -> Vec<(String, u64)> {
+    let name = |number: u64| match prefix {
+        Some(prefix) => {
+            let digest = u128::from_be_bytes(Md5::digest(number.to_string()).into());
+            format!("{prefix}/{:07x}", digest >> 100)
+        }
+        None => format!("{number:019}"),
+    };
+    let mut names: Vec<_> = numbers.map(|number| (name(number), number)).collect();
+    names.sort_unstable();
+    names.dedup_by(|one, other| one.0 == other.0);
+    names
+}
+
+fn rows(model: &KeyInfo, names: Vec<(String, u64)>, visitor: Visitor<'_>) -> Result<(), DbError> {
     let mut key = model.clone();
-    for number in numbers {
-        key.key_name = format!("{number:019}");
+    for (name, number) in names {
+        key.key_name = name;
         key.object_id = model.object_id.map(|id| id + number * OBJECTS_PER_TRANSACTION);
         key.update_id = model.update_id.map(|id| id + number);
         key.creation_time = model.creation_time + number;
