@@ -82,7 +82,11 @@ impl<'a> Location<'a> {
             Some((scheme, authority, path))
         };
         let (scheme, authority, path) = match uri.strip_prefix('/') {
-            Some(path) => split(default).map(|(scheme, authority, _)| (scheme, authority, path))?,
+            // Without such a file system, it belongs to the configured Ozone Manager, as in `ozone fs`.
+            Some(path) => match split(default) {
+                Some((scheme @ ("ofs" | "o3fs"), authority, _)) => (scheme, authority, path),
+                _ => ("ofs", "", path),
+            },
             None => split(uri)?,
         };
         let (bucket, om) = match scheme {

@@ -172,7 +172,10 @@ pub async fn write(
     writer.close().await?;
     let location =
         format!("webhdfs://{}{}", authority(head)?, head.uri.path().trim_start_matches(PREFIX));
-    Ok((StatusCode::CREATED, [(header::LOCATION, in_ascii(&location))]).into_response())
+    // The header is WebHDFS's, and the body HttpFS's.
+    let body = json!({ "Location": data_url(head)?.split('?').next() });
+    Ok(([(header::LOCATION, in_ascii(&location))], json_response(StatusCode::CREATED, &body))
+        .into_response())
 }
 
 #[cfg(test)]

@@ -145,6 +145,7 @@ fn verify_checksums(
     let sent = headers.keys().map(http::HeaderName::as_str).filter(|name| {
         name.starts_with(CHECKSUM) && ![part_checksums::TYPE, ALGORITHM_HEADER].contains(name)
     });
+    let declared = wanted;
     if let Some(name) = sent.min().filter(|_| wanted.is_none()) {
         // An upload that was created without a checksum algorithm can still be verified if all its
         // parts were sent with the algorithm of this header.
@@ -175,7 +176,21 @@ fn verify_checksums(
         let kind = kind.as_str();
         return Err(invalid(format!("the upload has the checksum type {kind}, got {sent}")));
     }
-    wanted.complete(&parts, header(wanted.name))
+    let properties = wanted.complete(&parts, header(wanted.name))?;
+    let lacks_checksum =
+        |(_, named): &(_, &NamedPart)| !named.checksums.iter().any(|(name, _)| name == wanted.name);
+    match parts
+        .iter()
+        .zip(named)
+        .find(lacks_checksum)
+        .filter(|_| declared.is_some() && wanted.is_composite)
+    {
+        Some((part, _)) => Err(invalid(format!(
+            "the upload has a composite checksum, but the request lacks the {} of part {}",
+            wanted.name, part.number
+        ))),
+        None => Ok(properties),
+    }
 }
 
 impl Service {

@@ -1,5 +1,6 @@
 //! `ListMultipartUploads`: lists the incomplete multipart uploads of a bucket.
 
+use futures_util::{StreamExt, stream};
 use ozone_client::key::listing::Query;
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
@@ -7,7 +8,10 @@ use s3s::{S3Request, S3Response, S3Result};
 use crate::api::listing::{NameEncoding, page_size};
 use crate::api::storage;
 use crate::http::errors;
+use crate::http::part_checksums::Wanted;
 use crate::service::{Service, owner, time};
+
+const LOOKUPS_AT_ONCE: usize = 16;
 
 impl Service {
     pub(crate) async fn list_multipart_uploads(
@@ -37,18 +41,31 @@ impl Service {
                 client.upload_listing(self.volume(), &input.bucket, Query::new(group, "", 1));
             next_upload_id_marker = first.await.map_err(errors::of)?.items.pop().map(|it| it.id);
         }
-        let uploads = page.items.into_iter().map(|(upload, replication)| {
-            let name = upload.owner.unwrap_or_else(|| client.writer());
-            MultipartUpload {
-                initiated: Some(time(upload.begun)),
-                key: Some(encoding.encode(&upload.key)),
-                upload_id: Some(upload.id),
-                owner: Some(owner(&name)),
-                initiator: Some(Initiator { id: Some(name.clone()), display_name: Some(name) }),
-                storage_class: Some(StorageClass::from_static(storage::class(replication))),
-                ..MultipartUpload::default()
-            }
-        });
+        let mut lookups = Vec::new();
+        for (upload, _) in &page.items {
+            let parts =
+                client.list_parts(self.upload(&input.bucket, &upload.key, &upload.id), 0, 1);
+            // Java Ozone's OM reports neither owners nor checksums. An upload that has ended meanwhile is listed without one.
+            lookups.push(async move {
+                upload.owner.as_ref()?;
+                Wanted::of_upload(&parts.await.ok()?.properties)
+            });
+        }
+        let checksums: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_AT_ONCE).collect().await;
+        let uploads =
+            page.items.into_iter().zip(checksums).map(|((upload, replication), wanted)| {
+                let name = upload.owner.unwrap_or_else(|| client.writer());
+                MultipartUpload {
+                    initiated: Some(time(upload.begun)),
+                    key: Some(encoding.encode(&upload.key)),
+                    upload_id: Some(upload.id),
+                    owner: Some(owner(&name)),
+                    initiator: Some(Initiator { id: Some(name.clone()), display_name: Some(name) }),
+                    storage_class: Some(StorageClass::from_static(storage::class(replication))),
+                    checksum_algorithm: wanted.map(Wanted::algorithm),
+                    checksum_type: wanted.map(Wanted::kind),
+                }
+            });
         Ok(S3Response::new(ListMultipartUploadsOutput {
             uploads: Some(uploads.collect()),
             common_prefixes: Some(encoding.common_prefixes(&page.common_prefixes)),
