@@ -107,7 +107,7 @@ impl Store {
                 });
                 return Ok(found);
             }
-            whole.extend(bytes);
+            whole.extend(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes));
             whole.push(b'\n');
         }
         pem(&whole).with_context(|| format!("failed to read {}", self.name()))

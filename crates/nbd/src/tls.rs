@@ -21,8 +21,13 @@ pub struct Tls {
 }
 
 fn read_all<T: PemObject>(path: &Path) -> anyhow::Result<Vec<T>> {
-    let items = T::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<T>, _>>);
-    let items = items.with_context(|| format!("failed to read {}", path.display()))?;
+    let read = || {
+        let text = ozone_config::decode_text(&std::fs::read(path)?)
+            .map_err(anyhow::Error::msg)?
+            .replace('\u{feff}', "");
+        anyhow::Ok(T::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<T>, _>>()?)
+    };
+    let items = read().with_context(|| format!("failed to read {}", path.display()))?;
     anyhow::ensure!(!items.is_empty(), "{} has no PEM block of the expected kind", path.display());
     Ok(items)
 }

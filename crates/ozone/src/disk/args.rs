@@ -160,7 +160,23 @@ pub struct DiffArgs {
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {
-    // `GiB` is what other disk tools print.
-    let text = text.trim().to_ascii_lowercase().replace("ib", "b");
-    ozone_config::parse_size(&text).ok_or("a size is a number with a unit, such as 512MB or 10GB")
+    // `GiB` is what other disk tools print, and `Gi` what Kubernetes does.
+    let text = text.trim().to_ascii_lowercase();
+    let text = text
+        .strip_suffix("ib")
+        .or(text.strip_suffix('i'))
+        .map_or(text.clone(), |start| format!("{start}b"));
+    let bytes = ozone_config::parse_size(&text)
+        .ok_or("a size is a number with a unit, such as 512MB or 10GB")?;
+    let whole = bytes.checked_next_multiple_of(block_volume::SECTOR_BYTES);
+    Ok(whole.filter(|_| text.contains('.')).unwrap_or(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_fraction_of_a_unit_is_rounded_up_to_a_sector() {
+        assert_eq!(["10Gi", "10GiB", "10g"].map(super::size), [Ok(10 << 30); 3]);
+        assert_eq!(super::size("1.2TB"), Ok(1_319_413_953_536));
+    }
 }

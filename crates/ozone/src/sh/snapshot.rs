@@ -110,13 +110,19 @@ pub struct ScheduleArgs {
 }
 
 fn interval(text: &str) -> Result<Duration, String> {
-    let text: String = text.split_whitespace().collect::<String>().to_lowercase();
-    let seconds = UNITS.iter().find_map(|(unit, seconds)| {
-        text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(*seconds)
-    });
+    let text: String = text.split_whitespace().collect();
+    if text.ends_with('M') {
+        return Err("M may mean months or minutes; write 30d or 1min".to_owned());
+    }
+    let text = text.to_lowercase();
+    let seconds =
+        [("w", 7 * 86_400), ("min", 60)].iter().chain(&UNITS).find_map(|(unit, seconds)| {
+            text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(*seconds)
+        });
     let interval = seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs);
     interval.ok_or_else(|| {
-        "expected a whole number of at least 1 with the unit s, m, h or d, such as 15m".to_owned()
+        "expected a whole number of at least 1 with the unit s, m, min, h, d or w, such as 15m"
+            .to_owned()
     })
 }
 
