@@ -12,6 +12,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ..Default::default()
     }
     .generate()?;
+    proto_build::Messages {
+        folder: "identity",
+        files: &["OzonideIdentity.proto"],
+        ..Default::default()
+    }
+    .generate()?;
     // Names here clash with those of the client protocol, though the package is the same.
     proto_build::Messages {
         folder: "storage",

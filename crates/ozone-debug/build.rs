@@ -12,6 +12,7 @@ const SETS: [(&str, &[&str]); 2] = [
             "ScmServerDatanodeHeartbeatProtocol.proto",
             "SCMRatisProtocol.proto",
             "Raft.proto",
+            "OzonideIdentity.proto",
         ],
     ),
     ("storage.bin", &["OmStorageProtocol.proto"]),

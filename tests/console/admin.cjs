@@ -1,6 +1,7 @@
 // The pages of volumes and users as an administrator uses them. Start it with tests/console/run.
 
 const assert = require("node:assert/strict");
+const fs = require("node:fs");
 const os = require("node:os");
 const { after, before, describe, test } = require("node:test");
 const { cluster, eventually, follow, inspect, launch, open, press, reported, rows, title } = require("./harness.cjs");
@@ -47,8 +48,8 @@ describe("an administrator", () => {
 
   async function visit(t, place, expected = /status of 401/) {
     const page = await open(t, browser, `${local.url}#/${place}`, expected);
-    await title(page, "Log in as an administrator");
-    await page.getByLabel("Access key").fill(ADMIN);
+    await title(page, "Log in");
+    await page.getByLabel("Access key", { exact: true }).fill(ADMIN);
     await page.getByLabel("Secret").fill(secrets[ADMIN]);
     await press(page, "Log in");
     await page.getByRole("button", { name: "Log out" }).waitFor();
@@ -100,6 +101,84 @@ describe("an administrator", () => {
     await inspect(page, "block-volumes");
   });
 
+  test("opens, downloads and resumes a file outside the S3 volume, for as long as the login lasts", async (t) => {
+    const page = await visit(t, "volumes?path=/analytics/warehouse");
+    await page.getByRole("cell").getByRole("link", { name: "README.md" }).click();
+    await title(page, "README.md");
+    assert.equal(await page.locator("pre").textContent(), "x".repeat(64 * KIB));
+    await inspect(page, "file");
+    const [saved] = await Promise.all([page.waitForEvent("download"), press(page, "Download")]);
+    assert.equal(saved.suggestedFilename(), "README.md");
+    assert.equal(fs.readFileSync(await saved.path(), "utf8"), "x".repeat(120 * KIB));
+
+    const etag = (await fetch(saved.url(), { method: "HEAD" })).headers.get("etag");
+    const resume = async () => {
+      const response = await fetch(saved.url(), { headers: { Range: `bytes=${119 * KIB}-`, "If-Range": etag } });
+      return [response.status, response.headers.get("content-range"), (await response.arrayBuffer()).byteLength];
+    };
+    assert.deepEqual(await resume(), [206, `bytes ${119 * KIB}-${120 * KIB - 1}/${120 * KIB}`, KIB]);
+    await local.put("/analytics/warehouse/README.md", 120 * KIB);
+    assert.deepEqual(await resume(), [200, null, 120 * KIB]);
+    await press(page, "Log out");
+    await title(page, "Log in");
+    assert.equal((await resume())[0], 403);
+  });
+
+  test("sees other users' buckets, and sets the quota of their own", async (t) => {
+    const page = await visit(t, "volumes", /status of 40[14]/);
+    await follow(page, "Data");
+    await page.getByRole("group", { name: "Other buckets" }).getByRole("row", { name: "reports alice 1.07 MiB" }).waitFor();
+    await page.getByLabel("Name of a new bucket").fill("limited");
+    await press(page, "Create");
+    await link(page, "Bucket settings");
+    const quota = async () => {
+      const { quotaInBytes, quotaInNamespace } = JSON.parse(await local.ozone("sh", "bucket", "info", "/s3v/limited"));
+      return [quotaInBytes, quotaInNamespace];
+    };
+    await page.getByLabel("Space (GiB)").fill("1.5");
+    await page.getByLabel("Names").fill("100");
+    await press(page, "Set quota");
+    await page.getByText("0 B used of 1.5 GiB").waitFor();
+    assert.deepEqual(await quota(), [1.5 * 2 ** 30, 100]);
+    await inspect(page, "data-quota");
+    await page.getByLabel("Names").fill("");
+    await press(page, "Set quota");
+    await page.getByText("without a limit").waitFor();
+    assert.deepEqual(await quota(), [1.5 * 2 ** 30, -1]);
+    await follow(page, "Data");
+    await page.getByRole("row", { name: "limited 0 B 0 0% of 1.5 GiB" }).waitFor();
+    await inspect(page, "data-all-buckets");
+  });
+
+  test("cannot add a user whose name no request can carry", async (t) => {
+    const page = await visit(t, "users", /status of 40[01]/);
+    for (const name of ["Zoë", "a,b"]) {
+      await page.getByLabel("Name of a new user").fill(name);
+      await press(page, "Add");
+      await reported(page, "ASCII");
+      assert(!(await local.ozone("admin", "user", "list")).includes(name));
+    }
+  });
+
+  test("attaches ready-made policies", async (t) => {
+    secrets.dora = (await local.ozone("admin", "user", "add", "dora", "-e")).match(/SECRET_ACCESS_KEY='?([^'\n]+)/)[1];
+    t.after(() => local.ozone("admin", "user", "remove", "dora"));
+    const page = await visit(t, "users?user=dora");
+    await press(page, "Attach policy");
+    await page.getByRole("heading", { name: "Policy read-only" }).waitFor();
+    await page.getByLabel("Bucket", { exact: true }).fill("reports");
+    await page.getByRole("combobox", { name: /^Access/ }).selectOption("Read and write");
+    await page.getByLabel("Folder", { exact: true }).fill("in box/");
+    await press(page, "Attach policy");
+    await page.getByRole("heading", { name: "Policy read-write@reports" }).waitFor();
+    const headers = await session("dora");
+    const send = (method, query) => fetch(`${local.url}console/s3/request?${new URLSearchParams(query)}`, { method, headers });
+    const status = async (method, key) => (await send(method, { path: `reports/${key}` })).status;
+    const found = [await status("HEAD", "private/pay"), await status("DELETE", "private/pay"), await status("DELETE", "in box/x")];
+    assert.deepEqual(found, [200, 403, 204]);
+    assert.match(await (await send("GET", { "x-ozonide-shared": "" })).text(), /<Name>reports</);
+  });
+
   test("adds a user, denies them a folder and reads why", async (t) => {
     const page = await visit(t, "users", /status of 40[01]/);
     await page.getByLabel("Name of a new user").fill("bob");
@@ -139,10 +218,11 @@ describe("an administrator", () => {
 
     await page.goto(`${local.url}#/volumes?path=/s3v/reports`);
     await link(page, "Who may read");
-    await page.getByRole("row", { name: "bob Allowed" }).waitFor();
+    await page.getByRole("row", { name: "bob Partly" }).waitFor();
     await page.goto(`${local.url}#/volumes?path=/s3v/reports/private&view=readers`);
     await page.getByRole("row", { name: "bob Denied" }).waitFor();
     await page.getByRole("row", { name: "alice Allowed the user owns the bucket" }).waitFor();
+    await page.getByRole("row", { name: "Anonymous clients Denied" }).waitFor();
     await inspect(page, "readers");
 
     await link(page, "bob");
@@ -152,7 +232,7 @@ describe("an administrator", () => {
       "GET_S3_SECRET {accessId=bob}",
       "SET_USER_POLICY {accessId=bob, group=[^,]+, change=join}",
       "SET_USER_POLICY {(accessId|group)=[^,]+, policy=[^,]+, change=set}",
-      "REVOKE_S3_SECRET {accessId=bob}",
+      "DELETE_USER {user=bob}",
     ]) {
       await eventually(() => assert.match(local.auditLog("om"), new RegExp(`user=${ADMIN} .*op=${op} .*SUCCESS`)));
     }
@@ -162,6 +242,10 @@ describe("an administrator", () => {
     const [alice, admin] = [await session("alice"), await session(ADMIN)];
     const status = async (call, headers, more) => (await fetch(local.url + call, { headers, ...more })).status;
     for (const call of [
+      "conf",
+      "jmx",
+      "console/roles",
+      "console/keys?user=alice",
       "console/users",
       "console/volumes",
       "console/conversions",
@@ -172,6 +256,14 @@ describe("an administrator", () => {
     }
     const body = JSON.stringify({ change: "renewSecret", user: ADMIN });
     assert.equal(await status("console/users", alice, { method: "PUT", body }), 403);
+    for (const call of ["console/file?path=/s3v/reports/private/pay", "console/quota?path=/s3v/reports"]) {
+      const put = { method: "PUT", body: "{}" };
+      assert.deepEqual(
+        [await status(call, {}, put), await status(call, alice, put), await status(call, admin, put)],
+        [401, 403, 200],
+        call,
+      );
+    }
     for (const call of ["console/users", "console/snapshots?path=/s3v/reports"]) {
       assert.equal(await status(call, admin, { method: "POST", body }), 405);
       const headers = { Origin: "http://foreign.example", "Access-Control-Request-Method": "PUT" };

@@ -62,7 +62,7 @@ describe("the console", () => {
       await page.getByText("Take one with").waitFor();
       await page.getByText("It needs 10 minutes of history.").waitFor();
 
-      await page.locator(".chart.writtenBytes").getByText("0 B/s").first().waitFor({ state: "attached" });
+      await page.locator(".chart", { hasText: "Data committed" }).getByText("0 B/s").first().waitFor({ state: "attached" });
       await put("second");
       await page.getByRole("img", { name: /^Data committed: at most [1-9]/ }).waitFor();
       await page.locator(".tile", { hasText: "Keys" }).getByText("2", { exact: true }).waitFor();
@@ -71,18 +71,48 @@ describe("the console", () => {
       await inspect(page, "overview");
     });
 
+    test("the overview charts S3's traffic, and counts the disk of a local cluster once", async (t) => {
+      const page = await open(t, browser, local.url);
+      await page.getByRole("img", { name: "Data read: at most 0 B/s" }).waitFor();
+      const { storage } = await (await fetch(`${local.url}console/cluster`)).json();
+      const disk = fs.statfsSync(local.data);
+      assert(storage.capacityBytes <= disk.blocks * disk.bsize && storage.remainingBytes <= storage.capacityBytes);
+      assert.equal(storage.capacityBytes, storage.datanodes[0].capacityBytes);
+
+      const body = JSON.stringify({ accessKey: "any", secret: "any" });
+      const { token } = await (await fetch(`${local.url}console/s3/session`, { method: "PUT", body })).json();
+      const s3 = (method, path, body) =>
+        fetch(`${local.url}console/s3/request?path=${path}`, { method, body, headers: { "X-Console-Session": token } });
+      await page.locator(".chart.readBytes strong").getByText("0 B/s").waitFor();
+      await s3("PUT", "charted");
+      await s3("PUT", "charted/a", Buffer.alloc(3000));
+      for (const key of ["a", "a", "absent"]) await (await s3("GET", `charted/${key}`)).arrayBuffer();
+      await s3("DELETE", "charted/a");
+      await eventually(async () => {
+        const { s3Points } = await (await fetch(`${local.url}console/traffic`)).json();
+        const amounts = (name) => s3Points.slice(1).map((it, at) => (it[name] * (it.timeMs - s3Points[at].timeMs)) / 1000);
+        const totals = ["writtenBytes", "readBytes", "failures"].map((name) => Math.round(amounts(name).reduce((a, b) => a + b, 0)));
+        assert.deepEqual(totals, [3000, 6000, 1]);
+      });
+      for (const name of ["S3 requests", "Data read", "Data written", "S3 errors"]) {
+        await page.getByRole("img", { name: new RegExp(`^${name}: at most [\\d.]*[1-9]`) }).waitFor();
+      }
+      await inspect(page, "overview-s3");
+    });
+
     test("the cluster pages list datanodes, disks and pipelines, and names stay text", async (t) => {
       const page = await open(t, browser, local.url);
       await follow(page, "Datanodes");
       await rows(page, "datanodes", 3);
       await page.getByText("Balanced", { exact: true }).waitFor();
       await inspect(page, "datanodes");
-      const id = await page.locator("tbody .id").first().textContent();
-      await page.getByRole("searchbox").fill(id);
+      await page.getByRole("searchbox").fill("dn2");
       await page.keyboard.press("Enter");
       await rows(page, "datanodes", 1);
-      await page.getByRole("link", { name: id }).click();
+      await page.getByRole("link", { name: "dn2", exact: true }).click();
+      await title(page, "Datanode dn2");
       await rows(page, "Disks", 1);
+      await page.locator("tbody").getByText("/dn2/data").waitFor();
       await inspect(page, "datanode");
       const command = await page.getByText(/^ozone admin datanode decommission /).textContent();
       const address = command.split(" ").at(-1);
@@ -157,7 +187,7 @@ describe("the console", () => {
       await local.ozone("local", "stop", "dn3");
       await early.getByText(/^(No response from 1 datanode|Replicas on dead datanodes)/).waitFor();
       await early.close();
-      const problem = page.locator(".problems li", { hasText: /datanode .*: (not responding|missed a heartbeat|STALE|DEAD)/ });
+      const problem = page.locator(".problems li", { hasText: /datanode dn3: (not responding|missed a heartbeat|STALE|DEAD)/ });
       await problem.getByText("start ozone datanode there").waitFor();
       await problem.getByText(/^for \d+ /).waitFor();
       await problem.getByText("DEAD", { exact: false }).first().waitFor();
@@ -249,13 +279,23 @@ describe("the console", () => {
     const page = await open(t, browser, local.url, /status of 40[13]/);
     const logIn = async (line) => {
       await page.getByLabel("Authorization header").fill(line.trim());
-      await page.getByRole("button", { name: "Log in" }).click();
+      await press(page, "Log in with a key file");
     };
     await logIn("Bearer x");
-    await page.getByRole("alert").getByText("the header is invalid").waitFor();
+    await reported(page, "the header is invalid");
     await inspect(page, "login");
     await logIn(alice);
-    await page.getByText("access denied for user alice").waitFor();
+    await page.getByRole("heading", { name: "Buckets of alice" }).waitFor();
+    await page.getByText("You may not list buckets").waitFor();
+    await local.ozone("sh", "volume", "addacl", "/s3v", "-a", "user:alice:rl");
+    await page.reload();
+    await page.getByText("You have no buckets yet").waitFor();
+    assert.deepEqual(await page.getByRole("navigation").getByRole("link").allTextContents(), ["Data", "Volumes", "Access keys"]);
+    await follow(page, "Access keys");
+    await page.getByText("There are no access keys.").waitFor();
+    await press(page, "Create access key");
+    await rows(page, "Access keys", 1);
+    assert.match(await local.ozone("admin", "access-key", "list", "-u", "alice@KEYS"), /^AKIA\w+\tactive\n$/);
 
     await local.ozone("sh", "volume", "create", "/team", "--user", "alice");
     await local.ozone("sh", "bucket", "create", "/team/own", "--user", "alice");
@@ -280,7 +320,6 @@ describe("the console", () => {
     const deny = path.join(local.home, "deny.json");
     fs.writeFileSync(deny, JSON.stringify({ Statement: { Effect: "Deny", Action: "s3:ListBucket", Resource: "*" } }));
     await local.ozone("sh", "bucket", "create", "/s3v/hers", "--user", "alice");
-    await local.ozone("sh", "volume", "addacl", "/s3v", "-a", "user:alice:rl");
     await local.ozone("sh", "bucket", "addacl", "/s3v/hers", "-a", "user:alice:a");
     assert.equal((await asAlice("volumes?path=/s3v/hers/")).status, 200);
     await local.ozone("admin", "policy", "set", accessKey, "blind", deny);
@@ -302,7 +341,7 @@ describe("the console", () => {
     await title(page, "Log in");
     assert.equal(await status("console/cluster", session), 401);
 
-    // An access key opens the data pages, and only those.
+    // An access key opens the data pages and the own keys, and only those.
     const logInToS3 = (body) => fetch(`${local.url}console/s3/session`, { method: "PUT", body: JSON.stringify(body) });
     assert.equal((await logInToS3({ accessKey, secret: "wrong" })).status, 403);
     const s3 = { "X-Console-Session": (await (await logInToS3({ accessKey, secret })).json()).token };

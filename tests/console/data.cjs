@@ -4,66 +4,20 @@ const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const path = require("node:path");
 const { after, before, describe, test } = require("node:test");
-const { cluster, eventually, inspect, launch, open, press, reported, rows, title } = require("./harness.cjs");
+const { eventually, inspect, open, press, reported, rows, title } = require("./harness.cjs");
+const { choose, download, team, transferred, upload } = require("./team.cjs");
 
 const HOSTILE = "<img src=x onerror=alert(1)> a+b&c=%41#?é.html";
 const SCRIPT = "<script>alert(1)</script>";
 
 describe("the data pages", () => {
+  const { start, stop, logIn, visit, client, bucketOfAlice } = team();
   let browser;
   let local;
-  const secrets = {};
-
   before(async () => {
-    browser = await launch();
-    local = await cluster("data", ["ozonide.s3.access.control=true"], ["--datanodes", "1"]);
-    for (const user of ["alice", "bob"]) {
-      secrets[user] = (await local.ozone("admin", "user", "add", user, "-e")).match(/SECRET_ACCESS_KEY='?([^'\n]+)/)[1];
-    }
+    ({ browser, local } = await start("data"));
   });
-  after(() => Promise.all([browser.close(), local.stop()]));
-
-  async function logIn(page, user, secret = secrets[user]) {
-    await page.getByLabel("Access key").fill(user);
-    await page.getByLabel("Secret").fill(secret);
-    await press(page, "Log in");
-  }
-
-  /** Opens a data page as `user`. */
-  async function visit(t, user, query, expected) {
-    const page = await open(t, browser, `${local.url}#/data?${new URLSearchParams(query)}`, expected);
-    await logIn(page, user);
-    await page.getByRole("button", { name: "Log out" }).waitFor();
-    return page;
-  }
-
-  /** A function that sends S3 requests through the console as `user`. */
-  async function client(user) {
-    const body = JSON.stringify({ accessKey: user, secret: secrets[user] });
-    const { token } = await (await fetch(`${local.url}console/s3/session`, { method: "PUT", body })).json();
-    return (method, query, body, call = "request") =>
-      fetch(`${local.url}console/s3/${call}?${new URLSearchParams(query)}`, { method, body, headers: { "X-Console-Session": token } });
-  }
-
-  async function bucketOfAlice(bucket, objects) {
-    const alice = await client("alice");
-    assert.equal((await alice("PUT", { path: bucket })).status, 200);
-    for (const [key, text] of Object.entries(objects)) assert.equal((await alice("PUT", { path: `${bucket}/${key}` }, text)).status, 200);
-    return alice;
-  }
-
-  /** Uploads, and waits until the page has been reloaded. */
-  async function upload(page, files) {
-    const input = await page.getByLabel("Files to upload").elementHandle();
-    await input.setInputFiles(files);
-    await press(page, "Upload");
-    await input.waitForElementState("hidden");
-  }
-
-  async function download(page, scope = page) {
-    const [saved] = await Promise.all([page.waitForEvent("download"), press(scope, "Download")]);
-    return { name: saved.suggestedFilename(), bytes: fs.readFileSync(await saved.path()) };
-  }
+  after(stop);
 
   test("a user logs in, creates a bucket, uploads, previews, downloads and shares; names and content stay text", async (t) => {
     const page = await open(t, browser, `${local.url}#/data`, /status of 40[03]/);
@@ -158,10 +112,11 @@ describe("the data pages", () => {
     const alice = await bucketOfAlice("managed", { "logs/a": "a", "logs/b": "b" });
     const setting = async (name) => (await alice("GET", { path: "managed", [name]: "" })).text();
     const page = await visit(t, "alice", { bucket: "managed", prefix: "logs/" }, /status of 40[04]/);
-    await press(page.getByRole("row", { name: /^a / }), "Delete");
+    await press(page.getByRole("row", { name: /^Select a / }), "Delete");
     await rows(page, "Objects", 1);
     assert.equal((await alice("HEAD", { path: "managed/logs/a" })).status, 404);
-    await eventually(() => assert.match(local.auditLog("s3g"), /user=alice .*op=DELETE_KEY.*logs\/a/));
+    await eventually(() => assert.match(local.auditLog("s3g"), /user=alice .*op=MULTI_DELETE.*managed/));
+    await eventually(() => assert.match(local.auditLog("om"), /user=alice .*op=DELETE_KEY.*logs\/a/));
 
     await page.getByRole("link", { name: "Bucket settings" }).click();
     await press(page, "Enable");
@@ -192,11 +147,10 @@ describe("the data pages", () => {
 
   test("a user can do only what the bucket's policy allows, and reads why", async (t) => {
     const alice = await bucketOfAlice("reports", { "shared/q1": "first quarter", "private/pay": "confidential" });
-    const page = await visit(t, "bob", { bucket: "reports" }, /status of 403|ERR_CONNECTION_RESET/);
+    const page = await visit(t, "bob", { bucket: "reports" }, /status of 403/);
     await page.getByText("Failed to list the objects: AccessDenied").waitFor();
-    await page.getByLabel("Files to upload").setInputFiles({ name: "x", mimeType: "text/plain", buffer: Buffer.from("x") });
-    await press(page, "Upload");
-    await reported(page, "Upload failed: AccessDenied");
+    await choose(page, { name: "x", mimeType: "text/plain", buffer: Buffer.from("x") });
+    await transferred(page, "Failed: AccessDenied");
     await inspect(page, "data-denied");
 
     const statement = (Effect, keys) => ({
@@ -217,6 +171,115 @@ describe("the data pages", () => {
     assert.equal((await fetch(url)).status, 403);
   });
 
+  test("a lifecycle rule that deletes versions is added only after a question", async (t) => {
+    const alice = await bucketOfAlice("ruled", {});
+    const page = await visit(t, "alice", { bucket: "ruled", settings: "1" }, /status of 404/);
+    await page.getByLabel("New rule").selectOption("Delete noncurrent versions");
+    await page.getByLabel("After days").fill("7");
+    page.answer = () => false;
+    await press(page, "Add rule");
+    await eventually(() => assert.match(page.questions.join(), /all versions in ruled\/ .* 7 days/));
+    assert.equal((await alice("GET", { path: "ruled", lifecycle: "" })).status, 404);
+    page.answer = () => true;
+    await press(page, "Add rule");
+    await rows(page, "Lifecycle rules", 1);
+  });
+
+  test("a policy with no-break spaces is rejected by the name of that character", async (t) => {
+    await bucketOfAlice("pasted", {});
+    const page = await visit(t, "alice", { bucket: "pasted", settings: "1" }, /status of 40[04]/);
+    await page.getByLabel("Bucket policy").fill('{"Id": "\u00a0",\n\u00a0 "Statement": []}');
+    await press(page, "Save policy");
+    await reported(page, "line 2 has a no-break space (U+00A0)");
+  });
+
+  test("an owner grants and revokes access, and users find the buckets that they may use, with sizes", async (t) => {
+    const alice = await bucketOfAlice("team", { "shared/q1": "first quarter", "private/pay": "confidential" });
+    await bucketOfAlice("team-secret", {});
+    const [bob, carol] = [await client("bob"), await client("carol")];
+    const status = async (who, method, key) => (await who(method, { path: `team/${key}` }, method === "PUT" ? "x" : undefined)).status;
+    const page = await visit(t, "alice", { bucket: "team", settings: "1" }, /status of 404/);
+    for (const [user, level, folder] of [
+      ["bob", "Read-only", "shared"],
+      ["carol", "Read and write", ""],
+    ]) {
+      await page.getByLabel("User", { exact: true }).fill(user);
+      await page.getByRole("combobox", { name: "Access" }).selectOption(level);
+      await page.getByLabel("Folder").fill(folder);
+      await press(page, "Grant");
+      await page.getByRole("listitem").getByText(user).waitFor();
+    }
+    const requests = ["GET shared/q1", "GET private/pay", "PUT shared/new", "DELETE shared/new"].map((it) => it.split(" "));
+    for (const [who, expected] of [
+      [bob, [200, 403, 403, 403]],
+      [carol, [200, 200, 200, 204]],
+    ]) {
+      for (const [at, request] of requests.entries()) assert.equal(await status(who, ...request), expected[at], request.join(" "));
+    }
+
+    const anonymous = `${(await (await alice("GET", {}, undefined, "endpoint")).json()).url}/team/private/pay`;
+    assert.equal((await fetch(anonymous)).status, 403);
+    await press(page, "Make public");
+    await page.getByText("Anybody reads team/* without an access key.").waitFor();
+    assert.equal(await (await fetch(anonymous)).text(), "confidential");
+    await inspect(page, "data-access");
+    await press(page, "Make private");
+    await page.getByRole("button", { name: "Make public" }).waitFor();
+    assert.equal((await fetch(anonymous)).status, 403);
+
+    const ofCarol = await visit(t, "carol", { filter: "team" });
+    await ofCarol.getByRole("row", { name: "team 25 B 2 " }).waitFor();
+    await rows(ofCarol, "Buckets", 1);
+    const ofBob = await visit(t, "bob", { filter: "team" }, /status of 403/);
+    await ofBob.getByRole("row", { name: "team – – " }).waitFor();
+    await rows(ofBob, "Buckets", 1);
+    assert.doesNotMatch(await (await carol("GET", {})).text(), /<Name>/, "S3 clients get only their own buckets");
+
+    await press(page.getByRole("listitem").filter({ hasText: "carol" }), "Revoke");
+    await eventually(async () => assert.equal(await status(carol, "GET", "shared/q1"), 403));
+    assert.equal(await status(bob, "GET", "shared/q1"), 200);
+    await ofCarol.reload();
+    await ofCarol.getByText("No bucket matches.").waitFor();
+  });
+
+  test("Find filters the buckets, and opens a path", async (t) => {
+    await bucketOfAlice("findings", { "shared/a": "a", "shared/b": "b", other: "" });
+    const page = await visit(t, "alice", {});
+    await page.getByRole("searchbox").fill("ndin");
+    await press(page, "Find");
+    await page.getByRole("link", { name: "findings" }).waitFor();
+    await rows(page, "Buckets", 1);
+    await page.getByRole("searchbox").fill("findings/shared/");
+    await press(page, "Find");
+    await title(page, "shared");
+    await rows(page, "Objects", 2);
+  });
+
+  test("a link to a key with dots as folders works in a browser", async (t) => {
+    const keys = ["./dot.txt", "d/../up.txt", "../out.txt"];
+    const alice = await bucketOfAlice("dotted", Object.fromEntries([...keys, ".."].map((key) => [key, key])));
+    const share = (key) => alice("POST", { path: `dotted/${key}`, seconds: 60 }, undefined, "share");
+    const tab = await browser.newPage();
+    t.after(() => tab.close());
+    for (const key of keys) assert.equal(await (await tab.goto((await (await share(key)).json()).url)).text(), key);
+    assert.match(await (await share("..")).text(), /a browser cannot open a link/);
+  });
+
+  test("without a leader of the Ozone Managers, a page says so", async (t) => {
+    await bucketOfAlice("leaderless", { "folder/a": "a" });
+    const page = await visit(t, "alice", { bucket: "leaderless" }, /status of 50[34]/);
+    await rows(page, "Objects", 1);
+    await local.ozone("local", "stop", "om1");
+    try {
+      await page.getByRole("link", { name: "folder/" }).click();
+      await page.getByText(/^Failed to list the objects: .*timed out; the Ozone Manager may have no leader/).waitFor();
+    } finally {
+      await local.ozone("local", "start", "om1");
+    }
+    await press(page, "Find");
+    await page.getByRole("link", { name: "a", exact: true }).waitFor();
+  });
+
   test("another site cannot act for a visitor, an object is never rendered, and a logout ends the session", async (t) => {
     const alice = await bucketOfAlice("guarded", { "page.html": SCRIPT });
     const page = await visit(t, "alice", {});
@@ -232,12 +295,13 @@ describe("the data pages", () => {
       headers.get(name),
     );
     assert.deepEqual(found, ["application/octet-stream", "sandbox", "nosniff", "attachment; filename*=UTF-8''page.html"]);
+    assert.equal((await alice("DELETE", {}, undefined, "session")).status, 204);
     assert.equal((await fetch(`${local.url}console/s3/download/${ticket}`)).status, 403);
 
-    const session = { headers: { "X-Console-Session": await page.evaluate(() => localStorage.getItem("ozonide.s3.session")) } };
+    const session = { headers: { "X-Console-Session": await page.evaluate(() => localStorage.getItem("ozonide.session")) } };
     assert.equal((await fetch(call, session)).status, 200);
     await press(page, "Log out");
-    await title(page, "Log in to browse data");
+    await title(page, "Log in");
     assert.equal((await fetch(call, session)).status, 401);
   });
 });

@@ -90,19 +90,25 @@ function launch() {
 
 /**
  * Opens `url`, and fails the test at its end if the page logged an error, opened an alert or contacted another origin.
- * `expected` matches the errors that the test provokes.
+ * `expected` matches the errors that the test provokes. The page's `questions` are confirmed, unless its `answer` resolves to false.
  */
-async function open(test, browser, url, expected) {
-  const page = await browser.newPage({ viewport: WIDE });
+async function open(test, browser, url, expected, ...otherOrigins) {
+  const page = Object.assign(await browser.newPage({ viewport: WIDE, ignoreHTTPSErrors: true }), { questions: [], answer: () => true });
   page.setDefaultTimeout(PATIENCE_MS);
   const faults = [];
   page.on("console", (message) => message.type() === "error" && !expected?.test(message.text()) && faults.push(message.text()));
   page.on("pageerror", (error) => faults.push(error.stack));
-  page.on("dialog", (dialog) => {
-    if (dialog.type() !== "confirm") faults.push(`dialog: ${dialog.message()}`);
-    return dialog.accept();
+  page.on("dialog", async (dialog) => {
+    if (dialog.type() === "confirm") page.questions.push(dialog.message());
+    else faults.push(`dialog: ${dialog.message()}`);
+    await ((await page.answer()) ? dialog.accept() : dialog.dismiss());
   });
-  page.on("request", (request) => new URL(request.url()).origin !== new URL(url).origin && faults.push(`request to ${request.url()}`));
+  page.on("request", (request) => {
+    const { origin, protocol } = new URL(request.url());
+    // Chromium's PDF viewer loads its own files.
+    if (!protocol.startsWith("chrome") && ![new URL(url).origin, ...otherOrigins].includes(origin))
+      faults.push(`request to ${request.url()}`);
+  });
   test.after(async () => {
     await page.close();
     assert.deepEqual(faults, []);
@@ -137,7 +143,12 @@ async function inspect(page, name) {
 const title = (page, name) => page.getByRole("heading", { level: 1, name }).waitFor();
 const follow = (page, name) => page.getByRole("navigation").getByRole("link", { name, exact: true }).click();
 const press = (scope, name) => scope.getByRole("button", { name, exact: true }).first().click();
-const reported = (page, text) => page.locator("#activity").getByText(text).waitFor();
+const reported = (page, text) =>
+  page
+    .locator("#activity")
+    .getByText(text)
+    .waitFor()
+    .catch(async () => assert.fail(`expected ${text}, but the page reports: ${await page.locator("#activity").textContent()}`));
 const rows = (page, name, count) =>
   eventually(async () => assert.equal(await page.getByRole("group", { name, exact: true }).locator("tbody tr").count(), count));
 

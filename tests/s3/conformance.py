@@ -62,6 +62,14 @@ class Checksums(Case):
             headers = self.call("HEAD", key, headers=SHOW).headers
             self.assertEqual((headers["x-amz-checksum-crc64nvme"], headers["x-amz-checksum-type"]), (CRC64, "FULL_OBJECT"))
 
+    def test_a_completion_names_the_checksum_of_each_part_of_a_composite_one(self) -> None:
+        for kind, outcome in (("COMPOSITE", (400, "InvalidRequest")), ("FULL_OBJECT", (200, ""))):
+            upload = self.begin(kind, {"x-amz-checksum-algorithm": "CRC32", "x-amz-checksum-type": kind})
+            listed = self.call("GET", f"?uploads&prefix={kind}")
+            self.assertEqual((listed.element("ChecksumAlgorithm"), listed.element("ChecksumType")), ("CRC32", kind))
+            etag = self.call("PUT", f"{upload}&partNumber=1", headers={"x-amz-checksum-crc32": "AAAAAA=="}).headers["ETag"]
+            self.assertEqual(self.call("POST", upload, PART.format(etag, "")).outcome, outcome)
+
     def test_a_request_has_one_algorithm(self) -> None:
         for other in ({"x-amz-checksum-crc32": protocol.crc32(b"123456789")}, {"x-amz-sdk-checksum-algorithm": "SHA1"}):
             self.assertEqual(self.call("PUT", "/k", "123456789", {"x-amz-checksum-crc64nvme": CRC64} | other).outcome, (400, "InvalidRequest"))
@@ -121,6 +129,10 @@ class Codes(Case):
         condition = {"StringEquals": {"s3:x-amz-acl": "private"}}
         self.assertEqual(put(Condition=condition), (400, "MalformedPolicy"))
         self.assertEqual(put(Principal={"AWS": ["alice", "arn:aws:iam:::user/unknown"]}), (400, "MalformedPolicy"))
+        for operator, address in (("IpAddress", "10.0.0/8"), ("StringEquals", "localhost"), ("StringLike", "office-*")):
+            self.assertEqual(put(Condition={operator: {"aws:SourceIp": address}}), (400, "MalformedPolicy"), address)
+        for key in ("s3:x-amz-object-lock-mode", "s3:x-amz-server-side-encryption-aws-kms-key-id"):
+            self.assertEqual(put(Condition={"StringEquals": {key: "x"}}), (400, "MalformedPolicy"), key)
         self.assertEqual(put(Condition=condition, Action="s3:PutObject"), (204, ""))
 
 

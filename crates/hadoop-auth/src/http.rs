@@ -17,6 +17,8 @@ pub struct Negotiated {
     pub principal: String,
     /// The token to send after `Negotiate ` in the response, if any.
     pub answer: Option<String>,
+    /// The end of the ticket, in milliseconds since 1970.
+    pub expires_ms: Option<u64>,
 }
 
 impl Acceptor {
@@ -37,6 +39,7 @@ impl Acceptor {
         self.check_http_service(&context.service_principal)?;
         Ok(Negotiated {
             principal: crate::ticket::client(context, &token, &keytab)?,
+            expires_ms: crate::ticket::end_ms(context, &token, &keytab),
             answer: answer.map(|answer| STANDARD.encode(answer)),
         })
     }

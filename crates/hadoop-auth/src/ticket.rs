@@ -24,10 +24,8 @@ pub(crate) fn client(
     token: &[u8],
     keytab: &Keytab,
 ) -> Result<String, AuthError> {
-    let starts = token.windows(AP_REQ.len()).enumerate().filter(|(_, bytes)| *bytes == AP_REQ);
-    let components = starts
-        .take(CANDIDATES_MAX)
-        .find_map(|(at, _)| components(&token[at + 2..], keytab, &context.session_key))
+    let components = accepted(context, token, keytab)
+        .and_then(|ticket| components(&ticket))
         .ok_or_else(|| AuthError::new("failed to decode the client name of the ticket"))?;
     let is_plain = |part: &str| !part.is_empty() && !part.contains(['/', '@']);
     if matches!(components.len(), 1 | 2)
@@ -40,9 +38,28 @@ pub(crate) fn client(
     Err(AuthError::new(format!("Malformed Kerberos name: {components:?} in realm {realm:?}")))
 }
 
-/// Returns the components of the client name, or `None` unless `request` is an AP-REQ whose ticket
-/// has this session key.
-fn components(request: &[u8], keytab: &Keytab, session_key: &[u8]) -> Option<Vec<String>> {
+/// When the ticket of `context` ends, in milliseconds since 1970.
+pub(crate) fn end_ms(context: &KerberosContext, token: &[u8], keytab: &Keytab) -> Option<u64> {
+    let ticket = accepted(context, token, keytab)?;
+    let text = str::from_utf8(content(field(content(&ticket)?, 7)?)?).ok()?;
+    chrono::NaiveDateTime::parse_from_str(text, "%Y%m%d%H%M%SZ")
+        .ok()?
+        .and_utc()
+        .timestamp_millis()
+        .try_into()
+        .ok()
+}
+
+/// The decrypted ticket of `context`.
+fn accepted(context: &KerberosContext, token: &[u8], keytab: &Keytab) -> Option<Vec<u8>> {
+    let starts = token.windows(AP_REQ.len()).enumerate().filter(|(_, bytes)| *bytes == AP_REQ);
+    starts
+        .take(CANDIDATES_MAX)
+        .find_map(|(at, _)| decrypted(&token[at + 2..], keytab, &context.session_key))
+}
+
+/// `None` unless `request` is an AP-REQ whose ticket has this session key.
+fn decrypted(request: &[u8], keytab: &Keytab, session_key: &[u8]) -> Option<Vec<u8>> {
     let ticket = field(content(request)?, 3)?;
     let encrypted = field(content(ticket)?, 3)?;
     let cipher = content(field(encrypted, 2)?)?;
@@ -50,11 +67,12 @@ fn components(request: &[u8], keytab: &Keytab, session_key: &[u8]) -> Option<Vec
         let key = Key::new(service.enctype.etype(), service.key.clone()).ok()?;
         key.decrypt(TICKET_USAGE, cipher).ok()
     })?;
-    let part = content(&plain)?;
-    if content(field(field(part, 1)?, 1)?)? != session_key {
-        return None;
-    }
-    let names = elements(content(field(field(part, 3)?, 1)?)?);
+    (content(field(field(content(&plain)?, 1)?, 1)?)? == session_key).then_some(plain)
+}
+
+/// The components of the client name.
+fn components(ticket: &[u8]) -> Option<Vec<String>> {
+    let names = elements(content(field(field(content(ticket)?, 3)?, 1)?)?);
     names.map(|name| String::from_utf8(name.data.to_vec()).ok()).collect()
 }
 

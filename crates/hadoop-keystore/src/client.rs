@@ -3,6 +3,7 @@
 use ozone_config::Configuration;
 use ozone_transport::rustls::ClientConfig;
 use ozone_transport::rustls::pki_types::CertificateDer;
+use ozone_transport::rustls::pki_types::pem::PemObject;
 use ozone_transport::{Credentials, Peers};
 
 use crate::Store;
@@ -37,6 +38,22 @@ pub fn tls_client(trusted: Option<&Store>, own: Option<&Store>) -> anyhow::Resul
         let mutual = credentials.client(Peers::Daemons)?;
         config.client_auth_cert_resolver = mutual.client_auth_cert_resolver.clone();
     }
+    Ok(config)
+}
+
+/// Trusts only the certificates in this PEM text.
+///
+/// # Errors
+/// It holds no certificate.
+pub fn tls_trusting(pem: &str) -> anyhow::Result<ClientConfig> {
+    let certificates =
+        CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
+    let certificates = certificates
+        .map_err(|error| anyhow::anyhow!("failed to parse the certificates: {error}"))?;
+    anyhow::ensure!(!certificates.is_empty(), "there is no certificate in PEM");
+    let credentials = Credentials::default();
+    let config = config_of(&credentials)?;
+    credentials.set_trust_store(certificates);
     Ok(config)
 }
 

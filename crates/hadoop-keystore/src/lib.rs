@@ -10,6 +10,6 @@ mod provider;
 mod serialized;
 mod store;
 
-pub use client::{https_client, tls_client, tls_without_trust};
+pub use client::{https_client, tls_client, tls_trusting, tls_without_trust};
 pub use provider::password;
 pub use store::{Contents, Own, Store};

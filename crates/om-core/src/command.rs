@@ -14,6 +14,7 @@ mod adopt;
 pub mod bucket;
 mod extended;
 pub mod file;
+pub mod identity;
 pub mod inode;
 pub mod key;
 #[expect(deprecated, reason = "the field of the parts is where 2.2.0 keeps them")]

@@ -9,6 +9,7 @@ pub(crate) mod directories;
 pub(crate) mod disks;
 pub mod encryption;
 pub(crate) mod extension;
+pub(crate) mod identities;
 pub(crate) mod implicit_directories;
 pub(crate) mod inheritance;
 pub(crate) mod key_table;

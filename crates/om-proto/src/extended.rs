@@ -9,7 +9,7 @@ use prost::{Message, Oneof};
 
 use crate::snapshot::{PlanRestore, Restore};
 use crate::usage::{CapacityQuery, ContainerQuery, UsageQuery};
-use crate::{EchoRpcResponse, OmRequest, OmResponse, Type, inode};
+use crate::{EchoRpcResponse, OmRequest, OmResponse, Type, identity, inode};
 
 /// The RPC method of `OzoneManagerProtocol` that carries extended requests.
 pub const METHOD: &str = "submitExtended";
@@ -39,6 +39,9 @@ pub enum Extended {
     /// Revokes a delegation token of the HDFS gateways.
     #[prost(message, tag = "110")]
     CancelToken(inode::Token),
+    /// Changes an access key, a role or an OpenID Connect provider.
+    #[prost(message, tag = "111")]
+    ChangeIdentity(identity::Change),
     /// Reads the size of a path.
     #[prost(message, tag = "120")]
     Usage(UsageQuery),
@@ -54,11 +57,20 @@ pub enum Extended {
     /// Reads a file or directory as a NameNode would.
     #[prost(message, tag = "124")]
     ReadInode(inode::Query),
+    /// Reads access keys, roles or providers, or signs with them.
+    #[prost(message, tag = "125")]
+    ReadIdentity(identity::Query),
+    /// Checks the permissions for a request without performing it.
+    #[prost(message, tag = "126")]
+    CheckAccess(CheckAccess),
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct Envelope {
-    #[prost(oneof = "Extended", tags = "105, 107, 108, 109, 110, 120, 121, 122, 123, 124")]
+    #[prost(
+        oneof = "Extended",
+        tags = "105, 107, 108, 109, 110, 111, 120, 121, 122, 123, 124, 125, 126"
+    )]
     request: Option<Extended>,
 }
 
@@ -98,6 +110,29 @@ pub struct Move {
     /// In log entries only: the leader's time, in milliseconds since 1970.
     #[prost(uint64, tag = "6")]
     pub now: u64,
+}
+
+/// Fails with PERMISSION_DENIED if the caller's ACLs, modes or policies would deny the request.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct CheckAccess {
+    #[prost(string, tag = "1")]
+    pub volume: String,
+    #[prost(string, tag = "2")]
+    pub bucket: String,
+    /// An encoded `OMRequest` about that bucket.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub request: Bytes,
+}
+
+impl CheckAccess {
+    pub fn new(volume: &str, bucket: &str, request: &OmRequest) -> Self {
+        Self {
+            volume: volume.into(),
+            bucket: bucket.into(),
+            request: request.encode_to_vec().into(),
+        }
+    }
 }
 
 impl Append {
@@ -156,6 +191,9 @@ impl Extended {
             Self::Move(_) => (108, "AtomicRename"),
             Self::ChangeInode(_) => (109, "ChangeInode"),
             Self::CancelToken(_) => (110, "CancelGatewayToken"),
+            Self::ChangeIdentity(_) => (111, "ChangeIdentity"),
+            Self::ReadIdentity(_) => (125, "ReadIdentity"),
+            Self::CheckAccess(_) => (126, "CheckAccess"),
             Self::ReadInode(_) => (124, "ReadInode"),
             Self::Usage(_) => (120, "GetUsage"),
             Self::ContainerKeys(_) => (121, "ListContainerKeys"),
@@ -173,6 +211,8 @@ impl Extended {
                 | Self::Capacity(_)
                 | Self::PlanRestore(_)
                 | Self::ReadInode(_)
+                | Self::ReadIdentity(_)
+                | Self::CheckAccess(_)
         )
     }
 
@@ -184,12 +224,17 @@ impl Extended {
             | Self::Append(Append { volume, bucket, .. })
             | Self::ChangeInode(inode::Change { volume, bucket, .. })
             | Self::ReadInode(inode::Query { volume, bucket, .. })
+            | Self::CheckAccess(CheckAccess { volume, bucket, .. })
             | Self::Move(Move { volume, bucket, .. }) => (volume, bucket),
             Self::Usage(query) => {
                 let (volume, bucket, _) = query.parts();
                 (volume, bucket)
             }
-            Self::ContainerKeys(_) | Self::Capacity(_) | Self::CancelToken(_) => ("", ""),
+            Self::ContainerKeys(_)
+            | Self::Capacity(_)
+            | Self::CancelToken(_)
+            | Self::ChangeIdentity(_)
+            | Self::ReadIdentity(_) => ("", ""),
         }
     }
 
@@ -203,6 +248,9 @@ impl Extended {
             Self::ChangeInode(change) => change.operation(),
             Self::ReadInode(query) => query.operation(),
             Self::CancelToken(_) => "CANCEL_DELEGATION_TOKEN",
+            Self::ChangeIdentity(change) => change.audited().0,
+            Self::ReadIdentity(query) => query.audited().0,
+            Self::CheckAccess(_) => "CHECK_ACCESS",
             Self::Usage(_) => "GET_USAGE",
             Self::ContainerKeys(_) => "LIST_CONTAINER_KEYS",
             Self::Capacity(_) => "GET_CAPACITY",
@@ -227,6 +275,9 @@ impl Extended {
             Self::ContainerKeys(query) => return format!("containerId={}", query.container),
             Self::ChangeInode(change) => change.parameters(),
             Self::ReadInode(query) => query.parameters(),
+            Self::CheckAccess(_) => "dryRun=true".to_owned(),
+            Self::ChangeIdentity(change) => return change.audited().1,
+            Self::ReadIdentity(query) => return query.audited().1,
             Self::Capacity(_) | Self::CancelToken(_) => return String::new(),
         };
         let (volume, bucket) = self.bucket();

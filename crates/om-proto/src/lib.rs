@@ -9,6 +9,7 @@ pub mod extended;
 pub mod fields;
 pub mod fsck;
 pub mod gateways;
+pub mod identity;
 pub mod limits;
 pub mod listing;
 pub mod object;

@@ -44,6 +44,7 @@ mod outstanding;
 mod parts;
 mod prefetch;
 mod prepare;
+mod queries;
 mod quota_repair;
 mod raft_handle;
 mod reconfig;

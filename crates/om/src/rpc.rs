@@ -190,6 +190,18 @@ impl Protocol for OzoneManagerProtocol {
                         Box::pin(self.0.plan_restore(&context, request, query)).await
                     }
                     Extended::ReadInode(query) => self.0.read_inode(&context, request, query).await,
+                    Extended::ReadIdentity(query) => {
+                        Box::pin(self.0.query(&context, &request, |ns, caller| {
+                            command::identity::read(&query, ns, caller)
+                        }))
+                        .await
+                    }
+                    Extended::CheckAccess(query) => {
+                        Box::pin(self.0.query(&context, &request, |ns, caller| {
+                            om_core::rights::check_dry_run(&query, &request, ns, caller)
+                        }))
+                        .await
+                    }
                     query => Box::pin(self.0.read_usage(&context, request, query)).await,
                 },
                 _ if command::is_read(&request) && !is_logged => {

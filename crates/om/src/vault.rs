@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use om_core::OmError;
-use om_core::rules::{Rules, SEALED, Vault};
-use om_proto::{OmRequest, OmResponse, Status, Type};
+use om_core::rules::{Rules, Vault};
+use om_proto::{OmRequest, OmResponse, Type};
 use ozone_config::Configuration;
 use ozone_daemon::master_keys::MasterKeys;
 use prost::Message;
@@ -82,21 +82,10 @@ pub(crate) fn seal(rules: &Rules, request: &mut OmRequest) -> Result<(), OmError
         .set_s3_secret_request
         .as_deref_mut()
         .and_then(|it| it.access_id.as_ref().zip(it.secret_key.as_mut()));
-    for (access_id, secret) in drawn.into_iter().chain(given) {
-        if secret.starts_with(SEALED) {
-            return Err(OmError::new(
-                Status::InvalidRequest,
-                format!("A secret cannot begin with {SEALED}"),
-            ));
-        }
-        if let Some(vault) = &rules.vault {
-            let sealed = vault.seal(access_id, secret).ok_or_else(|| {
-                OmError::new(Status::InternalError, "Failed to encrypt the secret")
-            })?;
-            *secret = format!("{SEALED}{sealed}");
-        }
-    }
-    Ok(())
+    drawn
+        .into_iter()
+        .chain(given)
+        .try_for_each(|(access_id, secret)| rules.seal_secret(access_id, secret))
 }
 
 /// Decrypts the S3 secret in an encoded response, for the client.
@@ -124,6 +113,9 @@ pub(crate) fn open(rules: &Rules, bytes: Bytes) -> Bytes {
 
 #[cfg(test)]
 mod tests {
+    use om_core::rules::SEALED;
+    use om_proto::Status;
+
     use super::*;
 
     fn vault(keys: &[(&str, u8)]) -> FileVault {

@@ -1,5 +1,7 @@
 //! `ozone admin`: what operators ask of a running cluster.
 
+mod access_key;
+mod apply;
 mod archive;
 #[cfg(feature = "daemons")]
 mod backup;
@@ -9,6 +11,7 @@ pub mod container;
 pub mod datanode;
 mod decommission;
 mod disk_balancer;
+mod document;
 mod explain;
 mod fsck;
 pub mod group;
@@ -20,10 +23,12 @@ mod open_files;
 pub mod pipeline;
 #[cfg(feature = "daemons")]
 pub mod policy;
+mod provider;
 mod reconcile;
 mod reconfig;
 mod recovery;
 pub mod replication_manager;
+mod role;
 pub mod safe_mode;
 pub mod scan;
 mod scm;
@@ -94,11 +99,20 @@ pub enum AdminCommand {
     Reconfig(reconfig::ReconfigArgs),
     /// Certificates that SCM has issued
     Cert(cert::CertArgs),
-    /// Manage S3 users and their access keys
+    /// Create or update S3 users, groups, roles and buckets from a file
+    Apply(apply::ApplyArgs),
+    /// Manage S3 users
     User(user::UserArgs),
+    /// Manage the access keys of an S3 user, or your own
+    #[command(alias = "accesskey")]
+    AccessKey(access_key::AccessKeyArgs),
+    /// Manage the roles that users and web identities assume
+    Role(role::RoleArgs),
+    /// Manage the OpenID Connect providers whose tokens can assume roles
+    Provider(provider::ProviderArgs),
     /// Manage groups of S3 users
     Group(group::GroupArgs),
-    /// Manage the IAM policies of S3 users and groups
+    /// Manage the IAM policies of S3 users, groups and roles
     #[cfg(feature = "daemons")]
     Policy(policy::PolicyArgs),
 }
@@ -132,6 +146,10 @@ pub fn run(global: &GlobalArgs, command: AdminCommand) -> Result<(), Failure> {
         AdminCommand::PrintTopology(args) => topology::run(&session, &args),
         AdminCommand::Reconfig(args) => reconfig::run(&session, &args),
         AdminCommand::Cert(args) => cert::run(&session, &args),
+        AdminCommand::Apply(args) => apply::run(&session, &args),
+        AdminCommand::AccessKey(args) => access_key::run(&session, args),
+        AdminCommand::Role(args) => role::run(&session, args),
+        AdminCommand::Provider(args) => provider::run(&session, args),
         AdminCommand::Group(args) => group::run(&session, args),
         AdminCommand::User(args) => user::run(&session, args.command),
         #[cfg(feature = "daemons")]

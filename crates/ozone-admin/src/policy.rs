@@ -1,18 +1,18 @@
 //! `ozone admin policy`: what users of S3 may do in all buckets.
 
 use std::collections::BTreeMap;
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use om_proto::Status;
+use om_proto::identity::{Action, Entry, RoleChange};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 use ozone_client::OzoneClient;
-use ozone_config::decode_text;
-use s3_gateway::explain::{Attempt, explain};
+use s3_gateway::explain::{Attempt, Explainer, Sender, Verdict};
+use s3_identities::Identities;
 
-use super::Service;
+use super::{Service, document, role};
 
 /// `ozone admin policy`.
 #[derive(Args, Debug)]
@@ -22,6 +22,9 @@ pub struct PolicyArgs {
     /// USER is a group
     #[arg(long, global = true)]
     group: bool,
+    /// USER is a role
+    #[arg(long, global = true, conflicts_with = "group")]
+    role: bool,
     /// What to do.
     #[command(subcommand)]
     command: PolicyCommand,
@@ -64,7 +67,7 @@ enum PolicyCommand {
 
 #[derive(Args, Debug)]
 struct CheckArgs {
-    /// Name of the user
+    /// Name of the user, one of their access keys, or * for an anonymous client
     user: String,
     /// The action, e.g. s3:GetObject
     action: String,
@@ -83,58 +86,93 @@ fn condition(text: &str) -> Result<(String, String), &'static str> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
+/// What a policy is attached to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Holder {
+    User,
+    Group,
+    Role,
+}
+
 /// Runs `ozone admin policy …`.
 ///
 /// # Errors
 /// What to print, and the exit code.
 pub fn run(session: &Session, args: PolicyArgs) -> Result<(), Failure> {
     let client = session.client_of(&args.service.address(session)?)?;
-    let set = async |whose: String, name: String, document| match args.group {
-        true => Ok(client.set_s3_group_policy(&whose, &name, document).await?),
-        false => Ok(client.set_s3_user_policy(&whose, &name, document).await?),
+    let holder = if args.group {
+        Holder::Group
+    } else if args.role {
+        Holder::Role
+    } else {
+        Holder::User
     };
     match args.command {
         PolicyCommand::List { user } => {
-            let policies = session.block_on(policies(&client, &user, args.group))?;
+            let policies = session.block_on(policies(&client, &user, holder))?;
             policies.keys().try_for_each(|name| session.print(name))
         }
         PolicyCommand::Show { user, name } => {
-            let policies = session.block_on(policies(&client, &user, args.group))?;
+            let policies = session.block_on(policies(&client, &user, holder))?;
             let missing = || Failure::new(format!("{user} has no policy {name}"));
             session.print(policies.get(&name).ok_or_else(missing)?.trim_end())
         }
-        PolicyCommand::Set { user, name, file } => {
-                        session.block_on(async {
-                set(user.clone(), name, Some(document(&file)?)).await?;
-                if args.group && !has_members(&client, &user).await? {
-                    ozone_cli::stderr_line!("Warning: the group {user} has no members; `ozone admin group list` shows all groups");
-                }
-                Ok(())
-            })
-        }
-        PolicyCommand::Remove { user, name } => session.block_on(set(user, name, None)),
-        PolicyCommand::Check(_) if args.group => {
-            Err(Failure::usage("A group cannot be checked; specify one of its members"))
-        }
-        PolicyCommand::Check(asked) => session.block_on(check(session, &client, &asked)),
+        PolicyCommand::Set { user, name, file } => session.block_on(async {
+            let validate = if args.role { s3_policy::validate_role_policy } else { s3_policy::validate_user_policy };
+            set(&client, holder, &user, name, Some(document::read(&file, validate)?)).await?;
+            if args.group && !has_members(&client, &user).await? {
+                ozone_cli::stderr_line!("Warning: the group {user} has no members; `ozone admin group list` shows all groups");
+            }
+            Ok(())
+        }),
+        PolicyCommand::Remove { user, name } => session.block_on(set(&client, holder, &user, name, None)),
+        PolicyCommand::Check(_) if args.group => Err(Failure::usage("A group cannot be checked; specify one of its members")),
+        PolicyCommand::Check(asked) => session.block_on(check(session, &client, &asked, holder)),
     }
 }
 
-async fn check(session: &Session, client: &OzoneClient, args: &CheckArgs) -> Result<(), Failure> {
+/// Without a document, it removes the policy.
+async fn set(
+    client: &OzoneClient,
+    holder: Holder,
+    whose: &str,
+    name: String,
+    document: Option<String>,
+) -> Result<(), Failure> {
+    let mut change = RoleChange { name: whose.to_owned(), ..RoleChange::default() };
+    match (holder, document) {
+        (Holder::User, document) => {
+            return Ok(client.set_s3_user_policy(whose, &name, document).await?);
+        }
+        (Holder::Group, document) => {
+            return Ok(client.set_s3_group_policy(whose, &name, document).await?);
+        }
+        (Holder::Role, Some(value)) => change.policies.push(Entry { name, value }),
+        (Holder::Role, None) => change.removed_policies.push(name),
+    }
+    Ok(Identities(client).change(Action::UpdateRole(change)).await?)
+}
+
+async fn check(
+    session: &Session,
+    client: &OzoneClient,
+    args: &CheckArgs,
+    holder: Holder,
+) -> Result<(), Failure> {
     let path = args.path.trim_start_matches("s3://").trim_start_matches('/');
-    let attempt =
-        Attempt { access_id: &args.user, action: &args.action, path, conditions: &args.conditions };
-    let found = explain(&session.conf, client.clone(), &attempt)
-        .await
-        .map_err(|error| Failure::new(format!("{error:#}")))?;
-    let verdict = found
-        .is_allowed
-        .map_or("undecided", |is_allowed| if is_allowed { "allowed" } else { "denied" });
-    session.print(&format!("{verdict}: {}", found.reason))?;
+    let sender = match &*args.user {
+        role if holder == Holder::Role => Sender::Role(role),
+        "*" => Sender::Anonymous,
+        user => Sender::User(user),
+    };
+    let attempt = Attempt { sender, action: &args.action, path, conditions: &args.conditions };
+    let found = async { Explainer::new(&session.conf, client.clone())?.explain(&attempt).await };
+    let found = found.await.map_err(|error| Failure::new(format!("{error:#}")))?;
+    session.print(&format!("{}: {}", found.verdict.name(), found.reason))?;
     if args.explain {
         found.details.iter().try_for_each(|line| session.print(&format!("  {line}")))?;
     }
-    if found.is_allowed == Some(true) { Ok(()) } else { Err(Failure::Said) }
+    if found.verdict == Verdict::Allowed { Ok(()) } else { Err(Failure::Said) }
 }
 
 async fn has_members(client: &OzoneClient, group: &str) -> Result<bool, Failure> {
@@ -145,9 +183,13 @@ async fn has_members(client: &OzoneClient, group: &str) -> Result<bool, Failure>
 async fn policies(
     client: &OzoneClient,
     user: &str,
-    is_group: bool,
+    holder: Holder,
 ) -> Result<BTreeMap<String, String>, Failure> {
-    if is_group {
+    if holder == Holder::Role {
+        let role = role::existing(Identities(client), user).await?;
+        return Ok(role.policies.into_iter().map(|it| (it.name, it.value)).collect());
+    }
+    if holder == Holder::Group {
         let groups = client.all_s3_identities(true).await?;
         return Ok(groups
             .into_iter()
@@ -159,19 +201,4 @@ async fn policies(
         Some(Status::AccessIdNotFound) => Failure::new(format!("{user} has no access key")),
         _ => error.into(),
     })
-}
-
-/// A policy that gateways will understand.
-fn document(file: &Path) -> Result<String, Failure> {
-    let named =
-        |error: &dyn std::fmt::Display| Failure::new(format!("{}: {error}", file.display()));
-    let bytes = if file == Path::new("-") {
-        let mut bytes = Vec::new();
-        std::io::stdin().lock().read_to_end(&mut bytes).map(|_| bytes)
-    } else {
-        std::fs::read(file)
-    };
-    let text =
-        decode_text(&bytes.map_err(|error| named(&error))?).map_err(|error| named(&error))?;
-    s3_gateway::check_user_policy(&text).map_err(|error| named(&error))
 }

@@ -5,7 +5,8 @@ use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 use ozone_cli::output::stderr_line;
 use ozone_cli::s3_secret;
-use ozone_client::s3_secret::{Identity, SignFor};
+use ozone_client::s3_secret::Identity;
+use s3_identities::Identities;
 use serde_json::{Value, json};
 
 use super::Service;
@@ -39,7 +40,7 @@ pub enum UserCommand {
         #[arg(short)]
         export: bool,
     },
-    /// Rotate a user's secret; the old one stays valid for 10 seconds
+    /// Replace the secret of the key with the user's name; the old one stays valid for 10 seconds
     Renew {
         #[command(flatten)]
         service: Service,
@@ -49,7 +50,7 @@ pub enum UserCommand {
         #[arg(short)]
         export: bool,
     },
-    /// Remove a user's access key and policies; buckets and objects are kept
+    /// Remove a user with their access keys and policies; buckets and objects are kept
     Remove {
         #[command(flatten)]
         service: Service,
@@ -87,6 +88,7 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
             Ok(())
         }
         UserCommand::Add { user, export, .. } => {
+            om_proto::identity::check_user_name(&user).map_err(Failure::usage)?;
             if !s3_secret::checks_keys(&session.conf)? {
                 stderr_line!(
                     "Access keys are not verified: set ozonide.s3.access.control for the gateways"
@@ -96,22 +98,12 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
             s3_secret::show(session, &secret, export)
         }
         UserCommand::Renew { user, export, .. } => {
-            let secret = session.block_on(async {
-                client.revoke_s3_secret(&user).await?;
-                Ok(client.get_s3_secret(&user).await?)
-            })?;
+            let secret =
+                session.block_on(async { Ok(Identities(&client).renew_secret(&user).await?) })?;
             s3_secret::show(session, &secret, export)
         }
-        UserCommand::Remove { user, .. } => session.block_on(async {
-            // Policies first: a user who is made again under this name must not have them.
-            let (_, found) = client.s3_identity(&user, SignFor::Text(String::new())).await?;
-            for group in &found.groups {
-                client.set_s3_group_member(group, &user, false).await?;
-            }
-            for policy in found.policies.into_keys() {
-                client.set_s3_user_policy(&user, &policy, None).await?;
-            }
-            Ok(client.revoke_s3_secret(&user).await?)
-        }),
+        UserCommand::Remove { user, .. } => {
+            session.block_on(async { Ok(Identities(&client).remove_user(&user).await?) })
+        }
     }
 }

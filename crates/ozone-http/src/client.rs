@@ -14,6 +14,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use ozone_config::Configuration;
 use ozone_transport::Addressee;
+use ozone_transport::rustls::ClientConfig;
 
 use crate::https::Policy;
 
@@ -30,20 +31,28 @@ pub fn http_client<B>(conf: &Configuration, is_secure: bool) -> anyhow::Result<H
 where
     B: hyper::body::Body<Data: Send> + Send,
 {
-    let mut connector = HttpConnector::new();
-    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    connector.set_nodelay(true);
-    connector.enforce_http(false);
     let tls = match is_secure {
         true => hadoop_keystore::https_client(conf)?,
         false => hadoop_keystore::tls_without_trust()?,
     };
+    Ok(http_client_with(tls))
+}
+
+/// A client that uses these TLS settings for `https` URLs.
+pub fn http_client_with<B>(tls: ClientConfig) -> HttpClient<B>
+where
+    B: hyper::body::Body<Data: Send> + Send,
+{
+    let mut connector = HttpConnector::new();
+    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    connector.set_nodelay(true);
+    connector.enforce_http(false);
     let connector = HttpsConnectorBuilder::new()
         .with_tls_config(tls)
         .https_or_http()
         .enable_http1()
         .wrap_connector(connector);
-    Ok(Client::builder(TokioExecutor::new()).build(connector))
+    Client::builder(TokioExecutor::new()).build(connector)
 }
 
 /// A client for daemons' HTTP endpoints. It uses HTTP or HTTPS as configured, and authenticates if

@@ -50,6 +50,8 @@ pub struct Visitor {
     pub name: String,
     /// The user's full principal name.
     pub principal: String,
+    /// The end of the Kerberos ticket that came with the request, in milliseconds since 1970.
+    pub expires_ms: Option<u64>,
 }
 
 impl Guard {
@@ -104,11 +106,20 @@ impl Guard {
         }
     }
 
-    /// The authenticated client, and the headers to add to the response.
+    /// Whether clients authenticate by SPNEGO, and not by a key file.
+    pub fn has_kerberos(&self) -> bool {
+        matches!(self.proofs, Proofs::Tickets(_))
+    }
+
+    /// The authenticated client, and the headers to add to the response. With `is_over_tls`, browsers keep the cookie from plain ports.
     ///
     /// # Errors
     /// The response that asks for authentication, or rejects it.
-    pub fn identify(&self, headers: &HeaderMap) -> Result<(Visitor, HeaderMap), Box<Response>> {
+    pub fn identify(
+        &self,
+        headers: &HeaderMap,
+        is_over_tls: bool,
+    ) -> Result<(Visitor, HeaderMap), Box<Response>> {
         let acceptor = match &self.proofs {
             Proofs::Tickets(acceptor) => acceptor,
             Proofs::Keys(keys) => return self.of_key(keys, headers),
@@ -120,7 +131,7 @@ impl Guard {
             self.signer.read(cookie.trim().strip_prefix(COOKIE)?.strip_prefix('=')?, now)
         });
         if let Some((name, principal)) = cookies.next() {
-            return Ok((Visitor { name, principal }, HeaderMap::new()));
+            return Ok((Visitor { name, principal, expires_ms: None }, HeaderMap::new()));
         }
         let token = headers.get(header::AUTHORIZATION).and_then(|text| text.to_str().ok());
         let token = token.and_then(|text| text.strip_prefix("Negotiate "));
@@ -144,18 +155,21 @@ impl Guard {
                     .into_response(),
             )
         };
-        let Negotiated { principal, answer } = acceptor.negotiate(token).map_err(rejected)?;
+        let Negotiated { principal, answer, expires_ms } =
+            acceptor.negotiate(token).map_err(rejected)?;
         let name = self.names.short(&principal).map_err(rejected)?;
         let mut response_headers = HeaderMap::new();
         let cookie = self.signer.sign(&name, &principal, now + COOKIE_MS);
-        let cookie = cookie.map(|cookie| format!("{COOKIE}=\"{cookie}\"; Path=/; HttpOnly"));
+        let secure = if is_over_tls { "; Secure" } else { "" };
+        let cookie =
+            cookie.map(|cookie| format!("{COOKIE}=\"{cookie}\"; Path=/{secure}; HttpOnly"));
         if let Some(Ok(cookie)) = cookie.map(|cookie| cookie.parse()) {
             response_headers.insert(header::SET_COOKIE, cookie);
         }
         if let Some(Ok(answer)) = answer.map(|answer| format!("Negotiate {answer}").parse()) {
             response_headers.insert(header::WWW_AUTHENTICATE, answer);
         }
-        Ok((Visitor { name, principal }, response_headers))
+        Ok((Visitor { name, principal, expires_ms }, response_headers))
     }
 
     /// Authenticates a request by its short-lived `Authorization` header, derived from a shared
@@ -175,7 +189,7 @@ impl Guard {
                 (StatusCode::UNAUTHORIZED, response_headers, text).into_response(),
             ));
         };
-        Ok((Visitor { name, principal }, HeaderMap::new()))
+        Ok((Visitor { name, principal, expires_ms: None }, HeaderMap::new()))
     }
 
     fn is_for_admins(&self, path: &str) -> bool {
@@ -206,7 +220,9 @@ fn check_open(conf: &Configuration, kind: &str) -> anyhow::Result<()> {
 /// Middleware that authenticates each request and admits only administrators to the admin
 /// endpoints.
 pub async fn check(State(guard): State<Arc<Guard>>, mut request: Request, next: Next) -> Response {
-    let (visitor, response_headers) = match guard.identify(request.headers()) {
+    let (visitor, response_headers) = match guard
+        .identify(request.headers(), request.extensions().get::<crate::OverTls>().is_some())
+    {
         Ok(identified) => identified,
         Err(rejection) => return *rejection,
     };

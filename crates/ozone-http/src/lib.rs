@@ -38,7 +38,7 @@ use std::sync::Arc;
 
 pub use axum;
 use axum::Router;
-pub use client::{HttpClient, PageClient, http_client};
+pub use client::{HttpClient, PageClient, http_client, http_client_with};
 pub use guard::{Guard, Visitor};
 pub use hadoop_groups::Administrators;
 pub use https::{Https, Policy};

@@ -16,6 +16,7 @@ use ozone_daemon::stop::Stop;
 use ozone_daemon::{limits, logging};
 use recon::{Console, Sampling};
 use s3_gateway::Gateway;
+use s3_identities::manifest::Environment;
 use scm::{Preparation, Scm, Uninitialized};
 
 use crate::embedded_hdfs::EmbeddedHdfs;
@@ -206,7 +207,11 @@ pub fn datanode(global: &GlobalArgs, DatanodeArgs {}: DatanodeArgs) -> anyhow::R
 /// The gateway could not be started.
 pub fn s3g(global: &GlobalArgs, S3gArgs {}: S3gArgs) -> anyhow::Result<ExitCode> {
     let start = async |conf| {
+        let manifest = Environment::default().manifest()?;
         entrypoint::wait().await?;
+        if let Some(manifest) = manifest {
+            entrypoint::apply(&manifest, &s3_gateway::logged_in(&conf)?).await?;
+        }
         let gateway = Gateway::start(&conf).await.context("failed to start the S3 gateway")?;
         tracing::info!(address = %gateway.address(), "S3 gateway is running");
         Ok(Some(gateway))
@@ -335,7 +340,8 @@ fn run<D>(
     begin_log(global, "info");
     limits::raise();
     crate::memory::tend();
-    let conf = global.configuration()?;
+    let mut conf = global.configuration()?;
+    Environment::default().configure(&mut conf)?;
     check(&conf)?;
     report(&conf);
     let is_secure = conf.boolean("ozone.security.enabled", false)?;

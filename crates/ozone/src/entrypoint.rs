@@ -1,5 +1,5 @@
 //! What the entry script of Ozone's container image does before it starts a daemon, by the same environment variables:
-//! wait for another service, and initialize an empty metadata directory (`docs/containers.md`).
+//! wait for another service, and initialize an empty metadata directory (`docs/containers.md`). Also the first users and buckets.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,8 +7,10 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use hdds_client::addresses::{self, HostPort};
 use hdds_client::scm::ScmError;
+use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::Configuration;
 use ozone_daemon::directories;
+use s3_identities::manifest::Manifest;
 use scm::{Preparation, Uninitialized};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -93,6 +95,28 @@ pub async fn ensure_om(conf: &Configuration) -> anyhow::Result<()> {
         tracing::info!(cluster = %initialized.cluster_id, "Ozone Manager is initialized");
     }
     Ok(())
+}
+
+/// Applies the manifest of the `OZONIDE_*` variables, once the Ozone Managers respond and agree on their feature level.
+pub async fn apply(manifest: &Manifest, conf: &Configuration) -> anyhow::Result<()> {
+    let client = OzoneClient::new(conf, &OmAddress::default())?;
+    let deadline = Instant::now() + seconds("WAITFOR_TIMEOUT")?.unwrap_or(WAITFOR_TIMEOUT_DEFAULT);
+    loop {
+        let applied = async {
+            manifest
+                .plan(&client, conf)
+                .await?
+                .apply(|change| tracing::info!("applied the environment: {change}"))
+                .await
+        };
+        match applied.await {
+            Err(error) if error.may_pass() && Instant::now() < deadline => {
+                tracing::warn!("{error}; retrying");
+                sleep(4 * RETRY_INTERVAL).await;
+            }
+            outcome => return Ok(outcome?),
+        }
+    }
 }
 
 /// Daemons start in any order, however long SCM takes.

@@ -16,6 +16,7 @@ import {
   heading,
   lines,
   list,
+  nameOf,
   prose,
   state,
   surveyProgress,
@@ -121,7 +122,7 @@ function scans({ cluster, query }, { scans: survey }) {
   const column = (title, of, format = number) => ({ title, cell: (row) => format(row[of]), order: (row) => row[of], isNumber: true });
   /** @type {Column<Scans>[]} */
   const columns = [
-    { title: "Datanode", cell: (row) => datanodeLink(node(row.datanode)), order: (row) => node(row.datanode).host },
+    { title: "Datanode", cell: (row) => datanodeLink(node(row.datanode)), order: (row) => nameOf(node(row.datanode)) },
     column("Containers scanned", "containers"),
     column("Data read", "bytes", bytes),
     column("Corrupt", "corrupt"),

@@ -1,17 +1,19 @@
 // Chooses the page by the address, and refreshes it while it is visible.
 
 import { activityPage } from "./activity.js";
-import { submit } from "./changes.js";
+import { attempt, submit } from "./changes.js";
 import { containerPage, containersPage } from "./containers.js";
-import { loginPage as accessKeyPage, dataPage } from "./data.js";
+import { dataPage } from "./data.js";
 import { datanodePage, datanodesPage, disksPage } from "./datanodes.js";
 import { html, update } from "./dom.js";
 import { clock, counted, messageOf } from "./format.js";
-import { loginPage, submitLogin } from "./login.js";
+import { keysPage } from "./keys.js";
+import { identify, loginPage, logOut, returnFromProvider } from "./login.js";
+import { me } from "./me.js";
 import { overviewPage } from "./overview.js";
 import { pipelinesPage } from "./pipelines.js";
-import * as s3 from "./s3.js";
-import { get, hasSession, logOut, Rejection } from "./server.js";
+import { get, Rejection } from "./server.js";
+import { endTransfers } from "./transfers.js";
 import { usersPage } from "./users.js";
 import { volumesPage } from "./volumes.js";
 import { badge, here, toneOf } from "./widgets.js";
@@ -33,6 +35,7 @@ const STILL_PAGES = new Map([
   ["data", dataPage],
   ["volumes", volumesPage],
   ["users", usersPage],
+  ["keys", keysPage],
 ]);
 
 const element = (/** @type {string} */ selector) => /** @type {HTMLElement} */ (document.querySelector(selector));
@@ -43,7 +46,8 @@ let turn = 0;
 let timer = 0;
 /** The page changes only when the visitor acts. */
 let isWaiting = false;
-let loginError = "";
+/** A request to S3 has found that the login has ended. */
+let isUnauthorized = false;
 /** @type {string | undefined} */
 let shownPlace;
 
@@ -58,16 +62,46 @@ function failurePage(title, message) {
 /** @type {(error: unknown, title: string) => Page} */
 function rejectionPage(error, title) {
   if (!(error instanceof Rejection)) return failurePage(title, messageOf(error));
-  if (error.status === 401)
-    return error.wantsAccessKey ? accessKeyPage("Log in as an administrator") : loginPage(error.wantsKerberos, loginError);
+  if (error.status === 401) return loginPage("Log in");
   return failurePage({ 403: "Access denied", 404: "Not found" }[error.status] ?? title, error.message);
+}
+
+/** @param {string} section */
+function isOpen(section) {
+  return me.pages[/** @type {keyof Me["pages"]} */ (STILL_PAGES.has(section) ? section : "cluster")];
+}
+
+/** The address without a page leads administrators to the overview, and other users to their data. */
+function land() {
+  const isAtLogin = location.hash === "#/login" && me.user !== null;
+  if (!["", "#"].includes(location.hash) && !isAtLogin) return;
+  const place = me.user === null || (me.pages.cluster && me.pages.volumes) ? "#/" : "#/data";
+  if (me.user !== null || !me.needsLogin) history.replaceState(null, "", place);
+}
+
+/** @param {string} section */
+function showHeader(section) {
+  for (const link of /** @type {NodeListOf<HTMLAnchorElement>} */ (document.querySelectorAll("nav a"))) {
+    const own = link.hash.slice(2);
+    link.ariaCurrent = own === section && location.hash !== "" ? "page" : null;
+    link.hidden = !isOpen(own) && !(own === "data" && me.pages.cluster);
+  }
+  update(element("#user"), me.user && [me.user, me.role && html("span", { class: "muted" }, ` as ${me.role}`)]);
+  element("#logout").hidden = me.user === null;
+  element("#login").hidden = me.user !== null || !me.needsLogin || main.querySelector(".login") !== null;
 }
 
 /** @type {(section: string, id: string, query: URLSearchParams) => Promise<{page: Page, status: Content, cluster?: Cluster, waits?: boolean}>} */
 async function load(section, id, query) {
+  if (me.user === null && (section === "login" || (me.needsLogin && (location.hash === "" || !isOpen(section)))))
+    return { page: loginPage("Log in"), status: null, waits: true };
+  if (!isOpen(section)) return { page: failurePage("Access denied", `This page is not open to ${me.user}.`), status: null, waits: true };
   const still = STILL_PAGES.get(section);
-  if (still)
-    return { page: await still(query).catch((error) => rejectionPage(error, "Failed to load this page")), status: null, waits: true };
+  if (still) {
+    isUnauthorized = false;
+    const page = await still(query).catch((error) => rejectionPage(error, "Failed to load this page"));
+    return { page: isUnauthorized ? loginPage("Log in") : page, status: null, waits: true };
+  }
   /** @type {Cluster} */
   let cluster;
   try {
@@ -89,22 +123,24 @@ async function load(section, id, query) {
 async function refresh() {
   clearTimeout(timer);
   const own = ++turn;
+  // Without a response, the page itself reports why.
+  await identify(own === 1 || me.user !== null).catch(() => {});
+  land();
   const [path = "", search] = location.hash.replace(/^#\/?/, "").split("?");
   const [section = "", id = ""] = path.split("/");
-  for (const link of document.querySelectorAll("nav a")) {
-    link.ariaCurrent = link.getAttribute("href") === `#/${section}` ? "page" : null;
-  }
+  showHeader(section);
   const place = STILL_PAGES.has(section) ? location.hash : path;
   const isNewPage = place !== shownPlace;
   main.ariaBusy = String(isNewPage);
   const { page, status, cluster, waits } = await load(section, id, new URLSearchParams(search));
+  if (page.title === "Log in" && me.user !== null) await identify().catch(() => {});
   if (own !== turn) return;
 
-  if (isNewPage || STILL_PAGES.has(section)) main.replaceChildren();
+  if (isNewPage || waits) main.replaceChildren();
   update(main, page.content);
   update(element("#status"), status && html("a", { href: "#/" }, status));
   update(element("footer"), cluster && `Ozonide ${cluster.version} · state of ${clock(cluster.timeMs)}`);
-  element("#logout").hidden = !hasSession() && !s3.user();
+  showHeader(section);
   document.title = `${cluster?.problems.length ? `(${cluster.problems.length}) ` : ""}${page.title} · Ozonide`;
   main.ariaBusy = "false";
   if (isNewPage && shownPlace !== undefined) {
@@ -120,11 +156,7 @@ main.addEventListener("submit", async (event) => {
   event.preventDefault();
   const form = /** @type {HTMLFormElement} */ (event.target);
   const values = Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value)]));
-  if (form.id === "login") {
-    loginError = await submitLogin(values.header ?? "");
-    form.reset();
-    await refresh();
-  } else if (form.dataset.action) {
+  if (form.dataset.action) {
     await submit(form, values, refresh);
   } else {
     const place = here({ ...values, page: "" });
@@ -132,11 +164,22 @@ main.addEventListener("submit", async (event) => {
     else location.hash = place;
   }
 });
-element("#logout").addEventListener("click", () => {
+element("#logout").addEventListener("click", async () => {
   // It may show a new secret.
   update(element("#activity"), null);
-  return Promise.allSettled([logOut(), s3.logOut()]).then(refresh);
+  main.replaceChildren();
+  await endTransfers();
+  await logOut();
+  history.replaceState(null, "", location.pathname);
+  await refresh();
 });
 addEventListener("hashchange", refresh);
+addEventListener("unauthorized", () => {
+  if (!isUnauthorized && me.user !== null) setTimeout(refresh);
+  isUnauthorized = true;
+});
+addEventListener("storage", refresh);
+addEventListener("uploaded", () => main.querySelector("[data-place]") && refresh());
 document.addEventListener("visibilitychange", () => document.hidden || isWaiting || refresh());
+await attempt("Login failed", returnFromProvider);
 await refresh();

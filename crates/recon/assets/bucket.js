@@ -1,9 +1,16 @@
-// The settings of an S3 bucket: versioning, lifecycle rules and policy.
+// The settings of an S3 bucket: access, quota, versioning, Object Lock, lifecycle rules and incomplete uploads.
 
+import { managedVolume, usageOf } from "./buckets.js";
 import { html } from "./dom.js";
-import { counted, messageOf } from "./format.js";
-import { children, field, request, user, xml } from "./s3.js";
-import { badge, button, card, editor, empty, failed, form, table } from "./widgets.js";
+import { bytes, counted, date, number } from "./format.js";
+import { me } from "./me.js";
+import { accessForm, grantees, policyOf, statementsOf } from "./policies.js";
+import { children, decoded, escaped, field, request, unlessUnset, xml } from "./s3.js";
+import { put } from "./server.js";
+import { badge, button, card, editor, empty, failed, form, prose, table } from "./widgets.js";
+
+const UPLOADS_SHOWN = 100;
+const GIB = 2 ** 30;
 
 /**
  * What a new rule can do, with the XML before and after its number of days.
@@ -31,18 +38,9 @@ const RULE_ACTIONS = new Map([
   ["NoncurrentVersionTransition", "Move noncurrent versions"],
 ]);
 
-/**
- * S3 reports a setting that is not set as an error.
- * @param {unknown} error
- */
-function unset(error) {
-  if (!/^NoSuch(BucketPolicy|LifecycleConfiguration)/.test(messageOf(error))) throw error;
-  return undefined;
-}
-
 /** @param {string} bucket */
 async function rulesOf(bucket) {
-  return children(await xml("GET", bucket, { lifecycle: "" }).catch(unset), "Rule");
+  return children(await xml("GET", bucket, { lifecycle: "" }).catch(unlessUnset), "Rule");
 }
 
 /** @type {(bucket: string, rules: string[]) => Promise<unknown>} */
@@ -57,8 +55,12 @@ const asText = (rule) => new XMLSerializer().serializeToString(rule);
 /** @type {(values: Record<string, string>) => Promise<unknown>} */
 export async function addRule({ bucket = "", kind = "", prefix = "", days = "" }) {
   const [text, before, after] = RULES[kind] ?? [];
-  if (kind === "expire" && !confirm(`Delete all objects in ${bucket}/${prefix} once they are ${counted(Number(days), "day")} old?`)) return;
-  const escaped = (/** @type {string} */ value) => value.replace(/[&<>\r]/g, (character) => `&#${character.charCodeAt(0)};`);
+  const [place, age] = [`${bucket}/${prefix}`, counted(Number(days), "day")];
+  const question = {
+    expire: `Delete all objects in ${place} once they are ${age} old?`,
+    noncurrent: `Delete all versions in ${place} once they have been noncurrent for ${age}? They cannot be restored.`,
+  }[kind];
+  if (question && !confirm(question)) return;
   const id = escaped(`${text} ${prefix.slice(0, 100)} ${days}`.replace(/ +/g, " "));
   const rule = `<Rule><ID>${id}</ID><Status>Enabled</Status><Filter><Prefix>${escaped(prefix)}</Prefix></Filter>${before}${Number(days)}${after}</Rule>`;
   await saveRules(bucket, [...(await rulesOf(bucket)).map(asText), rule]);
@@ -120,10 +122,47 @@ async function lifecycle(bucket) {
   ];
 }
 
-/** @param {string} bucket */
-async function policy(bucket) {
-  const text = (await request("GET", bucket, { policy: "" }).catch(unset))?.responseText;
-  const statement = { Effect: "Allow", Principal: { AWS: user() }, Action: "s3:GetObject", Resource: `arn:aws:s3:::${bucket}/*` };
+/** @type {(bucket: string, text: string | undefined) => Content} */
+function access(bucket, text) {
+  const statements = statementsOf(text);
+  const everybody = statements.filter((it) => grantees(it).includes("*"));
+  const users = [...new Set(statements.flatMap(grantees))].filter((it) => it !== "*");
+  const allowed = (/** @type {string} */ name) => {
+    const own = statements.filter((it) => grantees(it).includes(name));
+    const resources = own.flatMap((it) => it.Resource ?? []).map((it) => String(it).replace("arn:aws:s3:::", ""));
+    const places = [...new Set(resources.filter((it) => it.includes("/")))];
+    const reads = own.every((it) => [it.Action ?? "*"].flat().every((action) => /^s3:(Get|List)/i.test(action)));
+    return `${reads ? "reads" : "changes"} ${places.join(", ") || bucket}`;
+  };
+  const rows = users.map((name) =>
+    html(
+      "li",
+      {},
+      html("span", {}, name, " ", html("span", { class: "muted" }, allowed(name))),
+      button("Revoke", "revoke", { bucket, user: name }, `Remove ${name} from every Allow in the bucket's policy?`),
+    ),
+  );
+  const isPublic = everybody.length > 0;
+  const toggle = isPublic
+    ? button("Make private", "revoke", { bucket, user: "*" }, "Remove every statement that allows something to everybody?")
+    : button("Make public", "makePublic", { bucket }, `Let anybody download every object in ${bucket}, without an access key?`);
+  const limit = everybody.every((it) => it.Condition) ? ", under the policy's conditions" : "";
+  const state = isPublic
+    ? [badge("warning", "Public"), ` Anybody ${allowed("*")} without an access key${limit}.`]
+    : [badge("neutral", "Private"), " The policy allows nothing without an access key. ACLs can still do that."];
+  const who = html("label", {}, "User", html("input", { name: "user", required: "", autocapitalize: "none" }));
+  return card(
+    "Access",
+    toggle,
+    html("p", { class: "line" }, state),
+    rows.length > 0 && html("ul", { class: "rows below", "aria-label": "Users with access" }, rows),
+    accessForm("grant", { bucket }, who, "Grant"),
+  );
+}
+
+/** @type {(bucket: string, text: string | undefined) => Content} */
+function policy(bucket, text) {
+  const statement = { Effect: "Allow", Principal: { AWS: me.principal }, Action: "s3:GetObject", Resource: `arn:aws:s3:::${bucket}/*` };
   const example = JSON.stringify({ Version: "2012-10-17", Statement: [statement] });
   return card(
     "Policy",
@@ -153,13 +192,124 @@ async function versioning(bucket) {
   );
 }
 
+/** @type {(text: string, name: string, attributes: Record<string, string | number | undefined>) => Element} */
+function numberField(text, name, attributes) {
+  return html("label", {}, text, html("input", { name, type: "number", ...attributes }));
+}
+
+/** @type {(values: Record<string, string>) => Promise<unknown>} */
+export function setQuota({ path = "", gibibytes, names }) {
+  const limits = { bytes: gibibytes ? Math.round(Number(gibibytes) * GIB) : null, names: names ? Number(names) : null };
+  return put(`quota?${new URLSearchParams({ path })}`, limits);
+}
+
+/** @param {string} bucket */
+async function quota(bucket) {
+  const [usage, mayManage] = await Promise.all([usageOf(bucket), managedVolume()]);
+  const { "quota-bytes": space, "quota-used-bytes": used, "quota-names": names, "quota-used-names": usedNames = 0 } = usage;
+  if (used === undefined) return card("Quota", null, empty("The Ozone Manager reports no usage for this bucket."));
+  const lines = [
+    `${bytes(used)} used of ${space ? bytes(space) : "unlimited space"}, with replicas, versions and parts.`,
+    names ? `${number(usedNames)} of ${counted(names, "name")}.` : `${counted(usedNames, "name")}, without a limit.`,
+    !mayManage && "An administrator can change the quota.",
+  ];
+  const change = form(
+    "setQuota",
+    { path: `/${usage.volume}/${bucket}` },
+    numberField("Space (GiB)", "gibibytes", { min: 0, step: "any", placeholder: "Unlimited", value: space && space / GIB }),
+    numberField("Names", "names", { min: 1, placeholder: "Unlimited", value: names }),
+    html("button", {}, "Set quota"),
+  );
+  change.classList.add("fields");
+  return card("Quota", null, html("p", { class: "muted" }, lines.filter(Boolean).join(" ")), mayManage && change);
+}
+
+/** @type {(values: Record<string, string>) => Promise<string | undefined>} */
+export async function setObjectLock({ bucket = "", mode = "", days = "", isOn }) {
+  if (mode && !days) throw new Error("a default retention needs a number of days");
+  const period = counted(Number(days), "day");
+  const effects = [
+    !isOn && "Object Lock and versioning can never be switched off again.",
+    mode === "GOVERNANCE" && `For ${period}, only users who may bypass governance can delete a new version.`,
+    mode === "COMPLIANCE" && `For ${period}, nobody can delete a new version, not even an administrator.`,
+    !mode && "New versions get no retention by default.",
+  ];
+  if (!confirm(`Set Object Lock for ${bucket}? ${effects.filter(Boolean).join(" ")}`)) return undefined;
+  if (!isOn) await setVersioning(bucket, "Enabled");
+  const rule = mode && `<Rule><DefaultRetention><Mode>${escaped(mode)}</Mode><Days>${Number(days)}</Days></DefaultRetention></Rule>`;
+  const body = `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>${rule}</ObjectLockConfiguration>`;
+  await request("PUT", bucket, { "object-lock": "" }, { body });
+  return "Saved the Object Lock settings.";
+}
+
+/** @type {(bucket: string, status: string) => Promise<unknown>} */
+export function setVersioning(bucket, status) {
+  const body = `<VersioningConfiguration><Status>${escaped(status)}</Status></VersioningConfiguration>`;
+  return request("PUT", bucket, { versioning: "" }, { body });
+}
+
+/** @param {string} bucket */
+async function objectLock(bucket) {
+  const root = await xml("GET", bucket, { "object-lock": "" }).catch(unlessUnset);
+  const [isOn, [rule]] = [field(root, "ObjectLockEnabled") === "Enabled", children(children(root, "Rule")[0], "DefaultRetention")];
+  const [mode, days] = [field(rule, "Mode"), Number(field(rule, "Days")) || 365 * Number(field(rule, "Years"))];
+  const modes = Object.entries({ None: "", Governance: "GOVERNANCE", Compliance: "COMPLIANCE" }).map(([text, value]) =>
+    html("option", { value, selected: value === mode && "" }, text),
+  );
+  const change = form(
+    "setObjectLock",
+    { bucket, isOn: isOn ? "1" : "" },
+    html("label", {}, "Default retention", html("select", { name: "mode" }, modes)),
+    numberField("Days of retention", "days", { min: 1, value: days || undefined }),
+    html("button", {}, isOn ? "Set retention" : "Enable Object Lock"),
+  );
+  change.classList.add("fields");
+  const retention = mode ? `New versions are retained for ${counted(days, "day")}.` : "New versions get no retention by default.";
+  const text = isOn ? `Object Lock is enabled. ${retention}` : "Object Lock keeps versions from being deleted. It is not enabled.";
+  return card("Object Lock", null, html("p", { class: "muted" }, text), change);
+}
+
+/** @param {string} bucket */
+async function incompleteUploads(bucket) {
+  const root = await xml("GET", bucket, { uploads: "", "encoding-type": "url", "max-uploads": String(UPLOADS_SHOWN) });
+  const abort = (/** @type {Element} */ row) => {
+    const values = { path: `${bucket}/${decoded(row, "Key")}`, uploadId: field(row, "UploadId") };
+    const question = `Abort the upload of ${values.path}? A client that is still sending it will fail.`;
+    return html("div", { class: "actions" }, button("Abort", "abortUpload", values, question));
+  };
+  /** @type {Column<Element>[]} */
+  const columns = [
+    { title: "Object", cell: (row) => html("span", { class: "name" }, decoded(row, "Key")) },
+    { title: "Started", cell: (row) => date(field(row, "Initiated")), isNumber: true, isMinor: true },
+    { title: "Change", cell: abort, isNumber: true },
+  ];
+  const rows = children(root, "Upload");
+  const note = `Their parts count toward the quota.${field(root, "IsTruncated") === "true" ? ` These are the first ${UPLOADS_SHOWN}.` : ""}`;
+  const content = [table("Incomplete uploads", columns, rows), html("p", { class: "muted legend" }, note)];
+  return card("Incomplete uploads", null, rows.length > 0 ? content : html("p", { class: "muted" }, "There are none."));
+}
+
+/** @param {string} bucket */
+function removal(bucket) {
+  const buttons = [button("Empty bucket", "deleteVersions", { bucket, folder: "" }), button("Delete bucket", "deleteBuckets", { bucket })];
+  const text = "Emptying deletes all objects with all their versions. Only an empty bucket can be deleted.";
+  return card("Deletion", html("div", { class: "actions" }, buttons), html("p", { class: "muted" }, text));
+}
+
 /** @type {(bucket: string) => Promise<Content>} */
-export function settings(bucket) {
-  return Promise.all([
-    versioning(bucket).catch((error) => card("Versioning", null, failed("read the setting")(error))),
-    lifecycle(bucket)
-      .catch(failed("read the rules"))
-      .then((content) => card("Lifecycle", null, content)),
-    policy(bucket).catch((error) => card("Policy", null, failed("read the policy")(error))),
+export async function settings(bucket) {
+  /** @type {(title: string) => (error: unknown) => Element} */
+  const unreadable = (title) => (error) => card(title, null, failed("read the setting")(error));
+  const text = me.needsLogin ? policyOf(bucket) : undefined;
+  const open = "Anybody who reaches the gateway can read and write this bucket. Policies need `ozonide.s3.access.control`.";
+  const [who, space, versions, lock, rules, document, uploads] = await Promise.all([
+    text?.then((it) => access(bucket, it)).catch(unreadable("Access")) ?? card("Access", null, html("p", {}, prose(open))),
+    quota(bucket).catch(unreadable("Quota")),
+    versioning(bucket).catch(unreadable("Versioning")),
+    objectLock(bucket).catch(unreadable("Object Lock")),
+    lifecycle(bucket).then((content) => card("Lifecycle", null, content), unreadable("Lifecycle")),
+    text?.then((it) => policy(bucket, it), unreadable("Policy")),
+    incompleteUploads(bucket).catch(unreadable("Incomplete uploads")),
   ]);
+  return [who, versions, html("div", { class: "halves" }, space, lock), rules, document, uploads, removal(bucket)];
 }

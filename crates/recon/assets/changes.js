@@ -1,16 +1,26 @@
 // What the forms of the pages do, and the message that reports it.
 
-import { addRule, removeRule } from "./bucket.js";
+import { addRule, removeRule, setObjectLock, setQuota, setVersioning } from "./bucket.js";
+import { deleteBuckets } from "./buckets.js";
 import { dataLink } from "./data.js";
+import { deleteSelected } from "./deletion.js";
 import { html, update } from "./dom.js";
-import { bytes, counted, messageOf } from "./format.js";
+import { onFiles } from "./dropped.js";
+import { selectionOf } from "./folder.js";
+import { counted, date, messageOf } from "./format.js";
+import { logInByKerberos, logInByKey, logInByKeyFile, logInBySso } from "./login.js";
+import { openFile, setTag } from "./object.js";
+import { checked, grant, makePublic, readyMade, revoke } from "./policies.js";
 import * as s3 from "./s3.js";
-import { put } from "./server.js";
+import { selectedNames } from "./selection.js";
+import { put, Rejection } from "./server.js";
+import { downloadArchive, uploadFiles } from "./transfers.js";
 
 const MESSAGE_MS = 5000;
+/** The result of an action whose question the visitor has declined. The page stays as it is, with its selection. */
+const DECLINED = Symbol();
 
 let timer = 0;
-let uploads = 0;
 
 /** @type {(tone: Tone, ...content: Content[]) => void} */
 function report(tone, ...content) {
@@ -24,36 +34,6 @@ function activity() {
   return /** @type {Element} */ (document.querySelector("#activity"));
 }
 
-/**
- * A user who may write but not list is not asked.
- * @type {(bucket: string, key: string) => Promise<boolean>}
- */
-async function mayWrite(bucket, key) {
-  const query = { "list-type": "2", prefix: key, "max-keys": "1", "encoding-type": "url" };
-  const root = await s3.xml("GET", bucket, query).catch(() => undefined);
-  return s3.decoded(s3.children(root, "Contents")[0], "Key") !== key || confirm(`${key} exists. Replace it?`);
-}
-
-/** @type {(bucket: string, prefix: string, files: File[]) => Promise<string>} */
-async function upload(bucket, prefix, files) {
-  let count = 0;
-  uploads++;
-  try {
-    for (const file of files) {
-      if (!(await mayWrite(bucket, prefix + file.name))) continue;
-      const text = `Uploading ${file.name} (${bytes(file.size)})`;
-      const progress = (/** @type {number} */ value) =>
-        report("neutral", text, html("progress", { value, max: file.size || 1, "aria-label": text }));
-      progress(0);
-      await s3.upload(`${bucket}/${prefix}${file.name}`, file, progress);
-      count++;
-    }
-  } finally {
-    uploads--;
-  }
-  return `Uploaded ${counted(count, "file")}.`;
-}
-
 /** @type {(user: string, secret: string | undefined) => Element} */
 function newSecret(user, secret) {
   const field = html("input", { readonly: "", value: secret, "aria-label": "New secret" });
@@ -65,6 +45,14 @@ function changeSnapshot(change, { path = "", ...values }) {
   return put(`snapshots?${new URLSearchParams({ path })}`, { change, ...values });
 }
 
+/** @type {(values: Record<string, string>) => string} */
+const holders = ({ role }) => (role ? "roles" : "users");
+
+/** @type {(failure: string, run: () => Promise<unknown>) => Promise<unknown>} */
+export function attempt(failure, run) {
+  return run().catch((error) => report("critical", `${failure}: ${messageOf(error)}`));
+}
+
 /**
  * An action after which the page is reloaded.
  * @type {(what: string, run: (values: Record<string, string>) => Promise<unknown>, done?: string) => (typeof ACTIONS)[string]}
@@ -73,12 +61,25 @@ function change(what, run, done) {
   return { failure: `Failed to ${what}`, reloads: true, run: async (values) => run(values).then((result) => done ?? result) };
 }
 
+/** @type {(kind: Parameters<typeof deleteSelected>[1]) => (typeof ACTIONS)[string]} */
+function deletion(kind) {
+  const progress = (/** @type {string} */ text) => report("neutral", text);
+  return {
+    ...change("delete", async (values) => (await deleteSelected(selectionOf(values), kind, progress)) ?? DECLINED),
+    isPiecemeal: true,
+  };
+}
+
 /**
  * `run` may return a message, or an element that stays until it is closed. `reloads`: the page shows something else afterwards.
- * @type {Record<string, {failure: string, reloads: boolean, run: (values: Record<string, string>, form: FormData) => Promise<unknown>}>}
+ * `isPiecemeal`: it does so after a failure too.
+ * @type {Record<string, {failure: string, reloads: boolean, isPiecemeal?: boolean, run: (values: Record<string, string>) => Promise<unknown>}>}
  */
 const ACTIONS = {
-  logIn: { failure: "Login failed", reloads: true, run: ({ accessKey = "", secret = "" }) => s3.logIn(accessKey.trim(), secret.trim()) },
+  logInByKey: { failure: "Login failed", reloads: true, run: logInByKey },
+  logInByKeyFile: { failure: "Login failed", reloads: true, run: logInByKeyFile },
+  logInByKerberos: { failure: "Login failed", reloads: true, run: logInByKerberos },
+  logInBySso: { failure: "Login failed", reloads: false, run: logInBySso },
   createBucket: {
     failure: "Failed to create the bucket",
     reloads: false,
@@ -88,11 +89,21 @@ const ACTIONS = {
       location.hash = dataLink({ bucket });
     },
   },
-  upload: {
-    failure: "Upload failed",
-    reloads: true,
-    run: ({ bucket = "", prefix = "" }, form) => upload(bucket, prefix, /** @type {File[]} */ (form.getAll("files"))),
+  createFolder: change("create the folder", async ({ bucket = "", prefix = "", name = "" }) => {
+    const parts = name.trim().replace(/\/$/, "").split("/");
+    if (parts.some((part) => ["", ".", ".."].includes(part))) throw new Error("no part of its name may be empty, . or ..");
+    await s3.request("PUT", `${bucket}/${prefix}${parts.join("/")}/`, {}, { body: new Blob() });
+  }),
+  downloadSelected: {
+    failure: "Download failed",
+    reloads: false,
+    run(values) {
+      const selection = selectionOf(values);
+      const { bucket, folder, keys, prefixes } = selection;
+      return keys.length === 1 && prefixes.length === 0 ? s3.download(`${bucket}/${folder}${keys[0]}`) : downloadArchive(selection);
+    },
   },
+  downloadFile: { failure: "Download failed", reloads: false, run: async ({ path = "" }) => s3.save((await openFile(path)).ticket) },
   download: { failure: "Download failed", reloads: false, run: ({ path = "", versionId }) => s3.download(path, versionId) },
   restore: {
     failure: "Failed to restore the version",
@@ -103,30 +114,52 @@ const ACTIONS = {
     failure: "Failed to create the link",
     reloads: false,
     async run({ path = "", seconds = "" }) {
-      const input = html("input", { readonly: "", value: await s3.share(path, seconds), "aria-label": "Presigned URL" });
-      document.querySelector("#link")?.replaceChildren(input);
+      const { url, expiresMs, isShortened } = await s3.share(path, seconds);
+      const input = html("input", { readonly: "", value: url, "aria-label": "Presigned URL" });
+      const end = `The link expires ${isShortened ? "with the credentials of your login, " : ""}on ${date(expiresMs)}.`;
+      document.querySelector("#link")?.replaceChildren(input, html("p", { class: "legend" }, end));
       /** @type {HTMLInputElement} */ (input).select();
     },
   },
-  deleteObject: change("delete the object", async ({ path = "" }) => {
-    await s3.request("DELETE", path);
-    const [bucket = "", ...parts] = path.split("/");
-    if (/[?&]key=/.test(location.hash)) location.hash = dataLink({ bucket, prefix: parts.join("/").replace(/[^/]*$/, "") });
+  deleteSelected: deletion("current"),
+  deleteNoncurrent: deletion("noncurrent"),
+  deleteVersions: deletion("all"),
+  deleteObject: change("delete the object", async ({ bucket = "", key = "" }) => {
+    await s3.request("DELETE", `${bucket}/${key}`);
+    location.hash = dataLink({ bucket, prefix: key.replace(/[^/]*$/, "") });
     return "Deleted the object.";
   }),
-  setVersioning: change("change versioning", ({ bucket = "", status }) =>
-    s3.request(
-      "PUT",
-      bucket,
-      { versioning: "" },
-      { body: `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>` },
-    ),
+  deleteVersion: change(
+    "delete the version",
+    ({ path = "", versionId = "" }) => s3.request("DELETE", path, { versionId }),
+    "Deleted the version.",
   ),
-  addRule: change("add the rule", addRule),
+  deleteBuckets: {
+    ...change("delete", async ({ bucket }) => {
+      const message = await deleteBuckets(bucket ? [bucket] : selectedNames());
+      if (message && bucket) location.hash = "#/data";
+      return message ?? DECLINED;
+    }),
+    isPiecemeal: true,
+  },
+  abortUpload: change(
+    "abort the upload",
+    ({ path = "", uploadId = "" }) => s3.request("DELETE", path, { uploadId }),
+    "Aborted the upload.",
+  ),
+  setTag: change("set the tag", ({ path = "", name = "", value = "" }) => setTag(path, name, value)),
+  removeTag: change("remove the tag", ({ path = "", name = "" }) => setTag(path, name)),
+  grant: change("grant access", grant, "Granted access."),
+  makePublic: change("make the bucket public", ({ bucket = "" }) => makePublic(bucket)),
+  revoke: change("revoke access", ({ bucket = "", user = "" }) => revoke(bucket, user)),
+  setQuota: change("set the quota", setQuota, "Set the quota."),
+  setObjectLock: change("set Object Lock", setObjectLock),
+  setVersioning: change("change versioning", ({ bucket = "", status = "" }) => setVersioning(bucket, status)),
+  addRule: change("add the rule", async (values) => (await addRule(values)) ?? DECLINED),
   removeRule: change("remove the rule", ({ bucket = "", rule = "" }) => removeRule(bucket, rule), "Removed the rule."),
   saveBucketPolicy: change(
     "save the policy",
-    ({ bucket = "", document }) => s3.request("PUT", bucket, { policy: "" }, { body: document }),
+    async ({ bucket = "", document = "" }) => s3.request("PUT", bucket, { policy: "" }, { body: checked(document) }),
     "Saved the policy.",
   ),
   removeBucketPolicy: change("remove the policy", ({ bucket = "" }) => s3.request("DELETE", bucket, { policy: "" }), "Removed the policy."),
@@ -147,10 +180,38 @@ const ACTIONS = {
     location.hash = "#/users";
     return `Removed ${user}.`;
   }),
+  addKey: change("create the access key", async ({ call = "", policy = "", ...values }) => {
+    if (values.level && policy.trim()) throw new Error("choose either ready-made permissions or a policy");
+    if (!values.level && (values.bucket || values.folder))
+      throw new Error("a bucket or folder needs read-only or read and write permissions");
+    const limit = values.level ? readyMade(values).document : checked(policy);
+    const { id = "", secret } = await put(call, { ...values, change: "add", policy: limit });
+    return html("div", {}, html("input", { readonly: "", value: id, "aria-label": "New access key" }), newSecret("this key", secret));
+  }),
+  changeKey: change("change the access key", ({ call = "", ...values }) => put(call, values)),
+  addRole: change("add the role", async ({ role = "", document = "" }) => {
+    await put("roles", { change: "add", role: role.trim(), document: checked(document) });
+    location.hash = `#/users?${new URLSearchParams({ role: role.trim() })}`;
+  }),
+  revokeRole: change("end the sessions", (values) => put("roles", { change: "revoke", ...values }), "The sessions end within 10 seconds."),
+  removeRole: change("remove the role", async ({ role = "" }) => {
+    await put("roles", { change: "remove", role });
+    location.hash = "#/users";
+    return `Removed ${role}.`;
+  }),
   joinGroup: change("add the user to the group", (values) => put("users", { change: "joinGroup", ...values })),
   leaveGroup: change("remove the user from the group", (values) => put("users", { change: "leaveGroup", ...values })),
-  savePolicy: change("save the policy", (values) => put("users", values), "Saved the policy."),
-  removePolicy: change("remove the policy", (values) => put("users", values), "Removed the policy."),
+  savePolicy: change(
+    "save the policy",
+    async (values) => put(holders(values), { ...values, document: checked(values.document ?? "") }),
+    "Saved the policy.",
+  ),
+  attachPolicy: change(
+    "attach the policy",
+    async (values) => put(holders(values), { ...values, ...readyMade(values) }),
+    "Attached the policy.",
+  ),
+  removePolicy: change("remove the policy", (values) => put(holders(values), values), "Removed the policy."),
 };
 
 /** @type {(form: HTMLFormElement, entered: Record<string, string>, reload: () => Promise<void>) => Promise<void>} */
@@ -159,17 +220,26 @@ export async function submit(form, entered, reload) {
   if (!action || form.ariaBusy || (form.dataset.question && !confirm(form.dataset.question))) return;
   form.ariaBusy = "true";
   try {
-    const message = await action.run({ ...entered, ...JSON.parse(form.dataset.values ?? "{}") }, new FormData(form));
+    const message = await action.run({ ...entered, ...JSON.parse(form.dataset.values ?? "{}") });
     if (typeof message === "string") report("ok", message);
     else if (message instanceof Element) report("warning", message);
     else update(activity(), null);
-    if (action.reloads) await reload();
+    if (action.reloads && message !== DECLINED) await reload();
   } catch (error) {
     report("critical", `${action.failure}: ${messageOf(error)}`);
+    if (action.isPiecemeal || (error instanceof Rejection && error.status === 401)) await reload();
   } finally {
     form.ariaBusy = null;
   }
 }
 
 activity().addEventListener("click", (event) => event.target instanceof HTMLButtonElement && update(activity(), null));
-addEventListener("beforeunload", (event) => uploads > 0 && event.preventDefault());
+onFiles(async (bucket, folder, files) => {
+  try {
+    report("neutral", "Preparing the upload…");
+    await uploadFiles(bucket, folder, await files);
+    update(activity(), null);
+  } catch (error) {
+    report("critical", `Upload failed: ${messageOf(error)}`);
+  }
+});

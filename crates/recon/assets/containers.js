@@ -51,7 +51,7 @@ export function reasons(lines) {
  */
 function deadDatanodes({ storage }) {
   const dead = storage?.datanodes.filter((node) => node.health === "DEAD") ?? [];
-  const names = dead.slice(0, 5).map(({ host, id }) => `${host} (${id})`);
+  const names = dead.slice(0, 5).map(({ name, host, id }) => name ?? `${host} (${id})`);
   return dead.length > 0
     ? [`Replicas on dead datanodes do not count. Dead: ${names.join(", ")}${dead.length > names.length ? ", …" : ""}`]
     : [];

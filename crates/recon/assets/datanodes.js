@@ -17,6 +17,7 @@ import {
   list,
   matches,
   meter,
+  nameOf,
   SPACE_COLUMNS,
   search,
   state,
@@ -71,7 +72,7 @@ export function conditionBadge(node) {
 
 /** @type {(a: Datanode, b: Datanode) => number} */
 function byName(a, b) {
-  return `${a.rack} ${a.host} ${a.id}`.localeCompare(`${b.rack} ${b.host} ${b.id}`, "en", { numeric: true });
+  return `${a.rack} ${nameOf(a)} ${a.id}`.localeCompare(`${b.rack} ${nameOf(b)} ${b.id}`, "en", { numeric: true });
 }
 
 /**
@@ -105,7 +106,7 @@ function namedBar(node) {
  */
 function column(node) {
   const [{ tone, text }, full] = [condition(node), fullness(node)];
-  const title = `${node.host}: ${text}, ${percent(full)} full`;
+  const title = `${nameOf(node)}: ${text}, ${percent(full)} full`;
   const bar = svg("svg", { "aria-hidden": "true" }, svg("rect", { y: `${100 - full * 100}%`, width: "100%", height: "100%" }));
   return html("a", { href: `#/datanodes/${encodeURIComponent(node.id)}`, class: tone, title, "aria-label": title, tabindex: -1 }, bar);
 }
@@ -166,10 +167,10 @@ function heartbeat({ secondsSinceHeartbeat }) {
 /** @type {(visit: Visit) => Promise<Page>} */
 export async function datanodesPage({ cluster, query }) {
   const all = [...blockLayer(cluster).datanodes].sort(byName);
-  const rows = all.filter((node) => matches(query, node.host, node.id, node.rack, condition(node).text));
+  const rows = all.filter((node) => matches(query, nameOf(node), node.host, node.id, node.rack, condition(node).text));
   /** @type {Column<Datanode>[]} */
   const columns = [
-    { title: "Datanode", cell: datanodeLink, order: (node) => node.host },
+    { title: "Datanode", cell: datanodeLink, order: nameOf },
     { title: "State", cell: conditionBadge, order: (node) => ["ok", "neutral", "warning", "critical"].indexOf(condition(node).tone) },
     { title: "Rack", isMinor: true, cell: (node) => node.rack, order: (node) => node.rack ?? "" },
     ...SPACE_COLUMNS,
@@ -241,7 +242,7 @@ export async function datanodePage({ cluster, id }) {
   const pipelines =
     view.pipelines.length > 0 ? table("Pipelines", pipelineColumns(cluster), view.pipelines) : empty("It is in no pipeline.");
   const content = [
-    heading(`Datanode ${node.host}`, conditionBadge(node)),
+    heading(`Datanode ${nameOf(node)}`, conditionBadge(node)),
     html(
       "div",
       { class: "tiles" },
@@ -255,7 +256,7 @@ export async function datanodePage({ cluster, id }) {
     card("Pipelines", null, pipelines),
     commands(node),
   ];
-  return { title: `Datanode ${node.host}`, content };
+  return { title: `Datanode ${nameOf(node)}`, content };
 }
 
 /**
@@ -274,13 +275,13 @@ export async function disksPage({ cluster, query }) {
   const { found, unreachable, pending } = survey;
   const { datanodes } = blockLayer(cluster);
   const node = datanodesOf(cluster);
-  const isWanted = (/** @type {Disk} */ disk) => matches(query, node(disk.datanode).host, disk.datanode, disk.path, disk.state);
+  const isWanted = (/** @type {Disk} */ disk) => matches(query, nameOf(node(disk.datanode)), disk.datanode, disk.path, disk.state);
   const disks = withFailed(found.flat(), datanodes).filter(isWanted);
   const rows = [...disks, ...[...totals(datanodes, pending, "LOADING"), ...totals(datanodes, unreachable, "UNKNOWN")].filter(isWanted)];
   const source = pending.length + unreachable.length > 0 ? `“${ALL_DISKS}” is the last total that a datanode reported to SCM.` : "";
   /** @type {Column<Disk>[]} */
   const columns = [
-    { title: "Datanode", cell: (disk) => datanodeLink(node(disk.datanode)), order: (disk) => node(disk.datanode).host },
+    { title: "Datanode", cell: (disk) => datanodeLink(node(disk.datanode)), order: (disk) => nameOf(node(disk.datanode)) },
     ...DISK_COLUMNS,
   ];
   const examples = unreachable.slice(0, 5).map((id) => [" ", datanodeLink(node(id))]);

@@ -1,43 +1,119 @@
-// The page for a visitor without credentials.
+// The login page, and the ways to log in and out.
 
 import { html } from "./dom.js";
-import { logIn, Rejection } from "./server.js";
-import { prose } from "./widgets.js";
+import { dropToken, hasToken, keepToken, me, token } from "./me.js";
+import { get, put, Rejection, send } from "./server.js";
+import { form, prose } from "./widgets.js";
 
-/** @type {(wantsKerberos: boolean, error: string) => Page} */
-export function loginPage(wantsKerberos, error) {
-  const kerberos =
-    "This cluster uses Kerberos. Get a ticket with `kinit`, allow SPNEGO for this host in your browser, and reload the page.";
-  const form = html(
-    "form",
-    { id: "login" },
-    html(
-      "p",
-      {},
-      prose("Run `ozone keys header` with your key file, and paste the line that it prints. The line is valid for five minutes."),
-    ),
-    html("label", { for: "header" }, "Authorization header"),
-    html("input", { id: "header", name: "header", type: "password", autocomplete: "off", required: "" }),
-    html("p", { role: "alert", class: "error" }, error),
-    html("button", { class: "primary" }, "Log in"),
-    html("p", { class: "muted" }, "You can also ", html("a", { href: "#/data" }, "browse data"), " with an S3 access key."),
+/** Kept by the tab while the visitor is at the provider. */
+const ATTEMPT = "ozonide.attempt";
+/** Without it, Kerberos would log the visitor in again at once. */
+const LOGGED_OUT = "ozonide.logged-out";
+
+/** The page without its query, as the provider knows it. */
+const ownAddress = () => new URL(".", location.href).href;
+
+/** @type {(id: string, text: string, attributes: Record<string, string>) => Content} */
+const field = (id, text, attributes) => [html("label", { for: id }, text), html("input", { id, required: "", ...attributes })];
+
+/** @type {(title: string, reason?: string) => Page} */
+export function loginPage(title, reason) {
+  const hasOthers = me.hasSingleSignOn || me.hasKerberos || me.hasKeyFiles;
+  const kerberos = form(
+    "logInByKerberos",
+    {},
+    html("button", { class: "primary" }, "Log in with Kerberos"),
+    html("p", { class: "muted" }, prose("Get a ticket with `kinit`, and allow SPNEGO for this host in your browser.")),
   );
-  const content = html("div", { class: "card login" }, html("h1", {}, "Log in"), wantsKerberos ? html("p", {}, prose(kerberos)) : form);
+  const keyFile = form(
+    "logInByKeyFile",
+    {},
+    field("header", "Authorization header", { name: "header", type: "password", autocomplete: "off" }),
+    html("p", { class: "muted" }, prose("Paste the line that `ozone keys header` prints. It is valid for five minutes.")),
+    html("button", { class: "primary" }, "Log in with a key file"),
+  );
+  const accessKey = form(
+    "logInByKey",
+    {},
+    field("access-key", "Access key", { name: "accessKey", autocomplete: "username", autocapitalize: "none" }),
+    field("secret", "Secret", { name: "secret", type: "password", autocomplete: "current-password" }),
+    html("button", { class: !hasOthers && "primary" }, "Log in"),
+  );
+  const content = html(
+    "div",
+    { class: "card login" },
+    html("h1", {}, title),
+    reason && html("p", { class: "muted" }, reason),
+    me.hasSingleSignOn && form("logInBySso", {}, html("button", { class: "primary" }, "Log in with single sign-on")),
+    me.hasKerberos && kerberos,
+    me.hasKeyFiles && keyFile,
+    accessKey,
+  );
   return { title: "Log in", content };
 }
 
-/**
- * Returns why the login failed, or an empty string.
- * @param {string} line
- */
-export async function submitLogin(line) {
-  const [authorization] = line.match(/Bearer [!-~]+/) ?? [];
-  if (!authorization) return "Login failed: the line must contain the word Bearer and the token after it.";
-  try {
-    await logIn(authorization);
-    return "";
-  } catch (error) {
-    if (!(error instanceof Rejection)) return "Login failed: the console does not respond.";
-    return `Login failed: ${error.status === 401 ? "the header is invalid or has expired" : error.message}.`;
-  }
+/** Asks the server who the visitor is. With a Kerberos ticket, they need no login page. */
+export async function identify(triesKerberos = false) {
+  const sent = token();
+  Object.assign(me, await get("me"));
+  if (me.user !== null) return;
+  dropToken(sent);
+  if (triesKerberos && me.hasKerberos && !sessionStorage.getItem(LOGGED_OUT)) await logInByKerberos().catch(() => {});
+}
+
+/** @param {Record<string, string>} response */
+async function begin({ token = "" }) {
+  if (hasToken()) await send("DELETE", "session");
+  keepToken(token);
+  sessionStorage.removeItem(LOGGED_OUT);
+  await identify();
+}
+
+/** @type {(headers: Record<string, string>, rejected: string) => Promise<void>} */
+async function logInAsPrincipal(headers, rejected) {
+  const response = await send("POST", "session", headers).catch((error) => {
+    throw error instanceof Rejection && error.status === 401 ? new Error(rejected) : error;
+  });
+  await begin(await response.json());
+}
+
+export function logInByKerberos() {
+  return logInAsPrincipal({}, "the browser has sent no Kerberos ticket");
+}
+
+/** @param {Record<string, string>} values */
+export async function logInByKeyFile({ header = "" }) {
+  const [Authorization] = header.match(/Bearer [!-~]+/) ?? [];
+  if (!Authorization) throw new Error("the line must contain the word Bearer and the token after it");
+  await logInAsPrincipal({ Authorization }, "the header is invalid or has expired");
+}
+
+/** @param {Record<string, string>} values */
+export async function logInByKey({ accessKey = "", secret = "" }) {
+  await begin(await put("s3/session", { accessKey: accessKey.trim(), secret: secret.trim() }));
+}
+
+export async function logInBySso() {
+  const { attempt, url = "" } = await put("sso/attempt", { redirect: ownAddress() });
+  sessionStorage.setItem(ATTEMPT, JSON.stringify({ attempt, place: location.hash }));
+  location.assign(url);
+}
+
+/** Completes a login by single sign-on, if the provider has redirected the browser here. */
+export async function returnFromProvider() {
+  const query = Object.fromEntries(new URLSearchParams(location.search));
+  if (!query.state) return;
+  const { attempt, place = "" } = JSON.parse(sessionStorage.getItem(ATTEMPT) ?? "{}");
+  sessionStorage.removeItem(ATTEMPT);
+  history.replaceState(null, "", ownAddress() + place);
+  if (!attempt) throw new Error("it was begun in another window; try again");
+  if (!query.code) throw new Error(`the provider returned ${query.error} ${query.error_description ?? ""}`);
+  await begin(await put("sso/session", { attempt, redirect: ownAddress(), state: query.state, code: query.code }));
+}
+
+export async function logOut() {
+  const sent = token();
+  sessionStorage.setItem(LOGGED_OUT, "1");
+  await send("DELETE", "session").catch(() => {});
+  dropToken(sent);
 }

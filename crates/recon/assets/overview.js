@@ -5,7 +5,7 @@ import { condition, racks } from "./datanodes.js";
 import { html } from "./dom.js";
 import { bytes, counted, duration, number } from "./format.js";
 import { get } from "./server.js";
-import { badge, card, empty, here, meter, otherBytes, prose, state, switcher, table, tile, toneOf } from "./widgets.js";
+import { badge, card, datanodesOf, empty, here, meter, otherBytes, prose, state, switcher, table, tile, toneOf } from "./widgets.js";
 
 const PROBLEMS_SHOWN = 5;
 /** More datanodes get the whole width. */
@@ -25,6 +25,13 @@ const CHARTS = [
   { title: "p99 latency", series: "latencyMs", format: (value) => `${number(value)} ms`, base: 10 },
   { title: "Failed requests", series: "failures", format: (value) => `${number(value)}/s`, base: 10 },
 ];
+/** @type {typeof CHARTS} */
+const S3_CHARTS = [
+  { title: "S3 requests", series: "requests", format: (value) => `${number(value)}/s`, base: 10 },
+  { title: "Data read", series: "readBytes", format: (value) => `${bytes(value)}/s`, base: 1024 },
+  { title: "Data written", series: "writtenBytes", format: (value) => `${bytes(value)}/s`, base: 1024 },
+  { title: "S3 errors", series: "failures", format: (value) => `${number(value)}/s`, base: 10 },
+];
 
 /** @type {(visit: Visit) => Promise<Page>} */
 export async function overviewPage({ cluster, query }) {
@@ -37,11 +44,14 @@ export async function overviewPage({ cluster, query }) {
     isCurrent: span.minutes === minutes,
   }));
   const charts = CHARTS.map((kind) => chart(kind, traffic, minutes * 60_000));
+  const hasS3 = cluster.gateways.some((it) => it.kind === "S3") || traffic.s3Points.some((it) => it.requests !== null);
+  const s3Charts = S3_CHARTS.map((kind) => chart(kind, { ...traffic, points: traffic.s3Points }, minutes * 60_000));
   const datanodes = cluster.storage ? racks(cluster.storage.datanodes) : empty("Unknown until an SCM leader responds.");
   const content = [
     health(cluster, query.has("all")),
     html("div", { class: "tiles" }, tiles(cluster)),
     card("Ozone Manager traffic", switcher("Time span", spans), html("div", { class: "charts" }, charts)),
+    hasS3 && card("S3 traffic", null, html("div", { class: "charts" }, s3Charts)),
     html(
       "div",
       { class: (cluster.storage?.datanodes.length ?? 0) > BESIDE_MAX ? "stack" : "halves" },
@@ -54,7 +64,8 @@ export async function overviewPage({ cluster, query }) {
 }
 
 /** @type {(cluster: Cluster, showsAll: boolean) => Element} */
-function health({ status, problems, notDiagnosed }, showsAll) {
+function health(cluster, showsAll) {
+  const { status, problems, notDiagnosed } = cluster;
   const summary = {
     OK: "The metadata services have leaders, and the cluster accepts writes.",
     WARNING: "Clients are served, with less redundancy or capacity.",
@@ -67,14 +78,20 @@ function health({ status, problems, notDiagnosed }, showsAll) {
     { class: `card health ${toneOf(status)}` },
     html("h1", {}, problems.length === 0 ? "No problems" : counted(problems.length, "problem")),
     html("p", { class: "muted" }, summary, notDiagnosed > 0 && ` ${unchecked}`),
-    shown.length > 0 && html("ul", { class: "problems" }, shown.map(problem)),
+    shown.length > 0 &&
+      html(
+        "ul",
+        { class: "problems" },
+        shown.map((it) => problem(it, datanodesOf(cluster))),
+      ),
     shown.length < problems.length && html("p", { class: "pager" }, html("a", { href: here({ all: "1" }) }, "Show all problems")),
   );
 }
 
-/** @param {Problem} problem */
-function problem({ severity, subject, message, forSeconds, clusterAction, advice }) {
+/** @type {(problem: Problem, node: (id: string) => Named) => Element} */
+function problem({ severity, subject, message, forSeconds, clusterAction, advice }, node) {
   const [, datanode] = subject.match(/^datanode .*\(([0-9a-f-]{36})\)$/) ?? [];
+  const name = datanode && node(datanode).name;
   const href = datanode ? `#/datanodes/${datanode}` : ["containers", "pipelines"].includes(subject) && `#/${subject}`;
   return html(
     "li",
@@ -83,7 +100,7 @@ function problem({ severity, subject, message, forSeconds, clusterAction, advice
       "div",
       { class: "heading" },
       state(severity),
-      html("h2", {}, href ? html("a", { href }, subject) : subject, ": ", prose(message)),
+      html("h2", {}, href ? html("a", { href }, name ? `datanode ${name}` : subject) : subject, ": ", prose(message)),
       forSeconds !== null && html("span", { class: "muted" }, `for ${duration(forSeconds)}`),
     ),
     html(

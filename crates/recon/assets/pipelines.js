@@ -26,7 +26,7 @@ export async function pipelinesPage({ cluster, query }) {
   const view = await get("pipelines");
   const node = datanodesOf(cluster);
   const rows = view.pipelines.filter((row) =>
-    matches(query, row.id, row.state, row.replication, ...row.members.flatMap((id) => [id, node(id).host])),
+    matches(query, row.id, row.state, row.replication, ...row.members.flatMap((id) => [id, node(id).host, node(id).name ?? null])),
   );
   const content = [
     heading("Pipelines", search("filter", "Id, state or host", query)),

@@ -1,19 +1,67 @@
-// S3 requests, which the console's server signs with the visitor's access key.
+// S3 requests, which the console's server signs with the visitor's credentials.
 
-const SESSION = "ozonide.s3.session";
-const USER = "ozonide.s3.user";
-const PART_BYTES_MIN = 64 * 2 ** 20;
-const PARTS_MAX = 10_000;
+import { token } from "./me.js";
 
-/** @typedef {{headers?: Record<string, string>, body?: Blob | string, isData?: boolean, progress?: (sent: number) => void}} Options */
+/** The console's server gives up earlier, and says why. These are for a connection that has gone silent. */
+const READ_SILENCE_MS = 20_000;
+const WRITE_SILENCE_MS = 90_000;
+const ATTEMPTS_MAX = 12;
+const BACKOFF_MS_MAX = 15_000;
+const STATUSES = new Map([
+  [403, "access denied"],
+  [404, "not found"],
+  [413, "a proxy rejected the request as too large; its administrator must raise the limit"],
+  [502, "a proxy failed to reach the console"],
+  [504, "the request timed out"],
+]);
 
-export function token() {
-  return localStorage.getItem(SESSION);
+/** @typedef {{headers?: Record<string, string>, body?: Blob | string, isData?: boolean, isPart?: boolean} & Partial<Watch>} Options */
+
+/** `navigator.onLine` is false on a machine without a network, although it reaches its own console. */
+let isOnline = true;
+for (const type of ["online", "offline"]) {
+  addEventListener(type, () => {
+    isOnline = type === "online";
+  });
 }
 
-/** The access key of the session, if there is one. */
-export function user() {
-  return localStorage.getItem(SESSION) && localStorage.getItem(USER);
+export class S3Error extends Error {
+  /**
+   * @param {string} message
+   * @param {number} status 0 if there was no response.
+   * @param {string} code
+   */
+  constructor(message, status, code = "") {
+    super(message);
+    this.code = code;
+    this.isTransient = [0, 408, 429, 500, 502, 503, 504].includes(status) || ["InternalError", "SlowDown", "RequestTimeout"].includes(code);
+  }
+}
+
+/**
+ * The console's own errors are plain text. Anything else comes from a proxy, and is not meant to be read.
+ * @type {(status: number, type: string | null, text: string) => string}
+ */
+export function reasonOf(status, type, text) {
+  return (type?.startsWith("text/plain") && text.trim()) || (STATUSES.get(status) ?? `HTTP status ${status}`);
+}
+
+/**
+ * S3 reports a setting that is not set as an error.
+ * @param {unknown} error
+ */
+export function unlessUnset(error) {
+  const codes = ["NoSuchBucketPolicy", "NoSuchLifecycleConfiguration", "ObjectLockConfigurationNotFoundError"];
+  if (!(error instanceof S3Error && codes.includes(error.code))) throw error;
+  return undefined;
+}
+
+/**
+ * Text for an XML document. A parser would change line breaks, and may trim spaces.
+ * @param {string} text
+ */
+export function escaped(text) {
+  return text.replace(/[&<>\s\p{Cc}]/gu, (character) => `&#${character.charCodeAt(0)};`);
 }
 
 /**
@@ -38,30 +86,120 @@ export function decoded(parent, name) {
 }
 
 /**
+ * Sends the request, and waits for its whole response. Once the body is sent the request may take effect, so `signal` then ends
+ * only that of a part.
+ * @type {(request: XMLHttpRequest, silenceMs: number, options: Options) => Promise<unknown>}
+ */
+function exchange(request, silenceMs, { body, progress, signal, isPart }) {
+  signal?.throwIfAborted();
+  let timer = 0;
+  const cancel = () => request.abort();
+  const ended = new Promise((resolve, reject) => {
+    const expire = () => {
+      reject(new S3Error("the request to the console timed out", 0));
+      request.abort();
+    };
+    const moved = () => {
+      clearTimeout(timer);
+      timer = setTimeout(expire, silenceMs);
+    };
+    request.onload = resolve;
+    request.onprogress = moved;
+    request.onerror = () => reject(new S3Error("the connection to the console failed", 0));
+    request.onabort = () => reject(new Error("the request was cancelled"));
+    request.upload.onload = () => isPart || signal?.removeEventListener("abort", cancel);
+    request.upload.onprogress = (event) => {
+      moved();
+      progress?.(event.loaded);
+    };
+    if (body instanceof Blob && body.size > 0) signal?.addEventListener("abort", cancel);
+    moved();
+    request.send(body);
+  });
+  return ended.finally(() => {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", cancel);
+  });
+}
+
+/**
  * Unlike `fetch`, XMLHttpRequest reports the progress of an upload, and parses XML under a policy that forbids DOMParser.
  * @type {(method: string, call: string, query: Record<string, string>, options?: Options) => Promise<XMLHttpRequest>}
  */
-async function send(method, call, query, { headers, body, isData, progress } = {}) {
+export async function send(method, call, query, options = {}) {
+  const { headers, body, isData } = options;
   const request = new XMLHttpRequest();
   request.open(method, `console/s3/${call}?${new URLSearchParams(query)}`);
-  for (const [name, value] of Object.entries({ ...headers, "X-Console-Session": localStorage.getItem(SESSION) ?? "" })) {
-    request.setRequestHeader(name, value);
-  }
+  for (const [name, value] of Object.entries({ ...headers, "X-Console-Session": token() })) request.setRequestHeader(name, value);
   if (isData) request.responseType = "blob";
   else if (call === "request") request.overrideMimeType("text/xml");
-  if (progress) request.upload.onprogress = (event) => progress(event.loaded);
-  await new Promise((resolve, reject) => {
-    request.onload = resolve;
-    request.onerror = () => reject(new Error("the connection to the console failed"));
-    request.send(body);
+  await exchange(request, ["GET", "HEAD"].includes(method) ? READ_SILENCE_MS : WRITE_SILENCE_MS, options).catch(async (error) => {
+    // A file that cannot be read looks like a lost connection.
+    const isReadable =
+      body instanceof Blob &&
+      (await body
+        .slice(0, 1)
+        .arrayBuffer()
+        .then(Boolean, () => false));
+    throw body instanceof Blob && !isReadable ? new Error("the file was changed or removed; choose it again") : error;
   });
-  if (request.status === 401) localStorage.removeItem(SESSION);
+  const { status } = request;
+  if (status === 401) dispatchEvent(new Event("unauthorized"));
   // A copy and the completion of an upload can fail with status 200.
-  const root = !isData && request.responseText.startsWith("<") ? request.responseXML?.documentElement : null;
-  if (root?.localName === "Error") throw new Error(`${field(root, "Code")}: ${field(root, "Message")}`);
-  if (request.status < 300) return request;
-  const reason = { 403: "access denied", 404: "not found" }[request.status] ?? `HTTP status ${request.status}`;
-  throw new Error((!isData && request.responseText.trim()) || reason);
+  const isRelayed = request.getResponseHeader("Content-Type") === "application/octet-stream";
+  const root = !isData && isRelayed && request.responseText.trimStart().startsWith("<") ? request.responseXML?.documentElement : null;
+  if (root?.localName === "Error") throw new S3Error(`${field(root, "Code")}: ${field(root, "Message")}`, status, field(root, "Code"));
+  if (status < 300) return request;
+  throw new S3Error(reasonOf(status, request.getResponseHeader("Content-Type"), isData ? "" : request.responseText), status);
+}
+
+/** @type {(method: string, call: string, query?: Record<string, string>, options?: Options) => Promise<any>} */
+export async function json(method, call, query = {}, options = {}) {
+  return JSON.parse((await send(method, call, query, options)).responseText);
+}
+
+/**
+ * Waits, but no longer than until `signal` aborts or the network returns.
+ * @type {(ms: number, signal?: AbortSignal) => Promise<void>}
+ */
+export async function pause(ms, signal) {
+  const listeners = new AbortController();
+  await new Promise((resolve) => {
+    setTimeout(resolve, ms);
+    signal?.addEventListener("abort", resolve, { signal: listeners.signal });
+    addEventListener("online", resolve, { signal: listeners.signal });
+  });
+  listeners.abort();
+}
+
+/**
+ * Repeats `run` after transient errors, for about two minutes. Time in which the browser is offline does not count.
+ * @template T
+ * @param {() => Promise<T>} run
+ * @param {Partial<Watch>} watch
+ * @returns {Promise<T>}
+ */
+export async function retried(run, { signal, waiting } = {}) {
+  for (let attempts = 1; ; attempts += Number(isOnline)) {
+    signal?.throwIfAborted();
+    try {
+      return await run();
+    } catch (error) {
+      if (!(error instanceof S3Error && error.isTransient) || attempts === ATTEMPTS_MAX) throw error;
+      signal?.throwIfAborted();
+      waiting?.(isOnline ? `Retrying: ${error.message}` : "Waiting for the network");
+      await pause(isOnline ? Math.min(250 * 2 ** attempts, BACKOFF_MS_MAX) : BACKOFF_MS_MAX, signal);
+    }
+  }
+}
+
+/**
+ * A request that outlives the page.
+ * @type {(method: string, path: string, query: Record<string, string>) => void}
+ */
+export function requestOnExit(method, path, query) {
+  const headers = { "X-Console-Session": token() };
+  fetch(`console/s3/request?${new URLSearchParams({ ...query, path })}`, { method, headers, keepalive: true }).catch(() => {});
 }
 
 /** @type {(method: string, path: string, query?: Record<string, string>, options?: Options) => Promise<XMLHttpRequest>} */
@@ -74,25 +212,27 @@ export async function xml(...parameters) {
   return (await request(...parameters)).responseXML?.documentElement;
 }
 
-/** @type {(accessKey: string, secret: string) => Promise<void>} */
-export async function logIn(accessKey, secret) {
-  const { responseText } = await send("PUT", "session", {}, { body: JSON.stringify({ accessKey, secret }) });
-  localStorage.setItem(SESSION, JSON.parse(responseText).token);
-  localStorage.setItem(USER, accessKey);
+/** @type {(path: string, seconds: string) => Promise<{url: string, expiresMs: number, isShortened: boolean}>} */
+export function share(path, seconds) {
+  return json("POST", "share", { path, seconds });
 }
 
-export async function logOut() {
-  try {
-    if (user()) await send("DELETE", "session", {});
-  } finally {
-    localStorage.removeItem(SESSION);
-    localStorage.removeItem(USER);
-  }
+/** @type {(path: string, version?: Record<string, string>) => Promise<string>} */
+export async function ticket(path, version = {}) {
+  return (await json("POST", "download", { path, ...version })).ticket;
 }
 
-/** @type {(path: string, seconds: string) => Promise<string>} */
-export async function share(path, seconds) {
-  return JSON.parse((await send("POST", "share", { path, seconds })).responseText).url;
+/** @param {string} ticket */
+export function downloadUrl(ticket) {
+  return `console/s3/download/${ticket}`;
+}
+
+/**
+ * Hands a download to the browser, which writes it to the disk and can resume it.
+ * @param {string} ticket
+ */
+export function save(ticket) {
+  Object.assign(document.createElement("a"), { href: downloadUrl(ticket), download: "" }).click();
 }
 
 /** @type {(path: string, versionId?: string) => Promise<void>} */
@@ -101,8 +241,7 @@ export async function download(path, versionId) {
   const version = versionId ? { versionId } : {};
   // The browser would not tell the page that a download was denied.
   await request("HEAD", path, version);
-  const { ticket } = JSON.parse((await send("POST", "download", { path, ...version })).responseText);
-  Object.assign(document.createElement("a"), { href: `console/s3/download/${ticket}`, download: "" }).click();
+  save(await ticket(path, version));
 }
 
 /**
@@ -112,24 +251,4 @@ export async function download(path, versionId) {
 export function restore(path, versionId) {
   const source = `/${path.split("/").map(encodeURIComponent).join("/")}?versionId=${encodeURIComponent(versionId)}`;
   return request("PUT", path, {}, { headers: { "X-Amz-Copy-Source": source } });
-}
-
-/** @type {(path: string, file: File, progress: (sent: number) => void) => Promise<unknown>} */
-export async function upload(path, file, progress) {
-  const headers = { "Content-Type": file.type || "application/octet-stream" };
-  const partBytes = Math.max(PART_BYTES_MIN, Math.ceil(file.size / PARTS_MAX));
-  if (file.size <= partBytes) return request("PUT", path, {}, { headers, body: file, progress });
-  const uploadId = field(await xml("POST", path, { uploads: "" }, { headers, body: new Blob() }), "UploadId");
-  try {
-    let parts = "";
-    for (let [start, number] = [0, 1]; start < file.size; start += partBytes, number++) {
-      const options = { body: file.slice(start, start + partBytes), progress: (/** @type {number} */ sent) => progress(start + sent) };
-      const response = await request("PUT", path, { uploadId, partNumber: String(number) }, options);
-      parts += `<Part><PartNumber>${number}</PartNumber><ETag>${response.getResponseHeader("ETag")}</ETag></Part>`;
-    }
-    return await request("POST", path, { uploadId }, { body: `<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>` });
-  } catch (error) {
-    await Promise.allSettled([request("DELETE", path, { uploadId })]);
-    throw error;
-  }
 }

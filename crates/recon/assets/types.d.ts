@@ -26,6 +26,8 @@ interface Survey<Found> {
 
 interface Column<Row> {
   title: string;
+  /** Takes the place of the title. */
+  header?: Element;
   cell: (row: Row) => Content;
   /** Makes the column sortable: numbers descend, and texts ascend. */
   order?: (row: Row) => number | string;
@@ -85,9 +87,14 @@ interface BlockLayer extends Space {
   } | null;
 }
 
-interface Datanode extends Space {
+interface Named {
   id: string;
   host: string;
+  /** Only in `ozone local run`. */
+  name?: string | null;
+}
+
+interface Datanode extends Space, Named {
   address: string | null;
   rack: string | null;
   health: string;
@@ -132,11 +139,12 @@ interface Replica {
   sequenceId: string;
 }
 
-type Series = "requests" | "failures" | "writtenBytes" | "latencyMs";
+type Series = "requests" | "failures" | "writtenBytes" | "readBytes" | "latencyMs";
 
 interface Traffic {
   timeMs: number;
   points: ({ timeMs: number } & Record<Series, number | null>)[];
+  s3Points: Traffic["points"];
 }
 
 interface Totals {
@@ -176,9 +184,43 @@ interface Folder {
   next: string | null;
 }
 
+interface VolumeFile {
+  ticket: string;
+  bytes: number;
+  modifiedMs: number;
+  owner: string | null;
+  replication: string | null;
+  type: string | null;
+  tags: Record<string, string>;
+}
+
+/** Objects in a folder, by their names in it: these keys, and all that begin with one of these prefixes. */
+interface Selected {
+  bucket: string;
+  folder: string;
+  keys: string[];
+  prefixes: string[];
+}
+
+/** A file to upload, with its path below the target folder. */
+interface Picked {
+  path: string;
+  file: Blob;
+}
+
+/** How a transfer is cancelled, and how it reports the bytes sent or why it waits. */
+interface Watch {
+  signal: AbortSignal;
+  progress: (bytes: number) => void;
+  waiting: (reason: string) => void;
+}
+
+type Verdict = "allowed" | "conditional" | "partly" | "undecided" | "denied";
+
 interface Reader {
   who: string;
-  isAllowed: boolean | null;
+  kind?: string;
+  verdict: Verdict;
   reason: string;
 }
 
@@ -187,6 +229,7 @@ interface Readers {
   isOpen?: boolean;
   path?: string;
   omitted?: number;
+  isSampled?: boolean;
   readers?: Reader[];
 }
 
@@ -213,6 +256,30 @@ interface ContainerKey {
   bytes: number;
   blocks: number;
   version: string | null;
+}
+
+interface Me {
+  /** Null without a login. */
+  user: string | null;
+  /** The name of the visitor in a policy. */
+  principal: string;
+  accessKey: string | null;
+  role: string | null;
+  pages: Record<"cluster" | "data" | "volumes" | "users" | "keys", boolean>;
+  needsLogin: boolean;
+  hasKerberos: boolean;
+  hasKeyFiles: boolean;
+  hasSingleSignOn: boolean;
+}
+
+interface AccessKey {
+  id: string;
+  description: string;
+  createdMs: number;
+  expiresMs: number | null;
+  isExpired: boolean;
+  isDisabled: boolean;
+  policy: string | null;
 }
 
 interface Identity {

@@ -3,9 +3,10 @@
 import { dataLink } from "./data.js";
 import { html } from "./dom.js";
 import { bytes, counted, date, number, percent } from "./format.js";
+import { fileContent } from "./object.js";
 import { get } from "./server.js";
 import { swatch, treemap } from "./treemap.js";
-import { decisionLink, verdict } from "./users.js";
+import { rank, senderLink, verdict } from "./verdicts.js";
 import {
   badge,
   button,
@@ -42,7 +43,7 @@ export function volumesLink(path, view) {
 /** @type {(query: URLSearchParams) => Promise<Page>} */
 export async function volumesPage(query) {
   const path = (query.get("path") ?? "").replace(/^\/?/, "/").replace(/\/?$/, "/");
-  const parts = path.split("/").slice(1, -1);
+  const [parts, file] = [path.split("/").slice(1, -1), query.get("file")];
   const views = [
     { text: "Space", name: "", render: space, applies: true },
     { text: "Who may read", name: "readers", render: readers, applies: parts.length >= 1 },
@@ -51,7 +52,7 @@ export async function volumesPage(query) {
   ].filter((view) => view.applies);
   const view = views.find(({ name }) => name === (query.get("view") ?? "")) ?? { name: "", render: space };
   const choices = views.map(({ text, name }) => ({ text, href: volumesLink(path, name), isCurrent: name === view.name }));
-  const trail = parts.map((_, depth) => [
+  const trail = (file ? [...parts, file] : parts).map((_, depth) => [
     html(
       "a",
       {
@@ -66,6 +67,7 @@ export async function volumesPage(query) {
     ),
     " / ",
   ]);
+  if (file) return { title: file, content: [html("p", { class: "trail" }, trail), heading(file), await fileContent(path + file)] };
   const title = parts.length > 0 ? parts.at(-1) || "(empty)" : "Volumes";
   const content = [
     parts.length > 0 && html("p", { class: "trail" }, trail),
@@ -119,7 +121,7 @@ async function space(path, query) {
   const [prefix, inS3] = [below.map((part) => `${part}/`).join(""), volume === folder.s3Volume && bucket !== ""];
   const kind = bucket ? "Name" : volume ? "Bucket" : "Volume";
   const href = (/** @type {FolderEntry} */ { name, isFile }) =>
-    isFile ? (inS3 ? dataLink({ bucket, key: prefix + name }) : undefined) : volumesLink(`${path}${name}/`);
+    isFile ? `#/volumes?${new URLSearchParams({ path, file: name })}` : volumesLink(`${path}${name}/`);
   const label = (/** @type {FolderEntry} */ { name, isFile }) => (bucket && !isFile ? `${name}/` : name);
   const hasMap = totals !== undefined && totals.bytes > 0;
   /** @type {Column<FolderEntry>[]} */
@@ -131,7 +133,7 @@ async function space(path, query) {
           "div",
           { class: "entry" },
           hasMap && swatch(entries.indexOf(row)),
-          html(href(row) ? "a" : "span", { href: href(row), class: "name" }, label(row)),
+          html("a", { href: href(row), class: "name" }, label(row)),
           row.properties?.source && badge("neutral", "Link"),
         ),
     },
@@ -192,12 +194,12 @@ async function readers(path) {
   /** @type {(name: string, found: Readers, who: (row: Reader) => Content) => Content} */
   const show = (name, { error, readers = [] }, who) => {
     if (error) return failed("find the readers")(error);
-    const rows = [...readers].sort((a, b) => Number(b.isAllowed ?? 0.5) - Number(a.isAllowed ?? 0.5));
+    const rows = [...readers].sort((a, b) => rank(a) - rank(b));
     /** @type {Column<Reader>[]} */
     const columns = [
       { title: "Who", cell: who },
-      { title: "Reading", cell: (row) => verdict(row.isAllowed) },
-      { title: "Why", cell: (row) => html("span", { class: "reason" }, prose(row.reason)) },
+      { title: "Reading", cell: (row) => verdict(row.verdict) },
+      { title: "Why", cell: (row) => html("span", { class: "reason" }, prose(row.reason)), isMinor: true },
     ];
     return rows.length > 0 ? table(name, columns, rows) : empty("No user has access.");
   };
@@ -211,8 +213,8 @@ async function readers(path) {
         s3.isOpen
           ? html("p", {}, prose("Anybody who reaches the gateway: it verifies no access keys without `ozonide.s3.access.control`."))
           : [
-              show("S3 users", s3, (row) => html("a", { href: decisionLink(row.who, s3.path ?? ""), class: "node" }, row.who)),
-              legend("Single objects, conditions and anonymous requests can differ."),
+              show("S3 users", s3, (row) => senderLink(row, s3.path ?? "")),
+              s3.isSampled && legend("Only the first objects were examined. The ACLs and tags of the others can differ."),
               s3.omitted ? legend(`${counted(s3.omitted, "further user")} not examined.`) : null,
             ],
       ),

@@ -234,7 +234,8 @@ export function table(name, columns, rows, sorted) {
   const headers = columns.map((column) => {
     const first = rows[0];
     const direction = column === sorted && first && (typeof column.order?.(first) === "number" ? "descending" : "ascending");
-    const title = sorted && column.order ? html("a", { href: here({ sort: column.title, page: "" }) }, column.title) : column.title;
+    const title =
+      sorted && column.order ? html("a", { href: here({ sort: column.title, page: "" }) }, column.title) : (column.header ?? column.title);
     return html("th", { scope: "col", class: classOf(column), "aria-sort": direction || false }, title);
   });
   const cells = (/** @type {Row} */ row) => columns.map((column) => html("td", { class: classOf(column) }, column.cell(row)));
@@ -273,26 +274,29 @@ export function list(name, columns, rows, query, usualSort) {
 }
 
 /**
- * Several datanodes can share a host, so a name includes the start of the id.
- * @param {{id: string, host: string}} node
+ * Several datanodes can share a host, so one without a name shows the start of its id.
+ * @param {Named} node
  */
-export function datanodeLink({ id, host }) {
+export function datanodeLink({ id, host, name }) {
   return html(
     "a",
     { href: `#/datanodes/${encodeURIComponent(id)}`, class: "node" },
-    host,
-    " ",
-    html("span", { class: "id" }, id.slice(0, 8)),
+    name ?? [host, " ", html("span", { class: "id" }, id.slice(0, 8))],
   );
 }
 
 /**
  * Looks up datanodes by id, including those that SCM no longer lists.
- * @type {(cluster: Cluster) => (id: string) => {id: string, host: string}}
+ * @type {(cluster: Cluster) => (id: string) => Named}
  */
 export function datanodesOf(cluster) {
   const known = new Map(cluster.storage?.datanodes.map((node) => [node.id, node]));
   return (id) => known.get(id) ?? { id, host: "unregistered" };
+}
+
+/** @param {Named} node */
+export function nameOf({ name, host }) {
+  return name ?? host;
 }
 
 /** @param {Cluster} cluster */

@@ -1,27 +1,26 @@
-//! Who a visitor is, and which calls are open to them.
+//! Which calls are open to a visitor.
 //!
-//! A browser cannot compute the header of a key file, so a user exchanges one for a session. Calls that change something are PUT or
-//! DELETE, which a browser sends to another site only after a CORS preflight, and the console permits none.
+//! Calls that change something are PUT or DELETE, which a browser sends to another site only after a CORS preflight, and the console
+//! permits none.
 
 use std::sync::Arc;
 
 use ozone_config::Configuration;
-use ozone_http::axum::Router;
 use ozone_http::axum::extract::{Request, State};
 use ozone_http::axum::http::request::Parts;
-use ozone_http::axum::http::{HeaderMap, StatusCode};
+use ozone_http::axum::http::{HeaderMap, Method, StatusCode};
 use ozone_http::axum::middleware::Next;
 use ozone_http::axum::response::{IntoResponse, Response};
-use ozone_http::axum::routing::post;
 use ozone_http::cross_site::TrustedHosts;
-use ozone_http::{Administrators, Guard, HttpSettings};
-use serde_json::json;
+use ozone_http::{Administrators, Guard, HttpSettings, OverTls};
+use serde::Serialize;
 
-use crate::cluster::Cluster;
-use crate::objects::{KeyStatus, Objects};
-use crate::reply::{self, Failure};
-use crate::sessions::{self, LOGIN_LIFETIME, Sessions};
+use crate::login::{Holder, Login, Logins};
+use crate::reply::Failure;
 use crate::settings;
+
+/// The pages of every daemon that show its settings or change its log.
+const INSTRUMENTATION: [&str; 4] = ["/conf", "/jmx", "/logLevel", "/stacks"];
 
 /// What a group of calls is about.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,93 +31,167 @@ pub enum Scope {
     Catalog,
     /// Requests in the visitor's name, which the Ozone Manager authorizes.
     Delegated,
+    /// The visitor's own access keys.
+    Own,
 }
 
-/// The full principal, or the access key, behind a request; `None` where anybody may act as the console's own user.
+/// The full principal, or the S3 user, behind a request; `None` for the console's own user.
 #[derive(Clone)]
 pub struct Visitor(pub Option<String>);
 
+/// Marks a request of [`Scope::Own`].
+#[derive(Clone)]
+pub struct Own {
+    pub is_by_key: bool,
+}
+
+/// The pages that a visitor can use.
+#[derive(Serialize, Default)]
+pub struct Pages {
+    cluster: bool,
+    data: bool,
+    volumes: bool,
+    users: bool,
+    keys: bool,
+}
+
 pub struct Access {
     /// `None` in a cluster without security.
-    guard: Option<Arc<Guard>>,
+    pub guard: Option<Arc<Guard>>,
+    pub logins: Arc<Logins>,
     administrators: Administrators,
+    s3_administrators: Administrators,
     hosts: Arc<TrustedHosts>,
     /// S3 users must reach the console, although a firewall keeps them from the Ozone Manager.
     has_s3_access_control: bool,
-    sessions: Sessions<ozone_http::Visitor>,
-    cluster: Arc<Cluster>,
-    objects: Arc<Objects>,
 }
 
 impl Access {
     pub fn new(
         conf: &Configuration,
         http: &HttpSettings,
-        cluster: Arc<Cluster>,
-        objects: Arc<Objects>,
+        logins: Arc<Logins>,
     ) -> anyhow::Result<Self> {
         Ok(Self {
             guard: http.guard.clone(),
+            logins,
             administrators: settings::administrators(conf)?,
+            s3_administrators: Administrators::of_s3(conf)?,
             hosts: Arc::clone(&http.hosts),
             has_s3_access_control: conf.boolean("ozonide.s3.access.control", false)?,
-            sessions: Sessions::new(LOGIN_LIFETIME),
-            cluster,
-            objects,
         })
     }
 
     /// The visitor, and the headers to add to the response.
-    async fn admit(
+    pub async fn admit(
         &self,
         scope: Scope,
         request: &Parts,
     ) -> Result<(Visitor, HeaderMap), Box<Response>> {
         let rejected = |failure: Failure| Box::new(failure.into_response());
-        let Some(guard) = &self.guard else {
-            let visitor = self.admit_without_security(scope, request).await;
-            return Ok((visitor.map_err(rejected)?, HeaderMap::new()));
+        let (visitor, added) = match (&self.guard, self.logins.get(&request.headers)) {
+            (None, _) if scope == Scope::Cluster || !self.has_s3_access_control => {
+                (Ok(Visitor(None)), HeaderMap::new())
+            }
+            (_, Some(login))
+                if self.guard.is_none()
+                    || scope == Scope::Own
+                    || !matches!(*login, Login::Key(..)) =>
+            {
+                (Box::pin(self.admit_login(scope, request, &login)).await, HeaderMap::new())
+            }
+            (Some(guard), _) => {
+                let (user, added) = guard
+                    .identify(&request.headers, request.extensions.get::<OverTls>().is_some())?;
+                (self.admit_principal(scope, &user).await, added)
+            }
+            (None, _) => (
+                Err(Failure(
+                    StatusCode::UNAUTHORIZED,
+                    "log in with the access key of an administrator".to_owned(),
+                )),
+                HeaderMap::new(),
+            ),
         };
-        let (user, added) = match self.sessions.get(sessions::token(&request.headers)) {
-            Some(user) => (user, HeaderMap::new()),
-            None => guard.identify(&request.headers)?,
-        };
-        if scope != Scope::Delegated && !self.administrators.is_read_only_admin(&user.name).await {
-            return Err(rejected(for_administrators(&user.name)));
-        }
-        Ok((Visitor(Some(user.principal)), added))
+        Ok((visitor.map_err(rejected)?, added))
     }
 
-    /// The Ozone Manager of such a cluster believes any name and checks no ACLs, so with S3 access control the console must restrict it.
-    async fn admit_without_security(
+    async fn admit_principal(
+        &self,
+        scope: Scope,
+        user: &ozone_http::Visitor,
+    ) -> Result<Visitor, Failure> {
+        if matches!(scope, Scope::Cluster | Scope::Catalog)
+            && !self.administrators.is_read_only_admin(&user.name).await
+        {
+            return Err(for_administrators(&user.name));
+        }
+        Ok(Visitor(Some(user.principal.clone())))
+    }
+
+    async fn admit_login(
         &self,
         scope: Scope,
         request: &Parts,
+        login: &Login,
     ) -> Result<Visitor, Failure> {
-        let login = self.objects.credentials(request).ok();
-        if scope == Scope::Cluster || !self.has_s3_access_control {
-            return Ok(Visitor(login.map(|it| it.access_key.clone())));
+        match login {
+            Login::Principal(user, _) => self.admit_principal(scope, user).await,
+            Login::Key(credentials, Holder { user, .. }) => {
+                if scope != Scope::Own && !self.administers(user).await {
+                    return Err(for_administrators(user));
+                }
+                if self.logins.prove_key(request, credentials, user).await?.is_restricted {
+                    let message = "access denied: an access key with an expiry or a policy opens only the data";
+                    return Err(Failure(StatusCode::FORBIDDEN, message.to_owned()));
+                }
+                Ok(Visitor(Some(user.clone())))
+            }
+            Login::SingleSignOn(_) if scope == Scope::Own => Err(Failure(
+                StatusCode::FORBIDDEN,
+                "a login by single sign-on has no access keys".to_owned(),
+            )),
+            Login::SingleSignOn(session) => {
+                let visitor = self
+                    .logins
+                    .prove_administrator(request, session)
+                    .await?
+                    .ok_or_else(|| for_administrators(&session.name))?;
+                // The Ozone Manager's audit log has only the user as whom they act.
+                if request.method != Method::GET {
+                    tracing::info!(user = ?session.name, call = %request.uri, "an administrator by single sign-on sent a change");
+                }
+                Ok(visitor)
+            }
         }
-        let Some(login) = login else {
-            let message = "log in with the access key of an administrator";
-            return Err(Failure(StatusCode::UNAUTHORIZED, message.to_owned()));
+    }
+
+    /// Without security, the Ozone Manager believes any name and checks no ACLs, so the console must restrict it.
+    async fn administers(&self, user: &str) -> bool {
+        user == ozone_client::user::current() || self.administrators.is_admin(user).await
+    }
+
+    pub async fn pages(&self, login: Option<&Login>) -> Pages {
+        let is_open = self.guard.is_none();
+        let of_user = |is_admin: bool, keys| Pages {
+            cluster: is_open || is_admin,
+            data: true,
+            volumes: is_admin,
+            users: is_admin,
+            keys,
         };
-        let user = &login.access_key;
-        let is_admin =
-            *user == ozone_client::user::current() || self.administrators.is_admin(user).await;
-        if !is_admin {
-            return Err(for_administrators(user));
-        }
-        // Each request proves the key again. The gateway's cache would give a removed administrator time to create a new one.
-        let status = match self.cluster.manager.has_key(&login).await? {
-            Some(true) => KeyStatus::Valid,
-            Some(false) => KeyStatus::Wrong,
-            None => self.objects.verify(request, &login).await?,
-        };
-        match status {
-            KeyStatus::Valid => Ok(Visitor(Some(user.clone()))),
-            KeyStatus::Denied => Err(for_administrators(user)),
-            KeyStatus::Wrong => Err(self.objects.revoke(request)),
+        match login {
+            _ if is_open && !self.has_s3_access_control => of_user(true, false),
+            None => Pages { cluster: is_open, ..Pages::default() },
+            Some(Login::Key(_, Holder { user, is_restricted, .. })) => {
+                of_user(is_open && !is_restricted && self.administers(user).await, !is_restricted)
+            }
+            Some(Login::SingleSignOn(session)) => of_user(session.is_administrator(), false),
+            Some(Login::Principal(user, _)) => Pages {
+                cluster: self.administrators.is_read_only_admin(&user.name).await,
+                users: self.s3_administrators.is_admin(&user.name).await,
+                ..of_user(true, true)
+            },
         }
     }
 }
@@ -153,29 +226,25 @@ pub async fn check(
     match access.admit(scope, &head).await {
         Ok((visitor, added)) => {
             head.extensions.insert(visitor);
+            if scope == Scope::Own {
+                let is_by_key =
+                    matches!(access.logins.get(&head.headers).as_deref(), Some(Login::Key(..)));
+                head.extensions.insert(Own { is_by_key });
+            }
             (added, next.run(Request::from_parts(head, body)).await).into_response()
         }
         Err(rejection) => *rejection,
     }
 }
 
-pub fn routes(access: Arc<Access>) -> Router {
-    Router::new().route("/console/session", post(log_in).delete(log_out)).with_state(access)
-}
-
-async fn log_in(State(access): State<Arc<Access>>, headers: HeaderMap) -> Response {
-    let Some(guard) = &access.guard else {
-        return Failure::bad_request("this cluster has no authentication").into_response();
-    };
-    let user = match guard.identify(&headers) {
-        Ok((visitor, _)) => visitor,
-        Err(rejection) => return *rejection,
-    };
-    tracing::info!(user = %user.name, "user logged in to the console");
-    access.sessions.open(user).map(|token| reply::json(&json!({ "token": token }))).into_response()
-}
-
-async fn log_out(State(access): State<Arc<Access>>, headers: HeaderMap) -> StatusCode {
-    access.sessions.close(sessions::token(&headers));
-    StatusCode::NO_CONTENT
+/// The middleware in front of the pages that every daemon has. In a secure cluster they have a guard of their own.
+pub async fn check_instrumentation(
+    State(access): State<Arc<Access>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if access.guard.is_none() && INSTRUMENTATION.contains(&request.uri().path()) {
+        return check(State((access, Scope::Catalog)), request, next).await;
+    }
+    next.run(request).await
 }

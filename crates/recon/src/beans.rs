@@ -1,12 +1,14 @@
-//! What the console reads from the `/jmx` of OMs and datanodes.
+//! What the console reads from the `/jmx` of OMs, S3 gateways and datanodes.
 
 use std::time::Duration;
 
 use anyhow::Context;
-use futures_util::future::try_join;
+use futures_util::future::{join_all, try_join};
 use ozone_http::PageClient;
 use serde::Serialize;
 use serde_json::Value;
+
+use crate::traffic::Counters;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
@@ -23,19 +25,18 @@ pub fn count(bean: &Value, name: &str) -> u64 {
     bean[name].as_u64().unwrap_or_default()
 }
 
-/// The counters of an Ozone Manager since its start.
+/// The sum of the attributes whose names end like this.
+fn sum_of(bean: &Value, end: &str) -> u64 {
+    let named = bean.as_object().into_iter().flatten().filter(|(name, _)| name.ends_with(end));
+    named.filter_map(|(_, value)| value.as_u64()).fold(0, u64::saturating_add)
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct OmMetrics {
-    /// Whose they are.
-    pub om: String,
     /// An estimate while the OM rebuilds its sizes.
     pub keys: u64,
     /// Without requests for the service list, which include the console's own probes.
-    pub requests: u64,
-    pub failures: u64,
-    pub committed_bytes: u64,
-    /// Of the last minute.
-    pub p99_latency_ms: Option<f64>,
+    pub counters: Counters,
 }
 
 impl OmMetrics {
@@ -48,18 +49,39 @@ impl OmMetrics {
     }
 
     fn of(om: &str, operations: &Value, rpc: &Value) -> Self {
-        let attributes = operations.as_object().into_iter().flatten();
-        let failures = attributes.filter(|(name, _)| name.ends_with("Fails"));
         let probes = count(operations, "NumGetServiceLists");
-        Self {
-            om: om.to_owned(),
-            keys: count(operations, "NumKeys"),
+        let counters = Counters {
+            source: om.to_owned(),
             requests: count(rpc, "RpcProcessingTimeNumOps").saturating_sub(probes),
-            failures: failures.filter_map(|(_, value)| value.as_u64()).fold(0, u64::saturating_add),
-            committed_bytes: count(operations, "TotalDataCommitted"),
+            failures: sum_of(operations, "Fails"),
+            written_bytes: count(operations, "TotalDataCommitted"),
+            read_bytes: 0,
             p99_latency_ms: rpc["RpcProcessingTime60s99thPercentileLatency"].as_f64(),
+        };
+        Self { keys: count(operations, "NumKeys"), counters }
+    }
+}
+
+/// The sums of the S3 gateways that respond at these web ports; `None` if none does.
+pub async fn s3_counters(http: &PageClient, addresses: &[String]) -> Option<Counters> {
+    let pattern = "Hadoop:service=S3Gateway,name=S3GatewayMetrics";
+    let fetches: Vec<_> = addresses.iter().map(|it| fetch(http, it, pattern)).collect();
+    let (mut sources, mut beans) = (Vec::new(), Vec::new());
+    for (address, fetched) in addresses.iter().zip(join_all(fetches).await) {
+        if let Some(bean) = fetched.ok().and_then(|mut found| found.pop()) {
+            sources.push(address.as_str());
+            beans.push(bean);
         }
     }
+    let sum = |end| beans.iter().map(|bean| sum_of(bean, end)).fold(0, u64::saturating_add);
+    (!beans.is_empty()).then(|| Counters {
+        source: sources.join(","),
+        requests: sum("Success").saturating_add(sum("Failure")),
+        failures: sum("Failure"),
+        written_bytes: sum("PutKeySuccessLength"),
+        read_bytes: sum("GetKeySuccessLength"),
+        p99_latency_ms: None,
+    })
 }
 
 /// What the scanner of a datanode has done since the datanode started.

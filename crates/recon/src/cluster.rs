@@ -1,12 +1,14 @@
 //! The state of the cluster that all requests share.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use cluster_status::{Datanode, Member, Prober, Report, Role, Storage};
-use futures_util::future::join;
+use cluster_status::{Datanode, Gateway, GatewayState, Member, Prober, Report, Role, Storage};
+use futures_util::future::join3;
 use hadoop_auth::Login;
+use hdds_client::addresses::HostPort;
 use ozone_config::Configuration;
 use ozone_daemon::now_ms;
 use ozone_http::PageClient;
@@ -14,22 +16,31 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::Sampling;
-use crate::beans::{Disk, OmMetrics, Scans};
+use crate::beans::{self, Disk, OmMetrics, Scans};
 use crate::cache::Cache;
 use crate::forecast::{Growth, Space};
+use crate::gateway::configured_address;
 use crate::inventory::{self, Inventory};
+use crate::local::LocalDatanodes;
 use crate::manager::Manager;
 use crate::reply::Failure;
 use crate::survey::{Results, Survey};
 use crate::traffic::Traffic;
 
 const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
+const S3_GATEWAYS_SAMPLED_MAX: usize = 128;
 
 pub struct Cluster {
     pub conf: Configuration,
     user: String,
     pub http: PageClient,
     pub traffic: Mutex<Traffic>,
+    pub s3_traffic: Mutex<Traffic>,
+    /// The web port of the S3 gateways, as the configuration has it.
+    s3_web: HostPort,
+    /// The web ports of the S3 gateways that ran at the last examination.
+    s3_gateways: Mutex<Vec<String>>,
+    pub local: LocalDatanodes,
     pub growth: Mutex<Growth>,
     pub manager: Manager,
     snapshot: Cache<Result<Arc<Snapshot>, Failure>>,
@@ -59,8 +70,22 @@ impl Snapshot {
 impl Cluster {
     pub fn new(conf: Configuration) -> anyhow::Result<Self> {
         let login = hadoop_auth::is_proven(&conf)?.then(|| Login::shared(&conf)).transpose()?;
+        let http = PageClient::read(&conf, login)?;
+        let keys = match http.is_secure() {
+            true => {
+                ("ozone.s3g.webadmin.https-address", "ozone.s3g.webadmin.https-bind-host", 19879)
+            }
+            false => {
+                ("ozone.s3g.webadmin.http-address", "ozone.s3g.webadmin.http-bind-host", 19878)
+            }
+        };
+        let s3_web = configured_address(&conf, keys, &ozone_daemon::host_name())?;
         Ok(Self {
-            http: PageClient::read(&conf, login)?,
+            http,
+            s3_traffic: Mutex::default(),
+            s3_gateways: Mutex::new(vec![s3_web.to_string()]),
+            s3_web,
+            local: LocalDatanodes::read(&conf)?,
             manager: Manager::new(&conf),
             conf,
             user: ozone_client::user::current(),
@@ -98,10 +123,11 @@ impl Cluster {
             let scm = scm.context("no SCM leader responds; the overview lists the problems")?;
             Inventory::query(&self.conf, &scm.rpc, &self.user).await
         };
-        let (inventory, om_metrics) =
-            join(inventory, self.sample(&report.members.ozone_managers)).await;
+        self.find_s3_gateways(&report.gateways);
+        let (inventory, om_metrics, ()) =
+            join3(inventory, self.sample(&report.members.ozone_managers), self.sample_s3()).await;
         if let Ok(inventory) = &inventory {
-            self.growth.lock().record(now_ms(), Space::of(inventory.usage.values()));
+            self.growth.lock().record(now_ms(), Space::of(inventory.usage.values(), &self.local));
         }
         let inventory = inventory.map_err(Failure::from);
         Ok(Snapshot { time_ms: now_ms(), report, om_metrics, inventory })
@@ -117,11 +143,29 @@ impl Cluster {
             tracing::debug!(%error, "failed to read the metrics of the Ozone Manager");
         }
         let metrics = metrics.ok();
-        self.traffic.lock().record(now_ms(), metrics.clone());
+        self.traffic.lock().record(now_ms(), metrics.as_ref().map(|it| it.counters.clone()));
         metrics
     }
 
-    /// Continues the histories while no page is open. It contacts only OMs and SCMs.
+    /// Gateways of Java Ozone send no heartbeats, so without any the list stays as it is.
+    fn find_s3_gateways(&self, gateways: &[Gateway]) {
+        let running = gateways.iter().filter(|it| it.kind == "S3" && it.state == GatewayState::Up);
+        let hosts = running.filter_map(|it| HostPort::split(&it.address));
+        let port = self.s3_web.port;
+        let found: BTreeSet<_> =
+            hosts.map(|(host, _)| HostPort { host, port }.to_string()).collect();
+        if !found.is_empty() {
+            *self.s3_gateways.lock() = found.into_iter().take(S3_GATEWAYS_SAMPLED_MAX).collect();
+        }
+    }
+
+    async fn sample_s3(&self) {
+        let addresses = self.s3_gateways.lock().clone();
+        let counters = beans::s3_counters(&self.http, &addresses).await;
+        self.s3_traffic.lock().record(now_ms(), counters);
+    }
+
+    /// Continues the histories while no page is open. It contacts no datanode.
     pub async fn keep_sampling(&self, sampling: Sampling) {
         if sampling == Sampling::FromFirstVisit {
             self.visited.notified().await;
@@ -130,6 +174,7 @@ impl Cluster {
             let oms = async { Prober::new(&self.conf, &self.user)?.ozone_managers(None).await };
             let oms = Box::pin(oms).await.unwrap_or_default();
             self.sample(&oms).await;
+            self.sample_s3().await;
             if let Err(error) = Box::pin(self.sample_space()).await {
                 tracing::debug!(%error, "failed to read the used space");
             }
@@ -141,7 +186,7 @@ impl Cluster {
         let scms = Prober::new(&self.conf, &self.user)?.scms().await?;
         let scm = leader(&scms).context("no SCM leader responds")?;
         let usage = inventory::usage(&inventory::client(&self.conf, &scm.rpc, &self.user)?).await?;
-        self.growth.lock().record(now_ms(), Space::of(usage.iter()));
+        self.growth.lock().record(now_ms(), Space::of(usage.iter(), &self.local));
         Ok(())
     }
 

@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use hdds_proto::hdds::DatanodeUsageInfoProto;
 use serde::Serialize;
 
+use crate::local::LocalDatanodes;
+
 const STEP_MS: u64 = 55_000;
 const HISTORY_MS: u64 = 7 * 24 * 3_600_000;
 /// A shorter history gives no forecast.
@@ -20,15 +22,18 @@ pub struct Space {
 }
 
 impl Space {
-    pub fn of<'a>(nodes: impl Iterator<Item = &'a DatanodeUsageInfoProto>) -> Self {
-        nodes.fold(Self::default(), |sum, node| {
-            let writable = node.remaining().saturating_sub(node.free_space_to_spare()).max(0);
-            Self {
-                capacity: sum.capacity.saturating_add(node.capacity()),
-                used: sum.used.saturating_add(node.used()),
-                writable: sum.writable.saturating_add(writable),
-            }
-        })
+    pub fn of<'a>(
+        nodes: impl Iterator<Item = &'a DatanodeUsageInfoProto> + Clone,
+        local: &LocalDatanodes,
+    ) -> Self {
+        let writable = |it: &DatanodeUsageInfoProto| {
+            it.remaining().saturating_sub(it.free_space_to_spare()).max(0)
+        };
+        Self {
+            capacity: nodes.clone().map(|it| it.capacity()).fold(0, i64::saturating_add),
+            used: nodes.clone().map(|it| it.used()).fold(0, i64::saturating_add),
+            writable: local.total(nodes.map(writable)),
+        }
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::net::IpAddr;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use chrono::{DateTime, Utc};
 use hdds_client::addresses::HostPort;
 use ozone_config::Configuration;
 use ozone_http::axum::body::Body;
-use ozone_http::axum::http::{HeaderMap, Method, Request, header};
+use ozone_http::axum::http::{HeaderMap, Method, Request, Uri, header};
 use ozone_http::axum::response::Response;
 use ozone_http::{HttpClient, http_client};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -15,6 +15,9 @@ use s3_signature::SigningKey;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
+use crate::reply::Failure;
+
+const PUBLIC_URL: &str = "ozonide.recon.s3.public.url";
 /// The gateway accepts any.
 const REGION: &str = "us-east-1";
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -26,6 +29,17 @@ const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 pub struct Credentials {
     pub access_key: String,
     pub secret: String,
+    #[serde(skip)]
+    pub session_token: Option<String>,
+    /// In milliseconds since 1970, if the console knows it.
+    #[serde(skip)]
+    pub expires_ms: Option<u64>,
+}
+
+impl Credentials {
+    pub fn new(access_key: String, secret: String) -> Self {
+        Self { access_key, secret, session_token: None, expires_ms: None }
+    }
 }
 
 /// What a request is about, without percent-encoding.
@@ -47,50 +61,107 @@ impl Target {
     }
 }
 
-/// One port of the gateway.
-pub struct Gateway {
+#[derive(Clone)]
+struct Origin {
     scheme: &'static str,
     authority: String,
+}
+
+impl Origin {
+    /// Browsers send the host in lower case and without the usual port, and a signature covers it.
+    fn new(has_tls: bool, authority: &str) -> Self {
+        let (scheme, usual) = if has_tls { ("https", ":443") } else { ("http", ":80") };
+        let authority = authority.strip_suffix(usual).unwrap_or(authority).to_ascii_lowercase();
+        Self { scheme, authority }
+    }
+
+    fn parse(url: &str) -> anyhow::Result<Self> {
+        let invalid = || {
+            format!("{PUBLIC_URL} must be http:// or https:// and a host without a path, got {url}")
+        };
+        let uri: Uri = url.parse().with_context(invalid)?;
+        let (scheme, authority) = uri.scheme_str().zip(uri.authority()).with_context(invalid)?;
+        let is_bare = uri.path() == "/" && !url.contains(['?', '#', '@']);
+        ensure!(is_bare && ["http", "https"].contains(&scheme), invalid());
+        Ok(Self::new(scheme == "https", authority.as_str()))
+    }
+}
+
+/// The address of a port. If the configuration names no host, its daemon is taken to run on `own_host`.
+pub fn configured_address(
+    conf: &Configuration,
+    (key, bind_key, port): (&str, &str, u16),
+    own_host: &str,
+) -> anyhow::Result<HostPort> {
+    let named = conf.get(key)?.and_then(|text| HostPort::parse(&text, port));
+    let port = named.as_ref().map_or(port, |it| it.port);
+    let mut hosts = named.map(|it| it.host).into_iter().chain(conf.get(bind_key)?);
+    let host = hosts.find(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
+    Ok(HostPort { host: host.unwrap_or_else(|| own_host.to_owned()), port })
+}
+
+/// One port of the gateway.
+#[derive(Clone)]
+pub struct Gateway {
+    own: Origin,
+    /// Where users reach it, which may be a proxy.
+    public: Origin,
     client: HttpClient<Body>,
 }
 
 impl Gateway {
-    /// If the configuration names no host, the gateway is taken to run on `own_host`.
     pub fn read(conf: &Configuration, has_tls: bool, own_host: &str) -> anyhow::Result<Self> {
-        let (scheme, key, bind_key, port) = match has_tls {
-            true => ("https", "ozone.s3g.https-address", "ozone.s3g.https-bind-host", 9879),
-            false => ("http", "ozone.s3g.http-address", "ozone.s3g.http-bind-host", 9878),
+        let keys = match has_tls {
+            true => ("ozone.s3g.https-address", "ozone.s3g.https-bind-host", 9879),
+            false => ("ozone.s3g.http-address", "ozone.s3g.http-bind-host", 9878),
         };
-        let named = conf.get(key)?.and_then(|text| HostPort::parse(&text, port));
-        let port = named.as_ref().map_or(port, |it| it.port);
-        let mut hosts = named.map(|it| it.host).into_iter().chain(conf.get(bind_key)?);
-        let host = hosts.find(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
-        let authority = HostPort { host: host.unwrap_or_else(|| own_host.to_owned()), port };
-        // Browsers send the host in lower case and without the usual port, and a signature covers it.
-        let authority = authority.to_string().to_ascii_lowercase();
-        let usual = if has_tls { ":443" } else { ":80" };
-        let authority = authority.strip_suffix(usual).unwrap_or(&authority).to_owned();
-        Ok(Self { scheme, authority, client: http_client(conf, has_tls)? })
+        let own = Origin::new(has_tls, &configured_address(conf, keys, own_host)?.to_string());
+        let public = conf.get(PUBLIC_URL)?.map(|url| Origin::parse(&url)).transpose()?;
+        let public = public.unwrap_or_else(|| own.clone());
+        Ok(Self { own, public, client: http_client(conf, has_tls)? })
+    }
+
+    pub fn public_url(&self) -> String {
+        format!("{}://{}", self.public.scheme, self.public.authority)
     }
 
     /// The response, whatever its status. Both bodies are streamed.
     pub async fn send(
         &self,
-        Credentials { access_key, secret }: &Credentials,
+        Credentials { access_key, secret, session_token, .. }: &Credentials,
         method: Method,
         target: &Target,
         headers: HeaderMap,
         body: Body,
     ) -> anyhow::Result<Response> {
-        let (Self { scheme, authority, .. }, (path, query)) = (self, target.encoded());
+        let (Origin { scheme, authority }, (path, query)) = (&self.own, target.encoded());
         let mark = if query.is_empty() { "" } else { "?" };
         let (mut parts, body) = Request::new(body).into_parts();
         parts.uri = format!("{scheme}://{authority}{path}{mark}{query}").parse()?;
         (parts.method, parts.headers) = (method, headers);
         parts.headers.insert(header::HOST, authority.parse()?);
+        if let Some(token) = session_token {
+            parts.headers.insert("x-amz-security-token", token.parse()?);
+        }
         s3_signature::sign(&mut parts, access_key, secret, REGION, Utc::now())
             .context("invalid access key")?;
-        let response = self.client.request(Request::from_parts(parts, body)).await;
+        self.exchange(Request::from_parts(parts, body)).await
+    }
+
+    /// An unsigned request to STS.
+    pub async fn post_form(&self, form: String) -> anyhow::Result<Response> {
+        let request = Request::post(format!("{}://{}/", self.own.scheme, self.own.authority));
+        self.exchange(
+            request
+                .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+                .body(form.into())?,
+        )
+        .await
+    }
+
+    async fn exchange(&self, request: Request<Body>) -> anyhow::Result<Response> {
+        let (Origin { scheme, authority }, response) =
+            (&self.own, self.client.request(request).await);
         let failed = || format!("request to the S3 gateway at {scheme}://{authority} failed");
         Ok(response.with_context(failed)?.map(Body::new))
     }
@@ -98,12 +169,12 @@ impl Gateway {
     /// A URL with which anybody can get the object, for `seconds` after `now`.
     pub fn presign(
         &self,
-        Credentials { access_key, secret }: &Credentials,
+        Credentials { access_key, secret, session_token, .. }: &Credentials,
         mut target: Target,
         now: DateTime<Utc>,
         seconds: u32,
-    ) -> String {
-        let Self { scheme, authority, .. } = self;
+    ) -> Result<String, Failure> {
+        let Origin { scheme, authority } = &self.public;
         let (day, time) = (now.format("%Y%m%d").to_string(), now.format("%Y%m%dT%H%M%SZ"));
         let scope = format!("{day}/{REGION}/s3/aws4_request");
         let parameters = [
@@ -114,12 +185,31 @@ impl Gateway {
             ("X-Amz-SignedHeaders", "host".to_owned()),
         ];
         target.query.extend(parameters.map(|(name, value)| (name.to_owned(), value)));
+        target
+            .query
+            .extend(session_token.clone().map(|token| ("X-Amz-Security-Token".to_owned(), token)));
         let (path, query) = target.encoded();
         let request = format!("GET\n{path}\n{query}\nhost:{authority}\n\nhost\nUNSIGNED-PAYLOAD");
         let text =
             format!("{ALGORITHM}\n{time}\n{scope}\n{}", hex::encode(Sha256::digest(request)));
         let signature = hex::encode(SigningKey::derive(secret, &day, REGION, "s3").sign(&text));
-        format!("{scheme}://{authority}{path}?{query}&X-Amz-Signature={signature}")
+        let path = for_browsers(&path)?;
+        Ok(format!("{scheme}://{authority}{path}?{query}&X-Amz-Signature={signature}"))
+    }
+}
+
+/// A browser resolves the segments `.` and `..`, even if their dots are encoded. So the slashes of such a key are encoded, which the
+/// gateway undoes before it verifies the signature.
+fn for_browsers(path: &str) -> Result<String, Failure> {
+    let is_dots = |segment: &str| matches!(segment, "." | "..");
+    match path.strip_prefix('/').and_then(|path| path.split_once('/')) {
+        Some((_, key)) if is_dots(key) => {
+            Err(Failure::bad_request(format!("a browser cannot open a link to the key {key}")))
+        }
+        Some((bucket, key)) if key.split('/').any(is_dots) => {
+            Ok(format!("/{bucket}/{}", key.replace('/', "%2F")))
+        }
+        _ => Ok(path.to_owned()),
     }
 }
 
@@ -136,13 +226,28 @@ mod tests {
     #[test]
     fn the_gateway_is_on_the_named_host_else_on_its_bind_host_else_on_this_one() {
         let mut conf = Configuration::default();
-        let authority = |conf: &Configuration| Gateway::read(conf, false, "Own").unwrap().authority;
+        let authority =
+            |conf: &Configuration| Gateway::read(conf, false, "Own").unwrap().own.authority;
         assert_eq!(authority(&conf), "own:9878");
         conf.set("ozone.s3g.http-address", "0.0.0.0:1");
         conf.set("ozone.s3g.http-bind-host", "10.0.0.1");
         assert_eq!(authority(&conf), "10.0.0.1:1");
         conf.set("ozone.s3g.http-address", "s3.example.com:80");
         assert_eq!(authority(&conf), "s3.example.com");
+    }
+
+    #[test]
+    fn the_public_url_is_an_origin_as_browsers_send_it() {
+        let read = |url: &str| {
+            let mut conf = Configuration::default();
+            conf.set(PUBLIC_URL, url);
+            Gateway::read(&conf, false, "own").map(|gateway| gateway.public_url()).ok()
+        };
+        assert_eq!(read("https://S3.example.com:443/").unwrap(), "https://s3.example.com");
+        assert_eq!(read("http://[::1]:8080").unwrap(), "http://[::1]:8080");
+        for url in ["s3.example.com", "ftp://a", "https://a/s3", "https://u@a", "https://a?b"] {
+            assert_eq!(read(url), None, "{url}");
+        }
     }
 
     #[test]

@@ -5,8 +5,9 @@
 //!          └► access ─► views, activity (/console/…) ─┬─► cluster: a cached snapshot ─► cluster-status, inventory (SCM), beans (/jmx)
 //!  program ─► access ─► api (/api/v1/…) ──────────────┤            └─► traffic, forecast: histories; survey: all datanodes
 //!                                                     └─► manager: the OM, as the console's user
-//!  browser ─► access ─► volumes, permissions, users ────► manager: the OM, as the visitor
-//!  browser ─► objects (/console/s3/…) ─► gateway: S3 requests under the visitor's access key
+//!  browser ─► access ─► volumes, quota, permissions, users, keys, roles ─► manager: the OM, as the visitor
+//!  browser ─► objects (/console/s3/…) ─► relay ─► gateway: S3 requests under the credentials of the login
+//!  browser ─► downloads, by ticket ─► gateway, or manager for a file outside S3
 //! ```
 //! The server builds no markup; the pages in `assets/` turn data into text nodes. The daemons are examined only while
 //! requests arrive, apart from one sample of the OM's counters and the used space a minute. Start reading at [`Console::start`].
@@ -18,13 +19,20 @@ mod assets;
 mod beans;
 mod cache;
 mod cluster;
+mod downloads;
 mod forecast;
 mod gateway;
 mod inventory;
+mod keys;
+mod local;
+mod login;
 mod manager;
 mod objects;
 mod permissions;
+mod quota;
+mod relay;
 mod reply;
+mod roles;
 mod sessions;
 mod settings;
 mod survey;
@@ -47,7 +55,7 @@ use tokio::task::JoinSet;
 
 use crate::access::{Access, Scope};
 use crate::cluster::Cluster;
-use crate::objects::Objects;
+use crate::login::Logins;
 
 const LIMITS: Limits = Limits {
     // Each upload and download holds one for as long as it takes.
@@ -83,24 +91,35 @@ impl Console {
         let host = ozone_daemon::host_name();
         let http = settings::http(conf)?;
         let cluster = Arc::new(Cluster::new(settings::logged_in(conf, &host)?)?);
-        let objects = Arc::new(Objects::new(conf, &http, &host)?);
-        let access =
-            Arc::new(Access::new(conf, &http, Arc::clone(&cluster), Arc::clone(&objects))?);
+        let logins = Arc::new(Logins::new(conf, &http, &host, Arc::clone(&cluster))?);
+        let access = Arc::new(Access::new(conf, &http, Arc::clone(&logins))?);
         let scoped = |scope: Scope, pages: Router<Arc<Cluster>>| {
             api::add_routes(Router::new().nest("/console", pages), scope)
                 .with_state(Arc::clone(&cluster))
                 .route_layer(from_fn_with_state((Arc::clone(&access), scope), access::check))
         };
-        let delegated = volumes::routes().merge(permissions::routes()).merge(users::routes());
+        let delegated = volumes::routes()
+            .merge(permissions::routes())
+            .merge(users::routes())
+            .merge(keys::routes())
+            .merge(roles::routes())
+            .merge(quota::routes());
         let router = scoped(Scope::Cluster, views::routes().merge(activity::routes()))
             .merge(scoped(Scope::Catalog, activity::catalog_routes()))
             .merge(scoped(Scope::Delegated, delegated))
-            .merge(access::routes(Arc::clone(&access)))
-            .nest("/console/s3", objects::routes(objects))
-            .route_layer(from_fn_with_state(access, access::check_host))
+            .merge(scoped(Scope::Own, keys::own_routes()))
+            .merge(login::routes(Arc::clone(&access)))
+            .merge(quota::volume_route(Arc::clone(&access), Arc::clone(&cluster)))
+            .merge(downloads::routes(Arc::clone(&access), Arc::clone(&cluster)))
+            .merge(objects::routes(logins))
+            .route_layer(from_fn_with_state(Arc::clone(&access), access::check_host))
             .merge(assets::routes())
             .layer(map_response(reply::protect))
-            .fallback_service(daemon(conf, &host).router(&http, Router::new()));
+            .fallback_service(
+                daemon(conf, &host)
+                    .router(&http, Router::new())
+                    .layer(from_fn_with_state(access, access::check_instrumentation)),
+            );
         let ports = Ports::open(&http).await.context("failed to open the port of the console")?;
         let mut sampler = JoinSet::new();
         sampler.spawn(async move { cluster.keep_sampling(sampling).await });

@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use om_proto::Status;
+use om_proto::identity::{Signer, Signing, Subject, signer};
 use ozone_client::s3_secret::SignFor;
 use ozone_client::volume::VolumeScope;
-use ozone_client::{Bucket, OmAddress, OzoneClient, Volume};
+use ozone_client::{Bucket, ClientError, OmAddress, OzoneClient, Volume};
 use ozone_config::Configuration;
+use ozone_http::axum::http::StatusCode;
+use s3_identities::Identities;
 
 use crate::access::Visitor;
 use crate::cache::Cache;
@@ -26,6 +29,15 @@ pub struct Manager {
     is_secure: bool,
     visitors: quick_cache::sync::Cache<String, OzoneClient>,
     catalog: Cache<Result<Arc<Catalog>, Failure>>,
+}
+
+pub enum KeyStatus {
+    Valid {
+        is_restricted: bool,
+    },
+    Wrong,
+    /// The Ozone Manager does not tell: it is Java Ozone's, or the user does not administer S3.
+    Unknown,
 }
 
 /// All volumes and buckets, by name.
@@ -71,16 +83,50 @@ impl Manager {
         })
     }
 
-    /// Whether an access key exists with this secret now. `None` if the Ozone Manager does not tell: it is Java Ozone's, or the user
-    /// does not administer S3.
-    pub async fn has_key(&self, login: &Credentials) -> Result<Option<bool>, Failure> {
+    /// Whether an access key of `user` is valid with this secret now.
+    pub async fn key_status(&self, login: &Credentials, user: &str) -> Result<KeyStatus, Failure> {
         const TEXT: &str = "console login";
-        let client = self.of(&Visitor(Some(login.access_key.clone())))?;
-        let signed = client.s3_identity(&login.access_key, SignFor::Text(TEXT.to_owned()));
+        let client = self.of(&Visitor(Some(user.to_owned())))?;
+        let signed = async {
+            if login.access_key == user {
+                return Ok((
+                    client.s3_identity(user, SignFor::Text(TEXT.to_owned())).await?.0,
+                    false,
+                ));
+            }
+            let signers = vec![Signer { kind: Some(signer::Kind::Key(login.access_key.clone())) }];
+            let signing = Signing { signers, text: Some(TEXT.to_owned()), ..Signing::default() };
+            let found = Identities(&client).query(Subject::Signing(signing)).await?;
+            let is_plain = found.keys.first().is_some_and(|key| {
+                key.user == user && key.expires.is_none() && key.policy.is_none()
+            });
+            Ok::<_, ClientError>((found.signature.to_vec(), !is_plain))
+        };
         Ok(match ask(async { Ok::<_, Failure>(signed.await) }).await? {
-            Ok((signature, _)) => Some(signature == s3_signature::sign_v2(&login.secret, TEXT)),
-            Err(error) => (error.status() == Some(Status::AccessIdNotFound)).then_some(false),
+            Ok((signature, is_restricted))
+                if signature == s3_signature::sign_v2(&login.secret, TEXT) =>
+            {
+                KeyStatus::Valid { is_restricted }
+            }
+            Err(error) if error.status() != Some(Status::AccessIdNotFound) => KeyStatus::Unknown,
+            _ => KeyStatus::Wrong,
         })
+    }
+
+    /// A request that needs a full administrator, which the console's own user need not be.
+    pub async fn as_administrator<T, E: Into<Failure>, F>(
+        &self,
+        visitor: &Visitor,
+        call: impl Fn(OzoneClient) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        match ask(call(self.own()?)).await {
+            Err(Failure(StatusCode::FORBIDDEN, _)) => {}
+            result => return result,
+        }
+        ask(call(self.of(visitor)?)).await
     }
 
     pub async fn catalog(&self) -> Result<Arc<Catalog>, Failure> {

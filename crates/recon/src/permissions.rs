@@ -11,7 +11,8 @@ use ozone_http::axum::extract::State;
 use ozone_http::axum::http::{StatusCode, Uri};
 use ozone_http::axum::routing::get;
 use ozone_http::axum::{Extension, Router};
-use s3_gateway::explain::{Attempt, Explanation, explain};
+use s3_gateway::explain::{Attempt, Explainer, Explanation, Sender, Verdict};
+use s3_identities::Identities;
 use serde_json::{Value, json};
 
 use crate::access::Visitor;
@@ -26,19 +27,21 @@ pub fn routes() -> Router<Arc<Cluster>> {
     Router::new().route("/decision", get(decision)).route("/readers", get(readers))
 }
 
-async fn decide(
-    cluster: &Cluster,
-    client: &OzoneClient,
-    attempt: Attempt<'_>,
-) -> Result<Explanation, Failure> {
-    let explained = async {
-        explain(&cluster.conf, client.clone(), &attempt).await.map_err(|error| {
-            let message = format!("{error:#}");
-            let of_client = error.downcast::<ozone_client::ClientError>();
-            of_client.map_or_else(|_| Failure::bad_request(message), Failure::from)
-        })
+async fn explained<T>(call: impl Future<Output = anyhow::Result<T>>) -> Result<T, Failure> {
+    let failed = |error: anyhow::Error| {
+        let message = format!("{error:#}");
+        error
+            .downcast::<ozone_client::ClientError>()
+            .map_or_else(|_| Failure::bad_request(message), Failure::from)
     };
-    ask(explained).await
+    ask(async { call.await.map_err(failed) }).await
+}
+
+fn view(found: &Explanation) -> Value {
+    let is_allowed = [Verdict::Allowed, Verdict::Denied]
+        .contains(&found.verdict)
+        .then_some(found.verdict == Verdict::Allowed);
+    json!({ "verdict": found.verdict.name(), "isAllowed": is_allowed, "reason": found.reason, "details": found.details })
 }
 
 /// As `ozone admin policy check --explain`.
@@ -47,8 +50,8 @@ async fn decision(
     Extension(visitor): Extension<Visitor>,
     uri: Uri,
 ) -> Reply {
-    let [user, action, path] = ["user", "action", "path"].map(|name| required(&uri, name));
-    let (user, action, path) = (user?, action?, path?);
+    let (user, role) = (parameter::<String>(&uri, "user")?, parameter::<String>(&uri, "role")?);
+    let (action, path) = (required(&uri, "action")?, required(&uri, "path")?);
     let mut conditions = Vec::new();
     for pair in parameter::<String>(&uri, "with")?.unwrap_or_default().split_whitespace() {
         let invalid = || Failure::bad_request(format!("a condition must be KEY=VALUE, got {pair}"));
@@ -56,10 +59,16 @@ async fn decision(
         conditions.push((key.to_owned(), value.to_owned()));
     }
     let path = path.trim_start_matches("s3://").trim_start_matches('/');
-    let attempt = Attempt { access_id: &user, action: &action, path, conditions: &conditions };
-    let Explanation { is_allowed, reason, details } =
-        decide(&cluster, &cluster.manager.of(&visitor)?, attempt).await?;
-    Ok(reply::json(&json!({ "isAllowed": is_allowed, "reason": reason, "details": details })))
+    let sender = match (&role, user.as_deref()) {
+        (Some(role), _) => Sender::Role(role),
+        (_, Some("*")) => Sender::Anonymous,
+        (_, user) => {
+            Sender::User(user.ok_or_else(|| Failure::bad_request("user or role is required"))?)
+        }
+    };
+    let attempt = Attempt { sender, action: &action, path, conditions: &conditions };
+    let explainer = Explainer::new(&cluster.conf, cluster.manager.of(&visitor)?)?;
+    Ok(reply::json(&view(&explained(explainer.explain(&attempt)).await?)))
 }
 
 async fn readers(
@@ -90,7 +99,7 @@ async fn by_acls(client: &OzoneClient, path: &str) -> Result<Value, Failure> {
     }
     let readers = verdicts?.into_iter().filter(|it| it.allowed && it.right == "READ");
     let readers: Value = readers
-        .map(|it| json!({ "who": it.who, "isAllowed": true, "reason": it.reason }))
+        .map(|it| json!({ "who": it.who, "verdict": "allowed", "isAllowed": true, "reason": it.reason }))
         .collect();
     Ok(json!({ "path": examined.path, "readers": readers }))
 }
@@ -109,20 +118,43 @@ async fn by_policies(
         return Ok(json!({ "isOpen": true }));
     }
     let users = ask(client.all_s3_identities(false)).await?;
-    // Stands for any object in a folder.
-    let any = if key.is_empty() || key.ends_with('/') { "*" } else { "" };
-    let path = &format!("{bucket}/{key}{any}");
+    // Java Ozone's OM has no roles.
+    let roles = ask(Identities(client).roles()).await.unwrap_or_default();
+    let (explainer, path) =
+        (&Explainer::new(&cluster.conf, client.clone())?, &format!("{bucket}/{key}"));
+    let folder = &match key.is_empty() || key.ends_with('/') {
+        true => Some(explained(explainer.folder(bucket, key)).await?),
+        false => None,
+    };
+    let mut senders = vec![("anonymous", "*", Sender::Anonymous)];
+    senders.extend(roles.iter().map(|it| ("role", &*it.name, Sender::Role(&it.name))));
+    senders.extend(users.iter().map(|it| ("user", &*it.name, Sender::User(&it.name))));
     let mut decisions = Vec::new();
-    for user in users.iter().take(USERS_EXAMINED_MAX) {
-        let attempt =
-            Attempt { access_id: &user.name, action: "s3:GetObject", path, conditions: &[] };
+    for &(kind, who, sender) in senders.iter().take(USERS_EXAMINED_MAX) {
         decisions.push(async move {
-            let found = decide(cluster, client, attempt).await;
-            let (is_allowed, reason) =
-                found.map_or_else(|it| (None, it.1), |it| (it.is_allowed, it.reason));
-            json!({ "who": user.name, "isAllowed": is_allowed, "reason": reason })
+            let found = match folder {
+                Some(folder) => explained(explainer.explain_folder(sender, folder)).await,
+                None => {
+                    explained(explainer.explain(&Attempt {
+                        sender,
+                        action: "s3:GetObject",
+                        path,
+                        conditions: &[],
+                    }))
+                    .await
+                }
+            };
+            let mut row = found.map_or_else(
+                |it| json!({ "verdict": "undecided", "isAllowed": null, "reason": it.1 }),
+                |it| view(&it),
+            );
+            (row["kind"], row["who"]) = (kind.into(), who.into());
+            row
         });
     }
     let readers: Vec<_> = stream::iter(decisions).buffered(REQUESTS_AT_ONCE).collect().await;
-    Ok(json!({ "path": path, "omitted": users.len() - readers.len(), "readers": readers }))
+    let is_sampled = folder.as_ref().is_some_and(|it| it.is_sampled);
+    Ok(
+        json!({ "path": path, "omitted": senders.len() - readers.len(), "isSampled": is_sampled, "readers": readers }),
+    )
 }

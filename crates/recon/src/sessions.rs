@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ozone_http::axum::http::HeaderMap;
+use ozone_http::axum::http::{HeaderMap, HeaderValue};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -30,10 +30,7 @@ impl<T: Clone> Sessions<T> {
 
     /// Returns the token. If there are too many, the oldest ends.
     pub fn open(&self, value: T) -> Result<String, Failure> {
-        let mut token = [0; 32];
-        getrandom::fill(&mut token)
-            .map_err(|error| Failure::unavailable(format!("failed to create a token: {error}")))?;
-        let (token, now) = (hex::encode(token), Instant::now());
+        let (token, now) = (new_token()?, Instant::now());
         let mut open = self.open.lock();
         open.retain(|(_, end, _)| now < *end);
         if open.len() == SESSIONS_MAX {
@@ -54,6 +51,13 @@ impl<T: Clone> Sessions<T> {
     }
 }
 
+pub fn new_token() -> Result<String, Failure> {
+    let mut token = [0; 32];
+    getrandom::fill(&mut token)
+        .map_err(|error| Failure::unavailable(format!("failed to create a token: {error}")))?;
+    Ok(hex::encode(token))
+}
+
 /// Takes the same time wherever they differ.
 fn is_equal(one: &str, other: &str) -> bool {
     let difference = one.bytes().zip(other.bytes()).fold(0, |found, (a, b)| found | (a ^ b));
@@ -63,6 +67,11 @@ fn is_equal(one: &str, other: &str) -> bool {
 /// The token of a request; empty if it has none.
 pub fn token(headers: &HeaderMap) -> &str {
     headers.get(HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// Makes a request one of the session with this token.
+pub fn set_token(headers: &mut HeaderMap, token: &str) {
+    headers.insert(HEADER, HeaderValue::from_str(token).unwrap_or(HeaderValue::from_static("")));
 }
 
 #[cfg(test)]

@@ -1,10 +1,8 @@
-//! The history behind the charts: samples of the leading OM's counters, in memory.
+//! The history behind the charts: samples of the counters of the leading OM, or of the S3 gateways, in memory.
 //!
 //! Samples are cumulative, so old ones can be dropped without changing the average rate between the others.
 
 use serde::Serialize;
-
-use crate::beans::OmMetrics;
 
 const MINUTE_MS: u64 = 60_000;
 /// The least distance of two samples.
@@ -16,13 +14,26 @@ const HISTORY_MS: u64 = 24 * 60 * MINUTE_MS;
 /// A chart has about so many points at most.
 const POINTS_MAX: u64 = 240;
 
-#[derive(Default)]
-pub struct Traffic {
-    /// The oldest first. `None`: no leader responded.
-    samples: Vec<(u64, Option<OmMetrics>)>,
+/// What daemons have counted since their start.
+#[derive(Clone, Debug, Default)]
+pub struct Counters {
+    /// Whose they are.
+    pub source: String,
+    pub requests: u64,
+    pub failures: u64,
+    pub written_bytes: u64,
+    pub read_bytes: u64,
+    /// Of the last minute.
+    pub p99_latency_ms: Option<f64>,
 }
 
-/// The averages of the interval that ends at `time_ms`. They are absent where the OM was down, restarted or replaced.
+#[derive(Default)]
+pub struct Traffic {
+    /// The oldest first. `None`: no daemon responded.
+    samples: Vec<(u64, Option<Counters>)>,
+}
+
+/// The averages of the interval that ends at `time_ms`. They are absent where a daemon was down, restarted or replaced.
 #[derive(Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Point {
@@ -30,11 +41,12 @@ pub struct Point {
     requests: Option<f64>,
     failures: Option<f64>,
     written_bytes: Option<f64>,
+    read_bytes: Option<f64>,
     latency_ms: Option<f64>,
 }
 
 impl Traffic {
-    pub fn record(&mut self, now_ms: u64, metrics: Option<OmMetrics>) {
+    pub fn record(&mut self, now_ms: u64, metrics: Option<Counters>) {
         // The clock may have been set back.
         self.samples.retain(|(time, _)| *time <= now_ms + STEP_MS);
         if self.samples.last().is_some_and(|(time, _)| now_ms < time + STEP_MS) {
@@ -69,18 +81,19 @@ impl Traffic {
 }
 
 fn between(
-    (start_ms, before): &(u64, Option<OmMetrics>),
-    (end_ms, after): &(u64, Option<OmMetrics>),
+    (start_ms, before): &(u64, Option<Counters>),
+    (end_ms, after): &(u64, Option<Counters>),
 ) -> Option<Point> {
-    let (before, after) = before.as_ref().zip(after.as_ref()).filter(|(a, b)| a.om == b.om)?;
+    let (before, after) =
+        before.as_ref().zip(after.as_ref()).filter(|(a, b)| a.source == b.source)?;
     let seconds = (end_ms - start_ms) as f64 / 1_000.0;
-    let rate =
-        |of: fn(&OmMetrics) -> u64| Some(of(after).checked_sub(of(before))? as f64 / seconds);
+    let rate = |of: fn(&Counters) -> u64| Some(of(after).checked_sub(of(before))? as f64 / seconds);
     Some(Point {
         time_ms: *end_ms,
         requests: rate(|it| it.requests),
         failures: rate(|it| it.failures),
-        written_bytes: rate(|it| it.committed_bytes),
+        written_bytes: rate(|it| it.written_bytes),
+        read_bytes: rate(|it| it.read_bytes),
         latency_ms: after.p99_latency_ms,
     })
 }
@@ -91,8 +104,8 @@ mod tests {
 
     const START_MS: u64 = 1_800_000_000_000;
 
-    fn metrics(om: &str, requests: u64) -> Option<OmMetrics> {
-        Some(OmMetrics { om: om.to_owned(), requests, ..OmMetrics::default() })
+    fn metrics(om: &str, requests: u64) -> Option<Counters> {
+        Some(Counters { source: om.to_owned(), requests, ..Counters::default() })
     }
 
     #[test]

@@ -1,13 +1,14 @@
-//! Access keys, groups and policies, as `ozone admin user`, `group` and `policy` manage them. Every request is the visitor's own.
+//! Users, groups and policies, as `ozone admin user`, `group` and `policy` manage them. Every request is the visitor's own.
 
 use std::sync::Arc;
 
 use ozone_client::OzoneClient;
-use ozone_client::s3_secret::{Identity, SignFor};
+use ozone_client::s3_secret::Identity;
 use ozone_http::axum::body::Bytes;
 use ozone_http::axum::extract::State;
 use ozone_http::axum::routing::get;
 use ozone_http::axum::{Extension, Router};
+use s3_identities::Identities;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -81,26 +82,18 @@ async fn change(
 /// Returns the secret, if the change has created one.
 async fn apply(client: &OzoneClient, change: Change) -> Result<Option<String>, Failure> {
     let checked = |document: Option<String>| {
-        let checked = document.map(|text| s3_gateway::check_user_policy(&text));
+        let checked = document.map(|text| s3_policy::validate_user_policy(&text));
         checked.transpose().map_err(Failure::bad_request)
     };
     match change {
-        Change::AddUser { user } => return Ok(Some(client.get_s3_secret(&user).await?.secret)),
-        Change::RenewSecret { user } => {
-            client.revoke_s3_secret(&user).await?;
+        Change::AddUser { user } => {
+            om_proto::identity::check_user_name(&user).map_err(Failure::bad_request)?;
             return Ok(Some(client.get_s3_secret(&user).await?.secret));
         }
-        Change::RemoveUser { user } => {
-            // A later user of this name must not inherit groups and policies.
-            let (_, found) = client.s3_identity(&user, SignFor::Text(String::new())).await?;
-            for group in &found.groups {
-                client.set_s3_group_member(group, &user, false).await?;
-            }
-            for policy in found.policies.keys() {
-                client.set_s3_user_policy(&user, policy, None).await?;
-            }
-            client.revoke_s3_secret(&user).await?;
+        Change::RenewSecret { user } => {
+            return Ok(Some(Identities(client).renew_secret(&user).await?.secret));
         }
+        Change::RemoveUser { user } => Identities(client).remove_user(&user).await?,
         Change::JoinGroup { user, group } => {
             client.set_s3_group_member(&group, &user, true).await?
         }

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use crate::beans::Disk;
 use crate::cluster::Cluster;
 use crate::inventory::{self, Inventory, Replication, ask};
+use crate::local::LocalDatanodes;
 use crate::reply::{self, Failure, Reply, parameter};
 
 const CONTAINERS_PER_PAGE: u32 = 50;
@@ -35,7 +36,9 @@ pub fn routes() -> Router<Arc<Cluster>> {
 async fn cluster(State(cluster): State<Arc<Cluster>>) -> Reply {
     let snapshot = cluster.snapshot().await?;
     let report = &snapshot.report;
-    let storage = snapshot.block_layer().map(|(storage, inventory)| of_storage(storage, inventory));
+    let storage = snapshot
+        .block_layer()
+        .map(|(storage, inventory)| of_storage(storage, inventory, &cluster.local));
     Ok(reply::json(&json!({
         "timeMs": snapshot.time_ms,
         "version": env!("CARGO_PKG_VERSION"),
@@ -53,8 +56,9 @@ async fn cluster(State(cluster): State<Arc<Cluster>>) -> Reply {
     })))
 }
 
-fn of_storage(storage: &Storage, inventory: &Inventory) -> Value {
-    let datanodes: Vec<_> = storage.datanodes.iter().map(|it| of_datanode(it, inventory)).collect();
+fn of_storage(storage: &Storage, inventory: &Inventory, local: &LocalDatanodes) -> Value {
+    let datanodes: Vec<_> =
+        storage.datanodes.iter().map(|it| of_datanode(it, inventory, local)).collect();
     let (mut containers, mut samples) =
         (storage.containers.clone(), storage.container_samples.clone());
     if let Some(found) = storage.availability.as_ref().filter(|it| it.unreadable_containers > 0) {
@@ -63,9 +67,9 @@ fn of_storage(storage: &Storage, inventory: &Inventory) -> Value {
     }
     json!({
         "datanodes": datanodes,
-        "capacityBytes": storage.capacity_bytes,
+        "capacityBytes": local.total(inventory.usage.values().map(|it| it.capacity())),
         "usedBytes": storage.used_bytes,
-        "remainingBytes": storage.remaining_bytes,
+        "remainingBytes": local.total(inventory.usage.values().map(|it| it.remaining())),
         "pendingDeletionBytes": inventory.deletions.as_ref().map(|it| it.total_block_replicated_size()),
         "containers": containers,
         "containerSamples": samples,
@@ -73,10 +77,11 @@ fn of_storage(storage: &Storage, inventory: &Inventory) -> Value {
     })
 }
 
-fn of_datanode(node: &Datanode, inventory: &Inventory) -> Value {
+fn of_datanode(node: &Datanode, inventory: &Inventory, local: &LocalDatanodes) -> Value {
     let usage = inventory.usage.get(&node.id);
     json!({
         "id": node.id,
+        "name": local.name(node),
         "host": node.host,
         "address": node.http.as_ref().map(ToString::to_string),
         "rack": node.rack,
@@ -95,8 +100,9 @@ fn of_datanode(node: &Datanode, inventory: &Inventory) -> Value {
 async fn traffic(State(cluster): State<Arc<Cluster>>, uri: Uri) -> Reply {
     let minutes: u16 = parameter(&uri, "minutes")?.unwrap_or(15);
     let now_ms = now_ms();
-    let points = cluster.traffic.lock().points(now_ms, u64::from(minutes) * 60_000);
-    Ok(reply::json(&json!({ "timeMs": now_ms, "points": points })))
+    let [points, s3_points] = [&cluster.traffic, &cluster.s3_traffic]
+        .map(|history| history.lock().points(now_ms, u64::from(minutes) * 60_000));
+    Ok(reply::json(&json!({ "timeMs": now_ms, "points": points, "s3Points": s3_points })))
 }
 
 async fn datanode(State(cluster): State<Arc<Cluster>>, Path(id): Path<String>) -> Reply {
@@ -110,7 +116,7 @@ async fn datanode(State(cluster): State<Arc<Cluster>>, Path(id): Path<String>) -
         join(Disk::fetch(&cluster.http, node), inventory.explain(&subject)).await;
     let own = inventory.memberships().remove(id.as_str()).unwrap_or_default();
     Ok(reply::json(&json!({
-        "datanode": of_datanode(node, inventory),
+        "datanode": of_datanode(node, inventory, &cluster.local),
         "disks": disks.as_ref().ok(),
         "disksError": disks.as_ref().err().map(|error| format!("{error:#}")),
         "pipelines": own.into_iter().map(of_pipeline).collect::<Vec<_>>(),

@@ -40,7 +40,7 @@ impl Grant {
     /// `with_groups` is set.
     pub fn permits(&self, user: Option<&str>, wanted: Permission, with_groups: bool) -> bool {
         let applies = match &self.grantee {
-            Grantee::User(name) => user == Some(name),
+            Grantee::User(name) => !name.is_empty() && user == Some(name),
             Grantee::AuthenticatedUsers => with_groups && user.is_some(),
             Grantee::AllUsers => with_groups,
         };

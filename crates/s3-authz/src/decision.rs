@@ -1,6 +1,6 @@
 //! The authorization decision: checks for explicit denials first, and then for a grant.
 
-use s3_policy::{AccessRequest, Policy, Verdict};
+use s3_policy::{AccessRequest, Policy, ROLE_SESSION, Verdict};
 
 use crate::{AccessModel, Action, Grant, Object, Permission, Request, Scope};
 
@@ -38,6 +38,8 @@ pub enum Denial {
     UserPolicy,
     /// The session policy does not allow the request.
     SessionPolicy,
+    /// The policy of the access key does not allow the request.
+    KeyPolicy,
     /// A Deny in the bucket policy.
     BucketPolicy,
     /// The key or prefix has an empty, `.` or `..` component, so policies would not match the key
@@ -112,7 +114,7 @@ fn denial(request: &Request<'_>, allows: Allows<'_>) -> Option<Denial> {
     if principal.user.is_none() && (action.needs_signature() || uses_kms && action.reads_data()) {
         return Some(Denial::SignatureRequired);
     }
-    let user_policies = || principal.policies.iter().chain(principal.session_policy);
+    let user_policies = || principal.policies.iter().chain(principal.limits());
     let has_policies = bucket.policy.is_some() || user_policies().next().is_some();
     if has_policies && bucket.normalizes_keys && has_ambiguous_path(request) {
         return Some(Denial::AmbiguousPath);
@@ -121,10 +123,19 @@ fn denial(request: &Request<'_>, allows: Allows<'_>) -> Option<Denial> {
     if names.any(|name| user_policies().any(|policy| denies(policy, name, request))) {
         return Some(Denial::UserPolicy);
     }
-    if principal
-        .session_policy
-        .is_some_and(|policy| !bucket.user_name.is_some_and(|name| allows(policy, name)))
-    {
+    let is_outside = |limit: &Policy| !bucket.user_name.is_some_and(|name| allows(limit, name));
+    if principal.key_policy.is_some_and(is_outside) {
+        return Some(Denial::KeyPolicy);
+    }
+    // As at AWS, a grant to the session itself is not limited by the session policy.
+    let names_session = || {
+        let session = request.context.get(ROLE_SESSION).and_then(|it| it.first());
+        bucket
+            .policy
+            .zip(session)
+            .is_some_and(|(policy, it)| allows(&policy.for_session(it), bucket.name))
+    };
+    if principal.session_policy.is_some_and(is_outside) && !names_session() {
         return Some(Denial::SessionPolicy);
     }
     let policy = bucket.policy.filter(|_| !(is_owner(request) && action.manages_policy()));
@@ -145,7 +156,7 @@ fn ground(request: &Request<'_>, allows: Allows<'_>) -> Option<Ground> {
         return by_user().then_some(Ground::UserPolicy);
     }
     let policy = bucket.policy.filter(|it| !(bucket.restricts_public_policy && it.is_public()));
-    if is_owner(request) {
+    if is_owner(request) && !principal.is_role {
         Some(Ground::Owner)
     } else if principal.is_tenant_admin {
         Some(Ground::TenantAdmin)
@@ -206,19 +217,21 @@ fn has_ambiguous_path(request: &Request<'_>) -> bool {
 
 fn acl_grants(request: &Request<'_>) -> bool {
     let Request { bucket, action, .. } = request;
-    let user = request.principal.user;
+    // No user has the empty name, so a role gets only what groups get.
+    let user = request.principal.user.map(|user| if request.principal.is_role { "" } else { user });
     let permits = |acl: &[Grant], wanted: Permission| {
         !bucket.acls_disabled
             && acl.iter().any(|grant| grant.permits(user, wanted, !bucket.ignores_public_acls))
     };
+    let is_user = |name: &str| !request.principal.is_role && user == Some(name);
     match (request.object, action.object_permission()) {
-        (Object::Upload { initiator }, _) if action.is_for_initiator() => user == Some(initiator),
+        (Object::Upload { initiator }, _) if action.is_for_initiator() => is_user(initiator),
         // The writer will own the object, and so chooses its ACL and tags.
         (Object::New, _) if matches!(action, Action::PutObjectAcl | Action::PutObjectTagging) => {
             permits(bucket.acl, Permission::Write)
         }
         (Object::Version { owner, acl, .. }, Some(wanted)) => {
-            user == Some(owner) && !bucket.acls_disabled || permits(acl, wanted)
+            is_user(owner) && !bucket.acls_disabled || permits(acl, wanted)
         }
         _ => action.bucket_permission().is_some_and(|wanted| permits(bucket.acl, wanted)),
     }

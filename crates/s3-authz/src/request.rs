@@ -22,15 +22,24 @@ pub struct Principal<'a> {
     pub policies: &'a [Policy],
     /// The session policy of temporary credentials: what it does not allow is denied.
     pub session_policy: Option<&'a Policy>,
+    /// The policy of the access key: what it does not allow is denied.
+    pub key_policy: Option<&'a Policy>,
     /// Whether the user administers the tenant that the bucket is in.
     pub is_tenant_admin: bool,
+    /// Whether `user` is a role. Its sessions belong to different people, so what one has written grants the others nothing.
+    pub is_role: bool,
 }
 
-impl Principal<'_> {
-    /// Evaluates the user's policies and the session policy for an action outside S3, such as
+impl<'a> Principal<'a> {
+    /// The policies that can only restrict the user.
+    pub fn limits(&self) -> impl Iterator<Item = &'a Policy> + use<'a> {
+        self.key_policy.into_iter().chain(self.session_policy)
+    }
+
+    /// Evaluates the user's policies and their limits for an action outside S3, such as
     /// `iam:PutUserPolicy`.
     pub fn verdict(&self, question: &AccessRequest<'_>) -> Verdict {
-        if self.session_policy.is_some_and(|policy| policy.evaluate(question) != Verdict::Allow) {
+        if self.limits().any(|policy| policy.evaluate(question) != Verdict::Allow) {
             return Verdict::Deny;
         }
         let verdicts = self.policies.iter().map(|policy| policy.evaluate(question));

@@ -76,6 +76,11 @@ pub fn begin(
     }
 }
 
+/// Adds a parameter that Java Ozone's entries lack.
+pub fn add(entry: &mut Entry, name: &str, value: &str) {
+    entry.parameters += &format!(",\"{name}\":{}", serde_json::Value::from(value));
+}
+
 /// Completes an audit entry with the outcome of its request.
 pub fn end(entry: Entry, failure: Option<&S3Error>) -> Entry {
     let text = |error: &S3Error| {

@@ -8,9 +8,9 @@
 //!   is changed (`http/adapter.rs`).
 //! * Data is streamed in both directions. An upload is verified against its declared length and
 //!   checksums before the object becomes visible.
-//! * An access key is a user name. With access control, signatures are verified
-//!   (`authn/signing_keys.rs`). Without it, as in Java Ozone without security, the access key alone
-//!   identifies the user.
+//! * With access control, signatures are verified, and an access key stands for a user or a role
+//!   (`authn/signing_keys.rs`). Without it, as in Java Ozone without security, the access key is the
+//!   user's name.
 //! * All requests are authorized in one place (`authz/admission.rs`).
 //!
 //! Start reading at [`Gateway`], then `http/server.rs` and `service.rs`.
@@ -20,6 +20,7 @@ mod audit;
 mod authn;
 mod authz;
 mod http;
+mod iam;
 mod invocation;
 mod metrics;
 mod notify;
@@ -51,12 +52,12 @@ use metrics::Metrics;
 use service::Service;
 use settings::Settings;
 
-/// Validates a user policy, and returns the text to store.
+/// The configuration with which the gateway logs in to the OM.
 ///
 /// # Errors
-/// The policy is malformed or uses an unsupported feature; the message names the problem.
-pub fn check_user_policy(text: &str) -> Result<String, String> {
-    s3_policy::validate_user_policy(text)
+/// Its principal or key is not configured.
+pub fn logged_in(conf: &Configuration) -> anyhow::Result<Configuration> {
+    Ok(SecuritySettings::logged_in(conf, Daemon::S3Gateway, &host_name())?)
 }
 
 /// The connection limits of the S3 port. S3 clients keep many connections open, and some are slow.
@@ -85,7 +86,7 @@ impl Gateway {
     /// A setting is invalid, the S3 port is in use, or `ozone.s3g.http.enabled` is false.
     pub async fn start(conf: &Configuration) -> anyhow::Result<Self> {
         let settings = Settings::read(conf)?;
-        let conf = &SecuritySettings::logged_in(conf, Daemon::S3Gateway, &host_name())?;
+        let conf = &logged_in(conf)?;
         let ports = Ports::open(&settings.http).await?;
         let secure_address = ports.secure_address();
         let Some(address) = ports.plain_address().or(secure_address) else {

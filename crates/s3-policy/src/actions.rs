@@ -35,7 +35,21 @@ const ON_SERVICE: &str = "\
     s3:GetAccountPublicAccessBlock s3:ListAllMyBuckets s3:PutAccountPublicAccessBlock";
 /// Actions whose resource is a user.
 const ON_USERS: &str = "\
-    iam:DeleteUserPolicy iam:GetUserPolicy iam:ListUserPolicies iam:PutUserPolicy";
+    iam:CreateAccessKey iam:CreateUser iam:DeleteAccessKey iam:DeleteUser iam:DeleteUserPolicy iam:GetUser \
+    iam:GetUserPolicy iam:ListAccessKeys iam:ListAttachedUserPolicies iam:ListGroupsForUser iam:ListUserPolicies \
+    iam:PutUserPolicy iam:UpdateAccessKey";
+/// Actions whose resource is a role.
+const ON_ROLES: &str = "\
+    iam:CreateRole iam:DeleteRole iam:DeleteRolePolicy iam:GetRole iam:GetRolePolicy iam:ListAttachedRolePolicies \
+    iam:ListInstanceProfilesForRole iam:ListRolePolicies iam:ListRoleTags iam:PutRolePolicy iam:TagRole \
+    iam:UntagRole iam:UpdateAssumeRolePolicy iam:UpdateRole sts:AssumeRole sts:TagSession";
+/// Actions whose resource is an OpenID Connect provider.
+const ON_PROVIDERS: &str = "\
+    iam:AddClientIDToOpenIDConnectProvider iam:CreateOpenIDConnectProvider iam:DeleteOpenIDConnectProvider \
+    iam:GetOpenIDConnectProvider iam:RemoveClientIDFromOpenIDConnectProvider";
+/// Actions whose resource is `*`.
+const ON_ACCOUNT: &str = "\
+    iam:ListOpenIDConnectProviders iam:ListRoles iam:ListUsers sts:GetSessionToken";
 
 /// The type of resource that an action applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +58,9 @@ pub(crate) enum ResourceType {
     Bucket,
     Service,
     User,
+    Role,
+    Provider,
+    Account,
 }
 
 /// Every action, in lower case, with its resource type.
@@ -53,6 +70,9 @@ pub(crate) fn all() -> Vec<(String, ResourceType)> {
         (ON_BUCKETS, ResourceType::Bucket),
         (ON_SERVICE, ResourceType::Service),
         (ON_USERS, ResourceType::User),
+        (ON_ROLES, ResourceType::Role),
+        (ON_PROVIDERS, ResourceType::Provider),
+        (ON_ACCOUNT, ResourceType::Account),
     ];
     let each = |(names, kind): (&'static str, ResourceType)| {
         names.split_whitespace().map(move |name| (name.to_ascii_lowercase(), kind))

@@ -199,11 +199,10 @@ impl Condition {
         let order = match self.kind {
             Kind::Like => return value.matches(actual, question),
             Kind::Text { ignore_case: false } => {
-                return value.text(question).is_some_and(|wanted| wanted == actual);
+                return value.any_text(question, |wanted| wanted == actual);
             }
             Kind::Text { ignore_case: true } | Kind::Bool => {
-                let wanted = value.text(question);
-                return wanted.is_some_and(|wanted| wanted.to_lowercase() == actual.to_lowercase());
+                return value.any_text(question, |it| it.to_lowercase() == actual.to_lowercase());
             }
             Kind::Address => {
                 return AddressRange::parse(wanted).and_then(|it| it.contains(actual))
@@ -236,6 +235,18 @@ impl Condition {
         }
     }
 
+    /// Whether the condition fails without the key, and for some of its values.
+    pub fn requires_value(&self) -> bool {
+        let is_any = |value: &Pattern| {
+            self.kind == Kind::Like && value.source().chars().all(|it| matches!(it, '*' | '?'))
+        };
+        !(self.negated
+            || self.if_exists
+            || self.quantifier == Quantifier::All
+            || self.kind == Kind::Null)
+            && !self.values.iter().any(is_any)
+    }
+
     /// Whether the condition holds only for fixed users or networks, which makes a statement with
     /// the principal `*` non-public.
     pub fn restricts_callers(&self) -> bool {
@@ -243,8 +254,9 @@ impl Condition {
             return false;
         }
         let is_address = self.key == "aws:sourceip";
+        let is_name = keys::is_user_name(&self.key) || self.key == "aws:principalarn";
         match self.kind {
-            Kind::Text { .. } | Kind::Like if is_address || keys::is_user_name(&self.key) => {
+            Kind::Text { .. } | Kind::Like if is_address || is_name => {
                 self.values.iter().all(|value| {
                     !value.source().contains(['*', '?']) && !value.source().contains("${")
                 })

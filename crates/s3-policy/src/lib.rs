@@ -8,24 +8,32 @@
 //! language.
 
 mod actions;
+mod assumptions;
 mod condition;
 mod dialect;
 mod keys;
 mod pattern;
 mod policy;
 mod principal;
+#[cfg(test)]
+mod role_tests;
+pub mod roles;
 mod statement;
 #[cfg(test)]
 mod tests;
+pub mod trust;
 mod validate;
 
 use std::collections::BTreeMap;
 
 pub use dialect::document;
-pub use keys::{Context, condition_key, context};
+pub use keys::{Context, ROLE_SESSION, SESSION_CLAIMS, claim_keys, condition_key, context};
 pub use pattern::fits;
 pub use policy::Policy;
-pub use validate::{named_users, validate_bucket_policy, validate_user_policy};
+pub use validate::{
+    named_roles, named_users, validate_bucket_policy, validate_role_policy, validate_trust_policy,
+    validate_user_policy,
+};
 
 /// The maximum size of a policy document in bytes, as at AWS.
 pub const POLICY_BYTES_MAX: usize = 20 << 10;

@@ -1,6 +1,7 @@
 //! Matches policy strings that contain wildcards and policy variables.
 
 use crate::dialect::Dialect;
+use crate::keys::Place;
 use crate::{AccessRequest, keys};
 
 /// One position of a pattern whose variables are substituted.
@@ -77,13 +78,13 @@ impl Segment {
             }
             None => (inner, None),
         };
-        let key = key.trim().to_ascii_lowercase();
-        keys::VARIABLES.contains(&key.as_str()).then_some(Self::Variable { key, default })
+        let key = key.trim().to_lowercase();
+        keys::is_variable(&key, Place::Trust).then_some(Self::Variable { key, default })
     }
 }
 
 fn value_of<'a>(key: &str, question: &AccessRequest<'a>) -> Option<&'a str> {
-    if keys::is_user_name(key) {
+    if keys::is_user_name(key) && !question.context.contains_key(keys::ROLE_SESSION) {
         // A user name with wildcard characters has never been substituted, and stored policies rely
         // on that.
         return question.caller.filter(|name| !name.contains(['*', '?']));
@@ -92,7 +93,7 @@ fn value_of<'a>(key: &str, question: &AccessRequest<'a>) -> Option<&'a str> {
 }
 
 /// An action, resource or condition value of a policy. The pattern matches nothing if one of its
-/// variables has no value in the request.
+/// variables has no value in the request. One claim or tag with several values stands for any of them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Pattern {
     source: String,
@@ -122,8 +123,28 @@ impl Pattern {
         &self.source
     }
 
-    pub fn has_unknown_variable(&self) -> bool {
-        self.segments.iter().any(|it| matches!(it, Segment::Text(text) if text.contains("${")))
+    pub fn has_unknown_variable(&self, place: Place) -> bool {
+        self.segments.iter().any(|segment| match segment {
+            Segment::Text(text) => text.contains("${"),
+            Segment::Variable { key, .. } => !keys::is_variable(key, place),
+            Segment::Escaped(_) => false,
+        })
+    }
+
+    pub fn variables(&self) -> impl Iterator<Item = &str> {
+        self.segments.iter().filter_map(|segment| match segment {
+            Segment::Variable { key, .. } => Some(key.as_str()),
+            _ => None,
+        })
+    }
+
+    /// Replaces the unknown variables with the wildcard `*`.
+    pub fn widen(&mut self, is_unknown: &dyn Fn(&str) -> bool) {
+        for segment in &mut self.segments {
+            if matches!(segment, Segment::Variable { key, .. } if is_unknown(key)) {
+                *segment = Segment::Text("*".to_owned());
+            }
+        }
     }
 
     /// Returns the pattern's text and wildcards, with a placeholder for each variable.
@@ -135,16 +156,21 @@ impl Pattern {
         parts.collect()
     }
 
-    /// Substitutes the request's values for the variables; `None` if one has no value. Wildcard
+    /// Substitutes the request's values for the variables, and `chosen` for its key; `None` if one has no value. Wildcard
     /// characters in a value are literal.
-    fn substitute(&self, question: &AccessRequest<'_>) -> Option<Vec<Token>> {
+    fn substitute(
+        &self,
+        question: &AccessRequest<'_>,
+        chosen: Option<(&str, &str)>,
+    ) -> Option<Vec<Token>> {
         let mut all = Vec::with_capacity(self.source.len());
         for segment in &self.segments {
             match segment {
                 Segment::Text(text) => all.extend(tokens(text)),
                 Segment::Escaped(character) => all.push(Token::Literal(*character)),
                 Segment::Variable { key, default } => {
-                    let value = value_of(key, question).or(default.as_deref())?;
+                    let chosen = chosen.filter(|it| it.0 == key).map(|it| it.1);
+                    let value = chosen.or_else(|| value_of(key, question)).or(default.as_deref())?;
                     all.extend(value.chars().map(Token::Literal));
                 }
             }
@@ -152,39 +178,60 @@ impl Pattern {
         Some(all)
     }
 
-    /// Returns the pattern as plain text with its variables substituted, for operators that do not
-    /// support wildcards.
-    pub fn text(&self, question: &AccessRequest<'_>) -> Option<String> {
-        let characters = self.substitute(question)?.into_iter().map(|token| match token {
-            Token::Literal(character) => character,
-            Token::AnyChar => '?',
-            Token::AnyString => '*',
-        });
-        Some(characters.collect())
+    /// Whether `test` holds for one of the patterns that the request's values make of this one.
+    fn any(&self, question: &AccessRequest<'_>, mut test: impl FnMut(&[Token]) -> bool) -> bool {
+        // A client can repeat a header or a parameter, of which only the first counts.
+        let may_be_list = |key: &&str| !keys::VARIABLES.contains(key);
+        let values =
+            |key| Some((key, question.context.get(key).filter(|values| values.len() > 1)?));
+        let mut lists = self.variables().filter(may_be_list).filter_map(values);
+        let mut holds = |chosen| self.substitute(question, chosen).is_some_and(|it| test(&it));
+        match lists.next() {
+            None => holds(None),
+            // The combinations of several lists would be unbounded.
+            Some((key, _)) if lists.any(|(other, _)| other != key) => false,
+            Some((key, values)) => values.iter().any(|value| holds(Some((key, value.as_str())))),
+        }
+    }
+
+    /// Whether `test` holds for the pattern as plain text, for operators that do not support wildcards.
+    pub fn any_text(
+        &self,
+        question: &AccessRequest<'_>,
+        mut test: impl FnMut(String) -> bool,
+    ) -> bool {
+        self.any(question, |tokens| {
+            let characters = tokens.iter().map(|token| match token {
+                Token::Literal(character) => *character,
+                Token::AnyChar => '?',
+                Token::AnyString => '*',
+            });
+            test(characters.collect())
+        })
     }
 
     pub fn matches(&self, text: &str, question: &AccessRequest<'_>) -> bool {
-        self.substitute(question).is_some_and(|pattern| matches(&pattern, text))
+        self.any(question, |pattern| matches(pattern, text))
     }
 
     /// Whether the pattern matches every string that begins with `prefix`.
     pub fn matches_all_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
-        self.substitute(question)
-            .is_some_and(|it| it.last() == Some(&Token::AnyString) && matches(&it, prefix))
+        self.any(question, |it| it.last() == Some(&Token::AnyString) && matches(it, prefix))
     }
 
     /// Whether the pattern may match a string that begins with `prefix`. A match is assumed from
     /// the first wildcard on.
     pub fn may_match_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
-        let Some(pattern) = self.substitute(question) else { return false };
-        let mut pattern = pattern.into_iter();
-        for character in prefix.chars() {
-            match pattern.next() {
-                Some(Token::AnyChar | Token::AnyString) => return true,
-                Some(token) if token == Token::Literal(character) => {}
-                _ => return false,
+        self.any(question, |pattern| {
+            let mut pattern = pattern.iter();
+            for character in prefix.chars() {
+                match pattern.next() {
+                    Some(Token::AnyChar | Token::AnyString) => return true,
+                    Some(token) if *token == Token::Literal(character) => {}
+                    _ => return false,
+                }
             }
-        }
-        true
+            true
+        })
     }
 }

@@ -18,6 +18,8 @@ pub struct Policy {
     /// The statements as earlier releases interpreted them, if that differs and must still be
     /// evaluated: see [`dialect`].
     pub(crate) legacy: Option<Vec<Statement>>,
+    /// Whether the policy that this one was derived from is public.
+    pub(crate) was_public: Option<bool>,
 }
 
 /// Checks the top-level grammar of a policy document, and returns its statements.
@@ -57,7 +59,16 @@ pub(crate) fn parse_json(text: &str) -> Result<Value, String> {
             text.len()
         ));
     }
-    serde_json::from_str(text).map_err(|error| format!("the policy is not valid JSON: {error}"))
+    serde_json::from_str(text).map_err(|error| {
+        // Word processors and web pages leave characters that look like spaces and quotes.
+        let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
+        let found =
+            line.get(error.column().saturating_sub(1)..).and_then(|rest| rest.chars().next());
+        let stray = found
+            .filter(|it| !it.is_ascii())
+            .map(|it| format!("; replace the character U+{:04X}", u32::from(it)));
+        format!("the policy is not valid JSON: {error}{}", stray.unwrap_or_default())
+    })
 }
 
 impl Policy {
@@ -78,21 +89,43 @@ impl Policy {
         let may_differ = text.len() == stored.len()
             && ["${", "Arn", "ForAnyValue", ":iam:", "\\"].iter().any(|it| text.contains(it));
         let legacy = may_differ.then(|| read(Dialect::Legacy)).transpose()?;
-        Ok(Self { legacy: legacy.filter(|legacy| *legacy != statements), statements })
+        Ok(Self {
+            legacy: legacy.filter(|legacy| *legacy != statements),
+            statements,
+            was_public: None,
+        })
     }
 
     /// Replaces each user name in `Principal` and `NotPrincipal`, for users who have several names.
     #[must_use]
     pub fn map_principals(mut self, name_of: impl Fn(&str) -> String) -> Self {
         for statement in self.statements.iter_mut().chain(self.legacy.iter_mut().flatten()) {
-            if let Principals::These(names) | Principals::AllBut(names) = &mut statement.principals
-            {
-                for name in names {
-                    *name = name_of(name);
-                }
-            }
+            statement.principals.map_users(&name_of);
         }
         self
+    }
+
+    /// Keeps the statements for which `keep` holds, and lets it change them.
+    pub(crate) fn retained(&self, mut keep: impl FnMut(&mut Statement) -> bool) -> Self {
+        let mut kept = Self { was_public: Some(self.is_public()), ..self.clone() };
+        kept.statements.retain_mut(&mut keep);
+        kept.legacy.iter_mut().for_each(|legacy| legacy.retain_mut(&mut keep));
+        kept
+    }
+
+    /// The statements of a bucket policy that name this [`crate::roles::session_principal`].
+    #[must_use]
+    pub fn for_session(&self, session: &str) -> Self {
+        self.retained(|it| matches!(&it.principals, Principals::These(names) if names.iter().any(|name| name == session)))
+    }
+
+    /// Whether a Deny applies whose `Action` spells out the service of the request, such as `sts:`.
+    pub fn denies_by_service(&self, question: &AccessRequest<'_>) -> bool {
+        let service = question.action.split_inclusive(':').next().unwrap_or_default();
+        let named = self.retained(|Statement { actions, .. }| {
+            !actions.all_but && actions.patterns.iter().any(|it| it.source().starts_with(service))
+        });
+        named.evaluate(question) == Verdict::Deny
     }
 
     /// Whether every resource in the policy can refer to `bucket` or its objects.
@@ -192,16 +225,18 @@ impl Policy {
     /// Whether Block Public Access counts the policy as public: it allows access that is not
     /// limited to fixed users or networks.
     pub fn is_public(&self) -> bool {
-        self.statements.iter().any(|statement| {
-            statement.allows_any_principal()
-                && !statement.conditions.iter().any(Condition::restricts_callers)
-        })
+        let is_public = |it: &Statement| {
+            it.allows_any_principal() && !it.conditions.iter().any(Condition::restricts_callers)
+        };
+        self.was_public.unwrap_or_else(|| self.statements.iter().any(is_public))
     }
 
     /// Whether evaluating the policy requires the tags of the existing object.
     pub fn asks_for_tags(&self) -> bool {
         let mut conditions = self.statements.iter().flat_map(|statement| &statement.conditions);
-        conditions.any(|condition| condition.key.starts_with(keys::EXISTING_TAG))
+        conditions.any(|Condition { key, .. }| {
+            key.starts_with(keys::EXISTING_TAG) || key.starts_with(keys::OBJECT_OR_BUCKET_TAG)
+        })
     }
 
     /// Whether every statement is an Allow for the principal `*`. Such a policy can be enforced

@@ -60,6 +60,15 @@ impl Patterns {
         self.patterns.iter().any(|pattern| pattern.matches(text, question)) != self.all_but
     }
 
+    /// Makes the element cover all that it may cover, whatever values the unknown variables have.
+    pub fn widen(&mut self, is_unknown: &dyn Fn(&str) -> bool) {
+        if self.all_but {
+            self.patterns.retain(|pattern| !pattern.variables().any(is_unknown));
+        } else {
+            self.patterns.iter_mut().for_each(|pattern| pattern.widen(is_unknown));
+        }
+    }
+
     /// Whether the element may cover some string that begins with `prefix`.
     pub fn may_include_below(&self, prefix: &str, question: &AccessRequest<'_>) -> bool {
         if self.all_but {
@@ -127,8 +136,12 @@ impl Statement {
 
     /// Whether principal, action and conditions match; the resource is not considered.
     pub fn matches_request(&self, question: &AccessRequest<'_>) -> bool {
-        self.principals.include(question.caller)
-            && self.actions.include(&question.action.to_ascii_lowercase(), question)
+        self.principals.include(question) && self.matches_action(question)
+    }
+
+    /// Whether action and conditions match.
+    pub fn matches_action(&self, question: &AccessRequest<'_>) -> bool {
+        self.actions.include(&question.action.to_ascii_lowercase(), question)
             && self.conditions.iter().all(|condition| condition.holds(question))
     }
 

@@ -166,6 +166,19 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("s3-policy", &[]),
     ("s3-signature", &[]),
     ("s3-authz", &["s3-policy"]),
+    ("oidc", &["hadoop-keystore", "ozone-http"]),
+    (
+        "s3-identities",
+        &[
+            "oidc",
+            "om-proto",
+            "ozone-client",
+            "ozone-config",
+            "s3-authz",
+            "s3-policy",
+            "s3-signature",
+        ],
+    ),
     (
         "om-core",
         &[
@@ -230,6 +243,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "s3-gateway",
         &[
+            "oidc",
+            "s3-identities",
             "ozone-gateway",
             "hadoop-auth",
             "ozone-metrics",
@@ -292,6 +307,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "recon",
         &[
+            "oidc",
+            "s3-identities",
+            "s3-policy",
             "block-volume",
             "cluster-status",
             "hadoop-auth",
@@ -417,6 +435,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone-admin",
         &[
+            "oidc",
+            "s3-identities",
+            "s3-policy",
             "ozone-reconfig",
             "backup",
             "om",
@@ -482,6 +503,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone",
         &[
+            "s3-identities",
             "invariant",
             "block-volume",
             "hdfs-gateway",

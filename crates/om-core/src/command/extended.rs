@@ -5,7 +5,7 @@ use om_proto::{OmRequest, Status};
 
 use super::file::{append, move_to};
 use super::snapshot::restore;
-use super::{Caller, Transaction, inode};
+use super::{Caller, Transaction, identity, inode};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 
@@ -24,10 +24,13 @@ pub(super) fn prepare(
             inode::prepare(body, &mut carrier.create_file_request, ns, caller)?
         }
         Extended::CancelToken(body) => inode::tokens::prepare(body, caller.now)?,
+        Extended::ChangeIdentity(body) => identity::prepare(body, ns, caller)?,
         Extended::Usage(_)
         | Extended::ContainerKeys(_)
         | Extended::Capacity(_)
         | Extended::ReadInode(_)
+        | Extended::ReadIdentity(_)
+        | Extended::CheckAccess(_)
         | Extended::PlanRestore(_) => {
             return Err(not_a_write(request));
         }
@@ -46,10 +49,13 @@ pub(super) fn apply(
         Extended::Move(body) => move_to::apply(body, tx),
         Extended::ChangeInode(body) => inode::apply(body, carrier.create_file_request.take(), tx),
         Extended::CancelToken(body) => inode::tokens::cancel(body, tx.ns),
+        Extended::ChangeIdentity(body) => identity::apply(body, tx.ns),
         Extended::Usage(_)
         | Extended::ContainerKeys(_)
         | Extended::Capacity(_)
         | Extended::ReadInode(_)
+        | Extended::ReadIdentity(_)
+        | Extended::CheckAccess(_)
         | Extended::PlanRestore(_) => Err(not_a_write(request)),
     }
 }

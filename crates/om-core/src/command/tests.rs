@@ -11,6 +11,7 @@ mod disks;
 mod encryption;
 mod files;
 mod golden;
+mod identities;
 mod implicit_directories;
 mod inodes;
 mod java_entries;

@@ -45,7 +45,7 @@ impl<V: Message + Default> Table<V> {
 }
 
 /// Every column family of the table cache: first Java Ozone's, then Ozonide's own.
-pub const ALL: [&str; 31] = [
+pub const ALL: [&str; 32] = [
     "userTable",
     "volumeTable",
     "bucketTable",
@@ -77,6 +77,7 @@ pub const ALL: [&str; 31] = [
     "snapshotChangeTable",
     "snapshotBlockTable",
     "snapshotBucketTable",
+    "s3IdentityTable",
 ];
 
 /// The number of leading entries in [`ALL`] that are Java Ozone's tables.
@@ -174,6 +175,9 @@ pub static SNAPSHOT_CHANGE: Table<RowChange> = Table::new(28);
 pub static SNAPSHOT_BLOCK: Table<BlockReferences> = Table::new(29);
 /// `<bucket rows>`: the buckets whose changes are recorded.
 pub static SNAPSHOT_BUCKET: Table<BucketState> = Table::new(30);
+
+/// `<kind>/<name>`: additional access keys, roles and providers, see [`crate::rules::identities`]. Only Ozonide has this table.
+pub static IDENTITY: Table<om_proto::identity::Record> = Table::new(31);
 
 /// Whether lookups in this table often miss, because new names are looked up before they are
 /// created.

@@ -115,10 +115,13 @@ impl Operation {
                 Extended::PlanRestore(_)
                 | Extended::ChangeInode(_)
                 | Extended::ReadInode(_)
+                | Extended::ChangeIdentity(_)
                 | Extended::CancelToken(_) => FeatureLevel::INTEGRITY,
-                Extended::Usage(_) | Extended::ContainerKeys(_) | Extended::Capacity(_) => {
-                    FeatureLevel::BASE
-                }
+                Extended::Usage(_)
+                | Extended::ContainerKeys(_)
+                | Extended::Capacity(_)
+                | Extended::ReadIdentity(_)
+                | Extended::CheckAccess(_) => FeatureLevel::BASE,
             },
         }
     }

@@ -26,6 +26,7 @@ pub(crate) mod users;
 
 use std::collections::BTreeSet;
 
+use om_proto::extended::CheckAccess;
 use om_proto::inode::Access;
 use om_proto::{KeyInfo, OmRequest, Status, Type, VolumeInfo};
 
@@ -136,6 +137,30 @@ pub fn check(
         gate.pass(&need)?;
     }
     request.delete_keys_request.as_ref().map_or(Ok(()), |batch| batches::check_markers(batch, ns))
+}
+
+/// Authorizes the request inside a [`CheckAccess`] as if the `carrier` had been that request.
+///
+/// # Errors
+/// As [`check`]; INVALID_REQUEST for a request whose handler authorizes it.
+pub fn check_dry_run(
+    query: &CheckAccess,
+    carrier: &OmRequest,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+) -> Result<(), Failure> {
+    let request = <OmRequest as prost::Message>::decode(query.request.clone()).ok();
+    let Some(mut request) = request.filter(|it| guard(it.cmd_type()) == Guard::Acls) else {
+        return Err(Failure::new(
+            Status::InvalidRequest,
+            "The permissions for this request cannot be checked without performing it",
+        ));
+    };
+    request.s3_authentication.clone_from(&carrier.s3_authentication);
+    let operation = Operation::Ozone(request.cmd_type());
+    confine_to_tenant(&operation, &request, ns, caller.rules)?;
+    check_links(&operation, &request, ns, caller)?;
+    check(&operation, &request, ns, caller)
 }
 
 /// Whether the caller is denied the requests that reach the keys of all buckets. Without ACLs they are open, until a bucket enforces modes.

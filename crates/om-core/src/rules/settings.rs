@@ -55,6 +55,24 @@ pub trait Vault: std::fmt::Debug + Send + Sync {
 }
 
 impl Rules {
+    /// Encrypts a secret for the log, if there is a vault.
+    ///
+    /// # Errors
+    /// The secret looks like an encrypted one, or the encryption failed.
+    pub fn seal_secret(&self, access_id: &str, secret: &mut String) -> Result<(), OmError> {
+        if secret.starts_with(SEALED) {
+            return Err(OmError::new(
+                Status::InvalidRequest,
+                format!("A secret cannot begin with {SEALED}"),
+            ));
+        }
+        if let Some(vault) = &self.vault {
+            let failed = || OmError::new(Status::InternalError, "Failed to encrypt the secret");
+            *secret = format!("{SEALED}{}", vault.seal(access_id, secret).ok_or_else(failed)?);
+        }
+        Ok(())
+    }
+
     /// Returns the plaintext of a stored S3 secret, decrypting it if necessary.
     ///
     /// # Errors

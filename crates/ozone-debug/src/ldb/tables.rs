@@ -43,6 +43,7 @@ fn of_om(name: &str) -> Option<(KeyType, ValueType)> {
         "prefixTable" => "hadoop.ozone.PersistedPrefixInfo",
         "s3SecretTable" => "hadoop.ozone.S3Secret",
         "s3UserPolicyTable" => "hadoop.ozone.UserPolicies",
+        "s3IdentityTable" => "ozonide.identity.Record",
         "tenantStateTable" => "hadoop.ozone.TenantState",
         "tenantAccessIdTable" => "hadoop.ozone.ExtendedUserAccessIdInfo",
         "principalToAccessIdsTable" => "hadoop.ozone.TenantUserPrincipalInfo",

@@ -34,6 +34,7 @@ pub struct LocalCluster {
     oms: Vec<Member<Om>>,
     datanodes: Vec<Member<Datanode>>,
     s3: Gateway,
+    s3_conf: Configuration,
     nbd: Option<NbdServer>,
     hdfs: Option<(HdfsGateway, HttpFs)>,
     console: Option<Console>,
@@ -111,7 +112,18 @@ impl LocalCluster {
             oms.push(Member { name, conf, addresses, running: Mutex::new(Some(om)) });
         }
         let client = sites.client;
-        Ok(Self { plan, scms, oms, datanodes, s3, nbd, hdfs, console, client })
+        Ok(Self {
+            plan,
+            scms,
+            oms,
+            datanodes,
+            s3,
+            s3_conf: s3_gateway::logged_in(&sites.gateway)?,
+            nbd,
+            hdfs,
+            console,
+            client,
+        })
     }
 
     /// Waits until keys can be written.
@@ -238,6 +250,11 @@ impl LocalCluster {
     /// Whether the gateway and the web ports serve no plain HTTP.
     pub fn is_https_only(&self) -> bool {
         self.s3.secure_address() == Some(self.s3.address())
+    }
+
+    /// The configuration with which the gateway logs in.
+    pub fn gateway_configuration(&self) -> &Configuration {
+        &self.s3_conf
     }
 
     /// Whether that takes only keys that `ozone s3 getsecret` has made.

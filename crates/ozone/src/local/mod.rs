@@ -27,6 +27,7 @@ use ozone_cli::GlobalArgs;
 use ozone_config::{Configuration, Daemon};
 use ozone_daemon::limits;
 use ozone_daemon::stop::Stop;
+use s3_identities::manifest::{Environment, Manifest};
 
 use crate::daemon::RUNTIME_SHUTDOWN_TIMEOUT;
 use crate::local::cluster::LocalCluster;
@@ -118,7 +119,13 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
         LocalCommand::Stop(member) => return switch(&member, "stop"),
         LocalCommand::Start(member) => return switch(&member, "start"),
     };
-    let asked = Configuration::from_environment(&global.set)?;
+    let (mut asked, environment) =
+        (Configuration::from_environment(&global.set)?, Environment::default());
+    let manifest = environment.manifest()?;
+    if manifest.is_some() && args.secure && !asked.is_set(secure::ADMINISTRATORS) {
+        asked.set(secure::ADMINISTRATORS, secure::administrators(&ozone_client::user::current()));
+    }
+    environment.configure(&mut asked)?;
     Daemon::ALL.iter().try_for_each(|daemon| asked.reject_unsupported_security(*daemon))?;
     limits::raise();
     crate::memory::tend();
@@ -138,7 +145,7 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
                 Err(asked) => return Ok(ExitCode::from(asked.exit_code)),
             }
         };
-        let ended = match Box::pin(stop.before(open(&cluster, &args, started))).await {
+        let ended = match Box::pin(stop.before(open(&cluster, &args, manifest, started))).await {
             Ok(Ok(())) => tokio::select! {
                 _ = stop.requested() => Ok(ExitCode::SUCCESS),
                 () = control::serve(&cluster) => Ok(ExitCode::SUCCESS),
@@ -169,8 +176,16 @@ fn switch(member: &MemberArgs, verb: &str) -> anyhow::Result<ExitCode> {
 }
 
 /// Waits until keys can be written, says so, and tries it where that is wanted.
-async fn open(cluster: &LocalCluster, args: &RunArgs, started: Instant) -> anyhow::Result<()> {
+async fn open(
+    cluster: &LocalCluster,
+    args: &RunArgs,
+    manifest: Option<Manifest>,
+    started: Instant,
+) -> anyhow::Result<()> {
     cluster.ready(Duration::from_secs(args.startup_timeout)).await?;
+    if let Some(manifest) = manifest {
+        crate::entrypoint::apply(&manifest, cluster.gateway_configuration()).await?;
+    }
     welcome::announce(cluster, started.elapsed());
     if args.trial {
         trial::store_and_read(cluster).await?;

@@ -8,6 +8,13 @@ use crate::keys::save;
 use crate::local::directory::{CLUSTER_KEYS, Directory, USER_KEYS};
 use crate::local::listeners::Pairs;
 
+pub const ADMINISTRATORS: &str = "ozone.administrators";
+
+/// The user who runs the cluster, and its daemons.
+pub fn administrators(user: &str) -> String {
+    format!("{user},om,scm,s3g")
+}
+
 /// What a secure local cluster is configured with.
 pub struct Secure {
     /// Settings for both clients and daemons.
@@ -51,7 +58,7 @@ pub fn prepare(directory: &Directory, is_asked: bool) -> anyhow::Result<Option<S
             "ozone.acl.authorizer.class",
             "org.apache.hadoop.ozone.security.acl.OzoneNativeAuthorizer".to_owned(),
         ),
-        ("ozone.administrators", format!("{user},om,scm,s3g")),
+        (ADMINISTRATORS, administrators(&user)),
         ("hadoop.rpc.protection", "privacy".to_owned()),
         (KEY_FILE, own.display().to_string()),
     ]);

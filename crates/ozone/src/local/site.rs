@@ -148,7 +148,14 @@ fn of_console(
     plan: &mut Plan,
     secure: Option<&Secure>,
 ) -> anyhow::Result<Vec<(&'static str, String)>> {
+    let mut datanodes = Vec::new();
+    for n in 1..=plan.datanodes {
+        for port in ["http", "https"] {
+            datanodes.push(format!("dn{n}={}", plan.address(&format!("dn{n}.{port}"))?));
+        }
+    }
     let mut own = vec![
+        ("ozonide.recon.local.datanodes", datanodes.join(",")),
         ("ozone.recon.http-address", plan.usual_address("recon.http", 9888)?),
         ("ozone.recon.http-bind-host", plan.host.to_string()),
         ("ozone.recon.https-address", plan.usual_address("recon.https", 9889)?),

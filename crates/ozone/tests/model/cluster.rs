@@ -10,6 +10,7 @@ use hadoop_auth::keys::{KEY_FILE, Keys};
 use http::{HeaderMap, Method};
 use http_body_util::Full;
 use om_proto::BucketLayoutProto;
+use om_proto::identity::{self, AccessKey};
 use om_proto::ozone_obj::{ObjectType, StoreType};
 use ozone::local::cluster::LocalCluster;
 use ozone::local::{Format, RunArgs};
@@ -19,6 +20,7 @@ use ozone_client::fs::OzoneFileSystem;
 use ozone_client::s3_secret::S3Secret;
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_http::HttpClient;
+use s3_identities::{Identities, new_key, times};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -101,7 +103,18 @@ impl Cluster {
         let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured)?;
         let short = self.admin.get_s3_secret(&name).await?;
         let principal = fs.client().get_s3_secret(&format!("{name}@KEYS")).await?;
-        Ok(Account { name, key_file, fs, s3_keys: [short, principal] })
+        let everything =
+            json!({"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}});
+        let (expires, policy) = (Some(times::now() + 86_400_000), Some(everything.to_string()));
+        let more = [
+            new_key(&short.access_id)?,
+            AccessKey { expires, policy, ..new_key(&principal.access_id)? },
+        ];
+        Identities(&self.admin).change(identity::Action::CreateKey(more[0].clone())).await?;
+        Identities(fs.client()).change(identity::Action::CreateKey(more[1].clone())).await?;
+        let [additional, limited] =
+            more.map(|key| S3Secret { access_id: key.id, secret: key.secret });
+        Ok(Account { name, key_file, fs, s3_keys: [short, principal, additional, limited] })
     }
 }
 
@@ -114,8 +127,8 @@ pub struct Account {
     pub name: String,
     pub key_file: PathBuf,
     pub fs: OzoneFileSystem,
-    /// Of the short name and of the principal.
-    s3_keys: [S3Secret; 2],
+    /// In the order of [`crate::step::KEYS`].
+    s3_keys: [S3Secret; 4],
 }
 
 /// The real side of one run.
@@ -201,7 +214,7 @@ impl<'a> Session<'a> {
         s3::Request {
             client: self.cluster.http.clone(),
             gateway: self.cluster.local.s3(),
-            key: caller.user.map(|user| self.s3_key(user, caller.as_principal).clone()),
+            key: caller.user.map(|user| self.account(user).s3_keys[caller.key as usize].clone()),
             method,
             target: format!("/{}/{name}", self.bucket_of(caller)),
             headers: HeaderMap::new(),

@@ -17,7 +17,7 @@ use crate::cluster::{Session, VOLUME};
 use crate::execute::{encryption_header, lock_mode, with_customer_key};
 use crate::model::{Model, Object};
 use crate::s3;
-use crate::step::{Action, Age, Api, Caller, DIRECTORIES, FILES, Layout, USERS, User};
+use crate::step::{Action, Age, Api, Caller, DIRECTORIES, FILES, KEYS, Layout, USERS, User};
 
 /// Of a longer object only the end is read, which has the boundary between its parts.
 pub const READ_BYTES_MAX: usize = 200_000;
@@ -61,8 +61,12 @@ impl Session<'_> {
         self.compare_snapshots((before, model), &mut rng).await?;
         self.compare_directory(model, DIRECTORIES.choose(&mut rng).unwrap()).await?;
 
-        let mut caller =
-            |user, api| Caller { user, api, as_principal: rng.random(), via_link: rng.random() };
+        let mut caller = |user, api| Caller {
+            user,
+            api,
+            key: *KEYS.choose(&mut rng).unwrap(),
+            via_link: rng.random(),
+        };
         let s3 = USERS.map(Some).into_iter().chain([None]).map(|user| (user, Api::S3));
         let callers = s3.chain(USERS.map(|user| (Some(user), Api::Shell)));
         let callers: Vec<_> = callers.map(|(user, api)| caller(user, api)).collect();

@@ -7,7 +7,7 @@ use rand::{Rng, SeedableRng};
 use crate::model::Model;
 use crate::step::{
     Action, Api, BucketAcl, Caller, Content, DIRECTORIES, Encryption, FILES, FIRST_PART_BYTES,
-    Layout, Operation, Properties, Retention, Run, SNAPSHOTS, Statement, Step, USERS, User,
+    KEYS, Layout, Operation, Properties, Retention, Run, SNAPSHOTS, Statement, Step, USERS, User,
 };
 
 const STEPS: usize = 40;
@@ -124,7 +124,7 @@ impl Draw {
         let mut caller = Caller {
             user: Some(self.rarely(3, &[User::Alice]).unwrap_or_else(|| self.pick(&USERS))),
             api: self.pick(&[Api::S3, Api::S3, Api::S3, Api::FileSystem, Api::Shell]),
-            as_principal: self.one_in(3),
+            key: self.pick(&KEYS),
             via_link: self.one_in(3),
         };
         if self.one_in(12) {

@@ -37,21 +37,34 @@ pub enum Api {
     Shell,
 }
 
+/// The access keys of a user. They all have the same permissions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Key {
+    OfShortName,
+    /// `bob@KEYS`.
+    OfPrincipal,
+    /// A second key of the short name.
+    Additional,
+    /// A second key of the principal, with an expiry and a policy that allows everything.
+    Limited,
+}
+
+pub const KEYS: [Key; 4] = [Key::OfShortName, Key::OfPrincipal, Key::Additional, Key::Limited];
+
 /// Who sends a request, and how.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
     /// `None` is anonymous.
     pub user: Option<User>,
     pub api: Api,
-    /// Signs with the access key of the principal, `bob@KEYS`, not with that of the short name.
-    pub as_principal: bool,
+    pub key: Key,
     /// Names a link to the bucket.
     pub via_link: bool,
 }
 
 impl Caller {
     pub const OWNER: Self =
-        Self { user: Some(User::Alice), api: Api::S3, as_principal: false, via_link: false };
+        Self { user: Some(User::Alice), api: Api::S3, key: Key::OfShortName, via_link: false };
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

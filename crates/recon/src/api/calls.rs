@@ -89,7 +89,7 @@ fn of_cluster() -> Vec<Endpoint> {
             ("/task/status", ""),
             (Scope::Cluster, get(cluster::tasks)),
             "Whether the sources of the other calls are available; status 0 means that they are",
-            json!([{ "taskName": TEXT, "lastUpdatedTimestamp lastTaskRunStatus isCurrentTaskRunning": NUMBER }]),
+            json!([{ "taskName": TEXT, "lastUpdatedTimestamp lastUpdatedSeqNumber lastTaskRunStatus isCurrentTaskRunning": NUMBER }]),
         ),
         call(
             ("/triggerdbsync/om", ""),

@@ -153,7 +153,8 @@ pub async fn pending_deletion(State(cluster): State<Arc<Cluster>>, uri: Uri) -> 
 /// The console runs no tasks. It reports, under the names of those that monitors watch, whether their results are available.
 pub async fn tasks(State(cluster): State<Arc<Cluster>>) -> Reply {
     let snapshot = cluster.snapshot().await?;
-    let has_om = leader(&snapshot.report.members.ozone_managers).is_some();
+    let om = leader(&snapshot.report.members.ozone_managers);
+    let (has_om, applied) = (om.is_some(), om.and_then(|om| om.readiness.as_ref()?.applied_index));
     let (client, root) = (cluster.manager.own()?, UsageQuery::new("/"));
     let has_sizes = has_om && manager::ask(client.usage(&root)).await.is_ok();
     let tasks = [
@@ -167,6 +168,7 @@ pub async fn tasks(State(cluster): State<Arc<Cluster>>) -> Reply {
         json!({
             "taskName": name,
             "lastUpdatedTimestamp": if is_available { snapshot.time_ms } else { 0 },
+            "lastUpdatedSeqNumber": applied.filter(|_| is_available).unwrap_or(0),
             "lastTaskRunStatus": if is_available { 0 } else { -1 },
             "isCurrentTaskRunning": 0,
         })

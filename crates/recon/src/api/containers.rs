@@ -10,14 +10,15 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use hdds_proto::hdds::{LifeCycleState, ScmContainerReplicaProto};
 use hdds_types::ContainerId;
 use ozone_client::usage::CONTAINER_KEYS_MAX;
+use ozone_http::axum::Extension;
 use ozone_http::axum::extract::{Path, State};
 use ozone_http::axum::http::Uri;
 use serde_json::{Value, json};
 
 use super::limit;
+use crate::access::Visitor;
 use crate::cluster::Cluster;
 use crate::inventory::{self, Inventory, Replication, ask};
-use crate::manager;
 use crate::reply::{self, Failure, Reply, parameter};
 
 const LOOKUPS_MAX: usize = 16;
@@ -55,10 +56,20 @@ pub async fn by_size(State(cluster): State<Arc<Cluster>>) -> Reply {
     Ok(reply::json(&rows.collect()))
 }
 
-pub async fn keys(State(cluster): State<Arc<Cluster>>, Path(id): Path<i64>, uri: Uri) -> Reply {
-    let (client, after) = (cluster.manager.own()?, parameter::<String>(&uri, "prevKey")?);
+pub async fn keys(
+    State(cluster): State<Arc<Cluster>>,
+    Extension(visitor): Extension<Visitor>,
+    Path(id): Path<i64>,
+    uri: Uri,
+) -> Reply {
+    let after = &parameter::<String>(&uri, "prevKey")?;
     let limit = (limit(&uri)? as u32).clamp(1, CONTAINER_KEYS_MAX);
-    let page = manager::ask(client.container_keys(id, after.as_deref(), limit)).await?;
+    let page = cluster
+        .manager
+        .as_administrator(&visitor, |client| async move {
+            client.container_keys(id, after.as_deref(), limit).await
+        })
+        .await?;
     let time = |ms: u64| {
         let time = DateTime::from_timestamp_millis(ms.cast_signed());
         time.map(|it| it.to_rfc3339_opts(SecondsFormat::Millis, true))

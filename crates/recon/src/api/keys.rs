@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use hdds_types::ReplicationConfig;
 use om_proto::BucketLayoutProto;
-use ozone_client::Bucket;
 use ozone_client::admin::OpenFile;
+use ozone_client::{Bucket, OzoneClient};
+use ozone_http::axum::Extension;
 use ozone_http::axum::extract::State;
 use ozone_http::axum::http::{StatusCode, Uri};
 use ozone_http::axum::response::IntoResponse;
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::objects::of_replication;
 use super::{LIMIT_MAX, flag, limit};
+use crate::access::Visitor;
 use crate::cluster::Cluster;
 use crate::manager::{ask, split};
 use crate::reply::{self, Failure, Reply, parameter, required};
@@ -92,15 +94,22 @@ pub async fn list(State(cluster): State<Arc<Cluster>>, uri: Uri) -> Reply {
 }
 
 /// The filters apply to one page of the listing.
-pub async fn open(State(cluster): State<Arc<Cluster>>, uri: Uri) -> Reply {
+pub async fn open(
+    State(cluster): State<Arc<Cluster>>,
+    Extension(visitor): Extension<Visitor>,
+    uri: Uri,
+) -> Reply {
     let wanted = [flag(&uri, "includeFso")?, flag(&uri, "includeNonFso")?];
     if wanted == [false; 2] {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let path: String = parameter(&uri, "startPrefix")?.unwrap_or_else(|| "/".to_owned());
     let (after, limit) = (parameter::<String>(&uri, "prevKey")?.unwrap_or_default(), limit(&uri)?);
-    let (client, catalog) = (cluster.manager.own()?, cluster.manager.catalog().await?);
-    let page = ask(client.open_files(&path, limit.max(1) as u32, &after)).await?;
+    let (path, after, catalog) = (&path, &after, cluster.manager.catalog().await?);
+    let list = |client: OzoneClient| async move {
+        client.open_files(path, limit.max(1) as u32, after).await
+    };
+    let page = cluster.manager.as_administrator(&visitor, list).await?;
     let mut found = [Vec::new(), Vec::new()];
     for file in &page.files {
         let is_its =
@@ -120,9 +129,11 @@ pub async fn open(State(cluster): State<Arc<Cluster>>, uri: Uri) -> Reply {
     })))
 }
 
-pub async fn open_summary(State(cluster): State<Arc<Cluster>>) -> Reply {
-    let client = cluster.manager.own()?;
-    let totals = ask(async {
+pub async fn open_summary(
+    State(cluster): State<Arc<Cluster>>,
+    Extension(visitor): Extension<Visitor>,
+) -> Reply {
+    let totals = cluster.manager.as_administrator(&visitor, |client| async move {
         let (mut totals, mut next) = ([0_u64; 3], Some(String::new()));
         while let Some(after) = next {
             let page = client.open_files("/", LIMIT_MAX as u32, &after).await?;

@@ -8,10 +8,12 @@ use ozone_client::key::upload::PartOf;
 use s3s::dto::*;
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 
+use crate::api::bucket_overview::{SHARED, USAGE, is_requested};
 use crate::api::configuration;
 use crate::api::lock;
 use crate::authz::acl;
 use crate::authz::admission::{ACL, BucketAccess};
+use crate::http::context::RequestContext;
 use crate::http::errors;
 use crate::service::{Service, owner, time};
 
@@ -42,14 +44,19 @@ impl Service {
     ) -> S3Result<S3Response<ListBucketsOutput>> {
         let client = self.client(&request)?;
         let ListBucketsInput { prefix, max_buckets, continuation_token, bucket_region } =
-            request.input;
+            request.input.clone();
+        let is_role = self.requester(RequestContext::of(&request.extensions)).is_role();
+        let with_shared =
+            is_role || self.settings.access_control && is_requested(&request.uri, SHARED);
+        let lister = if is_role { self.own_client() } else { &client };
+        let only_own = self.settings.access_control && !with_shared;
         if let Some(count) = max_buckets.filter(|count| !(1..=PAGE_BUCKETS_MAX).contains(count)) {
             let text = format!("max-buckets must be from 1 to {PAGE_BUCKETS_MAX}, got {count}");
             return Err(errors::invalid_argument(text));
         }
         let most = max_buckets.and_then(|most| usize::try_from(most).ok()).unwrap_or(usize::MAX);
         let is_shown = |bucket: &ozone_client::Bucket| {
-            (!self.settings.access_control || bucket.owner.as_deref() == Some(client.user()))
+            (!only_own || bucket.owner.as_deref() == Some(client.user()))
                 && bucket_region.as_ref().is_none_or(|wanted| wanted == region(bucket))
         };
         // Fetching one bucket more than the response holds shows whether the listing is truncated.
@@ -57,10 +64,13 @@ impl Service {
         let (mut buckets, mut after) = (Vec::new(), continuation_token);
         while buckets.len() <= most {
             let (prefix, start) = (prefix.as_deref(), after.as_deref());
-            let page = client.all_buckets(self.volume(), prefix, start, limit, false).await;
-            let page = page.map_err(errors::of)?;
+            let page = lister.all_buckets(self.volume(), prefix, start, limit, false).await;
+            let mut page = page.map_err(errors::of)?;
             let is_last = page.len() < limit;
             after = page.last().map(|bucket| bucket.name.clone());
+            if with_shared {
+                page = Box::pin(self.usable_buckets(&request, page)).await?;
+            }
             buckets.extend(page.into_iter().filter(is_shown));
             if is_last {
                 break;
@@ -131,11 +141,17 @@ impl Service {
         let found = self.find_bucket(&request, &request.input.bucket).await?;
         // Earlier releases stored any text as the region, which may be invalid in a header.
         let is_name = |region: &&str| region.bytes().all(|byte| byte.is_ascii_graphic());
-        Ok(S3Response::new(HeadBucketOutput {
+        let output = HeadBucketOutput {
             bucket_region: Some(region(&found)).filter(is_name).map(str::to_owned),
             access_point_alias: Some(false),
             ..HeadBucketOutput::default()
-        }))
+        };
+        let mut response = S3Response::new(output);
+        if is_requested(&request.uri, USAGE) {
+            let (client, bucket) = (self.client(&request)?, &request.input.bucket);
+            response.headers = Box::pin(self.usage_headers(&client, bucket)).await;
+        }
+        Ok(response)
     }
 
     pub(crate) async fn delete_bucket(

@@ -21,7 +21,7 @@ use s3_policy::Policy;
 
 /// The bucket property that holds the CORS configuration.
 pub const CORS: &str = "s3.cors";
-const TAGS: &str = "s3.tagging";
+pub const TAGS: &str = "s3.tagging";
 /// The bucket property that holds the Block Public Access configuration.
 pub const PUBLIC_ACCESS: &str = s3_authz::PUBLIC_ACCESS_BLOCK;
 /// The bucket property that holds the region given at creation. The region does not affect where
@@ -160,6 +160,17 @@ impl Service {
                         "Invalid principal in policy: user {user} does not exist"
                     )));
                 }
+            }
+        }
+        for name in s3_policy::named_roles(&stored) {
+            let role = s3_identities::Identities(self.own_client())
+                .role(&name)
+                .await
+                .map_err(errors::of)?;
+            if role.is_none_or(|role| role.name != name) {
+                return Err(malformed(format!(
+                    "Invalid principal in policy: role {name} does not exist"
+                )));
             }
         }
         self.configure(&request, bucket, POLICY, stored).await?;

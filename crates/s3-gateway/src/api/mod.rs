@@ -1,7 +1,8 @@
 //! The handlers of the S3 operations, grouped by resource or feature.
 
 pub(crate) mod attributes;
-pub(crate) mod buckets;
+pub(crate) mod bucket_overview;
+mod buckets;
 pub(crate) mod completion;
 pub(crate) mod configuration;
 pub(crate) mod copies;

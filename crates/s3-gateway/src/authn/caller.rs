@@ -19,7 +19,7 @@ use crate::http::query;
 /// The user on whose behalf a request runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Caller {
-    /// The access key, which is also the user name. Requests to the OM are made as this user.
+    /// The user, as whom requests to the OM are made. Until the signature is verified, it is the access key.
     pub id: Arc<str>,
     /// The user who will own written objects, if different from `id`.
     pub writer: Option<Arc<str>>,

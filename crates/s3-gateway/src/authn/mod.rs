@@ -1,7 +1,7 @@
 //! Authentication: which user sent a request.
 
 pub(crate) mod caller;
-pub(crate) mod iam;
+pub(crate) mod credential;
 pub(crate) mod sessions;
 pub(crate) mod signature;
 pub(crate) mod signing_keys;

@@ -1,15 +1,16 @@
-//! Temporary credentials (STS `AssumeRole` and `GetSessionToken`), which grant some or all of a
-//! user's permissions for a limited time.
+//! Temporary credentials, which grant the permissions of a user or a role for a limited time.
 //!
-//! Sessions are not stored. The session token holds the user, the expiry and the session policy,
-//! and the temporary secret is the token's signature under the user's own secret. So a modified
-//! token has a different secret, and revoking a user's access key invalidates all their temporary
-//! credentials.
+//! Sessions are not stored. The token holds the expiry and the session policy, and the temporary secret is the token's signature
+//! under the secrets that the session depends on: the access key, or the role and whatever assumed it. So a modified token has a
+//! different secret, and revoking any of them ends the session.
+
+use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chrono::{DateTime, Utc};
 use http::request::Parts;
+use om_proto::identity::{Signer, signer};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +25,7 @@ const HEADER: &str = "x-amz-security-token";
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Session {
-    /// The user whose permissions the session has.
+    /// The access key that comes with the token. Without a role, it is the key that has asked for the session.
     pub user: String,
     /// The expiry time, in seconds since 1970.
     pub until: i64,
@@ -33,6 +34,58 @@ pub struct Session {
     pub policy: Option<String>,
     /// A random value that makes each session's token and secret unique.
     pub number: String,
+    /// Gateways of earlier releases reject a token with this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<RoleSession>,
+}
+
+/// Something that a role's session depends on.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Source {
+    Key(String),
+    Role(String),
+    Provider(String),
+}
+
+/// How a role was assumed.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RoleSession {
+    pub name: String,
+    /// `RoleSessionName`.
+    pub session: String,
+    /// What assumed the role, what assumed that, and so on. The last is a key or a provider.
+    pub sources: Vec<Source>,
+    /// The user, or the provider's subject, at the beginning of that chain. For the audit log.
+    pub origin: String,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, Vec<String>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub claims: BTreeMap<String, Vec<String>>,
+}
+
+impl Source {
+    pub fn signer(self) -> Signer {
+        let kind = match self {
+            Self::Key(id) => signer::Kind::Key(id),
+            Self::Role(name) => signer::Kind::Role(name),
+            Self::Provider(name) => signer::Kind::Provider(name),
+        };
+        Signer { kind: Some(kind) }
+    }
+}
+
+impl RoleSession {
+    /// The provider whose token has assumed the role directly.
+    pub fn provider(&self) -> Option<&str> {
+        if let Some(Source::Provider(name)) = self.sources.first() { Some(name) } else { None }
+    }
+
+    /// The role and its sources.
+    pub fn chain(&self) -> Vec<Source> {
+        [Source::Role(self.name.clone())].into_iter().chain(self.sources.iter().cloned()).collect()
+    }
 }
 
 fn s3_error(code: S3ErrorCode, text: &str) -> S3Error {
@@ -92,9 +145,16 @@ mod tests {
     #[test]
     fn a_token_counts_for_its_user_and_its_time() {
         let now = DateTime::from_timestamp(1000, 0).unwrap();
-        let session =
-            Session { user: "alice".into(), until: 2000, policy: None, number: "7".into() };
+        let session = Session {
+            user: "alice".into(),
+            until: 2000,
+            policy: None,
+            number: "7".into(),
+            role: None,
+        };
         let token = session.to_token();
+        // As every release writes and reads it.
+        assert_eq!(token, URL_SAFE_NO_PAD.encode(r#"{"user":"alice","until":2000,"number":"7"}"#));
         assert_eq!(Session::read(&token, "alice", now).unwrap(), session);
         let code = |token: &str, user: &str, now: i64| {
             let now = DateTime::from_timestamp(now, 0).unwrap();

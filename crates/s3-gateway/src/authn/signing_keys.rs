@@ -2,22 +2,23 @@
 //! a user's secret: it requests the SigV4 signing key for one day from the OM, and caches that key
 //! briefly.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use chrono::Utc;
 use om_proto::Status;
-use ozone_client::s3_secret::{Identity, SignFor};
+use om_proto::identity::{Response, Signing, Subject};
+use ozone_client::s3_secret::SignFor;
 use ozone_client::{ClientError, OzoneClient};
 use quick_cache::sync::Cache;
+use s3_identities::{Identities, is_unsupported, times};
 use s3_signature::{Scope, SigningKey, sign_v2};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use crate::authn::sessions::{self, Session};
+use crate::authn::credential::Credential;
+use crate::authn::sessions::{self, Session, Source};
 use crate::authn::signature::{Kind, Signed};
 use crate::http::errors;
-use s3_authz::Principal;
-use s3_policy::Policy;
 
 /// How long a signing key is cached, and so how long a revoked access key keeps working.
 const KEPT: Duration = Duration::from_secs(10);
@@ -26,66 +27,47 @@ const KEPT_MAX: usize = 10_000;
 /// been replaced by Ozonide's in the meantime.
 const JAVAS_FOR: Duration = Duration::from_secs(60);
 
-/// The identity-based permissions of a user, which apply in addition to bucket policies and ACLs.
-#[derive(Clone, Default)]
-pub struct OwnPolicies {
-    policies: Arc<[Policy]>,
-    /// Whether the request was signed with temporary credentials.
-    pub is_session: bool,
-    /// Whether the user may do everything with the buckets of their tenant.
-    pub is_tenant_admin: bool,
-    /// The session policy, which limits the permissions of temporary credentials.
-    most: Option<Arc<Policy>>,
-}
-
-impl OwnPolicies {
-    /// Iterates over the user and group policies, followed by the session policy.
-    pub fn iter(&self) -> impl Iterator<Item = &Policy> {
-        self.policies.iter().chain(self.most.as_deref())
-    }
-
-    /// Returns the authorizer's principal for `user` with these policies.
-    pub fn principal<'a>(&'a self, user: Option<&'a str>) -> Principal<'a> {
-        Principal {
-            user,
-            policies: &self.policies,
-            session_policy: self.most.as_deref(),
-            is_tenant_admin: self.is_tenant_admin,
-        }
-    }
-}
-
-/// Parses the user and group policies of a user. If one cannot be parsed, the request is denied.
-pub fn read(user: &Identity) -> S3Result<OwnPolicies> {
-    let id = &user.name;
-    let read = user.policies.iter().chain(&user.group_policies).map(|(name, text)| {
-        Policy::read(text, true).map_err(|error| {
-            let text = format!("failed to parse policy {name} of {id}: {error}");
-            S3Error::with_message(S3ErrorCode::AccessDenied, text)
-        })
-    });
-    let policies = read.collect::<S3Result<Vec<_>>>()?.into();
-    Ok(OwnPolicies { policies, ..OwnPolicies::default() })
-}
-
 /// The result of a successful signature verification.
 pub struct Proven {
     /// The SigV4 signing key, used to verify the signatures of body chunks. `None` if only the OM
     /// can verify signatures.
     pub key: Option<SigningKey>,
-    /// The policies of the user who signed the request.
-    pub policies: OwnPolicies,
+    pub credential: Credential,
     /// Whether the signature must be forwarded with each OM request, as a Java OM requires.
     pub goes_along: bool,
 }
 
-/// Verifies signatures, and caches users' signing keys and policies.
+/// Whether a verification may use the cache. A key that was just revoked must not create another.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Freshness {
+    Cached,
+    Current,
+}
+
+/// Verifies signatures, and caches signing keys and credentials.
 pub struct Keys {
     client: OzoneClient,
     /// When the OM last rejected a signing request as an unknown command, which shows that it is a
     /// Java OM.
     javas: Mutex<Option<Instant>>,
-    known: Cache<(String, Scope), (Instant, SigningKey, OwnPolicies)>,
+    /// Each with the end of its validity.
+    known: Cache<(String, Scope), (Instant, SigningKey, Credential)>,
+}
+
+fn unknown_key(error: ClientError) -> S3Error {
+    let text = match &error {
+        ClientError::Om(om)
+            if om.status == Status::AccessIdNotFound && !om.message.ends_with("not found.") =>
+        {
+            om.message.clone()
+        }
+        _ if error.status() == Some(Status::AccessIdNotFound) || is_unsupported(&error) => {
+            "unknown access key; create one with `ozone admin user add` or `ozone s3 getsecret`"
+                .to_owned()
+        }
+        _ => return errors::of(error),
+    };
+    S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, text)
 }
 
 impl Keys {
@@ -94,58 +76,80 @@ impl Keys {
         Self { client, javas: Mutex::default(), known: Cache::new(KEPT_MAX) }
     }
 
-    async fn ask(&self, id: &str, what: SignFor) -> S3Result<(Vec<u8>, OwnPolicies)> {
-        let answer = self.client.s3_identity(id, what).await;
-        let (signature, user) = answer.map_err(|error| match error.status() {
-            Some(Status::AccessIdNotFound) => {
-                let text = "unknown access key; create one with `ozone admin user add` or `ozone s3 getsecret`";
-                S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, text)
+    /// Has a long-term access key sign. Every OM of Ozonide knows the keys with users' names, so those are tried first.
+    async fn sign_with_key(&self, id: &str, what: SignFor) -> S3Result<(Vec<u8>, Credential)> {
+        match self.client.s3_identity(id, what.clone()).await {
+            Ok((signature, user)) => {
+                return Ok((
+                    signature,
+                    Credential::of_user(id, user.policies.iter().chain(&user.group_policies))?,
+                ));
             }
-            None if is_unknown_question(&error) => {
+            Err(error) if error.status() == Some(Status::AccessIdNotFound) => {}
+            Err(error) if is_unknown_question(&error) => {
                 *self.javas.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
                 let text = "a Java Ozone Manager supports only Signature Version 4";
-                S3Error::with_message(S3ErrorCode::NotImplemented, text)
+                return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
             }
-            _ => errors::of(error),
-        })?;
-        Ok((signature, read(&user)?))
+            Err(error) => return Err(errors::of(error)),
+        }
+        let Response { signature, keys, users, policies, .. } =
+            self.sign(vec![Source::Key(id.to_owned())], what).await?;
+        let key =
+            keys.first().ok_or_else(|| errors::of(ClientError::Malformed("the access key")))?;
+        let mut credential =
+            Credential::of_user(&key.user, policies.iter().map(|it| (&it.name, &it.value)))?
+                .with_key(key)?;
+        credential.path = users
+            .first()
+            .filter(|user| !user.path.is_empty())
+            .map(|user| user.path.as_str().into());
+        Ok((signature.to_vec(), credential))
     }
 
-    /// Evicts the cached signing keys and policies of a user and their sessions, after the user's
-    /// policies have changed.
-    pub fn forget(&self, id: &str) {
-        let temporary = format!("{id}\0");
-        self.known.retain(|(known, _), _| known != id && !known.starts_with(&temporary));
+    async fn sign(&self, sources: Vec<Source>, what: SignFor) -> S3Result<Response> {
+        let signers = sources.into_iter().map(Source::signer).collect();
+        let signing = match what {
+            SignFor::Scope { day, region, service } => {
+                Signing { signers, day, region, service, text: None }
+            }
+            SignFor::Text(text) => Signing { signers, text: Some(text), ..Signing::default() },
+        };
+        Identities(&self.client).query(Subject::Signing(signing)).await.map_err(unknown_key)
     }
 
-    /// Derives the temporary secret for a session token, and returns it with the user's policies.
+    /// Evicts all cached signing keys and policies, after a change through this gateway.
+    pub fn forget(&self) {
+        self.known.clear();
+    }
+
+    /// Derives the secret of a session whose token is `token`.
     ///
     /// # Errors
-    /// The access key is unknown, or the OM request failed.
-    pub async fn temporary_secret(&self, id: &str, token: &str) -> S3Result<(String, OwnPolicies)> {
-        let text = sessions::text_of(token);
-        let (secret, policies) = self.ask(id, SignFor::Text(text)).await?;
-        Ok((hex::encode(secret), policies))
-    }
-
-    /// Validates a session token, and returns its temporary secret and the policies that apply to
-    /// the session.
-    async fn session(&self, id: &str, token: &str) -> S3Result<(String, OwnPolicies)> {
-        let session = Session::read(token, id, Utc::now())?;
-        let (secret, policies) = self.temporary_secret(id, token).await?;
-        let most = session.policy.map(|text| Policy::read(&text, true)).transpose();
-        let most = most.map_err(|text| S3Error::with_message(S3ErrorCode::AccessDenied, text))?;
-        Ok((secret, OwnPolicies { is_session: true, most: most.map(Arc::new), ..policies }))
-    }
-
-    async fn temporary_key(
+    /// Something that the session depends on was revoked, or the OM request failed.
+    pub async fn temporary_secret(
         &self,
-        id: &str,
+        session: &Session,
         token: &str,
-        scope: &Scope,
-    ) -> S3Result<(SigningKey, OwnPolicies)> {
-        let (secret, policies) = self.session(id, token).await?;
-        Ok((scope.signing_key(&secret), policies))
+    ) -> S3Result<(String, Credential)> {
+        let text = SignFor::Text(sessions::text_of(token));
+        let (secret, credential) = match &session.role {
+            None => self.sign_with_key(&session.user, text).await?,
+            Some(assumed) => {
+                let found = self.sign(assumed.chain(), text).await?;
+                let role = found
+                    .roles
+                    .first()
+                    .ok_or_else(|| errors::of(ClientError::Malformed("the role")))?;
+                (found.signature.to_vec(), Credential::of_role(role, assumed.clone())?)
+            }
+        };
+        Ok((hex::encode(secret), credential.with_session(session)?))
+    }
+
+    /// Validates a session token, and returns its temporary secret.
+    async fn session(&self, id: &str, token: &str) -> S3Result<(String, Credential)> {
+        self.temporary_secret(&Session::read(token, id, Utc::now())?, token).await
     }
 
     async fn signing_key(
@@ -153,23 +157,30 @@ impl Keys {
         id: &str,
         token: Option<&str>,
         scope: &Scope,
-    ) -> S3Result<(SigningKey, OwnPolicies)> {
+        freshness: Freshness,
+    ) -> S3Result<(SigningKey, Credential)> {
         let name = token.map_or_else(|| id.to_owned(), |token| format!("{id}\0{token}"));
-        let cache_key = (name, scope.clone());
-        if let Some((since, key, policies)) = self.known.get(&cache_key)
-            && since.elapsed() < KEPT
+        let (cache_key, asked) = ((name, scope.clone()), Instant::now());
+        if let Some((end, key, credential)) = self.known.get(&cache_key)
+            && asked < end
+            && freshness == Freshness::Cached
         {
-            return Ok((key, policies));
+            return Ok((key, credential));
         }
-        let (key, policies) = if let Some(token) = token {
-            self.temporary_key(id, token, scope).await?
+        let (key, credential) = if let Some(token) = token {
+            let (secret, credential) = Box::pin(self.session(id, token)).await?;
+            (scope.signing_key(&secret), credential)
         } else {
             let Scope { day, region, service } = scope.clone();
-            let (key, policies) = self.ask(id, SignFor::Scope { day, region, service }).await?;
-            (SigningKey::from_bytes(key), policies)
+            let (key, credential) =
+                Box::pin(self.sign_with_key(id, SignFor::Scope { day, region, service })).await?;
+            (SigningKey::from_bytes(key), credential)
         };
-        self.known.insert(cache_key, (Instant::now(), key.clone(), policies.clone()));
-        Ok((key, policies))
+        let left = credential
+            .expires
+            .map_or(KEPT, |expires| Duration::from_millis(expires.saturating_sub(times::now())));
+        self.known.insert(cache_key, (asked + left.min(KEPT), key.clone(), credential.clone()));
+        Ok((key, credential))
     }
 
     fn asks_java(&self) -> bool {
@@ -181,7 +192,11 @@ impl Keys {
     async fn check_by_java(&self, signed: &Signed) -> S3Result<Proven> {
         let client = self.client.for_signed_text(&signed.id, &signed.text, &signed.signature);
         match client.s3_user().await {
-            Ok(_) => Ok(Proven { key: None, policies: OwnPolicies::default(), goes_along: true }),
+            Ok(_) => Ok(Proven {
+                key: None,
+                credential: Credential::of_user(&signed.id, std::iter::empty())?,
+                goes_along: true,
+            }),
             Err(error) if error.status() == Some(Status::InvalidToken) => Err(wrong_signature()),
             Err(error) => Err(errors::of(error)),
         }
@@ -193,38 +208,49 @@ impl Keys {
     /// # Errors
     /// `SignatureDoesNotMatch` for a wrong signature, or `InvalidAccessKeyId` for an unknown access
     /// key.
-    pub async fn check(&self, signed: &Signed, token: Option<&str>) -> S3Result<Proven> {
+    pub async fn check(
+        &self,
+        signed: &Signed,
+        token: Option<&str>,
+        freshness: Freshness,
+    ) -> S3Result<Proven> {
         // A Java OM can verify only SigV4 requests, without temporary credentials or POST Object
         // forms.
         let for_java = signed.text.starts_with("AWS4-") && token.is_none();
         if for_java && self.asks_java() {
             return self.check_by_java(signed).await;
         }
-        match self.check_here(signed, token).await {
+        match self.check_here(signed, token, freshness).await {
             Err(_) if for_java && self.asks_java() => self.check_by_java(signed).await,
             checked => checked,
         }
     }
 
-    async fn check_here(&self, signed: &Signed, token: Option<&str>) -> S3Result<Proven> {
-        let (right, key, policies) = match &signed.kind {
-            Kind::V4 { scope, .. } => {
-                let (key, policies) = self.signing_key(&signed.id, token, scope).await?;
-                (key.sign(&signed.text), Some(key), policies)
+    async fn check_here(
+        &self,
+        signed: &Signed,
+        token: Option<&str>,
+        freshness: Freshness,
+    ) -> S3Result<Proven> {
+        let (right, key, credential) = match (&signed.kind, token) {
+            (Kind::V4 { scope, .. }, _) => {
+                let (key, credential) =
+                    self.signing_key(&signed.id, token, scope, freshness).await?;
+                (key.sign(&signed.text), Some(key), credential)
             }
-            Kind::V2 => {
-                let (signature, policies) = match token {
-                    Some(token) => {
-                        let (secret, policies) = self.session(&signed.id, token).await?;
-                        (sign_v2(&secret, &signed.text), policies)
-                    }
-                    None => self.ask(&signed.id, SignFor::Text(signed.text.clone())).await?,
-                };
-                (signature, None, policies)
+            (Kind::V2, Some(token)) => {
+                let (secret, credential) = Box::pin(self.session(&signed.id, token)).await?;
+                (sign_v2(&secret, &signed.text), None, credential)
+            }
+            (Kind::V2, None) => {
+                let (signature, credential) =
+                    Box::pin(self.sign_with_key(&signed.id, SignFor::Text(signed.text.clone())))
+                        .await?;
+                (signature, None, credential)
             }
         };
         if signed.is(&right) {
-            return Ok(Proven { key, policies, goes_along: false });
+            return Ok(Proven { key, credential, goes_along: false });
         }
         Err(wrong_signature())
     }

@@ -51,7 +51,7 @@ impl Tenants {
             return Ok(None);
         }
         caller.id = context.user.as_str().into();
-        request.policies.get_or_insert_default().is_tenant_admin = context.is_tenant_admin;
+        request.credential.get_or_insert_default().is_tenant_admin = context.is_tenant_admin;
         Ok(Some(usual.in_volume(&context.volume)))
     }
 }

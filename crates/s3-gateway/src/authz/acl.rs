@@ -65,8 +65,14 @@ impl Service {
         Ok(())
     }
 
-    /// Whether the Ozone Manager has no secret for this access key.
+    /// Whether the Ozone Manager knows no user or role of this name.
     pub(crate) async fn is_unknown_user(&self, user: &str) -> bool {
+        if let Some(role) = user.strip_prefix(s3_policy::roles::PREFIX)
+            && let Ok(Some(_)) = s3_identities::Identities(self.own_client()).role(role).await
+        {
+            // An ACL names the owner, which may be a role.
+            return false;
+        }
         let known = self.own_client().sign_for_s3(user, SignFor::Text(String::new())).await;
         known.is_err_and(|error| error.status() == Some(Status::AccessIdNotFound))
     }

@@ -5,7 +5,7 @@
 //!  signatures not checked   the OM alone decides, as with Java Ozone's gateway
 //!  access control off       an explicit Deny applies; otherwise the OM decides
 //!  access control on        S3's model; what it does not grant is left to Ozone's ACLs, if they are enforced
-//!  anonymous                S3's model
+//!  anonymous, or a role     S3's model
 //! ```
 //! A request that S3 grants to a user other than the bucket owner runs as the bucket owner. The
 //! requester still owns the objects that it writes, unless Object Ownership overrides that.
@@ -38,7 +38,7 @@ use crate::service::Service;
 /// the owner would bypass Ozone's ACLs for the actions that S3 does not grant. `DeleteObjects`
 /// chooses the user separately for each key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum RunAs {
+pub(super) enum RunAs {
     BucketOwner,
     Requester,
 }
@@ -181,26 +181,41 @@ impl Service {
         required: &[Required],
         mut access: Access<'_>,
     ) -> S3Result<RunAs> {
-        let is_ozone = requester.model == AccessModel::Ozone;
-        let has_ozone_acls = is_ozone || requester.user.is_some() && self.settings.ozone_acls;
-        let mut run_as = if is_ozone { RunAs::Requester } else { RunAs::BucketOwner };
+        let mut run_as = RunAs::BucketOwner;
         for Required { action, needs_grant } in required {
             access.action = *action;
-            match self.decide(requester, target, &mut access).await? {
-                Decision::Allow(Ground::Owner) => run_as = RunAs::Requester,
-                Decision::Allow(_) => {}
-                Decision::NoGrant | Decision::Deny(Denial::SessionPolicy) if !needs_grant => {}
-                Decision::NoGrant if has_ozone_acls => run_as = RunAs::Requester,
-                denied => {
-                    return Err(access_denied(access.denial_message(denied, requester, target)));
-                }
-            }
+            let decision = self.decide(requester, target, &mut access).await?;
+            let denied = || access_denied(access.denial_message(decision, requester, target));
+            run_as = run_as.max(self.run_as(requester, decision, *needs_grant).ok_or_else(denied)?);
         }
         Ok(run_as)
     }
 
-    /// Authorizes `ListBuckets` and `CreateBucket`. A user's policies can deny them; otherwise the
-    /// OM decides.
+    /// As whom an action with this decision runs; `None` if it is denied.
+    pub(super) fn run_as(
+        &self,
+        requester: &Requester,
+        decision: Decision,
+        needs_grant: bool,
+    ) -> Option<RunAs> {
+        let is_ozone = requester.model == AccessModel::Ozone;
+        let has_ozone_acls = is_ozone || requester.user.is_some() && self.settings.ozone_acls;
+        let granted = Some(if is_ozone { RunAs::Requester } else { RunAs::BucketOwner });
+        match decision {
+            Decision::Allow(Ground::Owner) => Some(RunAs::Requester),
+            Decision::Allow(_) => granted,
+            Decision::NoGrant | Decision::Deny(Denial::SessionPolicy | Denial::KeyPolicy)
+                if !needs_grant =>
+            {
+                granted
+            }
+            Decision::NoGrant if has_ozone_acls && !requester.is_role() => Some(RunAs::Requester),
+            Decision::NoGrant | Decision::Deny(_) => None,
+        }
+    }
+
+    /// Authorizes `ListBuckets` and `CreateBucket`. A user's policies can deny them, and a role's must allow a new
+    /// bucket; then the OM decides.
     async fn admit_without_bucket(
         &self,
         operation: Operation,
@@ -223,7 +238,9 @@ impl Service {
         let context = context_of(&request.headers, &request.uri, Some(user), &request.extensions);
         let access = Access::new(action, "", with_body(context, input, 0));
         let has_tags = !tags_of_new_bucket(&request.extensions)?.is_empty();
-        let required = actions::required(operation, action, &request.headers, has_tags);
+        let mut required = actions::required(operation, action, &request.headers, has_tags);
+        // The listing of a role has only the buckets that it may use.
+        required[0].needs_grant = !(requester.is_role() && action == Action::ListAllMyBuckets);
         let requester = Requester { model: AccessModel::Ozone, ..requester.clone() };
         self.admit_actions(&requester, &target, &required, access).await.map(drop)
     }

@@ -19,6 +19,7 @@ fn is_on(setting: Option<Setting>) -> bool {
 }
 
 /// The access control settings of a bucket.
+#[derive(Clone)]
 pub struct BucketAccess {
     pub(super) policy: Option<Policy>,
     acl: String,

@@ -72,6 +72,7 @@ pub fn context_of(
         add("s3:signatureversion".to_owned(), signing.version);
     }
     add("aws:securetransport".to_owned(), if request.is_secure { "true" } else { "false" });
+    request.credential.iter().for_each(|credential| credential.describe(&mut context));
     let tags = headers.get("x-amz-tagging").and_then(|tags| tags.to_str().ok());
     set_request_tags(&mut context, tags_of(tags).unwrap_or_default());
     context
@@ -86,6 +87,21 @@ pub fn set_request_tags(context: &mut Context, tags: impl IntoIterator<Item = (S
     for (name, value) in tags {
         context.entry(format!("s3:requestobjecttag/{name}")).or_default().push(value);
         context.entry(REQUEST_TAG_KEYS.to_owned()).or_default().push(name);
+    }
+}
+
+/// Replaces the condition keys that begin with `prefix` and end with the key of a tag.
+pub fn set_resource_tags<'a>(
+    context: &mut Context,
+    prefix: &str,
+    tags: impl IntoIterator<Item = (&'a String, &'a String)>,
+) {
+    context.retain(|key, _| !key.starts_with(prefix));
+    for (name, value) in tags {
+        context
+            .entry(s3_policy::condition_key(&format!("{prefix}{name}")))
+            .or_default()
+            .push(value.clone());
     }
 }
 

@@ -13,7 +13,7 @@ use s3s::dto::ServerSideEncryption;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::authn::caller::Caller;
-use crate::authn::signing_keys::OwnPolicies;
+use crate::authn::credential::Credential;
 use crate::authz::condition_keys;
 use crate::authz::grants::{self, Owners};
 use crate::authz::target::Target;
@@ -22,6 +22,8 @@ use crate::http::errors;
 use crate::service::Service;
 use crate::sse::encryption;
 
+const OBJECT_OR_BUCKET_TAG: &str = "s3:resourcetag/";
+
 /// The user who sent a request. It stays attached to a request that runs as the bucket owner.
 #[derive(Clone)]
 pub struct Requester {
@@ -29,26 +31,32 @@ pub struct Requester {
     pub caller: Option<Caller>,
     /// The caller's short user name, which is the form used for owners, policies and ACLs.
     pub user: Option<String>,
-    pub policies: OwnPolicies,
+    pub credential: Credential,
     pub model: AccessModel,
 }
 
 impl Requester {
+    /// Only policies grant a role anything: neither ownership nor Ozone's ACLs do.
+    pub fn is_role(&self) -> bool {
+        self.credential.role.is_some()
+    }
+
     /// Whether a bucket policy or one of the requester's own policies must be evaluated for this
     /// bucket.
     pub fn meets_policies(&self, target: &Target) -> bool {
-        target.access.policy.is_some() || self.policies.iter().next().is_some()
+        target.access.policy.is_some() || self.credential.policies().next().is_some()
     }
 
     /// Whether one of those policies has a condition on the tags of the object.
     fn meets_tag_conditions(&self, target: &Target) -> bool {
-        target.access.policy.iter().chain(self.policies.iter()).any(Policy::asks_for_tags)
+        target.access.policy.iter().chain(self.credential.policies()).any(Policy::asks_for_tags)
     }
 
     /// Whether the gateway can skip authorization in this bucket, and run every action as the
     /// requester.
     pub fn is_unrestricted(&self, target: &Target) -> bool {
         !self.meets_policies(target)
+            && !self.is_role()
             && (self.model == AccessModel::Ozone || self.user.as_deref() == Some(target.owner()))
     }
 }
@@ -80,17 +88,16 @@ impl<'a> Access<'a> {
     }
 
     fn set_tags(&mut self, key: &Key) {
-        const TAG: &str = "s3:existingobjecttag/";
-        self.context.retain(|name, _| !name.starts_with(TAG));
-        let tags =
-            key.tags.iter().map(|(name, value)| (format!("{TAG}{name}"), vec![value.clone()]));
-        self.context.extend(tags);
+        condition_keys::set_resource_tags(&mut self.context, "s3:existingobjecttag/", &key.tags);
+        if !self.creates {
+            condition_keys::set_resource_tags(&mut self.context, OBJECT_OR_BUCKET_TAG, &key.tags);
+        }
     }
 
     fn authorize(&self, requester: &Requester, target: &Target, object: Object<'_>) -> Decision {
         authorize(&Request {
             model: requester.model,
-            principal: requester.policies.principal(requester.user.as_deref()),
+            principal: requester.credential.principal(requester.user.as_deref()),
             action: self.action(),
             bucket: target.facts(),
             scope: self.scope(),
@@ -108,7 +115,9 @@ impl<'a> Access<'a> {
     ) -> String {
         let what = format!("{} on {}", self.action().name(), self.scope().arn(&target.name));
         match decision {
+            Decision::Deny(Denial::UserPolicy) if requester.is_role() => format!("a policy of the role or its session denies {what}"),
             Decision::Deny(Denial::UserPolicy) => format!("a user or group policy denies {what}"),
+            Decision::Deny(Denial::KeyPolicy) => format!("the policy of the access key does not allow {what}"),
             Decision::Deny(Denial::SessionPolicy) => format!("the session policy does not allow {what}"),
             Decision::Deny(Denial::BucketPolicy) => format!("the bucket policy denies {what}"),
             Decision::Deny(Denial::AmbiguousPath) => {
@@ -133,7 +142,7 @@ pub fn is_absent(error: &S3Error) -> bool {
 
 impl Service {
     /// The short name of the user that an access id or a Kerberos principal stands for.
-    pub(super) fn short_name(&self, name: &str) -> String {
+    pub(crate) fn short_name(&self, name: &str) -> String {
         if !name.contains(['@', '/']) {
             return name.to_owned();
         }
@@ -141,23 +150,24 @@ impl Service {
     }
 
     /// Returns the sender of a request, with their policies and the access model that applies.
-    pub(super) fn requester(&self, context: &RequestContext) -> Requester {
+    pub(crate) fn requester(&self, context: &RequestContext) -> Requester {
         if let Some(known) = &context.requester {
             return known.clone();
         }
         let caller = context.caller.clone();
-        let is_s3 = self.settings.access_control || caller.is_none();
+        let credential = context.credential.clone().unwrap_or_default();
+        let is_s3 = self.settings.access_control || caller.is_none() || credential.role.is_some();
         Requester {
             user: caller.as_ref().map(|caller| self.short_name(&caller.id)),
             caller,
-            policies: context.policies.clone().unwrap_or_default(),
+            credential,
             model: if is_s3 { AccessModel::S3 } else { AccessModel::Ozone },
         }
     }
 
     /// Returns the client that looks up objects for an authorization decision. It acts as the
     /// bucket owner if that is known.
-    fn inspector(&self, target: &Target) -> OzoneClient {
+    pub(super) fn inspector(&self, target: &Target) -> OzoneClient {
         match target.owner() {
             "" => self.own_client().clone(),
             owner => self.client_of(&Caller::new(owner)),
@@ -169,12 +179,18 @@ impl Service {
     ///
     /// # Errors
     /// A lookup failed, or the object does not exist and the requester is allowed to learn that.
-    pub(super) async fn decide(
+    pub(crate) async fn decide(
         &self,
         requester: &Requester,
         target: &Target,
         access: &mut Access<'_>,
     ) -> S3Result<Decision> {
+        if requester.is_role() {
+            let tags = target.tags()?;
+            for prefix in ["aws:resourcetag/", "s3:buckettag/", OBJECT_OR_BUCKET_TAG] {
+                condition_keys::set_resource_tags(&mut access.context, prefix, &tags);
+            }
+        }
         let may_use_kms = requester.user.is_none()
             && access.action().reads_data()
             && !self.key_provider.is_none();

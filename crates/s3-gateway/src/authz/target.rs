@@ -6,8 +6,10 @@ use std::sync::Arc;
 use om_proto::BucketLayoutProto;
 use ozone_client::Bucket;
 use s3_authz::{AccessModel, Action, Grant};
+use s3s::dto::Tagging;
 use s3s::{S3ErrorCode, S3Request, S3Result};
 
+use crate::api::configuration;
 use crate::authn::caller::Caller;
 use crate::authz::bucket_access::BucketAccess;
 use crate::authz::decision::Requester;
@@ -20,6 +22,7 @@ use crate::service::Service;
 const LINK_HOPS_MAX: usize = 64;
 
 /// The names, owner and access control settings of the bucket that a request is authorized against.
+#[derive(Clone)]
 pub struct Target {
     /// The bucket name in the request.
     pub name: String,
@@ -53,6 +56,20 @@ impl Target {
         self.bucket.as_ref().and_then(|bucket| bucket.owner.as_deref()).unwrap_or_default()
     }
 
+    /// The tags of the bucket.
+    pub fn tags(&self) -> S3Result<BTreeMap<String, String>> {
+        let Some(bucket) = &self.bucket else { return Ok(BTreeMap::new()) };
+        let tagging: Option<Tagging> = configuration::read(&bucket.metadata, configuration::TAGS)?;
+        let tags = tagging.into_iter().flat_map(|tagging| tagging.tag_set);
+        Ok(tags.filter_map(|tag| Some((tag.key?, tag.value.unwrap_or_default()))).collect())
+    }
+
+    pub fn has_directories(&self) -> bool {
+        self.bucket
+            .as_ref()
+            .is_some_and(|it| it.layout == om_proto::BucketLayoutProto::FileSystemOptimized)
+    }
+
     /// Whether modes take the place of the objects' owners and ACLs.
     pub fn enforces_modes(&self) -> bool {
         self.bucket.as_ref().is_some_and(|it| it.enforces_permissions())
@@ -75,7 +92,7 @@ impl Target {
 
 impl Service {
     /// Looks up the bucket of a request.
-    pub(super) async fn target(
+    pub(crate) async fn target(
         &self,
         requester: &Requester,
         name: &str,

@@ -11,7 +11,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 use crate::api::deletion::BatchAccess;
 use crate::audit;
 use crate::authn::caller::Caller;
-use crate::authn::signing_keys::OwnPolicies;
+use crate::authn::credential::Credential;
 use crate::authz::condition_keys::Signing;
 use crate::authz::decision::Requester;
 use crate::http::body_limits::BodyLimits;
@@ -38,8 +38,8 @@ pub struct RequestContext {
     pub caller: Option<Caller>,
     /// How the request was signed; set only if signatures are checked.
     pub signing: Option<Signing>,
-    /// The policies of the user who signed the request.
-    pub policies: Option<OwnPolicies>,
+    /// What signed the request; set only if signatures are checked.
+    pub credential: Option<Credential>,
     /// The user who sent the request; set only if `caller` has been replaced by the bucket owner.
     pub requester: Option<Requester>,
     /// How each key of a `DeleteObjects` was authorized.
@@ -80,7 +80,22 @@ impl RequestContext {
     /// The entry of the audit log for this request, without its outcome.
     pub fn audit_entry(&self, action: &str, resources: &[Resource]) -> Entry {
         let user = self.caller.as_ref().map(|caller| &*caller.id);
-        audit::begin(action, user, self.remote.map(|remote| remote.0), resources, &self.id)
+        let mut entry =
+            audit::begin(action, user, self.remote.map(|remote| remote.0), resources, &self.id);
+        if let Some(credential) = self.credential.as_ref().filter(|it| it.access_key != it.user) {
+            audit::add(&mut entry, "accessKey", &credential.access_key);
+            if let Some(role) = &credential.role {
+                audit::add(&mut entry, "roleSessionName", &role.session.session);
+                audit::add(&mut entry, "assumedBy", &role.session.origin);
+            }
+        }
+        entry
+    }
+
+    /// Makes the request one of the user or role behind a verified access key.
+    pub fn sign_in(&mut self, credential: Credential) {
+        self.caller = Some(Caller::new(Arc::clone(&credential.user)));
+        self.credential = Some(credential);
     }
 
     /// Prepares a request that `s3s` has parsed for the handler of `operation`.

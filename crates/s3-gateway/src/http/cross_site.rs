@@ -49,6 +49,6 @@ fn is_from_client_or_proxy(settings: &Settings, parts: &Parts) -> bool {
     !cross_site::may_be_browser(&parts.headers)
         && (matches!(signature::of(parts, &settings.domains, Utc::now()), Ok(Some(_)))
             || post_object::boundary(parts).is_some()
-            || crate::authn::iam::is_asked(parts)
+            || crate::iam::is_asked(parts, &settings.domains)
             || parts.method == Method::OPTIONS)
 }

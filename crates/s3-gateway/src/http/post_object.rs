@@ -30,7 +30,7 @@ use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 use crate::api::listing::NameEncoding;
 use crate::authn::caller::{Caller, check_signer, is_signature_parameter, scope};
 use crate::authn::signature;
-use crate::authn::signing_keys::Keys;
+use crate::authn::signing_keys::{Freshness, Keys};
 use crate::authz::condition_keys::Signing;
 use crate::http::context::RequestContext;
 use crate::http::errors::not_implemented;
@@ -100,11 +100,11 @@ where
     if keys.is_some() {
         check_signer(caller.as_ref(), signed.as_ref())?;
     }
+    let context = RequestContext::of_mut(&mut parts.extensions);
+    context.caller = caller;
     if let (Some(keys), Some(signed)) = (keys, signed) {
         let token = fields.get("x-amz-security-token").map(String::as_str);
-        let policies = keys.check(&signed, token).await?.policies;
-        let context = RequestContext::of_mut(&mut parts.extensions);
-        context.policies = Some(policies);
+        context.sign_in(keys.check(&signed, token, Freshness::Cached).await?.credential);
         context.signing = Some(Signing::of_form(&signed));
     }
     if let Some(name) = file.file_name()
@@ -139,7 +139,6 @@ where
     *request.uri_mut() = path.parse().map_err(|_| S3Error::new(S3ErrorCode::InvalidURI))?;
     *request.headers_mut() = headers(&fields, parts.headers.get(HOST))?;
     *request.extensions_mut() = parts.extensions;
-    RequestContext::of_mut(request.extensions_mut()).caller = caller;
     let answer = put(request).await?;
     match body_rejection.get() {
         Some(code) => Err(S3Error::new(code.clone())),

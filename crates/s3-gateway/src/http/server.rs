@@ -19,10 +19,9 @@ use s3s::{Body, S3Error, S3ErrorCode, S3Result};
 
 use crate::audit;
 use crate::authn::caller::{check_signer, identify};
-use crate::authn::iam;
 use crate::authn::sessions;
 use crate::authn::signature::{self, Kind, Signed};
-use crate::authn::signing_keys::Keys;
+use crate::authn::signing_keys::{Freshness, Keys};
 use crate::authn::tenants::Tenants;
 use crate::authz::condition_keys::Signing;
 use crate::http::adapter::Adapter;
@@ -37,6 +36,7 @@ use crate::http::rate_limit::Rate;
 use crate::http::signed_body::{BodyRejection, ChunkGuard};
 use crate::http::unread_body::UnreadBody;
 use crate::http::{cross_site, post_object, query};
+use crate::iam::{self, Iam};
 use crate::resource::Resource;
 use crate::service::Service;
 
@@ -58,8 +58,7 @@ pub struct Server {
     pub(crate) volume: String,
     /// The signature verifier; `None` if signatures are not checked.
     keys: Option<Keys>,
-    /// Whether access control is enabled, which IAM and STS requests require.
-    has_policies: bool,
+    iam: Iam,
     rate: Rate,
     sha256_lanes: Lanes<Sha256State>,
     audit: Option<Arc<AuditLog>>,
@@ -75,7 +74,6 @@ impl Server {
         let (domains, sites) = (settings.domains.clone(), settings.sites.clone());
         let volume = settings.volume.clone();
         let cors = CorsRules::new(client.clone(), settings);
-        let has_policies = settings.access_control;
         let keys = settings.signatures.then(|| Keys::new(client.clone()));
         Ok(Self {
             rate: Rate::new(settings.rate),
@@ -89,7 +87,7 @@ impl Server {
             sites,
             volume,
             keys,
-            has_policies,
+            iam: Iam::default(),
             audit,
         })
     }
@@ -177,7 +175,7 @@ impl Server {
         if parts.method == Method::OPTIONS {
             return complete(Box::pin(self.cors.answer(visit)).await, &id);
         }
-        if iam::is_asked(&parts) {
+        if iam::is_asked(&parts, &self.domains) {
             return Box::pin(self.answer_iam(parts, body, &id)).await;
         }
         let answered = if let Some(boundary) = boundary {
@@ -201,7 +199,11 @@ type Proof = Option<(Signed, Option<SigningKey>)>;
 impl Server {
     /// Authenticates a request: verifies its signature if signatures are checked, removes it, and
     /// records the caller in the request's context.
-    async fn prove(&self, parts: &mut http::request::Parts) -> S3Result<Proof> {
+    async fn prove(
+        &self,
+        parts: &mut http::request::Parts,
+        freshness: Freshness,
+    ) -> S3Result<Proof> {
         let now = Utc::now();
         let signed = match &self.keys {
             Some(_) => signature::of(parts, &self.domains, now)?,
@@ -217,8 +219,8 @@ impl Server {
         }
         match (&self.keys, signed) {
             (Some(keys), Some(signed)) => {
-                let proven = keys.check(&signed, token.as_deref()).await?;
-                context.policies = Some(proven.policies);
+                let proven = keys.check(&signed, token.as_deref(), freshness).await?;
+                context.sign_in(proven.credential);
                 if let Some(caller) = context.caller.as_mut().filter(|_| proven.goes_along) {
                     caller.signed = Some(Arc::new(signed.clone()));
                 }
@@ -230,41 +232,53 @@ impl Server {
 
     /// Writes the audit entry for a request that reaches no S3 handler: an IAM or STS request, or a
     /// failed authentication.
-    fn note(&self, call: &str, parts: &http::request::Parts, failure: Option<&S3Error>) {
+    fn note(
+        &self,
+        call: &str,
+        parts: &http::request::Parts,
+        parameters: &[(&str, String)],
+        failure: Option<&S3Error>,
+    ) {
         if let Some(audit) = &self.audit {
             let context = RequestContext::of(&parts.extensions);
             let resource = Resource::of(&parts.uri, &parts.headers, &self.domains);
-            let entry = context.audit_entry(call, &[resource]);
+            let mut entry = context.audit_entry(call, &[resource]);
+            parameters.iter().for_each(|(name, value)| audit::add(&mut entry, name, value));
             audit.note(audit::end(entry, failure));
         }
     }
 
-    /// Serves an IAM or STS request, which is a form posted to `/`.
+    /// Serves an IAM or STS request.
     async fn answer_iam(
         &self,
         mut parts: http::request::Parts,
         body: axum::body::Body,
         id: &str,
     ) -> Response<Body> {
-        let mut asked = "call_of_iam".to_owned();
+        let parameters = iam::read(&mut parts, body).await;
+        let named = parameters.as_ref().map(|it| (it.action().to_owned(), it.audited()));
+        let (action, audited) = named.unwrap_or_default();
         let answered = async {
-            let call = iam::read(&mut parts, body).await?;
-            if let Some(action) = call.get("Action") {
-                asked.clone_from(action);
+            let parameters = parameters?;
+            if parameters.is_signed()
+                && self
+                    .prove(&mut parts, Freshness::Current)
+                    .await?
+                    .is_some_and(|it| it.0.kind == Kind::V2)
+            {
+                // It covers neither the body nor these parameters.
+                return Err(S3Error::with_message(
+                    S3ErrorCode::AccessDenied,
+                    "IAM and STS requests require Signature Version 4",
+                ));
             }
-            self.prove(&mut parts).await?;
-            if let Some(known) = iam::who_asks(&parts, &call)? {
-                return Ok(known);
-            }
-            let Some(keys) = self.keys.as_ref().filter(|_| self.has_policies) else {
-                let text = "IAM and STS requests require ozonide.s3.access.control=true";
-                return Err(S3Error::with_message(S3ErrorCode::NotImplemented, text));
-            };
-            iam::answer(&self.client, keys, &parts, call).await
+            let keys = self.keys.as_ref().filter(|_| self.usual.settings.access_control);
+            self.iam.answer(&self.usual, &self.tenants, keys, &parts, &parameters).await
         };
         let answered = answered.await;
-        self.note(&operation(&asked), &parts, answered.as_ref().err());
-        iam::complete(answered, id)
+        let name = operation(if action.is_empty() { "call_of_iam" } else { &action });
+        self.note(&name, &parts, &audited, answered.as_ref().err());
+        iam::respond(&action, answered, id)
     }
 
     async fn answer_signed(
@@ -273,10 +287,10 @@ impl Server {
         body: axum::body::Body,
     ) -> S3Result<Response<Body>> {
         let payload_hash = PayloadHash::of(&parts)?;
-        let proof = match self.prove(&mut parts).await {
+        let proof = match self.prove(&mut parts, Freshness::Cached).await {
             Ok(proof) => proof,
             Err(rejection) => {
-                self.note("authenticate", &parts, Some(&rejection));
+                self.note("authenticate", &parts, &[], Some(&rejection));
                 return Err(rejection);
             }
         };

@@ -1,7 +1,7 @@
 //! Rejects conditions whose result does not depend on the request as their author expects.
 
 use crate::condition::{AddressRange, Condition, Kind};
-use crate::keys::{EXISTING_TAG, HEADER, REQUEST_TAG};
+use crate::keys::{self, EXISTING_TAG, HEADER, Place, REQUEST_TAG};
 use crate::pattern::fits;
 
 /// The request headers that can be condition keys, without `x-amz-`.
@@ -45,19 +45,24 @@ fn kinds_of(key: &str) -> Option<&'static [Kind]> {
         "aws:sourceip" => &[Kind::Address],
         "aws:currenttime" | "s3:x-amz-object-lock-retain-until-date" => &[Kind::Date],
         "aws:epochtime" => &[Kind::Date, Kind::Number],
-        "aws:securetransport" => &[Kind::Bool],
+        "aws:securetransport" | "sts:authentication" => &[Kind::Bool],
         "s3:max-keys" => &[Kind::Number],
         "aws:principaltype" | "s3:authtype" | "s3:signatureversion" | "s3:x-amz-acl" => &[],
         _ => return None,
     })
 }
 
-pub(super) fn validate(condition: &Condition) -> Result<(), String> {
+pub(super) fn validate(condition: &Condition, place: Place) -> Result<(), String> {
     let Condition { operator, key, kind, if_exists, values, .. } = condition;
     let is_unknown_header =
         key.strip_prefix(HEADER).is_some_and(|name| !HEADERS.iter().any(|it| fits(it, name)));
     if is_unknown_header || key == EXISTING_TAG || key == REQUEST_TAG {
         return Err(format!("Policy has an invalid condition key: {key}"));
+    }
+    if !keys::is_available(key, place) {
+        return Err(format!(
+            "Policy has an invalid condition key: {key} has no value in this kind of policy"
+        ));
     }
     if *kind == Kind::Null && operator != "Null" {
         return Err(format!("{operator} is not a condition operator; use Null"));
@@ -88,8 +93,23 @@ pub(super) fn validate(condition: &Condition) -> Result<(), String> {
             {
                 "has a prefix that is longer than the address"
             }
+            Kind::Address if value.ends_with('/') || value.contains('+') => {
+                "has a malformed prefix length"
+            }
             _ if is_string && key == "aws:sourceip" && value.contains('/') => {
                 "is a range; use IpAddress or NotIpAddress"
+            }
+            Kind::Text { .. } if key == "aws:sourceip" && AddressRange::parse(value).is_none() => {
+                "is not an IP address"
+            }
+            Kind::Like
+                if key == "aws:sourceip"
+                    && (value.is_empty()
+                        || value.contains(|it: char| {
+                            !it.is_ascii_hexdigit() && !".:*?".contains(it)
+                        })) =>
+            {
+                "matches no IP address"
             }
             _ => continue,
         };

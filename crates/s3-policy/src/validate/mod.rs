@@ -8,6 +8,7 @@ mod conditions;
 mod duplicates;
 #[cfg(test)]
 mod tests;
+mod trust;
 
 use std::collections::BTreeSet;
 
@@ -15,29 +16,46 @@ use serde_json::Value;
 
 use crate::actions::{self, ResourceType};
 use crate::dialect::{self, CURRENT_MARK, Dialect};
+use crate::keys::Place;
 use crate::pattern::Pattern;
 use crate::policy::{VERSIONS, parse_json, statements_of};
 use crate::statement::Statement;
-use crate::{ARN, POLICY_BYTES_MAX, Policy, fits, principal};
+use crate::{ARN, POLICY_BYTES_MAX, Policy, fits, principal, roles};
+
+pub use trust::validate_trust_policy;
 
 const USER_ARN: &str = "arn:aws:iam:::user/";
-/// The services whose actions policies do not restrict. An Allow for them is accepted; a Deny is
-/// rejected, because it would not be enforced.
-const UNRESTRICTED_SERVICES: [&str; 2] = ["kms:", "sts:"];
+/// The services for which an Allow may name any action. A Deny must name one that is enforced.
+const TOLERATED_SERVICES: [&str; 2] = ["kms:", "sts:"];
 /// Condition keys that only listings have.
 const LISTING_KEYS: [&str; 3] = ["s3:prefix", "s3:delimiter", "s3:max-keys"];
 /// Other condition keys that only some requests have, as pairs of a key pattern and the patterns of
 /// the actions that supply the key.
-const KEYS_OF_ACTIONS: [(&str, &[&str]); 11] = [
+const KEYS_OF_ACTIONS: [(&str, &[&str]); 17] = [
     ("s3:locationconstraint", &["s3:createbucket"]),
-    ("s3:versionid", &["s3:*object*", "s3:bypassgovernanceretention"]),
-    ("s3:existingobjecttag/*", &["s3:*object*", "s3:bypassgovernanceretention"]),
+    (
+        "s3:versionid",
+        &["s3:???object*", "s3:deleteobject*", "s3:restoreobject", "s3:bypassgovernanceretention"],
+    ),
+    (
+        "s3:existingobjecttag/*",
+        &["s3:???object*", "s3:deleteobject*", "s3:restoreobject", "s3:bypassgovernanceretention"],
+    ),
     ("s3:requestobjecttag*", &["s3:putobject*"]),
     ("s3:x-amz-acl", &["s3:putobject*", "s3:putbucketacl", "s3:createbucket"]),
     ("s3:x-amz-grant-*", &["s3:putobject*", "s3:putbucketacl", "s3:createbucket"]),
     ("s3:x-amz-copy-source", &["s3:putobject*"]),
     ("s3:x-amz-metadata-directive", &["s3:putobject*"]),
     ("s3:x-amz-server-side-encryption", &["s3:putobject*", "s3:replicateobject"]),
+    ("s3:x-amz-server-side-encryption-aws-kms-key-id", &["s3:putobject*", "s3:replicateobject"]),
+    (
+        "s3:x-amz-server-side-encryption-customer-*",
+        &["s3:???object*", "s3:listmultipartuploadparts"],
+    ),
+    ("s3:x-amz-object-lock-*", &["s3:putobject*", "s3:bypassgovernanceretention"]),
+    ("s3:x-amz-object-ownership", &["s3:createbucket", "s3:putbucketownershipcontrols"]),
+    ("s3:x-amz-tagging*", &["s3:putobject*"]),
+    ("s3:x-amz-meta-*", &["s3:putobject*"]),
     ("s3:x-amz-storage-class", &["s3:putobject*", "s3:replicateobject"]),
     ("s3:x-amz-website-redirect-location", &["s3:putobject*"]),
 ];
@@ -49,33 +67,55 @@ const KEYS_OF_ACTIONS: [(&str, &[&str]); 11] = [
 /// The policy is malformed or would not have its apparent effect; the message names the statement
 /// and the mistake.
 pub fn validate_bucket_policy(text: &str, bucket: &str) -> Result<String, String> {
-    validate(text, Some(bucket))
+    validate(text, Some(bucket), Place::Shared)
 }
 
-/// Validates the policy of a user, a group or a session, and returns the text to store.
+/// Validates the policy of a user, a group, an access key or its session, and returns the text to store.
 ///
 /// # Errors
 /// As [`validate_bucket_policy`].
 pub fn validate_user_policy(text: &str) -> Result<String, String> {
-    validate(text, None)
+    validate(text, None, Place::Shared)
+}
+
+/// Validates the policy of a role or of its session, and returns the text to store.
+///
+/// # Errors
+/// As [`validate_bucket_policy`].
+pub fn validate_role_policy(text: &str) -> Result<String, String> {
+    validate(text, None, Place::Role)
+}
+
+fn named_principals(text: &str) -> Vec<String> {
+    let document = parse_json(dialect::document(text)).unwrap_or_default();
+    let mut names = Vec::new();
+    for statement in statements_of(&document).into_iter().flatten() {
+        let elements = ["Principal", "NotPrincipal"].into_iter().filter_map(|it| statement.get(it));
+        names.extend(elements.flat_map(principal::entries).flatten().map(|(_, name)| name));
+    }
+    names
 }
 
 /// The users that the principals of a valid bucket policy name. The root of an account is left out.
 pub fn named_users(text: &str) -> BTreeSet<String> {
-    let document = parse_json(dialect::document(text)).unwrap_or_default();
-    let mut users = BTreeSet::new();
-    for statement in statements_of(&document).into_iter().flatten() {
-        let elements = ["Principal", "NotPrincipal"].into_iter().filter_map(|it| statement.get(it));
-        for (_, name) in elements.flat_map(principal::entries).flatten() {
-            if name != "*" && !name.ends_with(":root") {
-                users.extend(principal::user_name(&name, Dialect::Current).map(str::to_owned));
-            }
-        }
-    }
+    let is_user = |name: &String| {
+        name != "*" && !name.ends_with(":root") && roles::principal_in(name).is_none()
+    };
+    let users = named_principals(text).into_iter().filter(is_user);
     users
+        .filter_map(|name| principal::user_name(&name, Dialect::Current).map(str::to_owned))
+        .collect()
 }
 
-fn validate(text: &str, bucket: Option<&str>) -> Result<String, String> {
+/// The roles that the principals of a valid bucket policy name, also by one of their sessions.
+pub fn named_roles(text: &str) -> BTreeSet<String> {
+    let role = |arn: String| {
+        Some(roles::principal_in(&arn)?[roles::PREFIX.len()..].split('/').next()?.to_owned())
+    };
+    named_principals(text).into_iter().filter_map(role).collect()
+}
+
+fn validate(text: &str, bucket: Option<&str>, place: Place) -> Result<String, String> {
     let text = dialect::document(text);
     let policy = Policy::read(text, bucket.is_none())?;
     duplicates::reject(text)?;
@@ -90,7 +130,7 @@ fn validate(text: &str, bucket: Option<&str>) -> Result<String, String> {
         actions.retain(|(_, kind)| matches!(kind, ResourceType::Bucket | ResourceType::Object));
     }
     let has_variables = document.get("Version").is_none_or(|version| version == VERSIONS[0]);
-    let validator = Validator { bucket, actions, has_variables };
+    let validator = Validator { bucket, place, actions, has_variables };
     let statements = policy.statements.iter().zip(statements_of(&document)?);
     for (index, (statement, json)) in statements.enumerate() {
         let result = validator.statement(statement, json);
@@ -110,6 +150,7 @@ fn validate(text: &str, bucket: Option<&str>) -> Result<String, String> {
 struct Validator<'a> {
     /// The bucket that the policy is set on; `None` for a user policy.
     bucket: Option<&'a str>,
+    place: Place,
     /// The actions that this kind of policy can name, with their resource types.
     actions: Vec<(String, ResourceType)>,
     /// Whether the policy's `Version` has policy variables.
@@ -118,10 +159,14 @@ struct Validator<'a> {
 
 impl Validator<'_> {
     fn statement(&self, statement: &Statement, json: &Value) -> Result<(), String> {
+        // Role policies that were written for Ceph may have the principal `*`, which changes nothing.
+        if self.bucket.is_none() && self.place != Place::Role && json.get("Principal").is_some() {
+            return Err("a user policy must not have a Principal".to_owned());
+        }
         principals(json)?;
         let values = statement.conditions.iter().flat_map(|condition| &condition.values);
         statement.resources.patterns.iter().chain(values).try_for_each(|it| self.variables(it))?;
-        statement.conditions.iter().try_for_each(conditions::validate)?;
+        statement.conditions.iter().try_for_each(|it| conditions::validate(it, self.place))?;
         let resource_types = self.resource_types(statement)?;
         let actions = self.actions(statement, &resource_types)?;
         let mut keys = statement.conditions.iter().map(|condition| condition.key.as_str());
@@ -132,9 +177,10 @@ impl Validator<'_> {
                 "Conditions do not apply to combination of actions and resources in statement: only listings have {key}"
             ));
         }
-        // Check only bucket policies: IAM accepts a condition key that no action supplies in a user
-        // policy.
-        for condition in statement.conditions.iter().filter(|_| self.bucket.is_some()) {
+        // IAM accepts such a key in a user policy. In an Allow, that grants nothing by mistake.
+        for condition in
+            statement.conditions.iter().filter(|_| self.bucket.is_some() || !statement.allows)
+        {
             let key = &condition.key;
             if let Some((_, of_key)) = KEYS_OF_ACTIONS.iter().find(|(name, _)| fits(name, key))
                 && !actions.is_empty()
@@ -150,7 +196,7 @@ impl Validator<'_> {
 
     fn variables(&self, pattern: &Pattern) -> Result<(), String> {
         let source = pattern.source();
-        if pattern.has_unknown_variable() {
+        if pattern.has_unknown_variable(self.place) {
             return Err(format!("{source} has a malformed or unsupported policy variable"));
         }
         if !self.has_variables && source.contains("${") {
@@ -207,6 +253,9 @@ impl Validator<'_> {
             (ResourceType::Object, is_object),
             (ResourceType::Service, fits(shape, &format!("{ARN}*"))),
             (ResourceType::User, can_extend(shape, USER_ARN)),
+            (ResourceType::Role, can_extend(shape, roles::ARN)),
+            (ResourceType::Provider, can_extend(shape, roles::PROVIDER_ARN)),
+            (ResourceType::Account, shape == "*"),
         ];
         types.into_iter().filter_map(|(kind, matches)| matches.then_some(kind)).collect()
     }
@@ -220,8 +269,8 @@ impl Validator<'_> {
         let is_user_grant = *allows && self.bucket.is_none();
         let mut is_effective = false;
         for pattern in actions.patterns.iter().map(Pattern::source) {
-            let is_unrestricted = UNRESTRICTED_SERVICES.iter().any(|it| pattern.starts_with(it));
-            if is_unrestricted && self.bucket.is_none() && *allows != actions.all_but {
+            let is_of_tolerated = TOLERATED_SERVICES.iter().any(|it| pattern.starts_with(it));
+            if is_of_tolerated && self.bucket.is_none() && *allows != actions.all_but {
                 is_effective |= *allows;
                 continue;
             }

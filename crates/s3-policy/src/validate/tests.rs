@@ -25,15 +25,17 @@ fn assert_rejected(changes: &Value, message: &str) {
 }
 
 #[test]
-fn a_principal_that_is_no_user_is_rejected() {
+fn a_principal_that_is_no_user_or_role_is_rejected() {
     for principal in [
         "arn:aws:iam::999999999999:role/bob",
-        "arn:aws:iam:::role/bob",
+        "arn:aws:iam:::role/",
+        "arn:aws:iam:::role/b*",
         "arn:aws:iam:::group/bob",
         "arn:aws:iam::999999999999:user/bob",
         "arn:aws:iam::999999999999:root",
         "999999999999",
-        "arn:aws:sts::1:assumed-role/bob/session",
+        "arn:aws:sts::999999999999:assumed-role/bob/session",
+        "arn:aws:sts:::assumed-role/bob",
         "arn:aws:iam:::user/*",
         "arn:aws:iam:::user/",
         "b?b",
@@ -82,7 +84,7 @@ fn an_action_that_fits_no_resource_of_its_statement_is_rejected() {
 #[test]
 fn an_unsupported_variable_is_rejected() {
     for variable in
-        ["${aws:usrname}", "${aws:username", "${aws:username, x}", "${}", "${aws:PrincipalTag/a}"]
+        ["${aws:usrname}", "${aws:username", "${aws:username, x}", "${}", "${jwt:repository}"]
     {
         assert_rejected(&json!({"Resource": format!("{ARN}films/{variable}/*")}), "variable");
         assert_rejected(

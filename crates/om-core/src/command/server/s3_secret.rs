@@ -9,18 +9,22 @@ use om_proto::{
 };
 use sha2::{Digest, Sha256};
 
-use crate::command::{BlocksWanted, Caller, Transaction, Write};
+use crate::command::{BlocksWanted, Caller, Transaction, Write, identity};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::tables;
-use crate::rules::tenants;
+use crate::rules::{identities, tenants};
 
 /// Shortest secret, in characters (`OzoneConsts.S3_SECRET_KEY_MIN_LENGTH`).
 const SECRET_CHARS_MIN: usize = 8;
 
 /// Checks that the caller owns the access id, or is an S3 administrator or an administrator of its
 /// tenant.
-fn check_caller(ns: &Namespace<'_>, caller: &Caller<'_>, access_id: &str) -> Result<(), Failure> {
+pub(crate) fn check_caller(
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+    access_id: &str,
+) -> Result<(), Failure> {
     if access_id.is_empty() {
         return Err(Failure::new(Status::InvalidRequest, "The access id is empty"));
     }
@@ -64,6 +68,7 @@ pub(crate) fn prepare_get(
     caller: &Caller<'_>,
 ) -> Result<bool, Failure> {
     check_caller(ns, caller, &request.kerberos_id)?;
+    identity::check_unreserved(&request.kerberos_id)?;
     Ok(*request.create_if_not_exist.get_or_insert(true))
 }
 
@@ -88,6 +93,7 @@ pub(crate) fn apply_get(
         let message = format!("accessId '{id}' doesn't exist");
         return Err(Failure::new(Status::AccessIdNotFound, message));
     };
+    identities::check_no_key(ns, &id)?;
     let s3_secret = S3Secret { kerberos_id: id.clone(), aws_secret: drawn.aws_secret };
     ns.put(&tables::S3_SECRET, id.into_bytes(), &s3_secret);
     reply.get_s3_secret_response = Some(Box::new(GetS3SecretResponse { s3_secret }));
@@ -146,10 +152,8 @@ impl Write for RevokeS3SecretRequest {
     }
 
     fn apply(self, tx: &mut Transaction<'_, '_>) -> Result<(), Failure> {
-        let row = self.kerberos_id.into_bytes();
-        if tx.ns.has(&tables::S3_SECRET, &row)? {
-            tx.ns.remove(&tables::S3_SECRET, row);
-        } else {
+        // Clients that know one key for each user mean to lock the user out, so the additional keys go too.
+        if !identities::revoke_user(tx.ns, &self.kerberos_id)? {
             // As in Java Ozone, the response is a success with this status and no message.
             tx.reply.status = Status::S3SecretNotFound.into();
         }

@@ -10,12 +10,16 @@ use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::tables;
-use crate::rules::Rules;
 use crate::rules::rights::users;
+use crate::rules::{Rules, identities};
 
+/// The secret of the key with a user's name. The callers would take an additional key for a user.
 fn secret_of(ns: &Namespace<'_>, rules: &Rules, id: &str) -> Result<Option<S3Secret>, Failure> {
-    let Some(stored) = ns.get(&tables::S3_SECRET, id.as_bytes())? else { return Ok(None) };
-    Ok(Some(S3Secret { aws_secret: rules.open_secret(id, stored.aws_secret)?, ..stored }))
+    let Some(key) = identities::key(ns, id)?.filter(|key| key.user == id && !key.is_disabled)
+    else {
+        return Ok(None);
+    };
+    Ok(Some(S3Secret { aws_secret: rules.open_secret(id, key.secret)?, kerberos_id: key.id }))
 }
 
 fn sign(secret: &S3Secret, request: &SignForS3Request) -> Option<Vec<u8>> {
@@ -67,9 +71,21 @@ pub(crate) fn read(
         return Err(Failure::new(Status::PermissionDenied, message));
     }
     let id = &request.access_id;
-    let Some(secret) = secret_of(ns, caller.rules, id)? else {
-        let message = format!("accessId '{id}' not found.");
-        return Err(Failure::new(Status::AccessIdNotFound, message));
+    let secret = match secret_of(ns, caller.rules, id)? {
+        Some(secret) => secret,
+        // Clients look up a user by having the empty text signed.
+        None if request.text.as_deref() == Some("") && identities::user(ns, id)?.is_some() => {
+            S3Secret {
+                aws_secret: super::s3_secret::draw(caller, id).aws_secret,
+                ..S3Secret::default()
+            }
+        }
+        None => {
+            return Err(Failure::new(
+                Status::AccessIdNotFound,
+                format!("accessId '{id}' not found."),
+            ));
+        }
     };
     let Some(signature) = sign(&secret, request) else {
         let message =

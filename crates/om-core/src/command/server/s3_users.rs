@@ -1,7 +1,5 @@
-//! `ListS3Users`, an Ozonide extension: lists the users that have an S3 secret, or the groups, with
+//! `ListS3Users`, an Ozonide extension: lists the S3 users, or the groups, with
 //! their policies.
-
-use std::ops::ControlFlow;
 
 use om_proto::{ListS3UsersRequest, ListS3UsersResponse, OmResponse, S3User, Status};
 
@@ -9,6 +7,7 @@ use crate::command::{Caller, Read};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::tables;
+use crate::rules::identities;
 
 /// The most users in one page.
 const USERS_MAX: u32 = 1_000;
@@ -25,25 +24,15 @@ pub(crate) fn read(
         return Err(Failure::new(Status::PermissionDenied, message));
     }
     let count = request.count.unwrap_or(USERS_MAX).min(USERS_MAX) as usize;
-    let (slot, prefix) = match request.groups() {
-        true => (tables::USER_POLICY.slot, tables::GROUP_PREFIX.as_bytes()),
-        false => (tables::S3_SECRET.slot, &b""[..]),
+    let prefix = if request.groups() { tables::GROUP_PREFIX } else { "" };
+    let names = match request.groups() {
+        true => identities::names(ns, tables::USER_POLICY.slot, prefix, request.after(), count)?,
+        false => identities::user_names(ns, request.after(), count)?,
     };
-    let after = [prefix, request.after().as_bytes()].concat();
-    let mut ids = Vec::new();
-    ns.scan_prefix(slot, prefix, Some(&after), &mut |id, _| {
-        if id != after {
-            ids.push(id.to_vec());
-        }
-        if ids.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    let mut users = Vec::with_capacity(ids.len());
-    for id in ids {
-        let policies = ns.get(&tables::USER_POLICY, &id)?;
-        users.push(S3User {
-            access_id: String::from_utf8_lossy(&id[prefix.len()..]).into_owned(),
-            policies,
-        });
+    let mut users = Vec::with_capacity(names.len());
+    for access_id in names {
+        let policies = ns.get(&tables::USER_POLICY, format!("{prefix}{access_id}").as_bytes())?;
+        users.push(S3User { access_id, policies });
     }
     reply.list_s3_users_response = Some(Box::new(ListS3UsersResponse { users }));
     Ok(Read::Reply)

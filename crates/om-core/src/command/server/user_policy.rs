@@ -8,10 +8,11 @@ use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::tables;
+use crate::rules::identities;
 use crate::rules::rights::users::group_row;
 
 /// The size limit in bytes for all policies of one user or group, which every signed request reads.
-const BYTES_MAX: usize = 32 << 10;
+pub(crate) const BYTES_MAX: usize = 32 << 10;
 /// The most groups that one user can be in.
 const GROUPS_MAX: usize = 32;
 const GROUP_CHARS_MAX: usize = 128;
@@ -48,7 +49,7 @@ impl Write for SetUserPolicyRequest {
             check_group(&self.name)?;
         }
         // Policies of a user who has no secret any more can still be taken away.
-        let is_known = ns.has(&tables::S3_SECRET, self.access_id.as_bytes())?;
+        let is_known = identities::user(ns, &self.access_id)?.is_some();
         if self.access_id.starts_with(tables::GROUP_PREFIX)
             || !is_known && (self.document.is_some() || self.joins())
         {

@@ -9,6 +9,7 @@ use crate::command::{Caller, Transaction, body, volume};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::tables;
+use crate::rules::identities;
 use crate::rules::tenants::{self, DELIMITER, Member};
 
 const ASSIGN: &str = "TenantAssignUserAccessId";
@@ -52,7 +53,8 @@ pub(super) fn prepare_assign(
 
 fn check_unused(ns: &Namespace<'_>, id: &str) -> Result<(), Failure> {
     if ns.has(&tables::TENANT_ACCESS_ID, id.as_bytes())?
-        || ns.has(&tables::S3_SECRET, id.as_bytes())?
+        || identities::key(ns, id)?.is_some()
+        || identities::user(ns, id)?.is_some()
     {
         return Err(Failure::new(
             Status::TenantUserAccessIdAlreadyExists,
@@ -118,6 +120,7 @@ pub(super) fn revoke(request: &OmRequest, tx: &mut Transaction<'_, '_>) -> Resul
     change_ids(tx.ns, member.user_principal(), |ids| ids.retain(|other| other != id))?;
     tx.ns.remove(&tables::TENANT_ACCESS_ID, id.as_bytes().to_vec());
     tx.ns.remove(&tables::S3_SECRET, id.as_bytes().to_vec());
+    identities::revoke_user(tx.ns, id)?;
     tx.ns.remove(&tables::USER_POLICY, id.as_bytes().to_vec());
     tx.reply.tenant_revoke_user_access_id_response = Some(Box::default());
     Ok(())

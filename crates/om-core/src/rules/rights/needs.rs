@@ -284,6 +284,9 @@ fn of_extended(request: &Extended) -> Vec<Need<'_>> {
         | Extended::ChangeInode(_)
         | Extended::ReadInode(_)
         | Extended::CancelToken(_)
+        | Extended::ChangeIdentity(_)
+        | Extended::ReadIdentity(_)
+        | Extended::CheckAccess(_)
         | Extended::Usage(_)
         | Extended::ContainerKeys(_)
         | Extended::Capacity(_) => Vec::new(),

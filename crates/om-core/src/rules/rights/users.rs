@@ -71,6 +71,17 @@ pub(crate) fn inherited_policies(
     Ok(policies)
 }
 
+/// The own and the inherited policies of an access id.
+pub(crate) fn all_policies(
+    ns: &Namespace<'_>,
+    rules: &Rules,
+    access_id: &str,
+) -> Result<Vec<KeyValue>, Failure> {
+    let mut all = ns.get(&tables::USER_POLICY, access_id.as_bytes())?.unwrap_or_default().policies;
+    all.extend(inherited_policies(ns, rules, access_id)?);
+    Ok(all)
+}
+
 pub(crate) fn group_row(group: &str) -> Vec<u8> {
     format!("{}{group}", tables::GROUP_PREFIX).into_bytes()
 }

@@ -1,0 +1,118 @@
+//! Requests to a provider.
+
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use bytes::Bytes;
+use http::{Request, Response, header};
+use http_body_util::{BodyExt, Full, Limited};
+use ozone_http::{HttpClient, http_client_with};
+use serde::Deserialize;
+
+use crate::keys::KeySet;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+/// A provider's discovery document. Those of Kubernetes and CI systems have only the keys.
+#[derive(Clone, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct Discovery {
+    issuer: String,
+    jwks_uri: String,
+    /// Where a browser logs in.
+    pub authorization_endpoint: Option<String>,
+    /// Where a client gets tokens.
+    pub token_endpoint: Option<String>,
+    /// How a client may present its secret there.
+    #[serde(default)]
+    pub token_endpoint_auth_methods_supported: Vec<String>,
+}
+
+/// The address of a provider, and how to trust it.
+#[derive(Clone)]
+pub struct Endpoint {
+    issuer: String,
+    client: HttpClient<Full<Bytes>>,
+}
+
+impl Endpoint {
+    /// `certificates`, in PEM, replace the trust store of the machine.
+    ///
+    /// # Errors
+    /// They are malformed.
+    pub fn new(issuer: &str, certificates: Option<&str>) -> anyhow::Result<Self> {
+        let tls = certificates.map_or_else(
+            || hadoop_keystore::tls_client(None, None),
+            hadoop_keystore::tls_trusting,
+        )?;
+        Ok(Self { issuer: issuer.to_owned(), client: http_client_with(tls) })
+    }
+
+    /// The URL that the provider's tokens have as `iss`.
+    pub fn issuer(&self) -> &str {
+        &self.issuer
+    }
+
+    /// Sends a request to a URL of the discovery document, and returns the response whatever its status.
+    ///
+    /// # Errors
+    /// The provider does not respond, or the URL is less secure than the issuer's.
+    pub async fn send(&self, mut request: Request<Full<Bytes>>) -> anyhow::Result<Response<Bytes>> {
+        let url = request.uri().clone();
+        ensure!(
+            url.scheme_str() == Some("https") || self.issuer.starts_with("http://"),
+            "{url} does not use HTTPS"
+        );
+        request
+            .headers_mut()
+            .insert(header::ACCEPT, header::HeaderValue::from_static("application/json"));
+        // Some providers reject a request without it.
+        request
+            .headers_mut()
+            .insert(header::USER_AGENT, header::HeaderValue::from_static("Ozonide"));
+        let exchange = async {
+            let (head, body) = self.client.request(request).await?.into_parts();
+            let body = Limited::new(body, RESPONSE_BYTES_MAX)
+                .collect()
+                .await
+                .map_err(|error| anyhow!(error))?;
+            anyhow::Ok(Response::from_parts(head, body.to_bytes()))
+        };
+        let response = tokio::time::timeout(TIMEOUT, exchange)
+            .await
+            .with_context(|| format!("request to {url} timed out"))?;
+        response.with_context(|| format!("request to {url} failed"))
+    }
+
+    async fn get(&self, url: &str) -> anyhow::Result<Bytes> {
+        let response = self.send(Request::get(url).body(Full::default())?).await?;
+        ensure!(
+            response.status().is_success(),
+            "request to {url} failed with HTTP status {}",
+            response.status()
+        );
+        Ok(response.into_body())
+    }
+
+    /// Fetches the discovery document.
+    ///
+    /// # Errors
+    /// The provider does not respond, or calls itself by another URL.
+    pub async fn discover(&self) -> anyhow::Result<Discovery> {
+        let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
+        let found: Discovery = serde_json::from_slice(&self.get(&url).await?)
+            .with_context(|| format!("failed to parse {url}"))?;
+        ensure!(
+            found.issuer == self.issuer,
+            "the provider's issuer is {}, not {}",
+            found.issuer,
+            self.issuer
+        );
+        Ok(found)
+    }
+
+    pub(crate) async fn keys(&self) -> anyhow::Result<KeySet> {
+        KeySet::parse(&self.get(&self.discover().await?.jwks_uri).await?)
+    }
+}

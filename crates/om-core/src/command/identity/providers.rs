@@ -1,0 +1,76 @@
+//! The OpenID Connect providers whose tokens the gateways verify. The OM never calls them.
+
+use om_proto::Status;
+use om_proto::identity::record::Kind;
+use om_proto::identity::{self, Provider, ProviderChange, provider_name};
+use prost::Message;
+
+use super::{invalid, limit_exceeded};
+use crate::command::Caller;
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::rules::identities::{self, PROVIDER};
+
+/// With its client ids, keys and certificates.
+const BYTES_MAX: usize = 64 << 10;
+
+pub(super) fn check_client_ids(ids: &[String]) -> Result<(), Failure> {
+    ids.iter().try_for_each(|id| identity::check_client_id(id)).map_err(invalid)
+}
+
+pub(super) fn prepare_new(provider: &mut Provider, caller: &Caller<'_>) -> Result<(), Failure> {
+    identity::check_provider_url(&provider.url, provider.allows_http).map_err(invalid)?;
+    provider.id = identity::id("AOPA", (caller.random)());
+    check_client_ids(&provider.client_ids)
+}
+
+pub(super) fn existing(ns: &Namespace<'_>, name: &str) -> Result<Provider, Failure> {
+    let missing = || Failure::new(Status::KeyNotFound, format!("Provider {name} does not exist"));
+    identities::provider(ns, name)?.ok_or_else(missing)
+}
+
+pub(super) fn create(
+    new: Provider,
+    updates: bool,
+    now: u64,
+    ns: &mut Namespace<'_>,
+) -> Result<(), Failure> {
+    match identities::provider(ns, provider_name(&new.url))? {
+        Some(old) if updates => store(Provider { id: old.id, created: old.created, ..new }, ns),
+        Some(old) => Err(Failure::new(
+            Status::KeyAlreadyExists,
+            format!("Provider {} already exists", old.url),
+        )),
+        None => store(Provider { created: now, ..new }, ns),
+    }
+}
+
+pub(super) fn update(change: ProviderChange, ns: &mut Namespace<'_>) -> Result<(), Failure> {
+    let mut provider = existing(ns, &change.name)?;
+    let had_ids = !provider.client_ids.is_empty();
+    provider
+        .client_ids
+        .retain(|id| !change.removed_client_ids.contains(id) && !change.client_ids.contains(id));
+    provider.client_ids.extend(change.client_ids);
+    if had_ids && provider.client_ids.is_empty() {
+        return Err(invalid(
+            "Without its last client id, the provider would accept every audience; delete the provider instead",
+        ));
+    }
+    store(provider, ns)
+}
+
+fn store(provider: Provider, ns: &mut Namespace<'_>) -> Result<(), Failure> {
+    if provider.encoded_len() > BYTES_MAX {
+        return Err(limit_exceeded(format!("A provider must not exceed {BYTES_MAX} bytes")));
+    }
+    let name = provider_name(&provider.url).to_owned();
+    identities::put(ns, PROVIDER, &name, Kind::Provider(provider));
+    Ok(())
+}
+
+pub(super) fn delete(name: &str, ns: &mut Namespace<'_>) -> Result<(), Failure> {
+    existing(ns, name)?;
+    identities::remove(ns, PROVIDER, name);
+    Ok(())
+}

@@ -1,0 +1,148 @@
+//! `ReadIdentity`: lookups, listings, and signatures by additional keys and roles.
+
+use om_proto::Status;
+use om_proto::identity::signer::Kind as Signer;
+use om_proto::identity::{AccessKey, Entry, Query, Response, Signing, Subject};
+use s3_signature::{SigningKey, sign_v2};
+
+use super::{invalid, keys, providers, require, roles};
+use crate::command::Caller;
+use crate::error::Failure;
+use crate::namespace::Namespace;
+use crate::namespace::derived::rows::to_hex;
+use crate::rows::tables::IDENTITY;
+use crate::rules::identities::{self, DELETED_ROLE, PROVIDER, ROLE};
+use crate::rules::rights::users;
+
+/// The most users, roles or providers in a response.
+const PAGE_MAX: usize = 100;
+const SIGNERS_MAX: usize = 8;
+
+/// Answers a query. The response has no secret.
+///
+/// # Errors
+/// The caller may not ask, or what the query names does not exist. An absent role is no error.
+pub fn read(query: &Query, ns: &Namespace<'_>, caller: &Caller<'_>) -> Result<Response, Failure> {
+    let subject =
+        query.subject.as_ref().ok_or_else(|| invalid("The request has no known subject"))?;
+    let is_s3_admin = caller.rules.is_s3_admin(caller);
+    match subject {
+        Subject::User(name) => keys::authorize("iam:ListAccessKeys", name, ns, caller)?,
+        Subject::Signing(_) => require(is_s3_admin, caller, "check signatures")?,
+        Subject::UsersAfter(_) | Subject::Key(_) => require(is_s3_admin, caller, "list users")?,
+        _ => require(
+            is_s3_admin || caller.rules.is_admin(caller),
+            caller,
+            "read roles and providers",
+        )?,
+    }
+    let mut response = Response::default();
+    match subject {
+        Subject::User(name) => {
+            let user = identities::existing_user(ns, name)?;
+            response.keys.extend(identities::key(ns, name)?);
+            response.keys.extend(
+                identities::keys_of(ns, &user)?.into_iter().filter(|key| !key.is_for_login),
+            );
+            response.users.push(user);
+        }
+        Subject::Key(id) => response.keys.push(
+            identities::key(ns, id)?
+                .ok_or_else(|| unknown(format!("accessId '{id}' not found.")))?,
+        ),
+        Subject::UsersAfter(after) => {
+            for name in identities::user_names(ns, after, PAGE_MAX)? {
+                response.users.extend(identities::user(ns, &name)?);
+            }
+        }
+        Subject::Role(name) => {
+            response.roles.extend(identities::role(ns, name)?);
+            response.is_role_deleted = identities::get(ns, DELETED_ROLE, name)?.is_some();
+            response.had_roles = ns.has_prefix(IDENTITY.slot, ROLE.as_bytes())?
+                || ns.has_prefix(IDENTITY.slot, DELETED_ROLE.as_bytes())?;
+        }
+        Subject::RolesAfter(after) => {
+            for name in identities::names(ns, IDENTITY.slot, ROLE, after, PAGE_MAX)? {
+                response.roles.extend(identities::role(ns, &name)?);
+            }
+        }
+        Subject::Provider(name) => response.providers.push(providers::existing(ns, name)?),
+        Subject::ProvidersAfter(after) => {
+            for name in identities::names(ns, IDENTITY.slot, PROVIDER, after, PAGE_MAX)? {
+                response.providers.extend(identities::provider(ns, &name)?);
+            }
+        }
+        Subject::Signing(signing) => sign(signing, ns, caller, &mut response)?,
+    }
+    response.keys.iter_mut().for_each(|key| key.secret.clear());
+    response.roles.iter_mut().for_each(|role| role.secret.clear());
+    response.providers.iter_mut().for_each(|provider| provider.id.clear());
+    Ok(response)
+}
+
+fn unknown(message: String) -> Failure {
+    Failure::new(Status::AccessIdNotFound, message)
+}
+
+fn usable_key(id: &str, ns: &Namespace<'_>, now: u64) -> Result<AccessKey, Failure> {
+    match identities::key(ns, id)? {
+        None => Err(unknown(format!("accessId '{id}' not found."))),
+        Some(key) if key.is_disabled => Err(unknown(format!("The access key {id} is disabled"))),
+        Some(key) if key.expires.is_some_and(|it| it <= now) => {
+            Err(unknown(format!("The access key {id} has expired")))
+        }
+        Some(key) => Ok(key),
+    }
+}
+
+/// The response has the keys and roles among the signers, in their order.
+fn sign(
+    signing: &Signing,
+    ns: &Namespace<'_>,
+    caller: &Caller<'_>,
+    response: &mut Response,
+) -> Result<(), Failure> {
+    if !(1..=SIGNERS_MAX).contains(&signing.signers.len()) {
+        return Err(invalid(format!("A signature needs 1 to {SIGNERS_MAX} signers")));
+    }
+    let mut signature: Option<Vec<u8>> = None;
+    for signer in &signing.signers {
+        let secret =
+            match signer.kind.as_ref().ok_or_else(|| invalid("A signer has no known kind"))? {
+                Signer::Key(id) => {
+                    let key = usable_key(id, ns, caller.now)?;
+                    if signature.is_none() {
+                        response.users.extend(identities::user(ns, &key.user)?);
+                        let policies =
+                            users::all_policies(ns, caller.rules, &key.user)?.into_iter();
+                        response.policies.extend(
+                            policies.map(|it| Entry::new(it.key, it.value.unwrap_or_default())),
+                        );
+                    }
+                    response.keys.push(key.clone());
+                    caller.rules.open_secret(id, key.secret)?
+                }
+                Signer::Role(name) => {
+                    let role = identities::role(ns, name)?
+                        .ok_or_else(|| unknown(format!("The role {name} was deleted")))?;
+                    response.roles.push(role.clone());
+                    caller.rules.open_secret(&roles::sealed_for(name), role.secret)?
+                }
+                Signer::Provider(name) => {
+                    identities::provider(ns, name)?
+                        .ok_or_else(|| unknown(format!("The provider {name} was deleted")))?
+                        .id
+                }
+            };
+        signature = Some(match (signature, &signing.text) {
+            (Some(before), _) => sign_v2(&secret, &to_hex(&before)),
+            (None, Some(text)) => sign_v2(&secret, text),
+            (None, None) => {
+                SigningKey::derive(&secret, &signing.day, &signing.region, &signing.service)
+                    .into_bytes()
+            }
+        });
+    }
+    response.signature = signature.unwrap_or_default().into();
+    Ok(())
+}

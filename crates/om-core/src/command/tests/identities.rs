@@ -1,0 +1,98 @@
+use om_proto::extended::Extended;
+use om_proto::identity::{
+    AccessKey, Action, Change, KeyChange, Query, Signer, Signing, Subject, signer,
+};
+
+use super::*;
+use crate::command::identity;
+
+fn key(number: u8) -> AccessKey {
+    let id = om_proto::identity::id("AKIA", [number; 32]);
+    AccessKey { id, user: "bob".into(), secret: "a-long-secret".into(), ..AccessKey::default() }
+}
+
+fn change(action: Action) -> OmRequest {
+    Extended::ChangeIdentity(Change { action: Some(action), ..Change::default() }).into_request()
+}
+
+fn with_bob() -> Om {
+    let mut om = Om::new();
+    om.rules.admins.users.push(USER.into());
+    om.rules.s3_admins.users.push(USER.into());
+    let body = GetS3SecretRequest { kerberos_id: "bob".into(), ..Default::default() };
+    om.ok(OmRequest { get_s3_secret_request: Some(Box::new(body)), ..kind(Type::GetS3Secret) });
+    om
+}
+
+fn signs(om: &Om, id: &str) -> bool {
+    let signers = vec![Signer { kind: Some(signer::Kind::Key(id.into())) }];
+    let subject =
+        Subject::Signing(Signing { signers, text: Some(String::new()), ..Signing::default() });
+    identity::read(&Query { subject: Some(subject) }, &om.ns(), &om.caller()).is_ok()
+}
+
+#[test]
+fn a_key_that_is_overtaken_by_the_removal_of_its_user_is_not_created() {
+    let mut om = with_bob();
+    let late = om.prepared(change(Action::CreateKey(key(1))));
+    om.ok(change(Action::DeleteUser("bob".into())));
+    assert_eq!(om.append(late).status(), Status::AccessIdNotFound);
+    assert!(!signs(&om, &key(1).id));
+}
+
+#[test]
+fn revoking_the_secret_revokes_every_key() {
+    let mut om = with_bob();
+    om.ok(change(Action::CreateKey(key(1))));
+    om.ok(change(Action::CreateKey(AccessKey { is_for_login: true, ..key(2) })));
+    assert!(signs(&om, &key(1).id) && signs(&om, &key(2).id));
+    let revoke = RevokeS3SecretRequest { kerberos_id: "bob".into() };
+    om.ok(OmRequest {
+        revoke_s3_secret_request: Some(Box::new(revoke)),
+        ..kind(Type::RevokeS3Secret)
+    });
+    assert!(!signs(&om, &key(1).id) && !signs(&om, &key(2).id));
+}
+
+#[test]
+fn a_disabled_first_key_signs_for_no_gateway() {
+    let mut om = with_bob();
+    om.ok(change(Action::UpdateKey(KeyChange {
+        user: "bob".into(),
+        id: "bob".into(),
+        is_disabled: true,
+    })));
+    let body = SignForS3Request {
+        access_id: "bob".into(),
+        text: Some("text".into()),
+        ..Default::default()
+    };
+    let request = OmRequest { sign_for_s3_request: Some(Box::new(body)), ..kind(Type::SignForS3) };
+    assert_eq!(om.read(request).status(), Status::AccessIdNotFound);
+    assert!(!signs(&om, "bob"));
+}
+
+#[test]
+fn a_key_for_a_login_ends_by_itself_and_makes_room_for_later_ones() {
+    let mut om = with_bob();
+    for number in 1..=33 {
+        let login = change(Action::CreateKey(AccessKey { is_for_login: true, ..key(number) }));
+        assert_eq!(om.write_as("bob", &OnlyRoot, login).status(), Status::Ok);
+    }
+    assert_eq!([1, 2, 33].map(|number| signs(&om, &key(number).id)), [false, true, true]);
+    om.now += om_proto::identity::LOGIN_KEY_MS_MAX;
+    assert!(!signs(&om, &key(33).id));
+}
+
+#[test]
+fn a_user_chooses_neither_the_id_of_a_key_nor_another_owner() {
+    let mut om = with_bob();
+    for wrong in
+        [AccessKey { id: "carol".into(), ..key(1) }, AccessKey { user: USER.into(), ..key(1) }]
+    {
+        assert_ne!(
+            om.write_as("bob", &OnlyRoot, change(Action::CreateKey(wrong))).status(),
+            Status::Ok
+        );
+    }
+}

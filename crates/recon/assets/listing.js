@@ -1,0 +1,83 @@
+// Listings of objects and versions: one page of a folder, or everything below a prefix.
+
+import { number } from "./format.js";
+import { children, decoded, field, retried, xml } from "./s3.js";
+
+export const ENTRIES_PER_PAGE = 100;
+/** A page holds no more names in memory. */
+const LISTED_MAX = 200_000;
+
+/** @typedef {{key: string, bytes: number, modified: string, etag: string, versionId: string, isLatest: boolean, isMarker: boolean}} Version */
+/** @typedef {{name: string, isFolder?: boolean, isDeleted?: boolean, bytes?: number, modified?: string}} Entry */
+
+/** @type {(root: Element | undefined) => Version[]} */
+function versionsIn(root) {
+  return children(root, "Contents", "Version", "DeleteMarker").map((row) => ({
+    key: decoded(row, "Key"),
+    bytes: Number(field(row, "Size")),
+    modified: field(row, "LastModified"),
+    etag: field(row, "ETag"),
+    versionId: field(row, "VersionId"),
+    isLatest: field(row, "IsLatest") !== "false",
+    isMarker: row.localName === "DeleteMarker",
+  }));
+}
+
+/**
+ * `next` has the parameters of the following page, if there is one.
+ * @type {(bucket: string, withVersions: boolean, query: Record<string, string>) => Promise<{folders: string[], versions: Version[], next?: Record<string, string>}>}
+ */
+export async function listPage(bucket, withVersions, query) {
+  const root = await xml("GET", bucket, { ...query, "encoding-type": "url", ...(withVersions ? { versions: "" } : { "list-type": "2" }) });
+  const markers = withVersions
+    ? { "key-marker": decoded(root, "NextKeyMarker"), "version-id-marker": field(root, "NextVersionIdMarker") }
+    : { "continuation-token": field(root, "NextContinuationToken") };
+  return {
+    folders: children(root, "CommonPrefixes").map((row) => decoded(row, "Prefix")),
+    versions: versionsIn(root),
+    next: field(root, "IsTruncated") === "true" ? Object.fromEntries(Object.entries(markers).filter(([, value]) => value)) : undefined,
+  };
+}
+
+/** @type {(bucket: string, prefix: string, from: string | null, withDeleted: boolean) => Promise<{entries: Entry[], next: string | null}>} */
+export async function listFolder(bucket, prefix, from, withDeleted) {
+  const marker = withDeleted ? "key-marker" : "continuation-token";
+  const query = { prefix, delimiter: "/", "max-keys": String(ENTRIES_PER_PAGE) };
+  const { folders, versions, next } = await listPage(bucket, withDeleted, from ? { ...query, [marker]: from } : query);
+  const objects = versions
+    .filter((it) => it.isLatest)
+    .map(({ key, bytes, modified, isMarker }) => ({ name: key, bytes, modified, isDeleted: isMarker }))
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
+  return { entries: [...folders.map((name) => ({ name, isFolder: true })), ...objects], next: next?.[marker] ?? null };
+}
+
+/**
+ * The selected objects, or all their versions and delete markers. The folder that holds them is not among them.
+ * @type {(selection: Selected, withVersions: boolean, retries?: boolean) => Promise<Version[]>}
+ */
+export async function listSelected({ bucket, folder, keys, prefixes }, withVersions, retries) {
+  /** @type {Version[]} */
+  const found = [];
+  /** @type {(name: string, isKey: boolean) => Promise<void>} */
+  async function add(name, isKey) {
+    const prefix = folder + name;
+    const query = { prefix, "max-keys": isKey && !withVersions ? "1" : "1000" };
+    /** @type {Record<string, string> | undefined} */
+    let position = {};
+    while (position) {
+      /** @type {() => ReturnType<typeof listPage>} */
+      const list = () => listPage(bucket, withVersions, { ...query, ...position });
+      const { versions, next } = await (retries ? retried(list) : list());
+      found.push(...versions.filter(({ key }) => (isKey ? key === prefix : key !== folder)));
+      if (found.length > LISTED_MAX) throw new Error(`there are more than ${number(LISTED_MAX)} objects; select less, or use an S3 client`);
+      // A key comes before all others that begin like it.
+      position = isKey && (!withVersions || next?.["key-marker"] !== prefix) ? undefined : next;
+    }
+  }
+  const searches = [...keys.map((name) => () => add(name, true)), ...prefixes.map((name) => () => add(name, false))];
+  const work = async () => {
+    for (let search = searches.pop(); search; search = searches.pop()) await search();
+  };
+  await Promise.all([work(), work(), work(), work()]).finally(() => searches.splice(0));
+  return found;
+}

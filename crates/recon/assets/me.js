@@ -1,0 +1,39 @@
+// The visitor: the token of their login, who they are, and which pages they can use.
+
+const SESSION = "ozonide.session";
+/** What a visitor without a login sends. It opens the data of a cluster that verifies no access keys. */
+const GUEST = "guest";
+
+/** @type {Me} */
+export const me = {
+  user: null,
+  principal: "",
+  accessKey: null,
+  role: null,
+  pages: { cluster: true, data: true, volumes: true, users: true, keys: false },
+  needsLogin: false,
+  hasKerberos: false,
+  hasKeyFiles: false,
+  hasSingleSignOn: false,
+};
+
+export function token() {
+  return localStorage.getItem(SESSION) ?? GUEST;
+}
+
+export function hasToken() {
+  return token() !== GUEST;
+}
+
+/** @param {string} token */
+export function keepToken(token) {
+  localStorage.setItem(SESSION, token);
+}
+
+/**
+ * Another tab may have logged in since the request with this token was sent.
+ * @param {string} ended
+ */
+export function dropToken(ended) {
+  if (token() === ended) localStorage.removeItem(SESSION);
+}

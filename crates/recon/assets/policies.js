@@ -1,0 +1,164 @@
+// Ready-made policies, and the statements that the console adds to a bucket's policy.
+
+import { html } from "./dom.js";
+import { request, unlessUnset } from "./s3.js";
+import { button, card, editor, form, input } from "./widgets.js";
+
+const VERSION = "2012-10-17";
+const READ = ["s3:GetObject", "s3:GetObjectVersion", "s3:GetObjectTagging"];
+const WRITE = [
+  "s3:PutObject",
+  "s3:DeleteObject",
+  "s3:PutObjectTagging",
+  "s3:DeleteObjectTagging",
+  "s3:AbortMultipartUpload",
+  "s3:ListMultipartUploadParts",
+];
+/** The actions on objects. */
+const LEVELS = new Map([
+  ["read-only", READ],
+  ["read-write", [...READ, ...WRITE]],
+]);
+
+const EXAMPLE = { Version: VERSION, Statement: [{ Effect: "Allow", Action: ["s3:GetObject"], Resource: "arn:aws:s3:::BUCKET/*" }] };
+
+/** @typedef {Record<string, any>} Statement */
+
+/**
+ * A policy reads these characters as wildcards and variables.
+ * @type {(what: string, text: string) => string}
+ */
+function literal(what, text) {
+  if (/[*?]|\$\{/.test(text)) throw new Error(`the ${what} must not contain *, ? or \${, got ${text}`);
+  return text;
+}
+
+/** @type {(level: string, bucket: string, folder: string) => Statement[]} */
+function statements(level, bucket, folder) {
+  const [arn, prefix] = [`arn:aws:s3:::${bucket}`, literal("folder", folder).replace(/^\/+/, "").replace(/[^/]$/, "$&/")];
+  const condition = prefix && { Condition: { StringLike: { "s3:prefix": `${prefix}*` } } };
+  return [
+    { Effect: "Allow", Action: ["s3:ListBucket", "s3:ListBucketVersions"], Resource: arn, ...condition },
+    { Effect: "Allow", Action: LEVELS.get(level), Resource: `${arn}/${prefix}*` },
+  ];
+}
+
+/**
+ * The name and the text of a user or group policy. Without a bucket, it is for all.
+ * @type {(values: Record<string, string>) => {name: string, document: string}}
+ */
+export function readyMade({ level = "", bucket = "", folder = "" }) {
+  if (!/^[\w.-]*$/.test(bucket)) throw new Error(`${bucket} is not the name of a bucket`);
+  if (folder && !bucket) throw new Error("a folder needs a bucket");
+  const document = JSON.stringify({ Version: VERSION, Statement: statements(level, bucket || "*", folder) });
+  // The name must differ wherever the folder does, or this policy would replace another.
+  const spelled = folder.replace(/^\/+|\/$/g, "").replace(/[^\w.-]/g, (it) => (it === "/" ? "," : `=${it.charCodeAt(0).toString(16)}=`));
+  return { name: `${level}@${[bucket, spelled].join(",").replace(/,$/, "")}`.replace(/@$/, ""), document };
+}
+
+/**
+ * A form for a level of access and a folder. `first` is the field that says for whom, or to what.
+ * @type {(action: string, values: Record<string, string>, first: Element, verb: string) => Element}
+ */
+export function accessForm(action, values, first, verb) {
+  const levels = [...LEVELS.keys()].map((value) => html("option", { value }, value === "read-only" ? "Read-only" : "Read and write"));
+  const element = form(
+    action,
+    values,
+    first,
+    html("label", {}, "Access", html("select", { name: "level" }, levels)),
+    html("label", {}, "Folder", html("input", { name: "folder", placeholder: "All folders", autocapitalize: "none" })),
+    html("button", {}, verb),
+  );
+  element.classList.add("fields");
+  return element;
+}
+
+/** @type {(change: string, whose: Record<string, string>, documents: Record<string, string>) => Content} */
+export function policyCards(change, whose, documents) {
+  const existing = Object.entries(documents).map(([name, text]) => {
+    const values = { change, ...whose, name };
+    const edit = editor("savePolicy", values, `Document of ${name}`, text, html("button", {}, "Save"));
+    return card(`Policy ${name}`, button("Remove policy", "removePolicy", values, `Remove the policy ${name}?`), edit);
+  });
+  const controls = [input("name", "Name of the policy"), html("button", { class: "primary" }, "Attach")];
+  const bucket = html("label", {}, "Bucket", html("input", { name: "bucket", placeholder: "All buckets", autocapitalize: "none" }));
+  return [
+    existing,
+    card("Ready-made policy", null, accessForm("attachPolicy", { change, ...whose }, bucket, "Attach policy")),
+    card("New policy", null, editor("savePolicy", { change, ...whose }, "Document of a new policy", JSON.stringify(EXAMPLE), controls)),
+  ];
+}
+
+/**
+ * Text that is copied from a web page often has spaces and quotation marks that JSON lacks, and they are hard to see.
+ * @type {(document: string) => string}
+ */
+export function checked(document) {
+  const blanked = document.replace(/"(?:[^"\\]|\\.)*"/g, (text) => text.replace(/[^\n]/g, " "));
+  const at = blanked.search(/[^\t\n\r -~]/);
+  if (at < 0) return document;
+  const code = (document.codePointAt(at) ?? 0).toString(16).toUpperCase().padStart(4, "0");
+  const name = { "00A0": "a no-break space", "201C": "a curly quotation mark", "201D": "a curly quotation mark" }[code] ?? "a character";
+  throw new Error(`line ${blanked.slice(0, at).split("\n").length} has ${name} (U+${code}) that JSON does not allow there`);
+}
+
+/** @type {(bucket: string) => Promise<string | undefined>} */
+export async function policyOf(bucket) {
+  return (await request("GET", bucket, { policy: "" }).catch(unlessUnset))?.responseText;
+}
+
+/** @type {(policy: string | undefined) => Statement[]} */
+export function statementsOf(policy) {
+  return policy ? [JSON.parse(policy).Statement].flat() : [];
+}
+
+/** @type {(bucket: string, change: (statements: Statement[]) => Statement[]) => Promise<unknown>} */
+async function changePolicy(bucket, change) {
+  const text = await policyOf(bucket);
+  const Statement = change(statementsOf(text));
+  if (Statement.length === 0) return request("DELETE", bucket, { policy: "" });
+  const body = JSON.stringify({ ...(text ? JSON.parse(text) : { Version: VERSION }), Statement });
+  return request("PUT", bucket, { policy: "" }, { body });
+}
+
+/**
+ * The users that a statement allows something; `*` is everybody.
+ * @type {(statement: Statement) => string[]}
+ */
+export function grantees({ Effect, Principal }) {
+  return Effect === "Allow" ? [Principal?.AWS ?? Principal].flat().filter((it) => typeof it === "string") : [];
+}
+
+/** @type {(bucket: string, added: Statement[]) => Promise<unknown>} */
+function addStatements(bucket, added) {
+  return changePolicy(bucket, (all) => [...all, ...added.filter((it) => !all.some((old) => JSON.stringify(old) === JSON.stringify(it)))]);
+}
+
+/** @type {(values: Record<string, string>) => Promise<unknown>} */
+export function grant({ bucket = "", user = "", level = "", folder = "" }) {
+  const Principal = { AWS: literal("user", user.trim()) };
+  return addStatements(
+    bucket,
+    statements(level, bucket, folder).map((it) => ({ ...it, Principal })),
+  );
+}
+
+/** @param {string} bucket */
+export function makePublic(bucket) {
+  return addStatements(bucket, [{ Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: `arn:aws:s3:::${bucket}/*` }]);
+}
+
+/**
+ * Removes a user, or `*`, from every Allow. The other users of a statement keep it.
+ * @type {(bucket: string, user: string) => Promise<unknown>}
+ */
+export function revoke(bucket, user) {
+  return changePolicy(bucket, (all) =>
+    all.flatMap((statement) => {
+      const [users, rest] = [grantees(statement), grantees(statement).filter((it) => it !== user)];
+      if (rest.length === users.length) return [statement];
+      return rest.length > 0 ? [{ ...statement, Principal: { ...statement.Principal, AWS: rest } }] : [];
+    }),
+  );
+}

@@ -1,0 +1,189 @@
+//! One login for all pages, whatever has proved it.
+//!
+//! | Proof | Requests to S3 are signed with | It ends early when |
+//! |---|---|---|
+//! | An access key | that key | the key is removed, disabled or expired |
+//! | Kerberos, or a key file | a hidden key of the user, created at the first request | the ticket expires, or the user is removed |
+//! | Single sign-on | a session of a role | the role is revoked, or the provider ends its session |
+
+mod routes;
+mod sso;
+mod sts;
+
+use std::sync::Arc;
+
+use om_proto::identity::{AccessKey, Action, Change, LOGIN_KEY_MS_MAX};
+use ozone_config::Configuration;
+use ozone_http::axum::http::request::Parts;
+use ozone_http::axum::http::{HeaderMap, StatusCode};
+use ozone_http::{HttpSettings, OverTls};
+use s3_identities::{Identities, is_unsupported, new_key, times};
+use tokio::sync::OnceCell;
+
+pub use self::routes::routes;
+pub use self::sts::{Holder, is_revoked};
+use crate::access::Visitor;
+use crate::cluster::Cluster;
+use crate::gateway::{Credentials, Gateway};
+use crate::manager::{KeyStatus, ask};
+use crate::reply::Failure;
+use crate::sessions::{self, LOGIN_LIFETIME, Sessions};
+
+/// The token of a visitor without a login. No other site can send it, because it is a header.
+const GUEST: &str = "guest";
+
+pub enum Login {
+    Key(Arc<Credentials>, Holder),
+    Principal(ozone_http::Visitor, OnceCell<Arc<Credentials>>),
+    SingleSignOn(Box<sso::Session>),
+}
+
+pub struct Logins {
+    sessions: Sessions<Arc<Login>>,
+    plain: Gateway,
+    /// Only if the console serves HTTPS.
+    secure: Option<Gateway>,
+    provider: Option<sso::Provider>,
+    cluster: Arc<Cluster>,
+}
+
+impl Login {
+    /// What the header of the pages shows.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Key(_, holder) => &holder.user,
+            Self::Principal(user, _) => &user.name,
+            Self::SingleSignOn(session) => &session.name,
+        }
+    }
+}
+
+impl Logins {
+    pub fn new(
+        conf: &Configuration,
+        http: &HttpSettings,
+        host: &str,
+        cluster: Arc<Cluster>,
+    ) -> anyhow::Result<Self> {
+        Ok(Self {
+            sessions: Sessions::new(LOGIN_LIFETIME),
+            plain: Gateway::read(conf, false, host)?,
+            secure: http.secure.as_ref().map(|_| Gateway::read(conf, true, host)).transpose()?,
+            provider: sso::Provider::read(conf)?,
+            cluster,
+        })
+    }
+
+    /// TLS exactly if the browser uses it, so that `aws:SecureTransport` stays true to its name.
+    pub fn gateway(&self, request: &Parts) -> &Gateway {
+        let has_tls = request.extensions.get::<OverTls>().is_some();
+        self.secure.as_ref().filter(|_| has_tls).unwrap_or(&self.plain)
+    }
+
+    pub fn get(&self, headers: &HeaderMap) -> Option<Arc<Login>> {
+        let login = self.sessions.get(sessions::token(headers))?;
+        let is_expired = matches!(&*login, Login::Principal(user, _) if user.expires_ms.is_some_and(|end| end <= times::now()));
+        (!is_expired).then_some(login)
+    }
+
+    /// Ends the login of a request whose credential is no longer valid.
+    pub fn revoke(&self, request: &Parts) -> Failure {
+        self.sessions.close(sessions::token(&request.headers));
+        Failure(
+            StatusCode::UNAUTHORIZED,
+            "the login has ended: its access key, user or role was revoked or has expired"
+                .to_owned(),
+        )
+    }
+
+    /// What signs the visitor's requests to S3.
+    pub async fn credentials(&self, request: &Parts) -> Result<Arc<Credentials>, Failure> {
+        match self.get(&request.headers).as_deref() {
+            Some(Login::Key(credentials, _)) => Ok(Arc::clone(credentials)),
+            Some(Login::Principal(user, key)) => {
+                key.get_or_try_init(|| self.create_key(&user.principal)).await.cloned()
+            }
+            Some(Login::SingleSignOn(session)) => {
+                let current =
+                    Box::pin(session.current(self.provider()?, self.gateway(request))).await?;
+                current.ok_or_else(|| self.revoke(request))
+            }
+            None if sessions::token(&request.headers) == GUEST
+                && !self.cluster.checks_access_keys() =>
+            {
+                Ok(Arc::new(Credentials::new(
+                    ozone_client::user::current(),
+                    "unverified".to_owned(),
+                )))
+            }
+            None => Err(Failure(StatusCode::UNAUTHORIZED, "the session has ended".to_owned())),
+        }
+    }
+
+    fn provider(&self) -> Result<&sso::Provider, Failure> {
+        self.provider
+            .as_ref()
+            .ok_or_else(|| Failure::bad_request("single sign-on is not configured"))
+    }
+
+    async fn create_key(&self, principal: &str) -> Result<Arc<Credentials>, Failure> {
+        let client = self.cluster.manager.of(&Visitor(Some(principal.to_owned())))?;
+        let key = AccessKey {
+            is_for_login: true,
+            expires: Some(times::now() + LOGIN_KEY_MS_MAX),
+            ..new_key(principal)?
+        };
+        let credentials = Credentials {
+            expires_ms: key.expires,
+            ..Credentials::new(key.id.clone(), key.secret.clone())
+        };
+        let change = Change {
+            action: Some(Action::CreateKey(key)),
+            creates_user: true,
+            ..Change::default()
+        };
+        match ask(async { Ok::<_, Failure>(Identities(&client).submit(change).await) }).await? {
+            Ok(()) => Ok(Arc::new(credentials)),
+            Err(error)
+                if is_unsupported(&error)
+                    || error.to_string().contains("required fields: cmdType") =>
+            {
+                let message = "this Ozone Manager cannot create a key for your login; log out, and log in with an access key";
+                Err(Failure(StatusCode::NOT_IMPLEMENTED, message.to_owned()))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Proves an access key again. A cache would give a removed administrator time to create a new one.
+    pub async fn prove_key(
+        &self,
+        request: &Parts,
+        credentials: &Credentials,
+        user: &str,
+    ) -> Result<Holder, Failure> {
+        let holder = match self.cluster.manager.key_status(credentials, user).await? {
+            KeyStatus::Valid { is_restricted } => Some(Holder {
+                user: user.to_owned(),
+                is_restricted,
+                expires_ms: credentials.expires_ms,
+            }),
+            KeyStatus::Wrong => None,
+            KeyStatus::Unknown => sts::identify(self.gateway(request), credentials).await?,
+        };
+        holder.filter(|it| it.user == user).ok_or_else(|| self.revoke(request))
+    }
+
+    /// Proves a login by single sign-on again, and returns the user as whom it administers the cluster.
+    pub async fn prove_administrator(
+        &self,
+        request: &Parts,
+        session: &sso::Session,
+    ) -> Result<Option<Visitor>, Failure> {
+        let credentials = self.credentials(request).await?;
+        sts::identify(self.gateway(request), &credentials)
+            .await?
+            .ok_or_else(|| self.revoke(request))?;
+        Ok(session.is_administrator().then_some(Visitor(self.provider()?.administrator.clone())))
+    }
+}

@@ -1,0 +1,132 @@
+//! The calls that begin and end a login, and the one that tells the pages who the visitor is.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use ozone_http::OverTls;
+use ozone_http::axum::Router;
+use ozone_http::axum::body::to_bytes;
+use ozone_http::axum::extract::{Request, State};
+use ozone_http::axum::http::request::Parts;
+use ozone_http::axum::http::{HeaderMap, StatusCode, header};
+use ozone_http::axum::routing::{get, post, put};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::{Login, sts};
+use crate::access::Access;
+use crate::gateway::Credentials;
+use crate::reply::{self, Failure, Reply};
+use crate::sessions;
+
+const BODY_TIMEOUT: Duration = Duration::from_secs(15);
+const BODY_BYTES_MAX: usize = 16 << 10;
+
+pub fn routes(access: Arc<Access>) -> Router {
+    Router::new()
+        .route("/console/me", get(me))
+        .route("/console/session", post(by_principal).delete(log_out))
+        // No form of another site can send a PUT.
+        .route("/console/s3/session", put(by_key).delete(log_out))
+        .route("/console/sso/attempt", put(begin_sso))
+        .route("/console/sso/session", put(by_sso))
+        .with_state(access)
+}
+
+async fn read<T: DeserializeOwned>(request: Request, fields: &str) -> Result<(Parts, T), Failure> {
+    let (head, body) = request.into_parts();
+    let body = tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX))
+        .await
+        .context("login timed out")?;
+    let parsed = serde_json::from_slice(&body.unwrap_or_default());
+    Ok((head, parsed.map_err(|_| Failure::bad_request(format!("the body must have {fields}")))?))
+}
+
+fn open(access: &Access, login: Login, proof: &str) -> Reply {
+    tracing::info!(user = ?login.name(), ?proof, "user logged in to the console");
+    Ok(reply::json(&json!({ "token": access.logins.sessions.open(Arc::new(login))? })))
+}
+
+async fn by_principal(State(access): State<Arc<Access>>, mut request: Parts) -> Reply {
+    let guard = access
+        .guard
+        .as_ref()
+        .ok_or_else(|| Failure::bad_request("this cluster has no authentication"))?;
+    // Hadoop's cookie outlives the ticket.
+    request.headers.remove(header::COOKIE);
+    match guard.identify(&request.headers, request.extensions.get::<OverTls>().is_some()) {
+        Ok((user, _)) => open(
+            &access,
+            Login::Principal(user.clone(), tokio::sync::OnceCell::new()),
+            &user.principal,
+        ),
+        Err(rejection) => Ok(*rejection),
+    }
+}
+
+async fn by_key(State(access): State<Arc<Access>>, request: Request) -> Reply {
+    let (request, credentials) = read::<Credentials>(request, "accessKey and secret").await?;
+    let holder = sts::identify(access.logins.gateway(&request), &credentials).await?;
+    let holder = holder.ok_or_else(|| {
+        Failure(StatusCode::FORBIDDEN, "the access key or the secret is wrong".to_owned())
+    })?;
+    let proof = format!("access key {}", credentials.access_key);
+    open(
+        &access,
+        Login::Key(Arc::new(Credentials { expires_ms: holder.expires_ms, ..credentials }), holder),
+        &proof,
+    )
+}
+
+async fn begin_sso(State(access): State<Arc<Access>>, request: Request) -> Reply {
+    #[derive(Deserialize)]
+    struct Page {
+        redirect: String,
+    }
+    let ((_, Page { redirect }), attempt) =
+        (read(request, "redirect").await?, sessions::new_token()?);
+    let url = access.logins.provider()?.authorization_url(&attempt, &redirect).await?;
+    Ok(reply::json(&json!({ "attempt": attempt, "url": url })))
+}
+
+async fn by_sso(State(access): State<Arc<Access>>, request: Request) -> Reply {
+    let (request, callback) = read(request, "attempt, redirect, state and code").await?;
+    let session =
+        Box::pin(access.logins.provider()?.log_in(access.logins.gateway(&request), &callback))
+            .await?;
+    let proof = format!("single sign-on with the role {}", session.role);
+    open(&access, Login::SingleSignOn(session.into()), &proof)
+}
+
+async fn log_out(State(access): State<Arc<Access>>, headers: HeaderMap) -> StatusCode {
+    access.logins.sessions.close(sessions::token(&headers));
+    StatusCode::NO_CONTENT
+}
+
+/// It proves nothing; each page does that for itself.
+async fn me(State(access): State<Arc<Access>>, headers: HeaderMap) -> Reply {
+    let (login, guard) = (access.logins.get(&headers), access.guard.as_ref());
+    let (principal, access_key, role) = match login.as_deref() {
+        Some(Login::Key(credentials, holder)) => {
+            (holder.user.clone(), Some(&credentials.access_key), None)
+        }
+        Some(Login::Principal(user, _)) => (user.principal.clone(), None, None),
+        Some(Login::SingleSignOn(session)) => {
+            (s3_policy::roles::arn("/", &session.role), None, Some(&session.role))
+        }
+        None => (ozone_client::user::current(), None, None),
+    };
+    Ok(reply::json(&json!({
+        "user": login.as_deref().map(Login::name),
+        "principal": principal,
+        "accessKey": access_key,
+        "role": role,
+        "pages": access.pages(login.as_deref()).await,
+        "needsLogin": access.logins.cluster.checks_access_keys() || guard.is_some(),
+        "hasKerberos": guard.is_some_and(|it| it.has_kerberos()),
+        "hasKeyFiles": guard.is_some_and(|it| !it.has_kerberos()),
+        "hasSingleSignOn": access.logins.provider.is_some(),
+    })))
+}

@@ -1,0 +1,110 @@
+//! Calls of the gateway's STS.
+
+use std::time::Duration;
+
+use ozone_http::axum::body::{Body, to_bytes};
+use ozone_http::axum::http::{HeaderMap, Method, StatusCode};
+use ozone_http::axum::response::Response;
+use s3_identities::times;
+
+use crate::gateway::{Credentials, Gateway, Target};
+use crate::relay::{self, ERROR_BYTES_MAX};
+use crate::reply::Failure;
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+const REVOKED: [&str; 4] =
+    ["InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken"];
+
+/// Whom an access key stands for.
+#[derive(Clone)]
+pub struct Holder {
+    pub user: String,
+    /// It has an end or a narrowing policy, or its user is unproven. So it opens only the data pages.
+    pub is_restricted: bool,
+    /// In milliseconds since 1970.
+    pub expires_ms: Option<u64>,
+}
+
+/// The text of the first element with this name.
+fn field(body: &[u8], name: &str) -> Option<String> {
+    let document = roxmltree::Document::parse(str::from_utf8(body).ok()?).ok()?;
+    Some(document.descendants().find(|node| node.tag_name().name() == name)?.text()?.to_owned())
+}
+
+/// Whether an error of the gateway says that the credentials are not valid.
+pub fn is_revoked(error: &[u8]) -> bool {
+    field(error, "Code").is_some_and(|code| REVOKED.contains(&&*code))
+}
+
+async fn read(
+    response: impl Future<Output = anyhow::Result<Response>>,
+) -> Result<(StatusCode, Vec<u8>), Failure> {
+    let whole = async {
+        let (head, body) = response.await?.into_parts();
+        anyhow::Ok((
+            head.status,
+            to_bytes(body, ERROR_BYTES_MAX).await.unwrap_or_default().to_vec(),
+        ))
+    };
+    Ok(tokio::time::timeout(TIMEOUT, whole).await.map_err(|_| relay::timed_out())??)
+}
+
+fn failure(status: StatusCode, error: &[u8]) -> Failure {
+    let [code, message] = ["Code", "Message"].map(|name| field(error, name).unwrap_or_default());
+    let is_rejected = status.is_client_error() && code != "IDPCommunicationError";
+    let own = if is_rejected { StatusCode::FORBIDDEN } else { StatusCode::SERVICE_UNAVAILABLE };
+    Failure(own, format!("the S3 gateway returned {} {code}: {message}", status.as_u16()))
+}
+
+/// `None` if the credentials are wrong. A gateway without `GetCallerIdentity` takes the request for `ListBuckets`.
+pub async fn identify(
+    gateway: &Gateway,
+    credentials: &Credentials,
+) -> Result<Option<Holder>, Failure> {
+    let target = Target {
+        path: String::new(),
+        query: vec![("Action".to_owned(), "GetCallerIdentity".to_owned())],
+    };
+    let (status, body) =
+        read(gateway.send(credentials, Method::GET, &target, HeaderMap::new(), Body::empty()))
+            .await?;
+    let user = field(&body, "UserId").unwrap_or_else(|| credentials.access_key.clone());
+    let expires_ms = field(&body, "Expiration").and_then(|text| times::instant(&text));
+    match field(&body, "Code").as_deref() {
+        _ if status.is_success() => Ok(Some(Holder {
+            user,
+            is_restricted: field(&body, "IsRestricted").is_some(),
+            expires_ms,
+        })),
+        _ if is_revoked(&body) => Ok(None),
+        Some("AccessDenied") => Ok(Some(Holder { user, is_restricted: true, expires_ms })),
+        _ => Err(failure(status, &body)),
+    }
+}
+
+/// Fails with 403 if the gateway rejects the token, or the role does not trust it.
+pub async fn assume_role(
+    gateway: &Gateway,
+    role: &str,
+    session: &str,
+    seconds: u64,
+    token: &str,
+) -> Result<Credentials, Failure> {
+    let form = [
+        ("Action", "AssumeRoleWithWebIdentity"),
+        ("RoleArn", &s3_policy::roles::arn("/", role)),
+        ("RoleSessionName", session),
+        ("DurationSeconds", &seconds.to_string()),
+        ("WebIdentityToken", token),
+    ];
+    let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
+    let (status, body) = read(gateway.post_form(form)).await?;
+    let issued = || {
+        Some(Credentials {
+            session_token: Some(field(&body, "SessionToken")?),
+            expires_ms: Some(times::instant(&field(&body, "Expiration")?)?),
+            ..Credentials::new(field(&body, "AccessKeyId")?, field(&body, "SecretAccessKey")?)
+        })
+    };
+    issued().ok_or_else(|| failure(status, &body))
+}

@@ -1,0 +1,291 @@
+//! `AssumeRole`, `GetSessionToken` and `GetCallerIdentity`, and what a web identity shares with them.
+
+use std::collections::BTreeMap;
+
+use http::StatusCode;
+use om_proto::identity::{self, LIMITING_POLICY_BYTES_MAX, Response, Role, Subject};
+use s3_identities::{is_unsupported, times};
+use s3_policy::trust::{ASSUME_ROLE, Applicant, TAG_SESSION, TrustPolicy};
+use s3_policy::{AccessRequest, Context, Verdict, roles};
+use s3s::S3Result;
+use sha2::{Digest, Sha256};
+
+use super::form::Parameters;
+use super::xml::{self, denied, element, failed, invalid, malformed, text, time};
+use super::{Call, users};
+use crate::authn::sessions::{RoleSession, SECONDS, Session, Source};
+use crate::authn::signing_keys::Keys;
+use crate::http::context::RequestContext;
+use crate::service::Service;
+
+const SECONDS_DEFAULT: i64 = 3600;
+/// It is sent in a header of every request.
+const TOKEN_BYTES_MAX: usize = 12 << 10;
+/// The most roles that can assume one another in a row.
+const CHAIN_MAX: usize = 3;
+
+/// A user with the key of their own name counts as an account, as clients of earlier releases have seen it.
+pub(super) fn caller_identity(request: &RequestContext) -> S3Result<String> {
+    let user = &*request
+        .caller
+        .as_ref()
+        .ok_or_else(|| denied("this action requires a signed request"))?
+        .id;
+    let credential = request.credential.clone().unwrap_or_default();
+    let (arn, id, account) = match (&credential.role, &credential.path) {
+        (Some(role), _) => (
+            roles::session_arn(&role.session.name, &role.session.session),
+            format!("{}:{}", role.id, role.session.session),
+            "",
+        ),
+        (None, Some(path)) => (users::arn(path, user), user.to_owned(), ""),
+        (None, None) => (format!("arn:aws:iam::{user}:root"), user.to_owned(), user),
+    };
+    // For the console, which shows when a login ends, and offers only what it can do.
+    let expiration = credential.expires.map(|it| time("Expiration", it)).unwrap_or_default();
+    let restricted =
+        if credential.is_restricted() { text("IsRestricted", "true") } else { String::new() };
+    Ok(text("Arn", &arn)
+        + &text("UserId", &id)
+        + &text("Account", account)
+        + &expiration
+        + &restricted)
+}
+
+/// A session whose lifetime and policy the request sets. It ends no later than `end`, in milliseconds since 1970.
+fn new_session(
+    parameters: &Parameters,
+    role: Option<&Role>,
+    end: Option<u64>,
+) -> S3Result<Session> {
+    parameters
+        .reject("PolicyArns", "there are no managed policies; send a session policy in Policy")?;
+    let (min, max) =
+        (*SECONDS.start(), role.map_or(*SECONDS.end(), |role| role.session_seconds_max.into()));
+    let seconds =
+        parameters.get("DurationSeconds").map_or(Some(SECONDS_DEFAULT), |text| text.parse().ok());
+    let seconds = seconds
+        .filter(|it| (min..=max).contains(it))
+        .ok_or_else(|| invalid(format!("DurationSeconds must be from {min} to {max}")))?;
+    let validate = if role.is_some() {
+        s3_policy::validate_role_policy
+    } else {
+        s3_policy::validate_user_policy
+    };
+    let policy = match parameters.raw("Policy") {
+        // Ignoring it would give the session all permissions.
+        Some("") => return Err(invalid("Policy must not be empty")),
+        Some(text) if text.len() > LIMITING_POLICY_BYTES_MAX => {
+            return Err(invalid(format!(
+                "a session policy must not exceed {LIMITING_POLICY_BYTES_MAX} bytes"
+            )));
+        }
+        text => text.map(validate).transpose().map_err(malformed)?,
+    };
+    let until = (times::now() / 1000).cast_signed() + seconds;
+    let until = end.map_or(until, |end| until.min((end / 1000).cast_signed()));
+    Ok(Session {
+        user: String::new(),
+        until,
+        policy,
+        number: uuid::Uuid::new_v4().simple().to_string(),
+        role: None,
+    })
+}
+
+/// The `Credentials` of a session, and the id of its role.
+async fn issue(keys: &Keys, session: &Session) -> S3Result<(String, Option<String>)> {
+    let token = session.to_token();
+    if token.len() > TOKEN_BYTES_MAX {
+        let text = format!(
+            "the session policy, the tags and the claims, such as groups, must not exceed {TOKEN_BYTES_MAX} bytes in a token"
+        );
+        return Err(xml::error("PackedPolicyTooLarge", StatusCode::BAD_REQUEST, text));
+    }
+    let (secret, credential) = keys.temporary_secret(session, &token).await?;
+    let until = session.until.cast_unsigned() * 1000;
+    let fields = text("AccessKeyId", &session.user)
+        + &text("SecretAccessKey", &secret)
+        + &text("SessionToken", &token)
+        + &time("Expiration", until);
+    Ok((element("Credentials", &fields), credential.role.map(|role| role.id.clone())))
+}
+
+pub(super) async fn answer(call: &Call<'_>) -> S3Result<String> {
+    let Some(arn) = call.parameters.get("RoleArn").filter(|_| call.action() == "AssumeRole") else {
+        return own_session(call, "*").await;
+    };
+    let found = match call
+        .own()
+        .query(Subject::Role(roles::name_in(arn).unwrap_or_default().to_owned()))
+        .await
+    {
+        Err(error) if is_unsupported(&error) => Response::default(),
+        found => found.map_err(failed)?,
+    };
+    // Catalogs that were set up for MinIO send a made-up ARN, and a policy that says what they mean.
+    let is_made_up =
+        !found.had_roles || !found.is_role_deleted && call.parameters.get("Policy").is_some();
+    match found.roles.first() {
+        Some(role) if !call.is_of_tenant => assume(call, role).await,
+        None if is_made_up => {
+            let name = call.parameters.get("RoleSessionName").unwrap_or_default();
+            let assumed = text("Arn", &format!("{arn}/{name}"))
+                + &text("AssumedRoleId", &format!("{}:{name}", call.credential.user));
+            Ok(own_session(call, arn).await? + &element("AssumedRoleUser", &assumed))
+        }
+        _ => Err(not_trusted(&call.user, arn)),
+    }
+}
+
+/// The same for an absent role, so that nobody learns which exist.
+pub(super) fn not_trusted(who: &str, arn: &str) -> s3s::S3Error {
+    denied(format!(
+        "{who} may not assume {arn}: the role does not exist, or its trust policy does not allow it"
+    ))
+}
+
+/// Temporary credentials with the caller's own permissions, or fewer. So they need no Allow, and only a Deny that names STS stops them.
+async fn own_session(call: &Call<'_>, resource: &str) -> S3Result<String> {
+    let (credential, action) = (&call.credential, format!("sts:{}", call.action()));
+    let session = new_session(call.parameters, None, credential.expires)?;
+    if credential.is_session {
+        return Err(denied(
+            "temporary credentials can be requested only with a long-term access key",
+        ));
+    }
+    if credential
+        .policies()
+        .any(|policy| policy.denies_by_service(&call.question(&action, resource)))
+    {
+        return Err(denied(format!("a user policy denies {action}")));
+    }
+    Ok(issue(call.keys, &Session { user: credential.access_key.to_string(), ..session }).await?.0)
+}
+
+async fn assume(call: &Call<'_>, role: &Role) -> S3Result<String> {
+    let credential = &call.credential;
+    let (sources, origin) = match &credential.role {
+        Some(assumed) => (assumed.session.chain(), assumed.session.origin.clone()),
+        None => (vec![Source::Key(credential.access_key.to_string())], credential.user.to_string()),
+    };
+    if sources.len() > CHAIN_MAX {
+        return Err(denied(format!("at most {CHAIN_MAX} roles can assume one another in a row")));
+    }
+    let tags = call.parameters.tags()?.into_iter().map(|tag| (tag.name, vec![tag.value])).collect();
+    let assumption = Assumption {
+        service: call.service,
+        keys: call.keys,
+        parameters: call.parameters,
+        role,
+        sources,
+        origin,
+        tags,
+        claims: BTreeMap::new(),
+    };
+    let (context, arn) =
+        (assumption.context(call.context.clone()), roles::arn(&role.path, &role.name));
+    for action in assumption.actions(ASSUME_ROLE) {
+        let question =
+            AccessRequest { action, resource: &arn, caller: Some(&call.user), context: &context };
+        let own = credential.principal(Some(&call.user)).verdict(&question);
+        if own == Verdict::Deny {
+            return Err(denied(format!(
+                "a policy of {} denies {action} on {arn}, or limits its key or session to other actions",
+                call.user
+            )));
+        }
+        assumption.check_trust(
+            Applicant::Principal { name: &call.user, is_allowed: own == Verdict::Allow },
+            action,
+            &context,
+        )?;
+    }
+    assumption.issue(credential.expires).await
+}
+
+/// A request for a session of an existing role.
+pub(super) struct Assumption<'a> {
+    pub service: &'a Service,
+    pub keys: &'a Keys,
+    pub parameters: &'a Parameters,
+    pub role: &'a Role,
+    pub sources: Vec<Source>,
+    pub origin: String,
+    pub tags: BTreeMap<String, Vec<String>>,
+    /// Those that the session keeps.
+    pub claims: BTreeMap<String, Vec<String>>,
+}
+
+impl Assumption<'_> {
+    pub fn actions(&self, first: &'static str) -> impl Iterator<Item = &'static str> {
+        [first].into_iter().chain((!self.tags.is_empty()).then_some(TAG_SESSION))
+    }
+
+    /// Adds the condition keys of the request and the role.
+    pub fn context(&self, mut context: Context) -> Context {
+        let mut set = |key: &str, values: Vec<String>| {
+            drop(context.insert(s3_policy::condition_key(key), values))
+        };
+        for name in ["ExternalId", "RoleSessionName"] {
+            set(
+                &format!("sts:{name}"),
+                self.parameters.get(name).map(str::to_owned).into_iter().collect(),
+            );
+        }
+        set("aws:tagkeys", self.tags.keys().cloned().collect());
+        self.tags
+            .iter()
+            .for_each(|(name, values)| set(&format!("aws:requesttag/{name}"), values.clone()));
+        for tag in &self.role.tags {
+            ["aws", "iam"].iter().for_each(|service| {
+                set(&format!("{service}:resourcetag/{}", tag.name), vec![tag.value.clone()])
+            });
+        }
+        context
+    }
+
+    pub fn check_trust(
+        &self,
+        applicant: Applicant<'_>,
+        action: &str,
+        context: &Context,
+    ) -> S3Result<()> {
+        let trust = TrustPolicy::read(&self.role.trust_policy)
+            .map_err(|error| denied(format!("failed to parse the trust policy: {error}")))?;
+        match trust
+            .map_principals(|name| self.service.short_name(name))
+            .evaluate(applicant, action, context)
+        {
+            Verdict::Allow => Ok(()),
+            _ if action == TAG_SESSION => Err(denied(format!(
+                "the session has tags, but the trust policy does not allow {TAG_SESSION}"
+            ))),
+            _ => Err(not_trusted(&self.origin, self.parameters.get("RoleArn").unwrap_or_default())),
+        }
+    }
+
+    /// Returns the `Credentials` and the `AssumedRoleUser`.
+    pub async fn issue(self, end: Option<u64>) -> S3Result<String> {
+        let Self { keys, parameters, role, sources, origin, tags, claims, .. } = self;
+        let name = parameters.required("RoleSessionName")?;
+        identity::check_session_name(name).map_err(invalid)?;
+        let mut session = new_session(parameters, Some(role), end)?;
+        session.user = identity::id("ASIA", Sha256::digest(&session.number).into());
+        session.role = Some(RoleSession {
+            name: role.name.clone(),
+            session: name.to_owned(),
+            sources,
+            origin,
+            tags,
+            claims,
+        });
+        let (credentials, id) = issue(keys, &session).await?;
+        if id.as_ref() != Some(&role.id) {
+            return Err(denied(format!("the role {} was replaced meanwhile", role.name)));
+        }
+        let assumed = text("Arn", &roles::session_arn(&role.name, name))
+            + &text("AssumedRoleId", &format!("{}:{name}", role.id));
+        Ok(credentials + &element("AssumedRoleUser", &assumed))
+    }
+}
