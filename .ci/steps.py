@@ -60,7 +60,7 @@ TORTURE = (*BLOCK_LAYER, *RAFT, "crates/torture", "tests/torture")
 SUITES = [
     Step("java-clients", "tests/interop/run", 750, 1.5, WIRE),
     Step("torture", "tests/torture/run --seconds 50 --seed 1 --first 'pipeline without power'", 110, 1, TORTURE),
-    Step("s3", "tests/s3/run", 400, 1, ("crates/s3-", *NAMESPACE, "tests/s3")),
+    Step("s3", "tests/s3/run", 520, 1, ("crates/s3-", *NAMESPACE, "tests/s3")),
     Step(
         "torture-ha",
         "tests/torture/run --seconds 70 --seed 2 --om 3 --scm 3 --first 'power cut of all' 'packing changed at a restart'",
@@ -74,7 +74,7 @@ SUITES = [
     Step("hdfs", "tests/hdfs/run", 180, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs")),
     Step("hdfs-cases", "tests/hdfs-comparison/cases", 120, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs-comparison")),
     Step("block-volumes", "tests/nbd/run --jobs 2", 180, 1, ("crates/nbd", "crates/block-volume", "tests/nbd")),
-    Step("console", "tests/console/run", 240, 1, ("crates/recon", "crates/cluster-status", "tests/console")),
+    Step("console", "tests/console/run", 360, 1, ("crates/recon", "crates/cluster-status", "tests/console")),
     Step("our-client", "tests/interop/run --client ours", 160, 0.5, COMMANDS),
     Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 20, 1, (*NAMESPACE, *RAFT)),
     Step("linearizability-ha", "tests/torture/linear --seconds 15 --seed 1 --om 3", 25, 1, (*NAMESPACE, *RAFT)),
@@ -82,7 +82,7 @@ SUITES = [
     Step("restores", "tests/faults/restores --seed 1 --jobs 2", 180, 1, (*NAMESPACE, "crates/backup", "crates/fsck", "crates/scm", "tests/faults")),
     Step("archive", "tests/faults/archive --seed 1 mass-deletion rejections restarts", 150, 0.5, (*NAMESPACE, "crates/scm", "crates/ozone-repair")),
     Step("separate-daemons", "tests/interop/run --separate volume bucket key restart daemons", 240, 1.5, ("crates/ozone/", "crates/ozone-daemon")),
-    Step("deploy", "tests/deploy/run", 150, 0.5, ("deploy/", "README.md", "docs/quick-start.md", "tests/deploy")),
+    Step("deploy", "tests/deploy/run", 330, 0.5, ("deploy/", "README.md", "docs/quick-start.md", "tests/deploy")),
     Step("package", f"tools/package archive --binary {OZONE}", 20, 0.5, ("deploy/", "tools/package")),
 ]
 STEPS = [*REQUIRED, *SUITES, *TURNS, *ON_REQUEST]

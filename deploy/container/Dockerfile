@@ -16,7 +16,7 @@ ENV OZONE_CONF_DIR=/etc/hadoop OZONE_LOG_DIR=/var/log/hadoop
 USER 1000:1000
 WORKDIR /data
 VOLUME /data
-EXPOSE 9878
+EXPOSE 9878 9888
 
 # No shell and no entry script: the daemon is process 1, and reads its environment itself.
-CMD ["ozone", "-D", "ozone.s3g.http-bind-host=0.0.0.0", "local", "run", "--data-dir", "/data/local", "--datanodes", "1"]
+CMD ["ozone", "-D", "ozone.s3g.http-bind-host=0.0.0.0", "-D", "ozone.recon.http-bind-host=0.0.0.0", "local", "run", "--data-dir", "/data/local", "--datanodes", "1"]

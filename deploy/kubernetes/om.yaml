@@ -57,6 +57,9 @@ spec:
             - name: OZONE-SITE.XML_ozone.om.node.id
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            - name: OZONIDE_ACCESS_KEY
+              valueFrom:
+                secretKeyRef: {name: ozone, key: OZONIDE_ACCESS_KEY, optional: true}
           ports:
             - {name: rpc, containerPort: 9862}
             - {name: http, containerPort: 9874}

@@ -47,6 +47,7 @@ spec:
           args: [ozone, s3g]
           envFrom:
             - configMapRef: {name: ozone}
+            - secretRef: {name: ozone, optional: true}
           ports:
             - {name: s3, containerPort: 9878}
             - {name: http, containerPort: 19878}

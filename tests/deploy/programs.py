@@ -49,9 +49,9 @@ def background(command: Sequence[object], log: Path) -> Iterator["subprocess.Pop
         process.wait()
 
 
-def s3(prefix: list[str], method: str, url: str, body: str = "") -> str:
+def s3(prefix: list[str], method: str, url: str, body: str = "", key: str = "any:any") -> str:
     """One signed request, without retries."""
-    signature = ("--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "any:any", "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD")
+    signature = ("--aws-sigv4", "aws:amz:us-east-1:s3", "--user", key, "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD")
     data = ("--header", "Content-Type: text/plain", "--data", body) if method == "PUT" else ()
     return run(*prefix, "curl", "--noproxy", "*", "-sS", "--fail-with-body", *signature, *data, "--request", method, url)
 

@@ -1,5 +1,6 @@
-# Three SCMs, three Ozone Managers, four datanodes and an S3 gateway. With the fourth datanode, data keeps three replicas after the loss of one.
-# S3 is at http://127.0.0.1:9878 and accepts any access key. The services start in any order.
+# Three SCMs, three Ozone Managers, four datanodes, an S3 gateway and the console. With the fourth datanode, data keeps three replicas after the loss of one.
+# S3 is at http://127.0.0.1:9878, and the console at http://127.0.0.1:9888. Without OZONIDE_ACCESS_KEY and OZONIDE_SECRET_KEY, both are
+# open to anybody. The services start in any order.
 name: ozonide-ha
 
 x-settings: &settings
@@ -19,6 +20,7 @@ x-settings: &settings
   OZONE-SITE.XML_hdds.datanode.dir: /data/hdds
   OZONE-SITE.XML_hdds.datanode.use.datanode.hostname: "true"
   OZONE_LOG_DIR: /data/log
+  OZONIDE_ACCESS_KEY: ${OZONIDE_ACCESS_KEY:-}
   # For small disks: each open container reserves its full size.
   OZONE-SITE.XML_ozone.scm.container.size: 1GB
   OZONE-SITE.XML_hdds.datanode.volume.min.free.space: 1GB
@@ -99,9 +101,27 @@ services:
     volumes: ["s3g:/data"]
     ports: ["127.0.0.1:9878:9878"]
     command: [ozone, s3g]
+    environment:
+      <<: *settings
+      OZONIDE_SECRET_KEY: ${OZONIDE_SECRET_KEY:-}
+      OZONIDE_BUCKETS: ${OZONIDE_BUCKETS:-}
     healthcheck:
       <<: *healthcheck
       test: [CMD, curl, -fsS, "http://127.0.0.1:19878/health/ready"]
+
+  console:
+    <<: *daemon
+    hostname: console
+    volumes: ["console:/data"]
+    ports: ["127.0.0.1:9888:9888"]
+    command: [ozone, recon]
+    environment:
+      <<: *settings
+      OZONE-SITE.XML_ozone.s3g.http-address: s3g:9878
+      OZONE-SITE.XML_ozonide.recon.s3.public.url: http://127.0.0.1:9878
+    healthcheck:
+      <<: *healthcheck
+      test: [CMD, curl, -fsS, "http://127.0.0.1:9888/health/ready"]
 
 volumes:
   scm1:
@@ -115,3 +135,4 @@ volumes:
   datanode3:
   datanode4:
   s3g:
+  console:

@@ -1,4 +1,5 @@
-# All daemons in one container, with one replica. S3 is at http://127.0.0.1:9878 and accepts any access key.
+# All daemons in one container, with one replica. S3 is at http://127.0.0.1:9878, and the console at http://127.0.0.1:9888.
+# Without OZONIDE_ACCESS_KEY and OZONIDE_SECRET_KEY, both are open to anybody.
 name: ozonide
 
 services:
@@ -9,10 +10,14 @@ services:
     command: [ozone, local, run, --data-dir, /data/local, --datanodes, "1"]
     environment:
       OZONE-SITE.XML_ozone.s3g.http-bind-host: 0.0.0.0
+      OZONE-SITE.XML_ozone.recon.http-bind-host: 0.0.0.0
+      OZONIDE_ACCESS_KEY: ${OZONIDE_ACCESS_KEY:-}
+      OZONIDE_SECRET_KEY: ${OZONIDE_SECRET_KEY:-}
+      OZONIDE_BUCKETS: ${OZONIDE_BUCKETS:-}
       OZONE_LOG_DIR: /data/log
       # For `docker compose exec ozone ozone ...`.
       OZONE_CONF_DIR: /data/local/conf
-    ports: ["127.0.0.1:9878:9878"]
+    ports: ["127.0.0.1:9878:9878", "127.0.0.1:9888:9888"]
     volumes: ["data:/data"]
     restart: unless-stopped
     healthcheck:

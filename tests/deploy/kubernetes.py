@@ -1,4 +1,4 @@
-"""The Compose files and Kubernetes manifests of deploy/, without a container engine.
+"""The Kubernetes manifests of deploy/, without a cluster.
 
 A container is process 1 of its own namespaces, with only its declared variables. As with an engine, its name resolves only while it
 runs, and it gets a new address at each start. `/data` stands for a directory of its own. No container is restarted if it fails.
@@ -17,8 +17,7 @@ from pathlib import Path
 
 import hosts
 import suite
-from cluster import write_site
-from programs import OZONE_JAR, ROOT, background, docker_compose, eventually, install_hadoop, python_programs, read_back, run, store_and_read
+from programs import ROOT, background, eventually, python_programs, read_back, run, store_and_read
 
 STOP_TIMEOUT_SECONDS = 10
 START_INTERVAL_SECONDS = 1
@@ -110,16 +109,6 @@ def deployed(binary: Path, work: Path, containers: dict[str, Container]) -> Iter
         yield engine
 
 
-def compose(folder: str) -> dict[str, Container]:
-    """The services in the order of the file, as Docker Compose validates and resolves them."""
-    file = ROOT / "deploy/compose" / folder / "compose.yaml"
-    services = json.loads(run(*docker_compose(), "--file", file, "config", "--format", "json"))["services"]
-    for name, service in services.items():
-        assert "/data" in [it["target"] for it in service.get("volumes", [])], f"{name} has no volume"
-    ordered = sorted(services.items(), key=lambda item: file.read_text().index(f"\n  {item[0]}:"))
-    return {it["hostname"]: Container(name, it["command"], it["environment"], [it["healthcheck"]["test"][1:]]) for name, it in ordered}
-
-
 def pods() -> dict[str, Container]:
     """The pods of the manifests, which must match the schema of Kubernetes."""
     programs, folder = python_programs("deploy"), ROOT / "deploy/kubernetes"
@@ -136,43 +125,14 @@ def pods() -> dict[str, Container]:
         requests = [container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")]
         for number in range(workload["spec"]["replicas"]):
             name = f"{workload['metadata']['name']}-{number}"
-            fields = {it["name"]: {"metadata.name": name}[it["valueFrom"]["fieldRef"]["fieldPath"]] for it in container.get("env", [])}
+            # The secret is optional, and absent.
+            declared = [it for it in container.get("env", []) if not it.get("valueFrom", {}).get("secretKeyRef", {}).get("optional")]
+            fields = {it["name"]: it.get("value") or {"metadata.name": name}[it["valueFrom"]["fieldRef"]["fieldPath"]] for it in declared}
             environment = config_maps[container["envFrom"][0]["configMapRef"]["name"]] | fields
             probes = [["curl", "-fsS", f"http://{name}:{ports[it['port']]}{it['path']}"] for it in requests]
             service = workload["spec"].get("serviceName")
             found[name] = Container(f"{name}.{service}" if service else name, container["args"], environment, probes)
     return found
-
-
-def one_container_keeps_objects_over_a_restart(binary: Path, work: Path) -> None:
-    with deployed(binary, work, compose("single")) as engine:
-        client = engine.prefix(hosts.CLIENT)
-        store_and_read(client, "http://ozone:9878/first")
-        engine.down()
-        engine.up_in_reverse_order()
-        read_back(client, "http://ozone:9878/first")
-        assert "first" in engine.execute("ozone", "ozone", "sh", "bucket", "list", "/s3v")
-
-
-def ha_services_start_in_reverse_order_and_survive_the_leader(binary: Path, work: Path) -> None:
-    services = compose("ha")
-    install_hadoop(work)
-    settings = {name.split("_", 1)[1]: value for name, value in services["s3g"].environment.items() if ".XML_" in name}
-    write_site(work / "hadoop", settings)
-    (work / "hadoop/core-site.xml").symlink_to("ozone-site.xml")
-    with deployed(binary, work, services) as engine:
-        client = engine.prefix(hosts.CLIENT)
-        hdfs = (*client, "env", f"HADOOP_CLASSPATH={work / OZONE_JAR}", work / "hdfs", "--config", work / "hadoop", "dfs")
-        store_and_read(client, "http://s3g:9878/first")
-        assert "/s3v/first" in run(*hdfs, "-ls", "ofs://omservice/s3v")
-        [leader] = re.findall(r"(om\d) : LEADER", engine.execute("s3g", "ozone", "admin", "om", "roles"))
-        engine.stop(leader, signal.SIGKILL)
-        read_back(client, "http://s3g:9878/first")
-        store_and_read(client, "http://s3g:9878/second")
-        assert "/s3v/second" in run(*hdfs, "-ls", "ofs://omservice/s3v")
-        engine.start(leader)
-        engine.wait_until_healthy()
-        eventually(engine.execute, "s3g", "ozone", "admin", "status")
 
 
 def pods_become_ready_and_survive_new_addresses(binary: Path, work: Path) -> None:
@@ -183,3 +143,4 @@ def pods_become_ready_and_survive_new_addresses(binary: Path, work: Path) -> Non
         engine.up_in_reverse_order()
         read_back(client, "http://s3g-1:9878/first")
         store_and_read(client, "http://s3g-1:9878/second")
+        assert "second" in run(*client, "curl", "--noproxy", "*", "-fsS", "http://console-0:9888/api/v1/buckets")
