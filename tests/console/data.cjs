@@ -3,6 +3,7 @@
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const path = require("node:path");
+const os = require("node:os");
 const { after, before, describe, test } = require("node:test");
 const { eventually, inspect, open, press, reported, rows, title } = require("./harness.cjs");
 const { choose, download, team, transferred, upload } = require("./team.cjs");
@@ -10,12 +11,19 @@ const { choose, download, team, transferred, upload } = require("./team.cjs");
 const HOSTILE = "<img src=x onerror=alert(1)> a+b&c=%41#?é.html";
 const SCRIPT = "<script>alert(1)</script>";
 
+function masterKeys() {
+  const file = path.join(os.tmpdir(), `console-keys-${process.pid}`);
+  fs.writeFileSync(file, `first = ${"A".repeat(43)}=\n`, { mode: 0o600 });
+  process.on("exit", () => fs.rmSync(file));
+  return file;
+}
+
 describe("the data pages", () => {
   const { start, stop, logIn, visit, client, bucketOfAlice } = team();
   let browser;
   let local;
   before(async () => {
-    ({ browser, local } = await start("data"));
+    ({ browser, local } = await start("data", [`ozonide.s3.encryption.keys.file=${masterKeys()}`]));
   });
   after(stop);
 
@@ -106,6 +114,29 @@ describe("the data pages", () => {
     assert.match(await page.locator("tbody tr").first().textContent(), /Latest/);
     assert.equal(await page.locator("pre").textContent(), "old");
     await inspect(page, "data-object");
+  });
+
+  test("a restored version keeps its encryption", async (t) => {
+    const alice = await bucketOfAlice("sealed", {});
+    await alice("PUT", { path: "sealed", versioning: "" }, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>");
+    const rule =
+      "<Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule>";
+    assert(
+      (
+        await alice(
+          "PUT",
+          { path: "sealed", encryption: "" },
+          `<ServerSideEncryptionConfiguration>${rule}</ServerSideEncryptionConfiguration>`,
+        )
+      ).ok,
+    );
+    await alice("PUT", { path: "sealed/a" }, "old");
+    await alice("DELETE", { path: "sealed", encryption: "" });
+    await alice("PUT", { path: "sealed/a" }, "newer");
+    const page = await visit(t, "alice", { bucket: "sealed", key: "a" });
+    await press(page.getByRole("row", { name: / 3 B / }), "Restore");
+    await rows(page, "Versions", 3);
+    assert.equal((await alice("HEAD", { path: "sealed/a" })).headers.get("x-amz-server-side-encryption"), "aws:kms");
   });
 
   test("an owner sets versioning, lifecycle rules and the policy, and deletes an object", async (t) => {

@@ -155,6 +155,38 @@ describe("the file manager", () => {
     assert.equal((await alice("HEAD", { path: "aged" })).status, 404);
   });
 
+  test("what changes while a question is open is neither deleted nor replaced", async (t) => {
+    const alice = await bucketOfAlice("racing", { plain: "old" });
+    await alice("PUT", { path: "racing", versioning: "" }, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>");
+    await fill(alice, "racing", { undeleted: "only version" });
+    const versionId = (await alice("DELETE", { path: "racing/undeleted" })).headers.get("x-amz-version-id");
+    const page = await visit(t, "alice", { bucket: "racing", deleted: "1" }, /status of 412/);
+    page.answer = async () => (await alice("DELETE", { path: "racing/undeleted", versionId })).ok;
+    await select(page, "undeleted");
+    await page.getByRole("button", { name: /old versions/ }).click();
+    await reported(page, "undeleted stays");
+
+    await page.getByRole("link", { name: "plain", exact: true }).click();
+    await title(page, "plain");
+    page.answer = async () => (await alice("PUT", { path: "racing/plain" }, "new")).ok;
+    await press(page, "Delete");
+    await reported(page, "it was changed");
+
+    await page.getByRole("link", { name: "racing" }).click();
+    await title(page, "racing");
+    await page.route(/path=racing%2Flate/, async (route) => {
+      await fill(alice, "racing", { late: "first" });
+      await route.continue();
+    });
+    await page
+      .locator("input[type=file]")
+      .first()
+      .setInputFiles({ name: "late", mimeType: "text/plain", buffer: Buffer.from("second") });
+    await transferred(page, "an object of this name exists");
+    const read = async (key) => (await alice("GET", { path: `racing/${key}` })).text();
+    assert.deepEqual(await Promise.all(["undeleted", "plain", "late"].map(read)), ["only version", "new", "first"]);
+  });
+
   test("a bucket without versioning is emptied", async (t) => {
     const alice = await bucketOfAlice("plain", { a: "a", "d/b": "b" });
     const page = await visit(t, "alice", { bucket: "plain", settings: "1" }, /status of 404/);

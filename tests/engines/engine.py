@@ -31,6 +31,15 @@ ROOT_VOLUME, ROOT_BUCKET = "/hdfs", "/hdfs/prod"
 # The engines run as USER, who is no superuser.
 ADMINISTRATOR, USER = getpass.getuser(), "analyst"
 HOME = f"/user/{USER}"
+SETTINGS = {
+    "ozone.administrators": ADMINISTRATOR,
+    "hadoop.user.group.static.mapping.overrides": f"{USER}=users",
+    # Hive connects as a proxy for HADOOP_USER_NAME even if that is its own user, which a NameNode must allow too.
+    f"hadoop.proxyuser.{USER}.users": USER,
+    f"hadoop.proxyuser.{USER}.hosts": "*",
+    "ozonide.hdfs.root": ROOT_BUCKET,
+    "ozonide.hdfs.block-size": "1MB",
+}
 OPENED_PACKAGES = "java.io java.lang java.lang.invoke java.lang.reflect java.net java.nio java.util java.util.concurrent"
 OPENED_PACKAGES += " java.util.concurrent.atomic java.util.regex jdk.internal.misc jdk.internal.ref sun.nio.ch sun.util.calendar"
 # The runs are too short for the optimizing compiler to pay off.
@@ -62,55 +71,55 @@ def class_path(profile: str) -> str | None:
     return known.read_text().strip()
 
 
-class Site(cluster.Local):
-    """`ozone local run` with one bucket as the root of hdfs://, and an engine's configuration that names it as the default file system."""
+class Site(cluster.Cluster):
+    """A cluster with one bucket as the root of hdfs://, and an engine's configuration that names it as the default file system."""
 
-    def __init__(self, binary: pathlib.Path, work: pathlib.Path, jars: str) -> None:
-        users = {"ozone.administrators": ADMINISTRATOR, "hadoop.user.group.static.mapping.overrides": f"{USER}=users"}
-        # Hive connects as a proxy for HADOOP_USER_NAME even if that is its own user, which a NameNode must allow too.
-        users |= {f"hadoop.proxyuser.{USER}.users": USER, f"hadoop.proxyuser.{USER}.hosts": "*"}
-        super().__init__(binary, work, users | {"ozonide.hdfs.root": ROOT_BUCKET, "ozonide.hdfs.block-size": "1MB"})
-        self.classes = work / "classes"
+    uri: str
+    web: str
+
+    def serve(self) -> list[str]:
+        """Starts the daemons that are not running. Returns the NameNode addresses."""
+        raise NotImplementedError
+
+    def servers(self) -> list[str]:
+        """The names of Ozonide's processes."""
+        raise NotImplementedError
+
+    def set_up(self, jars: str) -> None:
+        self.classes = self.root / "classes"
         self.classes.mkdir()
         self.class_path = f"{self.classes}:{jars}"
         (self.classes / "log4j.properties").write_text(LOG4J)
         (self.classes / "log4j2.properties").write_text(LOG4J2)
+        self.resume()
+        self.ozone("sh", "volume", "create", ROOT_VOLUME)
+        self.ozone("sh", "bucket", "create", ROOT_BUCKET, "--layout", "FILE_SYSTEM_OPTIMIZED")
+        self.enforce_permissions()
+        self.give(HOME)
+        self.webhdfs("PUT", "/tmp", "MKDIRS")
+        self.webhdfs("PUT", "/tmp", "SETPERMISSION", permission="1777")
 
-    def start(self) -> None:
-        log = self.root / "local.log"
-        earlier = log.stat().st_size if log.exists() else 0
-        super().start()
-
-        def addresses() -> list[str]:
-            return re.findall(r"\b(?:web)?hdfs://[\d.]+:\d+", log.read_bytes()[earlier:].decode())
-
-        self.wait_for("the banner", lambda: len(addresses()) > 1, self.processes["local"])
-        self.uri, self.web = addresses()[0], addresses()[1].removeprefix("webhdfs://")
+    def resume(self) -> None:
+        """Several NameNodes are listed as those of hdfs://prod."""
+        namenodes = {f"nn{number}": address for number, address in enumerate(self.serve())}
+        self.uri = "hdfs://prod" if len(namenodes) > 1 else f"hdfs://{namenodes['nn0']}"
         self.write_xml("core-site.xml", {"fs.defaultFS": self.uri, "hadoop.tmp.dir": self.root / "tmp"})
-        if not earlier:
-            self.ozone("sh", "volume", "create", ROOT_VOLUME)
-            self.ozone("sh", "bucket", "create", ROOT_BUCKET, "--layout", "FILE_SYSTEM_OPTIMIZED")
-            self.enforce_permissions()
-            self.give(HOME)
-            self.webhdfs("PUT", "/tmp", "MKDIRS")
-            self.webhdfs("PUT", "/tmp", "SETPERMISSION", permission="1777")
-
-    def add_gateway(self, port: int) -> None:
-        """Starts a second HDFS gateway on this port and the next, and lists both as the NameNodes of hdfs://prod."""
-        address = f"{cluster.HOST}:{port}"
-        own = {"address": address, "data-address": f"{cluster.HOST}:{port + 1}", "http.enabled": "false"}
-        settings = self.settings | {f"ozonide.hdfs.{key}": value for key, value in own.items()}
-        gateway = self.spawn("gateway", "--config", str(self.conf), *(f"-D{key}={value}" for key, value in settings.items()), "hdfs")
-        self.wait_for("the second gateway", lambda: cluster.listens(address), gateway)
-        nameservice = {
+        nameservice = {f"dfs.namenode.rpc-address.prod.{name}": address for name, address in namenodes.items()} | {
             "dfs.nameservices": "prod",
-            "dfs.ha.namenodes.prod": "a,b",
-            "dfs.namenode.rpc-address.prod.a": self.uri.removeprefix("hdfs://"),
-            "dfs.namenode.rpc-address.prod.b": address,
+            "dfs.ha.namenodes.prod": ",".join(namenodes),
             "dfs.client.failover.proxy.provider.prod": "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider",
             "dfs.client.failover.random.order": "true",
         }
-        self.write_xml("hdfs-site.xml", nameservice)
+        self.write_xml("hdfs-site.xml", nameservice if len(namenodes) > 1 else {})
+
+    def is_running(self, name: str) -> bool:
+        return name in self.processes and self.processes[name].alive()
+
+    def start_gateway(self, name: str, address: str, settings: Mapping[str, object]) -> None:
+        """`name` is also the command."""
+        if not self.is_running(name):
+            gateway = self.spawn(name, "--config", str(self.conf), *(f"-D{key}={value}" for key, value in settings.items()), name)
+            self.wait_for(name, lambda: cluster.listens(address), gateway)
 
     def enforce_permissions(self) -> None:
         self.ozone("sh", "bucket", "permissions", "enable", ROOT_BUCKET)
@@ -170,11 +179,62 @@ class Site(cluster.Local):
         return [*login, *JAVA, f"-Duser.name={user}", f"-Djava.io.tmpdir={self.root}", "-cp", self.class_path, *words]
 
 
-def main(profile: str, description: str | None, test: Callable[[Site, random.Random], None]) -> int:
+class Standalone(Site, cluster.Local):
+    """`ozone local run`, optionally with a second HDFS gateway."""
+
+    def __init__(self, binary: pathlib.Path, work: pathlib.Path, has_second_gateway: bool) -> None:
+        super().__init__(binary, work, SETTINGS)
+        self.second_port = cluster.free_ports(2) if has_second_gateway else None
+
+    def servers(self) -> list[str]:
+        return ["local", "hdfs"] if self.second_port else ["local"]
+
+    def serve(self) -> list[str]:
+        if not self.is_running("local"):
+            self.start_local()
+        if not self.second_port:
+            return [self.first]
+        second = f"{cluster.HOST}:{self.second_port}"
+        own = {"address": second, "data-address": f"{cluster.HOST}:{self.second_port + 1}", "http.enabled": "false"}
+        self.start_gateway("hdfs", second, self.settings | {f"ozonide.hdfs.{key}": value for key, value in own.items()})
+        return [self.first, second]
+
+    def start_local(self) -> None:
+        log = self.root / "local.log"
+        earlier = log.stat().st_size if log.exists() else 0
+        self.start()
+
+        def addresses() -> list[str]:
+            return re.findall(r"\b(?:web)?hdfs://([\d.]+:\d+)", log.read_bytes()[earlier:].decode())
+
+        self.wait_for("the banner", lambda: len(addresses()) > 1, self.processes["local"])
+        self.first, self.web = addresses()[:2]
+
+
+class Embedded(Site, cluster.Separate):
+    """Three OMs and the datanodes serve hdfs://, and `ozone httpfs` the script's own calls."""
+
+    def __init__(self, binary: pathlib.Path, work: pathlib.Path) -> None:
+        super().__init__(binary, work, SETTINGS | {"ozone.fs.hsync.enabled": "true", "ozone.hbase.enhancements.allowed": "true"}, oms=3)
+        self.namenodes, self.web = self.embed_hdfs(), f"{cluster.HOST}:{cluster.free_ports(1)}"
+
+    def servers(self) -> list[str]:
+        return [*self.scms, *self.oms, *self.datanodes, "httpfs"]
+
+    def serve(self) -> list[str]:
+        if not self.is_running(self.scms[0]):
+            self.start()
+            self.ozone("admin", "safemode", "wait", "-t", str(cluster.START_SECONDS_MAX))
+        self.start_gateway("httpfs", self.web, {"ozonide.httpfs.http-address": self.web})
+        return list(self.namenodes.values())
+
+
+def main(profile: str, description: str | None, test: Callable[[Site, random.Random], None], needs_failover: bool = False) -> int:
     epilog = "Needs a JDK 17 and Maven. Exit code: 0 passed, 1 failed, 69 the engine could not be downloaded."
     parser = argparse.ArgumentParser(description=description, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--ozone", type=pathlib.Path, help="the binary under test (default: the release build)")
     parser.add_argument("--seed", type=int, default=random.randrange(2**32), help="of the rows (default: random)")
+    parser.add_argument("--embedded", action="store_true", help="use the gateways inside the OMs and datanodes")
     parser.add_argument("--download", action="store_true", help="only download the engine")
     parser.add_argument("--keep", action="store_true", help="keep data and logs after a pass too")
     options = parser.parse_args()
@@ -186,10 +246,11 @@ def main(profile: str, description: str | None, test: Callable[[Site, random.Ran
     print(f"seed {options.seed}", flush=True)
     target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", HERE.parents[1] / "target"))
     work, began = pathlib.Path(tempfile.mkdtemp(prefix=f"ozonide-{profile}-")), time.monotonic()
-    site = Site((options.ozone or target / "release" / "ozone").resolve(), work, jars)
+    binary = (options.ozone or target / "release" / "ozone").resolve()
+    site = Embedded(binary, work) if options.embedded else Standalone(binary, work, needs_failover)
     cluster.end_on_sigterm()
     try:
-        site.start()
+        site.set_up(jars)
         test(site, random.Random(options.seed))
     except (RuntimeError, subprocess.TimeoutExpired) as error:
         print(f"FAILED: {str(error)[-4000:]}\ndata and logs: {work}")

@@ -71,6 +71,14 @@ class AccessKeys(Case):
         for credentials in (limited, self.add_key("--expires", "1d"), self.client(self.first, "sts").get_session_token()["Credentials"]):
             self.fails("AccessDenied", self.client(credentials, "iam").create_access_key)
 
+    def test_no_change_through_iam_is_open_to_a_credential_with_an_end(self):
+        self.done("admin", "policy", "set", self.user, "iam", "-", given=policy(allow("iam:*")))
+        iam, named = self.client(self.add_key("--expires", "1d"), "iam"), {"UserName": self.user, "PolicyName": "iam"}
+        iam.get_user_policy(**named)
+        self.fails("AccessDenied", iam.put_user_policy, **named, PolicyDocument=policy(allow("s3:*")))
+        self.fails("AccessDenied", iam.delete_user_policy, **named)
+        self.fails("AccessDenied", iam.create_user, UserName=unique("user"))
+
     def test_sessions_end_with_their_key(self):
         keys = [self.add_key(), self.add_key(), self.add_key("--expires", "8s")]
         sessions = [self.client(key, "sts").get_session_token()["Credentials"] for key in keys]
@@ -79,6 +87,7 @@ class AccessKeys(Case):
         self.done("admin", "access-key", "disable", "-u", self.user, keys[0]["AccessKeyId"])
         self.done("admin", "access-key", "remove", "-u", self.user, keys[1]["AccessKeyId"])
         self.assert_revoked(*keys[:2], *sessions[:2])
+        self.assertRegex(self.command("admin", "policy", "check", keys[0]["AccessKeyId"], "s3:ListBucket", self.bucket).stdout, "^denied")
         self.assertEqual([error_of(self.client(it[2]).list_buckets) for it in (keys, sessions)], ["InvalidAccessKeyId", "ExpiredToken"])
         self.done("admin", "access-key", "enable", "-u", self.user, keys[0]["AccessKeyId"])
         self.client(keys[0]).list_buckets()
@@ -107,6 +116,10 @@ class AccessKeys(Case):
         self.assertNotEqual(self.command("admin", "user", "add", key).returncode, 0)
 
     def test_a_policy_can_forbid_own_keys_through_every_interface(self):
-        self.done("admin", "policy", "set", self.user, "no", "-", given=policy(deny("iam:CreateAccessKey")))
+        self.done(
+            "admin", "policy", "set", self.user, "no", "-", given=policy(deny("iam:*AccessKey", Condition={"Bool": {"aws:SecureTransport": "false"}}))
+        )
         self.fails("AccessDenied", self.iam.create_access_key)
         self.assertIn("denies iam:CreateAccessKey", self.command("admin", "access-key", "add", HADOOP_USER_NAME=self.user).stderr)
+        for words in (("revokesecret", "-y"), ("setsecret", "--secret", "another-secret")):
+            self.assertIn("denies iam:", self.command("s3", *words, HADOOP_USER_NAME=self.user).stderr)

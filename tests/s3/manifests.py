@@ -48,9 +48,16 @@ class Manifests(Case):
             self.assertIn(line, range(self.text[: self.text.index("buckets:")].count("\n") + 2, self.text.count("\n") + 1), result.stderr)
             self.assertNotIn(self.alice, self.done("admin", "user", "list"))
 
-    def test_applying_it_again_does_not_revive_a_disabled_key(self):
+    def test_applying_it_again_gives_a_disabled_key_its_new_secret_but_does_not_enable_it(self):
         self.apply(self.text)
         for key in (self.alice, self.nightly):
             self.done("admin", "access-key", "disable", "-u", self.alice, key)
-        self.assertEqual(self.apply(self.text).returncode, 0)
+        self.assertEqual(self.apply(self.text.replace("{env: NIGHTLY_SECRET}", "a-new-secret")).returncode, 0)
         self.assertEqual([it["state"] for it in json.loads(self.done("admin", "access-key", "list", "-u", self.alice, "--json"))], ["disabled"] * 2)
+        self.done("admin", "access-key", "enable", "-u", self.alice, self.nightly)
+        self.s3(self.nightly, "a-new-secret").put_object(Bucket=self.reports, Key="a")
+
+    def test_what_an_existing_bucket_cannot_have_is_a_mistake(self):
+        self.done("sh", "bucket", "create", "--layout", "FILE_SYSTEM_OPTIMIZED", f"/s3v/{self.reports}")
+        self.assertIn("cannot have versioning", self.apply(self.text).stderr)
+        self.assertNotIn(self.alice, self.done("admin", "user", "list"))

@@ -114,7 +114,6 @@ pub(crate) fn open(rules: &Rules, bytes: Bytes) -> Bytes {
 #[cfg(test)]
 mod tests {
     use om_core::rules::SEALED;
-    use om_proto::Status;
 
     use super::*;
 

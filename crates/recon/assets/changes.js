@@ -124,8 +124,10 @@ const ACTIONS = {
   deleteSelected: deletion("current"),
   deleteNoncurrent: deletion("noncurrent"),
   deleteVersions: deletion("all"),
-  deleteObject: change("delete the object", async ({ bucket = "", key = "" }) => {
-    await s3.request("DELETE", `${bucket}/${key}`);
+  deleteObject: change("delete the object", async ({ bucket = "", key = "", etag = "" }) => {
+    await s3.request("DELETE", `${bucket}/${key}`, {}, { headers: etag ? { "If-Match": etag } : {} }).catch((error) => {
+      throw error.code === "PreconditionFailed" ? new Error("it was changed after this page was loaded") : error;
+    });
     location.hash = dataLink({ bucket, prefix: key.replace(/[^/]*$/, "") });
     return "Deleted the object.";
   }),

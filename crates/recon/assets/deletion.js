@@ -82,6 +82,16 @@ async function withoutReplaced(selection, found) {
   return { unchanged: found.filter((it) => !isChanged(it)), changed: found.filter(isChanged) };
 }
 
+/**
+ * An old version becomes the latest one when those above it are deleted.
+ * @type {typeof withoutReplaced}
+ */
+async function stillNoncurrent(selection, found) {
+  const name = (/** @type {Version} */ it) => JSON.stringify([it.key, it.versionId, it.etag]);
+  const now = new Set((await listSelected(selection, true)).filter((it) => !it.isLatest).map(name));
+  return { unchanged: found.filter((it) => now.has(name(it))), changed: found.filter((it) => !now.has(name(it))) };
+}
+
 /** @param {Selected} selection */
 function described({ bucket, folder, keys, prefixes }) {
   if (prefixes.includes("")) return `Everything in ${bucket}/${folder}`;
@@ -111,7 +121,7 @@ export async function deleteSelected(selection, kind, progress) {
 
   // A directory must be empty when its turn comes.
   found.sort((a, b) => (a.key < b.key ? 1 : -1));
-  const { unchanged, changed } = await withoutReplaced(selection, found);
+  const { unchanged, changed } = await (kind === "noncurrent" ? stillNoncurrent : withoutReplaced)(selection, found);
   const refusals = changed.map((version) => ({ version, code: "PreconditionFailed", message: CHANGED }));
   let deleted = 0;
   const outcome = () => `${number(deleted)} of ${counted(found.length, noun)}`;

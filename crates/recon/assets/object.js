@@ -129,7 +129,12 @@ async function latest(bucket, key) {
     html("select", { name: "seconds", "aria-label": "Lifetime of the link" }, lifetimes),
     html("button", {}, "Create link"),
   );
-  const remove = button("Delete", "deleteObject", { bucket, key }, `Delete ${path}? Without versioning, this cannot be undone.`);
+  const remove = button(
+    "Delete",
+    "deleteObject",
+    { bucket, key, etag: header("ETag") },
+    `Delete ${path}? Without versioning, this cannot be undone.`,
+  );
   const download = form("download", { path }, html("button", { class: "primary" }, "Download"));
   return [
     html("div", { class: "tiles" }, tile("Size", bytes(size), type), tile("Modified", date(header("Last-Modified")))),

@@ -245,10 +245,13 @@ export async function download(path, versionId) {
 }
 
 /**
- * Makes a copy of a version the latest one.
+ * Makes a copy of a version the latest one. S3 does not copy the encryption and the storage class by itself.
  * @type {(path: string, versionId: string) => Promise<unknown>}
  */
-export function restore(path, versionId) {
+export async function restore(path, versionId) {
   const source = `/${path.split("/").map(encodeURIComponent).join("/")}?versionId=${encodeURIComponent(versionId)}`;
-  return request("PUT", path, {}, { headers: { "X-Amz-Copy-Source": source } });
+  const head = await request("HEAD", path, { versionId });
+  const names = ["x-amz-server-side-encryption", "x-amz-server-side-encryption-aws-kms-key-id", "x-amz-storage-class"];
+  const kept = names.map((name) => [name, head.getResponseHeader(name)]).filter(([, value]) => value);
+  return request("PUT", path, {}, { headers: { ...Object.fromEntries(kept), "X-Amz-Copy-Source": source } });
 }

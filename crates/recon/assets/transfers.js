@@ -4,7 +4,7 @@ import { html, update } from "./dom.js";
 import { bytes, counted, messageOf, number } from "./format.js";
 import { listSelected } from "./listing.js";
 import * as s3 from "./s3.js";
-import { Leftover, upload } from "./upload.js";
+import { Leftover, uploader } from "./upload.js";
 
 /** Browsers open six connections to a host, and the pages need some. */
 const UPLOADS_AT_ONCE = 3;
@@ -188,7 +188,7 @@ export async function uploadFiles(bucket, folder, files) {
   add(
     wanted.map(({ path, file }) => {
       const name = `${bucket}/${folder}${path}`;
-      return { name, kind: "upload", bytes: file.size, run: (watch) => upload(name, file, watch) };
+      return { name, kind: "upload", bytes: file.size, run: uploader(name, file, known.has(path)) };
     }),
   );
 }

@@ -12,12 +12,27 @@ const unfinished = new Map();
 /** The parts of an upload could not be removed. */
 export class Leftover extends Error {}
 
-/** @type {(path: string, file: Blob, watch: Watch) => Promise<unknown>} */
-export async function upload(path, file, watch) {
+/**
+ * The headers that keep an upload from replacing an object. Only the first attempt has them: it may have succeeded without a response.
+ * @typedef {() => Record<string, string>} Guard
+ */
+
+/** @type {(path: string, file: Blob, replaces: boolean) => (watch: Watch) => Promise<unknown>} */
+export function uploader(path, file, replaces) {
+  const guards = replaces || path.endsWith("/") ? [] : [{ "If-None-Match": "*" }];
+  return (watch) =>
+    upload(path, file, watch, () => guards.pop() ?? {}).catch((error) => {
+      throw error.code === "PreconditionFailed" ? new Error("an object of this name exists; Retry replaces it") : error;
+    });
+}
+
+/** @type {(path: string, file: Blob, watch: Watch, guard: Guard) => Promise<unknown>} */
+async function upload(path, file, watch, guard) {
   const { signal, progress } = watch;
   const headers = { "Content-Type": file.type || "application/octet-stream" };
   const partBytes = Math.max(PART_BYTES_MIN, Math.ceil(file.size / PARTS_MAX));
-  if (file.size <= partBytes) return retried(() => request("PUT", path, {}, { headers, body: file, progress, signal }), watch);
+  if (file.size <= partBytes)
+    return retried(() => request("PUT", path, {}, { headers: { ...headers, ...guard() }, body: file, progress, signal }), watch);
 
   // A cancellation waits for this response, because only that names the upload.
   const uploadId = field(await retried(() => xml("POST", path, { uploads: "" }, { headers, body: new Blob() }), watch), "UploadId");
@@ -35,7 +50,7 @@ export async function upload(path, file, watch) {
       parts += `<Part><PartNumber>${number}</PartNumber><ETag>${escaped(response.getResponseHeader("ETag") ?? "")}</ETag></Part>`;
     }
     const body = `<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>`;
-    return await retried(() => request("POST", path, { uploadId }, { body }), watch);
+    return await retried(() => request("POST", path, { uploadId }, { headers: guard(), body }), watch);
   } catch (error) {
     await retried(() => request("DELETE", path, { uploadId }), { waiting: watch.waiting }).catch((failure) => {
       if (failure instanceof S3Error && failure.code === "NoSuchUpload") return;

@@ -184,7 +184,9 @@ impl Access {
             _ if is_open && !self.has_s3_access_control => of_user(true, false),
             None => Pages { cluster: is_open, ..Pages::default() },
             Some(Login::Key(_, Holder { user, is_restricted, .. })) => {
-                of_user(is_open && !is_restricted && self.administers(user).await, !is_restricted)
+                // A tenant's access key is not the principal that may manage it.
+                let has_keys = !is_restricted && !user.contains('$');
+                of_user(is_open && !is_restricted && self.administers(user).await, has_keys)
             }
             Some(Login::SingleSignOn(session)) => of_user(session.is_administrator(), false),
             Some(Login::Principal(user, _)) => Pages {

@@ -22,7 +22,17 @@ pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 pub const ERROR_BYTES_MAX: usize = 1 << 20;
 /// More than the largest part that a page sends for a file of a terabyte.
 const DISCARDED_BYTES_MAX: usize = 128 << 20;
-const REQUEST_HEADERS: [&str; 4] = ["content-length", "content-type", "range", "x-amz-copy-source"];
+const REQUEST_HEADERS: [&str; 9] = [
+    "content-length",
+    "content-type",
+    "if-match",
+    "if-none-match",
+    "range",
+    "x-amz-copy-source",
+    "x-amz-server-side-encryption",
+    "x-amz-server-side-encryption-aws-kms-key-id",
+    "x-amz-storage-class",
+];
 const RESPONSE_HEADERS: [&str; 5] =
     ["accept-ranges", "content-length", "content-range", "etag", "last-modified"];
 /// Headers that a browser would obey, and the names under which pages read them.

@@ -3,7 +3,7 @@
 //! A session's token travels in a header, not in a cookie: browsers send cookies to every port of a host, and with the requests of
 //! other sites.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use ozone_http::axum::http::{HeaderMap, HeaderValue};
@@ -19,8 +19,15 @@ const SESSIONS_MAX: usize = 1024;
 
 pub struct Sessions<T> {
     lifetime: Duration,
-    /// With their ends, the oldest first.
-    open: Mutex<VecDeque<(String, Instant, T)>>,
+    /// The oldest first.
+    open: Mutex<VecDeque<Session<T>>>,
+}
+
+struct Session<T> {
+    token: String,
+    owner: String,
+    end: Instant,
+    value: T,
 }
 
 impl<T: Clone> Sessions<T> {
@@ -28,26 +35,35 @@ impl<T: Clone> Sessions<T> {
         Self { lifetime, open: Mutex::default() }
     }
 
-    /// Returns the token. If there are too many, the oldest ends.
-    pub fn open(&self, value: T) -> Result<String, Failure> {
+    /// Returns the token. If there are too many, the owner who has most loses their oldest.
+    pub fn open(&self, owner: &str, value: T) -> Result<String, Failure> {
         let (token, now) = (new_token()?, Instant::now());
         let mut open = self.open.lock();
-        open.retain(|(_, end, _)| now < *end);
+        open.retain(|it| now < it.end);
         if open.len() == SESSIONS_MAX {
-            open.pop_front();
+            let mut counts = HashMap::<_, usize>::new();
+            open.iter().for_each(|it| *counts.entry(&it.owner).or_default() += 1);
+            let most = counts.values().max().copied();
+            let oldest = open.iter().position(|it| counts.get(&it.owner).copied() == most);
+            open.remove(oldest.unwrap_or_default());
         }
-        open.push_back((token.clone(), now + self.lifetime, value));
+        open.push_back(Session {
+            token: token.clone(),
+            owner: owner.to_owned(),
+            end: now + self.lifetime,
+            value,
+        });
         Ok(token)
     }
 
     pub fn get(&self, token: &str) -> Option<T> {
         let (now, open) = (Instant::now(), self.open.lock());
-        let found = open.iter().find(|(known, end, _)| is_equal(known, token) && now < *end);
-        found.map(|(.., value)| value.clone())
+        let found = open.iter().find(|it| is_equal(&it.token, token) && now < it.end);
+        found.map(|it| it.value.clone())
     }
 
     pub fn close(&self, token: &str) {
-        self.open.lock().retain(|(known, ..)| !is_equal(known, token));
+        self.open.lock().retain(|it| !is_equal(&it.token, token));
     }
 }
 
@@ -81,14 +97,22 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_session_ends_by_logout_by_age_and_when_there_are_too_many() {
         let sessions = Sessions::new(LOGIN_LIFETIME);
-        let tokens = [1, 2, 3].map(|n| sessions.open(n).unwrap());
+        let tokens = [1, 2, 3].map(|n| sessions.open("ann", n).unwrap());
         let found = || tokens.each_ref().map(|token| sessions.get(token));
         sessions.close(&tokens[1]);
         assert_eq!(found(), [Some(1), None, Some(3)]);
         assert_eq!([sessions.get(""), sessions.get(&tokens[0][..8])], [None, None]);
-        (1..SESSIONS_MAX).for_each(|_| drop(sessions.open(9)));
+        (1..SESSIONS_MAX).for_each(|_| drop(sessions.open("ann", 9)));
         assert_eq!(found(), [None, None, Some(3)]);
         tokio::time::advance(LOGIN_LIFETIME).await;
         assert_eq!(found(), [None; 3]);
+    }
+
+    #[test]
+    fn a_user_with_many_logins_ends_only_their_own() {
+        let sessions = Sessions::new(LOGIN_LIFETIME);
+        let token = sessions.open("ann", 1).unwrap();
+        (0..2 * SESSIONS_MAX).for_each(|_| drop(sessions.open("bob", 2)));
+        assert_eq!(sessions.get(&token), Some(1));
     }
 }

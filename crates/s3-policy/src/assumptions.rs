@@ -56,10 +56,10 @@ impl Policy {
                 let rests = rest
                     .into_iter()
                     .flat_map(|rest| rest.char_indices().map(move |(at, _)| &rest[at..]));
-                let arns = rests.map(|rest| {
+                let mut arns = rests.map(|rest| {
                     question.resource.to_owned() + &rest.replace(['*', '?'], &filler.to_string())
                 });
-                examples.extend(arns.filter(|arn| pattern.matches(arn, question)).last());
+                examples.extend(arns.rfind(|arn| pattern.matches(arn, question)));
                 false
             });
         }

@@ -240,11 +240,8 @@ impl Condition {
         let is_any = |value: &Pattern| {
             self.kind == Kind::Like && value.source().chars().all(|it| matches!(it, '*' | '?'))
         };
-        !(self.negated
-            || self.if_exists
-            || self.quantifier == Quantifier::All
-            || self.kind == Kind::Null)
-            && !self.values.iter().any(is_any)
+        let holds_without = self.negated || self.if_exists || self.quantifier == Quantifier::All;
+        !holds_without && self.kind != Kind::Null && !self.values.iter().any(is_any)
     }
 
     /// Whether the condition holds only for fixed users or networks, which makes a statement with

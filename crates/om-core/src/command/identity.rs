@@ -16,6 +16,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rules::identities;
 
+pub(crate) use keys::authorize as authorize_own_key;
 pub use query::read;
 pub(crate) use users::check_unreserved;
 

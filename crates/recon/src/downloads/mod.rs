@@ -25,6 +25,7 @@ use self::selection::Source;
 use crate::access::{Access, Scope, Visitor};
 use crate::cluster::Cluster;
 use crate::gateway::Target;
+use crate::login::Login;
 use crate::objects;
 use crate::relay;
 use crate::reply::{self, Failure, Reply, parameter, required};
@@ -74,7 +75,9 @@ fn expired() -> Failure {
 impl Downloads {
     fn issue(&self, request: &Parts, content: Content) -> Result<String, Failure> {
         let session = sessions::token(&request.headers).to_owned();
-        self.tickets.open(Arc::new(Ticket { session, content }))
+        let login = self.access.logins.get(&request.headers);
+        self.tickets
+            .open(login.as_deref().map_or("", Login::name), Arc::new(Ticket { session, content }))
     }
 
     async fn source(&self, request: &Parts) -> Result<Source, Failure> {

@@ -3,7 +3,7 @@
 //! | Proof | Requests to S3 are signed with | It ends early when |
 //! |---|---|---|
 //! | An access key | that key | the key is removed, disabled or expired |
-//! | Kerberos, or a key file | a hidden key of the user, created at the first request | the ticket expires, or the user is removed |
+//! | Kerberos, or a key file | a hidden key of the user | the ticket expires, or the user is removed |
 //! | Single sign-on | a session of a role | the role is revoked, or the provider ends its session |
 
 mod routes;

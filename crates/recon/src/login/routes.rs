@@ -46,7 +46,15 @@ async fn read<T: DeserializeOwned>(request: Request, fields: &str) -> Result<(Pa
 
 fn open(access: &Access, login: Login, proof: &str) -> Reply {
     tracing::info!(user = ?login.name(), ?proof, "user logged in to the console");
-    Ok(reply::json(&json!({ "token": access.logins.sessions.open(Arc::new(login))? })))
+    let (login, logins) = (Arc::new(login), Arc::clone(&access.logins));
+    let token = logins.sessions.open(login.name(), Arc::clone(&login))?;
+    // Now, so that removing the user ends this login. It must not wait for the Ozone Manager, whose outage it may be meant to examine.
+    tokio::spawn(async move {
+        if let Login::Principal(user, key) = &*login {
+            drop(key.get_or_try_init(|| logins.create_key(&user.principal)).await);
+        }
+    });
+    Ok(reply::json(&json!({ "token": token })))
 }
 
 async fn by_principal(State(access): State<Arc<Access>>, mut request: Parts) -> Reply {

@@ -303,6 +303,9 @@ impl Session {
     ) -> Result<Option<Arc<Credentials>>, Failure> {
         let mut grant = self.grant.lock().await;
         let is_valid = grant.credentials.expires_ms.is_some_and(|end| times::now() < end);
+        if grant.refresh_token.is_none() && grant.renewal_ms <= times::now() {
+            return Ok(None);
+        }
         if let Some(refresh_token) =
             grant.refresh_token.clone().filter(|_| grant.renewal_ms <= times::now() || !is_valid)
         {

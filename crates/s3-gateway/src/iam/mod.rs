@@ -6,7 +6,7 @@
 //!  the caller's own access keys       likewise
 //!  otherwise                          it runs as the caller, and the OM demands an administrator
 //! ```
-//! A credential with an end or a narrowing policy changes no users, keys, roles or providers.
+//! A credential with an end or a narrowing policy changes no users, policies, keys, roles or providers.
 
 mod access_keys;
 mod form;
@@ -132,13 +132,18 @@ impl Call<'_> {
         }
     }
 
-    async fn change(&self, client: &OzoneClient, action: Action) -> S3Result<()> {
+    fn check_unrestricted(&self) -> S3Result<()> {
         if self.credential.is_restricted() {
             return Err(denied(format!(
                 "{} requires a long-term access key without an expiry or a policy",
                 self.action()
             )));
         }
+        Ok(())
+    }
+
+    async fn change(&self, client: &OzoneClient, action: Action) -> S3Result<()> {
+        self.check_unrestricted()?;
         let changed = Identities(client).change(action).await;
         self.keys.forget();
         changed.map_err(failed)

@@ -153,6 +153,7 @@ async fn set_policy(call: &Call<'_>) -> S3Result<String> {
     let (user, name) =
         (call.parameters.required("UserName")?, call.parameters.required("PolicyName")?);
     let client = call.authorize_user(user, false).await?;
+    call.check_unrestricted()?;
     let document = match call.action() {
         "PutUserPolicy" => {
             identity::check_policy_name(name).map_err(invalid)?;

@@ -255,12 +255,12 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// A disabled or expired key signs nothing, and counts as unchanged.
+    /// A disabled or expired key signs nothing, so its secret is always stored again.
     async fn has_secret(&self, place: &Place, key: &AccessKey) -> Result<bool, ManifestError> {
         let signers = vec![Signer { kind: Some(signer::Kind::Key(key.id.clone())) }];
         let signing = Signing { signers, text: Some(PROBE.to_owned()), ..Signing::default() };
         let signed = found(Identities(self.client).query(Subject::Signing(signing)).await, place)?;
-        Ok(signed.is_none_or(|it| it.signature == s3_signature::sign_v2(&key.secret, PROBE)))
+        Ok(signed.is_some_and(|it| it.signature == s3_signature::sign_v2(&key.secret, PROBE)))
     }
 
     async fn provider(&mut self, place: &Place, provider: &Provider) -> Planned {
@@ -371,6 +371,19 @@ impl<'a> Plan<'a> {
             Some((key.to_owned(), value.filter(|it| it != property(key))?))
         });
         let properties: BTreeMap<_, _> = properties.collect();
+        let has_directories = stored.as_ref().map_or(self.layout, |it| it.layout)
+            == BucketLayoutProto::FileSystemOptimized;
+        if stored.as_ref().is_some_and(|it| it.source.is_some())
+            && (quota_bytes.is_some() || !properties.is_empty())
+        {
+            return Err(place.mistake(format!(
+                "{name} is a link; set versioning, a quota or a policy on its source"
+            )));
+        }
+        if has_directories && properties.contains_key(VERSIONING) {
+            return Err(place
+                .mistake("a bucket with the layout FILE_SYSTEM_OPTIMIZED cannot have versioning"));
+        }
         // An owner is compared with short names.
         let owner = owner.as_ref().map(|name| self.client.standing_for(name).user().to_owned());
         let Some(stored) = stored else {

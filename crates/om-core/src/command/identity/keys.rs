@@ -21,8 +21,9 @@ const KEYS_MAX: usize = 100;
 /// Of one user. A further login ends the oldest.
 const LOGIN_KEYS_MAX: usize = 32;
 
-/// Users manage their own keys, unless one of their policies denies it.
-pub(super) fn authorize(
+/// Users manage their own keys, unless one of their policies denies it. A Deny that depends on the connection holds, since only a
+/// gateway knows that.
+pub(crate) fn authorize(
     action: &str,
     user: &str,
     ns: &Namespace<'_>,
@@ -39,6 +40,7 @@ pub(super) fn authorize(
     let denies = |policy: Policy| {
         let question =
             |resource| AccessRequest { action, resource, caller: Some(caller.user), context };
+        let policy = policy.assuming(&|key| !context.contains_key(key), false);
         arns.iter().any(|arn| policy.evaluate(&question(arn)) == Verdict::Deny)
     };
     let policies = rights::users::all_policies(ns, caller.rules, user)?;

@@ -69,6 +69,9 @@ pub(crate) fn prepare_get(
 ) -> Result<bool, Failure> {
     check_caller(ns, caller, &request.kerberos_id)?;
     identity::check_unreserved(&request.kerberos_id)?;
+    if !ns.has(&tables::S3_SECRET, request.kerberos_id.as_bytes())? {
+        identity::authorize_own_key("iam:CreateAccessKey", &request.kerberos_id, ns, caller)?;
+    }
     Ok(*request.create_if_not_exist.get_or_insert(true))
 }
 
@@ -122,7 +125,7 @@ impl Write for SetS3SecretRequest {
                 "Secret key length should be at least {SECRET_CHARS_MIN} characters"
             ));
         }
-        check_caller(ns, caller, self.access_id())?;
+        identity::authorize_own_key("iam:UpdateAccessKey", self.access_id(), ns, caller)?;
         Ok(None)
     }
 
@@ -147,7 +150,7 @@ impl Write for RevokeS3SecretRequest {
         ns: &Namespace<'_>,
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        check_caller(ns, caller, &self.kerberos_id)?;
+        identity::authorize_own_key("iam:DeleteAccessKey", &self.kerberos_id, ns, caller)?;
         Ok(None)
     }
 

@@ -15,7 +15,7 @@ use ozone_client::s3_secret::SignFor;
 use ozone_client::{ClientError, OzoneClient};
 use ozone_config::Configuration;
 use s3_authz::{Action, Decision, Ground};
-use s3_identities::Identities;
+use s3_identities::{Identities, times};
 use s3_policy::{AccessRequest, Context, Policy};
 use s3s::S3Error;
 
@@ -248,6 +248,14 @@ impl Explainer {
     pub async fn explain(&self, attempt: &Attempt<'_>) -> anyhow::Result<Explanation> {
         let (case, key) =
             (self.case(attempt).await?, attempt.path.split_once('/').map_or("", |it| it.1));
+        let credential = &case.requester.credential;
+        if credential.access_key != credential.user {
+            let key = Identities(self.0.own_client()).key(&credential.access_key).await?;
+            if key.is_disabled || key.expires.is_some_and(|end| end <= times::now()) {
+                let reason = "the access key is disabled or has expired".to_owned();
+                return Ok(Explanation { verdict: Verdict::Denied, reason, details: Vec::new() });
+            }
+        }
         let (verdict, reason) = case.judge(key, false).await?;
         Ok(Explanation { verdict, reason, details: case.details(key).await })
     }
