@@ -160,7 +160,7 @@ describe("the file manager", () => {
     await alice("PUT", { path: "racing", versioning: "" }, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>");
     await fill(alice, "racing", { undeleted: "only version" });
     const versionId = (await alice("DELETE", { path: "racing/undeleted" })).headers.get("x-amz-version-id");
-    const page = await visit(t, "alice", { bucket: "racing", deleted: "1" }, /status of 412/);
+    const page = await visit(t, "alice", { bucket: "racing", deleted: "1" }, /status of 412|ERR_FAILED/);
     page.answer = async () => (await alice("DELETE", { path: "racing/undeleted", versionId })).ok;
     await select(page, "undeleted");
     await page.getByRole("button", { name: /old versions/ }).click();
@@ -174,17 +174,24 @@ describe("the file manager", () => {
 
     await page.getByRole("link", { name: "racing" }).click();
     await title(page, "racing");
-    await page.route(/path=racing%2Flate/, async (route) => {
-      await fill(alice, "racing", { late: "first" });
-      await route.continue();
-    });
+    // The first attempt of each is lost: one before it arrives, and one after it has succeeded.
+    const lost = (name, meanwhile) =>
+      page.route(new RegExp(`path=racing%2F${name}`), (route) => meanwhile().then(() => route.abort()), { times: 1 });
+    await lost("own", () => fill(alice, "racing", { own: "mine" }));
+    await page
+      .locator("input[type=file]")
+      .first()
+      .setInputFiles({ name: "own", mimeType: "text/plain", buffer: Buffer.from("mine") });
+    await transferred(page, /^1 of 1 done$/);
+    await page.getByRole("link", { name: "own", exact: true }).waitFor();
+    await lost("late", () => fill(alice, "racing", { late: "first!" }));
     await page
       .locator("input[type=file]")
       .first()
       .setInputFiles({ name: "late", mimeType: "text/plain", buffer: Buffer.from("second") });
     await transferred(page, "an object of this name exists");
     const read = async (key) => (await alice("GET", { path: `racing/${key}` })).text();
-    assert.deepEqual(await Promise.all(["undeleted", "plain", "late"].map(read)), ["only version", "new", "first"]);
+    assert.deepEqual(await Promise.all(["undeleted", "plain", "late"].map(read)), ["only version", "new", "first!"]);
   });
 
   test("a bucket without versioning is emptied", async (t) => {

@@ -1,8 +1,11 @@
 """`ozone admin apply`, with the example of the manual."""
 
+import contextlib
 import json
+import os
 import pathlib
 import re
+import subprocess
 import tempfile
 
 from principals import Case, unique
@@ -56,6 +59,30 @@ class Manifests(Case):
         self.assertEqual([it["state"] for it in json.loads(self.done("admin", "access-key", "list", "-u", self.alice, "--json"))], ["disabled"] * 2)
         self.done("admin", "access-key", "enable", "-u", self.alice, self.nightly)
         self.s3(self.nightly, "a-new-secret").put_object(Bucket=self.reports, Key="a")
+
+    def test_a_restart_neither_fails_on_nor_takes_over_what_users_have_done(self):
+        environment = {name: value for name, value in os.environ.items() if name != "OZONE_CONF_DIR"}
+        environment |= {"OZONIDE_ACCESS_KEY": "admin", "OZONIDE_SECRET_KEY": "secret-of-admin", "OZONIDE_APPLY": str(self.directory / "start.yaml")}
+        self.conf, ports = str(self.directory / "data/conf"), ("--scm-port", "0", "--om-port", "0")
+
+        @contextlib.contextmanager
+        def started(buckets, manifest):
+            (self.directory / "start.yaml").write_text(manifest)
+            command = [os.environ["OZONE"], "local", "run", "--datanodes", "1", *ports, "--data-dir", self.directory / "data"]
+            with subprocess.Popen(command, env=environment | {"OZONIDE_BUCKETS": buckets}, stdout=subprocess.PIPE, text=True) as process:
+                try:
+                    self.assertTrue(any("Ctrl-C" in line for line in process.stdout))
+                    yield
+                finally:
+                    process.terminate()
+                    process.stdout.read()
+
+        with started("first", "users: {ann: {secret: secret-of-ann}}"):
+            for bucket in ("hers", "tree"):
+                self.done("sh", "bucket", "create", f"/s3v/{bucket}", "--user", "ann", "--layout", "FILE_SYSTEM_OPTIMIZED")
+        with started("first,hers", "buckets: {tree: {versioning: true}}"):
+            owners = {it["name"]: it["owner"] for it in json.loads(self.done("sh", "bucket", "list", "/s3v"))}
+            self.assertEqual(owners, {"first": "admin", "hers": "ann", "tree": "ann"})
 
     def test_what_an_existing_bucket_cannot_have_is_a_mistake(self):
         self.done("sh", "bucket", "create", "--layout", "FILE_SYSTEM_OPTIMIZED", f"/s3v/{self.reports}")

@@ -33,6 +33,7 @@ class Roles(Case):
         s3.get_object(Bucket=self.bucket, Key="open/a")
         self.fails("AccessDenied", s3.get_object, Bucket=self.bucket, Key="closed/a")
         self.fails("AccessDenied", s3.put_object, Bucket=self.bucket, Key="open/b")
+        self.fails("AccessDenied", s3.get_object, Bucket=self.bucket, Key="open/absent")
         self.fails("AccessDenied", s3.create_bucket, Bucket=unique("bucket"))
         self.fails("AccessDenied", s3.copy_object, Bucket=self.bucket, Key="open/b", CopySource=f"{self.bucket}/open/a")
         with urllib.request.urlopen(s3.generate_presigned_url("get_object", {"Bucket": self.bucket, "Key": "open/a"})) as response:

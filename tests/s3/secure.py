@@ -52,10 +52,10 @@ class WithoutAccessControl(unittest.TestCase):
         self.assertEqual(result.returncode, 0, result.stderr)
         return result.stdout
 
-    def s3(self, access_id):
+    def s3(self, access_id, service="s3"):
         secret = self.keys[access_id].split("AWS_SECRET_ACCESS_KEY=")[1].split()[0].strip("'")
         credentials = {"aws_access_key_id": access_id, "aws_secret_access_key": secret}
-        return boto3.client("s3", endpoint_url=self.endpoint, region_name="us-east-1", config=Config(retries={"max_attempts": 1}), **credentials)
+        return boto3.client(service, endpoint_url=self.endpoint, region_name="us-east-1", config=Config(retries={"max_attempts": 1}), **credentials)
 
     def denied(self, call, **arguments):
         with self.assertRaises(ClientError) as caught:
@@ -156,3 +156,18 @@ class WithAccessControl(WithoutAccessControl):
             statement = {"Effect": "Deny", "Principal": {"AWS": principal}, "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{self.name}/*"}
             self.owner.put_bucket_policy(Bucket=self.name, Policy=json.dumps({"Statement": statement}))
             self.assert_bob_cannot_read(self.name)
+
+    def test_a_deny_on_access_keys_holds_under_every_name(self):
+        for named in (self.bob, f"{self.bob}@KEYS"):
+            statement = {"Effect": "Deny", "Action": "iam:CreateAccessKey", "Resource": f"arn:aws:iam:::user/{named}"}
+            self.done("admin", "policy", "set", named, "keys", "-", given=json.dumps({"Statement": statement}))
+            for access_id in (self.bob, f"{self.bob}@KEYS"):
+                self.denied(self.s3(access_id, "iam").create_access_key)
+            self.done("admin", "policy", "remove", named, "keys")
+        self.s3(f"{self.bob}@KEYS", "iam").create_access_key()
+
+    def test_removing_one_name_lifts_no_deny_of_the_other(self):
+        self.grant_bob("r", "r")
+        self.deny_reading(self.bob)
+        self.assertIn(f"{self.bob}@KEYS", self.ozone("admin", "user", "remove", self.bob).stderr)
+        self.denied(self.s3(f"{self.bob}@KEYS").get_object, **self.key)

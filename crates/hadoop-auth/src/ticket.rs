@@ -195,6 +195,10 @@ mod tests {
         };
         assert_eq!(accept(&["admin"], "R").map(Result::unwrap), ["admin@R"; 2]);
         assert_eq!(accept(&["om", "host"], "S").map(Result::unwrap), ["om/host@S"; 2]);
+        let end = acceptor.negotiate(&STANDARD.encode(token(&["admin"], "R"))).unwrap().expires_ms;
+        let left =
+            end.unwrap().cast_signed() / 1000 - x509_parser::time::ASN1Time::now().timestamp();
+        assert!((3000..=3600).contains(&left), "{left}");
         for (client, realm) in [
             (&["admin@partner.example"][..], "R"),
             (&["om/host"], "R"),

@@ -81,3 +81,18 @@ impl Tls {
         Ok((Box::new(stream), user))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio_rustls::rustls::pki_types::CertificateDer;
+
+    #[test]
+    fn a_byte_order_mark_hides_no_block() {
+        let (file, block) = (
+            tempfile::NamedTempFile::new().unwrap(),
+            "\u{feff}-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n",
+        );
+        std::fs::write(&file, block.repeat(2)).unwrap();
+        assert_eq!(super::read_all::<CertificateDer<'_>>(file.path()).unwrap().len(), 2);
+    }
+}

@@ -20,8 +20,10 @@ impl FeatureLevel {
     /// Transactions that would lose data are rejected, and a bucket's usage is derived from its changed rows.
     /// The requests of [`om_proto::inode`]. Entries without the pipelines of new blocks.
     pub const INTEGRITY: Self = Self(4);
+    /// The changes of [`om_proto::identity`].
+    pub const IDENTITIES: Self = Self(5);
     /// The highest level that this release applies.
-    pub const CURRENT: Self = Self::INTEGRITY;
+    pub const CURRENT: Self = Self::IDENTITIES;
 
     /// The level that a member reports or an entry carries; 0 stands for none.
     pub fn from_number(number: u32) -> Self {

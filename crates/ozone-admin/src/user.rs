@@ -103,7 +103,15 @@ pub fn run(session: &Session, command: UserCommand) -> Result<(), Failure> {
             s3_secret::show(session, &secret, export)
         }
         UserCommand::Remove { user, .. } => {
-            session.block_on(async { Ok(Identities(&client).remove_user(&user).await?) })
+            let others =
+                session.block_on(async { Ok(Identities(&client).remove_user(&user).await?) })?;
+            if !others.is_empty() {
+                ozone_cli::stderr_line!(
+                    "Warning: {user} is the same user as {}, whose access keys still work; the policies stay",
+                    others.join(", ")
+                );
+            }
+            Ok(())
         }
     }
 }

@@ -103,11 +103,11 @@ pub async fn apply(manifest: &Manifest, conf: &Configuration) -> anyhow::Result<
     let deadline = Instant::now() + seconds("WAITFOR_TIMEOUT")?.unwrap_or(WAITFOR_TIMEOUT_DEFAULT);
     loop {
         let applied = async {
-            manifest
-                .plan(&client, conf)
-                .await?
-                .apply(|change| tracing::info!("applied the environment: {change}"))
-                .await
+            let (plan, conflicts) = manifest.plan_around_conflicts(&client, conf).await?;
+            conflicts
+                .iter()
+                .for_each(|conflict| tracing::warn!("left a bucket as it is: {conflict}"));
+            plan.apply(|change| tracing::info!("applied the environment: {change}")).await
         };
         match applied.await {
             Err(error) if error.may_pass() && Instant::now() < deadline => {

@@ -178,9 +178,11 @@ const ACTIONS = {
     newSecret(user, (await put("users", { change: "renewSecret", user })).secret),
   ),
   removeUser: change("remove the user", async ({ user = "" }) => {
-    await put("users", { change: "removeUser", user });
+    const { others } = await put("users", { change: "removeUser", user });
     location.hash = "#/users";
-    return `Removed ${user}.`;
+    return others
+      ? html("div", {}, `Removed ${user}. The same user still has access keys as ${others}, so the policies stay.`)
+      : `Removed ${user}.`;
   }),
   addKey: change("create the access key", async ({ call = "", policy = "", ...values }) => {
     if (values.level && policy.trim()) throw new Error("choose either ready-made permissions or a policy");

@@ -75,12 +75,11 @@ async fn change(
     Extension(visitor): Extension<Visitor>,
     body: Bytes,
 ) -> Reply {
-    let secret = ask(apply(&cluster.manager.of(&visitor)?, reply::parse(&body)?)).await?;
-    Ok(reply::json(&json!({ "secret": secret })))
+    let result = ask(apply(&cluster.manager.of(&visitor)?, reply::parse(&body)?)).await?;
+    Ok(reply::json(&result))
 }
 
-/// Returns the secret, if the change has created one.
-async fn apply(client: &OzoneClient, change: Change) -> Result<Option<String>, Failure> {
+async fn apply(client: &OzoneClient, change: Change) -> Result<Value, Failure> {
     let checked = |document: Option<String>| {
         let checked = document.map(|text| s3_policy::validate_user_policy(&text));
         checked.transpose().map_err(Failure::bad_request)
@@ -88,12 +87,15 @@ async fn apply(client: &OzoneClient, change: Change) -> Result<Option<String>, F
     match change {
         Change::AddUser { user } => {
             om_proto::identity::check_user_name(&user).map_err(Failure::bad_request)?;
-            return Ok(Some(client.get_s3_secret(&user).await?.secret));
+            return Ok(json!({ "secret": client.get_s3_secret(&user).await?.secret }));
         }
         Change::RenewSecret { user } => {
-            return Ok(Some(Identities(client).renew_secret(&user).await?.secret));
+            return Ok(json!({ "secret": Identities(client).renew_secret(&user).await?.secret }));
         }
-        Change::RemoveUser { user } => Identities(client).remove_user(&user).await?,
+        Change::RemoveUser { user } => {
+            let others = Identities(client).remove_user(&user).await?;
+            return Ok(json!({ "others": others.join(", ") }));
+        }
         Change::JoinGroup { user, group } => {
             client.set_s3_group_member(&group, &user, true).await?
         }
@@ -107,5 +109,5 @@ async fn apply(client: &OzoneClient, change: Change) -> Result<Option<String>, F
             client.set_s3_group_policy(&group, &name, checked(document)?).await?;
         }
     }
-    Ok(None)
+    Ok(json!({}))
 }

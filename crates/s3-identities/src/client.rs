@@ -135,7 +135,24 @@ impl Identities<'_> {
     }
 
     /// Removes a user with their keys, policies and groups, which a later user of this name must not inherit.
-    pub async fn remove_user(self, user: &str) -> Result<(), ClientError> {
+    ///
+    /// Returns the other Kerberos names of that user that still exist. If there are any, the policies and groups stay, since they bind those too.
+    pub async fn remove_user(self, user: &str) -> Result<Vec<String>, ClientError> {
+        let short = |name: &str| self.0.standing_for(name).user().to_owned();
+        let others =
+            self.0.all_s3_identities(false).await.unwrap_or_default().into_iter().map(|it| it.name);
+        let others: Vec<_> =
+            others.filter(|name| name != user && short(name) == short(user)).collect();
+        if others.is_empty() {
+            self.remove_with_policies(user).await?;
+        } else {
+            self.0.s3_identity(user, SignFor::Text(String::new())).await?;
+            self.0.revoke_s3_secret(user).await?;
+        }
+        Ok(others)
+    }
+
+    async fn remove_with_policies(self, user: &str) -> Result<(), ClientError> {
         match self.change(Action::DeleteUser(user.to_owned())).await {
             // The separate requests need fewer rights if the user has no policies, and work on every OM.
             Err(error)

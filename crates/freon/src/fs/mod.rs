@@ -117,6 +117,7 @@ mod tests {
             at(named("h.x", Some(1)), Some(("v", "b")), "/d/e")
         );
         assert_eq!(parse("/v/b"), at(named("service", None), None, "/v/b"));
+        assert_eq!(Location::parse("/v/b", "file:///"), at(OmAddress::Configured, None, "/v/b"));
         for wrong in ["file:///tmp", "o3fs://bucket", "ofs://h:port/v", "relative"] {
             assert_eq!(parse(wrong), None, "{wrong}");
         }

@@ -115,8 +115,8 @@ impl Operation {
                 Extended::PlanRestore(_)
                 | Extended::ChangeInode(_)
                 | Extended::ReadInode(_)
-                | Extended::ChangeIdentity(_)
                 | Extended::CancelToken(_) => FeatureLevel::INTEGRITY,
+                Extended::ChangeIdentity(_) => FeatureLevel::IDENTITIES,
                 Extended::Usage(_)
                 | Extended::ContainerKeys(_)
                 | Extended::Capacity(_)

@@ -295,10 +295,17 @@ mod tests {
 
     #[test]
     fn an_interval_needs_a_unit_and_at_least_a_second() {
-        for (text, seconds) in [("1h", 3600), (" 15 M ", 900), ("7d", 604_800), ("1s", 1)] {
+        for (text, seconds) in [
+            ("1h", 3600),
+            (" 15 m ", 900),
+            ("30min", 1800),
+            ("1w", 604_800),
+            ("7d", 604_800),
+            ("1s", 1),
+        ] {
             assert_eq!(interval(text), Ok(Duration::from_secs(seconds)), "{text}");
         }
-        for text in ["", "60", "0s", "-1h", "500ms", "1.5h", "h", "999999999999999999d"] {
+        for text in ["", "60", "1M", "0s", "-1h", "500ms", "1.5h", "h", "999999999999999999d"] {
             assert!(interval(text).is_err(), "{text}");
         }
     }

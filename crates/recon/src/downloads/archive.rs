@@ -9,16 +9,17 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow, ensure};
 use futures_util::StreamExt;
 use ozone_http::axum::body::Bytes;
-use ozone_http::axum::http::{StatusCode, header};
+use ozone_http::axum::http::header;
 use ozone_http::axum::response::IntoResponse;
 use parking_lot::Mutex;
 use rawzip::time::UtcDateTime;
 use rawzip::{DataDescriptorOutput, ZipArchiveWriter, ZipEntryWriter};
 use serde::Serialize;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Notify, mpsc};
 
 use super::names;
 use super::selection::{Object, Selection, Source};
+use super::turns::{Turn, Turns};
 use crate::gateway::Target;
 use crate::relay::{self, STALL_TIMEOUT};
 use crate::reply::{Failure, Reply};
@@ -49,7 +50,7 @@ pub struct Plan {
     entries: Vec<Entry>,
     /// The length of the archive.
     pub bytes: u64,
-    _turn: OwnedSemaphorePermit,
+    _turn: Turn,
 }
 
 /// What the zip writer has produced and the browser has yet to get.
@@ -149,11 +150,8 @@ impl Archive {
     }
 
     /// Lists the objects. A plan holds one of `turns` for as long as it takes memory.
-    pub async fn plan(&self, source: &Source, turns: &Arc<Semaphore>) -> Result<Plan, Failure> {
-        let _turn = Arc::clone(turns).try_acquire_owned().map_err(|_| {
-            let message = "the console is sending too many archives; retry later";
-            Failure(StatusCode::TOO_MANY_REQUESTS, message.to_owned())
-        })?;
+    pub async fn plan(&self, source: &Source, turns: &Turns) -> Result<Plan, Failure> {
+        let _turn = turns.take(&source.user)?;
         let objects = source.list(&self.selection).await?;
         let plan = tokio::task::spawn_blocking(move || {
             let entries = entries_of(objects);
@@ -162,7 +160,7 @@ impl Archive {
         Ok(plan.await.context("failed to plan the archive")??)
     }
 
-    pub async fn send(self: Arc<Self>, source: Source, turns: &Arc<Semaphore>) -> Reply {
+    pub async fn send(self: Arc<Self>, source: Source, turns: &Turns) -> Reply {
         *self.progress.lock() = Progress::default();
         let plan = self.plan(&source, turns).await;
         let plan = plan.inspect_err(|error| self.progress.lock().error = Some(error.1.clone()))?;
@@ -227,7 +225,8 @@ impl Archive {
     ) -> anyhow::Result<()> {
         let chunk = Bytes::from(std::mem::take(&mut *pending.0.lock()));
         let bytes = chunk.len() as u64;
-        sender.send(Ok(chunk)).await.ok().context("the browser has ended the download")?;
+        let sent = tokio::time::timeout(STALL_TIMEOUT, sender.send(Ok(chunk))).await;
+        sent.ok().and_then(Result::ok).context("the browser has ended or paused the download")?;
         self.progress.lock().sent_bytes += bytes;
         Ok(())
     }

@@ -7,6 +7,7 @@ mod archive;
 mod file;
 mod names;
 mod selection;
+mod turns;
 
 use std::sync::Arc;
 
@@ -18,10 +19,10 @@ use ozone_http::axum::http::{HeaderValue, Method, StatusCode, header};
 use ozone_http::axum::response::{IntoResponse, Response};
 use ozone_http::axum::routing::{get, post, put};
 use serde_json::json;
-use tokio::sync::Semaphore;
 
 use self::archive::Archive;
 use self::selection::Source;
+use self::turns::Turns;
 use crate::access::{Access, Scope, Visitor};
 use crate::cluster::Cluster;
 use crate::gateway::Target;
@@ -32,7 +33,6 @@ use crate::reply::{self, Failure, Reply, parameter, required};
 use crate::sessions::{self, LOGIN_LIFETIME, Sessions};
 
 const SELECTION_BYTES_MAX: usize = 128 << 10;
-const ARCHIVES_AT_ONCE: usize = 16;
 /// A browser's PDF viewer does not load in a sandbox. It runs in an origin of its own, and only the console may frame it.
 const PDF_POLICY: &str = "default-src 'none'; frame-ancestors 'self'";
 
@@ -53,11 +53,11 @@ struct Downloads {
     access: Arc<Access>,
     cluster: Arc<Cluster>,
     tickets: Sessions<Arc<Ticket>>,
-    archives: Arc<Semaphore>,
+    archives: Turns,
 }
 
 pub fn routes(access: Arc<Access>, cluster: Arc<Cluster>) -> Router {
-    let (tickets, archives) = (Sessions::new(LOGIN_LIFETIME), Semaphore::new(ARCHIVES_AT_ONCE));
+    let (tickets, archives) = (Sessions::new(LOGIN_LIFETIME), Turns::default());
     Router::new()
         .route("/console/s3/download", post(ticket_to_object))
         .route("/console/s3/archive", post(ticket_to_archive))
@@ -65,7 +65,7 @@ pub fn routes(access: Arc<Access>, cluster: Arc<Cluster>) -> Router {
         .route("/console/s3/download/{ticket}", get(download))
         .route("/console/s3/archive/{ticket}", get(progress).delete(cancel))
         .layer(DefaultBodyLimit::max(SELECTION_BYTES_MAX))
-        .with_state(Arc::new(Downloads { access, cluster, tickets, archives: archives.into() }))
+        .with_state(Arc::new(Downloads { access, cluster, tickets, archives }))
 }
 
 fn expired() -> Failure {
@@ -73,16 +73,22 @@ fn expired() -> Failure {
 }
 
 impl Downloads {
+    fn user(&self, request: &Parts) -> String {
+        self.access.logins.get(&request.headers).as_deref().map_or("", Login::name).to_owned()
+    }
+
     fn issue(&self, request: &Parts, content: Content) -> Result<String, Failure> {
         let session = sessions::token(&request.headers).to_owned();
-        let login = self.access.logins.get(&request.headers);
-        self.tickets
-            .open(login.as_deref().map_or("", Login::name), Arc::new(Ticket { session, content }))
+        self.tickets.open(&self.user(request), Arc::new(Ticket { session, content }))
     }
 
     async fn source(&self, request: &Parts) -> Result<Source, Failure> {
         let credentials = self.access.logins.credentials(request).await?;
-        Ok(Source { gateway: self.access.logins.gateway(request).clone(), credentials })
+        Ok(Source {
+            gateway: self.access.logins.gateway(request).clone(),
+            credentials,
+            user: self.user(request),
+        })
     }
 
     fn archive(&self, ticket: &str) -> Result<Arc<Archive>, Failure> {

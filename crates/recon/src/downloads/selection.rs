@@ -40,6 +40,7 @@ pub struct Object {
 pub struct Source {
     pub gateway: Gateway,
     pub credentials: Arc<Credentials>,
+    pub user: String,
 }
 
 struct Page {
@@ -105,7 +106,7 @@ impl Source {
 
     /// Fails with the gateway's error code and message.
     pub async fn get(&self, target: &Target) -> Reply {
-        let Self { gateway, credentials } = self;
+        let Self { gateway, credentials, .. } = self;
         let sent = gateway.send(credentials, Method::GET, target, HeaderMap::new(), Body::empty());
         let response = tokio::time::timeout(STALL_TIMEOUT, sent).await;
         let response = response.map_err(|_| relay::timed_out())??;

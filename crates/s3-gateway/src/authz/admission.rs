@@ -184,7 +184,11 @@ impl Service {
         let mut run_as = RunAs::BucketOwner;
         for Required { action, needs_grant } in required {
             access.action = *action;
-            let decision = self.decide(requester, target, &mut access).await?;
+            let mut decision = self.decide(requester, target, &mut access).await?;
+            if requester.is_role() && Box::pin(self.hides_absence(requester, target, &access)).await
+            {
+                decision = Decision::NoGrant;
+            }
             let denied = || access_denied(access.denial_message(decision, requester, target));
             run_as = run_as.max(self.run_as(requester, decision, *needs_grant).ok_or_else(denied)?);
         }

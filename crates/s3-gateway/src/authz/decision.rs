@@ -225,6 +225,25 @@ impl Service {
         }
     }
 
+    /// As at AWS, a role that may read but not list does not learn that a key is absent.
+    pub(super) async fn hides_absence(
+        &self,
+        requester: &Requester,
+        target: &Target,
+        access: &Access<'_>,
+    ) -> bool {
+        if !requester.is_role()
+            || access.action != Action::GetObject
+            || may_list(requester, target, access)
+        {
+            return false;
+        }
+        let found = self
+            .find_version(&self.inspector(target), (&target.name, access.key), access.version)
+            .await;
+        found.is_err_and(|error| *error.code() == S3ErrorCode::NoSuchKey)
+    }
+
     async fn decide_by_object(
         &self,
         requester: &Requester,

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!  a policy of the caller denies it   AccessDenied
+//!  the caller's own access keys       it runs as the caller, and the OM looks for a Deny under their other names
 //!  a policy allows it                 it runs as the gateway
-//!  the caller's own access keys       likewise
 //!  otherwise                          it runs as the caller, and the OM demands an administrator
 //! ```
 //! A credential with an end or a narrowing policy changes no users, policies, keys, roles or providers.
@@ -125,10 +125,10 @@ impl Call<'_> {
             Verdict::Silent if self.credential.role.is_some() => {
                 Err(denied(format!("no policy of the role allows {action}")))
             }
-            Verdict::Silent if !is_own => {
+            Verdict::Allow if !is_own => Ok(self.service.own_client().clone()),
+            Verdict::Allow | Verdict::Silent => {
                 Ok(self.service.own_client().for_access_id(&self.credential.user))
             }
-            Verdict::Allow | Verdict::Silent => Ok(self.service.own_client().clone()),
         }
     }
 

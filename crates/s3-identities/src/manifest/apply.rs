@@ -88,6 +88,19 @@ impl Manifest {
         client: &'a OzoneClient,
         conf: &Configuration,
     ) -> Result<Plan<'a>, ManifestError> {
+        let (plan, conflicts) = self.plan_around_conflicts(client, conf).await?;
+        conflicts.into_iter().next().map_or(Ok(plan), Err)
+    }
+
+    /// As [`Self::plan`], but returns why existing buckets cannot be changed, which their owners can cause.
+    ///
+    /// # Errors
+    /// Anything else does not fit the cluster.
+    pub async fn plan_around_conflicts<'a>(
+        &self,
+        client: &'a OzoneClient,
+        conf: &Configuration,
+    ) -> Result<(Plan<'a>, Vec<ManifestError>), ManifestError> {
         let whole = Place("ozone admin apply".to_owned());
         let mut plan = Plan::new(client, conf).map_err(|error| whole.mistake(error))?;
         let by_name = |all: Option<Vec<Identity>>| {
@@ -117,11 +130,22 @@ impl Manifest {
         for (place, role) in &self.roles {
             plan.role(place, role).await?;
         }
+        let mut conflicts = Vec::new();
         for (place, bucket) in &self.buckets {
-            plan.check_principals(place, bucket, self).await?;
-            plan.bucket(place, bucket).await?;
+            let exists = found(client.bucket(&plan.volume, &bucket.name).await, place)?.is_some();
+            if exists && bucket.is_only_created {
+                continue;
+            }
+            let planned = async {
+                plan.check_principals(place, bucket, self).await?;
+                plan.bucket(place, bucket).await
+            };
+            match planned.await {
+                Err(conflict @ ManifestError::Mistake(..)) if exists => conflicts.push(conflict),
+                planned => planned?,
+            }
         }
-        Ok(plan)
+        Ok((plan, conflicts))
     }
 
     fn check_unique(&self) -> Planned {
@@ -255,11 +279,14 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// A disabled or expired key signs nothing, so its secret is always stored again.
+    /// A key that is disabled, expired or encrypted with a lost master key signs nothing, so its secret is always stored again.
     async fn has_secret(&self, place: &Place, key: &AccessKey) -> Result<bool, ManifestError> {
         let signers = vec![Signer { kind: Some(signer::Kind::Key(key.id.clone())) }];
         let signing = Signing { signers, text: Some(PROBE.to_owned()), ..Signing::default() };
-        let signed = found(Identities(self.client).query(Subject::Signing(signing)).await, place)?;
+        let signed = match Identities(self.client).query(Subject::Signing(signing)).await {
+            Err(ClientError::Om(_)) => None,
+            signed => found(signed, place)?,
+        };
         Ok(signed.is_some_and(|it| it.signature == s3_signature::sign_v2(&key.secret, PROBE)))
     }
 
@@ -348,7 +375,7 @@ impl<'a> Plan<'a> {
     }
 
     async fn bucket(&mut self, place: &Place, bucket: &Bucket) -> Planned {
-        let Bucket { name, owner, is_versioned, quota_bytes, policy } = bucket;
+        let Bucket { name, owner, is_versioned, quota_bytes, policy, .. } = bucket;
         let stored = found(self.client.bucket(&self.volume, name).await, place)?;
         let property = |key: &str| {
             stored.as_ref().and_then(|it| it.metadata.get(key)).map_or("", String::as_str)
@@ -358,6 +385,7 @@ impl<'a> Plan<'a> {
                 return Err(place.mistake("a policy with a Deny or a named principal requires ozonide.s3.access.control=true"));
             }
             if policy.is_public()
+                && bucket.policy.as_deref() != Some(property(POLICY))
                 && property(PUBLIC_ACCESS_BLOCK).contains("<BlockPublicPolicy>true<")
             {
                 return Err(

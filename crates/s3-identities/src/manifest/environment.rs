@@ -118,7 +118,12 @@ impl<F: Fn(&str) -> Option<String>> Environment<F> {
             if !manifest.buckets.iter().any(|(_, bucket)| bucket.name == name) {
                 manifest.buckets.push((
                     place(BUCKETS),
-                    Bucket { name: name.to_owned(), owner: key.clone(), ..Bucket::default() },
+                    Bucket {
+                        name: name.to_owned(),
+                        owner: key.clone(),
+                        is_only_created: true,
+                        ..Bucket::default()
+                    },
                 ));
             }
         }

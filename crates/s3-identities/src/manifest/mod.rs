@@ -70,6 +70,8 @@ struct User {
 struct Bucket {
     name: String,
     owner: Option<String>,
+    /// If it exists, it stays as it is.
+    is_only_created: bool,
     is_versioned: bool,
     quota_bytes: Option<i64>,
     policy: Option<String>,

@@ -248,6 +248,7 @@ impl Sources<'_> {
         Ok(Bucket {
             name: name.to_owned(),
             owner: owner.map(|node| checked(node, identity::check_user_name)).transpose()?,
+            is_only_created: false,
             is_versioned: flag(versioning)?,
             quota_bytes: quota.map(|node| node.parsed(bytes)).transpose()?,
             policy: policy

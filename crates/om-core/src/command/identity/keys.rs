@@ -21,8 +21,8 @@ const KEYS_MAX: usize = 100;
 /// Of one user. A further login ends the oldest.
 const LOGIN_KEYS_MAX: usize = 32;
 
-/// Users manage their own keys, unless one of their policies denies it. A Deny that depends on the connection holds, since only a
-/// gateway knows that.
+/// Users manage their own keys, unless one of their policies denies it. A Deny that depends on the connection holds, unless a gateway,
+/// which knows that, has evaluated it.
 pub(crate) fn authorize(
     action: &str,
     user: &str,
@@ -34,13 +34,15 @@ pub(crate) fn authorize(
         return Ok(());
     }
     let path = identities::user(ns, user)?.map(|it| it.path).filter(|it| !it.is_empty());
-    let arns = [user, caller.user]
-        .map(|name| format!("arn:aws:iam:::user{}{name}", path.as_deref().unwrap_or("/")));
+    let mut names = rights::users::names_with_policies(ns, caller.rules, user)?;
+    names.extend([user, caller.user].map(str::to_owned));
+    let arn = |name| format!("arn:aws:iam:::user{}{name}", path.as_deref().unwrap_or("/"));
+    let arns: Vec<_> = names.iter().map(arn).collect();
     let context = &s3_policy::context(Some(caller.user), caller.now.cast_signed());
     let denies = |policy: Policy| {
         let question =
             |resource| AccessRequest { action, resource, caller: Some(caller.user), context };
-        let policy = policy.assuming(&|key| !context.contains_key(key), false);
+        let policy = policy.assuming(&|key| !context.contains_key(key), caller.policies_evaluated);
         arns.iter().any(|arn| policy.evaluate(&question(arn)) == Verdict::Deny)
     };
     let policies = rights::users::all_policies(ns, caller.rules, user)?;

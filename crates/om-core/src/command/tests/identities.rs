@@ -41,6 +41,16 @@ fn a_key_that_is_overtaken_by_the_removal_of_its_user_is_not_created() {
 }
 
 #[test]
+fn no_change_is_accepted_while_a_member_would_skip_it() {
+    let mut om = with_bob();
+    om.rules.agreed.level = crate::FeatureLevel::INTEGRITY;
+    assert_eq!(
+        om.rejected(change(Action::DeleteUser("bob".into()))).0,
+        Status::NotSupportedOperation
+    );
+}
+
+#[test]
 fn revoking_the_secret_revokes_every_key() {
     let mut om = with_bob();
     om.ok(change(Action::CreateKey(key(1))));

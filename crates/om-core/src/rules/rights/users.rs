@@ -71,6 +71,18 @@ pub(crate) fn inherited_policies(
     Ok(policies)
 }
 
+/// The names of the same user that have policies or groups.
+pub(crate) fn names_with_policies(
+    ns: &Namespace<'_>,
+    rules: &Rules,
+    access_id: &str,
+) -> Result<Vec<String>, Failure> {
+    Ok(rows(ns, rules, access_id, &short_name(rules, access_id))?
+        .into_iter()
+        .map(|(name, _)| name)
+        .collect())
+}
+
 /// The own and the inherited policies of an access id.
 pub(crate) fn all_policies(
     ns: &Namespace<'_>,
