@@ -271,6 +271,13 @@ describe("the data pages", () => {
     assert.equal(await status(bob, "GET", "shared/q1"), 200);
     await ofCarol.reload();
     await ofCarol.getByText("No bucket matches.").waitFor();
+
+    const Statement = { Effect: "Allow", Principal: { CanonicalUser: "*" }, Action: "s3:GetObject", Resource: "arn:aws:s3:::team/*" };
+    await alice("PUT", { path: "team", policy: "" }, JSON.stringify({ Statement }));
+    await page.reload();
+    await press(page, "Make private");
+    await page.getByRole("button", { name: "Make public" }).waitFor();
+    assert.equal((await fetch(anonymous)).status, 403);
   });
 
   test("Find filters the buckets, and opens a path", async (t) => {

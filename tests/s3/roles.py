@@ -46,6 +46,31 @@ class Roles(Case):
         self.fails("AccessDenied", s3.get_object, Bucket=self.bucket, Key="closed/a")
         self.fails("AccessDenied", s3.put_object, Bucket=self.bucket, Key="open/b")
 
+    def test_a_denial_is_the_same_for_a_key_that_exists_and_one_that_does_not(self):
+        arn = self.add_role(trusting(self.user), allow("s3:GetObject"))[1]
+        s3, messages = self.client(self.assume(self.key, arn, Policy=policy(allow("s3:*", f"{self.objects}open/*")))), set()
+        for key in ("closed/a", "closed/absent"):
+            with self.assertRaises(s3.exceptions.ClientError) as denied:
+                s3.get_object(Bucket=self.bucket, Key=key)
+            messages.add(str(denied.exception).replace(key, "KEY"))
+        self.assertEqual(len(messages), 1, messages)
+
+    def test_a_transitive_tag_passes_to_the_next_role_and_cannot_be_replaced(self):
+        actions, tags = ["sts:AssumeRole", "sts:TagSession"], [{"Key": "kind", "Value": "closed"}]
+        first = self.add_role(trusting(self.user, Action=actions), allow("s3:GetObject"))[1]
+        second = self.add_role(trusting(first, Action=actions), allow("s3:GetObject", f"{self.objects}${{aws:PrincipalTag/kind}}/*"))[1]
+        plain, passing = (self.assume(self.key, first, Tags=tags, TransitiveTagKeys=keys) for keys in ([], ["kind"]))
+        self.fails("AccessDenied", self.client(self.assume(plain, second)).get_object, Bucket=self.bucket, Key="closed/a")
+        self.client(self.assume(passing, second)).get_object(Bucket=self.bucket, Key="closed/a")
+        self.fails("ValidationError", lambda: self.assume(passing, second, Tags=[{"Key": "Kind", "Value": "open"}]))
+
+    def test_a_deny_by_the_tag_of_an_object_stops_its_overwrite(self):
+        deny = {**allow("s3:PutObject"), "Effect": "Deny", "Condition": {"StringEquals": {"s3:ResourceTag/dept": "hr"}}}
+        s3 = self.client(self.assume(self.key, self.add_role(trusting(self.user), allow("s3:*"), deny)[1]))
+        s3.put_object(Bucket=self.bucket, Key="pay", Tagging="dept=hr")
+        self.fails("AccessDenied", s3.put_object, Bucket=self.bucket, Key="pay")
+        s3.put_object(Bucket=self.bucket, Key="open/a")
+
     def test_sessions_that_share_a_role_do_not_reach_each_others_buckets_as_its_owner(self):
         own = f"{ARN}home-${{aws:PrincipalTag/name}}"
         trust = trusting(self.user, Action=["sts:AssumeRole", "sts:TagSession"])

@@ -25,7 +25,8 @@ class WithoutAccessControl(unittest.TestCase):
         command = [os.environ["OZONE"], "-D", f"ozonide.s3.access.control={cls.access_control}", "local", "run", "--secure", *ports]
         environment = {name: value for name, value in os.environ.items() if name != "OZONE_CONF_DIR"}
         command += ["--data-dir", cls.root / "data"]
-        process = cls.enterClassContext(subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True))
+        log = cls.enterClassContext((cls.root / "log").open("w"))
+        process = cls.enterClassContext(subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=log, text=True))
         cls.addClassCleanup(process.terminate)
         cls.endpoint = next(line.split()[1] for line in process.stdout if line.split()[:1] == ["S3"])
 
@@ -77,6 +78,9 @@ class WithoutAccessControl(unittest.TestCase):
             self.assertRegex(self.ozone("admin", "policy", "check", access_id, "s3:GetObject", f"{bucket}/k").stdout, "^denied")
         self.assertIn("PERMISSION_DENIED", self.ozone("sh", "key", "cat", f"/s3v/{bucket}/k", user=self.bob).stderr)
         self.assertRegex(self.done("sh", "key", "getacl", f"/s3v/{bucket}/k", f"--explain={self.bob}"), r"READ +no +a policy")
+
+    def test_no_tls_handshake_fails_at_the_first_start(self):
+        self.assertNotIn("TLS handshake failed", (self.root / "log").read_text())
 
     def test_acls_let_a_user_read_under_each_name(self):
         self.grant_bob("r", "r")
@@ -165,6 +169,14 @@ class WithAccessControl(WithoutAccessControl):
                 self.denied(self.s3(access_id, "iam").create_access_key)
             self.done("admin", "policy", "remove", named, "keys")
         self.s3(f"{self.bob}@KEYS", "iam").create_access_key()
+
+    def test_a_new_user_inherits_nothing_from_a_removed_one_who_had_two_names(self):
+        statement = {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}
+        self.done("admin", "policy", "set", self.bob, "all", "-", given=json.dumps({"Statement": statement}))
+        for name in (self.bob, f"{self.bob}@KEYS"):
+            self.assertEqual(self.ozone("admin", "user", "remove", name).returncode, 0)
+        self.done("admin", "user", "add", self.bob)
+        self.assertNotIn("all", self.ozone("admin", "policy", "list", self.bob).stdout)
 
     def test_removing_one_name_lifts_no_deny_of_the_other(self):
         self.grant_bob("r", "r")

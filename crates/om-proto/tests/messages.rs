@@ -172,6 +172,8 @@ fn every_message_field_and_enum_is_that_of_java_ozone() {
         assert!(missing.is_empty() && surplus.is_empty(), "{name}:\n-{missing:#?}\n+{surplus:#?}");
         compared.insert(name.to_owned(), golden.len());
     }
-    assert_eq!(compared.len(), std::fs::read_dir(root().join("proto")).unwrap().count());
+    let files = std::fs::read_dir(root().join("proto")).unwrap().map(|it| it.unwrap().file_name());
+    let of_java = files.filter(|name| !name.to_string_lossy().starts_with("Ozonide"));
+    assert_eq!(compared.len(), of_java.count());
     assert!(compared.values().sum::<usize>() > 2500, "{compared:?}");
 }

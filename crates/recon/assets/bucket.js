@@ -11,6 +11,7 @@ import { badge, button, card, editor, empty, failed, form, prose, table } from "
 
 const UPLOADS_SHOWN = 100;
 const GIB = 2 ** 30;
+const MINIMUM_SIZE = "x-amz-transition-default-minimum-object-size";
 
 /**
  * What a new rule can do, with the XML before and after its number of days.
@@ -44,9 +45,11 @@ async function rulesOf(bucket) {
 }
 
 /** @type {(bucket: string, rules: string[]) => Promise<unknown>} */
-function saveRules(bucket, rules) {
+async function saveRules(bucket, rules) {
   if (rules.length === 0) return request("DELETE", bucket, { lifecycle: "" });
-  return request("PUT", bucket, { lifecycle: "" }, { body: `<LifecycleConfiguration>${rules.join("")}</LifecycleConfiguration>` });
+  const minimum = (await request("GET", bucket, { lifecycle: "" }).catch(unlessUnset))?.getResponseHeader(MINIMUM_SIZE);
+  const headers = Object.fromEntries(minimum ? [[MINIMUM_SIZE, minimum]] : []);
+  return request("PUT", bucket, { lifecycle: "" }, { headers, body: `<LifecycleConfiguration>${rules.join("")}</LifecycleConfiguration>` });
 }
 
 /** @param {Element} rule */
@@ -139,7 +142,12 @@ function access(bucket, text) {
       "li",
       {},
       html("span", {}, name, " ", html("span", { class: "muted" }, allowed(name))),
-      button("Revoke", "revoke", { bucket, user: name }, `Remove ${name} from every Allow in the bucket's policy?`),
+      button(
+        "Revoke",
+        "revoke",
+        { bucket, user: name },
+        `Remove ${name} from every Allow in the bucket's policy? They can keep control of objects that they uploaded, unless Object Ownership is BucketOwnerEnforced.`,
+      ),
     ),
   );
   const isPublic = everybody.length > 0;

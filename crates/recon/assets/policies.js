@@ -20,6 +20,9 @@ const LEVELS = new Map([
   ["read-write", [...READ, ...WRITE]],
 ]);
 
+/** The members of `Principal` that name users. */
+const USER_KINDS = ["AWS", "CanonicalUser"];
+
 const EXAMPLE = { Version: VERSION, Statement: [{ Effect: "Allow", Action: ["s3:GetObject"], Resource: "arn:aws:s3:::BUCKET/*" }] };
 
 /** @typedef {Record<string, any>} Statement */
@@ -126,8 +129,10 @@ async function changePolicy(bucket, change) {
  * The users that a statement allows something; `*` is everybody.
  * @type {(statement: Statement) => string[]}
  */
-export function grantees({ Effect, Principal }) {
-  return Effect === "Allow" ? [Principal?.AWS ?? Principal].flat().filter((it) => typeof it === "string") : [];
+export function grantees({ Effect, Principal, NotPrincipal }) {
+  if (Effect === "Allow" && NotPrincipal) return ["*"];
+  const names = [Principal, ...USER_KINDS.map((kind) => Principal?.[kind])].flat();
+  return Effect === "Allow" ? names.filter((it) => typeof it === "string") : [];
 }
 
 /** @type {(bucket: string, added: Statement[]) => Promise<unknown>} */
@@ -158,7 +163,7 @@ export function revoke(bucket, user) {
     all.flatMap((statement) => {
       const [users, rest] = [grantees(statement), grantees(statement).filter((it) => it !== user)];
       if (rest.length === users.length) return [statement];
-      return rest.length > 0 ? [{ ...statement, Principal: { ...statement.Principal, AWS: rest } }] : [];
+      return rest.length > 0 ? [{ ...statement, Principal: { ...statement.Principal, CanonicalUser: undefined, AWS: rest } }] : [];
     }),
   );
 }

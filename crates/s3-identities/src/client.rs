@@ -136,20 +136,34 @@ impl Identities<'_> {
 
     /// Removes a user with their keys, policies and groups, which a later user of this name must not inherit.
     ///
-    /// Returns the other Kerberos names of that user that still exist. If there are any, the policies and groups stay, since they bind those too.
+    /// Returns the other Kerberos names of that user that still exist. The policies and groups bind those too, so the first takes them over.
     pub async fn remove_user(self, user: &str) -> Result<Vec<String>, ClientError> {
         let short = |name: &str| self.0.standing_for(name).user().to_owned();
         let others =
             self.0.all_s3_identities(false).await.unwrap_or_default().into_iter().map(|it| it.name);
         let others: Vec<_> =
             others.filter(|name| name != user && short(name) == short(user)).collect();
-        if others.is_empty() {
-            self.remove_with_policies(user).await?;
-        } else {
-            self.0.s3_identity(user, SignFor::Text(String::new())).await?;
-            self.0.revoke_s3_secret(user).await?;
+        if let Some(heir) = others.first() {
+            self.copy_policies(user, heir).await?;
         }
+        self.remove_with_policies(user).await?;
         Ok(others)
+    }
+
+    async fn copy_policies(self, from: &str, to: &str) -> Result<(), ClientError> {
+        let (_, source) = self.0.s3_identity(from, SignFor::Text(String::new())).await?;
+        let (_, mut target) = self.0.s3_identity(to, SignFor::Text(String::new())).await?;
+        for group in &source.groups {
+            self.0.set_s3_group_member(group, to, true).await?;
+        }
+        for (mut name, document) in source.policies {
+            while target.policies.get(&name).is_some_and(|other| *other != document) {
+                name.push('_');
+            }
+            self.0.set_s3_user_policy(to, &name, Some(document.clone())).await?;
+            target.policies.insert(name, document);
+        }
+        Ok(())
     }
 
     async fn remove_with_policies(self, user: &str) -> Result<(), ClientError> {

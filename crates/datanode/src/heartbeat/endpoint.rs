@@ -26,6 +26,18 @@ const URGENT_PAUSE: Duration = Duration::from_millis(20);
 /// Between heartbeats while a pipeline of this datanode is impaired.
 const IMPAIRED_INTERVAL: Duration = Duration::from_secs(3);
 
+/// After this, a datanode registers without its certificate, so that operators see it.
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// SCM gives a datanode pipelines as soon as it registers, and their TLS handshakes would fail.
+async fn await_certificate(node: &Node) {
+    let Some(tls) = node.security.as_ref().and_then(|security| security.tls()) else { return };
+    let deadline = Instant::now() + CERTIFICATE_TIMEOUT;
+    while tls.own_chain().is_empty() && Instant::now() < deadline {
+        sleep(URGENT_PAUSE).await;
+    }
+}
+
 enum State {
     GetVersion,
     Register(Arc<Services>),
@@ -141,10 +153,13 @@ impl Endpoint {
                 Ok(services) => (State::Register(services), Ok(())),
                 Err(error) => (State::GetVersion, Err(error)),
             },
-            State::Register(services) => match self.register(&services).await {
-                Ok(()) => (State::Heartbeat(services), Ok(())),
-                Err(error) => (State::GetVersion, Err(error)),
-            },
+            State::Register(services) => {
+                await_certificate(&self.node).await;
+                match self.register(&services).await {
+                    Ok(()) => (State::Heartbeat(services), Ok(())),
+                    Err(error) => (State::GetVersion, Err(error)),
+                }
+            }
             State::Heartbeat(services) => match self.heartbeat(&services).await {
                 Ok(true) => (State::Heartbeat(services), Ok(())),
                 Ok(false) => (State::GetVersion, Ok(())),

@@ -35,7 +35,7 @@ const GUEST: &str = "guest";
 pub enum Login {
     Key(Arc<Credentials>, Holder),
     Principal(ozone_http::Visitor, OnceCell<Arc<Credentials>>),
-    SingleSignOn(Box<sso::Session>),
+    SingleSignOn(Arc<sso::Session>),
 }
 
 pub struct Logins {
@@ -43,7 +43,7 @@ pub struct Logins {
     plain: Gateway,
     /// Only if the console serves HTTPS.
     secure: Option<Gateway>,
-    provider: Option<sso::Provider>,
+    provider: Option<Arc<sso::Provider>>,
     cluster: Arc<Cluster>,
 }
 
@@ -69,7 +69,7 @@ impl Logins {
             sessions: Sessions::new(LOGIN_LIFETIME),
             plain: Gateway::read(conf, false, host)?,
             secure: http.secure.as_ref().map(|_| Gateway::read(conf, true, host)).transpose()?,
-            provider: sso::Provider::read(conf)?,
+            provider: sso::Provider::read(conf)?.map(Arc::new),
             cluster,
         })
     }
@@ -104,8 +104,12 @@ impl Logins {
                 key.get_or_try_init(|| self.create_key(&user.principal)).await.cloned()
             }
             Some(Login::SingleSignOn(session)) => {
+                let (session, provider) = (Arc::clone(session), Arc::clone(self.provider()?));
+                let gateway = self.gateway(request).clone();
+                // A request that is dropped must not lose a refresh token that the provider has just replaced.
                 let current =
-                    Box::pin(session.current(self.provider()?, self.gateway(request))).await?;
+                    tokio::spawn(async move { session.current(&provider, &gateway).await });
+                let current = current.await.map_err(anyhow::Error::from)??;
                 current.ok_or_else(|| self.revoke(request))
             }
             None if sessions::token(&request.headers) == GUEST
@@ -120,7 +124,7 @@ impl Logins {
         }
     }
 
-    fn provider(&self) -> Result<&sso::Provider, Failure> {
+    fn provider(&self) -> Result<&Arc<sso::Provider>, Failure> {
         self.provider
             .as_ref()
             .ok_or_else(|| Failure::bad_request("single sign-on is not configured"))

@@ -295,7 +295,7 @@ impl Session {
     }
 
     /// Asks the provider again whenever its ID token has expired. While it is down, the role's session lasts until its own end.
-    /// `None` if the login has ended.
+    /// `None` if the login has ended. It ends with the role's session, because an expired one no longer shows whether the role was revoked.
     pub async fn current(
         &self,
         provider: &Provider,
@@ -303,29 +303,27 @@ impl Session {
     ) -> Result<Option<Arc<Credentials>>, Failure> {
         let mut grant = self.grant.lock().await;
         let is_valid = grant.credentials.expires_ms.is_some_and(|end| times::now() < end);
-        if grant.refresh_token.is_none() && grant.renewal_ms <= times::now() {
+        if !is_valid {
             return Ok(None);
         }
-        if let Some(refresh_token) =
-            grant.refresh_token.clone().filter(|_| grant.renewal_ms <= times::now() || !is_valid)
-        {
-            if is_valid && sts::identify(gateway, &grant.credentials).await?.is_none() {
+        if grant.renewal_ms <= times::now() {
+            let Some(refresh_token) = grant.refresh_token.clone() else { return Ok(None) };
+            if sts::identify(gateway, &grant.credentials).await?.is_none() {
                 return Ok(None);
             }
             match self.renew(provider, gateway, &refresh_token, &mut grant).await {
-                Ok(()) => return Ok(Some(Arc::clone(&grant.credentials))),
+                Ok(()) => {}
                 Err(Failure(StatusCode::FORBIDDEN, reason)) => {
                     tracing::info!(user = ?self.name, ?reason, "a login by single sign-on has ended");
                     return Ok(None);
                 }
-                Err(failure) if !is_valid => return Err(failure),
                 Err(Failure(_, reason)) => {
                     tracing::warn!(user = ?self.name, ?reason, "failed to renew a login by single sign-on");
                     grant.renewal_ms = times::now() + RETRY_MS;
                 }
             }
         }
-        Ok(is_valid.then(|| Arc::clone(&grant.credentials)))
+        Ok(Some(Arc::clone(&grant.credentials)))
     }
 
     async fn renew(

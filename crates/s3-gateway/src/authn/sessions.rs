@@ -61,6 +61,9 @@ pub struct RoleSession {
     pub origin: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub tags: BTreeMap<String, Vec<String>>,
+    /// The keys of the tags that pass to the session of the next role.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transitive: Vec<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub claims: BTreeMap<String, Vec<String>>,
 }
@@ -80,6 +83,12 @@ impl RoleSession {
     /// The provider whose token has assumed the role directly.
     pub fn provider(&self) -> Option<&str> {
         if let Some(Source::Provider(name)) = self.sources.first() { Some(name) } else { None }
+    }
+
+    pub fn transitive_tags(&self) -> impl Iterator<Item = (&String, &Vec<String>)> {
+        self.tags
+            .iter()
+            .filter(|(name, _)| self.transitive.iter().any(|it| it.eq_ignore_ascii_case(name)))
     }
 
     /// The role and its sources.

@@ -185,7 +185,9 @@ impl Service {
         for Required { action, needs_grant } in required {
             access.action = *action;
             let mut decision = self.decide(requester, target, &mut access).await?;
-            if requester.is_role() && Box::pin(self.hides_absence(requester, target, &access)).await
+            if requester.is_role()
+                && matches!(decision, Decision::Allow(_))
+                && Box::pin(self.hides_absence(requester, target, &access)).await
             {
                 decision = Decision::NoGrant;
             }

@@ -106,6 +106,20 @@ impl<'a> Access<'a> {
         })
     }
 
+    /// A write is judged by the tags of the bucket, and also by those of the object that it replaces.
+    fn authorize_write(
+        &self,
+        requester: &Requester,
+        target: &Target,
+        old: Option<&Key>,
+    ) -> Decision {
+        let decision = self.authorize(requester, target, Object::New);
+        let Some(old) = old.filter(|old| !old.tags.is_empty()) else { return decision };
+        let mut replacing = Self { context: self.context.clone(), ..*self };
+        condition_keys::set_resource_tags(&mut replacing.context, OBJECT_OR_BUCKET_TAG, &old.tags);
+        stricter(decision, replacing.authorize(requester, target, Object::New))
+    }
+
     /// Returns the `AccessDenied` message that explains `decision`.
     pub fn denial_message(
         &self,
@@ -129,6 +143,13 @@ impl<'a> Access<'a> {
                 format!("no policy or ACL allows {who} to perform {what}")
             }
         }
+    }
+}
+
+fn stricter(first: Decision, second: Decision) -> Decision {
+    match (first, second) {
+        (Decision::Allow(_), _) | (_, Decision::Deny(_)) => second,
+        _ => first,
     }
 }
 
@@ -232,10 +253,7 @@ impl Service {
         target: &Target,
         access: &Access<'_>,
     ) -> bool {
-        if !requester.is_role()
-            || access.action != Action::GetObject
-            || may_list(requester, target, access)
-        {
+        if access.action != Action::GetObject || may_list(requester, target, access) {
             return false;
         }
         let found = self
@@ -266,9 +284,11 @@ impl Service {
             }
         };
         key.iter().for_each(|key| access.set_tags(key));
-        let Some(key) = key.filter(|_| !access.creates) else {
-            let object = if access.creates { Object::New } else { Object::Unknown };
-            return Ok(access.authorize(requester, target, object));
+        if access.creates {
+            return Ok(access.authorize_write(requester, target, key.as_ref()));
+        }
+        let Some(key) = key else {
+            return Ok(access.authorize(requester, target, Object::Unknown));
         };
         let bucket_owner = target.owner();
         let owner = &self.short_name(key.summary.owner.as_deref().unwrap_or(bucket_owner));
@@ -288,10 +308,7 @@ impl Service {
             && let Some(live) = self.live_version(&client, (&target.name, name), &key).await?
         {
             access.set_tags(&live);
-            let today = access.authorize(requester, target, object);
-            if matches!((decision, today), (Decision::Allow(_), _) | (_, Decision::Deny(_))) {
-                return Ok(today);
-            }
+            return Ok(stricter(decision, access.authorize(requester, target, object)));
         }
         Ok(decision)
     }

@@ -172,7 +172,22 @@ async fn assume(call: &Call<'_>, role: &Role) -> S3Result<String> {
     if sources.len() > CHAIN_MAX {
         return Err(denied(format!("at most {CHAIN_MAX} roles can assume one another in a row")));
     }
-    let tags = call.parameters.tags()?.into_iter().map(|tag| (tag.name, vec![tag.value])).collect();
+    let mut tags: BTreeMap<_, _> =
+        call.parameters.tags()?.into_iter().map(|tag| (tag.name, vec![tag.value])).collect();
+    let mut transitive = call.parameters.list("TransitiveTagKeys", "");
+    let has = |tags: &BTreeMap<String, _>, name: &str| {
+        tags.keys().any(|it| it.eq_ignore_ascii_case(name))
+    };
+    if !transitive.iter().all(|name| has(&tags, name)) {
+        return Err(invalid("TransitiveTagKeys must name tags of this request"));
+    }
+    for (name, values) in credential.role.iter().flat_map(|it| it.session.transitive_tags()) {
+        if has(&tags, name) {
+            return Err(invalid(format!("the tag {name} is transitive, and cannot be set again")));
+        }
+        tags.insert(name.clone(), values.clone());
+        transitive.push(name.clone());
+    }
     let assumption = Assumption {
         service: call.service,
         keys: call.keys,
@@ -181,6 +196,7 @@ async fn assume(call: &Call<'_>, role: &Role) -> S3Result<String> {
         sources,
         origin,
         tags,
+        transitive,
         claims: BTreeMap::new(),
     };
     let (context, arn) =
@@ -213,6 +229,7 @@ pub(super) struct Assumption<'a> {
     pub sources: Vec<Source>,
     pub origin: String,
     pub tags: BTreeMap<String, Vec<String>>,
+    pub transitive: Vec<String>,
     /// Those that the session keeps.
     pub claims: BTreeMap<String, Vec<String>>,
 }
@@ -267,7 +284,7 @@ impl Assumption<'_> {
 
     /// Returns the `Credentials` and the `AssumedRoleUser`.
     pub async fn issue(self, end: Option<u64>) -> S3Result<String> {
-        let Self { keys, parameters, role, sources, origin, tags, claims, .. } = self;
+        let Self { keys, parameters, role, sources, origin, tags, transitive, claims, .. } = self;
         let name = parameters.required("RoleSessionName")?;
         identity::check_session_name(name).map_err(invalid)?;
         let mut session = new_session(parameters, Some(role), end)?;
@@ -278,6 +295,7 @@ impl Assumption<'_> {
             sources,
             origin,
             tags,
+            transitive,
             claims,
         });
         let (credentials, id) = issue(keys, &session).await?;

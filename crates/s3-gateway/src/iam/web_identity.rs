@@ -27,6 +27,7 @@ const ISSUERS_MAX: usize = 1000;
 /// The claim with the tags of the session, and the prefix of the claims of providers that cannot nest them.
 const TAGS: &str = "https://aws.amazon.com/tags";
 const FLAT_TAG: &str = "https://aws.amazon.com/tags/principal_tags/";
+const TRANSITIVE: &str = "transitive_tag_keys";
 
 /// The providers' keys. A changed provider gets a new entry.
 pub(super) struct Issuers(Cache<String, (Provider, Arc<Issuer>)>);
@@ -46,12 +47,21 @@ fn rejected(error: TokenError) -> S3Error {
     xml::error(code, StatusCode::BAD_REQUEST, error.to_string())
 }
 
-fn tags_of(claims: &Claims) -> Result<BTreeMap<String, Vec<String>>, String> {
-    let nested = claims
+fn nested_tags(claims: &Claims) -> &[serde_json::Value] {
+    claims
         .get(TAGS)
         .map(|it| it.as_array().map_or(std::slice::from_ref(it), Vec::as_slice))
-        .unwrap_or_default();
-    let nested = nested.iter().filter_map(|it| it.get("principal_tags")?.as_object()).flatten();
+        .unwrap_or_default()
+}
+
+fn transitive_keys(claims: &Claims) -> Vec<String> {
+    let nested = nested_tags(claims).iter().filter_map(|it| it.get(TRANSITIVE));
+    nested.chain(claims.get(&format!("{TAGS}/{TRANSITIVE}"))).flat_map(oidc::texts_of).collect()
+}
+
+fn tags_of(claims: &Claims) -> Result<BTreeMap<String, Vec<String>>, String> {
+    let nested =
+        nested_tags(claims).iter().filter_map(|it| it.get("principal_tags")?.as_object()).flatten();
     let flat = claims
         .texts()
         .into_iter()
@@ -156,6 +166,7 @@ impl Issuers {
             sources: vec![Source::Provider(name.to_owned())],
             origin,
             tags,
+            transitive: transitive_keys(&verified),
             claims,
         };
         let context = assumption.context(context);

@@ -7,7 +7,9 @@ use super::*;
 use crate::command::identity;
 
 fn key(number: u8) -> AccessKey {
-    let id = om_proto::identity::id("AKIA", [number; 32]);
+    let mut random = [number; 32];
+    random[0] = number / 32;
+    let id = om_proto::identity::id("AKIA", random);
     AccessKey { id, user: "bob".into(), secret: "a-long-secret".into(), ..AccessKey::default() }
 }
 
