@@ -73,7 +73,6 @@ TURNS = [
     *slices("hdfs-comparison", "tests/hdfs-comparison/contracts", 420, "hdfs", "webhdfs"),
     *(Step(f"engines/{engine}", f"tests/engines/{engine} --seed 1", 360) for engine in ("spark", "hive", "hbase")),
     *(Step(f"engines/{engine}", f"tests/engines/{engine} --seed 1", 120) for engine in ("mapreduce", "flink")),
-    *(Step(f"engines-embedded/{engine}", f"tests/engines/{engine} --embedded --seed 1", 360) for engine in ("spark", "hbase")),
     Step("hdfs-random-calls", "tests/hdfs-comparison/random-calls --seed 1 --calls 20000", 300),
     Step("hdfs-random-calls-embedded", "tests/hdfs-comparison/random-calls --embedded --seed 1 --calls 20000", 300),
     Step("hdfs-cases-embedded", "tests/hdfs-comparison/cases --embedded", 180),
