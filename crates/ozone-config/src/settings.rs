@@ -82,7 +82,9 @@ fn gives(pattern: &str, key: &str, words: &BTreeSet<&str>) -> bool {
 
 fn looks_like_a_key(text: &str) -> bool {
     let ours = ["ozone.", "ozonide.", "hdds."].iter().any(|prefix| text.starts_with(prefix));
-    ours && !text.ends_with('.')
+    let is_message_name = text.starts_with("ozonide.identity.");
+    ours && !is_message_name
+        && !text.ends_with('.')
         && text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c))
 }
 

@@ -146,9 +146,9 @@ impl Sources<'_> {
         Ok(User {
             name: name.to_owned(),
             secret: secret.map(|node| self.secret(node)).transpose()?,
-            keys: each(keys, check_user_name, |id, node| self.key(name, id, node))?,
             groups: list(groups, identity::check_group_name)?,
             policies: self.policies(policies, s3_policy::validate_user_policy)?,
+            keys: each(keys, check_user_name, |id, node| self.key(name, id, node))?,
         })
     }
 

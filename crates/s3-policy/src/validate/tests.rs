@@ -133,7 +133,7 @@ fn a_usual_bucket_policy_is_stored_as_it_came() {
         json!({"Resource": null, "NotResource": "arn:aws:s3:::films/${aws:username}/*"}),
         json!({"Principal": {"AWS": ["bob", "arn:aws:iam:::user/t/ann", "arn:aws:iam::eve:root"]}}),
         json!({"Principal": {"CanonicalUser": "999999999999"}}),
-        json!({"Condition": {"Bool": {"aws:SecureTransport": false}, "Null": {"s3:x-amz-meta-a": true}}}),
+        json!({"Action": "s3:PutObject", "Condition": {"Bool": {"aws:SecureTransport": false}, "Null": {"s3:x-amz-meta-a": true}}}),
         json!({"Effect": "Allow", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::films"}),
     ] {
         let text = policy(&changes);
