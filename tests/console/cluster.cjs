@@ -252,7 +252,7 @@ describe("the console", () => {
   test("of a secure cluster shows its state to administrators, and acts with the permissions of other users", async (t) => {
     const local = await cluster(
       "secure",
-      ["ozone.readonly.administrators=watcher", "hadoop.proxyuser.watcher.users=*", "hadoop.proxyuser.watcher.hosts=*"],
+      ["ozone.readonly.administrators=recon", "hadoop.proxyuser.recon.users=*", "hadoop.proxyuser.recon.hosts=*"],
       ["--secure", "--datanodes", "1"],
     );
     t.after(local.stop);
@@ -281,10 +281,8 @@ describe("the console", () => {
     assert.equal(await status("conf", {}), 401);
 
     // The manual makes the console's own user only a read-only administrator.
-    const watcherKeys = path.join(local.home, "watcher.keys");
-    await local.ozone("-D", `ozonide.security.key.file=${clusterKeys}`, "keys", "give", "watcher", "-o", watcherKeys);
     const own = [
-      `ozonide.security.key.file=${watcherKeys}`,
+      `ozonide.security.key.file=${clusterKeys}`,
       "ozone.recon.http-address=127.0.0.1:0",
       "ozone.recon.http-bind-host=127.0.0.1",
     ];
@@ -292,10 +290,14 @@ describe("the console", () => {
       ["--config", local.conf, ...own.flatMap((it) => ["-D", it]), "recon"],
       /console is running.*?(http:[\d./:]+\/)/,
     );
-    for (const call of ["containers/1/keys", "keys/open?includeFso=true", "keys/open/summary"]) {
-      assert.equal((await fetch(`${recon.url}api/v1/${call}`, { headers: header(await admin()) })).status, 200, call);
+    try {
+      for (const call of ["containers/1/keys", "keys/open?includeFso=true", "keys/open/summary"]) {
+        const response = await fetch(`${recon.url}api/v1/${call}`, { headers: header(await admin()) });
+        assert.equal(response.status, 200, `${call}: ${await response.text()}`);
+      }
+    } finally {
+      await recon.stop();
     }
-    await recon.stop();
 
     const page = await open(t, browser, local.url, /status of 40[13]/);
     const logIn = async (line) => {
