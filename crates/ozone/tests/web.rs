@@ -51,7 +51,8 @@ impl Local {
     fn webhdfs(&self) -> Port {
         self.ozone("fs -mkdir -p /vol/bucket");
         let port = self.port("HDFS");
-        assert_eq!(port.send(&file("PUT", "CREATE"), &[], "old;").0, 201);
+        let (status, body) = port.send(&file("PUT", "CREATE"), &[], "old;");
+        assert!(status == 201 && body.contains("/webhdfs/v1/vol/bucket/file\""), "{status} {body}");
         port
     }
 }
