@@ -32,10 +32,10 @@ const TOKEN_BYTES_MAX: usize = 20_000;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// It is malformed, forged, or meant for somebody else.
+    /// It is malformed or forged, or has another audience.
     #[error("{0}")]
     Invalid(String),
-    /// It is genuine, but too old.
+    /// Its signature is valid, but it has expired.
     #[error("the token has expired")]
     Expired,
     /// Its key is unknown, and the provider cannot be asked.

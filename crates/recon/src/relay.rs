@@ -110,7 +110,7 @@ async fn discard(mut chunks: BodyDataStream) {
     }
 }
 
-/// Reads the body of an error at once, because its connection closes when the request's body is given up.
+/// Reads the body of an error at once, because its connection closes when the request's body is dropped.
 async fn with_error_read(response: Response) -> Reply {
     if response.status().is_success() {
         return Ok(response);

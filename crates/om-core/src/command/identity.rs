@@ -1,6 +1,6 @@
 //! `ChangeIdentity` and `ReadIdentity`: users, access keys, roles and OpenID Connect providers.
 //!
-//! Clients choose the secrets of access keys, so no response has one. The leader draws those of roles, which nobody can read.
+//! Clients choose the secrets of access keys, so no response has one. The leader draws those of roles, which no user can read.
 
 mod keys;
 mod providers;

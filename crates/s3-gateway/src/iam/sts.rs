@@ -138,7 +138,7 @@ pub(super) async fn answer(call: &Call<'_>) -> S3Result<String> {
     }
 }
 
-/// The same for an absent role, so that nobody learns which exist.
+/// The same for an absent role, so that no client learns which exist.
 pub(super) fn not_trusted(who: &str, arn: &str) -> s3s::S3Error {
     denied(format!(
         "{who} may not assume {arn}: the role does not exist, or its trust policy does not allow it"
