@@ -29,7 +29,6 @@ class WithoutAccessControl(unittest.TestCase):
         process = cls.enterClassContext(subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=log, text=True))
         cls.addClassCleanup(process.terminate)
         cls.endpoint = next(line.split()[1] for line in process.stdout if line.split()[:1] == ["S3"])
-        cls.start_log = (cls.root / "log").read_text()
 
     def setUp(self):
         # Gateways cache the policies of a user, so each test has users of its own.
@@ -80,8 +79,8 @@ class WithoutAccessControl(unittest.TestCase):
         self.assertIn("PERMISSION_DENIED", self.ozone("sh", "key", "cat", f"/s3v/{bucket}/k", user=self.bob).stderr)
         self.assertRegex(self.done("sh", "key", "getacl", f"/s3v/{bucket}/k", f"--explain={self.bob}"), r"READ +no +a policy")
 
-    def test_no_tls_handshake_fails_at_the_first_start(self):
-        self.assertNotIn("TLS handshake failed", self.start_log)
+    def test_no_tls_handshake_fails(self):
+        self.assertNotIn("TLS handshake failed", (self.root / "log").read_text())
 
     def test_acls_let_a_user_read_under_each_name(self):
         self.grant_bob("r", "r")

@@ -93,6 +93,12 @@ impl Failures {
     }
 }
 
+/// Liveness probes connect and close. A command that exits with unread data resets its connections.
+fn has_peer_left(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
+}
+
 /// Wraps connections in TLS if `tls` is set. Handshakes run concurrently, so a slow or failing one
 /// delays no other.
 pub fn protect<S>(
@@ -118,8 +124,7 @@ where
                     Ok(connection) => {
                         return Some((Ok(connection), (incoming, Some(tls), handshakes, failures)));
                     }
-                    // Liveness probes connect and close.
-                    Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                    Err(error) if has_peer_left(&error) => {
                         tracing::debug!(%error, "the peer closed the connection during the TLS handshake");
                     }
                     Err(error) => match failures.add(Instant::now()) {

@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::{Endpoint, Error};
 use tower::Service;
 
@@ -235,6 +236,9 @@ impl Service<Uri> for Secure {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let this = self.clone();
-        Box::pin(async move { Ok(TokioIo::new(Yielding::new(InPieces(this.connect(uri).await?)))) })
+        // A channel polls this future only while a call waits. Without a task of its own, the handshake of a cancelled call would
+        // stall until the server's timeout, and the next call would fail on the closed connection.
+        let handshake = AbortOnDropHandle::new(tokio::spawn(this.connect(uri)));
+        Box::pin(async move { Ok(TokioIo::new(Yielding::new(InPieces(handshake.await??)))) })
     }
 }

@@ -6,11 +6,12 @@ use bytes::Buf;
 use futures_util::StreamExt;
 use ozone_transport::rustls::ClientConfig;
 use ozone_transport::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use ozone_transport::{Connection, Credentials, Peers, connections, protect};
+use ozone_transport::{Connection, Credentials, Dialer, Peers, connections, protect, secured};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
+use tower::ServiceExt;
 
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
@@ -156,4 +157,20 @@ async fn new_certificates_are_used_from_the_next_handshake_on() {
     client.set_roots(vec![new.root.clone(), old.root.clone()]);
     server.set_roots(vec![new.root.clone(), old.root.clone()]);
     assert!(meet(&server, Peers::Daemons, config).await);
+}
+
+#[tokio::test]
+async fn a_handshake_completes_after_the_call_that_began_it_was_cancelled() {
+    let server = Authority::new("ours").member(|_| ());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let uri = format!("http://{}", listener.local_addr().unwrap());
+    let dialer = Dialer::secure(server.client(Peers::Daemons).unwrap());
+    let channel = dialer.channel(&uri.parse().unwrap());
+    let call = channel.clone().oneshot(http::Request::default());
+    let (stream, _) = tokio::select! {
+        _ = call => panic!("nobody has responded"),
+        accepted = listener.accept() => accepted.unwrap(),
+    };
+    // Otherwise the server closes the connection after its timeout, and the next call fails on it.
+    secured(stream, server.server(Peers::Daemons).unwrap()).await.unwrap();
 }
