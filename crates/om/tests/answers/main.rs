@@ -127,8 +127,6 @@ impl Own {
         conf.set("ozone.metadata.dirs", directory.path().display().to_string());
         conf.set("ozone.om.address", "127.0.0.1:0");
         conf.set("ozone.om.ratis.port", "0");
-        // The default of the server whose answers are recorded.
-        conf.set("ozone.key.preallocation.max.blocks", "64");
         conf.set("ozone.om.http-address", "127.0.0.1:0");
         conf.set("ozone.scm.names", "127.0.0.1");
         conf.set("ozone.scm.block.client.address", scm.block_address().to_string());
