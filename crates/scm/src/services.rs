@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hdds_types::ReplicationConfig;
 use ozone_reconfig::Interval;
 use scm_core::{Core, Millis};
 use tokio::time::{MissedTickBehavior, interval};
@@ -87,8 +88,11 @@ async fn repeat_in_steps(
 async fn log_safe_mode(shared: Arc<Shared>, interval: Interval, stop: CancellationToken) {
     while stop.run_until_cancelled(interval.sleep()).await.is_some() {
         if let Some(missing) = shared.read(missing_to_leave_safe_mode) {
+            let shortage =
+                shared.with(|core, now| core.datanode_shortage(ReplicationConfig::DEFAULT, now));
             tracing::warn!(
                 missing,
+                cause = shortage.map(|it| it.message),
                 "still in safe mode: writes are rejected until the exit rules are met"
             );
         }

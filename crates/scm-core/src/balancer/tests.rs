@@ -1,3 +1,5 @@
+use std::ops::RangeInclusive;
+
 use hdds_proto::hdds::container_replica_proto::State;
 use hdds_proto::hdds::{ContainerInfoProto, LifeCycleState, ReplicationFactor, ReplicationType};
 use hdds_types::ContainerId;
@@ -35,13 +37,17 @@ impl World {
         self.beat(&heartbeat);
     }
 
+    fn numbers(&self) -> RangeInclusive<u8> {
+        1..=u8::try_from(self.core.nodes.len()).unwrap()
+    }
+
     fn holders(&self, id: ContainerId) -> Vec<u8> {
         let container = self.core.ledger.container(id).unwrap();
         let is_there = |number: &u8| {
             let node = self.core.nodes.get(node_id(*number)).unwrap();
             container.replica(node.index).is_some()
         };
-        (1..=5).filter(is_there).collect()
+        self.numbers().filter(is_there).collect()
     }
 
     /// The services have their turn, and datanodes do at once what they are told.
@@ -49,7 +55,7 @@ impl World {
         while self.core.replicate(self.now) {}
         while self.core.balance(self.now) {}
         self.settle();
-        for number in 1..=5 {
+        for number in self.numbers() {
             for command in self.beat_plain(number) {
                 if let Some(copy) = command.replicate_container_command_proto {
                     let host = copy.target.unwrap().host_name;
@@ -102,6 +108,50 @@ fn full_datanodes_give_to_empty_ones_and_no_container_loses_a_copy() {
     let moved = ids.iter().filter(|id| world.holders(**id).iter().any(|node| *node > 3)).count();
     assert!(moved > 0);
     assert!(ids.iter().all(|id| world.holders(*id).len() == 3));
+}
+
+/// The sorted megabytes on four datanodes, after a run that began with all containers on three of them.
+fn balanced(container_megabytes: &[u64], iterations: u32) -> Vec<u64> {
+    let mut world = World::new(Rules::default());
+    (1..=4).for_each(|number| world.register_with(number, details(number), Vec::new()));
+    world.open_pipelines();
+    world.pass(world.core.rules.wait_after_safe_mode_ms);
+    let sizes = (901..).zip(container_megabytes);
+    let containers: Vec<_> = sizes
+        .map(|(id, size)| (world.closed_container(id, &[1, 2, 3], size << 20), size))
+        .collect();
+    let report_usage = |world: &mut World| {
+        let used = world.numbers().map(|number| {
+            let held = containers.iter().filter(|(id, _)| world.holders(*id).contains(&number));
+            let megabytes: u64 = held.map(|(_, size)| *size).sum();
+            let (mut heartbeat, mut report) = (world.heartbeat(number), node_report(100 * GB));
+            report.storage_report[0].remaining = Some(100 * GB - (megabytes << 20));
+            heartbeat.node_report = Some(report);
+            (heartbeat, megabytes)
+        });
+        let (heartbeats, mut used): (Vec<_>, Vec<_>) = used.unzip();
+        heartbeats.iter().for_each(|heartbeat| drop(world.beat(heartbeat)));
+        used.sort_unstable();
+        used
+    };
+    report_usage(&mut world);
+    world.turn();
+    let (threshold, iterations) = (0.01, Some(iterations));
+    let rules = Balancing { threshold, iterations, pause_ms: 5_000, ..Balancing::default() };
+    world.core.start_balancer(rules, world.now).unwrap();
+    while world.core.balancer().is_some() {
+        world.turn();
+        report_usage(&mut world);
+    }
+    report_usage(&mut world)
+}
+
+#[test]
+fn a_small_cluster_is_balanced_one_source_at_a_time_as_far_as_its_containers_allow() {
+    assert_eq!(balanced(&[20; 24], 1), [120, 360, 480, 480]);
+    assert_eq!(balanced(&[20; 24], 10), [360; 4]);
+    let uneven = balanced(&[147, 377], 10);
+    assert!(uneven == [0, 524, 524, 524] || uneven == [147, 377, 524, 524], "{uneven:?}");
 }
 
 #[test]

@@ -37,7 +37,7 @@ impl Cause {
 
 impl Core {
     /// The error that counts unavailable datanodes by cause; `None` if enough are available for `replication`.
-    pub(crate) fn datanode_shortage(
+    pub fn datanode_shortage(
         &self,
         replication: ReplicationConfig,
         now: Millis,
