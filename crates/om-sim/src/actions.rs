@@ -3,6 +3,7 @@
 //! An error that is no [`crate::Violation`] is a rejection.
 
 mod conversion;
+mod identities;
 mod inodes;
 mod java_recovery;
 mod names;
@@ -15,6 +16,7 @@ mod writers;
 use anyhow::{Context, Result, ensure};
 use om_proto::{OmRequest, OmResponse, Status, Type};
 
+pub use self::identities::GROUP;
 pub use self::writers::Writer;
 use crate::step::{Action, Nth};
 use crate::world::World;
@@ -123,6 +125,16 @@ impl World {
             Revoke(path) => self.share(path, false).await?,
             DenyWrites(prefix) => self.deny_writes(prefix).await?,
             SetQuota(space, names) => self.set_quota(space, names).await?,
+
+            PutUser(user) => self.put_user(user).await?,
+            RemoveUser(user, listing_fails) => self.remove_user(user, listing_fails).await?,
+            DenyUser(user, through_group) => self.deny_user(user, through_group).await?,
+            AddKey(user, expires) => self.add_key(user, expires).await?,
+            DisableKey(nth, is_disabled) => self.disable_key(nth, is_disabled).await?,
+            RemoveKey(nth) => self.remove_key(nth).await?,
+            PutRole(role) => self.put_role(role).await?,
+            RenewRole(role) => self.renew_role(role).await?,
+            RemoveRole(role) => self.remove_role(role).await?,
 
             CreateSnapshot => self.create_snapshot().await?,
             DeleteSnapshot(nth) => self.delete_snapshot(nth).await?,

@@ -1,5 +1,7 @@
 //! The checks after each step.
 
+mod credentials;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
@@ -18,6 +20,7 @@ impl World {
     /// Compares the bucket, its versions and its snapshots with the oracle.
     pub async fn check(&self) -> Result<()> {
         self.check_servers()?;
+        self.check_credentials().await?;
         let live = self.observe("").await?;
         self.oracle().compare_live(&live)?;
         let snapshots: Vec<_> = self

@@ -12,11 +12,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hadoop_auth::keys::{KEY_FILE, Keys};
 use hdds_client::scm::{ScmClient, ScmClientSettings};
 use hdds_client::{BlockSettings, Datanodes};
 use hdds_proto::recovery::{Cause, Command, Epoch, Response, Standing};
 use hdds_types::ReplicationConfig;
 use om_core::command::{Caller, Groups};
+use om_core::rights::UserNames;
 use om_core::{Namespace, Rules};
 use om_proto::{KeyLocation, OmRequest};
 use ozone_client::{OmAddress, OzoneClient};
@@ -49,6 +51,15 @@ impl Groups for NoGroups {
     }
 }
 
+#[derive(Debug)]
+struct Realm;
+
+impl UserNames for Realm {
+    fn short(&self, principal: &str) -> String {
+        principal.strip_suffix("@KEYS").unwrap_or(principal).to_owned()
+    }
+}
+
 /// The state of all servers.
 pub struct Servers {
     pub om: members::Members,
@@ -58,6 +69,7 @@ pub struct Servers {
     pub skipped_ms: u64,
     pub outages: outages::Outages,
     pub loses_reply: bool,
+    pub fails_user_listing: bool,
     /// The successful requests that ended a write, with their users.
     pub repeatable: Vec<(&'static str, OmRequest)>,
     /// The messages of the `INTERNAL_ERROR` responses.
@@ -142,6 +154,8 @@ impl Cluster {
         let mut rules =
             Rules { hsync: true, acls_enforced: true, native_authorizer: true, ..Rules::default() };
         rules.admins.users = vec![ADMIN.to_owned()];
+        rules.s3_admins.users = vec![ADMIN.to_owned()];
+        rules.names = Some(Arc::new(Realm));
         rules.agreed.block_bytes = BLOCK_UNITS * setup.unit_bytes;
         rules.agreed.filesystem_paths = setup.layout == Layout::LegacyPaths;
         (rules.agreed.versions, rules.agreed.level) = (true, om_core::FeatureLevel::CURRENT);
@@ -152,6 +166,7 @@ impl Cluster {
             skipped_ms: 0,
             outages: outages::Outages::default(),
             loses_reply: false,
+            fails_user_listing: false,
             repeatable: Vec::new(),
             internal_errors: Vec::new(),
             rules,
@@ -182,7 +197,21 @@ impl Cluster {
 
     /// The one client of a user.
     pub fn client(&self, user: &'static str) -> OzoneClient {
-        let client = OzoneClient::new(&self.configuration(), &OmAddress::Configured);
+        self.connect(&self.configuration(), user)
+    }
+
+    /// An administrator's client that maps principals to short names.
+    pub fn user_admin(&self) -> OzoneClient {
+        let mut conf = self.configuration();
+        // Only a client with a login maps names. It never uses the key.
+        let key_file = tempfile::NamedTempFile::new().expect("a temporary file can be created");
+        std::fs::write(&key_file, Keys::new_cluster()).expect("a temporary file can be written");
+        conf.set(KEY_FILE, key_file.path().to_string_lossy());
+        self.connect(&conf, ADMIN)
+    }
+
+    fn connect(&self, conf: &Configuration, user: &'static str) -> OzoneClient {
+        let client = OzoneClient::new(conf, &OmAddress::Configured);
         let connection = Arc::new(om::Connection { cluster: self.clone(), user });
         client
             .expect("the settings are valid")

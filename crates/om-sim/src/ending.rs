@@ -3,6 +3,7 @@
 use anyhow::Result;
 use om_core::tables;
 
+use crate::actions::GROUP;
 use crate::oracle::{Rule, require};
 use crate::step::Action::{self, *};
 use crate::world::{BUCKET, VOLUME, World};
@@ -30,6 +31,18 @@ impl World {
                 Rule::EverythingIsFreed,
                 "{name} stays open"
             );
+        }
+        Ok(())
+    }
+
+    async fn delete_identities(&self) -> Result<()> {
+        let known = self.oracle().bucket.identities.clone();
+        let users = known.users.into_iter().map(|user| RemoveUser(user, false));
+        for action in users.chain(known.roles.into_keys().map(RemoveRole)) {
+            Box::pin(self.perform(action)).await?;
+        }
+        if !self.admin.all_s3_identities(true).await?.is_empty() {
+            self.admin.set_s3_group_policy(GROUP, "deny", None).await?;
         }
         Ok(())
     }
@@ -67,10 +80,13 @@ impl World {
             "the empty bucket has the used and pending bytes and names {usage:?}"
         );
         self.owner.delete_bucket(VOLUME, BUCKET).await?;
+        Box::pin(self.delete_identities()).await?;
+        let deleted_roles = self.oracle().bucket.identities.deleted_roles.len();
         for (slot, table) in tables::ALL.iter().enumerate() {
             let stays = [tables::USER.slot, tables::VOLUME.slot, tables::META_SLOT].contains(&slot);
+            let kept = if slot == tables::IDENTITY.slot { deleted_roles } else { 0 };
             require!(
-                stays || self.cluster.lock().om.count(slot) == 0,
+                stays || self.cluster.lock().om.count(slot) == kept,
                 rule,
                 "rows stay in {table}"
             );

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use scm_core::rng::Rng;
 
 use crate::step::Action::{self, *};
-use crate::step::{BLOCK_UNITS, Layout, Nth, Path, Replication, Setup, Slot, Step, Units};
+use crate::step::{BLOCK_UNITS, Layout, Name, Nth, Path, Replication, Setup, Slot, Step, Units};
 use crate::world::World;
 
 const SLOTS: usize = 3;
@@ -15,6 +15,10 @@ const SNAPSHOTS_MAX: usize = 3;
 const LARGE_UNIT_BYTES: u64 = 256 << 10;
 /// Few, so that actions meet. `a-` sorts between `a` and `a/`, and the rows of snapshots escape NUL, which only OBS names have here.
 const COMPONENTS: [&str; 5] = ["a", "b", "a-", "a\0", "a\0\0"];
+
+/// The first two are one user.
+const USERS: [Name; 3] = ["carol", "carol@KEYS", "dave"];
+const ROLES: [Name; 2] = ["reader", "writer"];
 
 /// All paths of up to four components.
 static PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
@@ -163,6 +167,20 @@ const FEATURES: &[(usize, &[Choice])] = &[
     (20, &[(1, |_| Some(CloseContainers))]),
     (10, &[(2, |d| Some(RestoreListed(d.snapshot()?)))]),
     (15, &[(2, |d| d.snapshot().map(|_| ExportSnapshots))]),
+    (
+        20,
+        &[
+            (4, |d| Some(PutUser(d.pick(USERS.into_iter())?))),
+            (2, |d| Some(RemoveUser(d.user()?, d.percent(30)))),
+            (2, |d| Some(DenyUser(d.user()?, d.percent(50)))),
+            (2, |d| Some(AddKey(d.user()?, d.percent(30)))),
+            (2, |d| d.user().map(|_| DisableKey(d.below(8), d.percent(60)))),
+            (1, |d| d.user().map(|_| RemoveKey(d.below(8)))),
+            (2, |d| Some(PutRole(d.pick(ROLES.into_iter())?))),
+            (1, |d| Some(RenewRole(d.role()?))),
+            (1, |d| Some(RemoveRole(d.role()?))),
+        ],
+    ),
 ];
 
 /// The calls of a NameNode, which only an FSO bucket serves.
@@ -328,7 +346,7 @@ impl<'a> Generator<'a> {
             self.pause_percent
         };
         let points = match action {
-            RestoreSnapshot(..) | Release | Convert(_) => 9,
+            RestoreSnapshot(..) | Release | Convert(_) | RemoveUser(..) => 9,
             Put(..) | Hsync(..) | UploadPart(..) | RecoverLease(_) | RecoverAsJava(_) | Reclaim
             | Resume(..) | RestoreListed(_) => 5,
             _ => 2,
@@ -441,6 +459,14 @@ impl Draw<'_> {
 
     fn snapshot(&mut self) -> Option<Nth> {
         self.pick(0..self.world.oracle().bucket.snapshots.len())
+    }
+
+    fn user(&mut self) -> Option<Name> {
+        self.pick(self.world.oracle().bucket.identities.users.iter().copied())
+    }
+
+    fn role(&mut self) -> Option<Name> {
+        self.pick(self.world.oracle().bucket.identities.roles.keys().copied())
     }
 
     /// Mostly the newest.

@@ -5,6 +5,7 @@
 
 mod compare;
 mod diff;
+mod identities;
 mod inodes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use bytes::Bytes;
 
 pub use self::compare::{Attributes, Seen, SeenFile};
 pub use self::diff::Difference;
+pub use self::identities::{Credential, Identities, Key, short_name};
 pub use self::inodes::Leased;
 
 pub const NULL_VERSION: &str = "null";
@@ -29,6 +31,9 @@ pub enum Rule {
     DiffIsComplete,
     RevokedRightStaysRevoked,
     GrantedRightStaysGranted,
+    CredentialWorksUntilRevoked,
+    RevokedCredentialFails,
+    PoliciesLiveAsLongAsTheirUser,
     AttributesChangeOnlyOnRequest,
     LeaseHolderGoesOn,
     IdLeadsToItsPath,
@@ -114,6 +119,7 @@ pub struct Bucket {
     pub has_edited_blocks: bool,
     pub has_quota: bool,
     pub has_policy: bool,
+    pub identities: Identities,
 }
 
 /// A writer.

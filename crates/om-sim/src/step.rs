@@ -2,6 +2,8 @@
 
 /// The name of a key or directory; empty for the bucket's root.
 pub type Path = &'static str;
+/// The name of a user or role.
+pub type Name = &'static str;
 /// The number of a writer, an upload or a task.
 pub type Slot = u8;
 /// A size in units of [`Setup::unit_bytes`].
@@ -111,6 +113,21 @@ pub enum Action {
     DenyWrites(Option<Path>),
     /// Sets the space and namespace quotas to the usage plus so much.
     SetQuota(Option<Units>, Option<u64>),
+
+    /// Creates a user with the access key of their name, or replaces its secret.
+    PutUser(Name),
+    /// As `ozone admin user remove`; if true, its listing of users fails.
+    RemoveUser(Name, bool),
+    /// Attaches a policy with a Deny; if true, through a group.
+    DenyUser(Name, bool),
+    /// Creates an additional access key; if true, for half an hour.
+    AddKey(Name, bool),
+    DisableKey(Nth, bool),
+    RemoveKey(Nth),
+    /// Creates a role, or updates it without ending its sessions.
+    PutRole(Name),
+    RenewRole(Name),
+    RemoveRole(Name),
 
     CreateSnapshot,
     DeleteSnapshot(Nth),

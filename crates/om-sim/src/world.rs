@@ -15,7 +15,7 @@ use scm_core::rng::Rng;
 use crate::actions::Writer;
 use crate::cluster::{ADMIN, Cluster, Database};
 use crate::observe::ReadCache;
-use crate::oracle::Oracle;
+use crate::oracle::{Credential, Oracle};
 use crate::step::{Layout, Path, Setup, Slot, Units};
 
 pub const VOLUME: &str = "s3v";
@@ -33,6 +33,10 @@ pub struct World {
     /// The second user, whose access is granted and revoked.
     pub reader: OzoneClient,
     pub admin: OzoneClient,
+    /// An administrator who knows that `carol@KEYS` is `carol`.
+    pub user_admin: OzoneClient,
+    /// What each credential has signed first.
+    pub signatures: RefCell<BTreeMap<Credential, Bytes>>,
     /// The open writers that no action is using.
     pub writers: RefCell<BTreeMap<Slot, Writer>>,
     /// The names and ids of uploads.
@@ -81,6 +85,8 @@ impl World {
         let (writers, uploads, backups, running, orphans, reads, oracle) = Default::default();
         let world = Self {
             setup,
+            user_admin: cluster.user_admin(),
+            signatures: RefCell::default(),
             cluster,
             owner,
             reader,

@@ -468,3 +468,19 @@ fn a_migrated_snapshot_lacks_the_later_files_of_a_deleted_directory() {
         ],
     );
 }
+
+#[test]
+fn a_deny_passes_to_the_other_name_of_a_removed_user_or_the_removal_fails() {
+    for listing_fails in [false, true] {
+        passes(
+            Obs,
+            &[
+                Do(PutUser("carol@KEYS")),
+                Do(PutUser("carol")),
+                Do(DenyUser("carol", true)),
+                Begin(0, 2, RemoveUser("carol", listing_fails)),
+                Do(Failover),
+            ],
+        );
+    }
+}

@@ -12,7 +12,7 @@ use ozone_http::axum::http::{StatusCode, Uri};
 use ozone_http::axum::routing::get;
 use ozone_http::axum::{Extension, Router};
 use s3_gateway::explain::{Attempt, Explainer, Explanation, Sender, Verdict};
-use s3_identities::Identities;
+use s3_identities::{Identities, is_unsupported};
 use serde_json::{Value, json};
 
 use crate::access::Visitor;
@@ -118,8 +118,13 @@ async fn by_policies(
         return Ok(json!({ "isOpen": true }));
     }
     let users = ask(client.all_s3_identities(false)).await?;
-    // Java Ozone's OM has no roles.
-    let roles = ask(Identities(client).roles()).await.unwrap_or_default();
+    let roles = ask(async {
+        match Identities(client).roles().await {
+            Err(error) if is_unsupported(&error) => Ok(Vec::new()),
+            roles => roles,
+        }
+    })
+    .await?;
     let (explainer, path) =
         (&Explainer::new(&cluster.conf, client.clone())?, &format!("{bucket}/{key}"));
     let folder = &match key.is_empty() || key.ends_with('/') {

@@ -139,8 +139,7 @@ impl Identities<'_> {
     /// Returns the other Kerberos names of that user that still exist. The policies and groups bind those too, so the first takes them over.
     pub async fn remove_user(self, user: &str) -> Result<Vec<String>, ClientError> {
         let short = |name: &str| self.0.standing_for(name).user().to_owned();
-        let others =
-            self.0.all_s3_identities(false).await.unwrap_or_default().into_iter().map(|it| it.name);
+        let others = self.0.all_s3_identities(false).await?.into_iter().map(|it| it.name);
         let others: Vec<_> =
             others.filter(|name| name != user && short(name) == short(user)).collect();
         if let Some(heir) = others.first() {

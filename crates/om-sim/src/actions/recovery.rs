@@ -13,8 +13,8 @@ use crate::world::World;
 const PROTECTION_MS: u64 = 365 * 24 * 3_600_000;
 const ANNOUNCEMENT_INTERVAL_MS: u64 = 5_000;
 const ANNOUNCEMENTS_BEFORE_RELEASE: u32 = 6;
-/// An administrator does not restore or unprotect during a backup.
-const BACKUPS: &str = "backups";
+/// An administrator takes backups, restores, unprotects and changes identities one after the other.
+pub(super) const BACKUPS: &str = "backups";
 
 impl World {
     pub(super) async fn back_up(&self, is_protected: bool) -> Result<()> {

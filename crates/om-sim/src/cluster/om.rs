@@ -60,6 +60,12 @@ impl RpcTransport for Connection {
 
 impl Connection {
     async fn submit(&self, id: CallId, request: OmRequest) -> Result<Bytes, CallError> {
+        if request.cmd_type() == Type::ListS3Users
+            && std::mem::take(&mut self.cluster.lock().fails_user_listing)
+        {
+            let failure = Failure::new(Status::InternalError, "failed to read a table");
+            return Ok(encode(&rejection(&request, failure)));
+        }
         if Extended::from_request(&request)
             .map_or_else(|| command::is_read(&request), |it| it.is_read())
         {
@@ -181,6 +187,8 @@ impl Servers {
                     self.om.flush();
                 }
                 extended::write_result(&command::inode::read(query, &ns, &caller)?, &mut reply);
+            } else if let Extended::ReadIdentity(query) = &query {
+                extended::write_result(&command::identity::read(query, &ns, &caller)?, &mut reply);
             } else {
                 self.om.flush();
                 om_core::usage::read(&query, &ns, &caller)?.write_to(&mut reply);

@@ -1,4 +1,4 @@
-//! Who may do what, as `docs/s3-users.md` says it. Shares no code with the product.
+//! Who may do what, as `docs/s3-users.md` and `docs/s3-roles.md` say it. Shares no code with the product.
 
 use crate::model::{Model, Object};
 use crate::step::{Action, Api, BucketAcl, Caller, Statement, User};
@@ -71,7 +71,9 @@ impl Model {
         if self.runs_as_owner(caller, actions, resource) {
             return Access::Allowed;
         }
-        let Some(user) = caller.user else { return Access::Denied };
+        let Some(user) = caller.user.filter(|user| *user != User::Role) else {
+            return Access::Denied;
+        };
         let of_action = |action: &Action| match self.is_granted(caller, *action, resource) {
             true if caller.api != Api::S3 => Access::Allowed,
             // S3 grants only some of the actions, so that Ozone's ACLs decide the whole request.
@@ -97,10 +99,11 @@ impl Model {
             || self.is_granted(caller, Action::PutObject, Resource::New(name))
     }
 
-    /// Whether a policy has an explicit Deny.
+    /// Whether a policy has an explicit Deny, or the caller's limiting policy lacks an Allow.
     pub fn is_denied(&self, caller: Caller, action: Action, resource: Resource<'_>) -> bool {
         let mut statements = self.user_policies.iter().chain(&self.bucket_policy);
         statements.any(|it| !it.allows && it.matches(caller, action, resource))
+            || caller.is_narrowed() && !self.limit.matches(caller, action, resource)
     }
 
     /// Whether the caller owns the bucket, or S3 grants them all of these.
@@ -130,6 +133,8 @@ impl Model {
     fn by_s3_acls(&self, caller: Caller, action: Action, resource: Resource<'_>) -> bool {
         let may_write = self.bucket_acl == BucketAcl::PublicReadWrite
             || caller.user.is_some_and(|user| self.bucket_acl == BucketAcl::Write(user));
+        let owns =
+            |object: &Object| caller.user == Some(object.owner) && object.owner != User::Role;
         match (action, resource) {
             (Action::ListBucket, _) => {
                 matches!(self.bucket_acl, BucketAcl::PublicRead | BucketAcl::PublicReadWrite)
@@ -137,11 +142,9 @@ impl Model {
             (Action::PutObject | Action::DeleteObject, _)
             | (Action::PutObjectAcl | Action::PutObjectTagging, Resource::New(_)) => may_write,
             (Action::GetObject | Action::GetObjectVersion, Resource::Object(_, object)) => {
-                caller.user == Some(object.owner) || object.properties.is_public
+                owns(object) || object.properties.is_public
             }
-            (Action::PutObjectAcl, Resource::Object(_, object)) => {
-                caller.user == Some(object.owner)
-            }
+            (Action::PutObjectAcl, Resource::Object(_, object)) => owns(object),
             _ => false,
         }
     }

@@ -2,29 +2,29 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hadoop_auth::keys::{KEY_FILE, Keys};
-use http::{HeaderMap, Method};
+use http::Method;
 use http_body_util::Full;
 use om_proto::BucketLayoutProto;
-use om_proto::identity::{self, AccessKey};
+use om_proto::identity::Entry;
 use om_proto::ozone_obj::{ObjectType, StoreType};
 use ozone::local::cluster::LocalCluster;
 use ozone::local::{Format, RunArgs};
 use ozone_client::acl::{Acl, AclObject};
 use ozone_client::bucket::NewBucket;
 use ozone_client::fs::OzoneFileSystem;
-use ozone_client::s3_secret::S3Secret;
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_http::HttpClient;
-use s3_identities::{Identities, new_key, times};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::s3;
+use crate::credentials::{Keyring, role_arn};
+use crate::s3::{self, Credentials};
 use crate::step::{Action, Caller, Layout, Run, Statement, USERS, User};
 
 pub const VOLUME: &str = "s3v";
@@ -35,6 +35,8 @@ pub struct Cluster {
     pub local: LocalCluster,
     pub admin: OzoneClient,
     pub home: TempDir,
+    /// Credentials, with the time of their revocation.
+    pub revoked: Mutex<Vec<(Instant, Credentials)>>,
     http: HttpClient<Full<Bytes>>,
     runs: AtomicU64,
 }
@@ -79,7 +81,18 @@ impl Cluster {
             .add_acl(&acl_object(ObjectType::Volume, ""), &Acl::parse("world::rwlc").unwrap())
             .await?;
         let http = ozone_http::http_client(local.client_conf(), false)?;
-        Ok(Self { local, admin, home, http, runs: AtomicU64::new(0) })
+        Ok(Self { local, admin, home, revoked: Mutex::default(), http, runs: AtomicU64::new(0) })
+    }
+
+    pub fn s3(
+        &self,
+        credentials: Option<Credentials>,
+        method: Method,
+        target: String,
+    ) -> s3::Request {
+        let (client, gateway, (headers, body)) =
+            (self.http.clone(), self.local.s3(), Default::default());
+        s3::Request { client, gateway, credentials, method, target, headers, body }
     }
 
     /// What `ozone admin fsck` counts.
@@ -101,20 +114,7 @@ impl Cluster {
         let mut conf = self.local.client_conf().clone();
         conf.set(KEY_FILE, key_file.to_str().unwrap());
         let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured)?;
-        let short = self.admin.get_s3_secret(&name).await?;
-        let principal = fs.client().get_s3_secret(&format!("{name}@KEYS")).await?;
-        let everything =
-            json!({"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}});
-        let (expires, policy) = (Some(times::now() + 86_400_000), Some(everything.to_string()));
-        let more = [
-            new_key(&short.access_id)?,
-            AccessKey { expires, policy, ..new_key(&principal.access_id)? },
-        ];
-        Identities(&self.admin).change(identity::Action::CreateKey(more[0].clone())).await?;
-        Identities(fs.client()).change(identity::Action::CreateKey(more[1].clone())).await?;
-        let [additional, limited] =
-            more.map(|key| S3Secret { access_id: key.id, secret: key.secret });
-        Ok(Account { name, key_file, fs, s3_keys: [short, principal, additional, limited] })
+        Ok(Account { name, key_file, fs })
     }
 }
 
@@ -127,14 +127,21 @@ pub struct Account {
     pub name: String,
     pub key_file: PathBuf,
     pub fs: OzoneFileSystem,
-    /// In the order of [`crate::step::KEYS`].
-    s3_keys: [S3Secret; 4],
 }
 
 /// The real side of one run.
 pub struct Session<'a> {
     pub cluster: &'a Cluster,
     accounts: Vec<Account>,
+    pub role: String,
+    /// The owner of what the role writes.
+    role_owner: String,
+    /// By user.
+    pub keyrings: Vec<Keyring>,
+    /// The document of the run's limiting policy.
+    pub limit: String,
+    /// A token with which the role can be assumed.
+    pub web_token: String,
     pub bucket: String,
     pub link: String,
     /// The version ids behind the model's serial numbers.
@@ -152,13 +159,22 @@ impl<'a> Session<'a> {
         }
         let (bucket, link) = (format!("bucket-{number}"), format!("link-{number}"));
         let (version_ids, uploads) = Default::default();
-        let session = Self { cluster, accounts, bucket, link, version_ids, uploads };
+        let (role, (keyrings, limit, web_token)) = (format!("role-{number}"), Default::default());
+        let mut session = Self {
+            cluster,
+            accounts,
+            role_owner: format!("role~{role}"),
+            role,
+            keyrings,
+            limit,
+            web_token,
+            bucket,
+            link,
+            version_ids,
+            uploads,
+        };
         session.create_buckets(run).await?;
-        for (at, statement) in run.user_policies.iter().enumerate() {
-            let id = &session.s3_key(statement.user.unwrap(), statement.as_principal).access_id;
-            let document = session.policy(std::slice::from_ref(statement), true);
-            cluster.admin.set_s3_user_policy(id, &format!("p{at}"), Some(document)).await?;
-        }
+        Box::pin(session.create_identities(run)).await?;
         if run.layout != Layout::FileSystemOptimized {
             session.set_lifecycle("").await?.map_err(anyhow::Error::msg)?;
         }
@@ -173,6 +189,31 @@ impl<'a> Session<'a> {
                 .await?;
         }
         Ok(session)
+    }
+
+    /// Policies come first, because the gateway caches them with the first request of a key.
+    async fn create_identities(&mut self, run: &Run) -> anyhow::Result<()> {
+        let (admin, mut role_policies) = (&self.cluster.admin, Vec::new());
+        let mut first_keys = Vec::new();
+        for account in &self.accounts {
+            let principal = format!("{}@KEYS", account.name);
+            let short = admin.get_s3_secret(&account.name).await?;
+            first_keys.push([short, account.fs.client().get_s3_secret(&principal).await?]);
+        }
+        for (at, statement) in run.user_policies.iter().enumerate() {
+            let (name, user) = (format!("p{at}"), statement.user.unwrap());
+            let document = self.policy(std::slice::from_ref(statement), true);
+            if user == User::Role {
+                role_policies.push(Entry::new(name, document));
+            } else {
+                let id = self.principal(user, statement.as_principal);
+                admin.set_s3_user_policy(&id, &name, Some(document)).await?;
+            }
+        }
+        self.create_user_keys(run, first_keys).await?;
+        self.web_token = self.create_roles(role_policies).await?;
+        self.keyrings.push(self.assume_role().await?);
+        Ok(())
     }
 
     async fn create_buckets(&self, run: &Run) -> anyhow::Result<()> {
@@ -197,8 +238,17 @@ impl<'a> Session<'a> {
         &self.accounts[user as usize]
     }
 
-    fn s3_key(&self, user: User, as_principal: bool) -> &S3Secret {
-        &self.account(user).s3_keys[usize::from(as_principal)]
+    /// As the owner of an object.
+    pub fn name_of(&self, user: User) -> &str {
+        if user == User::Role { &self.role_owner } else { &self.account(user).name }
+    }
+
+    /// As in a policy.
+    fn principal(&self, user: User, has_realm: bool) -> String {
+        match user {
+            User::Role => role_arn(&self.role),
+            _ => format!("{}{}", self.account(user).name, if has_realm { "@KEYS" } else { "" }),
+        }
     }
 
     /// The name under which a caller reaches the bucket.
@@ -211,15 +261,8 @@ impl<'a> Session<'a> {
     }
 
     pub fn s3(&self, caller: Caller, method: Method, name: &str) -> s3::Request {
-        s3::Request {
-            client: self.cluster.http.clone(),
-            gateway: self.cluster.local.s3(),
-            key: caller.user.map(|user| self.account(user).s3_keys[caller.key as usize].clone()),
-            method,
-            target: format!("/{}/{name}", self.bucket_of(caller)),
-            headers: HeaderMap::new(),
-            body: Bytes::new(),
-        }
+        let credentials = caller.user.map(|user| self.credentials(user, caller.key).clone());
+        self.cluster.s3(credentials, method, format!("/{}/{name}", self.bucket_of(caller)))
     }
 
     pub fn policy(&self, statements: &[Statement], is_of_user: bool) -> String {
@@ -240,7 +283,7 @@ impl<'a> Session<'a> {
                 "Resource": resources.flatten().collect::<Vec<_>>(),
             });
             if !is_of_user {
-                let named = |user| json!({"AWS": self.s3_key(user, it.as_principal).access_id});
+                let named = |user| json!({"AWS": self.principal(user, it.as_principal)});
                 json["Principal"] = it.user.map_or(json!("*"), named);
             }
             if it.needs_tag {

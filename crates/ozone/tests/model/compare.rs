@@ -17,7 +17,9 @@ use crate::cluster::{Session, VOLUME};
 use crate::execute::{encryption_header, lock_mode, with_customer_key};
 use crate::model::{Model, Object};
 use crate::s3;
-use crate::step::{Action, Age, Api, Caller, DIRECTORIES, FILES, KEYS, Layout, USERS, User};
+use crate::step::{
+    Action, Age, Api, Caller, DIRECTORIES, FILES, KEYS, Layout, S3_USERS, USERS, User,
+};
 
 /// Of a longer object only the end is read, which has the boundary between its parts.
 pub const READ_BYTES_MAX: usize = 200_000;
@@ -67,7 +69,7 @@ impl Session<'_> {
             key: *KEYS.choose(&mut rng).unwrap(),
             via_link: rng.random(),
         };
-        let s3 = USERS.map(Some).into_iter().chain([None]).map(|user| (user, Api::S3));
+        let s3 = S3_USERS.map(Some).into_iter().chain([None]).map(|user| (user, Api::S3));
         let callers = s3.chain(USERS.map(|user| (Some(user), Api::Shell)));
         let callers: Vec<_> = callers.map(|(user, api)| caller(user, api)).collect();
         let mut reads = Vec::new();
@@ -86,7 +88,11 @@ impl Session<'_> {
                 if !has_changed && rng.random_ratio(3, 4) {
                     continue;
                 }
-                reads.push((*callers[..4].choose(&mut rng).unwrap(), name, Some(age)));
+                reads.push((
+                    *callers[..=S3_USERS.len()].choose(&mut rng).unwrap(),
+                    name,
+                    Some(age),
+                ));
             }
         }
         let session = &*self;
@@ -138,8 +144,7 @@ impl Session<'_> {
             )
         });
         let expected = versions.iter().map(|(name, age, version)| {
-            let object =
-                version.object.as_ref().map(|it| (it.content.len, &*self.account(it.owner).name));
+            let object = version.object.as_ref().map(|it| (it.content.len, self.name_of(it.owner)));
             (*name, *age == 0, version.serial.is_none(), object)
         });
         agree(
@@ -289,6 +294,16 @@ impl Session<'_> {
                 object.filter(|_| response.status.is_success() && caller.user == Some(User::Alice))
             {
                 self.compare_properties(&response, object, (name, version.is_none())).await?;
+            }
+            let may_list = model.access(caller, &[Action::ListBucket], Resource::Absent(""));
+            let is_denied = model.is_denied(caller, Action::GetObject, model.resource(name, None));
+            if version.is_none()
+                && (caller.user == Some(User::Role) && may_list == Access::Denied || is_denied)
+            {
+                ensure!(
+                    response.status != StatusCode::NOT_FOUND,
+                    "it reveals that there is no key"
+                );
             }
             crate::execute::outcome(&response).map(|()| response.body)
         } else if name.ends_with('/')

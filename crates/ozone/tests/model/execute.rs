@@ -85,6 +85,7 @@ impl Session<'_> {
                 return self.delete_objects(*caller, entries, model).await;
             }
             (Operation::SetBucketRights(rights), _) => self.set_bucket_rights(*rights).await?,
+            (&Operation::Revoke(user), _) => Ok(Box::pin(self.revoke(user)).await?),
             (&Operation::PutWithHsync(name, content), _) => {
                 Box::pin(self.put_with_hsync(step, name, content, model)).await?
             }

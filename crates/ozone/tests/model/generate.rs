@@ -7,7 +7,8 @@ use rand::{Rng, SeedableRng};
 use crate::model::Model;
 use crate::step::{
     Action, Api, BucketAcl, Caller, Content, DIRECTORIES, Encryption, FILES, FIRST_PART_BYTES,
-    KEYS, Layout, Operation, Properties, Retention, Run, SNAPSHOTS, Statement, Step, USERS, User,
+    KEYS, Layout, Operation, Properties, Retention, Run, S3_USERS, SNAPSHOTS, Statement, Step,
+    USERS, User,
 };
 
 const STEPS: usize = 40;
@@ -20,8 +21,11 @@ pub fn run(seed: u64) -> Run {
     let layouts = [Layout::ObjectStore, Layout::Legacy, Layout::FileSystemOptimized];
     let layout = layouts[usize::try_from(seed % 3).unwrap()];
     let has_object_lock = layout != Layout::FileSystemOptimized && draw.one_in(3);
-    let user_policies = (0..draw.0.random_range(0..4)).map(|_| draw.statement(true)).collect();
-    let mut run = Run { layout, has_object_lock, user_policies, steps: Vec::new() };
+    let mut user_policies: Vec<_> =
+        (0..draw.0.random_range(0..4)).map(|_| draw.statement(true)).collect();
+    user_policies.push(Statement { user: Some(User::Role), ..draw.broad_allow() });
+    let limit = draw.broad_allow();
+    let mut run = Run { layout, has_object_lock, user_policies, limit, steps: Vec::new() };
     let mut model = Model::new(&run);
     while run.steps.len() < STEPS {
         let (caller, operation) = match run.steps.len() {
@@ -105,7 +109,7 @@ impl Draw {
         let actions = if needs_tag { &reads } else { self.pick(&sets) }.to_vec();
         // The comparison reads as Alice.
         let may_name_alice = allows || !actions.contains(&A::GetObject);
-        let user = match self.pick(&[None, Some(User::Alice), Some(User::Bob), Some(User::Carol)]) {
+        let user = match self.rarely(5, &[None]).unwrap_or_else(|| Some(self.pick(&S3_USERS))) {
             None if is_of_user => Some(User::Bob),
             None | Some(User::Alice) if !may_name_alice => Some(User::Bob),
             user => user,
@@ -113,6 +117,25 @@ impl Draw {
         let (as_principal, prefix) = (self.one_in(2), self.pick(&PREFIXES));
         let names_link = is_of_user && !allows && self.one_in(4);
         Statement { allows, user, as_principal, actions, prefix, names_link, needs_tag }
+    }
+
+    fn broad_allow(&mut self) -> Statement {
+        use Action as A;
+        let mut actions = vec![
+            A::GetObject,
+            A::GetObjectVersion,
+            A::DeleteObject,
+            A::DeleteObjectVersion,
+            A::PutObjectAcl,
+            A::PutObjectTagging,
+            A::PutObjectRetention,
+            A::PutObjectLegalHold,
+            A::BypassGovernanceRetention,
+            A::ListBucket,
+        ];
+        actions.retain(|_| !self.one_in(3));
+        actions.push(A::PutObject);
+        Statement::allowing(actions, self.pick(&PREFIXES[..3]))
     }
 
     fn bucket_rights(&mut self) -> Operation {
@@ -135,12 +158,16 @@ impl Draw {
             Api::FileSystem => self.file_system_call(model),
             Api::Shell => self.shell_command(model),
         };
-        caller.user = caller.user.filter(|_| caller.api != Api::S3 || !self.one_in(8));
+        if caller.api == Api::S3 {
+            let role = Some(User::Role);
+            caller.user = self.rarely(3, &[None, role, role]).unwrap_or(caller.user);
+        }
         (caller, operation)
     }
 
     fn configuration(&mut self) -> Operation {
-        match self.0.random_range(0..12) {
+        match self.0.random_range(0..14) {
+            12 | 13 => Operation::Revoke(self.pick(&S3_USERS)),
             10 | 11 => Operation::Convert { to_replicas: self.one_in(3) },
             0 | 1 => self.bucket_rights(),
             2 | 3 => Operation::SetBucketAcl(self.pick(&[

@@ -12,6 +12,7 @@
 mod access;
 mod cluster;
 mod compare;
+mod credentials;
 mod directories;
 mod disks;
 mod execute;
@@ -128,10 +129,10 @@ async fn shrink(cluster: &Cluster, mut run: Run, mut difference: Difference) -> 
 fn report(seed: u64, run: &Run, difference: &Difference) -> String {
     let policies = run.user_policies.iter().map(|it| format!("  user policy: {it:?}"));
     let steps = run.steps.iter().map(|it| format!("  {:?}\n      {:?}", it.operation, it.caller));
-    let Run { layout, has_object_lock, .. } = run;
+    let Run { layout, has_object_lock, limit, .. } = run;
     let lines = policies.chain(steps).collect::<Vec<_>>().join("\n");
     format!(
-        "MODEL_SEED={seed}: {layout:?}, Object Lock: {has_object_lock}\n{lines}\n{:#}\n",
+        "MODEL_SEED={seed}: {layout:?}, Object Lock: {has_object_lock}\n  limit: {limit:?}\n{lines}\n{:#}\n",
         difference.error
     )
 }
@@ -199,6 +200,7 @@ async fn every_api_agrees_with_the_model_across_the_loss_of_the_om_and_scm() {
         });
         futures_util::future::join_all(continuing).await;
     }
+    cluster.compare_revoked().await.unwrap();
     let summary = cluster.fsck_summary().await.unwrap();
     assert_eq!(summary["missingKeys"], 0, "{summary}");
 }
@@ -244,6 +246,7 @@ async fn every_api_agrees_with_the_model() {
     });
     let reports = futures_util::future::join_all(shrunk).await;
     assert!(reports.is_empty(), "\n{}", reports.join("\n"));
+    cluster.compare_revoked().await.unwrap();
     let summary = cluster.fsck_summary().await.unwrap();
     let findings = (&summary["missingKeys"], &summary["unreferencedBlocks"]);
     assert_eq!(findings, (&0.into(), &0.into()), "{summary}");

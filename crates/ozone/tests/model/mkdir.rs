@@ -19,12 +19,7 @@ async fn ozone(session: &Session<'_>, user: User, words: &str) -> Output {
 #[tokio::test(flavor = "multi_thread")]
 async fn mkdir_p_makes_a_directory_explicit_and_succeeds_without_write_access() {
     let cluster = Cluster::start().await.unwrap();
-    let run = Run {
-        layout: Layout::FileSystemOptimized,
-        has_object_lock: false,
-        user_policies: Vec::new(),
-        steps: Vec::new(),
-    };
+    let run = Run::new(Layout::FileSystemOptimized);
     let session = Session::open(&cluster, &run).await.unwrap();
     let (bucket, bob) = (session.path(Caller::OWNER, ""), &session.account(User::Bob).name);
     let grant = format!("sh bucket addacl -a user:{bob}:rl,user:{bob}:rl[DEFAULT] {bucket}");

@@ -12,13 +12,13 @@ pub struct Object {
     pub properties: Properties,
     pub owner: User,
     /// Its Ozone ACL, by user.
-    pub rights: [String; 3],
+    pub rights: [String; 4],
 }
 
 impl Object {
     /// Whoever the request runs as gets all rights in the Ozone ACL.
     pub fn new(content: Content, properties: Properties, owner: User, creator: User) -> Self {
-        let mut rights: [String; 3] = Default::default();
+        let mut rights: [String; 4] = Default::default();
         rights[creator as usize].push('a');
         Self { content, properties, owner, rights }
     }
@@ -60,10 +60,11 @@ pub struct Model {
     /// What each multipart upload will be.
     pub uploads: BTreeMap<&'static str, Object>,
     /// The Ozone ACL of the bucket, by user.
-    pub bucket_rights: [&'static str; 3],
+    pub bucket_rights: [&'static str; 4],
     pub bucket_acl: BucketAcl,
     pub bucket_policy: Vec<Statement>,
     pub user_policies: Vec<Statement>,
+    pub limit: Statement,
     pub snapshots: BTreeMap<&'static str, Snapshot>,
     pub deleted_snapshots: BTreeSet<&'static str>,
     /// A conversion or rewrite may have left erasure-coded keys.
@@ -87,10 +88,11 @@ impl Model {
             implicit: BTreeMap::new(),
             anchored_uploads: BTreeSet::new(),
             uploads: BTreeMap::new(),
-            bucket_rights: ["a", "", ""],
+            bucket_rights: ["a", "", "", ""],
             bucket_acl: BucketAcl::Private,
             bucket_policy: Vec::new(),
             user_policies: run.user_policies.clone(),
+            limit: run.limit.clone(),
             snapshots: BTreeMap::new(),
             deleted_snapshots: BTreeSet::new(),
             has_erasure_coding: false,

@@ -139,12 +139,13 @@ impl Request {
     fn configure(&mut self, operation: &Operation) -> bool {
         let model = &mut self.next;
         match *operation {
-            Operation::SetBucketRights([bob, carol]) => model.bucket_rights = ["a", bob, carol],
+            Operation::SetBucketRights([bob, carol]) => model.bucket_rights = ["a", bob, carol, ""],
             Operation::SetBucketAcl(acl) => model.bucket_acl = acl,
             Operation::SetBucketPolicy(ref statements) => {
                 model.bucket_policy.clone_from(statements)
             }
             Operation::Convert { to_replicas } => model.has_erasure_coding |= !to_replicas,
+            Operation::Revoke(_) => {}
             _ if model.is_tree() => return false,
             Operation::SetVersioning(true) => model.versioning = Versioning::Enabled,
             Operation::SetVersioning(false) if model.has_object_lock => return false,
@@ -309,12 +310,15 @@ impl Request {
         Some(self.next.write(name, object))
     }
 
-    /// Who else may abort an upload is not modelled.
+    /// Which other users may abort an upload is not modelled.
     fn abort_upload(&mut self, name: &'static str) -> Outcome {
         let initiator = self.next.uploads.remove(name)?.owner;
         self.next.anchored_uploads.remove(name);
         self.next.prune(name, true);
-        [Some(User::Alice), Some(initiator)].contains(&self.caller.user).then_some(true)
+        let is_own = [Some(User::Alice), Some(initiator)].contains(&self.caller.user);
+        // No policy has the action, and a role gains nothing from having begun an upload.
+        let lacks_action = self.caller.user == Some(User::Role) || self.caller.is_narrowed();
+        (is_own || lacks_action).then_some(!lacks_action)
     }
 
     fn copy(

@@ -15,7 +15,7 @@ fn run(layout: Layout, calls: Vec<(Caller, Operation)>) -> Run {
         operation,
         variation,
     });
-    Run { layout, has_object_lock: false, user_policies: Vec::new(), steps: steps.collect() }
+    Run { steps: steps.collect(), ..Run::new(layout) }
 }
 
 fn put(name: &'static str) -> Operation {

@@ -11,10 +11,22 @@ use ozone_client::s3_secret::S3Secret;
 use ozone_http::HttpClient;
 
 #[derive(Clone)]
+pub struct Credentials {
+    pub key: S3Secret,
+    pub session_token: Option<String>,
+}
+
+impl From<S3Secret> for Credentials {
+    fn from(key: S3Secret) -> Self {
+        Self { key, session_token: None }
+    }
+}
+
+#[derive(Clone)]
 pub struct Request {
     pub client: HttpClient<Full<Bytes>>,
     pub gateway: SocketAddr,
-    pub key: Option<S3Secret>,
+    pub credentials: Option<Credentials>,
     pub method: Method,
     /// Path and query.
     pub target: String,
@@ -59,7 +71,10 @@ impl Request {
         parts.uri = format!("http://{}{}", self.gateway, self.target).parse()?;
         (parts.method, parts.headers) = (self.method, self.headers);
         parts.headers.insert(http::header::HOST, self.gateway.to_string().parse()?);
-        if let Some(key) = &self.key {
+        if let Some(Credentials { key, session_token }) = &self.credentials {
+            if let Some(token) = session_token {
+                parts.headers.insert("x-amz-security-token", token.parse()?);
+            }
             s3_signature::sign(
                 &mut parts,
                 &key.access_id,

@@ -17,9 +17,13 @@ pub enum User {
     Alice,
     Bob,
     Carol,
+    /// A role that the others and a provider's tokens may assume. It exists only in S3.
+    Role,
 }
 
+/// Without the role.
 pub const USERS: [User; 3] = [User::Alice, User::Bob, User::Carol];
+pub const S3_USERS: [User; 4] = [User::Alice, User::Bob, User::Carol, User::Role];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Layout {
@@ -37,7 +41,7 @@ pub enum Api {
     Shell,
 }
 
-/// The access keys of a user. They all have the same permissions.
+/// The credentials of a user; `credentials.rs` has those of the role. All but the last have the same permissions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Key {
     OfShortName,
@@ -47,9 +51,20 @@ pub enum Key {
     Additional,
     /// A second key of the principal, with an expiry and a policy that allows everything.
     Limited,
+    /// Temporary credentials from the additional key.
+    Temporary,
+    /// A key with the run's limiting policy.
+    Narrowed,
 }
 
-pub const KEYS: [Key; 4] = [Key::OfShortName, Key::OfPrincipal, Key::Additional, Key::Limited];
+pub const KEYS: [Key; 6] = [
+    Key::OfShortName,
+    Key::OfPrincipal,
+    Key::Additional,
+    Key::Limited,
+    Key::Temporary,
+    Key::Narrowed,
+];
 
 /// Who sends a request, and how.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +80,10 @@ pub struct Caller {
 impl Caller {
     pub const OWNER: Self =
         Self { user: Some(User::Alice), api: Api::S3, key: Key::OfShortName, via_link: false };
+
+    pub fn is_narrowed(self) -> bool {
+        self.user.is_some() && self.api == Api::S3 && self.key == Key::Narrowed
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -150,6 +169,13 @@ pub struct Statement {
     pub needs_tag: bool,
 }
 
+impl Statement {
+    pub fn allowing(actions: Vec<Action>, prefix: &'static str) -> Self {
+        let (as_principal, names_link, needs_tag) = Default::default();
+        Self { allows: true, user: None, as_principal, actions, prefix, names_link, needs_tag }
+    }
+}
+
 /// A version, counted from the newest.
 pub type Age = usize;
 
@@ -207,6 +233,8 @@ pub enum Operation {
     SetBucketAcl(BucketAcl),
     SetBucketPolicy(Vec<Statement>),
     SetVersioning(bool),
+    /// Ends the role's sessions, or a user's additional key with all that derives from it. New credentials replace them.
+    Revoke(User),
     CreateSnapshot(&'static str),
     DeleteSnapshot(&'static str),
     /// One key, or the whole bucket with `--delete`.
@@ -241,12 +269,22 @@ pub struct Step {
     pub variation: u64,
 }
 
-/// A bucket, a link to it, three new users, and what they do.
+/// A bucket, a link to it, three new users and a role, and what they do.
 #[derive(Clone, Debug)]
 pub struct Run {
     pub layout: Layout,
     pub has_object_lock: bool,
     /// They stay the same during a run, because a gateway may take ten seconds to notice a change.
     pub user_policies: Vec<Statement>,
+    /// All that [`Key::Narrowed`] may do.
+    pub limit: Statement,
     pub steps: Vec<Step>,
+}
+
+impl Run {
+    /// Without policies or steps.
+    pub fn new(layout: Layout) -> Self {
+        let limit = Statement::allowing(vec![Action::GetObject], "");
+        Self { layout, has_object_lock: false, user_policies: Vec::new(), limit, steps: Vec::new() }
+    }
 }

@@ -1,0 +1,64 @@
+//! Users, access keys and roles, and which credentials they make valid.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Id;
+use crate::step::Name;
+
+#[derive(Clone)]
+pub struct Key {
+    pub user: Name,
+    /// Identifies its secret.
+    pub secret: Id,
+    pub is_disabled: bool,
+    pub expires: Option<u64>,
+}
+
+#[derive(Clone, Default)]
+pub struct Identities {
+    pub users: BTreeSet<Name>,
+    /// By access key id.
+    pub keys: BTreeMap<String, Key>,
+    /// Each with what identifies its secret.
+    pub roles: BTreeMap<Name, Id>,
+    pub deleted_roles: BTreeSet<Name>,
+    /// The short names of the users that a policy binds.
+    pub denied: BTreeSet<Name>,
+}
+
+/// An access key, or a session of a role that was assumed with one.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Credential {
+    pub key: String,
+    secret: Id,
+    pub role: Option<(Name, Id)>,
+}
+
+pub fn short_name(user: &str) -> &str {
+    user.split('@').next().unwrap_or(user)
+}
+
+impl Identities {
+    /// The valid credentials.
+    pub fn credentials(&self, now: u64) -> BTreeSet<Credential> {
+        let roles = self.roles.iter().map(|(name, secret)| Some((*name, *secret))).chain([None]);
+        let usable = self
+            .keys
+            .iter()
+            .filter(|(_, key)| !key.is_disabled && key.expires.is_none_or(|end| now < end));
+        usable
+            .flat_map(|(id, key)| {
+                roles.clone().map(|role| Credential { key: id.clone(), secret: key.secret, role })
+            })
+            .collect()
+    }
+
+    /// Policies stay for as long as the user has another name.
+    pub fn remove_user(&mut self, user: Name) {
+        self.users.remove(user);
+        self.keys.retain(|_, key| key.user != user);
+        if self.users.iter().all(|other| short_name(other) != short_name(user)) {
+            self.denied.remove(short_name(user));
+        }
+    }
+}
