@@ -216,6 +216,19 @@ describe("the data pages", () => {
     await rows(page, "Lifecycle rules", 1);
   });
 
+  test("a new lifecycle rule keeps the minimum object size of transitions", async (t) => {
+    const [alice, header] = [await bucketOfAlice("sized", {}), "x-amz-transition-default-minimum-object-size"];
+    const rule = "<Rule><Status>Enabled</Status><Filter/><Expiration><Days>9</Days></Expiration></Rule>";
+    const query = { path: "sized", lifecycle: "" };
+    const headers = { [header]: "varies_by_storage_class" };
+    assert.equal((await alice("PUT", query, `<LifecycleConfiguration>${rule}</LifecycleConfiguration>`, "request", headers)).status, 200);
+    const page = await visit(t, "alice", { bucket: "sized", settings: "1" }, /status of 404/);
+    await page.getByLabel("After days").fill("7");
+    await press(page, "Add rule");
+    await rows(page, "Lifecycle rules", 2);
+    assert.equal((await alice("GET", query)).headers.get(header), headers[header]);
+  });
+
   test("a policy with no-break spaces is rejected by the name of that character", async (t) => {
     await bucketOfAlice("pasted", {});
     const page = await visit(t, "alice", { bucket: "pasted", settings: "1" }, /status of 40[04]/);

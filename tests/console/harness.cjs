@@ -49,7 +49,7 @@ async function daemon(words, ready) {
     child.kill("SIGTERM");
     assert.deepEqual(await exited, [0, null], output);
   };
-  return { url: output.match(ready)[1], stop };
+  return { url: output.match(ready)[1], output, stop };
 }
 
 /** A local cluster in a directory called `name`. */
@@ -81,7 +81,7 @@ async function cluster(name, settings, options) {
     const files = fs.readdirSync(home).filter((file) => file.startsWith(`${daemon}-audit`));
     return files.map((file) => fs.readFileSync(path.join(home, file), "utf8")).join("");
   };
-  return { ...running, home, data, conf, ozone, put, auditLog };
+  return { ...running, s3: running.output.match(/^ {2}S3 +(\S+)/m)?.[1], home, data, conf, ozone, put, auditLog };
 }
 
 function launch() {

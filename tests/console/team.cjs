@@ -45,8 +45,12 @@ function team() {
   async function client(user) {
     const body = JSON.stringify({ accessKey: user, secret: secrets[user] });
     const { token } = await (await fetch(`${local.url}console/s3/session`, { method: "PUT", body })).json();
-    return (method, query, body, call = "request") =>
-      fetch(`${local.url}console/s3/${call}?${new URLSearchParams(query)}`, { method, body, headers: { "X-Console-Session": token } });
+    return (method, query, body, call = "request", headers = {}) =>
+      fetch(`${local.url}console/s3/${call}?${new URLSearchParams(query)}`, {
+        method,
+        body,
+        headers: { ...headers, "X-Console-Session": token },
+      });
   }
 
   async function bucketOfAlice(bucket, objects) {

@@ -41,13 +41,15 @@ const RULE_ACTIONS = new Map([
 
 /** @param {string} bucket */
 async function rulesOf(bucket) {
-  return children(await xml("GET", bucket, { lifecycle: "" }).catch(unlessUnset), "Rule");
+  const response = await request("GET", bucket, { lifecycle: "" }).catch(unlessUnset);
+  return { rules: children(response?.responseXML?.documentElement, "Rule"), minimum: response?.getResponseHeader(MINIMUM_SIZE) };
 }
 
-/** @type {(bucket: string, rules: string[]) => Promise<unknown>} */
-async function saveRules(bucket, rules) {
+/** @type {(bucket: string, change: (rules: string[]) => string[]) => Promise<unknown>} */
+async function changeRules(bucket, change) {
+  const { rules: old, minimum } = await rulesOf(bucket);
+  const rules = change(old.map(asText));
   if (rules.length === 0) return request("DELETE", bucket, { lifecycle: "" });
-  const minimum = (await request("GET", bucket, { lifecycle: "" }).catch(unlessUnset))?.getResponseHeader(MINIMUM_SIZE);
   const headers = Object.fromEntries(minimum ? [[MINIMUM_SIZE, minimum]] : []);
   return request("PUT", bucket, { lifecycle: "" }, { headers, body: `<LifecycleConfiguration>${rules.join("")}</LifecycleConfiguration>` });
 }
@@ -66,16 +68,13 @@ export async function addRule({ bucket = "", kind = "", prefix = "", days = "" }
   if (question && !confirm(question)) return;
   const id = escaped(`${text} ${prefix.slice(0, 100)} ${days}`.replace(/ +/g, " "));
   const rule = `<Rule><ID>${id}</ID><Status>Enabled</Status><Filter><Prefix>${escaped(prefix)}</Prefix></Filter>${before}${Number(days)}${after}</Rule>`;
-  await saveRules(bucket, [...(await rulesOf(bucket)).map(asText), rule]);
+  await changeRules(bucket, (rules) => [...rules, rule]);
   return "Added the rule.";
 }
 
 /** @type {(bucket: string, rule: string) => Promise<unknown>} */
 export async function removeRule(bucket, rule) {
-  return saveRules(
-    bucket,
-    (await rulesOf(bucket)).map(asText).filter((other) => other !== rule),
-  );
+  return changeRules(bucket, (rules) => rules.filter((other) => other !== rule));
 }
 
 /**
@@ -92,7 +91,7 @@ function leaves(element) {
 
 /** @param {string} bucket */
 async function lifecycle(bucket) {
-  const rules = await rulesOf(bucket);
+  const { rules } = await rulesOf(bucket);
   const does = (/** @type {Element} */ it) => html("div", { class: "reason" }, [RULE_ACTIONS.get(it.localName), ...leaves(it)].join(" "));
   /** @type {Column<Element>[]} */
   const columns = [
