@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!-- A cluster on one machine, with one replica, without authentication, and reachable only over loopback.
-     For several machines, replace this file: see docs/daemons.md. All settings are in docs/settings.md. -->
+     For several machines, replace this file: see docs/deploy/daemons.md. All settings are in docs/reference/settings.md. -->
 <configuration>
   <property><name>ozone.metadata.dirs</name><value>/var/lib/ozone/metadata</value></property>
   <!-- One directory for each disk, separated by commas. -->
@@ -17,7 +17,7 @@
   <property><name>ozone.scm.container.size</name><value>1GB</value></property>
   <property><name>hdds.datanode.volume.min.free.space</name><value>1GB</value></property>
 
-  <!-- The S3 endpoint. Enable authentication (docs/s3-users.md) before you set these to 0.0.0.0. -->
+  <!-- The S3 endpoint. Enable authentication (docs/s3/users.md) before you set these to 0.0.0.0. -->
   <property><name>ozone.s3g.http-bind-host</name><value>127.0.0.1</value></property>
   <property><name>ozone.s3g.https-bind-host</name><value>127.0.0.1</value></property>
 

@@ -27,7 +27,7 @@ function configure(home, port, upstreams) {
   const subject = ["-subj", "/CN=localhost", "-keyout", key, "-out", certificate];
   execFileSync("openssl", ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1", ...subject], { stdio: "pipe" });
   const block = (page) => fs.readFileSync(path.join(__dirname, "../../docs", page), "utf8").match(/```nginx\n([^`]+)```/)[1];
-  const servers = (block("tls.md") + block("console.md"))
+  const servers = (block("deploy/tls.md") + block("operate/console.md"))
     .replace(/a\.example\.com:(\d+)/g, (_, usual) => upstreams[usual])
     .replaceAll("example.com", "localhost")
     .replaceAll("listen 443", `listen 127.0.0.1:${port}`)

@@ -22,7 +22,7 @@ from reply_dropper import ReplyDropper
 from restorable import ARCHIVE, SETTINGS, Restorable, restorable
 from suite import Unavailable
 
-PAGE = "archive.md"
+PAGE = "recover/archive.md"
 KEYS_FILE = "ozonide.om.archive.keys.file"
 # Blocks are freed within seconds, and checkpoints are frequent.
 BUSY = ARCHIVE | {key: value for key, value in SETTINGS.items() if "deleting" in key} | {"ozonide.om.archive.log.size": "32KB"}

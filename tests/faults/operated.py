@@ -71,7 +71,7 @@ class Operated(Machines):
         require(bool(done.returncode) == fails, f"{' '.join(command)} ended with {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
-    def follow(self, heading: str, *names: str, block: int = 0, page: str = "recovery.md", **values: object) -> None:
+    def follow(self, heading: str, *names: str, block: int = 0, page: str = "recover/recovery.md", **values: object) -> None:
         """Runs a block of a page in docs/ on the machine of each daemon, without the commands for other kinds of daemons.
 
         `values` are for its placeholders.
@@ -93,14 +93,14 @@ class Operated(Machines):
         self.follow("Replace a member", *names, block=1)
 
     def back_up(self) -> None:
-        self.follow("Take a backup", "om1", page="backup.md")
+        self.follow("Take a backup", "om1", page="recover/backup.md")
 
     def release(self) -> None:
         """Ends the hold that a restore or recovery must have caused."""
         self.await_problem("deletions: on hold")
         # A release before a datanode has reported leaves its containers to a second one.
         self.await_registration(*self.datanodes)
-        for _, *words in manual.commands("recovery.md", "Release the hold"):
+        for _, *words in manual.commands("recover/recovery.md", "Release the hold"):
             self.until("the hold is released", lambda words=words: self.admin.run(*words))
 
     def disk(self, name: str) -> str:

@@ -130,7 +130,7 @@ public class SecureMigration {
     report(name + " in " + root + ": " + count + " actions, of which HDFS denies " + denied);
   }
 
-  /** The rule of docs/permissions.md, applied to HDFS: a file that its owner overwrites keeps its mode, group and ACL. */
+  /** The rule of docs/clients/permissions.md, applied to HDFS: a file that its owner overwrites keeps its mode, group and ACL. */
   private String overwriteWithoutMode(String user, Path path) throws Exception {
     AclStatus old = source.getAclStatus(path);
     String verdict = attempt("source", user, SecureAccess.Action.OVERWRITE, path.toString());

@@ -16,7 +16,7 @@ import cluster
 from machines import BUCKET, Failed, Machines, Options, machines
 from suite import Unavailable
 
-MANUAL = pathlib.Path(__file__).resolve().parents[2] / "docs" / "block-volumes.md"
+MANUAL = pathlib.Path(__file__).resolve().parents[2] / "docs/clients/block-volumes.md"
 DISK = f"{BUCKET}/vm"
 MB = 1 << 20
 BLOCK = 4096

@@ -1,4 +1,4 @@
-"""Walks botocore's model of S3: each header, query parameter and XML element has an effect, or `docs/s3-requests.md` lists it.
+"""Walks botocore's model of S3: each header, query parameter and XML element has an effect, or `docs/s3/requests.md` lists it.
 
 Two requests that differ in one member are sent. The member has an effect if one of them succeeds and they differ in the response or in
 what they leave behind. A new member in a later botocore fails here until it is served, rejected or listed.
@@ -19,7 +19,7 @@ from botocore import xform_name
 from botocore.exceptions import ClientError
 from protocol import signed
 
-MANUAL = (pathlib.Path(__file__).resolve().parents[2] / "docs" / "s3-requests.md").read_text()
+MANUAL = (pathlib.Path(__file__).resolve().parents[2] / "docs/s3/requests.md").read_text()
 PAST = datetime.datetime(2001, 1, 1, tzinfo=datetime.UTC)
 FUTURE = datetime.datetime(2090, 1, 1, tzinfo=datetime.UTC)
 LATER = datetime.datetime(2091, 1, 1, tzinfo=datetime.UTC)

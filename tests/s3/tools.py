@@ -85,7 +85,7 @@ class Tools(unittest.TestCase):
         s3("rb", "--force", bucket)
 
     def test_the_manual_example_grants_read_access_to_one_prefix(self) -> None:
-        manual = (pathlib.Path(__file__).resolve().parents[2] / "docs" / "s3-users.md").read_text()
+        manual = (pathlib.Path(__file__).resolve().parents[2] / "docs/s3/users.md").read_text()
         section = manual.split("\n## Example: read access to one prefix\n")[1].split("\n## ")[0]
         # Other tests have already created these users.
         section = re.sub(r"\b(alice|bob)\b", rf"\1-{self.bucket}", section)

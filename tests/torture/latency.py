@@ -1,4 +1,4 @@
-"""How long a request may take during each fault, as docs/failures.md promises."""
+"""How long a request may take during each fault, as docs/operate/failures.md promises."""
 
 import bisect
 import dataclasses

@@ -150,7 +150,7 @@ fn of_clusters(members: &Members) -> Vec<Problem> {
                 &format!("belongs to the cluster {id}, not to {common}"),
                 "the other daemons do not work with it",
                 &match members.len() {
-                    1 => format!("check its address. If it was initialized by mistake: stop it, move the directories `{command}*` out of its metadata directory, and see docs/recovery.md"),
+                    1 => format!("check its address. If it was initialized by mistake: stop it, move the directories `{command}*` out of its metadata directory, and see docs/recover/recovery.md"),
                     _ => format!("check its address. If it was initialized by mistake: stop it, `ozone repair reset --{command}`, then `ozone {command} --bootstrap`"),
                 },
             ));

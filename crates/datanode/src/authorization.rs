@@ -1,4 +1,4 @@
-//! The authorization rules for each call to a datanode. `docs/security.md` has the same tables.
+//! The authorization rules for each call to a datanode. `docs/deploy/security.md` has the same tables.
 //!
 //! Container commands need a token, on whichever port they arrive (9855, 9858, 9859). The ports
 //! between daemons (9856, 9857, 9886) accept only connections with a certificate of the cluster.

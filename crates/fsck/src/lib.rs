@@ -1,4 +1,4 @@
-//! Compares the namespace with what the datanodes hold, while the cluster runs (`docs/fsck.md`).
+//! Compares the namespace with what the datanodes hold, while the cluster runs (`docs/recover/fsck.md`).
 //!
 //! ```text
 //!  first pass   OM's references ─► SCM's pending deletions ─► every replica's inventory ─► suspects

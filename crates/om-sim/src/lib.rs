@@ -1,4 +1,4 @@
-//! The namespace in one thread, with real bytes and work that is half done (`docs/testing.md`).
+//! The namespace in one thread, with real bytes and work that is half done (`docs/development/testing.md`).
 //!
 //! ```text
 //!  generate ─► steps ─► run ─► actions ─► ozone-client, fsck, the services' planners ─► cluster: om-core, scm-core, blocks

@@ -267,7 +267,7 @@ impl Shared {
                 if error.is_lasting() {
                     tracing::error!(
                         "unrecoverable write error in om.db; this Ozone Manager stops. A restart replays the Raft log; if it fails again, \
-                         replace this member or restore a backup (docs/recovery.md)"
+                         replace this member or restore a backup (docs/recover/recovery.md)"
                     );
                     std::process::abort();
                 }

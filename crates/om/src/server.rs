@@ -279,7 +279,7 @@ async fn initialize(
     }
     init::read_version(settings)?.with_context(|| {
         format!(
-            "{} is not initialized; run `ozone om --init` in a new cluster. If the directory was lost, see docs/recovery.md \
+            "{} is not initialized; run `ozone om --init` in a new cluster. If the directory was lost, see docs/recover/recovery.md \
              for `ozone repair rebuild`, `ozone repair restore` and for replacing a member",
             settings.directory.display()
         )

@@ -299,7 +299,7 @@ impl StateMachine for OmStateMachine {
 /// Aborts the process after a failed apply, because continuing would diverge from the other OMs.
 fn stop(at: TermIndex, error: &DbError) -> ! {
     tracing::error!(%at, %error, "failed to apply a Raft log entry; this Ozone Manager stops. Check the disk of om.db; if om.db is corrupt, see \
-     docs/recovery.md");
+     docs/recover/recovery.md");
     std::process::abort();
 }
 

@@ -170,7 +170,7 @@ async fn start_server(
         raft.add_group(group, peers).await.with_context(|| {
             format!(
                 "the Raft log in {} cannot be used with {}; replace this member with `ozone repair reset --om`, or \
-                 restore it from a backup (docs/recovery.md)",
+                 restore it from a backup (docs/recover/recovery.md)",
                 settings.ratis_directory.display(),
                 settings.directory.join("om.db").display()
             )

@@ -1,4 +1,4 @@
-//! Writes a key to an existing bucket, reads it back and lists the bucket (`docs/rust.md`).
+//! Writes a key to an existing bucket, reads it back and lists the bucket (`docs/clients/rust.md`).
 
 use std::error::Error;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Checks `read.txt` and the `.tsv` tables against the sources, and generates `docs/settings.md`.
+//! Checks `read.txt` and the `.tsv` tables against the sources, and generates `docs/reference/settings.md`.
 //!
 //! After adding a setting, describe it in `descriptions.tsv` (Ozone's and Hadoop's keys) or `own.tsv`, and run
 //! `OZONIDE_WRITE=1 cargo test -p ozone-config settings` twice. It regenerates `read.txt`, then the page.
@@ -192,8 +192,8 @@ const UNDOCUMENTED: [&str; 1] = ["ozone.test.authorization.enabled"];
 
 #[test]
 fn the_page_of_settings_is_in_step() {
-    hold(&root().join("docs/settings.md"), &page());
-    hold(&root().join("docs/settings-without-effect.md"), &page_without_effect());
+    hold(&root().join("docs/reference/settings.md"), &page());
+    hold(&root().join("docs/reference/settings-without-effect.md"), &page_without_effect());
 }
 
 fn cell(text: &str) -> String {
@@ -243,7 +243,7 @@ const INTRODUCTION: &str = "\
 
 Ozonide uses the configuration files and keys of Apache Ozone 2.2.0. It reads `core-site.xml`, `hdfs-site.xml` and
 `ozone-site.xml`, in that order, from the directory given by `--config` or `OZONE_CONF_DIR`. A later file overrides an
-earlier one, and `-D key=value` overrides them all. Settings can also come from [environment variables](containers.md).
+earlier one, and `-D key=value` overrides them all. Settings can also come from [environment variables](../deploy/containers.md).
 `ozone getconf confKey KEY` prints the configured value, or else Java Ozone's default.
 
 Durations take a unit (`ms`, `s`, `m`, `h`, `d`). Sizes take a binary unit (`KB`, `MB`, `GB`, `TB`). Lists are

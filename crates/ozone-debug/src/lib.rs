@@ -1,4 +1,4 @@
-//! `ozone debug`: shows what databases, Raft logs, containers and replicas hold (`docs/debug.md`).
+//! `ozone debug`: shows what databases, Raft logs, containers and replicas hold (`docs/recover/debug.md`).
 //!
 //! Invariant: no command changes what it reads, and none takes a daemon's lock.
 

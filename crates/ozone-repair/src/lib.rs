@@ -1,4 +1,4 @@
-//! `ozone repair`: the command line of all repairs (`docs/repair.md`).
+//! `ozone repair`: the command line of all repairs (`docs/recover/repair.md`).
 //!
 //! `quota` and `compact` ask running Ozone Managers. Everything in `offline` works on the files of a stopped daemon.
 

@@ -354,7 +354,7 @@ fn run<D>(
                 if !is_secure {
                     tracing::info!(
                         "security is disabled: any client that reaches the ports can read, change and delete \
-                         everything (docs/security.md)"
+                         everything (docs/deploy/security.md)"
                     );
                 }
                 serve(daemon, &mut stop).await?;

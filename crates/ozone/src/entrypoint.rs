@@ -1,5 +1,5 @@
 //! What the entry script of Ozone's container image does before it starts a daemon, by the same environment variables:
-//! wait for another service, and initialize an empty metadata directory (`docs/containers.md`). Also the first users and buckets.
+//! wait for another service, and initialize an empty metadata directory (`docs/deploy/containers.md`). Also the first users and buckets.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Makes every call of SCM and of a datanode on a secure cluster, in each role and with each kind of token, and compares the
-//! outcome with the table in `docs/security.md`. A call that the table lacks fails the test.
+//! outcome with the table in `docs/deploy/security.md`. A call that the table lacks fails the test.
 
 #![cfg(feature = "daemons")]
 
@@ -30,7 +30,7 @@ use ratis::data_stream::packet::Packet;
 use ratis_proto::common as raft;
 use test_support::Daemon;
 
-const MANUAL: &str = include_str!("../../../docs/security.md");
+const MANUAL: &str = include_str!("../../../docs/deploy/security.md");
 const TOKEN_DENIED: &str = "BLOCK_TOKEN_VERIFICATION_FAILED";
 const CERTIFICATES: &[&str] = &["org.apache.hadoop.hdds.protocol.SCMSecurityProtocol"];
 const SECRET_KEYS: &[&str] = &[

@@ -4,7 +4,7 @@
 //! Setting a policy and loading one are separate steps. [`validate_bucket_policy`] and
 //! [`validate_user_policy`] reject a policy that would not have its apparent effect.
 //! [`Policy::read`] loads stored policies, including those from earlier releases, which validated
-//! less. An explicit Deny overrides every Allow. `docs/s3-policies.md` is the reference of the
+//! less. An explicit Deny overrides every Allow. `docs/s3/policies.md` is the reference of the
 //! language.
 
 mod actions;

@@ -119,7 +119,7 @@ pub(crate) async fn reject_rival(conf: &Configuration) -> anyhow::Result<()> {
 }
 
 const WITHOUT_LEADER: &str = "another SCM of this service is running without a leader, so no new cluster is created. Bring a \
-                              majority back, or run `ozone repair recover --scm` on the survivor (docs/recovery.md)";
+                              majority back, or run `ozone repair recover --scm` on the survivor (docs/recover/recovery.md)";
 
 fn is_empty(conf: &Configuration) -> anyhow::Result<bool> {
     Ok(storage::read(conf, &directories::metadata_directory(conf, DB_DIRS)?)?.is_none())

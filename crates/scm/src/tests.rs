@@ -518,10 +518,10 @@ async fn until_commanded(nodes: &mut [FakeDatanode], kind: CommandType) {
     }
 }
 
-/// What `docs/admin-calls.md` says of each call.
+/// What `docs/reference/admin-calls.md` says of each call.
 fn documented() -> BTreeMap<String, String> {
     let mut calls = BTreeMap::new();
-    for line in include_str!("../../../docs/admin-calls.md").lines() {
+    for line in include_str!("../../../docs/reference/admin-calls.md").lines() {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         let [_, names, here, ..] = cells[..] else { continue };
         for name in names.split_whitespace().filter_map(|name| name.strip_prefix('`')) {

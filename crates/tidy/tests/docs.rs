@@ -132,11 +132,14 @@ fn every_message_in_the_troubleshooting_tables_is_in_the_source() {
     let lines = texts.flat_map(|text| product_lines(&text));
     let lines: Vec<String> = lines.filter(|line| line.contains('"')).collect();
 
-    let page = fs::read_to_string(root.join("docs/troubleshooting.md")).expect("UTF-8");
+    let page = fs::read_to_string(root.join("docs/operate/troubleshooting.md")).expect("UTF-8");
     let first_cells = page.lines().filter_map(|row| row.strip_prefix('|')?.split('|').next());
     let mut messages: Vec<&str> =
         first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
     assert!(messages.len() > 40, "only {} messages found", messages.len());
     messages.retain(|message| !lines.iter().any(|line| has_message(line, message)));
-    assert!(messages.is_empty(), "docs/troubleshooting.md quotes unknown messages: {messages:#?}");
+    assert!(
+        messages.is_empty(),
+        "docs/operate/troubleshooting.md quotes unknown messages: {messages:#?}"
+    );
 }

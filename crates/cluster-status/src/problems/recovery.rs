@@ -45,7 +45,7 @@ pub(super) fn of_rivals(members: &Members, storage: &Storage) -> Vec<Problem> {
                 subject,
                 &format!("several leaders: {}", leaders.join(", ")),
                 "each was restored or rebuilt, and has a state of its own",
-                "stop all but one, and replace them (docs/recovery.md)",
+                "stop all but one, and replace them (docs/recover/recovery.md)",
             )
         })
     };

@@ -1,6 +1,6 @@
 //! The object model: which properties of an object each operation keeps.
 //!
-//! [`ObjectOperation::keeps`] is the table; a test holds `docs/s3-versions.md` to it. Below
+//! [`ObjectOperation::keeps`] is the table; a test holds `docs/s3/versions.md` to it. Below
 //! [`crate::FeatureLevel::OBJECT_MODEL`] every overwrite is an [`ObjectOperation::OverwriteOwn`], as in Java Ozone.
 
 use om_proto::object::ETAG;
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_same_table() {
-        let manual = include_str!("../../../../docs/s3-versions.md");
+        let manual = include_str!("../../../../docs/s3/versions.md");
         for (name, property) in [
             ("owner", Property::Owner),
             ("Ozone ACL", Property::OzoneAcl),

@@ -75,7 +75,7 @@ impl Archive {
         });
         if settings.archive.is_default && !settings.archive.is_enabled {
             tracing::warn!(
-                "the namespace is not archived: a secure cluster needs {} for that (docs/archive.md)",
+                "the namespace is not archived: a secure cluster needs {} for that (docs/recover/archive.md)",
                 Keys::SETTING
             );
         }

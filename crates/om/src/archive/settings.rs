@@ -47,7 +47,7 @@ impl ArchiveSettings {
         let is_enabled = if is_default { !lacks_keys } else { conf.boolean(ENABLED, false)? };
         ensure!(
             !is_enabled || !lacks_keys,
-            "{ENABLED} requires {} in a secure cluster, because om.db has secrets (docs/archive.md)",
+            "{ENABLED} requires {} in a secure cluster, because om.db has secrets (docs/recover/archive.md)",
             Keys::SETTING
         );
         let window = conf.duration(WINDOW, Duration::ZERO, Unit::Seconds)?;

@@ -318,7 +318,9 @@ impl<'a> Bootstrapper<'a> {
             tokio::time::sleep(JOIN_PAUSE).await;
         }
         match last {
-            Some(error) => Err(error.context("the service has no leader (docs/recovery.md)")),
+            Some(error) => {
+                Err(error.context("the service has no leader (docs/recover/recovery.md)"))
+            }
             None => bail!("ozone.om.nodes.<service> lists no other node to join"),
         }
     }

@@ -30,7 +30,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 const CONTAINERS_PER_PAGE: u32 = 1_000;
 const ADVICE: &str = "Bring a majority of the Ozone Managers back; or run `ozone repair recover --om` on the one that \
-                      has survived; or `ozone repair rebuild --om` or `ozone repair restore DIR --om` on one of them (docs/recovery.md)";
+                      has survived; or `ozone repair rebuild --om` or `ozone repair restore DIR --om` on one of them (docs/recover/recovery.md)";
 
 /// Chooses the start mode of an OM without `--bootstrap`. Unless `may_be_empty`, an empty OM first
 /// asks its peers and SCM whether the service has data.

@@ -93,7 +93,7 @@ fn skip(args: &SkipArgs, repair: &mut Repair<'_>) -> anyhow::Result<()> {
     )?;
     repair.note(&format!(
         "Skip entry {index} on every OM that has it before you start any. If one has applied it, its tables differ from \
-         those of the others: run `ozone repair reset --om` on the OMs that fail instead (docs/repair.md)."
+         those of the others: run `ozone repair reset --om` on the OMs that fail instead (docs/recover/repair.md)."
     ));
     Ok(())
 }

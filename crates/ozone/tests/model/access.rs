@@ -1,4 +1,4 @@
-//! Who may do what, as `docs/s3-users.md` and `docs/s3-roles.md` say it. Shares no code with the product.
+//! Who may do what, as `docs/s3/users.md` and `docs/s3/roles.md` say it. Shares no code with the product.
 
 use crate::model::{Model, Object};
 use crate::step::{Action, Api, BucketAcl, Caller, Statement, User};

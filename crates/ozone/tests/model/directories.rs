@@ -1,4 +1,4 @@
-//! Implicit directories of a `FILE_SYSTEM_OPTIMIZED` bucket, as `docs/s3.md` describes them.
+//! Implicit directories of a `FILE_SYSTEM_OPTIMIZED` bucket, as `docs/s3/gateway.md` describes them.
 
 use crate::model::{Model, parents};
 

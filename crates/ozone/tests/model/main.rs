@@ -1,5 +1,5 @@
 //! The model across APIs: seeded sequences of S3 calls, file system calls and `ozone sh` commands, against a secure cluster in
-//! this process and against a model that is written from the manual. `docs/testing.md` says how to run it for longer.
+//! this process and against a model that is written from the manual. `docs/development/testing.md` says how to run it for longer.
 //!
 //! ```text
 //!  generate ─► step ─┬─► predict (model, access) ─┐

@@ -1,4 +1,4 @@
-//! What each operation does to the model, as `docs/s3.md` and `docs/s3-versions.md` say it.
+//! What each operation does to the model, as `docs/s3/gateway.md` and `docs/s3/versions.md` say it.
 
 use crate::access::{Access, Resource};
 use crate::model::{Model, Object, Versioning, parents};

@@ -1,4 +1,4 @@
-//! Snapshots in the model, as `docs/snapshots.md` describes them, and their comparison with the cluster.
+//! Snapshots in the model, as `docs/operate/snapshots.md` describes them, and their comparison with the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,7 +4,7 @@
 //!  request  ► select the operation ► query ► headers ► checksums and XML of a document ► s3s ► handler
 //!  response ◄ the errors of AWS, escaped control characters, response-* overrides      ◄ s3s ◄
 //! ```
-//! `docs/s3-requests.md` has the rules.
+//! `docs/s3/requests.md` has the rules.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -78,7 +78,7 @@ const OF_SIGNATURE: &[&str] = &[
     "x-amz-signedheaders",
 ];
 
-/// Headers that request no behavior and are safe to ignore. `docs/s3-requests.md` lists the clients
+/// Headers that request no behavior and are safe to ignore. `docs/s3/requests.md` lists the clients
 /// that send them.
 const IGNORED: &[&str] = &[
     "x-amz-api-version",
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_every_ignored_header() {
-        let manual = include_str!("../../../../docs/s3-requests.md");
+        let manual = include_str!("../../../../docs/s3/requests.md");
         let (_, table) = manual.split_once("## Ignored headers").unwrap();
         for name in IGNORED {
             assert!(table.contains(&format!("`{name}`")), "{name}");

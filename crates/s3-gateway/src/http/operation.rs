@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_exactly_the_supported_operations_with_their_actions() {
-        let manual = include_str!("../../../../docs/s3-operations.md");
+        let manual = include_str!("../../../../docs/s3/operations.md");
         let (supported, others) = manual.split_once("\n## Other requests\n").unwrap();
         for &operation in Operation::ALL {
             let action = crate::authz::actions::of_operation(operation).name();

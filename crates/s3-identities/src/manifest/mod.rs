@@ -1,4 +1,4 @@
-//! Users, groups, providers, roles and buckets as a file describes them (`docs/s3-setup.md`).
+//! Users, groups, providers, roles and buckets as a file describes them (`docs/s3/setup.md`).
 //!
 //! The whole manifest is validated, also against the cluster, before the first change. Applying it deletes nothing, and a second
 //! time changes nothing.

@@ -62,10 +62,10 @@ fn a_finalized_upgrade_leaves_its_layout_version_in_the_database() {
     assert_eq!(row.as_deref(), Some(&b"9"[..]));
 }
 
-/// What `docs/requests.md` says of each type.
+/// What `docs/reference/requests.md` says of each type.
 fn documented() -> BTreeMap<String, String> {
     let mut rows = BTreeMap::new();
-    for line in include_str!("../../../../../docs/requests.md").lines() {
+    for line in include_str!("../../../../../docs/reference/requests.md").lines() {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         let [_, types, here, ..] = cells[..] else { continue };
         for name in types.split(' ').filter_map(|name| name.strip_prefix('`')?.strip_suffix('`')) {
