@@ -126,4 +126,16 @@ public class Embedded {
       assertArrayEquals(DATA, found);
     }
   }
+
+  @Test(timeout = 120_000) public void readersOutliveEveryOzoneManager() throws Exception {
+    FileSystem fs = nameservice();
+    Path path = new Path("/vol1/fso/last");
+    try (FSDataOutputStream out = fs.create(path)) {
+      out.write(DATA);
+    }
+    try (FSDataInputStream in = fs.open(path)) {
+      NAMENODES.forEach(address -> ProcessHandle.of(Long.getLong("pid." + address)).ifPresent(ProcessHandle::destroyForcibly));
+      assertArrayEquals(DATA, in.readAllBytes());
+    }
+  }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hdds_client::Pipeline;
 use ozone_client::fs::FileHandle;
+use ozone_client::key::Key;
 use ozone_daemon::now_ms;
 use prost::Message;
 use quick_cache::Weighter;
@@ -13,7 +14,8 @@ use quick_cache::sync::Cache;
 
 use crate::content::{Content, block_id};
 use crate::exception::{Class, Result};
-use crate::namespace::{Path, file_id_of};
+use crate::excerpt;
+use crate::namespace::{Path, file_id_of, object_id_of};
 use crate::ports::DataPorts;
 use crate::proto::{Block, BlockGrant, BlockHeader, Datanode, LocatedBlock, LocatedBlocks, Token};
 use crate::tokens::{BLOCK_TOKEN_LIFETIME, Purpose};
@@ -25,6 +27,10 @@ const DISK: i32 = 1;
 const LOCATIONS_CACHED_MAX: u64 = 50_000;
 /// Blocks in one response. Clients ask again for the rest while they read.
 const LOCATED_MAX: usize = 100_000;
+/// The blocks of a response whose tokens have an excerpt. Hadoop's readers ask for ten at a time.
+const EXCERPTS_MAX: u64 = 1024;
+/// Half of what the data port accepts as a request. A block of very many small pieces is looked up again.
+const EXCERPT_BYTES_MAX: usize = 32 << 10;
 
 pub struct Blocks {
     users: Arc<Users>,
@@ -103,10 +109,37 @@ impl Blocks {
     /// The blocks of a file that overlap a range.
     pub async fn locate(
         &self,
-        (user, client): (&str, SocketAddr),
+        caller: (&str, SocketAddr),
         path: &Path,
         offset: u64,
         length: u64,
+    ) -> Result<LocatedBlocks> {
+        self.locate_with(caller, path, (offset, length), EXCERPTS_MAX).await
+    }
+
+    fn excerpt(&self, file: &FileHandle, (start, length): (u64, u64)) -> Option<Bytes> {
+        let plain = excerpt::encode(file.key().excerpt(start, length)?);
+        let plain = Some(plain).filter(|it| it.len() <= EXCERPT_BYTES_MAX)?;
+        Some(match &self.users.tokens {
+            Some(tokens) => tokens.seal(plain)?.into(),
+            None => plain.into(),
+        })
+    }
+
+    fn key_in(&self, grant: &BlockGrant) -> Option<Key> {
+        let carried = grant.excerpt.clone()?;
+        excerpt::decode(match &self.users.tokens {
+            Some(tokens) => tokens.open(&carried)?,
+            None => carried,
+        })
+    }
+
+    async fn locate_with(
+        &self,
+        (user, client): (&str, SocketAddr),
+        path: &Path,
+        (offset, length): (u64, u64),
+        excerpts: u64,
     ) -> Result<LocatedBlocks> {
         let file = self.users.namespace(user).open(path).await?;
         let without_blocks = LocatedBlocks {
@@ -123,7 +156,12 @@ impl Blocks {
         let (content_id, size) = (content.id(), self.users.view.block_bytes);
         let block = |index: u64| {
             let range = (index * size, size.min(file.length() - index * size));
+            let replicas = self.ports.follow_replicas().then(|| replicas_at(&file, range.0));
+            let datanodes = ports.of_block(replicas.flatten(), client);
+            let is_served_elsewhere = self.ports.follow_replicas() || datanodes.len() > 1;
+            let has_excerpt = is_served_elsewhere && index.saturating_sub(offset / size) < excerpts;
             let grant = BlockGrant {
+                excerpt: has_excerpt.then(|| self.excerpt(&file, range)).flatten(),
                 user: Some(user.to_owned()),
                 path: Some(path.text.clone()),
                 file_id: Some(file_id_of(file.object_id())),
@@ -132,19 +170,18 @@ impl Blocks {
                 length: Some(range.1),
                 ..BlockGrant::default()
             };
-            let replicas = self.ports.follow_replicas().then(|| replicas_at(&file, range.0));
-            let datanodes = ports.of_block(replicas.flatten(), client);
             self.located(content.block_id(index, range.0), range, datanodes, &grant)
         };
         let end = offset.saturating_add(length.max(1)).min(file.length());
         let indexes = if offset < end { offset / size..end.div_ceil(size) } else { 0..0 };
-        let blocks = LocatedBlocks {
-            blocks: indexes.take(LOCATED_MAX).map(block).collect(),
-            last: Some(block((file.length() - 1) / size)),
-            ..without_blocks
-        };
-        self.opened.insert((user.to_owned(), content_id), file);
-        Ok(blocks)
+        let blocks: Vec<_> = indexes.take(LOCATED_MAX).map(block).collect();
+        let last_index = (file.length() - 1) / size;
+        let listed = blocks.last().filter(|it| it.offset == last_index * size).cloned();
+        let last = Some(listed.unwrap_or_else(|| block(last_index)));
+        if matches!(self.ports, DataPorts::Own(_)) {
+            self.opened.insert((user.to_owned(), content_id), file);
+        }
+        Ok(LocatedBlocks { blocks, last, ..without_blocks })
     }
 
     /// The blocks of a listed file, for planning splits. Unless ports follow the replicas, they need no lookup, name `any`
@@ -158,7 +195,7 @@ impl Blocks {
     ) -> LocatedBlocks {
         if self.ports.follow_replicas()
             && any.is_some()
-            && let Ok(blocks) = self.locate(caller, path, 0, length).await
+            && let Ok(blocks) = self.locate_with(caller, path, (0, length), 0).await
         {
             return blocks;
         }
@@ -196,6 +233,11 @@ impl Blocks {
             return Ok(file);
         }
         let namespace = self.users.namespace(user);
+        let carried =
+            self.key_in(grant).map(|key| namespace.fs.file_of(key, object_id_of(grant.file_id())));
+        if let Some(file) = carried.filter(has_block) {
+            return Ok(file);
+        }
         let open = |text| async {
             let file = Some(namespace.open(&Path { text, is_raw: false }).await?);
             let file = file.filter(|it| Content::of(it).starts_with(wanted) && has_block(it));

@@ -18,6 +18,7 @@ mod blocks;
 mod checksum;
 mod content;
 mod exception;
+mod excerpt;
 mod forwarder;
 mod gateway;
 mod host;

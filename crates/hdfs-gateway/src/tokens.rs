@@ -14,6 +14,7 @@ use om_proto::extended::Extended;
 use om_proto::inode::{self, Query, Question};
 use ozone_daemon::now_ms;
 use parking_lot::Mutex;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::{digest, hmac};
 
 use crate::exception::{Class, Result};
@@ -22,6 +23,7 @@ use crate::proto::Token;
 
 /// Clients locate a block again when its token has expired.
 pub const BLOCK_TOKEN_LIFETIME: Duration = Duration::from_hours(10);
+const SALT_BYTES: usize = 24;
 const CANCELLED_MAX: usize = 1_000_000;
 
 /// Keeps a token of one kind from passing as the other.
@@ -30,6 +32,7 @@ pub enum Purpose {
     Delegation,
     Block,
     Peer,
+    Encryption,
 }
 
 pub struct Tokens {
@@ -93,6 +96,28 @@ impl Tokens {
             &token.password,
         )
         .is_ok()
+    }
+
+    /// Each message has a key of its own, so the nonce can be constant.
+    fn cipher(&self, salt: &[u8]) -> (LessSafeKey, Nonce) {
+        let key = UnboundKey::new(&CHACHA20_POLY1305, &self.password(Purpose::Encryption, salt));
+        let key = LessSafeKey::new(key.expect("HMAC-SHA256 has the length of a key"));
+        (key, Nonce::assume_unique_for_key([0; NONCE_LEN]))
+    }
+
+    /// Encrypts secrets for the identifier of a token, which clients may log.
+    pub fn seal(&self, mut plain: Vec<u8>) -> Option<Vec<u8>> {
+        let salt: [u8; SALT_BYTES] = rand::random();
+        let (key, nonce) = self.cipher(&salt);
+        key.seal_in_place_append_tag(nonce, Aad::empty(), &mut plain).ok()?;
+        plain.extend(salt);
+        Some(plain)
+    }
+
+    pub fn open(&self, sealed: &[u8]) -> Option<Bytes> {
+        let (sealed, salt) = sealed.split_last_chunk::<SALT_BYTES>()?;
+        let ((key, nonce), mut sealed) = (self.cipher(salt), sealed.to_vec());
+        Some(Bytes::copy_from_slice(key.open_in_place(nonce, Aad::empty(), &mut sealed).ok()?))
     }
 
     pub fn short_name(&self, principal: &str) -> String {

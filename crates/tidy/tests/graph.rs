@@ -336,6 +336,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "hadoop-auth",
             "hadoop-rpc",
             "hdds-client",
+            "hdds-proto",
             "hdds-types",
             "om-proto",
             "ozone-client",

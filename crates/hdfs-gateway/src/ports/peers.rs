@@ -53,7 +53,9 @@ impl Peers {
         if is_due && let Some((running, count)) = running(&self.users).await {
             let own = self.own.lock().clone();
             let order = |it: &Advertisement| (it.host.clone(), it.data_port);
-            let peers = running.into_iter().filter(|it| order(it) != order(&own));
+            // An Ozone Manager forwards a writer's calls only to datanodes, so its data must not go to a separate gateway.
+            let suits = |it: &Advertisement| own.datanode.is_none() || it.datanode.is_some();
+            let peers = running.into_iter().filter(|it| order(it) != order(&own) && suits(it));
             let mut next = peers.min_by_key(|it| (order(it) < order(&own), order(it)));
             next.iter_mut().filter(|it| it.host == own.host).for_each(|it| it.host.clear());
             *self.successor.lock() =

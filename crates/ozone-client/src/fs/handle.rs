@@ -29,7 +29,13 @@ impl OzoneFileSystem {
     /// [`FsError::NotFound`], or see [`FsError`].
     pub async fn open_file(&self, path: &str) -> Result<FileHandle, FsError> {
         let (key, object_id) = self.file_with_id(path).await?;
-        Ok(FileHandle { client: self.client.clone(), key: Arc::new(key), object_id })
+        Ok(self.file_of(key, object_id))
+    }
+
+    /// A file that was looked up before.
+    #[doc(hidden)]
+    pub fn file_of(&self, key: Key, object_id: u64) -> FileHandle {
+        FileHandle { client: self.client.clone(), key: Arc::new(key), object_id }
     }
 }
 

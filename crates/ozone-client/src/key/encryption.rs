@@ -24,6 +24,18 @@ pub struct Encryption {
     pub(super) part_starts: Vec<u64>,
 }
 
+impl Encryption {
+    #[doc(hidden)]
+    pub fn new(info: FileEncryptionInfoProto, part_starts: Vec<u64>) -> Self {
+        Self { info, part_starts }
+    }
+
+    #[doc(hidden)]
+    pub fn part_starts(&self) -> &[u64] {
+        &self.part_starts
+    }
+}
+
 /// An AES-CTR cipher, for which encryption and decryption are the same operation.
 pub(super) enum Cipher {
     Aes128(Ctr128BE<Aes128>),

@@ -7,7 +7,11 @@ use hdds_client::BlockLocation;
 use hdds_types::{BlockId, ContainerId, LocalId};
 use om_proto::KeyLocation;
 use om_proto::object::{FIRST_BLOCK_OFFSET, SUFFIX};
+use om_proto::s3::VERSION_ID;
 
+use super::lease::HSYNC_CLIENT;
+use super::reader::ranges;
+use super::{Encryption, Key, gdpr};
 use crate::OzoneClient;
 
 /// The block of [`omitted_blocks`], with which every block list begins that is limited to an extent.
@@ -47,7 +51,37 @@ impl Extent {
 /// A location that stands for the blocks before the first one of a response. It cannot be read.
 pub(super) fn omitted_blocks(metadata: &mut BTreeMap<String, String>) -> Option<BlockLocation> {
     let length = metadata.remove(FIRST_BLOCK_OFFSET)?.parse().ok()?;
-    Some(BlockLocation { block: OMITTED, offset: 0, length, token: None, pipeline: None })
+    Some(placeholder(length))
+}
+
+fn placeholder(length: u64) -> BlockLocation {
+    BlockLocation { block: OMITTED, offset: 0, length, token: None, pipeline: None }
+}
+
+impl Key {
+    /// The key with only what a reader of this range needs; `None` if it lacks blocks.
+    #[doc(hidden)]
+    pub fn excerpt(&self, offset: u64, length: u64) -> Option<Self> {
+        self.check_blocks(offset, length).ok()?;
+        let ranges = ranges(&self.locations, offset, length);
+        let blocks = ranges.front()?.block..=ranges.back()?.block;
+        let omitted = self.locations[..*blocks.start()].iter().map(|it| it.length).sum();
+        let locations = self.locations[blocks.clone()].iter().cloned();
+        let encryption = self.encryption.as_ref().map(|it| {
+            let starts = it.part_starts.get(blocks).unwrap_or_default();
+            Encryption::new(it.info.clone(), [&[0], starts].concat())
+        });
+        let needed = gdpr::INTERNAL.into_iter().chain([VERSION_ID, HSYNC_CLIENT]);
+        let metadata = needed.filter_map(|name| self.metadata.get_key_value(name));
+        Some(Self {
+            summary: self.summary.clone(),
+            metadata: metadata.map(|(name, value)| (name.clone(), value.clone())).collect(),
+            tags: BTreeMap::new(),
+            locations: [placeholder(omitted)].into_iter().chain(locations).collect(),
+            generation: self.generation,
+            encryption,
+        })
+    }
 }
 
 impl OzoneClient {
@@ -56,5 +90,47 @@ impl OzoneClient {
     #[must_use]
     pub fn for_extent(&self, extent: Extent) -> Self {
         Self { extent, ..self.clone() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use om_proto::{KeyInfo, KeyLocationList};
+
+    use super::*;
+
+    /// An encrypted key with two parts, each of two blocks of 10 bytes.
+    fn key(data_size: u64) -> Key {
+        let block = |number: i32| {
+            let part_number = Some(number / 2);
+            let mut block = KeyLocation { length: 10, part_number, ..KeyLocation::default() };
+            block.block_id.container_block_id.local_id = (number + 1).into();
+            block
+        };
+        let (key_locations, is_multipart_key) = ((0..4).map(block).collect(), Some(true));
+        Key::from_wire(KeyInfo {
+            data_size,
+            key_location_list: vec![KeyLocationList {
+                key_locations,
+                is_multipart_key,
+                ..Default::default()
+            }],
+            file_encryption_info: Some(Default::default()),
+            ..KeyInfo::default()
+        })
+    }
+
+    #[test]
+    fn an_excerpt_keeps_the_positions_and_the_cipher_offsets_of_its_blocks() {
+        let excerpt = key(40).excerpt(15, 10).unwrap();
+        let blocks = excerpt.locations.iter().map(|it| (it.block.local.0, it.length));
+        assert_eq!(Vec::from_iter(blocks), [(0, 10), (2, 10), (3, 10)]);
+        assert_eq!(excerpt.encryption.as_ref().unwrap().part_starts, [0, 0, 20]);
+        assert!(excerpt.check_blocks(15, 10).is_ok() && excerpt.check_blocks(15, 20).is_err());
+    }
+
+    #[test]
+    fn a_key_that_lacks_blocks_has_no_excerpt() {
+        assert_eq!(key(41).excerpt(0, 10), None);
     }
 }

@@ -39,9 +39,9 @@ pub struct KeyReader {
 }
 
 #[derive(Clone, Debug)]
-struct Range {
+pub(super) struct Range {
     /// Index into the key's locations.
-    block: usize,
+    pub block: usize,
     offset: u64,
     length: u64,
     /// The offset of the range's first byte within the key.
@@ -137,7 +137,7 @@ impl Key {
     }
 }
 
-fn ranges(locations: &[BlockLocation], offset: u64, length: u64) -> VecDeque<Range> {
+pub(super) fn ranges(locations: &[BlockLocation], offset: u64, length: u64) -> VecDeque<Range> {
     let end = offset.saturating_add(length);
     let mut at = 0;
     let mut found = VecDeque::new();
