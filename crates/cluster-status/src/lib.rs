@@ -79,6 +79,7 @@ pub async fn report(
     let members = Members { ozone_managers, scms };
     let mut problems = problems::of(&members, storage.as_ref());
     problems.extend(problems::of_gateways(&gateways));
+    problems.extend(problems::of_unheard_gateways(&members.ozone_managers));
     problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
     let status = problems.first().map_or(Severity::Ok, |worst| worst.severity);
     let storage = storage.and_then(Result::ok);

@@ -12,7 +12,7 @@ use ozone_http::health::Condition;
 use serde::Serialize;
 
 pub(crate) use self::daemons::Daemons;
-pub(crate) use self::service::of_gateways;
+pub(crate) use self::service::{of_gateways, of_unheard_gateways};
 use crate::findings::Findings;
 use crate::members::{common_cluster, leading_scm};
 use crate::{Datanode, Member, Members, Role, Storage};

@@ -6,6 +6,7 @@ use hdds_types::OperationalState;
 use hdfs_gateway::{HdfsGateway, Host, InDatanode, Registration};
 use om::Om;
 use ozone_config::Configuration;
+use tokio::net::lookup_host;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// A running gateway, or none if the setting is off.
@@ -21,7 +22,14 @@ impl EmbeddedHdfs {
         if Host::is_embedding(conf)? {
             let (service, node) = om.identity();
             let (service, node) = (service.to_owned(), node.to_owned());
-            let (server, standby_reason) = (om.local(), om.standby_reason());
+            let (mut server, standby_reason) = (om.local(), om.standby_reason());
+            // Proxy user rules name the machine, not its loopback address.
+            if om.rpc_address().ip().is_unspecified()
+                && let Ok(found) = lookup_host((ozone_daemon::host_name(), 0)).await
+                && let Some(own) = found.min_by_key(|it| (it.ip().is_loopback(), it.is_ipv6()))
+            {
+                server = server.called_from(own.ip());
+            }
             this.start(conf, Host::OzoneManager { service, node, server, standby_reason }).await?;
         }
         Ok(this)

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use om_proto::gateways;
 use ozone_http::diagnosis::Kind;
 
 use super::{Problem, Severity, problem};
-use crate::{Gateway, GatewayState, Storage};
+use crate::{Gateway, GatewayState, Member, Role, Storage};
 
 const START_DATANODES: &str = "start the datanodes that are down, or check their network";
 
@@ -72,6 +73,26 @@ fn of_heartbeats(storage: &Storage) -> Option<Problem> {
             "none sends heartbeats",
             "reads and writes fail",
             START_DATANODES,
+        )
+    })
+}
+
+/// A leader with an embedded gateway can send clients only to the data ports that it hears.
+pub(crate) fn of_unheard_gateways(ozone_managers: &[Member]) -> Option<Problem> {
+    let hears = |om: &Member| {
+        let mut running = om.gateways.iter().filter(|it| it.is_running());
+        running.any(|it| it.kind() == gateways::Kind::Hdfs && !it.advertisement.is_empty())
+    };
+    // One of Java Ozone reports neither its readiness nor gateways.
+    let leader =
+        ozone_managers.iter().find(|it| it.role == Role::Leader && it.readiness.is_some())?;
+    (!hears(leader) && ozone_managers.iter().any(hears)).then(|| {
+        problem(
+            Severity::Warning,
+            &format!("OM {}", leader.id),
+            "receives no heartbeats from the HDFS gateways, although other OMs do",
+            "reads and writes through embedded gateways fail, and separate ones know no peers",
+            "check this OM's address in the configuration of the gateways and datanodes, and restart them",
         )
     })
 }

@@ -288,3 +288,17 @@ fn a_stalled_disk_is_critical_only_if_its_pipeline_needs_it() {
         assert_eq!(problems.iter().any(|it| it.severity == Severity::Critical), is_critical);
     }
 }
+
+#[test]
+fn a_leader_that_alone_hears_no_hdfs_gateway_is_reported() {
+    use om_proto::gateways::{Gateway, Kind};
+    let mut gateway = Gateway::new(Kind::Hdfs, "dn".to_owned(), ([10, 0, 0, 1], 9867).into());
+    gateway.advertisement = vec![1];
+    let mut oms = service(&[Role::Leader, Role::Follower]);
+    oms[0].readiness = serde_json::from_str(r#"{"ready": true, "reason": ""}"#).unwrap();
+    assert!(of_unheard_gateways(&oms).is_none());
+    oms[1].gateways.push(gateway.clone());
+    assert_eq!(of_unheard_gateways(&oms).unwrap().subject, "OM m1");
+    oms[0].gateways.push(gateway);
+    assert!(of_unheard_gateways(&oms).is_none());
+}

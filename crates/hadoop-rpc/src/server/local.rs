@@ -1,6 +1,6 @@
 //! Calls from the server's own process. They pass the checks of a connection, and run in the task of their caller.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
@@ -23,8 +23,9 @@ const ADMISSION_LIFETIME: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub struct LocalServer {
     shared: Weak<Shared>,
-    /// Also stands for the address of its callers.
     address: SocketAddr,
+    /// What proxy user rules, ACLs and the audit log take for the address of its callers.
+    caller: SocketAddr,
     ip: Arc<str>,
 }
 
@@ -55,7 +56,7 @@ impl RpcServer {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         let ip = address.ip().to_string().into();
-        LocalServer { shared: Arc::downgrade(&self.shared), address, ip }
+        LocalServer { shared: Arc::downgrade(&self.shared), address, caller: address, ip }
     }
 }
 
@@ -63,6 +64,12 @@ impl LocalServer {
     /// The address at which this host reaches the server's port.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Makes calls come from another address of this host.
+    #[must_use]
+    pub fn called_from(self, ip: IpAddr) -> Self {
+        Self { caller: (ip, self.address.port()).into(), ip: ip.to_string().into(), ..self }
     }
 
     async fn admit(
@@ -79,7 +86,7 @@ impl LocalServer {
         }
         let (registry, settings) = (shared.registry.clone(), &shared.settings);
         let (rules, security) = (settings.proxy_users.clone(), settings.security.clone());
-        let session = Session::new(registry, rules, security, self.address, false);
+        let session = Session::new(registry, rules, security, self.caller, false);
         let (login, users) = (client.identity)();
         let peer = Box::pin(session.admit(login, users, protocol)).await?;
         let (server, at) = (self.address, Instant::now());
@@ -106,7 +113,7 @@ impl LocalServer {
             proof: peer.proof,
             token: None,
             real_user: peer.real_user.clone(),
-            remote: self.address,
+            remote: self.caller,
             remote_ip: self.ip.clone(),
             client_id: client.id,
             call_id: id.call,
