@@ -386,6 +386,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "block-volume",
             "nbd",
             "s3-lifecycle",
+            "s3-identities",
+            "hadoop-auth",
             "fsck",
             "hadoop-rpc",
             "hdds-client",
