@@ -152,6 +152,9 @@ impl Protocol for OzoneManagerProtocol {
         if self.checks_gateway_groups(&context, &request) {
             self.0.access.resolve_groups(&context.user).await;
         }
+        if !self.0.raft.levels.is_settled() && self.0.raft.check_leader().is_ok() {
+            Box::pin(self.0.raft.levels.settle()).await;
+        }
         let begun = Instant::now();
         if let Err(error) = self.identify(&mut context, &operation, &mut request) {
             return self.0.unless_unreadable(begun, error_response(&request, error));

@@ -19,6 +19,8 @@ use ozone_daemon::durable;
 use ozone_http::PageClient;
 use ozone_http::axum::{Router, routing::get};
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+use tokio::sync::watch::Sender;
 use tokio_util::sync::CancellationToken;
 
 use super::change::Membership;
@@ -45,6 +47,9 @@ pub(crate) struct FeatureLevels {
     members: Mutex<Members>,
     stamped: ArcSwap<(Agreed, Bytes)>,
     upgrade: Arc<Upgrade>,
+    /// The number of completed polls.
+    polls: Sender<u64>,
+    first_use: OnceCell<()>,
 }
 
 /// What a member responded when it was last asked for its level.
@@ -170,7 +175,31 @@ impl FeatureLevels {
             members: Mutex::new(members),
             stamped: ArcSwap::from_pointee((agreed, agreed.stamp())),
             upgrade,
+            polls: Sender::new(0),
+            first_use: OnceCell::new(),
         }
+    }
+
+    /// Whether [`Self::settle`] has completed.
+    pub fn is_settled(&self) -> bool {
+        self.first_use.initialized()
+    }
+
+    /// Waits until each member has reported, or has been asked once more. A new group elects its leader between two polls, and that
+    /// leader would serve its first requests at [`FeatureLevel::BASE`].
+    pub async fn settle(&self) {
+        let have_all_reported = || {
+            let members = self.members.lock();
+            members.others.iter().all(|node| members.reports.contains_key(node))
+        };
+        let wait = async || {
+            let mut polls = self.polls.subscribe();
+            // The next poll may have begun too early.
+            let enough = *polls.borrow() + 2;
+            let polled = polls.wait_for(|count| *count >= enough || have_all_reported());
+            let _ = tokio::time::timeout(2 * (POLL_INTERVAL + RESPONSE_TIMEOUT), polled).await;
+        };
+        self.first_use.get_or_init(wait).await;
     }
 
     /// The settings of this OM, at the level of the group.
@@ -245,6 +274,7 @@ pub(crate) async fn watch(membership: Arc<Membership>, stop: CancellationToken) 
     let mut saved = levels.members.lock().reports.clone();
     let mut warning = Some(Instant::now() + WARNING_DELAY);
     while stop.run_until_cancelled(poll(&membership)).await.is_some() {
+        levels.polls.send_modify(|count| *count += 1);
         if let Err(error) = levels.hold_beside_older_release().await {
             tracing::warn!(%error, "failed to record that the upgrade is not finalized");
         }

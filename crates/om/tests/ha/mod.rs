@@ -477,6 +477,16 @@ async fn an_upgrade_from_level_2_stays_at_level_2_until_it_is_finalized() {
     upgrade_from(level_2, FeatureLevel::OBJECT_MODEL).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_group_serves_its_first_request_at_the_current_level() {
+    let mut cluster = HaCluster::of(3, &[]).await;
+    for node in 0..3 {
+        cluster.start(node).await;
+    }
+    let (leader, _) = cluster.ok(create_volume("vol")).await;
+    assert_eq!(cluster.level(leader).await, FeatureLevel::CURRENT);
+}
+
 /// `response` is what the older release answers when it is asked for its level.
 async fn upgrade_from(response: &'static str, level: FeatureLevel) {
     let mut cluster = HaCluster::of(3, &[]).await;
