@@ -235,6 +235,18 @@ public class Kerberos {
     assertThat(writeAndRead("hdfs", "privacy", data)).as("3DES").isEqualTo(plain);
   }
 
+  /** The identifier of a block token is the user name in SASL, whose messages end at 4 KB. */
+  @Test public void aBlockOfManyAppendsIsReadWithSasl() throws Exception {
+    Path path = FILE.suffix(".appended");
+    for (int n = 0; n < 8; n++) {
+      as(alice, "hdfs", fs -> write(fs.exists(path) ? fs.append(path) : fs.create(path), "x"));
+    }
+    Configuration conf = withSasl("privacy", true);
+    conf.set("dfs.client.context", path.getName());
+    conf.setInt("dfs.client.max.block.acquire.failures", 0);
+    assertArrayEquals("xxxxxxxx".getBytes(), as(alice, "privacy", fs -> FileSystem.newInstance(fs.getUri(), conf).open(path).readAllBytes()));
+  }
+
   private static FileChecksum writeAndRead(String gateway, String level, byte[] data) throws Exception {
     Path path = FILE.suffix("." + gateway + "." + level);
     Configuration conf = withSasl(level, true);

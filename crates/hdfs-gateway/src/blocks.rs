@@ -3,11 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use hdds_client::Pipeline;
 use ozone_client::fs::FileHandle;
 use ozone_client::key::Key;
 use ozone_daemon::now_ms;
+use ozone_gateway::Download;
 use prost::Message;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
@@ -29,13 +31,13 @@ const LOCATIONS_CACHED_MAX: u64 = 50_000;
 const LOCATED_MAX: usize = 100_000;
 /// The blocks of a response whose tokens have an excerpt. Hadoop's readers ask for ten at a time.
 const EXCERPTS_MAX: u64 = 1024;
-/// Half of what the data port accepts as a request. A block of very many small pieces is looked up again.
+/// In Base64 it must fit a request to the data port. A block of very many small pieces is looked up again.
 const EXCERPT_BYTES_MAX: usize = 32 << 10;
 
 pub struct Blocks {
     users: Arc<Users>,
     pub ports: DataPorts,
-    /// By user and content id.
+    /// By user and content id; for one block that has moved, with its position.
     opened: Cache<(String, Bytes), FileHandle, ByBlocks>,
 }
 
@@ -46,6 +48,10 @@ impl Weighter<(String, Bytes), FileHandle> for ByBlocks {
     fn weight(&self, _: &(String, Bytes), file: &FileHandle) -> u64 {
         file.key().locations.len() as u64 + 1
     }
+}
+
+fn id_of_block(grant: &BlockGrant) -> (String, Bytes) {
+    (grant.user().to_owned(), [grant.content_id(), &grant.start().to_be_bytes()].concat().into())
 }
 
 /// The replicas of the byte at `position`.
@@ -117,20 +123,25 @@ impl Blocks {
         self.locate_with(caller, path, (offset, length), EXCERPTS_MAX).await
     }
 
-    fn excerpt(&self, file: &FileHandle, (start, length): (u64, u64)) -> Option<Bytes> {
+    fn excerpt(
+        &self,
+        file: &FileHandle,
+        (start, length): (u64, u64),
+        token: &Token,
+    ) -> Option<String> {
         let plain = excerpt::encode(file.key().excerpt(start, length)?);
         let plain = Some(plain).filter(|it| it.len() <= EXCERPT_BYTES_MAX)?;
-        Some(match &self.users.tokens {
-            Some(tokens) => tokens.seal(plain)?.into(),
-            None => plain.into(),
-        })
+        Some(BASE64_STANDARD.encode(match &self.users.tokens {
+            Some(tokens) => tokens.seal(&token.identifier, plain)?,
+            None => plain,
+        }))
     }
 
-    fn key_in(&self, grant: &BlockGrant) -> Option<Key> {
-        let carried = grant.excerpt.clone()?;
+    fn key_in(&self, token: &Token) -> Option<Key> {
+        let carried = BASE64_STANDARD.decode(&token.service).ok().filter(|it| !it.is_empty())?;
         excerpt::decode(match &self.users.tokens {
-            Some(tokens) => tokens.open(&carried)?,
-            None => carried,
+            Some(tokens) => tokens.open(&token.identifier, &carried)?,
+            None => carried.into(),
         })
     }
 
@@ -161,7 +172,6 @@ impl Blocks {
             let is_served_elsewhere = self.ports.follow_replicas() || datanodes.len() > 1;
             let has_excerpt = is_served_elsewhere && index.saturating_sub(offset / size) < excerpts;
             let grant = BlockGrant {
-                excerpt: has_excerpt.then(|| self.excerpt(&file, range)).flatten(),
                 user: Some(user.to_owned()),
                 path: Some(path.text.clone()),
                 file_id: Some(file_id_of(file.object_id())),
@@ -170,7 +180,12 @@ impl Blocks {
                 length: Some(range.1),
                 ..BlockGrant::default()
             };
-            self.located(content.block_id(index, range.0), range, datanodes, &grant)
+            let mut block =
+                self.located(content.block_id(index, range.0), range, datanodes, &grant);
+            if has_excerpt {
+                block.token.service = self.excerpt(&file, range, &block.token).unwrap_or_default();
+            }
+            block
         };
         let end = offset.saturating_add(length.max(1)).min(file.length());
         let indexes = if offset < end { offset / size..end.div_ceil(size) } else { 0..0 };
@@ -219,8 +234,16 @@ impl Blocks {
         }
     }
 
-    /// The file of a block that some gateway has located.
-    pub async fn file_of(&self, grant: &BlockGrant) -> Result<FileHandle> {
+    /// Keeps the locations that a read had to look up again. Its client has seen no error, and goes on with the old token.
+    pub async fn note_move(&self, grant: &BlockGrant, file: &FileHandle, read: &Download) {
+        if let Some(key) = read.key_if_moved(file.key()).await {
+            let moved = self.users.namespace(grant.user()).fs.file_of(key, file.object_id());
+            self.opened.insert(id_of_block(grant), moved);
+        }
+    }
+
+    /// The file of a block that some gateway has located. `grant` is that of the `header`.
+    pub async fn file_of(&self, grant: &BlockGrant, header: &BlockHeader) -> Result<FileHandle> {
         let (Some(user), Some(path), Some(wanted)) = (&grant.user, &grant.path, &grant.content_id)
         else {
             return Err(Class::Io.with("The block token is not for a read"));
@@ -229,12 +252,16 @@ impl Blocks {
             grant.start().checked_add(grant.length()).is_some_and(|end| end <= file.length())
         };
         let id = (user.clone(), wanted.clone());
-        if let Some(file) = self.opened.get(&id).filter(has_block) {
+        let cached = self.opened.get(&id_of_block(grant)).or_else(|| self.opened.get(&id));
+        if let Some(file) = cached.filter(has_block) {
             return Ok(file);
         }
         let namespace = self.users.namespace(user);
-        let carried =
-            self.key_in(grant).map(|key| namespace.fs.file_of(key, object_id_of(grant.file_id())));
+        let carried = header
+            .token
+            .as_ref()
+            .and_then(|it| self.key_in(it))
+            .map(|key| namespace.fs.file_of(key, object_id_of(grant.file_id())));
         if let Some(file) = carried.filter(has_block) {
             return Ok(file);
         }

@@ -229,8 +229,10 @@ impl Shared {
                 wanted.filter(|it| current.as_ref().is_none_or(|(sent, _)| sent != it))
             {
                 let om = self.users.client.om();
-                current =
-                    Some((wanted.clone(), Heartbeats::advertising(om, Kind::Hdfs, rpc, wanted)));
+                current = Some((
+                    wanted.clone(),
+                    Heartbeats::advertising(om, Kind::Hdfs, rpc, wanted, self.id() != 0),
+                ));
             }
             stop.run_until_cancelled(tokio::time::sleep(ADVERTISEMENT_CHECK_INTERVAL)).await;
         }

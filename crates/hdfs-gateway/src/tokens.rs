@@ -105,19 +105,21 @@ impl Tokens {
         (key, Nonce::assume_unique_for_key([0; NONCE_LEN]))
     }
 
-    /// Encrypts secrets for the identifier of a token, which clients may log.
-    pub fn seal(&self, mut plain: Vec<u8>) -> Option<Vec<u8>> {
+    /// Encrypts secrets that belong to the token with this identifier. Clients may log them.
+    pub fn seal(&self, identifier: &[u8], mut plain: Vec<u8>) -> Option<Vec<u8>> {
         let salt: [u8; SALT_BYTES] = rand::random();
         let (key, nonce) = self.cipher(&salt);
-        key.seal_in_place_append_tag(nonce, Aad::empty(), &mut plain).ok()?;
+        key.seal_in_place_append_tag(nonce, Aad::from(identifier), &mut plain).ok()?;
         plain.extend(salt);
         Some(plain)
     }
 
-    pub fn open(&self, sealed: &[u8]) -> Option<Bytes> {
+    pub fn open(&self, identifier: &[u8], sealed: &[u8]) -> Option<Bytes> {
         let (sealed, salt) = sealed.split_last_chunk::<SALT_BYTES>()?;
         let ((key, nonce), mut sealed) = (self.cipher(salt), sealed.to_vec());
-        Some(Bytes::copy_from_slice(key.open_in_place(nonce, Aad::empty(), &mut sealed).ok()?))
+        Some(Bytes::copy_from_slice(
+            key.open_in_place(nonce, Aad::from(identifier), &mut sealed).ok()?,
+        ))
     }
 
     pub fn short_name(&self, principal: &str) -> String {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hdds_client::BlockSettings;
 use ozone_client::ClientError;
-use ozone_client::key::{KeyReader, KeySummary, SMALL_BYTES_MAX};
+use ozone_client::key::{Key, KeyReader, KeySummary, SMALL_BYTES_MAX};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -103,6 +103,15 @@ impl Download {
         match &self.0 {
             Size::Small(reader) => &reader.key().summary,
             Size::Large(summary, _) => summary,
+        }
+    }
+
+    /// The key with its present block locations, if a failed read has replaced those of `original`.
+    pub async fn key_if_moved(&self, original: &Key) -> Option<Key> {
+        let moved = |key: &Key| (key.locations != original.locations).then(|| key.clone());
+        match &self.0 {
+            Size::Small(reader) => moved(reader.key()),
+            Size::Large(_, state) => moved(state.lock().await.reader.key()),
         }
     }
 

@@ -27,19 +27,23 @@ pub struct Heartbeats {
 impl Heartbeats {
     /// For a gateway that serves its clients at `address`.
     pub fn start(om: &OmClient, kind: Kind, address: SocketAddr) -> Self {
-        Self::advertising(om, kind, address, Vec::new())
+        Self::advertising(om, kind, address, Vec::new(), false)
     }
 
     /// As [`Self::start`], with what the other gateways of its kind need to know.
+    /// If it `is_routed_to`, clients reach it only while the leader hears it, so it notices an upgraded member at once.
     pub fn advertising(
         om: &OmClient,
         kind: Kind,
         address: SocketAddr,
         advertisement: Vec<u8>,
+        is_routed_to: bool,
     ) -> Self {
+        let unsupported = if is_routed_to { HEARTBEAT_INTERVAL } else { UNSUPPORTED_INTERVAL };
         let mut gateway = Gateway::new(kind, ozone_daemon::host_name(), address);
         gateway.advertisement = advertisement;
-        let task = AbortOnDropHandle::new(tokio::spawn(run_all(om.clone(), gateway.clone())));
+        let task =
+            AbortOnDropHandle::new(tokio::spawn(run_all(om.clone(), gateway.clone(), unsupported)));
         Self { om: om.clone(), gateway, task }
     }
 
@@ -57,21 +61,23 @@ impl Heartbeats {
 }
 
 /// Also reports to the members that the responses name.
-async fn run_all(om: OmClient, gateway: Gateway) {
+async fn run_all(om: OmClient, gateway: Gateway, unsupported_interval: Duration) {
     let mut running = FuturesUnordered::new();
     loop {
         let known = om.members().len();
-        running.extend((running.len()..known).map(|member| run(&om, member, &gateway)));
+        running.extend(
+            (running.len()..known).map(|member| run(&om, member, &gateway, unsupported_interval)),
+        );
         let _ = timeout(RETRY_INTERVAL, running.next()).await;
     }
 }
 
-async fn run(om: &OmClient, member: usize, gateway: &Gateway) {
+async fn run(om: &OmClient, member: usize, gateway: &Gateway, unsupported_interval: Duration) {
     loop {
         let (began, target) = (Instant::now(), om.members()[member].clone());
         let pause = match timeout(HEARTBEAT_INTERVAL, om.report_gateway(&target, gateway)).await {
             Ok(Err(error)) if error.status() == Some(Status::NotSupportedOperation) => {
-                UNSUPPORTED_INTERVAL
+                unsupported_interval
             }
             Ok(Err(error)) => {
                 tracing::debug!(om = target.node, %error, "failed to send a gateway heartbeat");

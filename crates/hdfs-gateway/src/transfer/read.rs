@@ -71,7 +71,7 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: ReadBlock) -> 
     };
     let first_offset = request.offset - request.offset % CHUNK_BYTES as u64;
     let opened = async {
-        let file = shared.blocks.file_of(&grant).await?;
+        let file = shared.blocks.file_of(&grant, &request.header.base).await?;
         let end = request.offset.checked_add(request.length).filter(|end| *end <= grant.length());
         let end = end.ok_or_else(|| {
             Class::Io.with(format!("The range is outside of a block of {} bytes", grant.length()))
@@ -79,9 +79,11 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: ReadBlock) -> 
         let reader = file.range(grant.start() + first_offset, end - first_offset).await?;
         let mut reader = shared.memory.download(reader).await?;
         // Only a failure before the reply can be explained to the client.
-        Ok::<_, Exception>((reader.next().await?, reader))
+        let first = reader.next().await?;
+        shared.blocks.note_move(&grant, &file, &reader).await;
+        Ok::<_, Exception>((first, reader, file))
     };
-    let (mut piece, mut reader) = match opened.await {
+    let (mut piece, mut reader, file) = match opened.await {
         Ok(opened) => opened,
         Err(error) => return Err(reject(socket, error).await),
     };
@@ -100,6 +102,7 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: ReadBlock) -> 
             io::Error::other(format!("failed to read {}: {error}", grant.path()))
         })?;
     }
+    shared.blocks.note_move(&grant, &file, &reader).await;
     drop(reader);
     sender.finish().await?;
     // The client confirms the read when it has consumed it, and may then reuse the connection.
@@ -119,7 +122,7 @@ pub async fn checksum(
     // For the checksum of a file's prefix, the client shortens the block.
     let length = request.header.block.length.unwrap_or(u64::MAX).min(grant.length());
     let computed = async {
-        let file = shared.blocks.file_of(&grant).await?;
+        let file = shared.blocks.file_of(&grant, &request.header).await?;
         match request.options.and_then(|options| options.kind) {
             Some(COMPOSITE_CRC) => {
                 checksum::composite_crc(&file, grant.start(), length).await.map(Vec::from)
