@@ -2,8 +2,10 @@
 
 import argparse
 import os
+import shutil
 import signal
 import sys
+import tempfile
 from pathlib import Path
 
 from history import LastPassed, git
@@ -13,6 +15,8 @@ from turns import ON_REQUEST, TURNS, turns_of
 # No suite is started that is expected to end after BUDGET. Whatever still runs at DEADLINE is stopped, and fails the run.
 BUDGET_SECONDS = 70 * 60
 DEADLINE_SECONDS = 87 * 60
+# With less, the suites' datanodes soon report that they are out of space.
+FREE_GB_MIN = 15
 
 OZONE = '"$CARGO_TARGET_DIR/release/ozone"'
 PYTHON_PROGRAMS = "git grep -lE '^#!.*python' --"
@@ -114,6 +118,9 @@ def report(results: list[Result], seconds: float) -> None:
             print(f"ci: LEFT OUT wholly or in part: {result.step.name}; a tool or a download is not available, see its output")
         elif result.is_failure:
             print(f"ci: {result.verdict.upper()}: {result.step.name}")
+    free_gb = shutil.disk_usage(tempfile.gettempdir()).free / 1e9
+    if free_gb < FREE_GB_MIN and any(result.is_failure for result in results):
+        print(f"ci: {tempfile.gettempdir()} has only {free_gb:.1f} GB free, which can fail the suites. Failed runs leave ozonide-* there.")
     if any(result.step in RELEASED and result.verdict == "incomplete" for result in results):
         print("ci: WARNING: COMPATIBILITY WITH RELEASED DATA AND PROGRAMS WAS NOT CHECKED: it needs ../shared/released. Do not release this commit.")
 
