@@ -52,19 +52,26 @@ REQUIRED = [
     *RELEASED,
 ]
 
-BLOCK_LAYER = ("crates/container-store", "crates/datanode", "crates/scm", "crates/hdds-", "crates/erasure-code", "crates/ozone-db")
-RAFT = ("crates/ratis", "crates/multiraft")
+BLOCK_LAYER = ("crates/hdds", "crates/support/ozone-db")
+RAFT = ("crates/raft/",)
 NAMESPACE = ("crates/om", "crates/ozone-client")
-WIRE = (*NAMESPACE, "crates/hadoop-rpc", "crates/datanode", "crates/ratis/", "proto/", "golden/transcripts", "tests/interop")
-COMMANDS = ("crates/ozone/", "crates/ozone-fs", "crates/ozone-admin", "crates/ozone-cli", "crates/ozone-client", "golden/transcripts")
-SECURITY = ("crates/hadoop-", "crates/hdds-security", "crates/ozone-transport", "crates/s3-authz", "tests/interop/secure")
-TORTURE = (*BLOCK_LAYER, *RAFT, "crates/torture", "tests/torture")
+WIRE = (*NAMESPACE, "crates/hadoop/hadoop-rpc", "crates/hdds/datanode", "crates/raft/ratis/", "proto/", "golden/transcripts", "tests/interop")
+COMMANDS = (
+    "crates/ozone/",
+    "crates/commands/ozone-fs",
+    "crates/commands/ozone-admin",
+    "crates/commands/ozone-cli",
+    "crates/ozone-client",
+    "golden/transcripts",
+)
+SECURITY = ("crates/hadoop/", "crates/hdds/hdds-security", "crates/support/ozone-transport", "crates/s3/s3-authz", "tests/interop/secure")
+TORTURE = (*BLOCK_LAYER, *RAFT, "crates/testing/torture", "tests/torture")
 
 # In the order of their importance, each with its seconds on two busy cores and the cores that it uses.
 SUITES = [
     Step("java-clients", "tests/interop/run", 750, 1.5, WIRE),
     Step("torture", "tests/torture/run --seconds 50 --seed 1 --first 'pipeline without power'", 110, 1, TORTURE),
-    Step("s3", "tests/s3/run", 520, 1, ("crates/s3-", *NAMESPACE, "tests/s3")),
+    Step("s3", "tests/s3/run", 520, 1, ("crates/s3/", *NAMESPACE, "tests/s3")),
     Step(
         "torture-ha",
         "tests/torture/run --seconds 70 --seed 2 --om 3 --scm 3 --first 'power cut of all' 'packing changed at a restart'",
@@ -75,17 +82,41 @@ SUITES = [
     # Alone: its tokens live for 10 s, which a JVM without a core of its own can exceed.
     Step("secure", "tests/interop/secure", 260, 2, SECURITY),
     Step("contract", "tests/contract/run", 110, 1.5, (*NAMESPACE, "tests/contract")),
-    Step("hdfs", "tests/hdfs/run", 180, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs")),
-    Step("hdfs-cases", "tests/hdfs-comparison/cases", 120, 1.5, (*NAMESPACE, "crates/hdfs-gateway", "tests/hdfs-comparison")),
-    Step("block-volumes", "tests/nbd/run --jobs 2", 180, 1, ("crates/nbd", "crates/block-volume", "tests/nbd")),
-    Step("console", "tests/console/run", 360, 1, ("crates/recon", "crates/cluster-status", "tests/console")),
+    Step("hdfs", "tests/hdfs/run", 180, 1.5, (*NAMESPACE, "crates/gateways/hdfs-gateway", "tests/hdfs")),
+    Step("hdfs-cases", "tests/hdfs-comparison/cases", 120, 1.5, (*NAMESPACE, "crates/gateways/hdfs-gateway", "tests/hdfs-comparison")),
+    Step("block-volumes", "tests/nbd/run --jobs 2", 180, 1, ("crates/gateways/nbd", "crates/gateways/block-volume", "tests/nbd")),
+    Step("console", "tests/console/run", 360, 1, ("crates/gateways/recon", "crates/commands/cluster-status", "tests/console")),
     Step("our-client", "tests/interop/run --client ours", 160, 0.5, COMMANDS),
     Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 20, 1, (*NAMESPACE, *RAFT)),
     Step("linearizability-ha", "tests/torture/linear --seconds 15 --seed 1 --om 3", 25, 1, (*NAMESPACE, *RAFT)),
-    Step("recovery", "tests/faults/recovery --seed 1 two-oms-lost all-scms-lost", 60, 0.5, ("crates/backup", "crates/ozone-repair", "tests/faults")),
-    Step("restores", "tests/faults/restores --seed 1 --jobs 2", 180, 1, (*NAMESPACE, "crates/backup", "crates/fsck", "crates/scm", "tests/faults")),
-    Step("archive", "tests/faults/archive --seed 1 mass-deletion rejections restarts", 150, 0.5, (*NAMESPACE, "crates/scm", "crates/ozone-repair")),
-    Step("separate-daemons", "tests/interop/run --separate volume bucket key restart daemons", 240, 1.5, ("crates/ozone/", "crates/ozone-daemon")),
+    Step(
+        "recovery",
+        "tests/faults/recovery --seed 1 two-oms-lost all-scms-lost",
+        60,
+        0.5,
+        ("crates/commands/backup", "crates/commands/ozone-repair", "tests/faults"),
+    ),
+    Step(
+        "restores",
+        "tests/faults/restores --seed 1 --jobs 2",
+        180,
+        1,
+        (*NAMESPACE, "crates/commands/backup", "crates/commands/fsck", "crates/hdds/scm", "tests/faults"),
+    ),
+    Step(
+        "archive",
+        "tests/faults/archive --seed 1 mass-deletion rejections restarts",
+        150,
+        0.5,
+        (*NAMESPACE, "crates/hdds/scm", "crates/commands/ozone-repair"),
+    ),
+    Step(
+        "separate-daemons",
+        "tests/interop/run --separate volume bucket key restart daemons",
+        240,
+        1.5,
+        ("crates/ozone/", "crates/support/ozone-daemon"),
+    ),
     Step("deploy", "tests/deploy/run", 330, 0.5, ("deploy/", "README.md", "docs/quick-start.md", "tests/deploy")),
     Step("package", f"tools/package archive --binary {OZONE}", 20, 0.5, ("deploy/", "tools/package")),
 ]

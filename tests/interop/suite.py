@@ -8,7 +8,7 @@ from typing import NoReturn
 
 # The exit code of a program that skipped a test, and in which none failed (EX_UNAVAILABLE).
 UNAVAILABLE = 69
-# See crates/invariant.
+# See crates/support/invariant.
 CHECK, FILE = "OZONIDE_CHECK_INVARIANTS", "OZONIDE_VIOLATIONS_FILE"
 VIOLATIONS_SHOWN_MAX = 20
 

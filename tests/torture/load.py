@@ -1,4 +1,4 @@
-"""The load generator (`crates/torture`) as a child process: lines of JSON from it, commands to it."""
+"""The load generator (`crates/testing/torture`) as a child process: lines of JSON from it, commands to it."""
 
 import json
 import shutil

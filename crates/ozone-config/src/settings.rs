@@ -14,16 +14,8 @@ use super::*;
 const WRITE: &str = "OZONIDE_WRITE=1 cargo test -p ozone-config settings";
 
 /// Sources that name keys without reading them.
-const PASSED_OVER: [&str; 8] = [
-    "crates/ozone-config/",
-    "crates/ozone/src/local/site.rs",
-    "crates/torture/",
-    "crates/fuzz-targets/",
-    "crates/benches/",
-    "crates/tidy/",
-    "/test",
-    "/build.rs",
-];
+const PASSED_OVER: [&str; 4] =
+    ["crates/ozone-config/", "crates/ozone/src/local/site.rs", "/test", "/build.rs"];
 
 /// Keys that the code builds by appending suffixes to a prefix from elsewhere, which the search for literals misses.
 const COMPOSED: [(&[&str], &[&str]); 4] = [

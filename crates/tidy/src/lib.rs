@@ -1,1 +1,0 @@
-//! Tests of the repository itself; see `tests/`. Nothing here is linked into anything.
