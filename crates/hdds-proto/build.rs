@@ -54,5 +54,19 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ],
         ..Default::default()
     }
+    .generate()?;
+    proto_build::Schemas {
+        names: &["archive_locations", "recovery", "scm_log"],
+        elsewhere: &[(".hadoop.hdds", "crate::hdds")],
+        shared_bytes: &["scm_log"],
+        eq: &[
+            "recovery.Cancel",
+            "recovery.Describe",
+            "recovery.Request",
+            "recovery.Response",
+            "recovery.State",
+        ],
+        ..Default::default()
+    }
     .generate()
 }

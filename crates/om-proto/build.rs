@@ -12,9 +12,39 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ..Default::default()
     }
     .generate()?;
-    proto_build::Messages {
-        folder: "identity",
-        files: &["OzonideIdentity.proto"],
+    proto_build::Schemas {
+        names: &["archive_admin", "epoch", "extended", "fsck", "gateways", "identity", "usage"],
+        elsewhere: &[
+            (".hadoop.hdds", "::hdds_proto::hdds"),
+            (".ozonide.inode", "::om_inode"),
+            (".ozonide.recovery", "::hdds_proto::recovery"),
+        ],
+        shared_bytes: &["extended", "identity"],
+        eq: &[
+            "archive_admin.Response",
+            "extended.Envelope",
+            "extended.RestorePlan",
+            "fsck.Referrer",
+            "fsck.ScanResponse",
+            "gateways.Gateways",
+            "usage.ContainerKeys",
+            "usage.Response",
+            "usage.Usage",
+        ],
+        non_exhaustive: &[
+            "extended.Append",
+            "extended.CheckAccess",
+            "extended.Move",
+            "extended.PlanRestore",
+            "extended.Restore",
+            "extended.RestorePlan",
+            "extended.RestoreStep",
+            "extended.Restored",
+            "fsck.Inconsistency",
+            "fsck.InconsistencyKind",
+            "gateways",
+            "usage",
+        ],
         ..Default::default()
     }
     .generate()?;

@@ -12,7 +12,7 @@ const SETS: [(&str, &[&str]); 2] = [
             "ScmServerDatanodeHeartbeatProtocol.proto",
             "SCMRatisProtocol.proto",
             "Raft.proto",
-            "OzonideIdentity.proto",
+            "ozonide/identity.proto",
         ],
     ),
     ("storage.bin", &["OmStorageProtocol.proto"]),

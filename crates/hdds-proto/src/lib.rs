@@ -9,6 +9,10 @@ pub mod archive;
 pub mod convert;
 pub mod recovery;
 
+mod schemas {
+    include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
+}
+
 #[allow(clippy::all, clippy::pedantic, missing_docs, non_camel_case_types)]
 mod messages {
     include!(concat!(env!("OUT_DIR"), "/messages.rs"));
@@ -21,4 +25,5 @@ pub use messages::hadoop::hdds::{block, container, datanode, scm, security};
 /// Entries of SCM's Raft log and the checkpoint download between SCMs (no protobuf package).
 pub mod scm_log {
     pub use super::messages::*;
+    pub use super::schemas::scm_log::ExpiredCertificates;
 }

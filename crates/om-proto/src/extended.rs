@@ -5,11 +5,12 @@
 //! and the OM, and in the log, the request has the type [`CARRIER`] without that type's body.
 
 use bytes::Bytes;
-use prost::{Message, Oneof};
+use prost::Message;
 
+use crate::schemas::extended::Envelope;
+pub use crate::schemas::extended::{Append, CheckAccess, Move, envelope::Extended};
 use crate::snapshot::{PlanRestore, Restore};
-use crate::usage::{CapacityQuery, ContainerQuery, UsageQuery};
-use crate::{EchoRpcResponse, OmRequest, OmResponse, Type, identity, inode};
+use crate::{EchoRpcResponse, OmRequest, OmResponse, Type, inode};
 
 /// The RPC method of `OzoneManagerProtocol` that carries extended requests.
 pub const METHOD: &str = "submitExtended";
@@ -20,110 +21,6 @@ pub const CARRIER: Type = Type::SetKeyProperties;
 /// Follows the writer's id in the `hsyncClientId` of a looked-up file whose last block is closed, as it is after an [`Append`]. A
 /// reader must not extend that block to its length on the datanodes.
 pub const LAST_BLOCK_CLOSED: &str = ":closed";
-
-/// A request in the envelope. Its field numbers follow the others that log entries have in `agreed`.
-#[derive(Clone, PartialEq, Eq, Oneof)]
-pub enum Extended {
-    /// Restores keys from a snapshot.
-    #[prost(message, tag = "105")]
-    Restore(Restore),
-    /// Opens a closed file again.
-    #[prost(message, tag = "107")]
-    Append(Append),
-    /// Renames to an exact name.
-    #[prost(message, tag = "108")]
-    Move(Move),
-    /// Changes a file or directory as a NameNode would.
-    #[prost(message, tag = "109")]
-    ChangeInode(inode::Change),
-    /// Revokes a delegation token of the HDFS gateways.
-    #[prost(message, tag = "110")]
-    CancelToken(inode::Token),
-    /// Changes an access key, a role or an OpenID Connect provider.
-    #[prost(message, tag = "111")]
-    ChangeIdentity(identity::Change),
-    /// Reads the size of a path.
-    #[prost(message, tag = "120")]
-    Usage(UsageQuery),
-    /// Reads the keys of a container.
-    #[prost(message, tag = "121")]
-    ContainerKeys(ContainerQuery),
-    /// Reads the capacity of the cluster.
-    #[prost(message, tag = "122")]
-    Capacity(CapacityQuery),
-    /// Reads what a restore has to change.
-    #[prost(message, tag = "123")]
-    PlanRestore(PlanRestore),
-    /// Reads a file or directory as a NameNode would.
-    #[prost(message, tag = "124")]
-    ReadInode(inode::Query),
-    /// Reads access keys, roles or providers, or signs with them.
-    #[prost(message, tag = "125")]
-    ReadIdentity(identity::Query),
-    /// Checks the permissions for a request without performing it.
-    #[prost(message, tag = "126")]
-    CheckAccess(CheckAccess),
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Envelope {
-    #[prost(
-        oneof = "Extended",
-        tags = "105, 107, 108, 109, 110, 111, 120, 121, 122, 123, 124, 125, 126"
-    )]
-    request: Option<Extended>,
-}
-
-/// Opens a closed file for writing behind its last block. The response is a `CreateFileResponse` that lists its blocks.
-#[derive(Clone, PartialEq, Eq, Message)]
-#[non_exhaustive]
-pub struct Append {
-    #[prost(string, tag = "1")]
-    pub volume: String,
-    #[prost(string, tag = "2")]
-    pub bucket: String,
-    #[prost(string, tag = "3")]
-    pub key: String,
-    /// In log entries only: the client id of the open key.
-    #[prost(uint64, tag = "4")]
-    pub client_id: u64,
-    /// In log entries only: the leader's time, in milliseconds since 1970.
-    #[prost(uint64, tag = "5")]
-    pub now: u64,
-}
-
-/// Renames a file or directory to exactly the given name, never into a directory of that name.
-#[derive(Clone, PartialEq, Eq, Message)]
-#[non_exhaustive]
-pub struct Move {
-    #[prost(string, tag = "1")]
-    pub volume: String,
-    #[prost(string, tag = "2")]
-    pub bucket: String,
-    #[prost(string, tag = "3")]
-    pub from: String,
-    #[prost(string, tag = "4")]
-    pub to: String,
-    /// Atomically replaces a file with a file, or an empty directory with a directory.
-    #[prost(bool, tag = "5")]
-    pub overwrites: bool,
-    /// In log entries only: the leader's time, in milliseconds since 1970.
-    #[prost(uint64, tag = "6")]
-    pub now: u64,
-}
-
-/// Fails with PERMISSION_DENIED if the caller's ACLs, modes or policies would deny the request.
-#[derive(Clone, PartialEq, Eq, Message)]
-#[non_exhaustive]
-pub struct CheckAccess {
-    #[prost(string, tag = "1")]
-    pub volume: String,
-    #[prost(string, tag = "2")]
-    pub bucket: String,
-    /// An encoded `OMRequest` about that bucket.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub request: Bytes,
-}
 
 impl CheckAccess {
     pub fn new(volume: &str, bucket: &str, request: &OmRequest) -> Self {
@@ -153,7 +50,7 @@ impl Move {
 impl Extended {
     /// Encodes the request for the field `agreed` of an `OMRequest`.
     pub fn encoded(self) -> Bytes {
-        Envelope { request: Some(self) }.encode_to_vec().into()
+        Envelope { extended: Some(self) }.encode_to_vec().into()
     }
 
     /// Wraps the request in an `OMRequest` of the type [`CARRIER`].
@@ -171,7 +68,7 @@ impl Extended {
 
     /// Finds the request in the field `agreed`, whatever else is there.
     pub fn decode(agreed: &[u8]) -> Option<Self> {
-        Envelope::decode(agreed).ok()?.request
+        Envelope::decode(agreed).ok()?.extended
     }
 
     /// An empty request of each kind that the envelope decodes.

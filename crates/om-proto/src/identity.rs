@@ -1,15 +1,11 @@
-//! Additional access keys, roles and OpenID Connect providers; `proto/OzonideIdentity.proto` describes the messages. The clients and the
+//! Additional access keys, roles and OpenID Connect providers; `proto/ozonide/identity.proto` describes the messages. The clients and the
 //! OM check names and limits with the same functions.
 
 use std::ops::RangeInclusive;
 
-mod messages {
-    include!(concat!(env!("OUT_DIR"), "/identity/messages.rs"));
-}
-
-pub use messages::ozonide::identity::change::Action;
-pub use messages::ozonide::identity::query::Subject;
-pub use messages::ozonide::identity::*;
+pub use crate::schemas::identity::change::Action;
+pub use crate::schemas::identity::query::Subject;
+pub use crate::schemas::identity::*;
 
 // prost does not derive it for a message with a list of messages.
 impl Eq for Change {}

@@ -20,6 +20,10 @@ pub mod s3;
 pub mod snapshot;
 pub mod usage;
 
+mod schemas {
+    include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
+}
+
 mod messages {
     include!(concat!(env!("OUT_DIR"), "/messages.rs"));
 }

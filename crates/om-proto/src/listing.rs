@@ -6,10 +6,10 @@
 //! * A `ListStatusLight` of a tree that names a delimiter gets its last child marked. If the delimiter is empty, small
 //!   subdirectories come with their children.
 
-use hdds_proto::hdds::KeyValue;
 use prost::Message;
 
 use crate::OmRequest;
+pub use crate::schemas::gateways::RowExtension;
 
 /// The field of `BasicKeyInfo` that is [`RowExtension::checksums`].
 pub const CHECKSUMS_FIELD: u32 = 1000;
@@ -77,23 +77,4 @@ struct Statuses {
 struct FileStatus {
     #[prost(message, optional, tag = "3")]
     key: Option<RowExtension>,
-}
-
-/// What a `BasicKeyInfo` holds beyond Ozone's fields.
-#[derive(Clone, PartialEq, Message)]
-#[non_exhaustive]
-pub struct RowExtension {
-    /// The properties that begin with [`crate::s3::CHECKSUM`]. Only [`CHECKSUM_TYPE`] has its value.
-    #[prost(message, repeated, tag = "1000")]
-    pub checksums: Vec<KeyValue>,
-    /// The plaintext size in bytes of an encrypted object, whose stored size differs; see
-    /// [`crate::object::size`].
-    #[prost(uint64, optional, tag = "1001")]
-    pub plaintext_size: Option<u64>,
-    /// The row is a directory, and the page includes all its children.
-    #[prost(bool, tag = "1002")]
-    pub are_children_included: bool,
-    /// The row is the last child of the requested directory.
-    #[prost(bool, tag = "1003")]
-    pub is_last: bool,
 }

@@ -173,7 +173,7 @@ fn every_message_field_and_enum_is_that_of_java_ozone() {
         compared.insert(name.to_owned(), golden.len());
     }
     let files = std::fs::read_dir(root().join("proto")).unwrap().map(|it| it.unwrap().file_name());
-    let of_java = files.filter(|name| !name.to_string_lossy().starts_with("Ozonide"));
+    let of_java = files.filter(|name| name != "ozonide");
     assert_eq!(compared.len(), of_java.count());
     assert!(compared.values().sum::<usize>() > 2500, "{compared:?}");
 }

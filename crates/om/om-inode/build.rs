@@ -1,6 +1,5 @@
-//! Generates the messages of `inode.proto`.
+//! Generates the requests about inodes.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo::rerun-if-changed=inode.proto");
-    Ok(prost_build::Config::new().compile_fds(protox::compile(["inode.proto"], ["."])?)?)
+    proto_build::Schemas { names: &["inode"], ..Default::default() }.generate()
 }

@@ -17,6 +17,8 @@ use prost::Message;
 use crate::batch::Change;
 use crate::format::{self, JournalPosition};
 use crate::image::Head;
+pub use crate::schemas::block_volume::JournalOwner;
+use crate::schemas::block_volume::{JournalBounds as Bounds, JournalLabel as Label};
 
 /// More than a writer can have pending.
 const RING_BYTES: u64 = 48 << 20;
@@ -29,49 +31,11 @@ const RING_AT: u64 = 4 << 10;
 const EXTENSION: &str = "journal";
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// Whose writes a journal has. Only the same owner can recover them.
-#[derive(Clone, PartialEq, Eq, Hash, Message)]
-#[non_exhaustive]
-pub struct JournalOwner {
-    /// The name under which the disk is opened, with its bucket and its token.
-    #[prost(string, tag = "1")]
-    pub export: String,
-    /// `None` for the user of the process.
-    #[prost(string, optional, tag = "2")]
-    pub user: Option<String>,
-}
-
 impl JournalOwner {
     /// See the fields.
     pub fn new(export: String, user: Option<String>) -> Self {
         Self { export, user }
     }
-}
-
-#[derive(Clone, Message)]
-struct Label {
-    #[prost(fixed64, tag = "1")]
-    id: u64,
-    #[prost(string, tag = "2")]
-    boot_id: String,
-    #[prost(message, required, tag = "3")]
-    owner: JournalOwner,
-}
-
-#[derive(Clone, Copy, Message)]
-struct Bounds {
-    /// The position at the start of the ring. It moves whenever the ring is empty, so that a light load touches few pages.
-    #[prost(fixed64, tag = "1")]
-    origin: u64,
-    #[prost(fixed64, tag = "2")]
-    start: u64,
-    #[prost(fixed64, tag = "3")]
-    end: u64,
-    /// The end of the log at the last commit, and the history that it belongs to.
-    #[prost(fixed64, tag = "4")]
-    log_end: u64,
-    #[prost(fixed64, tag = "5")]
-    history: u64,
 }
 
 /// Where the journal of one disk and owner is, or would be.

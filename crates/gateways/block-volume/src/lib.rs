@@ -31,6 +31,10 @@ mod takeover;
 #[cfg(test)]
 mod tests;
 
+mod schemas {
+    include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
+}
+
 pub use catalog::{
     ChangedExtent, DiskInfo, Disks, Problem, Repair, RepairOptions, ResizeOptions, SnapshotInfo,
     Volume,

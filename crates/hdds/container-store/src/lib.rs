@@ -89,6 +89,10 @@ mod upgrade;
 pub mod volume;
 mod witness;
 
+mod schemas {
+    include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
+}
+
 pub use archive::{ArchiveWriter, Archived};
 pub use block::{CommittedBlock, PutBlock};
 pub use chunk::ChunkWrite;

@@ -22,6 +22,8 @@ use parking_lot::Mutex;
 use prost::Message;
 use rustc_hash::FxHashMap;
 
+pub use crate::schemas::packs::PackLocation;
+
 const MAGIC: &[u8; 4] = b"OZP1";
 /// Bytes before the data of a record.
 const HEADER_BYTES: u64 = 16;
@@ -29,20 +31,6 @@ const HEADER_BYTES: u64 = 16;
 /// them.
 const HURRIED_BYTES: u64 = 512 << 10;
 const EXTENSION: &str = "pack";
-
-/// Where the data of a packed block are, as its row has it.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct PackLocation {
-    /// Bytes of the block: a field of `BlockData`.
-    #[prost(int64, tag = "5")]
-    pub size: i64,
-    /// Offset of the block's data in the pack; 0 if the block has its own file.
-    #[prost(uint64, tag = "1001")]
-    pub offset: u64,
-    /// Number of the pack.
-    #[prost(uint32, tag = "1002")]
-    pub pack: u32,
-}
 
 impl PackLocation {
     /// Extracts the pack location from a block's row; `None` if the block has its own file.

@@ -26,6 +26,10 @@ mod seal;
 mod tests;
 mod write;
 
+mod schemas {
+    include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
+}
+
 pub use blocks::{Blocks, Listing, NewBlock, Stored};
 pub use format::{BlockRef, Extent, Notes, Point};
 pub use hdds::{Hdds, HddsSettings, Tokens};

@@ -3,35 +3,9 @@
 use anyhow::Context;
 use bytes::Bytes;
 use ozone_db::{Batch, Edit};
-use prost::Message;
 
 use crate::format::{compress, decompress};
-
-#[derive(Message)]
-struct Rows {
-    #[prost(message, repeated, tag = "1")]
-    runs: Vec<Run>,
-}
-
-/// Consecutive edits of one table.
-#[derive(Message)]
-struct Run {
-    #[prost(string, tag = "1")]
-    table: String,
-    #[prost(message, repeated, tag = "2")]
-    rows: Vec<Row>,
-}
-
-/// A put with `value`, the deletion of a range with `end`, and otherwise that of one key.
-#[derive(Message)]
-struct Row {
-    #[prost(bytes = "bytes", tag = "1")]
-    key: Bytes,
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    value: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "3")]
-    end: Option<Bytes>,
-}
+use crate::schemas::archive::{Row, Rows, Run};
 
 /// Compresses the edits whose table and key `is_archived` accepts; `None` if there are none.
 pub fn encode(batch: &Batch, is_archived: fn(&str, &[u8]) -> bool) -> Option<Bytes> {

@@ -12,3 +12,9 @@ pub mod replication;
 pub(crate) mod summary;
 pub mod tables;
 pub(crate) mod tracking;
+
+pub(crate) mod schemas {
+    include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
+}
+
+pub use schemas::om_rows::{KeptReply, ReplyRow};

@@ -1,6 +1,6 @@
 //! HDFS's model of files and directories, as the Ozone Manager and the HDFS gateways share it.
 //!
-//! `inode.proto` has the requests. What they store is metadata of keys, directories and buckets ([`property`]), so the rows keep
+//! `proto/ozonide/inode.proto` has the requests. What they store is metadata of keys, directories and buckets ([`property`]), so the rows keep
 //! Java Ozone's format, and snapshots and backups need no special case. [`Permission`] and [`acl`] are the rules of the HDFS
 //! Permissions Guide for one inode; paths are the Ozone Manager's matter.
 
@@ -9,13 +9,12 @@ mod permission;
 pub mod property;
 mod requests;
 
-mod messages {
-    #![allow(clippy::all, clippy::pedantic, missing_docs)]
-    include!(concat!(env!("OUT_DIR"), "/inode.rs"));
+mod schemas {
+    include!(concat!(env!("OUT_DIR"), "/schemas.rs"));
 }
 
-pub use messages::change::Action;
-pub use messages::query::Question;
-pub use messages::*;
 pub use permission::{Access, Permission, STICKY};
 pub use requests::CallOrigin;
+pub use schemas::inode::change::Action;
+pub use schemas::inode::query::Question;
+pub use schemas::inode::*;

@@ -11,6 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use multiraft::KnownReply;
+use om_core::rows::{KeptReply as Kept, ReplyRow as Row};
 use ozone_db::{Batch, DbError, Store};
 use parking_lot::Mutex;
 use prost::Message;
@@ -27,31 +28,8 @@ const ROW_BYTES_MAX: usize = 256 << 10;
 /// The bytes counted for each reply in addition to its message.
 const OVERHEAD_BYTES: usize = 40;
 
-#[derive(Clone, PartialEq, Message)]
-struct Row {
-    /// The sequence number of the flush that wrote this row.
-    #[prost(uint64, tag = "1")]
-    number: u64,
-    #[prost(message, repeated, tag = "2")]
-    replies: Vec<Kept>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Kept {
-    #[prost(bytes = "bytes", tag = "1")]
-    client: Bytes,
-    #[prost(uint64, tag = "2")]
-    call: u64,
-    #[prost(uint64, tag = "3")]
-    index: u64,
-    #[prost(bytes = "bytes", tag = "4")]
-    reply: Bytes,
-}
-
-impl Kept {
-    fn bytes(&self) -> usize {
-        self.reply.len() + OVERHEAD_BYTES
-    }
+fn bytes_of(kept: &Kept) -> usize {
+    kept.reply.len() + OVERHEAD_BYTES
 }
 
 #[derive(Default)]
@@ -74,12 +52,12 @@ impl KeptReplies {
         }
         let kept = Kept { client: client.clone(), call, index, reply: reply.clone() };
         let mut unflushed = self.0.lock();
-        unflushed.bytes += kept.bytes();
+        unflushed.bytes += bytes_of(&kept);
         unflushed.replies.push_back(kept);
         while unflushed.bytes > ROW_BYTES_MAX
             && let Some(oldest) = unflushed.replies.pop_front()
         {
-            unflushed.bytes -= oldest.bytes();
+            unflushed.bytes -= bytes_of(&oldest);
         }
     }
 
@@ -101,7 +79,7 @@ impl KeptReplies {
         let mut unflushed = self.0.lock();
         let before = unflushed.replies.len();
         while let Some(kept) = unflushed.replies.pop_front_if(|kept| kept.index <= index) {
-            unflushed.bytes -= kept.bytes();
+            unflushed.bytes -= bytes_of(&kept);
         }
         if unflushed.replies.len() < before {
             unflushed.number += 1;

@@ -3,11 +3,26 @@
 //! A crate that holds messages names its files, the messages that are envelopes, the services that
 //! travel over gRPC and where messages of other crates live; `protox` parses, `prost` and `tonic`
 //! generate. The generated module tree is `messages.rs` in the crate's `OUT_DIR` (or [`Messages::folder`] of it).
+//!
+//! [`Messages`] is for the protocols of Java Ozone, and [`Schemas`] for Ozonide's own messages in `proto/ozonide/`.
+
+mod schemas;
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use prost_types::field_descriptor_proto::{Label, Type};
+pub use schemas::Schemas;
+
+/// Finds `proto/`, and makes Cargo run the build script again when it changes.
+fn proto_directory() -> Result<PathBuf, Box<dyn Error>> {
+    // Of the crate that is built, now: clones that share a target directory share this library.
+    let manifest = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
+    let is_in_layer = !manifest.join("../../proto").is_dir();
+    let relative = if is_in_layer { "../../../proto" } else { "../../proto" };
+    println!("cargo::rerun-if-changed={relative}");
+    Ok(manifest.join(relative))
+}
 
 /// What one crate generates.
 #[derive(Default)]
@@ -35,13 +50,7 @@ impl Messages<'_> {
     /// # Errors
     /// A file does not parse, or an envelope does not exist.
     pub fn generate(&self) -> Result<(), Box<dyn Error>> {
-        // Of the crate that is built, now: clones that share a target directory share this library.
-        let manifest = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
-        let is_in_layer = !manifest.join("../../proto").is_dir();
-        let relative = if is_in_layer { "../../../proto" } else { "../../proto" };
-        let proto = manifest.join(relative);
-        println!("cargo::rerun-if-changed={relative}");
-        let mut set = protox::compile(self.files, [&proto])?;
+        let mut set = protox::compile(self.files, [proto_directory()?])?;
         let stubs = std::env::var_os("CARGO_FEATURE_GRPC").is_some();
         let is_daemon = std::env::var_os("CARGO_FEATURE_DAEMON").is_some();
         for file in &mut set.file {

@@ -5,6 +5,16 @@ use std::path::{Path, PathBuf};
 
 /// Lines of a source file, tests and generated code aside.
 const LINES_MAX: usize = 800;
+/// The files that declare views of Java's messages by hand, mostly to decode only some fields.
+const PARTIAL_VIEWS: [&str; 7] = [
+    "crates/hadoop/hadoop-rpc/src/sasl/tokens.rs",
+    "crates/hdds/container-store/src/block_range.rs",
+    "crates/hdds/datanode/src/pipeline/small.rs",
+    "crates/hdds-client/src/scm/allocated.rs",
+    "crates/om/om-core/src/rows/summary.rs",
+    "crates/om-proto/src/listing.rs",
+    "crates/om-proto/src/partial.rs",
+];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").canonicalize().expect("the repository")
@@ -64,6 +74,20 @@ fn only_one_file_of_the_container_store_removes_data() {
         product.contains("remove_file(") || product.contains("remove_dir_all(")
     });
     assert_eq!(files, [root().join("crates/hdds/container-store/src/destroy.rs")]);
+}
+
+#[test]
+fn only_partial_views_declare_protobuf_fields_in_rust() {
+    let mut files = Vec::new();
+    sources(&root().join("crates"), &mut files);
+    files.retain(|file| {
+        let text = fs::read_to_string(file).expect("UTF-8");
+        text.lines().any(|line| line.trim_start().starts_with(concat!("#[", "prost")))
+    });
+    files.sort();
+    let mut views = PARTIAL_VIEWS.map(|path| root().join(path));
+    views.sort();
+    assert_eq!(files, views, "Ozonide's own messages belong in proto/ozonide/");
 }
 
 #[test]

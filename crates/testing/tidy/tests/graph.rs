@@ -129,6 +129,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-metrics",
             "ozone-db",
             "ozone-db-rocks",
+            "proto-build",
         ],
     ),
     (
@@ -160,7 +161,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     // namespace
-    ("om-inode", &[]),
+    ("om-inode", &["proto-build"]),
     ("om-proto", &["hdds-types", "hdds-proto", "om-inode", "proto-build"]),
     ("s3-lifecycle", &[]),
     ("s3-policy", &[]),
@@ -191,6 +192,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "s3-lifecycle",
             "s3-policy",
             "s3-signature",
+            "proto-build",
         ],
     ),
     (
@@ -289,7 +291,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-config",
         ],
     ),
-    ("om-archive", &["hdds-client", "hdds-proto", "hdds-types", "ozone-daemon", "ozone-db"]),
+    (
+        "om-archive",
+        &["hdds-client", "hdds-proto", "hdds-types", "ozone-daemon", "ozone-db", "proto-build"],
+    ),
     ("backup", &["ozone-daemon", "ozone-db", "ozone-db-rocks", "ozone-http"]),
     (
         "cluster-status",
@@ -328,7 +333,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // build and test only
     ("test-kms", &["hadoop-kms"]),
     ("test-support", &["invariant"]),
-    ("block-volume", &["hdds-client", "hdds-proto", "om-proto", "ozone-client"]),
+    ("block-volume", &["hdds-client", "hdds-proto", "om-proto", "ozone-client", "proto-build"]),
     (
         "hdfs-gateway",
         &[

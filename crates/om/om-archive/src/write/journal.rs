@@ -10,44 +10,9 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf, Bytes};
 use prost::Message;
 
-use crate::format::{Base, Extent, Frame, Identity, Point};
+pub use crate::schemas::archive::{Cursor, JournalRecord as Record};
 
 const NAME: &str = "ARCHIVE-JOURNAL";
-
-/// How far a stream is archived.
-#[derive(Clone, PartialEq, Message)]
-pub struct Cursor {
-    #[prost(message, required, tag = "1")]
-    pub writer: Identity,
-    #[prost(fixed64, tag = "2")]
-    pub stream: u64,
-    #[prost(message, required, tag = "3")]
-    pub archived: Point,
-    /// The last log block.
-    #[prost(message, optional, tag = "4")]
-    pub tail: Option<Extent>,
-    /// The checkpoint that its label names.
-    #[prost(message, optional, tag = "5")]
-    pub base: Option<Base>,
-    /// The last checkpoint of an earlier stream, whose files the first one of this stream can reuse.
-    #[prost(message, optional, tag = "6")]
-    pub former_base: Option<Base>,
-    /// The size of the log since `base`.
-    #[prost(uint64, tag = "7")]
-    pub log_bytes: u64,
-}
-
-/// Written before the batch that it describes.
-#[derive(Clone, PartialEq, Message)]
-pub struct Record {
-    /// The database's sequence number after the batch.
-    #[prost(uint64, tag = "1")]
-    pub sequence: u64,
-    #[prost(message, repeated, tag = "2")]
-    pub frames: Vec<Frame>,
-    #[prost(message, optional, tag = "3")]
-    pub cursor: Option<Cursor>,
-}
 
 #[derive(Default)]
 pub struct Journal {

@@ -9,6 +9,7 @@ use prost::Message;
 
 use crate::FeatureLevel;
 use crate::rows::replication;
+use crate::rows::schemas::om_log::Stamp;
 
 /// The settings that affect apply. The leader puts them into each log entry, so that all members
 /// write the same rows.
@@ -77,25 +78,6 @@ impl Agreed {
                 .filter(|level| *level <= FeatureLevel::CURRENT)?,
         })
     }
-}
-
-/// [`Agreed`] in a log entry.
-#[derive(Clone, PartialEq, Message)]
-struct Stamp {
-    #[prost(uint64, tag = "1")]
-    block_bytes: u64,
-    #[prost(message, optional, tag = "2")]
-    default_replication: Option<DefaultReplicationConfig>,
-    #[prost(int32, tag = "3")]
-    default_layout: i32,
-    #[prost(bool, tag = "4")]
-    filesystem_paths: bool,
-    #[prost(uint64, tag = "5")]
-    volumes_per_user_max: u64,
-    #[prost(bool, tag = "6")]
-    versions: bool,
-    #[prost(uint32, tag = "7")]
-    level: u32,
 }
 
 #[cfg(test)]

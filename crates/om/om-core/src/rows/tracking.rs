@@ -3,20 +3,10 @@
 use ozone_db::{Batch, Store};
 use prost::Message;
 
+pub(crate) use crate::rows::schemas::om_rows::Tracking;
+
 /// The row of a table that holds its [`Tracking`]; the others begin with `/`.
 const KEY: &[u8] = b"#TRACKING";
-
-/// The entries that were applied to a database by a version that maintains a table. It is written with every flush,
-/// so a flush by any other version shows as a gap.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub(crate) struct Tracking {
-    /// The table has been maintained for all entries after this log index.
-    #[prost(uint64, tag = "1")]
-    pub after: u64,
-    /// The log index of the last flush that maintained the table.
-    #[prost(uint64, tag = "2")]
-    up_to: u64,
-}
 
 impl Tracking {
     /// Loads the tracking of a store that is flushed up to the index `flushed`. After a gap,

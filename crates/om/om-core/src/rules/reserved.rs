@@ -11,24 +11,13 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use hdds_proto::hdds::ContainerBlockId;
 use ozone_db::DbError;
 use prost::Message;
 
 use crate::namespace::{At, Namespace};
 pub use crate::rows::records::Reservation;
+pub use crate::rows::schemas::om_log::ReservationChange;
 use crate::rows::tables::RESERVED_BLOCK;
-
-/// What an entry does to reservations, unless it is rejected. Its field numbers follow those of the settings.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct ReservationChange {
-    /// The block that is handed out with the reply.
-    #[prost(message, optional, tag = "100")]
-    pub reserve: Option<ContainerBlockId>,
-    /// Local ids of blocks that are not reserved any more.
-    #[prost(int64, repeated, tag = "101")]
-    pub release: Vec<i64>,
-}
 
 impl ReservationChange {
     /// Encodes the change for the field `agreed` of a request. The leader's settings are prepended

@@ -234,8 +234,7 @@ async fn ask(asker: Asker, lengths: &SyncedLengths, cluster: &Cluster) -> Option
             return lengths.finalize(&mut block, MEMBERS).await.ok().map(|()| block.length);
         }
         Asker::Snapshot => {
-            let mut file = OpenFile::default();
-            file.growing = Some(block);
+            let mut file = OpenFile { growing: Some(block), ..OpenFile::default() };
             return lengths.measure(&mut file).await.ok().and(file.growing).map(|it| it.length);
         }
         Asker::JavaReader | Asker::JavaRecovery => lengths.guard(&mut block).await.ok()?,

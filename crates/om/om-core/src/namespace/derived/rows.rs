@@ -2,9 +2,9 @@
 
 use om_proto::usage::{BINS, Totals, bin_of};
 use ozone_db::{DbError, Store, TableDef, codec};
-use prost::Message;
 
 use super::USAGE_TABLE;
+pub(crate) use crate::rows::schemas::om_rows::{Sums, UsageNode as Node};
 use crate::rows::summary::KeySummary;
 
 /// The deepest prefix level that has usage rows in a flat bucket.
@@ -13,28 +13,6 @@ pub(crate) const PREFIX_DEPTH_MAX: usize = 16;
 pub(crate) const PREFIX_BYTES_MAX: usize = 1024;
 
 const NODES: TableDef<Vec<u8>, Node> = TableDef::new(USAGE_TABLE, codec::BYTES, codec::proto());
-
-/// The totals of everything below a directory. In a difference, negative numbers wrap around.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct Sums {
-    #[prost(uint64, tag = "1")]
-    pub bytes: u64,
-    #[prost(uint64, tag = "2")]
-    pub replicated_bytes: u64,
-    #[prost(uint64, tag = "3")]
-    pub files: u64,
-    #[prost(uint64, tag = "4")]
-    pub directories: u64,
-    /// Empty keys of a flat bucket whose names end in a slash.
-    #[prost(uint64, tag = "5")]
-    pub markers: u64,
-    /// Keys of a flat bucket whose directory has no row.
-    #[prost(uint64, tag = "6")]
-    pub deep_keys: u64,
-    /// A histogram of file sizes, without trailing zero bins.
-    #[prost(uint64, repeated, tag = "7")]
-    pub bins: Vec<u64>,
-}
 
 /// The factor that adds.
 pub(crate) const PLUS: u64 = 1;
@@ -90,22 +68,6 @@ impl Sums {
         self.bins.resize(BINS, 0);
         self.bins
     }
-}
-
-/// A row of `usageTable`. One that equals the default is not stored.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub(crate) struct Node {
-    #[prost(message, required, tag = "1")]
-    pub sums: Sums,
-    #[prost(uint64, tag = "2")]
-    pub direct_bytes: u64,
-    /// The id of the parent FSO directory, whose sums include these. A bucket root and a deleted
-    /// directory have none.
-    #[prost(fixed64, optional, tag = "3")]
-    pub parent: Option<u64>,
-    /// The directory's name in its parent.
-    #[prost(bytes = "vec", tag = "4")]
-    pub name: Vec<u8>,
 }
 
 impl Node {

@@ -7,76 +7,19 @@ use std::collections::HashSet;
 use hdds_types::ReplicationConfig;
 use om_proto::conversion::Count;
 use om_proto::{KeyInfo, KeyLocation, OmRequest, Status, Type};
-use prost::{Message, Oneof};
 
 use super::{CONVERTED_AT, is_convertible, job};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::rows::key::{self, RECLAIM_BLOCKS, block_of, location_list};
+pub use crate::rows::schemas::om_log::ConversionStep as Step;
+use crate::rows::schemas::om_log::{Report, Swap, conversion_step::Action};
 use crate::rows::{replication, tables};
 use crate::rules::extension::Extension;
 use crate::rules::quota::{self, Amount};
 use crate::rules::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions;
-
-/// One step of a key conversion, as a log entry.
-#[derive(Clone, PartialEq, Message)]
-pub struct Step {
-    #[prost(string, tag = "1")]
-    volume: String,
-    #[prost(string, tag = "2")]
-    bucket: String,
-    /// Identifies the open key that holds the new blocks. Each conversion in progress has its own
-    /// slot.
-    #[prost(uint32, tag = "3")]
-    slot: u32,
-    /// The start time of the job that this step belongs to; 0 for a lifecycle transition.
-    #[prost(uint64, tag = "4")]
-    job: u64,
-    /// The time of the leader.
-    #[prost(uint64, tag = "5")]
-    now: u64,
-    /// What the step does. `None` discards the blocks of the slot.
-    #[prost(oneof = "Action", tags = "6, 7, 8")]
-    action: Option<Action>,
-}
-
-#[derive(Clone, PartialEq, Oneof)]
-enum Action {
-    /// A new block, as the open key that holds it.
-    #[prost(message, tag = "6")]
-    Allocate(Box<KeyInfo>),
-    #[prost(message, tag = "7")]
-    Swap(Swap),
-    #[prost(message, tag = "8")]
-    Report(Report),
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Swap {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(string, tag = "2")]
-    version_id: String,
-    /// The blocks that were copied.
-    #[prost(message, repeated, tag = "3")]
-    old: Vec<KeyLocation>,
-    #[prost(message, repeated, tag = "4")]
-    new: Vec<KeyLocation>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Report {
-    #[prost(uint64, optional, tag = "1")]
-    remaining_keys: Option<u64>,
-    #[prost(uint64, tag = "2")]
-    remaining_bytes: u64,
-    #[prost(bool, tag = "3")]
-    is_finished: bool,
-    #[prost(string, optional, tag = "4")]
-    error: Option<String>,
-}
 
 /// The row prefix of the slots' open keys. It is not a valid volume name, so no client can commit
 /// their blocks to a key of its own.

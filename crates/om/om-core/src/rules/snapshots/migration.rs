@@ -30,6 +30,8 @@ use crate::namespace::history::{self, RowKey};
 use crate::namespace::layout::Bucket;
 use crate::rows::key::{self, block_of};
 use crate::rows::records::{BlockReferences, RowChange};
+use crate::rows::schemas::om_log::MigratedRow as Row;
+use crate::rows::schemas::om_log::{OldRows, WaitingRows};
 use crate::rows::tables;
 use crate::rules::snapshots::blocks;
 use crate::rules::snapshots::paths::Directories;
@@ -119,24 +121,6 @@ fn clear_local_rows(ns: &mut Namespace<'_>, bucket: &Bucket) -> Result<(), DbErr
     Ok(())
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct Row {
-    #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
-    #[prost(bytes = "bytes", optional, tag = "2")]
-    value: Option<Bytes>,
-}
-
-/// Rows of a checkpoint that differ in the next snapshot.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct OldRows {
-    #[prost(uint64, tag = "1")]
-    epoch: u64,
-    /// The rows, with keys in the form of [`RowKey::relative`].
-    #[prost(message, repeated, tag = "2")]
-    rows: Vec<Row>,
-}
-
 impl OldRows {
     pub(super) fn apply(self, ns: &mut Namespace<'_>, bucket: &Bucket) -> Result<(), DbError> {
         let rows = bucket.rows();
@@ -160,20 +144,6 @@ impl OldRows {
         }
         Ok(())
     }
-}
-
-/// A migration step that moves rows of a waiting table into the live tables.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct WaitingRows {
-    /// Rows of the deleted table. From the live table, only rows with a block that a snapshot
-    /// refers to are sent, since the others may be purged meanwhile.
-    #[prost(message, repeated, tag = "1")]
-    deleted_keys: Vec<Row>,
-    #[prost(message, repeated, tag = "2")]
-    deleted_directories: Vec<Row>,
-    /// Rows of the live `snapshotRenamedTable`, which the step removes.
-    #[prost(message, repeated, tag = "3")]
-    renames: Vec<Row>,
 }
 
 impl WaitingRows {

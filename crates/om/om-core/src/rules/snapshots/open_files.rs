@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use om_proto::extended::Extended;
 use om_proto::snapshot::Restore;
-use om_proto::{KeyInfo, KeyLocation, OmRequest};
+use om_proto::{KeyInfo, OmRequest};
 use ozone_db::DbError;
 use prost::Message;
 
@@ -25,23 +25,12 @@ use crate::namespace::layout::Bucket;
 use crate::namespace::{Namespace, each_row};
 use crate::rows::key::{self, block_of, mark};
 use crate::rows::records::RowChange;
+pub use crate::rows::schemas::om_log::OpenFile;
+pub(crate) use crate::rows::schemas::om_log::OpenFiles;
 use crate::rows::tables;
 use crate::rules::extension::Extension;
 use crate::rules::lease;
 use crate::rules::snapshots::blocks::{self, Deltas};
-
-/// An hsynced file as the leader found it.
-#[derive(Clone, PartialEq, Message)]
-pub struct OpenFile {
-    #[prost(bytes = "vec", tag = "1")]
-    row: Vec<u8>,
-    /// The full name; `None` if a directory above the file is deleted.
-    #[prost(string, optional, tag = "2")]
-    pub name: Option<String>,
-    /// The block that may be longer on the datanodes. The leader raises its length and BCSID to theirs.
-    #[prost(message, optional, tag = "3")]
-    pub growing: Option<KeyLocation>,
-}
 
 impl OpenFile {
     fn new(
@@ -64,13 +53,6 @@ impl OpenFile {
             (last.length, last.block_id) = (synced.length, synced.block_id);
         }
     }
-}
-
-/// The open files in a log entry, sorted by row.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct OpenFiles {
-    #[prost(message, repeated, tag = "1")]
-    files: Vec<OpenFile>,
 }
 
 impl OpenFiles {

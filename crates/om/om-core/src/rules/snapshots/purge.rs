@@ -6,7 +6,6 @@ use std::ops::ControlFlow;
 use hdds_proto::hdds::Uuid;
 use om_proto::{KeyInfo, SnapshotInfo, SnapshotSize};
 use ozone_db::DbError;
-use prost::Message;
 
 use super::step::Action;
 use super::{BucketState, Step, put_state};
@@ -17,23 +16,11 @@ use crate::namespace::history::{self, RowKey};
 use crate::namespace::layout::Bucket;
 use crate::rows::key::{self, RECLAIM_BLOCKS, block_of, location_list};
 use crate::rows::records::{Converted, RowChange};
+use crate::rows::schemas::om_log::Purge;
 use crate::rows::{replication, tables};
 use crate::rules::reclaim::{self, DeletedRow, ReclaimReason};
 use crate::rules::snapshots::blocks::{self, Block};
 use crate::rules::transaction::Transaction;
-
-/// A log entry that purges some of the changes in a deleted snapshot's epoch.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Purge {
-    #[prost(uint64, tag = "1")]
-    epoch: u64,
-    /// The changed rows, in the form of [`RowKey::relative`].
-    #[prost(bytes = "vec", repeated, tag = "2")]
-    rows: Vec<Vec<u8>>,
-    /// These are the epoch's last changes, so the snapshot itself is removed.
-    #[prost(bool, tag = "3")]
-    is_last: bool,
-}
 
 /// The progress of purging a bucket's deleted snapshots.
 #[derive(Clone, Default, Debug)]

@@ -3,38 +3,15 @@
 //! A step travels in the field `agreed` of a `SetKeyProperties` without a body, where no client can put one.
 
 use om_proto::{OmRequest, Type};
-use prost::{Message, Oneof};
 
-use super::migration::{self, OldRows, WaitingRows};
-use super::purge::Purge;
+use super::migration;
 use super::state_of;
 use crate::error::Failure;
 use crate::namespace::layout::Bucket;
+pub use crate::rows::schemas::om_log::SnapshotStep as Step;
+pub(super) use crate::rows::schemas::om_log::snapshot_step::Action;
 use crate::rules::extension::Extension;
 use crate::rules::transaction::Transaction;
-
-/// One idempotent step of a snapshot purge or migration, as a log entry.
-#[derive(Clone, PartialEq, Message)]
-pub struct Step {
-    #[prost(string, tag = "1")]
-    volume: String,
-    #[prost(string, tag = "2")]
-    bucket: String,
-    #[prost(oneof = "Action", tags = "3, 4, 5, 6")]
-    action: Option<Action>,
-}
-
-#[derive(Clone, PartialEq, Oneof)]
-pub(super) enum Action {
-    #[prost(message, tag = "3")]
-    Purge(Purge),
-    #[prost(message, tag = "4")]
-    OldRows(OldRows),
-    #[prost(message, tag = "5")]
-    WaitingRows(WaitingRows),
-    #[prost(message, tag = "6")]
-    FinishMigration(()),
-}
 
 impl Step {
     pub(super) fn new(bucket: &Bucket, action: Action) -> Self {
