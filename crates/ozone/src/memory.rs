@@ -3,7 +3,11 @@
 //! The allocator keeps what is freed, in as many places as there were threads: after a burst of large
 //! chunks a daemon would hold hundreds of megabytes for nothing.
 
+#![expect(unsafe_code, reason = "calls the allocators")]
+
 use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
 
 /// How often the process is looked at.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -44,10 +48,7 @@ pub fn tend() {
 
 /// CPU time of the process.
 fn worked() -> Duration {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` outlives the call.
-    unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &raw mut time) };
-    Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec as u32)
+    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
 }
 
 /// What the process held after the last time.
@@ -75,9 +76,7 @@ impl Resident {
 fn resident_bytes() -> Option<u64> {
     let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
-    // SAFETY: asks for a constant of the system.
-    let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-    Some(pages * u64::try_from(page_bytes).ok()?)
+    Some(pages * rustix::param::page_size() as u64)
 }
 
 #[cfg(target_env = "gnu")]

@@ -8,6 +8,8 @@
 //! Handlers are installed when the first [`Step`] or [`Temporary`] is created. Until then, signals
 //! have their default effect.
 
+#![expect(unsafe_code, reason = "no safe call reads a signal's disposition")]
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -162,13 +162,7 @@ fn quotas(item: &Item) -> Result<[(i64, i64); 2], FsError> {
 
 /// Bytes in all, used and free of the disk that holds a path.
 fn disk(path: &str) -> std::io::Result<(u64, u64, u64)> {
-    let name = std::ffi::CString::new(path)?;
-    // SAFETY: all-zero is a valid `statvfs`: plain integers.
-    let mut found: libc::statvfs = unsafe { std::mem::zeroed() };
-    // SAFETY: name is terminated, and both pointers live through the call.
-    if unsafe { libc::statvfs(name.as_ptr(), &raw mut found) } != 0 {
-        return Err(std::io::Error::last_os_error());
-    }
+    let found = rustix::fs::statvfs(path)?;
     let size = found.f_blocks * found.f_frsize;
     let used = size.saturating_sub(found.f_bfree * found.f_frsize);
     Ok((size, used, found.f_bavail * found.f_frsize))

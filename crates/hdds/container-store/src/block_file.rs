@@ -6,6 +6,8 @@
 //! writes back and drops what it holds of a range before it passes the cache by.
 //! See `docs/adr/2026-11-21-large-chunks-past-the-page-cache.md`.
 
+#![expect(unsafe_code, reason = "asks the page cache, and reads into spare capacity")]
+
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;

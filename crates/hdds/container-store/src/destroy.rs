@@ -20,7 +20,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
-use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,6 +27,7 @@ use std::sync::atomic::Ordering;
 use hdds_types::ContainerId;
 use ozone_db::{Batch, Durability};
 use ozone_host::{File, Host, OpenMode, parent};
+use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::container::Presence;
 use crate::create::is_bare;
@@ -346,13 +346,14 @@ pub(crate) fn pack_pages(container: &Container, rows: &Rows<'_>) -> Result<(), S
 }
 
 fn punch_holes(file: &File, is_live: &[bool]) -> io::Result<()> {
-    let Some(descriptor) = file.descriptor().map(AsRawFd::as_raw_fd) else { return Ok(()) };
-    let (mode, mut offset) = (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_KEEP_SIZE, 0);
+    let Some(descriptor) = file.descriptor() else { return Ok(()) };
+    let (mode, mut offset) = (FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, 0);
     for pages in is_live.chunk_by(|a, b| a == b) {
-        let len = (pages.len() as u64 * PAGE_BYTES).cast_signed();
-        // SAFETY: the descriptor is open as long as `file` lives.
-        if !pages[0] && unsafe { libc::fallocate(descriptor, mode, offset, len) } != 0 {
-            tracing::debug!(error = %io::Error::last_os_error(), "failed to punch a hole");
+        let len = pages.len() as u64 * PAGE_BYTES;
+        if !pages[0]
+            && let Err(error) = fallocate(descriptor, mode, offset, len)
+        {
+            tracing::debug!(%error, "failed to punch a hole");
             break;
         }
         offset += len;

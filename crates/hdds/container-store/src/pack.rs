@@ -9,6 +9,8 @@
 //! are dropped by compaction (`repack`). Checksums are in the row. New blocks go to the pack with
 //! the highest number.
 
+#![expect(unsafe_code, reason = "rustix lacks sync_file_range")]
+
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};

@@ -2,6 +2,8 @@
 //!
 //! Invariant: a signal goes only to a process whose command line shows that it is the daemon of the pid file.
 
+#![expect(unsafe_code, reason = "pre_exec")]
+
 mod environment;
 mod process;
 
@@ -15,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use ozone_cli::output::stderr_line;
+use rustix::process::{Signal, setpriority_process, setsid};
 
 use crate::cli::{self, Cli};
 use environment::Environment;
@@ -132,15 +135,12 @@ impl Daemon {
         if let State::Running(process) = self.state()? {
             let (name, pid, timeout) = (self.name, process.pid, self.environment.stop_timeout()?);
             let unable = || format!("ERROR: Unable to kill {pid}");
-            if !process.end(libc::SIGTERM, timeout).with_context(unable)? {
+            if !process.end(Signal::TERM, timeout).with_context(unable)? {
                 stderr_line!(
                     "WARNING: {name} did not stop gracefully after {} seconds: Trying to kill with kill -9",
                     timeout.as_secs()
                 );
-                anyhow::ensure!(
-                    process.end(libc::SIGKILL, timeout).with_context(unable)?,
-                    unable()
-                );
+                anyhow::ensure!(process.end(Signal::KILL, timeout).with_context(unable)?, unable());
             }
         }
         self.remove_stale_pid_file()
@@ -207,14 +207,12 @@ impl Daemon {
         // SAFETY: both are plain system calls, which neither allocate nor lock between fork and exec.
         unsafe {
             command.pre_exec(move || {
-                let is_nice =
-                    niceness == 0 || libc::setpriority(libc::PRIO_PROCESS, 0, niceness) == 0;
-                // In a session of its own, the daemon outlives the terminal.
-                if is_nice && libc::setsid() >= 0 {
-                    Ok(())
-                } else {
-                    Err(io::Error::last_os_error())
+                if niceness != 0 {
+                    setpriority_process(None, niceness)?;
                 }
+                // In a session of its own, the daemon outlives the terminal.
+                setsid()?;
+                Ok(())
             });
         }
         command.spawn().with_context(|| {

@@ -4,6 +4,8 @@ use std::ffi::OsStr;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 /// A process. Its start time distinguishes it from a later one with the same pid.
 pub struct Process {
     pub pid: i32,
@@ -33,11 +35,11 @@ impl Process {
     }
 
     /// Sends a signal and returns whether the process exited within `timeout`.
-    pub fn end(&self, signal: i32, timeout: Duration) -> io::Result<bool> {
-        // SAFETY: `kill` has no preconditions. The pid is positive, so it names no process group.
-        if self.is_alive() && unsafe { libc::kill(self.pid, signal) } != 0 {
-            let error = io::Error::last_os_error();
-            return if self.is_alive() { Err(error) } else { Ok(true) };
+    pub fn end(&self, signal: Signal, timeout: Duration) -> io::Result<bool> {
+        if let Some(pid) = Pid::from_raw(self.pid).filter(|_| self.is_alive())
+            && let Err(error) = kill_process(pid, signal)
+        {
+            return if self.is_alive() { Err(error.into()) } else { Ok(true) };
         }
         let began = Instant::now();
         while self.is_alive() && began.elapsed() < timeout {

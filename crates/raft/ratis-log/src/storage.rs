@@ -1,5 +1,7 @@
 //! A group's directory and its lock.
 
+#![expect(unsafe_code, reason = "rustix lacks open file description locks")]
+
 use std::path::{Path, PathBuf};
 
 use ozone_host::{File, Host, OpenMode};

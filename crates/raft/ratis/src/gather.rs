@@ -8,6 +8,8 @@
 //! [`BufMut::put`]; here a large one becomes a part of its own instead of being copied.
 //! PERFORMANCE CRITICAL: all that is written to a pipeline passes here, once per follower.
 
+#![expect(unsafe_code, reason = "implements BufMut")]
+
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;

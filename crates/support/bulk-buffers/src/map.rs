@@ -3,6 +3,8 @@
 //! A huge page takes one fault instead of 512, and is pinned at once for direct I/O. The smallest buffers would fill only half of
 //! one, so they are cut from a slab.
 
+#![expect(unsafe_code, reason = "slices of a memory mapping")]
+
 use std::io;
 use std::sync::Arc;
 

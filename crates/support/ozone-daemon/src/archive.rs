@@ -1,5 +1,7 @@
 //! Transfers a database between daemons: a hard-linked checkpoint, streamed as a tar archive.
 
+#![expect(unsafe_code, reason = "rustix lacks sync_file_range")]
+
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Component, Path, PathBuf};

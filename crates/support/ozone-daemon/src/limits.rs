@@ -2,25 +2,19 @@
 
 use std::io;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 /// Raises the soft limit on open files to the hard limit, as the JVM does (`MaxFDLimit`), and
 /// returns it. Connections, open blocks and tables soon exhaust the usual 1024.
 ///
 /// # Errors
-/// The limit cannot be read or changed; the old limit stays.
+/// The limit cannot be changed; the old limit stays.
 pub fn raise_open_files() -> io::Result<u64> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the pointer is to a live struct of the right type.
-    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } != 0 {
-        return Err(io::Error::last_os_error());
+    let limit = getrlimit(Resource::Nofile);
+    if limit.current != limit.maximum {
+        setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
     }
-    if limit.rlim_cur < limit.rlim_max {
-        limit.rlim_cur = limit.rlim_max;
-        // SAFETY: the pointer is to a live struct of the right type.
-        if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) } != 0 {
-            return Err(io::Error::last_os_error());
-        }
-    }
-    Ok(limit.rlim_cur)
+    Ok(limit.maximum.unwrap_or(u64::MAX))
 }
 
 /// [`raise_open_files`] for the start of a daemon, which goes on with the old limit if need be.
@@ -46,14 +40,11 @@ mod tests {
 
     #[test]
     fn the_soft_limit_of_open_files_goes_up_to_the_hard_one() {
-        let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-        // SAFETY: the pointer is to a live struct of the right type.
-        unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) };
-        let lowered = libc::rlimit { rlim_cur: limit.rlim_max.min(512), ..limit };
-        // SAFETY: as above.
-        assert_eq!(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const lowered) }, 0);
-        assert_eq!(raise_open_files().unwrap(), limit.rlim_max);
-        assert_eq!(raise_open_files().unwrap(), limit.rlim_max);
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: maximum.min(Some(512)), maximum }).unwrap();
+        assert_eq!(raise_open_files().ok(), maximum);
+        assert_eq!(raise_open_files().ok(), maximum);
+        assert_eq!(getrlimit(Resource::Nofile).current, maximum);
     }
 
     #[test]

@@ -3,6 +3,8 @@
 //! Nothing is removed: what a repair replaces is renamed to `NAME.before-TIME`. A marker file keeps the daemon from starting
 //! on the result of an interrupted repair.
 
+#![expect(unsafe_code, reason = "rustix lacks lockf")]
+
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::net::{TcpStream, ToSocketAddrs};

@@ -1,5 +1,7 @@
 //! Daemon shutdown, triggered by a signal or by a fatal error in a component.
 
+#![expect(unsafe_code, reason = "_exit")]
+
 use std::future::Future;
 use std::sync::LazyLock;
 use std::time::Duration;

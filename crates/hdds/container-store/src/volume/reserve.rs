@@ -4,10 +4,10 @@
 //! only for these, since whatever has filled the disk would take it too. It is below the free space at which writes are rejected.
 
 use std::io;
-use std::os::fd::AsRawFd;
 use std::path::Path;
 
 use ozone_host::{Capacity, Host, OpenMode};
+use rustix::fs::{FallocateFlags, fallocate};
 
 use super::{SPACE_RESERVE, Volume};
 use crate::destroy;
@@ -81,11 +81,9 @@ pub(super) fn release_if_exhausted(host: &Host, cluster_dir: &Path) {
 
 fn allocate(host: &Host, path: &Path, bytes: u64) -> io::Result<()> {
     let file = host.open(path, OpenMode::Create)?;
-    if let Some(descriptor) = file.descriptor().map(AsRawFd::as_raw_fd) {
-        // SAFETY: the descriptor is open as long as `file` lives.
-        if unsafe { libc::fallocate(descriptor, 0, 0, bytes.cast_signed()) } == 0 {
-            return Ok(());
-        }
+    if file.descriptor().is_some_and(|it| fallocate(it, FallocateFlags::empty(), 0, bytes).is_ok())
+    {
+        return Ok(());
     }
     // A compressing file system would store no zeros.
     let noise: Vec<u8> = (0..1 << 16).flat_map(|_| host.random_bytes()).collect();

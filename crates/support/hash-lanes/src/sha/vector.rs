@@ -4,6 +4,8 @@
 //! Everything is inlined, so that it is compiled with the target features of its caller.
 //! PERFORMANCE CRITICAL: without SHA extensions, this is the largest cost of a signed upload.
 
+#![expect(unsafe_code, reason = "SIMD intrinsics")]
+
 use std::arch::asm;
 use std::ops::{BitAnd, BitOr, BitXor};
 

@@ -1,5 +1,7 @@
 //! Chooses among the kernels for x86-64. They are safe code; only calling one depends on the processor.
 
+#![expect(unsafe_code, reason = "kernels for instructions that are detected at run time")]
+
 use super::{Kernel, LIBRARY, extensions};
 
 /// Compiles [`super::vector`] with some target features. Evaluates to its kernel if the processor has them.
