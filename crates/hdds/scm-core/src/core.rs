@@ -54,27 +54,17 @@ pub struct Core {
     pub leader_term: Option<u64>,
     /// A counter that increases with every change that a waiting request may depend on.
     pub activity: u64,
+    pub(crate) leader: LeaderState,
     pub(crate) ids: IdStock,
     pub(crate) deletion: Deletion,
     pub(crate) rng: Rng,
-    /// The CLOSING containers, each with the time at which its next close commands are due.
-    pub(crate) closing: BTreeMap<ContainerId, Millis>,
-    /// The containers that are about to be CLOSING, and whose close commands are sent without a
-    /// grace period.
-    pub(crate) surplus: FxHashSet<ContainerId>,
-    /// Members of pipelines whose removal is under way.
-    pub(crate) removing: FxHashMap<PipelineId, Vec<DatanodeId>>,
     pub(crate) pipelines_wanted: bool,
     /// The earliest time at which the end of a step may measure the pipeline load of all datanodes
     /// again. That scan is slow with thousands of datanodes.
     pub(crate) next_load_scan: Millis,
-    pub(crate) balancer: Balancer,
     pub(crate) tuning: Tuning,
-    pub(crate) substitutes: Substitutes,
     /// When a datanode last registered that was unknown before, or else when this SCM started.
     pub(crate) last_registration: Millis,
-    /// The progress of the datanodes that are being decommissioned or entering maintenance.
-    pub(crate) decommissions: BTreeMap<DatanodeId, DecommissionProgress>,
     /// The total bytes that datanodes report having sent for container replication.
     pub(crate) bytes_sent: u64,
     /// The replicas of dead datanodes that have yet to be removed from SCM's records.
@@ -92,11 +82,27 @@ pub struct Core {
     errors: Vec<String>,
     #[cfg(any(test, feature = "planted-bugs"))]
     pub(crate) planted: Option<crate::bugs::Bug>,
+    /// The id of the last command that was queued.
+    pub(crate) next_command: i64,
+}
+
+/// What only a leader keeps. It starts empty in each term.
+#[derive(Default)]
+pub(crate) struct LeaderState {
+    pub(crate) balancer: Balancer,
+    /// The progress of the datanodes that are being decommissioned or entering maintenance.
+    pub(crate) decommissions: BTreeMap<DatanodeId, DecommissionProgress>,
+    pub(crate) substitutes: Substitutes,
+    /// The CLOSING containers, each with the time at which its next close commands are due.
+    pub(crate) closing: BTreeMap<ContainerId, Millis>,
+    /// The containers that are about to be CLOSING, and whose close commands are sent without a
+    /// grace period.
+    pub(crate) surplus: FxHashSet<ContainerId>,
+    /// Members of pipelines whose removal is under way.
+    pub(crate) removing: FxHashMap<PipelineId, Vec<DatanodeId>>,
     outbox: Vec<ReplicatedCall>,
     under_way: FxHashSet<CallKey>,
     coming: BTreeMap<PipelineId, Box<hdds::Pipeline>>,
-    /// The id of the last command that was queued.
-    pub(crate) next_command: i64,
 }
 
 /// The key by which duplicate proposals are detected: only one call per key is in progress.
@@ -150,21 +156,16 @@ impl Core {
             replication: Manager::default(),
             leader_term: None,
             activity: 0,
+            leader: LeaderState::default(),
             ids,
             deletion: Deletion::default(),
             rng: Rng::new(seed),
-            closing: BTreeMap::new(),
-            surplus: FxHashSet::default(),
-            removing: FxHashMap::default(),
             pipelines_wanted: false,
             next_load_scan: 0,
             #[cfg(any(test, feature = "planted-bugs"))]
             planted: None,
-            balancer: Balancer::default(),
             tuning: Tuning::default(),
-            substitutes: Substitutes::default(),
             last_registration: now,
-            decommissions: BTreeMap::new(),
             bytes_sent: 0,
             burials: Vec::new(),
             leads_since: now,
@@ -174,9 +175,6 @@ impl Core {
             early: FxHashSet::default(),
             notes: Vec::new(),
             errors: Vec::new(),
-            outbox: Vec::new(),
-            under_way: FxHashSet::default(),
-            coming: BTreeMap::new(),
             // Command ids derive from the clock, as in Java Ozone, so they are unique across
             // restarts.
             next_command: now.cast_signed() << 16,
@@ -224,7 +222,7 @@ impl Core {
             .containers_from(ContainerId(0))
             .filter(|container| container.state == ContainerState::Closing)
             .map(|container| (container.id, now + self.rules.close_wait_ms));
-        self.closing = closing.collect();
+        self.leader.closing = closing.collect();
         for node in std::mem::take(&mut self.early) {
             // The datanode's earlier reports were dropped, and registering again brings a full
             // report.
@@ -243,18 +241,10 @@ impl Core {
     }
 
     fn drop_leader_state(&mut self) {
+        self.leader = LeaderState::default();
         self.ids.clear();
         self.deletion.reset();
         self.replication.reset();
-        self.balancer = Balancer::default();
-        self.decommissions.clear();
-        self.substitutes = Substitutes::default();
-        self.closing.clear();
-        self.surplus.clear();
-        self.removing.clear();
-        self.outbox.clear();
-        self.under_way.clear();
-        self.coming.clear();
         self.adoption.proposed.clear();
     }
 
@@ -265,21 +255,21 @@ impl Core {
             return;
         }
         if let Some(key) = key_of(&call)
-            && !self.under_way.insert(key)
+            && !self.leader.under_way.insert(key)
         {
             return;
         }
         if let ReplicatedCall::AddPipeline(wire) = &call
             && let Some(id) = convert::pipeline_id(&wire.id)
         {
-            self.coming.insert(id, wire.clone());
+            self.leader.coming.insert(id, wire.clone());
         }
-        self.outbox.push(call);
+        self.leader.outbox.push(call);
     }
 
     /// Queues another call of the kind that was just proposed, without the check for duplicates.
     pub(crate) fn propose_along(&mut self, call: ReplicatedCall) {
-        self.outbox.push(call);
+        self.leader.outbox.push(call);
     }
 
     /// Ends a step: checks changed containers, proposes missing pipelines, and returns the calls to
@@ -289,7 +279,7 @@ impl Core {
         if self.pipelines_wanted && now >= self.next_load_scan {
             self.create_pipelines(now);
         }
-        std::mem::take(&mut self.outbox)
+        std::mem::take(&mut self.leader.outbox)
     }
 
     /// Runs the follow-up actions for a call of this leader, once it has been applied or has
@@ -297,12 +287,12 @@ impl Core {
     pub fn settled(&mut self, call: &ReplicatedCall, applied: bool, now: Millis) {
         self.activity += 1;
         if let Some(key) = key_of(call) {
-            self.under_way.remove(&key);
+            self.leader.under_way.remove(&key);
         }
         if let ReplicatedCall::AddPipeline(wire) = call
             && let Some(id) = convert::pipeline_id(&wire.id)
         {
-            self.coming.remove(&id);
+            self.leader.coming.remove(&id);
         }
         if let ReplicatedCall::AddContainer(info) = call {
             self.adoption_settled(ContainerId(info.container_id.cast_unsigned()), now);
@@ -418,19 +408,19 @@ impl Core {
     /// Pipelines that are proposed but not applied.
     pub(crate) fn coming_pipelines(&self) -> impl Iterator<Item = &hdds::Pipeline> {
         let applied = |id: &PipelineId| self.ledger.pipeline(*id).is_some();
-        self.coming.iter().filter(move |(id, _)| !applied(id)).map(|(_, wire)| &**wire)
+        self.leader.coming.iter().filter(move |(id, _)| !applied(id)).map(|(_, wire)| &**wire)
     }
 
     /// Whether this pipeline is proposed but not applied yet.
     pub(crate) fn is_coming(&self, id: PipelineId) -> bool {
-        self.coming.contains_key(&id)
+        self.leader.coming.contains_key(&id)
     }
 
     /// Whether a pipeline with this datanode is proposed, and the datanode has not been sent its
     /// create command yet.
     pub(crate) fn is_pipeline_coming_to(&self, node: DatanodeId) -> bool {
         let member = |member| convert::datanode_id(member) == Some(node);
-        self.coming.values().any(|wire| wire.members.iter().any(member))
+        self.leader.coming.values().any(|wire| wire.members.iter().any(member))
     }
 
     /// Returns why keys cannot be written yet; `None` if they can. Writes need a leader, the end of
@@ -468,7 +458,7 @@ impl Core {
 
     /// Whether a container for this pipeline and owner is proposed but not applied yet.
     pub(crate) fn is_container_coming(&self, pipeline: PipelineId, owner: &str) -> bool {
-        self.under_way.contains(&CallKey::NewContainer(pipeline, owner.to_owned()))
+        self.leader.under_way.contains(&CallKey::NewContainer(pipeline, owner.to_owned()))
     }
 
     /// Whether the id is above the last allocated container id, so its container may be proposed

@@ -93,7 +93,7 @@ impl Fullness {
 impl Core {
     /// Returns the container balancer's current run; `None` if it is stopped.
     pub fn balancer(&self) -> Option<&Run> {
-        self.balancer.run()
+        self.leader.balancer.run()
     }
 
     /// Starts the container balancer and replicates its settings.
@@ -108,7 +108,7 @@ impl Core {
         if self.safe_mode.is_active() {
             return Err("SCM is in safe mode".to_owned());
         }
-        if self.balancer.run.is_some() {
+        if self.leader.balancer.run.is_some() {
             return Err("Cannot start ContainerBalancer because it's already running".to_owned());
         }
         if let Some(error) = rules.error(self.rules.container_bytes) {
@@ -125,7 +125,7 @@ impl Core {
 
     /// Stops the container balancer and replicates that it is stopped.
     pub fn stop_balancer(&mut self) {
-        if let Some(run) = self.balancer.run.take() {
+        if let Some(run) = self.leader.balancer.run.take() {
             self.save_balancing(&run.rules, false, 0);
             self.note("the container balancer was stopped".to_owned());
             for id in run.moves.into_keys() {
@@ -141,7 +141,7 @@ impl Core {
 
     fn begin_run(&mut self, rules: Balancing, before: u32, now: Millis) {
         let first = Iteration { number: before + 1, began: now, ..Iteration::default() };
-        self.balancer.run = Some(Run {
+        self.leader.balancer.run = Some(Run {
             rules,
             started_ms: self.ledger.wall(now),
             iterations: VecDeque::from([first]),
@@ -155,10 +155,10 @@ impl Core {
     /// Resumes a balancer run that was started by a previous leader, or by this SCM before a
     /// restart.
     fn resume_balancer(&mut self, now: Millis) {
-        if self.balancer.has_looked {
+        if self.leader.balancer.has_looked {
             return;
         }
-        self.balancer.has_looked = true;
+        self.leader.balancer.has_looked = true;
         let Some(row) = self.ledger.setting(SERVICE) else { return };
         let Ok(proto) = ContainerBalancerConfigurationProto::decode(row.clone()) else { return };
         if proto.should_run {
@@ -173,7 +173,7 @@ impl Core {
             return false;
         }
         self.resume_balancer(now);
-        let Some(mut run) = self.balancer.run.take() else { return false };
+        let Some(mut run) = self.leader.balancer.run.take() else { return false };
         self.follow_moves(&mut run, now);
         let ended = run.iterations.front().and_then(|iteration| iteration.ended);
         let is_busy = match ended {
@@ -194,7 +194,7 @@ impl Core {
             self.note(format!("the container balancer finished after {number} iterations"));
             self.save_balancing(&run.rules, false, 0);
         } else {
-            self.balancer.run = Some(run);
+            self.leader.balancer.run = Some(run);
         }
         is_busy
     }

@@ -23,7 +23,7 @@ const FIRST_WRITE_TIMEOUT_MS: Millis = 5 * 60_000;
 impl Core {
     /// Containers that have lost a replica, or have a corrupt one, and must close before it can be replaced.
     pub fn degraded_closing_containers(&self) -> usize {
-        let closing = self.closing.keys().filter_map(|id| self.ledger.container(*id));
+        let closing = self.leader.closing.keys().filter_map(|id| self.ledger.container(*id));
         let is_degraded = |it: &&Container| {
             let intact =
                 it.replicas.iter().filter(|it| it.state != ReplicaState::Unhealthy).count();
@@ -53,11 +53,11 @@ impl Core {
     /// Schedules the close commands of a CLOSING container after a grace period for its writers, or
     /// at once for a surplus container. A repeated request does not extend the period.
     pub(crate) fn lease(&mut self, id: ContainerId, now: Millis) {
-        if self.surplus.remove(&id) {
-            self.closing.insert(id, now + self.rules.close_resend_ms);
+        if self.leader.surplus.remove(&id) {
+            self.leader.closing.insert(id, now + self.rules.close_resend_ms);
             self.send_close(id, now);
         }
-        self.closing.entry(id).or_insert(now + self.rules.close_wait_ms);
+        self.leader.closing.entry(id).or_insert(now + self.rules.close_wait_ms);
     }
 
     /// Closes surplus containers when `members` get an additional pipeline. Their existing
@@ -73,14 +73,14 @@ impl Core {
             pipelines.filter(|it| it.members.len() > 1).map(|it| it.id).collect();
         for pipeline in pipelines {
             let open = self.ledger.open_containers(pipeline);
-            let open = open.filter(|id| !self.surplus.contains(id));
+            let open = open.filter(|id| !self.leader.surplus.contains(id));
             let mut open: Vec<_> = open.filter_map(|id| self.ledger.container(id)).collect();
             open.sort_by_key(|it| (&it.owner, Reverse(it.used_bytes)));
             let limit = self.open_container_limit(pipeline) as usize;
             let by_owner = open.chunk_by(|one, other| one.owner == other.owner);
             let surplus = by_owner.flat_map(|own| &own[..own.len().saturating_sub(limit)]);
             for id in surplus.map(|it| it.id).collect::<Vec<_>>() {
-                self.surplus.insert(id);
+                self.leader.surplus.insert(id);
                 self.close_container(id, now);
             }
         }
@@ -93,6 +93,7 @@ impl Core {
             return;
         }
         let due: Vec<ContainerId> = self
+            .leader
             .closing
             .iter()
             .filter(|(_, deadline)| **deadline <= now)
@@ -102,10 +103,10 @@ impl Core {
         for id in due {
             let state = self.ledger.container(id).map(|container| container.state);
             if state != Some(ContainerState::Closing) {
-                self.closing.remove(&id);
+                self.leader.closing.remove(&id);
                 continue;
             }
-            self.closing.insert(id, now + self.rules.close_resend_ms);
+            self.leader.closing.insert(id, now + self.rules.close_resend_ms);
             if !self.close_phantom(id, now) {
                 self.send_close(id, now);
             }

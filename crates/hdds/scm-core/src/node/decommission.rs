@@ -115,7 +115,8 @@ impl Core {
     /// Returns the datanodes whose decommissioning or maintenance is tracked, each with its
     /// progress.
     pub fn decommissions(&self) -> impl Iterator<Item = (&Node, &DecommissionProgress)> {
-        self.decommissions
+        self.leader
+            .decommissions
             .iter()
             .filter_map(|(id, progress)| Some((self.nodes.get(*id)?, progress)))
     }
@@ -280,7 +281,7 @@ impl Core {
         self.send(id, Command::SetOperationalState { state, expiry });
         self.task_has_changed(index);
         if state == OperationalState::InService {
-            self.decommissions.remove(&id);
+            self.leader.decommissions.remove(&id);
             self.want_pipelines();
             if health == NodeHealth::Dead {
                 // The dead datanode's replicas counted only while it was in maintenance.
@@ -335,7 +336,7 @@ impl Core {
             nodes.get(*id).is_some_and(|node| node.operational != OperationalState::InService)
         };
         let nodes = &self.nodes;
-        self.decommissions.retain(|id, _| stays(id, nodes));
+        self.leader.decommissions.retain(|id, _| stays(id, nodes));
         is_busy
     }
 
@@ -359,7 +360,7 @@ impl Core {
 
     fn follow_one(&mut self, id: DatanodeId, now: Millis) -> bool {
         // The last writable pipelines stay open until their substitute is.
-        let began = self.decommissions.get(&id).map_or(now, |progress| progress.began);
+        let began = self.leader.decommissions.get(&id).map_or(now, |progress| progress.began);
         let may_wait = now.saturating_sub(began) < self.rules.silent_after_ms.saturating_mul(2);
         if !(may_wait && self.awaits_substitute(now)) {
             self.close_pipelines_of(id, now);
@@ -369,12 +370,13 @@ impl Core {
         let Some(node) = self.nodes.get(id) else { return false };
         let (state, persisted) = (node.operational, node.persisted);
         let wall = self.ledger.wall(now);
-        let mut progress = self.decommissions.remove(&id).unwrap_or_else(|| DecommissionProgress {
-            since_ms: wall,
-            began: now,
-            sent_before: self.bytes_sent,
-            ..DecommissionProgress::default()
-        });
+        let mut progress =
+            self.leader.decommissions.remove(&id).unwrap_or_else(|| DecommissionProgress {
+                since_ms: wall,
+                began: now,
+                sent_before: self.bytes_sent,
+                ..DecommissionProgress::default()
+            });
         progress.pipelines = pipelines;
         let closed = self.ledger.pipelines_of(id).map(|pipeline| pipeline.state_entered_ms).max();
         // Closed pipelines are kept while containers still close through them.
@@ -385,7 +387,7 @@ impl Core {
         let is_busy = self.check_containers_of(id, &mut progress, now);
         let is_clear = progress.is_clear || planted!(self, GoesWithItsCopies);
         let is_done = is_clear && pipelines == 0 && persisted == state;
-        self.decommissions.insert(id, progress);
+        self.leader.decommissions.insert(id, progress);
         if is_done {
             let (next, expiry) = match state {
                 OperationalState::Decommissioning => (OperationalState::Decommissioned, 0),

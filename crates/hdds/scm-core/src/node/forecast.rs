@@ -15,7 +15,7 @@ impl Core {
     fn rest_ms(&self, progress: &DecommissionProgress, now: Millis) -> Option<Millis> {
         // Datanodes that drain together share the replication work and finish together.
         // Replications in progress count with the bytes sent so far.
-        let all = || self.decommissions.values();
+        let all = || self.leader.decommissions.values();
         let bytes: u64 = all().map(|progress| progress.bytes).sum();
         let ready = all().map(|progress| progress.bytes_ready).sum();
         let most = all().map(|progress| progress.bytes_ready + progress.bytes_coming).sum();
@@ -42,7 +42,7 @@ impl Core {
             node.containers.len(),
             self.ledger.pipelines_of(id).count()
         )];
-        let Some(progress) = self.decommissions.get(&id) else { return Some(lines) };
+        let Some(progress) = self.leader.decommissions.get(&id) else { return Some(lines) };
         let taken = self.ledger.wall(now).saturating_sub(progress.since_ms) / 1000;
         lines.push(format!(
             "Draining for {taken} s: {} of {} containers are sufficiently replicated, {} of {} bytes",

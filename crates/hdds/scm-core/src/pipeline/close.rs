@@ -151,7 +151,7 @@ impl Core {
 
     /// Returns the pipelines that have CLOSING containers and a live Raft quorum to close them.
     fn pipelines_to_close_through(&self) -> FxHashSet<PipelineId> {
-        let closing = self.closing.keys().filter_map(|id| self.ledger.container(*id));
+        let closing = self.leader.closing.keys().filter_map(|id| self.ledger.container(*id));
         let closing = closing.filter(|container| container.state == ContainerState::Closing);
         let pipelines: FxHashSet<PipelineId> = closing.filter_map(|c| c.pipeline).collect();
         let can_agree = |id: &PipelineId| {
@@ -171,7 +171,7 @@ impl Core {
 
     /// Sends the former members of a removed pipeline the command to leave its Raft group.
     pub(crate) fn dismiss_members(&mut self, id: PipelineId) {
-        for member in self.removing.remove(&id).unwrap_or_default() {
+        for member in self.leader.removing.remove(&id).unwrap_or_default() {
             self.send(member, Command::ClosePipeline(id));
         }
     }
@@ -180,7 +180,7 @@ impl Core {
         if let Some(pipeline) = self.ledger.pipeline(id)
             && !matches!(pipeline.replication, ReplicationConfig::Ec(_))
         {
-            self.removing.insert(id, pipeline.members.to_vec());
+            self.leader.removing.insert(id, pipeline.members.to_vec());
         }
     }
 }

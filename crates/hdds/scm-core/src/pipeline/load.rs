@@ -90,7 +90,7 @@ impl Core {
             if !racks.contains(&node.rack) {
                 racks.push(node.rack);
             }
-            if node.is_silent || self.substitutes.stragglers.contains(&node.id) {
+            if node.is_silent || self.leader.substitutes.stragglers.contains(&node.id) {
                 continue;
             }
             let is_alone = node_load.carried.ones == 0;

@@ -57,7 +57,7 @@ impl Core {
             && self.unclosed_pipelines().next().is_some()
         {
             let id = self.propose_pipeline(THREE, &members, leader, now);
-            self.substitutes.extra.push(id);
+            self.leader.substitutes.extra.push(id);
             self.note(format!("creating pipeline {id}: every other has an unavailable datanode"));
         }
     }
@@ -94,7 +94,7 @@ impl Core {
 
     /// Closes the substitutes that are no longer needed.
     pub(super) fn retire_substitutes(&mut self, now: Millis) {
-        let mut extra = std::mem::take(&mut self.substitutes.extra);
+        let mut extra = std::mem::take(&mut self.leader.substitutes.extra);
         extra.retain(|id| self.is_coming(*id) || self.exceeds_limit(*id));
         let is_replaced = |id: PipelineId| {
             self.viable_pipelines(now).any(|it| {
@@ -113,7 +113,7 @@ impl Core {
             self.note(format!("closing substitute pipeline {id}: it is no longer needed"));
             self.close_pipeline(id, now);
         }
-        self.substitutes.extra = extra;
+        self.leader.substitutes.extra = extra;
     }
 
     /// Whether no viable pipeline is open, but one is about to open.
@@ -156,7 +156,7 @@ impl Core {
         let stalled = self.ledger.pipelines().filter(|it| self.is_stalled(it, now));
         let missing =
             stalled.flat_map(|it| it.members.iter().filter(|id| !it.reported.contains(id)));
-        self.substitutes.stragglers = missing.copied().collect();
+        self.leader.substitutes.stragglers = missing.copied().collect();
     }
 
     fn is_stalled(&self, pipeline: &Pipeline, now: Millis) -> bool {
@@ -202,7 +202,7 @@ impl Core {
         is_able: impl Fn(&Node) -> bool,
     ) -> SmallVec<[NodeIndex; 3]> {
         let mut candidates: Vec<_> = (self.nodes.iter())
-            .filter(|node| is_able(node) && !self.substitutes.stragglers.contains(&node.id))
+            .filter(|node| is_able(node) && !self.leader.substitutes.stragglers.contains(&node.id))
             .map(|node| Candidate::new(node, self.ledger.carried_by(node.id).threes))
             .collect();
         candidates.sort_by_key(|candidate| candidate.load);

@@ -242,7 +242,7 @@ impl Core {
         self.adoption.last_ms = now;
         let replicas = self.adoption.unknown.remove(&id).unwrap_or_default();
         self.early.extend(replicas.into_iter().map(|(node, _)| node));
-        self.closing.insert(id, now + self.rules.close_wait_ms);
+        self.leader.closing.insert(id, now + self.rules.close_wait_ms);
         if self.adoption.proposed.is_empty() {
             for node in std::mem::take(&mut self.early) {
                 self.send(node, Command::Reregister);

@@ -74,7 +74,7 @@ impl Core {
 
     /// The time until the datanodes of a CLOSING container get a close command.
     fn close_wait_left(&self, container: &Container, now: Millis) -> Option<Millis> {
-        let due = self.closing.get(&container.id)?;
+        let due = self.leader.closing.get(&container.id)?;
         due.checked_sub(now).filter(|_| container.state == ContainerState::Closing)
     }
 

@@ -706,7 +706,8 @@ impl Core {
     /// works off its longer queue.
     pub(super) fn choose_source(&self, sources: &[NodeIndex]) -> Option<NodeIndex> {
         let limit = |index: NodeIndex| {
-            let progress = self.nodes.at(index).and_then(|node| self.decommissions.get(&node.id));
+            let progress =
+                self.nodes.at(index).and_then(|node| self.leader.decommissions.get(&node.id));
             let usual = self.rules.copies_per_node_max;
             let is_far =
                 progress.is_some_and(|progress| progress.lacking.len() > LAST_ROUNDS * usual);
