@@ -213,6 +213,26 @@ async fn only_a_member_with_other_rows_than_the_majority_has_diverged() {
 }
 
 #[tokio::test]
+async fn a_member_that_the_majority_contradicts_serves_nothing_from_then_on() {
+    let (mut others, mut servers) = (Vec::new(), Vec::new());
+    for name in ["om2", "om3"] {
+        let (daemon, settings) = daemon(&[("ozone.om.http-address", "127.0.0.1:0")]);
+        let ports = Ports::open(&settings).await.unwrap();
+        let address = ports.plain_address().unwrap().to_string();
+        others.push(Other { name: name.to_owned(), address });
+        let page = digests::page(|| digests_of(b"right"));
+        servers.push(HttpServer::serve(ports, &settings, daemon, page));
+    }
+    let conf = Configuration::default();
+    let (client, suspension) =
+        (PageClient::read(&conf, None).unwrap(), Suspension::read(&conf).unwrap());
+    let mut comparison =
+        Comparison::new(client, others, OzonideMembers::default(), suspension.clone());
+    assert!(comparison.compare(|| digests_of(b"wrong")).await.is_some());
+    assert_eq!(suspension.condition(), Some(health::Condition::Diverged));
+}
+
+#[tokio::test]
 async fn a_member_counts_as_ours_until_another_program_answers_in_its_place() {
     let (client, ours) =
         (PageClient::read(&Configuration::default(), None).unwrap(), OzonideMembers::default());
