@@ -180,7 +180,9 @@ impl Comparison {
         // Members that cannot be compared count in favour, so that neither an upgrade nor a migration suspends a service.
         let in_favour = 1 + digests.len() - found.len() + self.java.len();
         self.suspension.update(&found, 2 * in_favour > self.others.len() + 1);
-        judgement.diverged.then(|| found.join("; "))
+        let reason = judgement.diverged.then(|| found.join("; "))?;
+        self.suspension.suspend_as_outvoted(&reason);
+        Some(reason)
     }
 }
 

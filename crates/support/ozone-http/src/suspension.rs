@@ -78,6 +78,12 @@ impl Suspension {
         self.state.send_modify(|state| (state.reason, state.has_rival) = (Some(reason), true));
     }
 
+    /// For a member that a majority contradicts. It has to record that before it stops.
+    pub(crate) fn suspend_as_outvoted(&self, differences: &str) {
+        let reason = format!("suspended: it has diverged from the majority ({differences})");
+        self.state.send_modify(|state| state.reason = Some(reason));
+    }
+
     /// Takes the result of a comparison. `has_majority`: the members that do not contradict this one are a majority.
     pub(crate) fn update(&self, differences: &[String], has_majority: bool) {
         self.state.send_if_modified(|state| {
