@@ -369,3 +369,31 @@ fn the_etag_of_an_upload_is_what_a_client_works_out_from_the_parts_it_named() {
         "{other}"
     );
 }
+
+#[test]
+fn an_upload_with_a_public_acl_does_not_complete_while_block_public_access_denies_that() {
+    let block = |is_on: bool| {
+        let text = format!("<BlockPublicAcls>{is_on}</BlockPublicAcls>");
+        super::versions::set_bucket(&[(s3_authz::PUBLIC_ACCESS_BLOCK, &text)])
+    };
+    for layout in [ObjectStore, FileSystemOptimized] {
+        let mut om = Om::with_bucket(layout);
+        let [public, private] = ["public-read", "bucket-owner-read"].map(|acl| {
+            let pair = KeyValue { key: s3_authz::OBJECT_ACL.into(), value: Some(acl.into()) };
+            let key_args = KeyArgs { metadata: vec![pair], ..args(acl) };
+            let body = Some(Box::new(MultipartInfoInitiateRequest { key_args }));
+            let reply = om.ok(OmRequest {
+                initiate_multi_part_upload_request: body,
+                ..kind(Type::InitiateMultiPartUpload)
+            });
+            let id = reply.initiate_multi_part_upload_response.unwrap().multipart_upload_id;
+            put_part(&mut om, acl, &id, 1, 5);
+            complete(acl, &id, &[(1, "etag1")])
+        });
+        om.ok(block(true));
+        assert_eq!(om.rejected(public.clone()).0, Status::PermissionDenied);
+        om.ok(private);
+        om.ok(block(false));
+        om.ok(public);
+    }
+}
