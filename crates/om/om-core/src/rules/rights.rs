@@ -502,3 +502,10 @@ pub fn lists(ns: &Namespace<'_>, caller: &Caller<'_>, volume: &VolumeInfo) -> bo
         volume.owner_name == caller.user || gate.granted(&volume.volume_acls, Right::List)
     })
 }
+
+/// Whether the bucket's Block Public Access denies a write with the S3 ACL of this key.
+pub(crate) fn blocks_acl_of(bucket: &Bucket, key: &KeyInfo) -> bool {
+    let block = bucket.info.metadata.iter().find(|it| it.key == s3_authz::PUBLIC_ACCESS_BLOCK);
+    let acl = crate::rows::key::metadata(key, s3_authz::OBJECT_ACL);
+    block.zip(acl).is_some_and(|(block, acl)| s3_authz::blocks_acl(block.value(), acl))
+}

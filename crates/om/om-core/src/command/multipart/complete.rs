@@ -16,11 +16,11 @@ use crate::error::{Failure, OmError};
 use crate::namespace::layout::{Bucket, Leaf, Versioning, Walk};
 use crate::namespace::{At, Namespace};
 use crate::rows::key::{self, location_list};
-use crate::rows::tables;
+use crate::rows::{attributes, tables};
 use crate::rules::key_table::{self, NewKey, Origin};
 use crate::rules::object_model::{self, ObjectOperation, Writer};
 use crate::rules::quota::{self, Amount};
-use crate::rules::{implicit_directories, inheritance, parts};
+use crate::rules::{implicit_directories, inheritance, parts, rights};
 
 /// The minimum size in bytes of every part except the last (`OzoneConsts.OM_MULTIPART_MIN_SIZE`).
 const PART_BYTES_MIN: u64 = 5 << 20;
@@ -31,7 +31,8 @@ impl Write for MultipartUploadCompleteRequest {
         ns: &Namespace<'_>,
         caller: &Caller<'_>,
     ) -> Result<Option<BlocksWanted>, Failure> {
-        super::prepare(&mut self.key_args, ns, caller)?;
+        let bucket = super::prepare(&mut self.key_args, ns, caller)?;
+        check_public_access(ns, &bucket, &self.key_args)?;
         Ok(None)
     }
 
@@ -113,6 +114,22 @@ impl Write for MultipartUploadCompleteRequest {
             }));
         Ok(())
     }
+}
+
+/// Rejects an upload whose S3 ACL Block Public Access has come to deny since it began. Apply reports a missing upload.
+fn check_public_access(ns: &Namespace<'_>, bucket: &Bucket, args: &KeyArgs) -> Result<(), Failure> {
+    if attributes::get(&bucket.info.metadata, s3_authz::PUBLIC_ACCESS_BLOCK).is_none() {
+        return Ok(());
+    }
+    let row = super::row_of(bucket, &args.key_name, args.multipart_upload_id());
+    let Some(upload) = ns.get(&tables::MULTIPART_INFO, &row)? else { return Ok(()) };
+    let open_row = super::open_row(bucket, &args.key_name, &upload);
+    let open = ns.get(bucket.layout.open_keys(), &open_row)?;
+    if open.is_some_and(|open| rights::blocks_acl_of(bucket, &open)) {
+        let why = ". It has a public ACL, which Block Public Access denies on this bucket.";
+        return Err(ErrorBuilder { args }.of(Status::PermissionDenied, why).into());
+    }
+    Ok(())
 }
 
 /// Determines how the upload overwrites an existing key, and sets the owner. The owner is the

@@ -26,7 +26,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::history::View;
 use crate::namespace::layout::Bucket;
-use crate::rows::{key, names};
+use crate::rows::names;
 use crate::rules::disks::DiskRestore;
 use crate::rules::rights::{self, needs};
 use crate::rules::snapshots::restore::{Comparison, Difference, Node, as_written};
@@ -183,9 +183,7 @@ fn authorize(
 
 /// Rejects a key whose S3 ACL the gateway would reject in a write.
 fn check_public_access(bucket: &Bucket, key: &KeyInfo) -> Result<(), Failure> {
-    let block = bucket.info.metadata.iter().find(|it| it.key == s3_authz::PUBLIC_ACCESS_BLOCK);
-    let acl = key::metadata(key, s3_authz::OBJECT_ACL);
-    if !block.zip(acl).is_some_and(|(block, acl)| s3_authz::blocks_acl(block.value(), acl)) {
+    if !rights::blocks_acl_of(bucket, key) {
         return Ok(());
     }
     let message = format!(
