@@ -409,3 +409,24 @@ fn a_listing_that_deletes_each_page_skips_nothing_behind_the_version_null() {
     let rest = page(&om, ("a", NULL_VERSION), 9).0;
     assert_eq!(rest.iter().map(|version| version.data_size).collect::<Vec<_>>(), [3, 2, 1]);
 }
+
+#[test]
+fn pages_of_any_size_list_all_versions_of_names_with_nul_from_before_versioning() {
+    let mut om = Om::with_bucket(BucketLayoutProto::ObjectStore);
+    for name in ["a", "a\0b", "a\0z", "b"] {
+        om.put(name, 1);
+    }
+    om.ok(set_bucket(&[(VERSIONING, VERSIONS_ON)]));
+    for name in ["a", "a", "b"] {
+        put(&mut om, name, 2);
+    }
+    for name in ["a\0b", "a\0z"] {
+        om.ok(delete_key(name, false));
+    }
+    let whole = all(&om, 100);
+    let names = Vec::from_iter(whole.iter().map(|seen| seen.0.as_str()));
+    assert_eq!(names, ["a", "a", "a", "a\0b", "a\0b", "a\0z", "a\0z", "b", "b"]);
+    for count in 1..10 {
+        assert_eq!(all(&om, count), whole, "pages of {count}");
+    }
+}
