@@ -92,6 +92,8 @@ impl GroupedScan<'_> {
                 let stored = row.get(front.len()..row.len().saturating_sub(self.suffix_bytes));
                 let name: &[u8] = match (segment, stored.unwrap_or_default()) {
                     (Segment::Slash, []) => b"/",
+                    // The versions of a name that begins with NUL are among those of the empty name.
+                    (Segment::Slash, [0, ..]) => return ControlFlow::Continue(()),
                     (Segment::Slash, _) | (Segment::BeforeSlash, [b'/'..=u8::MAX, ..]) => {
                         return ControlFlow::Break(());
                     }

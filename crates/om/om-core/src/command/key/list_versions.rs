@@ -2,6 +2,7 @@
 //! name and then newest first.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -79,6 +80,7 @@ pub(crate) fn read(
     let is_cut = newest.is_cut || older.is_cut;
     let mut found: Vec<KeyInfo> = newest.versions;
     found.append(&mut older.versions);
+    found.extend(older_with_nul(ns, &scan, &marker, end.as_deref(), count)?);
     if let Some(end) = end {
         found.retain(|version| version.key_name <= end);
     }
@@ -113,6 +115,8 @@ fn rows(
             return ControlFlow::Break(());
         }
         match table.decode(row, Bytes::copy_from_slice(value)) {
+            // These are left to `older_with_nul`.
+            Ok(version) if scan.suffix_bytes > 0 && version.key_name.contains('\0') => {}
             Ok(version) if marker.is_before(&version) => {
                 bytes += value.len();
                 versions.push(KeyInfo { key_location_list: Vec::new(), ..version });
@@ -126,6 +130,46 @@ fn rows(
         ControlFlow::Continue(())
     })?;
     malformed.map(|()| Rows { versions, is_cut })
+}
+
+/// Reads the first `count + 1` noncurrent versions after the marker whose names have a NUL, up to the name `end`. Such a key predates
+/// versioning. Its rows are not in the order of the names, but anywhere among those of its stem, the name before the first NUL.
+fn older_with_nul(
+    ns: &Namespace<'_>,
+    scan: &GroupedScan<'_>,
+    marker: &Marker<'_>,
+    end: Option<&str>,
+    count: usize,
+) -> Result<Vec<KeyInfo>, DbError> {
+    let (front, mut found, mut malformed) =
+        (scan.bucket.flat_row("").len(), BTreeMap::new(), Ok(()));
+    let start = marker.name.split('\0').next().unwrap_or_default();
+    scan.run(ns, (start, &[]), &mut |row, value| {
+        let name = row.get(front..row.len().saturating_sub(scan.suffix_bytes)).unwrap_or_default();
+        let stem = name.split(|byte| *byte == 0).next().unwrap_or_default();
+        if end.is_some_and(|end| stem >= end.as_bytes()) {
+            return ControlFlow::Break(());
+        }
+        if stem.len() == name.len() {
+            return ControlFlow::Continue(());
+        }
+        match tables::VERSION.decode(row, Bytes::copy_from_slice(value)) {
+            Ok(version) if marker.is_before(&version) => {
+                let order = (name.to_vec(), Reverse(versions::position(&version)));
+                found.insert(order, KeyInfo { key_location_list: Vec::new(), ..version });
+                if found.len() > count + 1 {
+                    found.pop_last();
+                }
+            }
+            Ok(_) => {}
+            Err(error) => {
+                malformed = Err(error);
+                return ControlFlow::Break(());
+            }
+        }
+        ControlFlow::Continue(())
+    })?;
+    malformed.map(|()| found.into_values().collect())
 }
 
 /// Adds the version `null` of the last key if it belongs among the versions read. Its row sorts
