@@ -63,7 +63,7 @@ impl Om {
     }
 
     /// Brings the derived tables up to date.
-    fn derive(&self) {
+    pub(super) fn derive(&self) {
         self.flush();
         while self.rebuild_step(1_000) {}
     }

@@ -1,9 +1,13 @@
 //! Planned restores: their scope, checks and pins.
 
 use hdds_proto::hdds::KeyValue;
+use om_proto::inode::{Action, Quota};
 use om_proto::snapshot::{PIN_TIMEOUT, PlanRestore};
 
 use super::*;
+use crate::command::tests::inodes;
+use crate::namespace::inodes::InodePath;
+use crate::rules::quota::directories::quota_of;
 
 impl Cluster {
     /// A bucket whose keys of ten bytes are in the snapshot `one`.
@@ -24,6 +28,13 @@ impl Cluster {
         let used = crate::rules::quota::used(&self.om.ns(), &info).unwrap();
         (info.quota_in_bytes, info.quota_in_namespace) = (Some(used.bytes), Some(used.names));
         self.om.edit(|ns| ns.put_bucket(&info));
+    }
+
+    /// Sets the quotas of `dir`; -1 stands for none.
+    fn limit_directory(&mut self, names: i64, bytes: i64) {
+        let quota = Quota { names: Some(names), bytes: Some(bytes) };
+        self.om.ok(inodes::change("dir", Action::SetQuota(quota)));
+        self.om.derive();
     }
 
     #[track_caller]
@@ -100,6 +111,30 @@ fn a_restore_that_would_exceed_a_quota_changes_nothing() {
         cluster.fill_quotas();
         cluster.assert_rejected("dir", true, Status::QuotaExceeded);
     }
+}
+
+#[test]
+fn a_restore_must_fit_the_quota_of_a_directory_once_it_has_ended() {
+    let keys = ["dir/a", "dir/b"];
+    let mut cluster = Cluster::with_snapshot(Om::with_hsync(FileSystemOptimized), &keys);
+    cluster.om.ok(delete_key("dir/b", false));
+    cluster.om.put("dir/sub/new", 10);
+    for (names, bytes) in [(4, -1), (-1, 60)] {
+        cluster.limit_directory(names, bytes);
+        cluster.assert_rejected("", false, Status::QuotaExceeded);
+        cluster.assert_rejected("dir/b", true, Status::QuotaExceeded);
+    }
+    cluster.restore_path("one", "", true).unwrap();
+    assert_eq!(cluster.names(), ["dir/", "dir/a", "dir/b"]);
+}
+
+#[test]
+fn a_restore_keeps_the_quota_that_a_directory_has_got_since_the_snapshot() {
+    let mut cluster = Cluster::with_snapshot(Om::with_hsync(FileSystemOptimized), &["dir/a"]);
+    cluster.limit_directory(5, -1);
+    cluster.restore_path("one", "", true).unwrap();
+    let path = InodePath::resolve(&cluster.om.ns(), &cluster.bucket(), "dir").unwrap();
+    assert_eq!(quota_of(path.leaf().unwrap()).names, Some(5));
 }
 
 #[test]
