@@ -59,10 +59,13 @@ impl Service {
             (self.clone(), context.user.clone(), context.principal.clone());
         let planned = tokio::task::spawn_blocking(move || {
             let Service { tables, access, raft, .. } = &*service;
+            // The quotas of directories are checked against flushed sums.
+            let flushed = tables.buffer.write_for_usage().map_err(Failure::Store);
             let cache = tables.current.open().ok_or_else(|| raft.installing())?;
             let (agreed, caller) = (tables.agreed(), access.sender(&request, &user, &principal));
             let mut reply = command::reply_to(&request);
-            match restore::plan(&query, &Namespace::new(&cache, &agreed), &caller) {
+            let plan = |()| restore::plan(&query, &Namespace::new(&cache, &agreed), &caller);
+            match flushed.and_then(plan) {
                 Ok(plan) => plan.write_to(&mut reply),
                 Err(failure) => command::set_error(&mut reply, failure.into_error()),
             }

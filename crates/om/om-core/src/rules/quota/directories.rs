@@ -3,6 +3,8 @@
 //! The leader checks them before it logs a write, against the derived sums and what it has admitted since those were flushed. So a
 //! quota is set, and a tree moved or deleted, without counting any rows, and apply knows nothing of them.
 
+use std::collections::BTreeMap;
+
 use om_proto::extended::Extended;
 use om_proto::inode::{Action, Quota, property};
 use om_proto::{KeyArgs, OmRequest, Status, Type};
@@ -18,6 +20,7 @@ use crate::namespace::inodes::{Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::rows::{attributes, key, replication};
 use crate::rules::operation::Operation;
+use crate::rules::snapshots::restore::Difference;
 use crate::rules::{lease, parts};
 
 /// What a write adds below one directory that has a quota.
@@ -40,6 +43,12 @@ pub(crate) fn quota_of(inode: &Inode) -> Quota {
     inode.attribute(property::QUOTA).map(Quota::parse).unwrap_or_default()
 }
 
+/// What is below a directory, as of the last flush.
+fn flushed_below(ns: &Namespace<'_>, bucket: u64, directory: u64) -> Result<Amount, Failure> {
+    let sums = Node::read(&**ns.cache().store(), &tree_key(bucket, directory))?.sums;
+    Ok(Amount::new(sums.replicated_bytes, sums.files + sums.directories))
+}
+
 impl Demand {
     /// Returns what the write adds, if that fits beside the flushed rows and `unflushed`.
     ///
@@ -47,10 +56,7 @@ impl Demand {
     /// QUOTA_EXCEEDED; the store failed.
     pub fn check(&self, ns: &Namespace<'_>, unflushed: Amount) -> Result<Amount, Failure> {
         let store = &**ns.cache().store();
-        let below = |directory| {
-            let sums = Node::read(store, &tree_key(self.bucket, directory))?.sums;
-            Ok::<_, Failure>(Amount::new(sums.replicated_bytes, sums.files + sums.directories))
-        };
+        let below = |directory| flushed_below(ns, self.bucket, directory);
         let more = self.more + self.moved.map(below).transpose()?.unwrap_or_default();
         let (after, path) = (below(self.directory)? + Amount::NAME + unflushed + more, &self.path);
         let message = match self.quota {
@@ -73,6 +79,45 @@ impl Demand {
         } else {
             Ok(Amount::default())
         }
+    }
+}
+
+/// What a whole restore adds below the directories that have quotas.
+pub(crate) struct RestoreDemands<'a> {
+    ns: &'a Namespace<'a>,
+    bucket: &'a Bucket,
+    by_directory: BTreeMap<u64, Demand>,
+}
+
+impl<'a> RestoreDemands<'a> {
+    /// An empty sum; `None` if no directory of the bucket has a quota.
+    pub fn new(ns: &'a Namespace<'a>, bucket: &'a Bucket) -> Option<Self> {
+        let has_quotas = attributes::get(&bucket.info.metadata, property::HAS_QUOTAS).is_some();
+        has_quotas.then(|| Self { ns, bucket, by_directory: BTreeMap::new() })
+    }
+
+    /// Adds the restore or deletion of one name.
+    pub fn add(&mut self, difference: &Difference) -> Result<(), Failure> {
+        let [old, live] = [&difference.old, &difference.live].map(|node| match node {
+            Some(node) if node.is_directory => Amount::NAME,
+            Some(node) => Amount::new(key::replicated_size(&node.info), 1),
+            None => Amount::default(),
+        });
+        let mut more = old - live;
+        if let Some(deleted) = difference.extraneous().filter(|it| it.is_directory) {
+            more = more - flushed_below(self.ns, self.bucket.id(), deleted.info.object_id())?;
+        }
+        let path = InodePath::resolve(self.ns, self.bucket, &difference.name)?;
+        for demand in of_path(self.bucket, &path, None, Amount::default()) {
+            self.by_directory.entry(demand.directory).or_insert(demand).more += more;
+        }
+        Ok(())
+    }
+
+    /// Rejects a restore that leaves a directory above a quota, and with more usage than it has now. The sums must be flushed.
+    pub fn check(self) -> Result<(), Failure> {
+        let mut demands = self.by_directory.values();
+        demands.try_for_each(|demand| demand.check(self.ns, Amount::default()).map(drop))
     }
 }
 

@@ -8,17 +8,19 @@ mod growth;
 
 use std::ops::ControlFlow;
 
+use om_proto::inode::property;
 use om_proto::object_lock::Lock;
 use om_proto::{KeyInfo, Status};
 
 pub(crate) use growth::Growth;
 
 use super::diff;
+use crate::FeatureLevel;
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::layout::{Bucket, Leaf, folder_as_key};
 use crate::rows::key::{self, mark};
-use crate::rows::{names, tables};
+use crate::rows::{attributes, names, tables};
 
 /// A key, or a directory of an FSO bucket, under its full name.
 #[derive(Clone, Debug)]
@@ -117,6 +119,17 @@ impl Comparison<'_> {
             (None, None) => true,
             (Some(old), Some(live)) if old.is_directory == live.is_directory => {
                 diff::follow_conversion(self.live, &mut old.info, &live.info)?;
+                // Only a superuser may change the quota of a directory.
+                if let Some(quota) = attributes::get(&live.info.metadata, property::QUOTA)
+                    && live.is_directory
+                    && self.live.has_level(FeatureLevel::INTEGRITY)
+                {
+                    attributes::set(
+                        &mut old.info.metadata,
+                        property::QUOTA,
+                        Some(quota.to_owned()),
+                    );
+                }
                 let [one, other] = [&old.info, &live.info].map(|it| as_written(it.clone()));
                 // The row of an open file does not tell how long the file is.
                 !old.is_open()

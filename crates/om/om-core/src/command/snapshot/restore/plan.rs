@@ -12,6 +12,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::history::View;
 use crate::rules::disks::DiskRestore;
+use crate::rules::quota::directories::RestoreDemands;
 use crate::rules::rights::{self, needs};
 use crate::rules::snapshots::restore::{Comparison, Difference, Growth};
 
@@ -57,6 +58,7 @@ pub fn plan(
 
     // The check of the first page covers the whole restore, during which the usage may exceed a quota.
     let mut growth = Growth::new(ns, &bucket)?.filter(|_| query.after.is_none());
+    let mut demands = RestoreDemands::new(ns, &bucket).filter(|_| query.after.is_none());
     let mut page = Page::default();
     let mut add = |difference: Difference| {
         let step = RestoreStep::new(difference.old.is_none(), difference.name.clone());
@@ -72,11 +74,13 @@ pub fn plan(
         }
         authorize(named, &bucket, &difference, ns, caller)?;
         growth.iter_mut().for_each(|growth| growth.add(&difference));
+        demands.iter_mut().try_for_each(|demands| demands.add(&difference))?;
         page.add(step)
     };
     comparison.missing_parents(&compared.path)?.into_iter().try_for_each(&mut add)?;
     comparison.differences(&compared, snapshot.epoch(), &mut add)?;
     growth.map_or(Ok(()), Growth::check)?;
+    demands.map_or(Ok(()), RestoreDemands::check)?;
     snapshot.check_still_active(ns)?;
     page.end_after_pins();
     let mut plan = RestorePlan::default();
