@@ -1,5 +1,6 @@
 //! Several Ozone Managers as one service.
 
+mod backup;
 mod diverged;
 mod snapshots;
 mod unreadable;
