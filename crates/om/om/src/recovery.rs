@@ -46,6 +46,7 @@ pub fn restore(
 ) -> anyhow::Result<()> {
     let version =
         backup.files.get("om/current/VERSION").map(|path| properties::read(path)).transpose()?;
+    let held = LevelHold::find(|name| backup.files.contains_key(name));
     let source = Source {
         name: "backup",
         archives: version.flatten().is_some_and(|pairs| pairs.contains_key(DEFAULT_MARK)),
@@ -53,7 +54,7 @@ pub fn restore(
         cluster_id: &backup.cluster_id,
         service: backup.om_service.as_deref(),
         layout: backup.layout_version("om/current/VERSION")?,
-        held_level: None,
+        held_level: held.map(|(level, _)| level.number()),
         first_step: None,
         index: &|| Ok(database::applied(linked(backup)?.path())?.map_or(0, |at| at.index)),
         place: &|name, target| backup.copy(name, target),

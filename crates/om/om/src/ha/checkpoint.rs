@@ -8,6 +8,7 @@ use ozone_http::checkpoint::Source;
 
 use crate::raft_handle::RaftHandle;
 use crate::tables::Tables;
+use crate::upgrade::LevelHold;
 
 pub(crate) struct Checkpoints {
     pub raft: Arc<RaftHandle>,
@@ -20,6 +21,11 @@ impl Source for Checkpoints {
 
     fn directory(&self) -> &Path {
         &self.tables.directory
+    }
+
+    fn backup_files(&self) -> Vec<String> {
+        let held = LevelHold::find(|name| self.directory().join(name).exists());
+        held.into_iter().map(|(_, name)| name).collect()
     }
 
     fn check_leader(&self) -> Result<(), String> {

@@ -45,6 +45,13 @@ impl LevelHold {
         }
     }
 
+    /// The lowest held level and the name of its marker file, among the files for which `exists` is true.
+    pub fn find(exists: impl Fn(&str) -> bool) -> Option<(FeatureLevel, String)> {
+        let mut names =
+            files(Path::new("")).map(|(level, file)| (level, file.display().to_string()));
+        names.find(|(_, name)| exists(name))
+    }
+
     /// The highest level that this member accepts.
     pub fn level(&self) -> FeatureLevel {
         FeatureLevel::from_number(self.level.load(Ordering::Acquire))

@@ -34,6 +34,11 @@ pub trait Source: Send + Sync + 'static {
     /// The daemon's directory.
     fn directory(&self) -> &Path;
 
+    /// The files in [`Self::directory`] that a backup needs beside the version file. Blocks on the disk.
+    fn backup_files(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Whether this member leads.
     ///
     /// # Errors
@@ -58,7 +63,7 @@ enum Names {
 struct Wanted {
     names: Names,
     snapshots: bool,
-    /// The `VERSION` file, for a backup.
+    /// The `VERSION` file and [`Source::backup_files`], for a backup.
     version: bool,
     /// The files that the client already has, which are not sent.
     held: HashSet<String>,
@@ -86,9 +91,10 @@ async fn respond<S: Source>(source: Arc<S>, names: Names, request: Request) -> R
         Err(rejection) => return rejection,
     };
     let copying = source.clone();
-    let copied = tokio::task::spawn_blocking(move || copying.checkpoint()).await;
-    let copy = match copied.map_err(anyhow::Error::from).flatten() {
-        Ok(copy) => copy,
+    let copy = move || copying.checkpoint().map(|copy| (copy, copying.backup_files()));
+    let copied = tokio::task::spawn_blocking(copy).await;
+    let (copy, backup_files) = match copied.map_err(anyhow::Error::from).flatten() {
+        Ok(copied) => copied,
         Err(error) => {
             tracing::error!(%error, "failed to create a checkpoint");
             return (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}")).into_response();
@@ -100,7 +106,8 @@ async fn respond<S: Source>(source: Arc<S>, names: Names, request: Request) -> R
     drop(source);
     tokio::task::spawn_blocking(move || {
         let failed = pieces.clone();
-        if let Err(error) = send::<S>(&directory, &copy, &wanted, Outgoing::new(pieces)) {
+        let archive = Outgoing::new(pieces);
+        if let Err(error) = send::<S>(&directory, &copy, backup_files, &wanted, archive) {
             tracing::warn!(%error, "failed to send a checkpoint");
             // Fail the body, so that the client does not mistake a partial archive for a complete
             // one.
@@ -155,6 +162,7 @@ struct Sent {
 fn send<S: Source>(
     directory: &Path,
     copy: &Copy,
+    backup_files: Vec<String>,
     wanted: &Wanted,
     mut archive: Outgoing,
 ) -> io::Result<()> {
@@ -163,8 +171,11 @@ fn send<S: Source>(
         find(&directory.join(snapshots), snapshots, &mut files)?;
     }
     if wanted.version {
-        let relative_path = format!("{}/current/VERSION", S::NAME);
-        files.push(Sent { path: directory.join(&relative_path), relative_path });
+        for relative_path in
+            backup_files.into_iter().chain([format!("{}/current/VERSION", S::NAME)])
+        {
+            files.push(Sent { path: directory.join(&relative_path), relative_path });
+        }
     }
     let database = format!("{}.db", S::NAME);
     find(copy.path(), &database, &mut files)?;
