@@ -10,6 +10,7 @@
 //! reference the generations before they read the store, so no reader misses a row during a flush.
 //! The changes of one transaction are never spread over two generations.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, Ordering};
@@ -428,22 +429,21 @@ impl TableCache {
                 self.inode_settings.store(true, Ordering::Release);
             }
             let rows = tables[slot].get_or_insert_with(|| current.tables[slot].write());
-            match rows.get_mut(&key) {
+            match rows.entry(key) {
                 // The row was created and removed within this generation, so the store needs no
                 // tombstone.
-                Some(row) if row.is_new && value.is_none() => {
+                Entry::Occupied(row) if row.get().is_new && value.is_none() => {
                     added -= 1;
-                    grown -= key.len().cast_signed() + length(&row.value);
-                    rows.remove(&key);
+                    grown -= name.len().cast_signed() + length(&row.remove().value);
                 }
-                Some(row) => {
-                    grown += length(&value) - length(&row.value);
-                    row.value = value;
+                Entry::Occupied(mut row) => {
+                    grown += length(&value) - length(&row.get().value);
+                    row.get_mut().value = value;
                 }
-                None => {
+                Entry::Vacant(row) => {
                     added += 1;
-                    grown += key.len().cast_signed() + length(&value);
-                    rows.insert(key, Row { value, is_new });
+                    grown += name.len().cast_signed() + length(&value);
+                    row.insert(Row { value, is_new });
                 }
             }
             // The table lock makes readers of this row wait for the new value from here on.
