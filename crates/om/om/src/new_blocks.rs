@@ -5,17 +5,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hadoop_rpc::server::RpcError;
 use om_core::command::key::new_blocks::NewBlocks;
-use om_proto::{KeyLocation, OmRequest};
+use om_proto::gateways::{log_index, with_log_index};
+use om_proto::{KeyLocation, OmRequest, OmResponse};
+use prost::Message;
 
 use crate::locations::Known;
 use crate::parts::Service;
+use crate::submit::encode;
 
 /// Pipelines with the ids of their containers.
 pub(crate) type Pipelines = Vec<(i64, Arc<Known>)>;
 
 pub(crate) enum Located {
     Response(Bytes),
-    /// The response is that of an earlier attempt, and SCM no longer has these of its containers open.
+    /// The response is that of an earlier attempt to allocate a block, and SCM no longer has its container open.
     Unwritable(Vec<i64>),
 }
 
@@ -37,12 +40,29 @@ impl Service {
             pipelines.extend(Box::pin(self.locations.of_open(&unknown)).await);
             (located, unknown) = locate(&pipelines)?;
         }
-        Ok(if unknown.is_empty() {
-            Located::Response(located)
-        } else {
-            Located::Unwritable(unknown)
-        })
+        if unknown.is_empty() {
+            return Ok(Located::Response(located));
+        }
+        Ok(with_writable_blocks(&located).map_or(Located::Unwritable(unknown), Located::Response))
     }
+}
+
+/// The response to a create with only the blocks that have a pipeline; `None` for another response.
+///
+/// The writer allocates what it lacks, and its commit frees the rest. A second open key would leave the first to expire, and that
+/// cannot be aborted, since another attempt of the call may have reached the client.
+fn with_writable_blocks(located: &Bytes) -> Option<Bytes> {
+    let mut response = OmResponse::decode(located.clone()).ok()?;
+    let key = match &mut response.create_key_response {
+        Some(created) => &mut created.key_info,
+        None => &mut response.create_file_response.as_mut()?.key_info,
+    };
+    key.as_mut()?.key_location_list.last_mut()?.key_locations.retain(|it| it.pipeline.is_some());
+    let encoded = encode(&response);
+    Some(match log_index(located) {
+        Some(index) => with_log_index(&encoded, index),
+        None => encoded,
+    })
 }
 
 pub(crate) fn add_pipelines(blocks: &mut [KeyLocation], pipelines: &Pipelines) {

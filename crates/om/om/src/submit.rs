@@ -93,7 +93,7 @@ impl Service {
             let Some(blocks) = NewBlocks::of(request.cmd_type()) else { return Ok(reply) };
             match self.locate_new_blocks(blocks, &reply, Vec::new()).await? {
                 Located::Response(reply) => return Ok(reply),
-                // The client has seen neither the blocks nor the open key, so it may get others.
+                // The client has not seen the block, so it may get another.
                 Located::Unwritable(containers) => new_blocks::exclude(&mut request, containers),
             }
             key = self.raft.own_call();

@@ -26,7 +26,7 @@ fn is_in_any_file(directory: &Path, wanted: &[u8]) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_retry_gets_the_same_blocks_while_their_container_is_open_and_else_new_ones() {
+async fn a_retry_gets_the_same_blocks_only_while_their_container_is_open() {
     let (directory, scm) = (tempfile::tempdir().unwrap(), FakeScm::start().await);
     let mut conf = conf(directory.path(), &scm);
     conf.set("ozone.om.open.key.expire.threshold", "1d");
@@ -46,11 +46,55 @@ async fn a_retry_gets_the_same_blocks_while_their_container_is_open_and_else_new
         calls.push((id, request, only_block(&first)));
     }
     scm.report_containers_closed();
-    for (id, request, first) in calls {
-        let again = only_block(&client.send_as(id.again(), &request).await);
-        assert_ne!(again.block_id, first.block_id);
-    }
+    let (id, request, first) = calls.pop().unwrap();
+    let again = only_block(&client.send_as(id.again(), &request).await);
+    assert_ne!(again.block_id, first.block_id);
     om.shutdown().await.unwrap();
     assert!(is_in_any_file(directory.path(), b"the-open-key"));
     assert!(!is_in_any_file(directory.path(), &scm::pipeline().id.encode_to_vec()));
+}
+
+/// The session and the blocks of the key that a create has opened.
+fn opened(reply: OmResponse) -> (u64, Vec<KeyLocation>) {
+    let (id, key) = match (reply.create_key_response, reply.create_file_response) {
+        (Some(open), _) => (open.id(), open.key_info),
+        (_, open) => open.map(|open| (open.id(), open.key_info)).unwrap(),
+    };
+    (id, key.unwrap().key_location_list.pop().unwrap().key_locations)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retried_create_whose_container_has_closed_keeps_its_open_key_and_loses_no_block() {
+    let (directory, scm) = (tempfile::tempdir().unwrap(), FakeScm::start().await);
+    let mut conf = conf(directory.path(), &scm);
+    conf.set("ozone.om.open.key.expire.threshold", "1d");
+    om::init(&conf).await.unwrap();
+    let om = Om::start(&conf).await.unwrap();
+    let client = Client::new(om.rpc_address());
+    client.ok(create_volume("vol")).await;
+    client.ok(create_bucket(BucketLayoutProto::FileSystemOptimized)).await;
+    scm.report_containers_closed();
+    let key_args = KeyArgs { data_size: Some(5), ..args("file") };
+    let create_file_request = Some(CreateFileRequest { key_args, ..Default::default() }.into());
+    let create_file = OmRequest { create_file_request, ..kind(Type::CreateFile) };
+    for (name, request) in [("key", create_key("key", 5)), ("file", create_file)] {
+        let id = client.rpc.next_call();
+        let (client_id, closed) = opened(client.send_as(id, &request).await);
+        for retry in [id.again(), id.again().again()] {
+            assert_eq!(opened(client.send_as(retry, &request).await), (client_id, Vec::new()));
+        }
+        let block = only_block(&client.ok(allocate(name, client_id)).await);
+        let key_locations = vec![KeyLocation { length: 5, pipeline: None, ..block }];
+        let key_args = KeyArgs { data_size: Some(5), key_locations, ..args(name) };
+        let commit = CommitKeyRequest { key_args, client_id, ..Default::default() };
+        client
+            .ok(OmRequest { commit_key_request: Some(commit.into()), ..kind(Type::CommitKey) })
+            .await;
+        let unused = unused_blocks::local_id(&closed[0]);
+        wait_until("the deletion of the unused block", || {
+            unused_blocks::deleted(&scm).contains(&unused)
+        })
+        .await;
+    }
+    om.shutdown().await.unwrap();
 }
