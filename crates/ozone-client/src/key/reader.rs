@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hdds_client::block::any::Reader;
-use hdds_client::{BlockError, BlockLocation};
+use hdds_client::{BlockError, BlockLocation, Node};
 use om_proto::s3::VERSION_ID;
 use tokio::time::Instant;
 
@@ -295,7 +295,11 @@ impl KeyReader {
             "/{}/{}/{}: {error}",
             summary.volume, summary.bucket, summary.name
         ));
-        tokio::time::sleep(self.client.settings.read_retry_interval).await;
+        // An outdated location needs no pause, so the first lookup comes before it.
+        let (is_first, failed) = (self.retries == 1, self.next_replicas().to_vec());
+        if !is_first {
+            tokio::time::sleep(self.client.settings.read_retry_interval).await;
+        }
         let version_id = self.key.metadata.get(VERSION_ID).cloned();
         let current = self.look_up(None).await;
         let is_found = match (current, version_id) {
@@ -305,7 +309,22 @@ impl KeyReader {
             (_, Some(id)) => self.look_up(Some(id)).await.is_ok_and(|found| self.move_to(&found)),
             (current, None) => current.map(|_| false)?,
         };
-        if is_found { Ok(()) } else { Err(error.into()) }
+        if !is_found {
+            return Err(error.into());
+        }
+        let has_failed =
+            |node: &Node| failed.iter().any(|it| (&it.uuid, &it.ip) == (&node.uuid, &node.ip));
+        if is_first && self.next_replicas().iter().all(has_failed) {
+            tokio::time::sleep(self.client.settings.read_retry_interval).await;
+        }
+        Ok(())
+    }
+
+    /// The datanodes that should have the next byte.
+    fn next_replicas(&self) -> &[Node] {
+        let range = self.current.as_ref().map(|(range, _)| range).or(self.pending.front());
+        let pipeline = range.and_then(|range| self.key.locations[range.block].pipeline.as_ref());
+        pipeline.map_or(&[], |it| &it.nodes)
     }
 
     async fn look_up(&self, version_id: Option<String>) -> Result<Key, ClientError> {

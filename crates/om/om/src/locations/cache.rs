@@ -13,7 +13,7 @@ use super::nodes::{Health, NodeTable};
 /// A location that lacks healthy replicas is fetched again at this age, if it is in use, to learn of new ones.
 pub(super) const DEGRADED_AGE_MAX: Duration = Duration::from_secs(5);
 /// The maximum number of locations that are fetched again in one request.
-const OUTDATED_MAX: usize = 1_000;
+pub(super) const OUTDATED_MAX: usize = 1_000;
 
 #[derive(Default)]
 pub(super) struct Cache {
@@ -70,6 +70,18 @@ impl Cache {
             self.outdated.insert(container);
         }
         Some(&entry.revised)
+    }
+
+    /// Has the locations with any of these datanodes fetched again, whether or not they are in use.
+    pub fn outdate(&mut self, datanodes: &BTreeSet<hdds_types::DatanodeId>) {
+        if datanodes.is_empty() {
+            return;
+        }
+        let affected = self.entries.iter().filter(|(_, entry)| {
+            let mut ids = entry.reported.pipeline.members.iter().filter_map(convert::datanode_id);
+            ids.any(|id| datanodes.contains(&id))
+        });
+        self.outdated.extend(affected.map(|(container, _)| *container));
     }
 
     /// Whether the healthy replicas of a container may all have missed an acknowledged write.

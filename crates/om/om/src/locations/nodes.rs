@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
 use hdds_proto::convert;
+use hdds_proto::hdds::NodeOperationalState::{Decommissioned, InMaintenance};
 use hdds_proto::hdds::{self, DatanodeDetailsProto, NodeState, Pipeline, Port};
 use hdds_types::DatanodeId;
 
@@ -23,6 +24,8 @@ pub(super) struct Listed {
     host: String,
     ports: Vec<Port>,
     is_stale_or_dead: bool,
+    /// SCM has replaced its replicas, and it may be stopped.
+    is_out_of_service: bool,
 }
 
 /// The datanodes of the cluster.
@@ -40,7 +43,10 @@ pub(super) fn by_id(nodes: &[hdds::Node]) -> HashMap<DatanodeId, Listed> {
     let entry = |node: &hdds::Node| {
         let DatanodeDetailsProto { ip_address: ip, host_name: host, ports, .. } =
             node.node_id.clone();
-        let listed = Listed { ip, host, ports, is_stale_or_dead: is_stale_or_dead(node) };
+        let is_out_of_service =
+            node.node_operational_states().any(|it| matches!(it, Decommissioned | InMaintenance));
+        let listed =
+            Listed { ip, host, ports, is_stale_or_dead: is_stale_or_dead(node), is_out_of_service };
         Some((convert::datanode_id(&node.node_id)?, listed))
     };
     nodes.iter().filter_map(entry).collect()
@@ -51,6 +57,10 @@ pub(super) fn is_stale_or_dead(node: &hdds::Node) -> bool {
 }
 
 impl NodeTable {
+    pub(super) fn out_of_service(&self) -> BTreeSet<DatanodeId> {
+        self.listed.iter().filter(|(_, it)| it.is_out_of_service).map(|(id, _)| *id).collect()
+    }
+
     pub(super) fn health(&self, member: &DatanodeDetailsProto) -> Health {
         let Some(id) = convert::datanode_id(member) else { return Health::Healthy };
         match self.listed.get(&id) {

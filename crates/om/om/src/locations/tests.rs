@@ -143,6 +143,19 @@ async fn a_cached_location_follows_a_new_address_and_a_new_replica() {
 }
 
 #[tokio::test]
+async fn the_first_reader_after_a_datanode_has_left_service_gets_the_new_replica() {
+    use hdds::NodeOperationalState::{Decommissioned, InMaintenance};
+    for state in [Decommissioned, InMaintenance] {
+        let it = Fixture::new(LifeCycleState::Closed, 1).await;
+        it.set(&[Healthy; 2]).await;
+        it.0.container.lock().pipeline.members = [1, 2].map(datanode).into();
+        it.0.nodes.lock()[0].node_operational_states = vec![state.into()];
+        it.1.update().await.unwrap();
+        assert_eq!(it.addresses(false).await, "12");
+    }
+}
+
+#[tokio::test]
 async fn a_silent_datanode_comes_last_even_if_it_is_nearest() {
     let it = Fixture::new(LifeCycleState::Closed, 3).await;
     it.1.set_silent(convert::datanode_id(&datanode(1)).into_iter().collect());

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::cache::OUTDATED_MAX;
 use super::{Locations, nodes};
 use crate::blocks::BlockPool;
 
@@ -61,11 +62,14 @@ impl Locations {
         let all = self.scm.query_nodes(None, None).await?;
         let listed = nodes::by_id(&all);
         if *self.nodes().listed != listed {
+            let before = self.nodes().out_of_service();
             self.change_nodes(|it| (it.listed, it.listed_at) = (listed.into(), Some(now)));
+            let left_service = &self.nodes().out_of_service() - &before;
+            self.cache.lock().outdate(&left_service);
         }
-        let outdated = std::mem::take(&mut self.cache.lock().outdated);
-        if !outdated.is_empty() {
-            let ids: Vec<_> = outdated.iter().map(|id| ContainerId(id.cast_unsigned())).collect();
+        let outdated = Vec::from_iter(std::mem::take(&mut self.cache.lock().outdated));
+        for batch in outdated.chunks(OUTDATED_MAX) {
+            let ids: Vec<_> = batch.iter().map(|id| ContainerId(id.cast_unsigned())).collect();
             let found = self.scm.get_existing_containers_with_pipeline(ids).await?;
             // An SCM that has just started knows fewer replicas than the cache.
             if !self.scm.in_safe_mode().await? {
