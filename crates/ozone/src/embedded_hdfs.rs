@@ -1,15 +1,11 @@
 //! The HDFS gateways inside an Ozone Manager and a datanode (`ozonide.hdfs.embedded`).
 
-use std::net::IpAddr;
-
 use anyhow::Context;
 use datanode::Datanode;
-use hdds_client::addresses::HostPort;
 use hdds_types::OperationalState;
 use hdfs_gateway::{HdfsGateway, Host, InDatanode, Registration};
 use om::Om;
 use ozone_config::Configuration;
-use tokio::net::lookup_host;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// A running gateway, or none if the setting is off.
@@ -19,31 +15,16 @@ pub struct EmbeddedHdfs {
     own_runtime: Option<Runtime>,
 }
 
-/// The address by which proxy user rules know this machine: that of the `gateway`, or else of the host name.
-async fn machine_address(gateway: &str) -> Option<IpAddr> {
-    let mut all = Vec::new();
-    let configured = HostPort::parse(gateway, 0).map(|it| it.host);
-    for host in configured.into_iter().chain([ozone_daemon::host_name()]) {
-        all.extend(lookup_host((host, 0)).await.into_iter().flatten().map(|it| it.ip()));
-    }
-    all.into_iter()
-        .filter(|ip| !ip.is_unspecified())
-        .min_by_key(|ip| (ip.is_loopback(), ip.is_ipv6()))
-}
-
 impl EmbeddedHdfs {
     pub async fn in_om(conf: &Configuration, om: &Om) -> anyhow::Result<Self> {
         let mut this = Self::default();
         if Host::is_embedding(conf)? {
             let (service, node) = om.identity();
             let (service, node) = (service.to_owned(), node.to_owned());
-            let (mut server, standby_reason) = (om.local(), om.standby_reason());
-            if om.rpc_address().ip().is_unspecified()
-                && let Some(ip) = machine_address(&conf.string("ozonide.hdfs.address", "")?).await
-            {
-                server = server.called_from(ip);
-            }
-            this.start(conf, Host::OzoneManager { service, node, server, standby_reason }).await?;
+            let (server, standby_reason) = (om.local(), om.standby_reason());
+            let listens_on_all = om.rpc_address().ip().is_unspecified();
+            let host = Host::OzoneManager { service, node, server, listens_on_all, standby_reason };
+            this.start(conf, host).await?;
         }
         Ok(this)
     }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use hdds_client::Pipeline;
+use md5::{Digest, Md5};
 use ozone_client::fs::FileHandle;
 use ozone_client::key::Key;
 use ozone_daemon::now_ms;
-use ozone_gateway::Download;
 use prost::Message;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
@@ -37,7 +37,7 @@ const EXCERPT_BYTES_MAX: usize = 32 << 10;
 pub struct Blocks {
     users: Arc<Users>,
     pub ports: DataPorts,
-    /// By user and content id; for one block that has moved, with its position.
+    /// The files that were opened here, and the locations that reads have had to look up; see [`cache_id`].
     opened: Cache<(String, Bytes), FileHandle, ByBlocks>,
 }
 
@@ -50,8 +50,23 @@ impl Weighter<(String, Bytes), FileHandle> for ByBlocks {
     }
 }
 
-fn id_of_block(grant: &BlockGrant) -> (String, Bytes) {
-    (grant.user().to_owned(), [grant.content_id(), &grant.start().to_be_bytes()].concat().into())
+/// The excerpt that a token carries, still encoded.
+fn carried(header: &BlockHeader) -> Option<&Token> {
+    header.token.as_ref().filter(|it| !it.service.is_empty())
+}
+
+/// Tokens without an excerpt share the entry of their file. Any other entry replaces one excerpt, so that it hides no newer one.
+fn cache_id(grant: &BlockGrant, header: &BlockHeader) -> (String, Bytes) {
+    let mut id = grant.content_id().to_vec();
+    if let Some(token) = carried(header) {
+        id.extend(grant.start().to_be_bytes());
+        id.extend(Md5::digest(&token.service));
+    }
+    (grant.user().to_owned(), id.into())
+}
+
+fn has_block(file: &FileHandle, grant: &BlockGrant) -> bool {
+    grant.start().checked_add(grant.length()).is_some_and(|end| end <= file.length())
 }
 
 /// The replicas of the byte at `position`.
@@ -138,7 +153,7 @@ impl Blocks {
     }
 
     fn key_in(&self, token: &Token) -> Option<Key> {
-        let carried = BASE64_STANDARD.decode(&token.service).ok().filter(|it| !it.is_empty())?;
+        let carried = BASE64_STANDARD.decode(&token.service).ok()?;
         excerpt::decode(match &self.users.tokens {
             Some(tokens) => tokens.open(&token.identifier, &carried)?,
             None => carried.into(),
@@ -234,51 +249,51 @@ impl Blocks {
         }
     }
 
-    /// Keeps the locations that a read had to look up again. Its client has seen no error, and goes on with the old token.
-    pub async fn note_move(&self, grant: &BlockGrant, file: &FileHandle, read: &Download) {
-        if let Some(key) = read.key_if_moved(file.key()).await {
-            let moved = self.users.namespace(grant.user()).fs.file_of(key, file.object_id());
-            self.opened.insert(id_of_block(grant), moved);
+    /// Keeps the locations that a read had to look up. Its client has seen no error, and goes on with the old token.
+    pub fn remember(&self, grant: &BlockGrant, header: &BlockHeader, key: Key) {
+        let needed = match carried(header) {
+            Some(_) => key.excerpt(grant.start(), grant.length()),
+            None => Some(key),
+        };
+        if let Some(key) = needed {
+            self.opened.insert(cache_id(grant, header), self.handle(grant, key));
         }
+    }
+
+    fn handle(&self, grant: &BlockGrant, key: Key) -> FileHandle {
+        self.users.namespace(grant.user()).fs.file_of(key, object_id_of(grant.file_id()))
     }
 
     /// The file of a block that some gateway has located. `grant` is that of the `header`.
     pub async fn file_of(&self, grant: &BlockGrant, header: &BlockHeader) -> Result<FileHandle> {
-        let (Some(user), Some(path), Some(wanted)) = (&grant.user, &grant.path, &grant.content_id)
-        else {
+        if grant.user.is_none() || grant.path.is_none() || grant.content_id.is_none() {
             return Err(Class::Io.with("The block token is not for a read"));
-        };
-        let has_block = |file: &FileHandle| {
-            grant.start().checked_add(grant.length()).is_some_and(|end| end <= file.length())
-        };
-        let id = (user.clone(), wanted.clone());
-        let cached = self.opened.get(&id_of_block(grant)).or_else(|| self.opened.get(&id));
-        if let Some(file) = cached.filter(has_block) {
+        }
+        let known = self.opened.get(&cache_id(grant, header));
+        let known = known.or_else(|| Some(self.handle(grant, self.key_in(carried(header)?)?)));
+        if let Some(file) = known.filter(|it| has_block(it, grant)) {
             return Ok(file);
         }
-        let namespace = self.users.namespace(user);
-        let carried = header
-            .token
-            .as_ref()
-            .and_then(|it| self.key_in(it))
-            .map(|key| namespace.fs.file_of(key, object_id_of(grant.file_id())));
-        if let Some(file) = carried.filter(has_block) {
-            return Ok(file);
-        }
+        let file = self.look_up(grant).await?;
+        self.remember(grant, header, file.key().clone());
+        Ok(file)
+    }
+
+    /// Opens the file of a block again, by its path or else by its id.
+    pub async fn look_up(&self, grant: &BlockGrant) -> Result<FileHandle> {
+        let (namespace, path) = (self.users.namespace(grant.user()), grant.path());
         let open = |text| async {
             let file = Some(namespace.open(&Path { text, is_raw: false }).await?);
-            let file = file.filter(|it| Content::of(it).starts_with(wanted) && has_block(it));
+            let file = file.filter(|it| {
+                Content::of(it).starts_with(grant.content_id()) && has_block(it, grant)
+            });
             file.ok_or_else(|| {
                 Class::Io.with(format!("{path} was replaced while it was being read"))
             })
         };
-        let file = match open(path.clone()).await {
-            Ok(file) => file,
-            Err(error) => {
-                open(namespace.path_of(grant.file_id()).await.map_err(|_| error)?).await?
-            }
-        };
-        self.opened.insert(id, file.clone());
-        Ok(file)
+        match open(path.to_owned()).await {
+            Ok(file) => Ok(file),
+            Err(error) => open(namespace.path_of(grant.file_id()).await.map_err(|_| error)?).await,
+        }
     }
 }

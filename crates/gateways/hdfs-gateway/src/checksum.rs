@@ -24,7 +24,7 @@ pub fn of_chunks(
 
 /// The MD5 of the CRC32C of each chunk.
 #[derive(Default)]
-struct Md5OfCrcs {
+pub struct Md5OfCrcs {
     md5: Md5,
     partial: Vec<u8>,
 }
@@ -53,30 +53,58 @@ impl Md5OfCrcs {
     }
 }
 
-pub async fn md5_of_crcs(file: &FileHandle, start: u64, length: u64) -> Result<[u8; 16]> {
-    let (mut reader, mut sum) = (file.range(start, length).await?, Md5OfCrcs::default());
-    while let Some(piece) = reader.next().await? {
-        sum.update(&piece);
-    }
-    Ok(sum.finish())
+/// The checksum of a block, in one of HDFS's two ways.
+pub enum BlockSum {
+    Md5OfCrcs(Md5OfCrcs),
+    CompositeCrc(Box<Crc>),
 }
 
-pub async fn composite_crc(file: &FileHandle, start: u64, length: u64) -> Result<[u8; 4]> {
-    let (mut reader, mut crc) =
-        (file.range(start, length).await?, Crc::new(CrcAlgorithm::Crc32Iscsi));
-    while let Some(piece) = reader.next().await? {
-        crc.update(&piece);
+impl BlockSum {
+    pub fn new(is_composite: bool) -> Self {
+        match is_composite {
+            true => Self::CompositeCrc(Crc::new(CrcAlgorithm::Crc32Iscsi).into()),
+            false => Self::Md5OfCrcs(Md5OfCrcs::default()),
+        }
     }
-    Ok((crc.finalize() as u32).to_be_bytes())
+
+    pub fn update(&mut self, data: &[u8]) {
+        match self {
+            Self::Md5OfCrcs(sum) => sum.update(data),
+            Self::CompositeCrc(crc) => crc.update(data),
+        }
+    }
+
+    pub fn finish(self) -> Vec<u8> {
+        match self {
+            Self::Md5OfCrcs(sum) => sum.finish().into(),
+            Self::CompositeCrc(crc) => (crc.finalize() as u32).to_be_bytes().into(),
+        }
+    }
+}
+
+/// The checksums of all blocks. One reader serves them all, so that it looks up moved replicas only once.
+async fn of_blocks(file: &FileHandle, block_bytes: u64) -> Result<Vec<u8>> {
+    let (mut reader, mut sums) = (file.range(0, file.length()).await?, Vec::new());
+    let (mut sum, mut missing) = (Md5OfCrcs::default(), block_bytes);
+    while let Some(mut piece) = reader.next().await? {
+        while piece.len() as u64 >= missing {
+            sum.update(&piece.split_to(missing as usize));
+            sums.extend(std::mem::take(&mut sum).finish());
+            missing = block_bytes;
+        }
+        sum.update(&piece);
+        missing -= piece.len() as u64;
+    }
+    if missing < block_bytes {
+        sums.extend(sum.finish());
+    }
+    Ok(sums)
 }
 
 /// The algorithm's name and the serialized `MD5MD5CRC32FileChecksum`.
 pub async fn of_file(file: &FileHandle, block_bytes: u64) -> Result<(String, Vec<u8>)> {
     let blocks = file.length().div_ceil(block_bytes);
-    let mut sums = Vec::new();
-    for block in 0..blocks {
-        sums.extend(md5_of_crcs(file, block * block_bytes, block_bytes).await?);
-    }
+    let mut sums = if blocks == 0 { Vec::new() } else { of_blocks(file, block_bytes).await? };
     // Hadoop's client hashes its whole buffer, which doubles from 32 bytes.
     sums.resize(sums.len().next_power_of_two().max(32), 0);
     let (chunk_bytes, crc) = if blocks == 0 { (0, "CRC32") } else { (CHUNK_BYTES, "CRC32C") };

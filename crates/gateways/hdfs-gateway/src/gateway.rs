@@ -77,6 +77,7 @@ impl HdfsGateway {
     pub async fn start_in(conf: &Configuration, host: Host) -> anyhow::Result<Self> {
         let (view, settings) = (View::read(conf)?, Hdfs::read(conf)?);
         let security = Security::read(conf, settings::PRINCIPAL, settings::KEYTAB)?;
+        let host = host.calling_from_machine(&settings.address).await;
         let users = Arc::new(Users::new(conf, view, security.as_ref(), &host)?);
         let (in_datanode, standby_reason) = match host {
             Host::Own => (None, None),
@@ -101,19 +102,8 @@ impl HdfsGateway {
             let port = OwnPort::new(Arc::clone(&users), address, &settings, in_datanode);
             (DataPorts::Own(Box::new(port)), Some((data, sasl)), None)
         };
-        let shared = Arc::new(Shared {
-            blocks: Blocks::new(Arc::clone(&users), ports),
-            memory: Memory::new(conf, users.client.clone())?,
-            users,
-            forwarder,
-            standby_reason,
-            leases: Leases::default(),
-            bytes_read: Counter::default(),
-            bytes_written: Counter::default(),
-            failed_transfers: Counter::default(),
-            resumed_files: Counter::default(),
-            instance: rand::random(),
-        });
+        let shared =
+            Arc::new(Shared { forwarder, standby_reason, ..Shared::new(conf, users, ports)? });
         let rpc = serve_rpc(conf, security.as_ref(), &shared, rpc_address).await?;
 
         let daemon =
@@ -210,6 +200,23 @@ async fn serve_rpc(
 }
 
 impl Shared {
+    /// For a gateway outside an Ozone Manager.
+    pub fn new(conf: &Configuration, users: Arc<Users>, ports: DataPorts) -> anyhow::Result<Self> {
+        Ok(Self {
+            blocks: Blocks::new(Arc::clone(&users), ports),
+            memory: Memory::new(conf, users.client.clone())?,
+            users,
+            forwarder: None,
+            standby_reason: None,
+            leases: Leases::default(),
+            bytes_read: Counter::default(),
+            bytes_written: Counter::default(),
+            failed_transfers: Counter::default(),
+            resumed_files: Counter::default(),
+            instance: rand::random(),
+        })
+    }
+
     /// Why clients must turn to another NameNode, if they must.
     pub fn standby_reason(&self) -> Option<String> {
         self.standby_reason.as_ref().and_then(|reason| reason())
@@ -223,8 +230,7 @@ impl Shared {
     async fn send_heartbeats(self: Arc<Self>, rpc: SocketAddr, stop: CancellationToken) {
         let mut current: Option<(Vec<u8>, Heartbeats)> = None;
         while !stop.is_cancelled() {
-            let wanted =
-                self.blocks.ports.own().map_or(Some(Vec::new()), |it| it.advertisement(rpc));
+            let wanted = self.blocks.ports.advertisement(rpc);
             if let Some(wanted) =
                 wanted.filter(|it| current.as_ref().is_none_or(|(sent, _)| sent != it))
             {
@@ -292,5 +298,28 @@ impl Shared {
             .counter("WrittenBytes", self.bytes_written.get())
             .counter("ResumedFiles", self.resumed_files.get())
             .counter("FailedTransfers", self.failed_transfers.get());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use om_proto::gateways::HEARTBEAT_INTERVAL;
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::fake_cluster::{ADDRESS, FakeCluster, Place};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_gateway_of_a_datanode_reports_at_once_to_an_upgraded_om() {
+        for (place, is_prompt) in [(Place::InDatanode, true), (Place::Alone, false)] {
+            let (cluster, stop) = (FakeCluster::default(), CancellationToken::new());
+            cluster.lock().lacks_heartbeats = true;
+            let heartbeats = Arc::new(cluster.gateway(place)).send_heartbeats(ADDRESS, stop);
+            let _running = AbortOnDropHandle::new(tokio::spawn(heartbeats));
+            sleep(Duration::from_secs(31)).await;
+            cluster.lock().lacks_heartbeats = false;
+            sleep(HEARTBEAT_INTERVAL).await;
+            assert_eq!(!cluster.lock().gateways.is_empty(), is_prompt, "{place:?}");
+        }
     }
 }

@@ -1,12 +1,14 @@
 //! The process that a gateway runs in.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use hadoop_rpc::server::LocalServer;
 use hdds_client::Transport;
-use hdds_client::addresses::om_services;
+use hdds_client::addresses::{HostPort, om_services};
 use ozone_client::{OmAddress, OzoneClient};
 use ozone_config::{ConfigError, Configuration};
+use tokio::net::lookup_host;
 
 use crate::settings::EMBEDDED;
 
@@ -26,6 +28,8 @@ pub enum Host {
         node: String,
         /// Its RPC server.
         server: LocalServer,
+        /// That server listens on all addresses of the machine.
+        listens_on_all: bool,
         /// Whether it leads.
         standby_reason: StandbyReason,
     },
@@ -53,6 +57,18 @@ pub struct Registration {
     pub is_in_service: bool,
 }
 
+/// The address by which proxy user rules know this machine: that of the `gateway`, or else of the host name.
+async fn machine_address(gateway: &str) -> Option<IpAddr> {
+    let mut all = Vec::new();
+    let configured = HostPort::parse(gateway, 0).map(|it| it.host);
+    for host in configured.into_iter().chain([ozone_daemon::host_name()]) {
+        all.extend(lookup_host((host, 0)).await.into_iter().flatten().map(|it| it.ip()));
+    }
+    all.into_iter()
+        .filter(|ip| !ip.is_unspecified())
+        .min_by_key(|ip| (ip.is_loopback(), ip.is_ipv6()))
+}
+
 impl Host {
     /// Whether Ozone Managers and datanodes run gateways.
     ///
@@ -60,6 +76,16 @@ impl Host {
     /// The setting is malformed.
     pub fn is_embedding(conf: &Configuration) -> Result<bool, ConfigError> {
         conf.boolean(EMBEDDED, false)
+    }
+
+    /// Keeps an Ozone Manager without an address of its own from seeing the calls of its `gateway` come from the loopback address.
+    pub(crate) async fn calling_from_machine(mut self, gateway: &str) -> Self {
+        if let Self::OzoneManager { server, listens_on_all: true, .. } = &mut self
+            && let Some(ip) = machine_address(gateway).await
+        {
+            *server = server.clone().called_from(ip);
+        }
+        self
     }
 
     /// A client that reaches this daemon within the process, and all others over the network.
@@ -82,5 +108,54 @@ impl Host {
             }
         }
         Ok(client)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use hadoop_rpc::server::{CallContext, Protocol, RpcError, RpcServer, ServerSettings};
+    use om_proto::gateways::LIST;
+    use parking_lot::Mutex;
+
+    use super::*;
+
+    const OM_PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol";
+
+    /// Remembers the address of its last caller.
+    #[derive(Default)]
+    struct Om(Mutex<String>);
+
+    #[async_trait::async_trait]
+    impl Protocol for Om {
+        fn methods(&self) -> &'static [&'static str] {
+            &[LIST]
+        }
+
+        async fn call(&self, context: CallContext, _: &str, _: Bytes) -> Result<Bytes, RpcError> {
+            *self.0.lock() = context.remote.ip().to_string();
+            Ok(Bytes::new())
+        }
+    }
+
+    #[tokio::test]
+    async fn an_om_on_all_addresses_sees_calls_come_from_the_address_of_its_gateway() {
+        let (conf, om) = (Configuration::default(), Arc::new(Om::default()));
+        let (address, settings) =
+            (([127, 0, 0, 1], 0).into(), ServerSettings::read(&conf).unwrap());
+        let protocol: Arc<dyn Protocol> = om.clone();
+        let rpc = RpcServer::start(address, settings, vec![(OM_PROTOCOL, protocol)]).await.unwrap();
+        for (listens_on_all, caller) in [(true, "192.0.2.7"), (false, "127.0.0.1")] {
+            let host = Host::OzoneManager {
+                service: String::new(),
+                node: String::new(),
+                server: rpc.local(),
+                listens_on_all,
+                standby_reason: Box::new(|| None),
+            };
+            let client = host.calling_from_machine("192.0.2.7:8020").await.client(&conf).unwrap();
+            client.om().list_gateways().await.unwrap();
+            assert_eq!(*om.0.lock(), caller);
+        }
     }
 }

@@ -19,6 +19,8 @@ mod checksum;
 mod content;
 mod exception;
 mod excerpt;
+#[cfg(test)]
+mod fake_cluster;
 mod forwarder;
 mod gateway;
 mod host;

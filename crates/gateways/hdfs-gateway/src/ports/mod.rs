@@ -9,11 +9,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hdds_client::Pipeline;
+use prost::Message;
 
 pub use self::datanodes::{DatanodePorts, Directory, Port, id_of};
 pub use self::own::OwnPort;
 use crate::exception::{Class, Result};
-use crate::proto::{Datanode, datanode};
+use crate::proto::{Advertisement, Datanode, Token, datanode};
 
 pub enum DataPorts {
     Own(Box<OwnPort>),
@@ -40,6 +41,18 @@ impl DataPorts {
         match self {
             Self::Own(port) => Ok(port),
             Self::OfDatanodes(_) => Err(Class::Io.with("An Ozone Manager has no data port")),
+        }
+    }
+
+    /// What heartbeats say about this gateway, whose RPC port is `rpc`; `None` until its datanode has registered.
+    pub fn advertisement(&self, rpc: SocketAddr) -> Option<Vec<u8>> {
+        match self {
+            Self::Own(port) => port.advertisement(rpc),
+            Self::OfDatanodes(_) => {
+                let own = Advertisement { is_in_om: Some(true), ..Advertisement::default() };
+                let identifier = own.encode_to_vec().into();
+                Some(Token { identifier, ..Token::default() }.encode_to_vec())
+            }
         }
     }
 

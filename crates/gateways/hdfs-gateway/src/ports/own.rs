@@ -52,8 +52,7 @@ impl OwnPort {
         self.uuid().map_or(0, id_of)
     }
 
-    /// What heartbeats say about this gateway, whose RPC port is `rpc`; `None` until its datanode has registered.
-    pub fn advertisement(&self, rpc: SocketAddr) -> Option<Vec<u8>> {
+    pub(super) fn advertisement(&self, rpc: SocketAddr) -> Option<Vec<u8>> {
         let bound = |it: SocketAddr| (!it.ip().is_unspecified()).then(|| it.ip().to_string());
         let host = self.advertised_host.clone().or_else(|| bound(self.address));
         let mut own =

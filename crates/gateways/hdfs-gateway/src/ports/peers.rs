@@ -84,3 +84,51 @@ fn verify(users: &Users, bytes: &[u8]) -> Option<Advertisement> {
     let token = Token::decode(bytes).ok().filter(is_signed)?;
     Advertisement::decode(token.identifier).ok().filter(|it| it.data_port != 0)
 }
+
+#[cfg(test)]
+mod tests {
+    use om_proto::gateways::Gateway;
+
+    use super::*;
+    use crate::fake_cluster::{ADDRESS, FakeCluster};
+    use crate::ports::DataPorts;
+
+    /// A running gateway, in a datanode if that is named.
+    fn start(cluster: &FakeCluster, host: &str, datanode: Option<&str>) -> Peers {
+        let (peers, datanode) = (Peers::new(cluster.users()), datanode.map(str::to_owned));
+        let mut gateway = Gateway::new(Kind::Hdfs, host.to_owned(), ADDRESS);
+        gateway.advertisement = peers.advertise(Advertisement {
+            host: host.to_owned(),
+            data_port: 1,
+            datanode,
+            ..Advertisement::default()
+        });
+        cluster.lock().gateways.push(gateway);
+        peers
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_peer_of_a_datanode_is_the_next_datanode_and_never_a_separate_gateway() {
+        let cluster = FakeCluster::default();
+        let all = [("a", Some("1")), ("b", None), ("c", Some("2")), ("d", None)];
+        let mut successors = Vec::new();
+        for peers in all.map(|(host, datanode)| start(&cluster, host, datanode)) {
+            successors.push(peers.successor().await.unwrap().host);
+        }
+        assert_eq!(successors, ["c", "c", "a", "a"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn advertisements_have_the_bytes_that_the_status_command_reads_and_an_om_is_no_peer() {
+        let cluster = FakeCluster::default();
+        let mut in_om = Gateway::new(Kind::Hdfs, "om".to_owned(), ADDRESS);
+        in_om.advertisement =
+            DataPorts::OfDatanodes(Arc::default()).advertisement(ADDRESS).unwrap();
+        assert_eq!(in_om.advertisement, b"\n\x06\n\0\x10\0\x40\x01\x12\0\x1a\0\"\0");
+        cluster.lock().gateways.push(in_om);
+        assert_eq!(start(&cluster, "h", None).successor().await, None);
+        start(&cluster, "h", Some("a"));
+        let in_datanode = cluster.lock().gateways.pop().unwrap();
+        assert_eq!(in_datanode.advertisement, b"\n\x08\n\x01h\x10\x01\"\x01a\x12\0\x1a\0\"\0");
+    }
+}

@@ -1,8 +1,12 @@
 //! The data port: HDFS's data transfer protocol, version 28. A connection carries operations one after the other.
 
+#[cfg(test)]
+mod model;
 mod read;
 mod sasl;
 mod security_layer;
+#[cfg(test)]
+mod tests;
 mod wire;
 mod write;
 

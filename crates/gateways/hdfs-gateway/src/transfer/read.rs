@@ -1,23 +1,88 @@
 //! Sends a range of a block, or its checksum.
 
 use std::io;
+use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
+use ozone_client::fs::FileHandle;
+use ozone_gateway::Download;
 use tokio::io::AsyncWriteExt;
 
 use super::wire::{self, Packet, SUCCESS};
 use super::{IDLE_TIMEOUT, STALL_TIMEOUT, Socket, reject, within};
-use crate::checksum::{self, CRC32C};
-use crate::exception::{Class, Exception};
+use crate::checksum::{self, BlockSum, CRC32C};
+use crate::exception::{Class, Exception, Result};
 use crate::gateway::Shared;
 use crate::proto::operation_reply::{BlockChecksum, ReadInfo};
-use crate::proto::{Checksum, ChecksumBlock, Empty, OperationReply, ReadBlock};
+use crate::proto::{
+    BlockGrant, BlockHeader, Checksum, ChecksumBlock, Empty, OperationReply, ReadBlock,
+};
 
 /// Bytes for each checksum. The server chooses, and larger chunks than HDFS's 512 are cheaper for both sides. A datanode
 /// reads as much for one stored checksum.
 const CHUNK_BYTES: usize = 16 << 10;
 const PACKET_BYTES: usize = 256 << 10;
 const COMPOSITE_CRC: i32 = 2;
+
+/// Reads a range of a block, and keeps the locations that it has to look up for the next request.
+struct BlockReader<'a> {
+    shared: &'a Shared,
+    grant: &'a BlockGrant,
+    header: &'a BlockHeader,
+    file: FileHandle,
+    download: Download,
+    /// What is still to be read of the file.
+    rest: Range<u64>,
+    has_begun: bool,
+}
+
+async fn download(shared: &Shared, file: &FileHandle, range: &Range<u64>) -> Result<Download> {
+    Ok(shared.memory.download(file.range(range.start, range.end - range.start).await?).await?)
+}
+
+impl<'a> BlockReader<'a> {
+    /// `range` is within the block of the `grant`, which is that of the `header`.
+    async fn open(
+        shared: &'a Shared,
+        grant: &'a BlockGrant,
+        header: &'a BlockHeader,
+        range: Range<u64>,
+    ) -> Result<Self> {
+        let file = shared.blocks.file_of(grant, header).await?;
+        let rest = grant.start() + range.start..grant.start() + range.end;
+        let download = download(shared, &file, &rest).await?;
+        Ok(Self { shared, grant, header, file, download, rest, has_begun: false })
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>> {
+        let piece = match self.download.next().await {
+            Ok(piece) => piece,
+            Err(error) => Box::pin(self.follow_rename(error.into())).await?,
+        };
+        self.rest.start += piece.as_ref().map_or(0, Bytes::len) as u64;
+        // A client that seeks does not read to the end.
+        if (!self.has_begun || piece.is_none())
+            && let Some(key) = self.download.key_if_moved(self.file.key()).await
+        {
+            self.shared.blocks.remember(self.grant, self.header, key);
+        }
+        self.has_begun = true;
+        Ok(piece)
+    }
+
+    /// Continues a failed read if its file has another name by now.
+    ///
+    /// HDFS's client would have got new locations at its first failure, when the old name may still have been valid. Here it has seen
+    /// no failure, so its tokens stay outdated.
+    async fn follow_rename(&mut self, error: Exception) -> Result<Option<Bytes>> {
+        let found = self.shared.blocks.look_up(self.grant).await.ok();
+        let name = &self.file.key().summary.name;
+        self.file = found.filter(|it| it.key().summary.name != *name).ok_or(error)?;
+        self.shared.blocks.remember(self.grant, self.header, self.file.key().clone());
+        self.download = download(self.shared, &self.file, &self.rest).await?;
+        Ok(self.download.next().await?)
+    }
+}
 
 /// Cuts a stream into packets. All but the last must end at a chunk boundary.
 struct Sender<'a> {
@@ -71,19 +136,16 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: ReadBlock) -> 
     };
     let first_offset = request.offset - request.offset % CHUNK_BYTES as u64;
     let opened = async {
-        let file = shared.blocks.file_of(&grant, &request.header.base).await?;
         let end = request.offset.checked_add(request.length).filter(|end| *end <= grant.length());
         let end = end.ok_or_else(|| {
             Class::Io.with(format!("The range is outside of a block of {} bytes", grant.length()))
         })?;
-        let reader = file.range(grant.start() + first_offset, end - first_offset).await?;
-        let mut reader = shared.memory.download(reader).await?;
+        let mut reader =
+            BlockReader::open(shared, &grant, &request.header.base, first_offset..end).await?;
         // Only a failure before the reply can be explained to the client.
-        let first = reader.next().await?;
-        shared.blocks.note_move(&grant, &file, &reader).await;
-        Ok::<_, Exception>((first, reader, file))
+        Ok::<_, Exception>((reader.next().await?, reader))
     };
-    let (mut piece, mut reader, file) = match opened.await {
+    let (mut piece, mut reader) = match opened.await {
         Ok(opened) => opened,
         Err(error) => return Err(reject(socket, error).await),
     };
@@ -102,7 +164,6 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: ReadBlock) -> 
             io::Error::other(format!("failed to read {}: {error}", grant.path()))
         })?;
     }
-    shared.blocks.note_move(&grant, &file, &reader).await;
     drop(reader);
     sender.finish().await?;
     // The client confirms the read when it has consumed it, and may then reuse the connection.
@@ -122,13 +183,12 @@ pub async fn checksum(
     // For the checksum of a file's prefix, the client shortens the block.
     let length = request.header.block.length.unwrap_or(u64::MAX).min(grant.length());
     let computed = async {
-        let file = shared.blocks.file_of(&grant, &request.header).await?;
-        match request.options.and_then(|options| options.kind) {
-            Some(COMPOSITE_CRC) => {
-                checksum::composite_crc(&file, grant.start(), length).await.map(Vec::from)
-            }
-            _ => checksum::md5_of_crcs(&file, grant.start(), length).await.map(Vec::from),
+        let mut reader = BlockReader::open(shared, &grant, &request.header, 0..length).await?;
+        let mut sum = BlockSum::new(request.options.and_then(|it| it.kind) == Some(COMPOSITE_CRC));
+        while let Some(piece) = reader.next().await? {
+            sum.update(&piece);
         }
+        Ok::<_, Exception>(sum.finish())
     };
     let value = match computed.await {
         Ok(value) => value.into(),
