@@ -79,11 +79,11 @@ pub async fn report(
     let members = Members { ozone_managers, scms };
     let mut problems = problems::of(&members, storage.as_ref());
     problems.extend(problems::of_gateways(&gateways));
-    problems.extend(problems::of_unheard_gateways(&members.ozone_managers));
-    problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
-    let status = problems.first().map_or(Severity::Ok, |worst| worst.severity);
     let storage = storage.and_then(Result::ok);
     let datanodes = storage.as_ref().map(|it| it.datanodes.as_slice()).unwrap_or_default();
+    problems.extend(problems::of_unheard_gateways(&members.ozone_managers, datanodes));
+    problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+    let status = problems.first().map_or(Severity::Ok, |worst| worst.severity);
     let not_diagnosed = problems::Daemons::new(&members, datanodes).not_diagnosed();
     let archive = archive_of(&members.ozone_managers);
     Ok(Report { status, problems, members, storage, archive, gateways, not_diagnosed })

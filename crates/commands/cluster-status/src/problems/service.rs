@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use om_proto::gateways;
 use ozone_http::diagnosis::Kind;
 
-use super::{Problem, Severity, problem};
-use crate::{Gateway, GatewayState, Member, Role, Storage};
+use super::{Problem, Severity, datanode_subject, problem};
+use crate::gateways::HdfsHost;
+use crate::{Datanode, Gateway, GatewayState, Member, Role, Storage};
 
 const START_DATANODES: &str = "start the datanodes that are down, or check their network";
 
@@ -77,16 +77,24 @@ fn of_heartbeats(storage: &Storage) -> Option<Problem> {
     })
 }
 
+/// The processes of the HDFS gateways whose heartbeats an OM receives.
+fn heard_by(om: &Member) -> impl Iterator<Item = HdfsHost<'_>> {
+    om.gateways.iter().filter(|it| it.is_running()).filter_map(HdfsHost::of)
+}
+
 /// A leader with an embedded gateway can send clients only to the data ports that it hears.
-pub(crate) fn of_unheard_gateways(ozone_managers: &[Member]) -> Option<Problem> {
-    let hears = |om: &Member| {
-        let mut running = om.gateways.iter().filter(|it| it.is_running());
-        running.any(|it| it.kind() == gateways::Kind::Hdfs && !it.advertisement.is_empty())
-    };
+pub(crate) fn of_unheard_gateways(
+    ozone_managers: &[Member],
+    datanodes: &[Datanode],
+) -> Vec<Problem> {
     // One of Java Ozone reports neither its readiness nor gateways.
-    let leader =
-        ozone_managers.iter().find(|it| it.role == Role::Leader && it.readiness.is_some())?;
-    (!hears(leader) && ozone_managers.iter().any(hears)).then(|| {
+    let leader = ozone_managers.iter().find(|it| it.role == Role::Leader && it.readiness.is_some());
+    let Some(leader) = leader else { return Vec::new() };
+    if heard_by(leader).any(|it| it == HdfsHost::OzoneManager) {
+        return of_embedded_gateways(leader, datanodes);
+    }
+    let hears = |om: &Member| heard_by(om).any(|it| it != HdfsHost::OzoneManager);
+    let unheard = (!hears(leader) && ozone_managers.iter().any(hears)).then(|| {
         problem(
             Severity::Warning,
             &format!("OM {}", leader.id),
@@ -94,7 +102,37 @@ pub(crate) fn of_unheard_gateways(ozone_managers: &[Member]) -> Option<Problem> 
             "reads and writes through embedded gateways fail, and separate ones know no peers",
             "check this OM's address in the configuration of the gateways and datanodes, and restart them",
         )
-    })
+    });
+    Vec::from_iter(unheard)
+}
+
+fn of_embedded_gateways(leader: &Member, datanodes: &[Datanode]) -> Vec<Problem> {
+    const ADVICE: &str = "check ozonide.hdfs.embedded and the OMs' addresses in the datanode's configuration, and restart it";
+    if !heard_by(leader).any(|it| matches!(it, HdfsHost::Datanode(_))) {
+        return vec![problem(
+            Severity::Critical,
+            &format!("OM {}", leader.id),
+            "receives no heartbeats from the HDFS gateway of any datanode",
+            "reads and writes through embedded gateways fail",
+            ADVICE,
+        )];
+    }
+    // A gateway whose heartbeats have ended is reported as down.
+    let known = leader.gateways.iter().filter(|it| !it.is_stopped).filter_map(HdfsHost::of);
+    let known = BTreeSet::from_iter(known);
+    let of_datanode = |node: &Datanode| {
+        let is_expected = node.is_running() && !node.is_out_of_service();
+        (is_expected && !known.contains(&HdfsHost::Datanode(node.id.as_bytes()))).then(|| {
+            problem(
+                Severity::Warning,
+                &datanode_subject(&node.host, &node.id),
+                &format!("OM {} receives no heartbeats from its HDFS gateway", leader.id),
+                "HDFS clients use the other datanodes",
+                ADVICE,
+            )
+        })
+    };
+    datanodes.iter().filter_map(of_datanode).collect()
 }
 
 pub(crate) fn of_gateways(gateways: &[Gateway]) -> Vec<Problem> {

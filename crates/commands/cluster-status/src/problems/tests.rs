@@ -289,16 +289,46 @@ fn a_stalled_disk_is_critical_only_if_its_pipeline_needs_it() {
     }
 }
 
-#[test]
-fn a_leader_that_alone_hears_no_hdfs_gateway_is_reported() {
+/// Advertisements as the HDFS gateway encodes them; its tests have the same bytes.
+const SEPARATE: &[u8] = b"\n\x05\n\x01h\x10\x01\x12\0\x1a\0\"\0";
+const IN_OM: &[u8] = b"\n\x06\n\0\x10\0\x40\x01\x12\0\x1a\0\"\0";
+const IN_DATANODE_A: &[u8] = b"\n\x08\n\x01h\x10\x01\"\x01a\x12\0\x1a\0\"\0";
+
+/// The problems if a leader and a follower hear these HDFS gateways, and these datanodes run.
+fn unheard(heard: [&[&[u8]]; 2], datanodes: &[&str]) -> Vec<(Severity, String)> {
     use om_proto::gateways::{Gateway, Kind};
-    let mut gateway = Gateway::new(Kind::Hdfs, "dn".to_owned(), ([10, 0, 0, 1], 9867).into());
-    gateway.advertisement = vec![1];
     let mut oms = service(&[Role::Leader, Role::Follower]);
     oms[0].readiness = serde_json::from_str(r#"{"ready": true, "reason": ""}"#).unwrap();
-    assert!(of_unheard_gateways(&oms).is_none());
-    oms[1].gateways.push(gateway.clone());
-    assert_eq!(of_unheard_gateways(&oms).unwrap().subject, "OM m1");
-    oms[0].gateways.push(gateway);
-    assert!(of_unheard_gateways(&oms).is_none());
+    for (om, advertisements) in oms.iter_mut().zip(heard) {
+        for advertisement in advertisements {
+            let mut gateway = Gateway::new(Kind::Hdfs, "h".to_owned(), ([10, 0, 0, 1], 1).into());
+            gateway.advertisement = advertisement.to_vec();
+            om.gateways.push(gateway);
+        }
+    }
+    let node = |id: &&str| Datanode {
+        id: (*id).to_owned(),
+        host: "h".to_owned(),
+        ..healthy().datanodes.remove(0)
+    };
+    let problems = of_unheard_gateways(&oms, &Vec::from_iter(datanodes.iter().map(node)));
+    problems.into_iter().map(|it| (it.severity, it.subject)).collect()
+}
+
+#[test]
+fn a_leader_that_alone_hears_no_hdfs_gateway_is_reported() {
+    assert_eq!(unheard([&[], &[]], &["a"]), []);
+    assert_eq!(unheard([&[], &[SEPARATE]], &["a"]), [(Severity::Warning, "OM m1".to_owned())]);
+    assert_eq!(unheard([&[SEPARATE], &[SEPARATE]], &["a"]), []);
+    assert_eq!(unheard([&[b""], &[b""]], &["a"]), [], "a gateway of an earlier release");
+}
+
+#[test]
+fn embedded_gateways_of_datanodes_that_no_om_hears_are_reported() {
+    for heard in [&[IN_OM][..], &[IN_OM, SEPARATE]] {
+        assert_eq!(unheard([heard; 2], &["a"]), [(Severity::Critical, "OM m1".to_owned())]);
+    }
+    let heard = [&[IN_OM, IN_DATANODE_A][..]; 2];
+    assert_eq!(unheard(heard, &["a"]), []);
+    assert_eq!(unheard(heard, &["a", "b"]), [(Severity::Warning, "datanode h (b)".to_owned())]);
 }
