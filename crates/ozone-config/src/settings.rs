@@ -14,8 +14,13 @@ use super::*;
 const WRITE: &str = "OZONIDE_WRITE=1 cargo test -p ozone-config settings";
 
 /// Sources that name keys without reading them.
-const PASSED_OVER: [&str; 4] =
-    ["crates/ozone-config/", "crates/ozone/src/local/site.rs", "/test", "/build.rs"];
+const PASSED_OVER: [&str; 5] = [
+    "crates/ozone-config/",
+    "crates/support/proto-build/",
+    "crates/ozone/src/local/site.rs",
+    "/test",
+    "/build.rs",
+];
 
 /// Keys that the code builds by appending suffixes to a prefix from elsewhere, which the search for literals misses.
 const COMPOSED: [(&[&str], &[&str]); 4] = [
