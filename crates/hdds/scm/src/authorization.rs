@@ -1,7 +1,7 @@
 //! The authorization rules for SCM's calls, with one table per protocol.
 //!
 //! The tables have no catch-all arm, so a new command type does not compile until it has a rule.
-//! `docs/deploy/security.md` lists the rules, and `crates/ozone/tests/authorization.rs` checks them
+//! `docs/deploy/security.md` lists the rules, and `crates/ozone/tests/integration/authorization.rs` checks them
 //! against a running cluster.
 
 use hadoop_auth::ServicePrincipal;

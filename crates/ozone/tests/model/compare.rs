@@ -13,10 +13,10 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use crate::access::{Access, Resource};
-use crate::cluster::{Session, VOLUME};
 use crate::execute::{encryption_header, lock_mode, with_customer_key};
 use crate::model::{Model, Object};
 use crate::s3;
+use crate::session::{Session, VOLUME};
 use crate::step::{
     Action, Age, Api, Caller, DIRECTORIES, FILES, KEYS, Layout, S3_USERS, USERS, User,
 };

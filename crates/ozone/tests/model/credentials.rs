@@ -13,8 +13,8 @@ use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
 use s3_identities::{Identities, new_key, times};
 use serde_json::json;
 
-use crate::cluster::{Cluster, Session};
 use crate::s3::Credentials;
+use crate::session::{Session, Testbed};
 use crate::step::{KEYS, Key, Run, USERS, User};
 
 /// The manual's 10 s, and time for a lookup that was in flight.
@@ -33,7 +33,7 @@ pub fn role_arn(name: &str) -> String {
     format!("arn:aws:iam:::role/{name}")
 }
 
-impl Cluster {
+impl Testbed {
     async fn sts(
         &self,
         caller: Option<&Credentials>,
@@ -107,7 +107,7 @@ impl Session<'_> {
     }
 
     async fn additional_keys(&self, user: User) -> anyhow::Result<[Credentials; 2]> {
-        let key = create_key(&self.cluster.admin, new_key(&self.account(user).name)?).await?;
+        let key = create_key(self.cluster.client(), new_key(&self.account(user).name)?).await?;
         let temporary = self.cluster.sts(Some(&key), &[("Action", "GetSessionToken")]).await?;
         Ok([key, temporary])
     }
@@ -115,7 +115,7 @@ impl Session<'_> {
     /// Creates the role, one that may do everything and is only used to assume it, and a provider, whose token it returns.
     pub async fn create_roles(&self, policies: Vec<Entry>) -> anyhow::Result<String> {
         let (identities, issuer) =
-            (Identities(&self.cluster.admin), format!("{}.invalid", self.role));
+            (Identities(self.cluster.client()), format!("{}.invalid", self.role));
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
         let jwk = json!({"kty": "OKP", "crv": "Ed25519", "x": BASE64.encode(key.public_key_raw())});
         let (url, keys) = (format!("https://{issuer}"), Some(json!({"keys": [jwk]}).to_string()));
@@ -193,7 +193,7 @@ impl Session<'_> {
                 credentials.key.access_id
             );
         }
-        Identities(&self.cluster.admin).change(action).await?;
+        Identities(self.cluster.client()).change(action).await?;
         self.cluster
             .revoked
             .lock()

@@ -6,9 +6,9 @@ use anyhow::{Context, ensure};
 use block_volume::{BucketStore, Disks, OpenOptions, Store};
 use bytes::Bytes;
 
-use crate::cluster::{Cluster, Session, VOLUME};
 use crate::generate;
 use crate::model::Model;
+use crate::session::{Session, Testbed, VOLUME};
 use crate::step::{DIRECTORIES, FILES, Operation, Properties, Run};
 
 const SECTOR: usize = 512;
@@ -61,7 +61,7 @@ fn aim(operation: &mut Operation, names: &[&'static str]) -> bool {
     true
 }
 
-async fn run(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
+async fn run(cluster: &Testbed, seed: u64) -> anyhow::Result<()> {
     let run = Run { has_object_lock: false, user_policies: Vec::new(), ..generate::run(seed) };
     let (mut session, model) = (Session::open(cluster, &run).await?, Model::new(&run));
     let owner = session.account(crate::step::User::Alice).fs.client().clone();
@@ -125,8 +125,8 @@ async fn run(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_api_harms_a_disk() {
-    let cluster = Cluster::start().await.unwrap();
+async fn no_api_corrupts_a_block_volume_in_use() {
+    let cluster = Testbed::start().await.unwrap();
     let first = crate::setting("MODEL_SEED").unwrap_or(0);
     for seed in first..first + crate::setting("MODEL_RUNS").unwrap_or(9) {
         Box::pin(run(&cluster, seed))

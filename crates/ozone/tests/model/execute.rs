@@ -1,18 +1,16 @@
 //! Sends a step to the cluster, through the API that it names.
 
 use std::fmt::Write;
-use std::process::Stdio;
 
 use anyhow::{Context, bail};
-use hadoop_auth::keys::KEY_FILE;
 use http::Method;
 use om_proto::inode::{Action, Change, Names};
 use ozone_client::fs::FsError;
 use ozone_client::key::{KeyWriter, NewKey};
 
-use crate::cluster::{Session, VOLUME};
 use crate::model::Model;
 use crate::s3;
+use crate::session::{Session, VOLUME};
 use crate::step::{
     Age, Api, BucketAcl, Caller, Content, Encryption, FIRST_PART_BYTES, Operation, Properties,
     Step, USERS, User,
@@ -398,13 +396,13 @@ impl Session<'_> {
         let (user, path) = (caller.user.unwrap(), |name| self.path(caller, name));
         match *operation {
             Operation::Put(name, content, _) | Operation::PutIfUnchanged(name, content) => {
-                let file = tempfile::NamedTempFile::new_in(&self.cluster.home)?;
+                let file = tempfile::NamedTempFile::new_in(self.cluster.home())?;
                 std::fs::write(&file, content.bytes())?;
                 let target = path(name);
                 let condition;
                 let mut words = vec!["key", "put", &target, file.path().to_str().unwrap()];
                 if matches!(operation, Operation::PutIfUnchanged(..)) {
-                    let key = self.cluster.admin.key(VOLUME, &self.bucket, name, false).await?;
+                    let key = self.cluster.client().key(VOLUME, &self.bucket, name, false).await?;
                     condition = format!("--expectedGeneration={}", key.generation);
                     words.push(&condition);
                 }
@@ -418,7 +416,7 @@ impl Session<'_> {
                 self.shell(user, &["key", "rename", &path(""), from, to]).await
             }
             Operation::Rewrite(name) => {
-                let key = self.cluster.admin.key(VOLUME, &self.bucket, name, false).await;
+                let key = self.cluster.client().key(VOLUME, &self.bucket, name, false).await;
                 let replicas =
                     key.ok().and_then(|key| key.summary.replication).map(|it| it.required_nodes());
                 let (kind, config) =
@@ -460,20 +458,11 @@ impl Session<'_> {
     }
 
     async fn shell(&self, user: User, words: &[&str]) -> anyhow::Result<Outcome> {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ozone"));
-        command
-            .env("OZONE_CONF_DIR", self.cluster.local.directory().join("conf"))
-            .stdin(Stdio::null());
-        command
-            .arg(format!("-D{KEY_FILE}={}", self.account(user).key_file.display()))
-            .arg("sh")
-            .args(words);
-        let output = tokio::task::spawn_blocking(move || command.output()).await??;
-        let errors = String::from_utf8_lossy(&output.stderr).into_owned();
-        match output.status.code() {
-            Some(0) => Ok(Ok(())),
-            Some(255) if !errors.contains("INTERNAL_ERROR") => Ok(Err(errors)),
-            _ => bail!("ozone sh {words:?}: {}: {errors}", output.status),
+        let outcome = self.ozone(user, &[&["sh"], words].concat()).await;
+        match outcome.code {
+            0 => Ok(Ok(())),
+            255 if !outcome.err.contains("INTERNAL_ERROR") => Ok(Err(outcome.err)),
+            _ => bail!("{outcome:#?}"),
         }
     }
 }

@@ -3,14 +3,17 @@
 //!
 //! ```text
 //!  generate ─► step ─┬─► predict (model, access) ─┐
-//!                    └─► execute (cluster, s3)  ──┴─► compare ─► on a difference: shrink
+//!                    └─► execute (session, s3)  ──┴─► compare ─► on a difference: shrink
 //! ```
 //! A new feature adds its operations to `step`, `generate`, `predict` and `execute`.
 
 #![cfg(feature = "daemons")]
 
+#[path = "../harness/mod.rs"]
+#[allow(dead_code, reason = "the model starts no child process")]
+mod harness;
+
 mod access;
-mod cluster;
 mod compare;
 mod credentials;
 mod directories;
@@ -22,6 +25,7 @@ mod model;
 mod predict;
 mod regressions;
 mod s3;
+mod session;
 mod snapshots;
 mod step;
 mod total_loss;
@@ -33,8 +37,8 @@ use anyhow::{Context, ensure};
 use futures_util::{StreamExt, stream};
 use http::Method;
 
-use crate::cluster::{Cluster, Session};
 use crate::model::Model;
+use crate::session::{Session, Testbed};
 use crate::step::{Caller, Operation, Run, Step};
 
 /// Runs in flight, each with its own bucket and users.
@@ -81,7 +85,7 @@ async fn take_step(
     session.compare(&before, model, step.variation).await
 }
 
-async fn try_run(cluster: &Cluster, run: &Run) -> Result<(), Difference> {
+async fn try_run(cluster: &Testbed, run: &Run) -> Result<(), Difference> {
     let session = Session::open(cluster, run).await.context("setting up");
     let mut session = session.map_err(|error| Difference { steps: 0, error })?;
     let (mut model, mut result) = (Model::new(run), Ok(()));
@@ -101,7 +105,7 @@ async fn try_run(cluster: &Cluster, run: &Run) -> Result<(), Difference> {
 }
 
 /// Leaves out steps and policies for as long as the run still differs from the model.
-async fn shrink(cluster: &Cluster, mut run: Run, mut difference: Difference) -> (Run, Difference) {
+async fn shrink(cluster: &Testbed, mut run: Run, mut difference: Difference) -> (Run, Difference) {
     let deadline = Instant::now() + SHRINK_TIMEOUT;
     run.steps.truncate(difference.steps);
     for width in [16, 8, 4, 2, 1] {
@@ -142,8 +146,8 @@ fn setting(name: &str) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_once_differed_from_the_model_agrees() {
-    let cluster = Cluster::start().await.unwrap();
+async fn every_regression_run_agrees_with_the_model() {
+    let cluster = Testbed::start().await.unwrap();
     for (behaviour, run) in regressions::all() {
         if let Err(Difference { steps, error }) = try_run(&cluster, &run).await {
             panic!("{behaviour}: step {steps}: {error:#}");
@@ -153,7 +157,7 @@ async fn what_once_differed_from_the_model_agrees() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_api_agrees_with_the_model_while_the_datanodes_stop_in_turn() {
-    let (cluster, first) = (Cluster::start().await.unwrap(), setting("MODEL_SEED").unwrap_or(0));
+    let (cluster, first) = (Testbed::start().await.unwrap(), setting("MODEL_SEED").unwrap_or(0));
     for seed in first..first + setting("MODEL_RUNS").unwrap_or(5) {
         let (mut run, datanode) = (generate::run(seed), format!("dn{}", 1 + seed % 5));
         // These write erasure-coded keys or a single replica, which need every datanode.
@@ -164,7 +168,7 @@ async fn every_api_agrees_with_the_model_while_the_datanodes_stop_in_turn() {
             (Session::open(&cluster, &run).await.unwrap(), Model::new(&run));
         for (index, step) in run.steps.iter().enumerate() {
             if index == 8 || index == 24 {
-                Box::pin(cluster.local.switch(&datanode, index == 24)).await.unwrap();
+                Box::pin(cluster.local().switch(&datanode, index == 24)).await.unwrap();
             }
             let taken = Box::pin(take_step(&mut session, &mut model, step)).await;
             taken.unwrap_or_else(|error| {
@@ -176,7 +180,7 @@ async fn every_api_agrees_with_the_model_while_the_datanodes_stop_in_turn() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_api_agrees_with_the_model_across_the_loss_of_the_om_and_scm() {
-    let (cluster, first) = (Cluster::start().await.unwrap(), setting("MODEL_SEED").unwrap_or(0));
+    let (cluster, first) = (Testbed::start().await.unwrap(), setting("MODEL_SEED").unwrap_or(0));
     let mut runs = Vec::new();
     for seed in first..first + setting("MODEL_RUNS").unwrap_or(CONCURRENT_RUNS as u64) {
         let run = generate::run(seed);
@@ -201,7 +205,7 @@ async fn every_api_agrees_with_the_model_across_the_loss_of_the_om_and_scm() {
         futures_util::future::join_all(continuing).await;
     }
     cluster.compare_revoked().await.unwrap();
-    let summary = cluster.fsck_summary().await.unwrap();
+    let summary = cluster.fsck_summary();
     assert_eq!(summary["missingKeys"], 0, "{summary}");
 }
 
@@ -214,7 +218,7 @@ async fn every_api_agrees_with_the_model() {
         (None, Some(_)) => 1,
         (None, None) => 48,
     });
-    let cluster = &Cluster::start().await.unwrap();
+    let cluster = &Testbed::start().await.unwrap();
     let (first, began) = (first.unwrap_or(0), Instant::now());
     println!("seeds from {first}");
     let seeds = (first..first.saturating_add(runs))
@@ -247,7 +251,7 @@ async fn every_api_agrees_with_the_model() {
     let reports = futures_util::future::join_all(shrunk).await;
     assert!(reports.is_empty(), "\n{}", reports.join("\n"));
     cluster.compare_revoked().await.unwrap();
-    let summary = cluster.fsck_summary().await.unwrap();
+    let summary = cluster.fsck_summary();
     let findings = (&summary["missingKeys"], &summary["unreferencedBlocks"]);
     assert_eq!(findings, (&0.into(), &0.into()), "{summary}");
 }

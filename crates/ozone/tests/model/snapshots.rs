@@ -7,10 +7,10 @@ use http::Method;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 
-use crate::cluster::Session;
 use crate::compare::{READ_BYTES_MAX, agree};
 use crate::execute::with_customer_key;
 use crate::model::{Model, Object, Versioning, parents};
+use crate::session::Session;
 use crate::step::Caller;
 
 /// The current versions at one moment.

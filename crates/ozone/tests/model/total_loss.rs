@@ -6,13 +6,13 @@ use anyhow::{Context, ensure};
 use om::recovery::{ArchiveQuery, Archived, restore_archived};
 use ozone_daemon::recovery::Repair;
 
-use crate::cluster::Cluster;
+use crate::session::Testbed;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The OM archives its last changes when it stops, so no acknowledged write may be missing afterwards.
-pub async fn lose_and_rebuild(cluster: &Cluster) -> anyhow::Result<()> {
-    let (local, mut ignore) = (&cluster.local, |_: &str| ());
+pub async fn lose_and_rebuild(cluster: &Testbed) -> anyhow::Result<()> {
+    let (local, mut ignore) = (cluster.local(), |_: &str| ());
     let conf = |name| local.conf_of(name).context(name);
     for name in ["om1", "scm1"] {
         Box::pin(local.switch(name, false)).await?;
@@ -30,7 +30,7 @@ pub async fn lose_and_rebuild(cluster: &Cluster) -> anyhow::Result<()> {
     restore_archived(conf("om1")?, archived, false, None, repair)?;
     Box::pin(local.switch("om1", true)).await?;
     local.ready(TIMEOUT).await?;
-    let released = cluster.run_as_admin(&["admin", "recovery", "release"]).await?;
-    ensure!(released.status.success(), "failed to release the hold: {released:?}");
+    let released = cluster.run("admin recovery release");
+    ensure!(released.is_ok(), "failed to release the hold: {released:?}");
     Ok(())
 }

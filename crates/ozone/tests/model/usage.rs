@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use anyhow::ensure;
 use ozone_client::usage::UsageQuery;
 
-use crate::cluster::{Session, VOLUME};
 use crate::compare::agree;
+use crate::session::{Session, VOLUME};
 
 impl Session<'_> {
     pub async fn compare_usage(&self) -> anyhow::Result<()> {
-        let admin = &self.cluster.admin;
+        let admin = self.cluster.client();
         let bucket = admin.bucket(VOLUME, &self.bucket).await?;
         let (mut keys, has_more) = admin.list_keys(&bucket, "", None, 1000).await?;
         ensure!(!has_more, "a run has few keys");

@@ -2,8 +2,9 @@
 //! wrong command lines, and the look of JSON. `tests/interop` compares all of them on a cluster.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+
+use crate::harness::{Outcome, command};
 
 /// One command and its answer.
 struct Exchange {
@@ -86,15 +87,11 @@ fn wrong_command_lines_get_the_recorded_first_line_and_exit_code() {
         if differs(&case.arguments) {
             continue;
         }
-        let output = Command::new(env!("CARGO_BIN_EXE_ozone"))
-            .args(&case.arguments)
-            .env_remove("OZONE_CONF_DIR")
-            .output()
-            .unwrap();
-        let stderr = String::from_utf8_lossy(&output.stderr).replace("127.0.0.1:1", "<address>");
+        let output = Outcome::of(command(Path::new("."), "").args(&case.arguments));
+        let stderr = output.err.replace("127.0.0.1:1", "<address>");
         let shown = format!("{}: {:?}\n{stderr}", case.file, case.arguments);
-        assert_eq!(output.status.code(), Some(2), "{shown}");
-        assert!(output.stdout.is_empty(), "{shown}");
+        assert_eq!(output.code, 2, "{shown}");
+        assert!(output.out.is_empty(), "{shown}");
         if stderr.lines().next() != case.err.first().map(String::as_str) {
             wrong.push(format!(
                 "{:?}\n  recorded: {:?}\n  ours: {:?}",

@@ -1,29 +1,23 @@
-//! Append, atomic rename, globs, trash and the file handles of the client, against a whole cluster in one process.
+//! Append, atomic rename, globs, trash and the file handles of the client.
 
 #![cfg(feature = "daemons")]
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, SeekFrom};
-use std::path::Path;
-use std::process::Command;
 
 use ozone_client::OmAddress;
 use ozone_client::fs::{CreateOptions, Expunged, FileWriter, FsError, OzoneFileSystem};
 use ozone_client::key::Combine;
-use ozone_config::{Configuration, Sources};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use test_support::Daemon;
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 
-fn start(home: &Path) -> (Daemon, Configuration) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
-    command.args(["local", "run", "--scm-port", "0", "--om-port", "0", "--data-dir"]).arg(home);
-    let cluster = Daemon::start_cluster(&mut command);
-    let conf =
-        Configuration::load(&Sources { directory: Some(home.join("conf")), ..Sources::default() })
-            .unwrap();
-    (cluster, conf)
+use crate::harness::cluster::Cluster;
+
+fn start() -> (Cluster, OzoneFileSystem) {
+    let cluster = Cluster::start();
+    let fs = OzoneFileSystem::rooted(&cluster.conf(), &OmAddress::Configured).unwrap();
+    (cluster, fs)
 }
 
 async fn expect(fs: &OzoneFileSystem, path: &str, data: &[u8], offset: usize) {
@@ -39,9 +33,8 @@ async fn expect(fs: &OzoneFileSystem, path: &str, data: &[u8], offset: usize) {
 async fn files_keep_their_bytes_through_appends_recoveries_moves_and_snapshots() {
     let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("SEED={seed}");
-    let (mut random, home) = (StdRng::seed_from_u64(seed), tempfile::tempdir().unwrap());
-    let (_cluster, conf) = start(home.path());
-    let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
+    let mut random = StdRng::seed_from_u64(seed);
+    let (_cluster, fs) = start();
 
     let (mut live, mut frozen) = (BTreeMap::<String, Vec<u8>>::new(), BTreeMap::new());
     for step in 0..60 {
@@ -97,9 +90,7 @@ async fn files_keep_their_bytes_through_appends_recoveries_moves_and_snapshots()
 
 #[tokio::test]
 async fn the_lease_of_an_empty_file_is_recovered_before_its_container_exists() {
-    let home = tempfile::tempdir().unwrap();
-    let (_cluster, conf) = start(home.path());
-    let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
+    let (_cluster, fs) = start();
     let writer = fs.create_file("/vol/buck/f", CreateOptions::new(true, true)).await.unwrap();
     let mut out = FileWriter::from(writer);
     out.hsync().await.unwrap();
@@ -110,9 +101,7 @@ async fn the_lease_of_an_empty_file_is_recovered_before_its_container_exists() {
 
 #[tokio::test]
 async fn a_file_that_was_open_in_a_snapshot_has_the_checksum_of_its_bytes_there() {
-    let home = tempfile::tempdir().unwrap();
-    let (_cluster, conf) = start(home.path());
-    let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
+    let (_cluster, fs) = start();
     for (name, more) in [("short", 0), ("log", 3000)] {
         let (path, options) = (format!("/vol/buck/{name}"), CreateOptions::new(true, true));
         let mut out = FileWriter::from(fs.create_file(&path, options).await.unwrap());
@@ -139,9 +128,8 @@ async fn matches(fs: &OzoneFileSystem, pattern: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn globs_find_files_before_and_after_they_are_moved_to_the_trash() {
-    let home = tempfile::tempdir().unwrap();
-    let (_cluster, mut conf) = start(home.path());
-    let without_trash = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
+    let (cluster, without_trash) = start();
+    let mut conf = cluster.conf();
     conf.set("fs.trash.interval", "60");
     let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
     for name in ["a/1.csv", "a/2.json", "b/1.csv", "b/*", "c"] {
@@ -186,9 +174,7 @@ async fn globs_find_files_before_and_after_they_are_moved_to_the_trash() {
 
 #[tokio::test]
 async fn of_two_writers_that_create_a_file_without_overwrite_only_the_first_to_close_succeeds() {
-    let home = tempfile::tempdir().unwrap();
-    let (_cluster, conf) = start(home.path());
-    let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured).unwrap();
+    let (_cluster, fs) = start();
     let create = || fs.create_file("/vol/buck/lock", CreateOptions::new(false, true));
     let (first, second) = (create().await.unwrap(), create().await.unwrap());
     second.close().await.unwrap();

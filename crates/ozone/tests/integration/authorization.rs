@@ -4,8 +4,6 @@
 #![cfg(feature = "daemons")]
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -22,15 +20,16 @@ use hdds_security::SecretKey;
 use hdds_security::token::{self, Access};
 use hdds_types::{BlockId, ContainerId, LocalId};
 use ozone_client::{OmAddress, OzoneClient};
-use ozone_config::{Configuration, Sources};
+use ozone_config::Configuration;
 use ozone_transport::{Credentials, Dialer, Peers};
 use prost::Message;
 use ratis::data_stream::Relay;
 use ratis::data_stream::packet::Packet;
 use ratis_proto::common as raft;
-use test_support::Daemon;
 
-const MANUAL: &str = include_str!("../../../docs/deploy/security.md");
+use crate::harness::cluster::Cluster;
+
+const MANUAL: &str = include_str!("../../../../docs/deploy/security.md");
 const TOKEN_DENIED: &str = "BLOCK_TOKEN_VERIFICATION_FAILED";
 const CERTIFICATES: &[&str] = &["org.apache.hadoop.hdds.protocol.SCMSecurityProtocol"];
 const SECRET_KEYS: &[&str] = &[
@@ -82,28 +81,11 @@ fn all<T: TryFrom<i32>>() -> impl Iterator<Item = T> {
     (0..2000).filter_map(|number| T::try_from(number).ok())
 }
 
-struct Cluster {
-    _daemon: Daemon,
-    home: PathBuf,
-}
-
-impl Cluster {
-    fn start(home: PathBuf) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
-        command.args("local run --secure --datanodes 1 --scm-port 0 --om-port 0".split(' '));
-        command.args(["-Dozone.administrators=admin", "-Dozone.readonly.administrators=auditor"]);
-        command.arg("-Dhdds.container.ratis.datastream.enabled=true");
-        let _daemon = Daemon::start_cluster(command.arg("--data-dir").arg(&home));
-        Self { _daemon, home }
-    }
-
-    fn conf(&self, principal: &str) -> Configuration {
-        let sources = Sources { directory: Some(self.home.join("conf")), ..Sources::default() };
-        let mut conf = Configuration::load(&sources).unwrap();
-        conf.set(hadoop_auth::keys::KEY_FILE, self.home.join("cluster.keys").to_str().unwrap());
-        conf.set(hadoop_auth::LOGIN_PRINCIPAL, principal);
-        conf
-    }
+fn conf_of(cluster: &Cluster, principal: &str) -> Configuration {
+    let mut conf = cluster.conf();
+    conf.set(hadoop_auth::keys::KEY_FILE, cluster.data.join("cluster.keys").to_str().unwrap());
+    conf.set(hadoop_auth::LOGIN_PRINCIPAL, principal);
+    conf
 }
 
 /// One Hadoop RPC call. It has no arguments beyond its type, so most calls that are allowed fail later.
@@ -165,8 +147,8 @@ fn calls() -> Vec<RpcCase> {
     for kind in all::<symmetric::Type>() {
         add("9961", kind.as_str_name(), SECRET_KEYS, submit, envelope(kind.into()));
     }
-    let balancer = include_str!("../../../proto/DiskBalancerProtocol.proto");
-    let reconfigure = include_str!("../../../proto/ReconfigureProtocol.proto");
+    let balancer = include_str!("../../../../proto/DiskBalancerProtocol.proto");
+    let reconfigure = include_str!("../../../../proto/ReconfigureProtocol.proto");
     for (port, protocols, service) in [
         ("19864", DISK_BALANCER, balancer),
         ("19864", RECONFIGURE, reconfigure),
@@ -205,7 +187,7 @@ async fn is_allowed(client: &RpcClient, address: SocketAddr, call: &RpcCase) -> 
 
 /// Returns the calls with a wrong outcome.
 async fn walk_rpc(cluster: &Cluster, datanode: &hdds::DatanodeDetailsProto) -> Vec<String> {
-    let conf = cluster.conf("alice");
+    let conf = conf_of(cluster, "alice");
     let address = |port| -> SocketAddr {
         let key = match port {
             "9860" => "ozone.scm.client.address",
@@ -222,7 +204,7 @@ async fn walk_rpc(cluster: &Cluster, datanode: &hdds::DatanodeDetailsProto) -> V
     let mut wrong = Vec::new();
     for principal in ["alice", "auditor", "admin", "om/127.0.0.1", "scm/127.0.0.1", "dn/127.0.0.1"]
     {
-        let settings = ClientSettings::read(&cluster.conf(principal)).unwrap();
+        let settings = ClientSettings::read(&conf_of(cluster, principal)).unwrap();
         let client = RpcClient::new(settings, format!("{principal}@KEYS"));
         for call in calls() {
             let allowed = rule(call.port, call.name);
@@ -318,9 +300,9 @@ async fn has_outcome(
 
 /// Returns the commands with a wrong outcome.
 async fn walk_commands(cluster: &Cluster, pipeline: &Pipeline) -> Vec<String> {
-    let keys = ScmSecurityClient::from_conf(&cluster.conf("dn/127.0.0.1"), Service::Datanode);
+    let keys = ScmSecurityClient::from_conf(&conf_of(cluster, "dn/127.0.0.1"), Service::Datanode);
     let key = keys.unwrap().current_secret_key().await.unwrap();
-    let client = OzoneClient::new(&cluster.conf("alice"), &OmAddress::Configured).unwrap();
+    let client = OzoneClient::new(&conf_of(cluster, "alice"), &OmAddress::Configured).unwrap();
     let (nodes, node) = (client.datanodes(), &pipeline.nodes[0].uuid);
     let mut wrong = Vec::new();
     for kind in all::<dn::Type>() {
@@ -360,7 +342,7 @@ async fn walk_streams(
     datanode: &hdds::DatanodeDetailsProto,
 ) -> Vec<String> {
     let scm =
-        ScmSecurityClient::from_conf(&cluster.conf("dn/127.0.0.1"), Service::Datanode).unwrap();
+        ScmSecurityClient::from_conf(&conf_of(cluster, "dn/127.0.0.1"), Service::Datanode).unwrap();
     let (key, credentials) = (scm.current_secret_key().await.unwrap(), Credentials::default());
     credentials.set_roots(scm.roots().await.unwrap());
     let dialer = Dialer::secure(credentials.client(Peers::Anybody).unwrap());
@@ -413,9 +395,15 @@ async fn walk_streams(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_call_of_scm_and_datanodes_is_allowed_exactly_as_the_manual_says() {
-    let home = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(home.path().join("cluster"));
-    let scm = ScmClient::from_conf(&cluster.conf("alice"), "alice@KEYS").unwrap();
+    // The current user runs the final fsck.
+    let admins = format!("ozone.administrators=admin,{}", ozone_client::user::current());
+    let settings = [
+        &admins,
+        "ozone.readonly.administrators=auditor",
+        "hdds.container.ratis.datastream.enabled=true",
+    ];
+    let cluster = Cluster::builder().secure().datanodes(1).settings(&settings).start();
+    let scm = ScmClient::from_conf(&conf_of(&cluster, "alice"), "alice@KEYS").unwrap();
     let pipeline = scm.list_pipelines().await.unwrap().swap_remove(0);
     let datanode = scm.query_nodes(None, None).await.unwrap().swap_remove(0).node_id;
 

@@ -1,28 +1,15 @@
-//! The commands that show sizes, against a whole cluster in one process.
+//! The commands that show sizes.
 
 #![cfg(feature = "daemons")]
 
-use std::process::Command;
-
-use test_support::Daemon;
-
-const OZONE: &str = env!("CARGO_BIN_EXE_ozone");
+use crate::harness::cluster::Cluster;
 
 #[test]
 fn sizes_quotas_and_the_keys_of_a_container_come_from_the_ozone_manager() {
-    let home = tempfile::tempdir().unwrap();
-    let mut command = Command::new(OZONE);
-    command.args(["local", "run", "--scm-port", "0", "--om-port", "0", "--data-dir"]);
-    let _daemon = Daemon::start_cluster(command.arg(home.path().join("cluster")));
+    let cluster = Cluster::start();
     // Returns the output with single spaces between its words.
-    let run = |words: &str| {
-        let mut command = Command::new(OZONE);
-        command.current_dir(home.path()).args(["--config", "cluster/conf"]).args(words.split(' '));
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{words}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
-    };
-    std::fs::write(home.path().join("data"), [7; 3000]).unwrap();
+    let run = |words: &str| cluster.ok(words).split_whitespace().collect::<Vec<_>>().join(" ");
+    std::fs::write(cluster.home().join("data"), [7; 3000]).unwrap();
     run("sh volume create /vol");
     run(
         "sh bucket create /vol/tree --layout FILE_SYSTEM_OPTIMIZED --space-quota 10GB --namespace-quota 100",

@@ -6,22 +6,20 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Child, Command, Stdio};
 
-/// Long enough for a loaded machine; a test that works never waits for it.
-const DEADLINE: Duration = Duration::from_secs(60);
+use crate::harness::{OZONE, Outcome, wait_until};
 
 fn fs_command(directory: &Path, words: &[&str]) -> Command {
     // Who runs the tests in the background may have signals ignored.
     let mut command = Command::new("env");
-    command.args(["--default-signal=INT,TERM", env!("CARGO_BIN_EXE_ozone")]);
+    command.args(["--default-signal=INT,TERM", OZONE]);
     command.arg("fs").args(words).current_dir(directory).env_remove("OZONE_CONF_DIR");
     command
 }
 
-fn run(directory: &Path, words: &[&str]) -> Output {
-    fs_command(directory, words).output().unwrap()
+fn run(directory: &Path, words: &[&str]) -> Outcome {
+    Outcome::of(&mut fs_command(directory, words))
 }
 
 fn names(directory: &Path) -> Vec<String> {
@@ -32,21 +30,13 @@ fn names(directory: &Path) -> Vec<String> {
     names
 }
 
-fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + DEADLINE;
-    while !holds() {
-        assert!(Instant::now() < end, "{what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
 fn end(child: &mut Child, signal: &str) {
     let sent = Command::new("kill").args([signal, &child.id().to_string()]).status().unwrap();
     assert!(sent.success());
 }
 
 #[test]
-fn a_copy_that_is_interrupted_leaves_what_was_there_and_nothing_else() {
+fn an_interrupted_copy_keeps_the_target_and_removes_its_temporary_file() {
     for (signal, code) in [("-INT", 130), ("-TERM", 143)] {
         let directory = tempfile::tempdir().unwrap();
         let at = |name: &str| directory.path().join(name);
@@ -60,7 +50,7 @@ fn a_copy_that_is_interrupted_leaves_what_was_there_and_nothing_else() {
         let mut child = fs_command(directory.path(), &words).spawn().unwrap();
         // Opened for writing and never closed: the copy has begun and cannot end.
         let writer = fs::OpenOptions::new().write(true).open(at("endless")).unwrap();
-        wait_for("the copy begins", || at("to/mine._COPYING_").exists());
+        wait_until("the copy begins", || at("to/mine._COPYING_").exists());
         end(&mut child, signal);
         assert_eq!(child.wait().unwrap().code(), Some(code), "{signal}");
         assert_eq!(fs::read(at("to/mine")).unwrap(), b"precious");
@@ -70,7 +60,7 @@ fn a_copy_that_is_interrupted_leaves_what_was_there_and_nothing_else() {
 }
 
 #[test]
-fn a_loop_of_links_is_named_and_the_rest_is_copied() {
+fn a_symlink_loop_is_reported_and_the_rest_is_copied() {
     let directory = tempfile::tempdir().unwrap();
     let at = |name: &str| directory.path().join(name);
     fs::create_dir_all(at("tree/sub/deep")).unwrap();
@@ -82,12 +72,11 @@ fn a_loop_of_links_is_named_and_the_rest_is_copied() {
     symlink("itself", at("tree/itself")).unwrap();
     // Leads elsewhere: followed, as Hadoop does.
     symlink("../beside", at("tree/fine")).unwrap();
-    let output = run(
+    let Outcome { code, err: stderr, .. } = run(
         directory.path(),
         &["-put", "tree", &format!("file://{}/copy", directory.path().display())],
     );
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    assert_eq!(code, 1, "{stderr}");
     for link in ["tree/sub/up", "tree/sub/out", "tree/itself"] {
         assert!(stderr.lines().any(|line| line.contains(link)), "{link}: {stderr}");
     }
@@ -107,26 +96,25 @@ fn trees_as_deep_as_paths_can_be_are_walked() {
     let from = format!("file://{}/from", directory.path().display());
     for words in [vec!["-ls", "-R", "-C", &from], vec!["-find", &from]] {
         let output = run(directory.path(), &words);
-        let lines = output.stdout.split(|byte| *byte == b'\n').count() - 1;
-        assert!(output.status.success(), "{words:?}");
+        let lines = output.out.lines().count();
+        assert!(output.is_ok(), "{words:?}");
         assert!(lines > LEVELS, "{lines} {words:?}");
     }
-    assert!(run(directory.path(), &["-get", &from, "to"]).status.success());
+    assert!(run(directory.path(), &["-get", &from, "to"]).is_ok());
     assert!(directory.path().join("to").join(&inner).join("f").is_file());
-    assert!(run(directory.path(), &["-count", &from]).status.success());
+    assert!(run(directory.path(), &["-count", &from]).is_ok());
 }
 
 #[test]
-fn a_name_that_is_no_text_is_reported_and_not_left_out_silently() {
+fn a_file_name_that_is_not_utf8_is_reported() {
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir(directory.path().join("tree")).unwrap();
     for name in [&b"caf\xe9"[..], b"good"] {
         fs::write(directory.path().join("tree").join(OsStr::from_bytes(name)), "x").unwrap();
     }
     let copy = format!("file://{}/copy", directory.path().display());
-    let output = run(directory.path(), &["-put", "tree", &copy]);
-    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    let Outcome { code, err: stderr, .. } = run(directory.path(), &["-put", "tree", &copy]);
+    assert_eq!(code, 1, "{stderr}");
     assert!(stderr.contains("not valid UTF-8"), "{stderr}");
     assert_eq!(names(&directory.path().join("copy")), ["good"]);
 }
@@ -135,12 +123,12 @@ fn a_name_that_is_no_text_is_reported_and_not_left_out_silently() {
 fn pipes_and_files_without_a_size_are_copied_whole() {
     let directory = tempfile::tempdir().unwrap();
     let copy = format!("file://{}/copy", directory.path().display());
-    assert!(run(directory.path(), &["-put", "/proc/self/limits", &copy]).status.success());
+    assert!(run(directory.path(), &["-put", "/proc/self/limits", &copy]).is_ok());
     assert!(fs::metadata(directory.path().join("copy")).unwrap().len() > 100);
 }
 
 #[test]
-fn a_reader_that_stops_reading_is_no_reason_to_panic() {
+fn a_closed_output_pipe_causes_no_panic() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("big"), vec![b'\n'; 1 << 20]).unwrap();
     let big = format!("file://{}/big", directory.path().display());

@@ -1,30 +1,19 @@
-//! Small keys, whose blocks a client gets ahead, against a whole cluster in one process.
+//! Small keys, whose blocks a client gets ahead.
 
 #![cfg(feature = "daemons")]
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 
 use bytes::Bytes;
 use om_proto::Status;
+use ozone_client::OzoneClient;
 use ozone_client::bucket::NewBucket;
 use ozone_client::key::{Condition, NewKey};
 use ozone_client::volume::NewVolume;
-use ozone_client::{OmAddress, OzoneClient};
-use ozone_config::{Configuration, Sources};
-use test_support::Daemon;
 
-fn start_cluster(data: &Path) -> Daemon {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
-    command.args(["local", "run", "--scm-port", "0", "--om-port", "0", "--data-dir"]).arg(data);
-    Daemon::start_cluster(&mut command)
-}
-
-fn client(data: &Path) -> OzoneClient {
-    let sources = Sources { directory: Some(data.join("conf")), ..Sources::default() };
-    OzoneClient::new(&Configuration::load(&sources).unwrap(), &OmAddress::Configured).unwrap()
-}
+use crate::harness::cluster::Cluster;
+use crate::harness::contents;
 
 fn content(of: u64) -> Bytes {
     (0..3000 + of).map(|at| (at * 7 + of) as u8).collect()
@@ -51,11 +40,9 @@ async fn read(client: &OzoneClient, key: &str) -> Bytes {
 }
 
 #[tokio::test]
-async fn keys_that_come_with_one_request_are_as_others() {
-    let home = tempfile::tempdir().unwrap();
-    let data = home.path().join("cluster");
-    let cluster = start_cluster(&data);
-    let client = client(&data);
+async fn single_request_writes_honor_sizes_and_conditions_and_survive_a_restart() {
+    let mut cluster = Cluster::start();
+    let client = cluster.client().clone();
     client.create_volume("vol", NewVolume::default()).await.unwrap();
     client.create_bucket("vol", "buck", NewBucket::default()).await.unwrap();
     for key in 0..40 {
@@ -92,9 +79,8 @@ async fn keys_that_come_with_one_request_are_as_others() {
     assert_eq!(read(&client, "once").await, "first");
 
     // The Ozone Manager that comes back knows nothing of the blocks that are out.
-    drop(cluster);
-    let _cluster = start_cluster(&data);
-    let client = self::client(&data);
+    cluster.restart();
+    let client = cluster.client().clone();
     for key in 40..60 {
         put(&client, &format!("k{key}"), content(key)).await.unwrap();
     }
@@ -104,29 +90,17 @@ async fn keys_that_come_with_one_request_are_as_others() {
     }
 }
 
-/// Runs a command in `home`: whether it succeeded, and what it complained of.
-fn ozone(home: &Path, words: &str) -> (bool, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
-    command.current_dir(home).env("OZONE_CONF_DIR", home.join("cluster/conf"));
-    let output = command.args(words.split(' ')).output().unwrap();
-    (output.status.success(), String::from_utf8(output.stderr).unwrap())
-}
-
-fn files_below(root: &Path) -> BTreeMap<String, Vec<u8>> {
-    let entries = walkdir::WalkDir::new(root).into_iter().map(Result::unwrap);
-    let files = entries.filter(|entry| entry.file_type().is_file()).map(|file| {
-        let name = file.path().strip_prefix(root).unwrap().display().to_string();
-        (name, std::fs::read(file.path()).unwrap())
-    });
-    files.collect()
+/// Runs a command that must succeed without a complaint.
+#[track_caller]
+fn run_quietly(cluster: &Cluster, words: &str) {
+    let outcome = cluster.run(words);
+    assert!(outcome.is_ok() && outcome.err.is_empty(), "{outcome:#?}");
 }
 
 #[test]
-fn a_tree_of_many_files_goes_up_and_comes_down_whole() {
-    let home = tempfile::tempdir().unwrap();
-    let home = home.path();
-    let _cluster = start_cluster(&home.join("cluster"));
-    let done = |words: &str| assert_eq!(ozone(home, words), (true, String::new()), "{words}");
+fn a_tree_of_many_files_is_uploaded_and_downloaded_unchanged() {
+    let cluster = Cluster::start();
+    let (home, done) = (cluster.home(), |words| run_quietly(&cluster, words));
     // Files stand before and behind a folder with files of its own.
     std::fs::create_dir_all(home.join("tree/m/deep")).unwrap();
     for (number, front) in (0..1200).zip(["a ", "m/é", "m/deep/", "z"].iter().cycle()) {
@@ -137,7 +111,7 @@ fn a_tree_of_many_files_goes_up_and_comes_down_whole() {
     {
         std::fs::write(home.join("tree").join(name), vec![5; size]).unwrap();
     }
-    let wanted = files_below(&home.join("tree"));
+    let wanted = contents(&home.join("tree"));
     done("fs -mkdir -p /vol/files");
     done("sh bucket create -l OBJECT_STORE /vol/objects");
     done("fs -put tree /vol/files/up");
@@ -148,58 +122,56 @@ fn a_tree_of_many_files_goes_up_and_comes_down_whole() {
     done("sh key put /vol/objects/upper tree/x");
     done("sh key get -R /vol/objects/up flat");
     for copy in ["by-fs", "by-sh", "flat"] {
-        assert!(files_below(&home.join(copy)) == wanted, "{copy}");
+        assert!(contents(&home.join(copy)) == wanted, "{copy}");
     }
 
     // What is there stays and is named, what is missing comes.
     std::fs::write(home.join("flat/z3"), "mine").unwrap();
     std::fs::remove_file(home.join("flat/z7")).unwrap();
-    let (succeeded, stderr) = ozone(home, "sh key get -R /vol/objects/up flat");
-    assert!(!succeeded && stderr.contains("File already exists: flat/z3\n"), "{stderr}");
+    let stderr = cluster.run("sh key get -R /vol/objects/up flat").error();
+    assert!(stderr.contains("File already exists: flat/z3\n"), "{stderr}");
     assert_eq!(std::fs::read(home.join("flat/z3")).unwrap(), b"mine");
     assert_eq!(std::fs::read(home.join("flat/z7")).unwrap(), content(7));
-    let (succeeded, stderr) = ozone(home, "fs -put tree/m /vol/files/up");
-    assert!(!succeeded && stderr.contains("up/m/é1': File exists"), "{stderr}");
+    let stderr = cluster.run("fs -put tree/m /vol/files/up").error();
+    assert!(stderr.contains("up/m/é1': File exists"), "{stderr}");
     done("fs -put -f tree/m /vol/files/up");
 
     done("sh key put /vol/objects/odd/../../outside tree/x");
-    let (succeeded, stderr) = ozone(home, "sh key get -R /vol/objects/odd flat/m");
-    assert!(!succeeded && stderr.contains("would be written outside"), "{stderr}");
+    let stderr = cluster.run("sh key get -R /vol/objects/odd flat/m").error();
+    assert!(stderr.contains("would be written outside"), "{stderr}");
     assert!(
-        ozone(home, "sh key get -R /vol/objects/none none").1.contains("No key has the prefix")
+        cluster.run("sh key get -R /vol/objects/none none").err.contains("No key has the prefix")
     );
 }
 
 #[test]
-fn files_of_many_folders_are_moved_but_for_those_that_fail() {
-    let home = tempfile::tempdir().unwrap();
-    let home = home.path();
-    let _cluster = start_cluster(&home.join("cluster"));
-    let done = |words: &str| assert_eq!(ozone(home, words), (true, String::new()), "{words}");
+fn move_from_local_moves_a_tree_and_keeps_the_files_that_fail() {
+    let cluster = Cluster::start();
+    let (home, done) = (cluster.home(), |words| run_quietly(&cluster, words));
     for number in 0..150 {
         std::fs::create_dir_all(home.join(format!("tree/{number}/empty"))).unwrap();
         std::fs::write(home.join(format!("tree/{number}/same")), content(number)).unwrap();
         std::fs::write(home.join(format!("tree/f{number}")), content(number)).unwrap();
     }
     std::fs::write(home.join("tree/f5"), vec![5; 5 << 20]).unwrap();
-    let wanted = files_below(&home.join("tree"));
+    let wanted = contents(&home.join("tree"));
     done("fs -mkdir -p /vol/files/flat /vol/files/moved/tree");
     done("fs -put tree /vol/files/up");
     std::fs::create_dir(home.join("back")).unwrap();
     done("fs -get /vol/files/up/* back");
-    assert!(files_below(&home.join("back")) == wanted);
+    assert!(contents(&home.join("back")) == wanted);
     assert!(home.join("back/149/empty").is_dir());
 
     // Of arguments with one name the first counts.
-    let (_, stderr) = ozone(home, "fs -cp /vol/files/up/1?/same /vol/files/flat");
+    let stderr = cluster.run("fs -cp /vol/files/up/1?/same /vol/files/flat").err;
     assert_eq!(stderr, "cp: `/vol/files/flat/same': File exists\n".repeat(9));
 
     done("fs -put tree/f4 tree/f5 tree/f6 /vol/files/moved/tree");
-    let (succeeded, stderr) = ozone(home, "fs -moveFromLocal tree /vol/files/moved");
+    let stderr = cluster.run("fs -moveFromLocal tree /vol/files/moved").error();
     let exists = |name| format!("moveFromLocal: `/vol/files/moved/tree/{name}': File exists\n");
     let left = ["f4", "f5", "f6"];
-    assert!(!succeeded && stderr.starts_with(&left.map(exists).concat()), "{stderr}");
-    assert!(files_below(&home.join("tree")).into_keys().eq(left));
+    assert!(stderr.starts_with(&left.map(exists).concat()), "{stderr}");
+    assert!(contents(&home.join("tree")).keys().eq(left.map(Path::new)));
     done("fs -get /vol/files/moved/tree moved");
-    assert!(files_below(&home.join("moved")) == wanted);
+    assert!(contents(&home.join("moved")) == wanted);
 }

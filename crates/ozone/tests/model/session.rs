@@ -1,10 +1,11 @@
-//! A secure cluster in this process, and the users and buckets of one run.
+//! The users and buckets of one run, and what all runs on a cluster share.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use hadoop_auth::keys::{KEY_FILE, Keys};
@@ -13,17 +14,17 @@ use http_body_util::Full;
 use om_proto::BucketLayoutProto;
 use om_proto::identity::Entry;
 use om_proto::ozone_obj::{ObjectType, StoreType};
-use ozone::local::cluster::LocalCluster;
-use ozone::local::{Format, RunArgs};
+use ozone_client::OmAddress;
 use ozone_client::acl::{Acl, AclObject};
 use ozone_client::bucket::NewBucket;
 use ozone_client::fs::OzoneFileSystem;
-use ozone_client::{OmAddress, OzoneClient};
 use ozone_http::HttpClient;
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::credentials::{Keyring, role_arn};
+use crate::harness::Outcome;
+use crate::harness::cluster::{Cluster, HSYNC};
 use crate::s3::{self, Credentials};
 use crate::step::{Action, Caller, Layout, Run, Statement, USERS, User};
 
@@ -31,57 +32,46 @@ pub const VOLUME: &str = "s3v";
 /// What lifecycle rules take for a day.
 const DAY: &str = "100ms";
 
-pub struct Cluster {
-    pub local: LocalCluster,
-    pub admin: OzoneClient,
-    pub home: TempDir,
+/// A secure [`Cluster`] in this process, with the state that outlives a session.
+pub struct Testbed {
+    cluster: Cluster,
     /// Credentials, with the time of their revocation.
     pub revoked: Mutex<Vec<(Instant, Credentials)>>,
     http: HttpClient<Full<Bytes>>,
     runs: AtomicU64,
+    /// Holds the master keys and the key files of the users.
+    keys: TempDir,
 }
 
-impl Cluster {
+impl Deref for Testbed {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
+}
+
+impl Testbed {
     pub async fn start() -> anyhow::Result<Self> {
-        let home = tempfile::tempdir()?;
-        let master_keys = home.path().join("master-keys");
+        let keys = tempfile::tempdir()?;
+        let master_keys = keys.path().join("master-keys");
         ozone::keys::save(&master_keys, &format!("first = {}=\n", "A".repeat(43))).unwrap();
-        let args = RunArgs {
-            data_dir: Some(home.path().join("data")),
-            format: Format::IfNeeded,
-            datanodes: 5,
-            om: None,
-            scm: None,
-            host: "127.0.0.1".to_owned(),
-            scm_port: 0,
-            om_port: 0,
-            secure: true,
-            nbd: false,
-            ephemeral: false,
-            startup_timeout: 300,
-            trial: false,
-        };
-        let settings = [
-            ("ozonide.om.archive.enabled", "true"),
-            ("ozonide.om.archive.keys.file", master_keys.to_str().unwrap()),
-            ("hdds.scm.safemode.min.datanode", "5"),
-            ("ozone.scm.block.size", "16MB"),
-            ("ozone.scm.container.size", "256MB"),
-            ("ozone.fs.hsync.enabled", "true"),
-            ("ozone.hbase.enhancements.allowed", "true"),
-            ("ozonide.s3.access.control", "true"),
-            ("ozonide.s3.lifecycle.day", DAY),
-            ("ozonide.s3.encryption.keys.file", master_keys.to_str().unwrap()),
-        ];
-        let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let local = LocalCluster::start(&args, &settings).await?;
-        local.ready(Duration::from_secs(args.startup_timeout)).await?;
-        let admin = OzoneClient::new(local.client_conf(), &OmAddress::Configured)?;
-        admin
-            .add_acl(&acl_object(ObjectType::Volume, ""), &Acl::parse("world::rwlc").unwrap())
-            .await?;
-        let http = ozone_http::http_client(local.client_conf(), false)?;
-        Ok(Self { local, admin, home, revoked: Mutex::default(), http, runs: AtomicU64::new(0) })
+        let builder = Cluster::builder().secure().datanodes(5).options("--startup-timeout 300");
+        let builder = builder.settings(&HSYNC).settings(&[
+            "ozonide.om.archive.enabled=true",
+            &format!("ozonide.om.archive.keys.file={}", master_keys.display()),
+            "hdds.scm.safemode.min.datanode=5",
+            "ozone.scm.block.size=16MB",
+            "ozone.scm.container.size=256MB",
+            "ozonide.s3.access.control=true",
+            &format!("ozonide.s3.lifecycle.day={DAY}"),
+            &format!("ozonide.s3.encryption.keys.file={}", master_keys.display()),
+        ]);
+        let cluster = builder.start_in_process().await?;
+        let everybody = Acl::parse("world::rwlc").unwrap();
+        cluster.client().add_acl(&acl_object(ObjectType::Volume, ""), &everybody).await?;
+        let http = ozone_http::http_client(&cluster.conf(), false)?;
+        Ok(Self { cluster, revoked: Mutex::default(), http, runs: AtomicU64::new(0), keys })
     }
 
     pub fn s3(
@@ -91,27 +81,20 @@ impl Cluster {
         target: String,
     ) -> s3::Request {
         let (client, gateway, (headers, body)) =
-            (self.http.clone(), self.local.s3(), Default::default());
+            (self.http.clone(), self.local().s3(), Default::default());
         s3::Request { client, gateway, credentials, method, target, headers, body }
     }
 
     /// What `ozone admin fsck` counts.
-    pub async fn fsck_summary(&self) -> anyhow::Result<serde_json::Value> {
-        let output = self.run_as_admin(&["admin", "fsck", "--json"]).await?;
-        Ok(serde_json::from_slice::<serde_json::Value>(&output.stdout)?["summary"].take())
-    }
-
-    pub async fn run_as_admin(&self, words: &[&str]) -> anyhow::Result<std::process::Output> {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ozone"));
-        command.env("OZONE_CONF_DIR", self.local.directory().join("conf")).args(words);
-        Ok(tokio::task::spawn_blocking(move || command.output()).await??)
+    pub fn fsck_summary(&self) -> serde_json::Value {
+        self.run("admin fsck --json").documents()[0]["summary"].take()
     }
 
     async fn add_user(&self, name: String) -> anyhow::Result<Account> {
-        let key_file = self.home.path().join(&name);
-        let cluster_keys = Keys::read(&self.local.keys().unwrap())?;
+        let key_file = self.keys.path().join(&name);
+        let cluster_keys = Keys::read(&self.local().keys().unwrap())?;
         ozone::keys::save(&key_file, &cluster_keys.give(&name).unwrap()).unwrap();
-        let mut conf = self.local.client_conf().clone();
+        let mut conf = self.conf();
         conf.set(KEY_FILE, key_file.to_str().unwrap());
         let fs = OzoneFileSystem::rooted(&conf, &OmAddress::Configured)?;
         Ok(Account { name, key_file, fs })
@@ -131,7 +114,7 @@ pub struct Account {
 
 /// The real side of one run.
 pub struct Session<'a> {
-    pub cluster: &'a Cluster,
+    pub cluster: &'a Testbed,
     accounts: Vec<Account>,
     pub role: String,
     /// The owner of what the role writes.
@@ -151,7 +134,7 @@ pub struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub async fn open(cluster: &'a Cluster, run: &Run) -> anyhow::Result<Self> {
+    pub async fn open(cluster: &'a Testbed, run: &Run) -> anyhow::Result<Self> {
         let number = cluster.runs.fetch_add(1, Ordering::Relaxed);
         let mut accounts = Vec::new();
         for user in USERS {
@@ -193,7 +176,7 @@ impl<'a> Session<'a> {
 
     /// Policies come first, because the gateway caches them with the first request of a key.
     async fn create_identities(&mut self, run: &Run) -> anyhow::Result<()> {
-        let (admin, mut role_policies) = (&self.cluster.admin, Vec::new());
+        let (admin, mut role_policies) = (self.cluster.client(), Vec::new());
         let mut first_keys = Vec::new();
         for account in &self.accounts {
             let principal = format!("{}@KEYS", account.name);
@@ -236,6 +219,13 @@ impl<'a> Session<'a> {
 
     pub fn account(&self, user: User) -> &Account {
         &self.accounts[user as usize]
+    }
+
+    /// Runs an `ozone` command as a user, while the other runs continue.
+    pub async fn ozone(&self, user: User, words: &[&str]) -> Outcome {
+        let mut command = self.cluster.command("");
+        command.arg(format!("-D{KEY_FILE}={}", self.account(user).key_file.display())).args(words);
+        tokio::task::spawn_blocking(move || Outcome::of(&mut command)).await.unwrap()
     }
 
     /// As the owner of an object.

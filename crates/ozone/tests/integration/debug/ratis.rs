@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use crate::{Outcome, golden, ozone};
+use super::golden;
+use crate::harness::{Outcome, ozone};
 
 fn parse(name: &str, bytes: &[u8], role: &str) -> Outcome {
     let home = tempfile::tempdir().unwrap();

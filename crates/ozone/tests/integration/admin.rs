@@ -4,15 +4,13 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Child, Stdio};
 
-use ozone_config::{Configuration, Sources};
 use serde_json::Value;
-use test_support::{Daemon, reserve_port};
+use test_support::reserve_port;
 
-const DEADLINE: Duration = Duration::from_secs(120);
+use crate::harness::cluster::Cluster;
+use crate::harness::{Outcome, retry};
 
 /// Killed when it is dropped.
 struct Process(Child);
@@ -24,50 +22,27 @@ impl Drop for Process {
     }
 }
 
-fn local_cluster(home: &Path, options: &str) -> Daemon {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
-    command.args("local run --scm-port 0 --om-port 0 --data-dir".split(' ')).arg(home);
-    Daemon::start_cluster(command.args(options.split(' ')))
-}
-
-fn admin(home: &Path, words: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
-    command.arg("--config").arg(home.join("conf")).arg("admin").args(words.split(' '));
-    command
-}
-
-/// Exit code, stdout and stderr.
-fn run(home: &Path, words: &str) -> (i32, String, String) {
-    let output = admin(home, words).output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+fn admin(cluster: &Cluster, words: &str) -> Outcome {
+    cluster.run(&format!("admin {words}"))
 }
 
 /// Repeats a command until it succeeds and prints `text`.
-fn until(home: &Path, words: &str, text: &str) -> String {
-    let end = Instant::now() + DEADLINE;
-    loop {
-        let (code, out, error) = run(home, words);
-        if code == 0 && out.contains(text) {
-            return out;
-        }
-        assert!(Instant::now() < end, "{words}: {out}{error}");
-        std::thread::sleep(Duration::from_millis(500));
-    }
+fn until(cluster: &Cluster, words: &str, text: &str) -> String {
+    retry(|| match admin(cluster, words) {
+        outcome if outcome.is_ok() && outcome.out.contains(text) => Ok(outcome.out),
+        outcome => Err(format!("{outcome:#?}")),
+    })
 }
 
 #[test]
 fn roles_reports_members_that_are_down_and_a_missing_leader() {
-    let home = tempfile::tempdir().unwrap();
-    let home = home.path();
-    let _cluster = local_cluster(home, "--om 3 --scm 3");
-    let sources = Sources { directory: Some(home.join("conf")), ..Sources::default() };
-    let conf = Configuration::load(&sources).unwrap();
+    let cluster = Cluster::builder().options("--om 3 --scm 3").start();
+    let conf = cluster.conf();
     for (kind, other, list, key) in [
         ("om", "scm", "ozoneManagers", "ozone.om.address"),
         ("scm", "om", "scms", "ozone.scm.client.address"),
     ] {
-        let status: Value = serde_json::from_str(&until(home, "status --json", "OK")).unwrap();
+        let status: Value = serde_json::from_str(&until(&cluster, "status --json", "OK")).unwrap();
         let service = conf.get(&format!("ozone.{kind}.service.ids")).unwrap().unwrap();
         let listener = TcpListener::bind(("127.0.0.1", reserve_port())).unwrap();
         let address = listener.local_addr().unwrap();
@@ -79,17 +54,18 @@ fn roles_reports_members_that_are_down_and_a_missing_leader() {
         };
 
         let (option, down) = moved("FOLLOWER");
-        assert_eq!(run(home, &format!("{other} roles {option}")).0, 0);
+        assert_eq!(admin(&cluster, &format!("{other} roles {option}")).code, 0);
         listener.set_nonblocking(true).unwrap();
         assert!(listener.accept().is_err(), "{other} roles probed an {kind}");
         drop(listener);
 
-        let (code, out, error) = run(home, &format!("{kind} roles {option}"));
+        let Outcome { code, out, err: error, .. } =
+            admin(&cluster, &format!("{kind} roles {option}"));
         assert_eq!((code, out.lines().count()), (0, 3), "{out}{error}");
         assert!(error.starts_with(&down) && !error.contains("no leader"), "{error}");
 
         let (option, down) = moved("LEADER");
-        let mut command = admin(home, &format!("{kind} roles {option}"));
+        let mut command = cluster.command(&format!("admin {kind} roles {option}"));
         let mut waiting = Process(command.stderr(Stdio::piped()).spawn().unwrap());
         let lines = BufReader::new(waiting.0.stderr.take().unwrap()).lines();
         let lines: Vec<String> = lines.map_while(Result::ok).take(2).collect();
@@ -100,22 +76,23 @@ fn roles_reports_members_that_are_down_and_a_missing_leader() {
 
 #[test]
 fn cert_clean_removes_expired_certificates_and_keeps_valid_ones() {
-    let home = tempfile::tempdir().unwrap();
-    let home = home.path();
-    let options = "--secure -Dhdds.x509.default.duration=PT20S -Dhdds.x509.renew.grace.duration=PT10S \
-        -Dhdds.block.token.expiry.time=10s";
-    let _cluster = local_cluster(home, options);
-    let authorities = until(home, "cert list --role scm", "CertCount=2");
-    let removed = until(home, "cert clean", "List of removed expired certificates:\nSerialNumber");
+    let settings = [
+        "hdds.x509.default.duration=PT20S",
+        "hdds.x509.renew.grace.duration=PT10S",
+        "hdds.block.token.expiry.time=10s",
+    ];
+    let cluster = Cluster::builder().secure().settings(&settings).start();
+    let authorities = until(&cluster, "cert list --role scm", "CertCount=2");
+    let removed =
+        until(&cluster, "cert clean", "List of removed expired certificates:\nSerialNumber");
     let serial = removed.lines().nth(2).unwrap().split(' ').next().unwrap();
-    assert!(run(home, &format!("cert info {serial}")).2.contains("CERTIFICATE_NOT_FOUND"));
-    assert_eq!(run(home, "cert list --role scm").1, authorities);
+    assert!(admin(&cluster, &format!("cert info {serial}")).err.contains("CERTIFICATE_NOT_FOUND"));
+    assert_eq!(admin(&cluster, "cert list --role scm").out, authorities);
 }
 
 #[test]
 fn invalid_requests_are_rejected_in_the_words_of_the_java_tool() {
-    let home = tempfile::tempdir().unwrap();
-    let _cluster = local_cluster(home.path(), "--om 1");
+    let cluster = Cluster::builder().options("--om 1").start();
     for (words, expected_code, text) in [
         ("--set=ozone.om.service.ids=a,b om roles", 255, "no Ozone Manager service ID specified"),
         (
@@ -139,10 +116,6 @@ fn invalid_requests_are_rejected_in_the_words_of_the_java_tool() {
         ("datanode usageinfo -m -c 0", 2, "Count must be an integer greater than 0.\nUsage: "),
         ("safemode", 2, "Missing required subcommand"),
     ] {
-        let (code, _, error) = run(home.path(), words);
-        assert!(
-            code == expected_code && error.contains(text),
-            "{words}: exit code {code}: {error}"
-        );
+        admin(&cluster, words).fails(expected_code, text);
     }
 }

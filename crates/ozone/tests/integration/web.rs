@@ -4,62 +4,38 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::process::Command;
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
-use test_support::{Daemon, TIMEOUT};
+use test_support::TIMEOUT;
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_ozone");
+use crate::harness::cluster::Cluster;
+use crate::harness::wait_until;
+
 const ANY_KEY: &str = "Authorization: AWS alice:any";
 const FOREIGN_HOST: &str = "Host: other.test";
 /// The headers that a page cannot remove.
 const BROWSER: &str = "Connection: keep-alive\r\nAccept-Encoding: gzip, deflate";
 
-struct Local {
-    _daemon: Daemon,
-    home: TempDir,
-    banner: Vec<String>,
+fn start(settings: &[&str]) -> Cluster {
+    Cluster::builder().datanodes(1).settings(settings).start()
 }
 
-impl Local {
-    fn start(options: &[&str]) -> Self {
-        let (home, mut command) = (tempfile::tempdir().unwrap(), Command::new(PROGRAM));
-        command.args("local run --scm-port 0 --om-port 0 --datanodes 1 --data-dir".split(' '));
-        let mut daemon = Daemon::spawn(command.arg(home.path().join("cluster")).args(options));
-        Self { banner: daemon.banner(), _daemon: daemon, home }
-    }
-
-    /// The last URL in the banner's line of a service.
-    fn port(&self, service: &str) -> Port {
-        let line = self.banner.iter().find(|line| line.trim().starts_with(service)).unwrap();
-        Port(line.rsplit("://").next().unwrap().split('/').next().unwrap().to_owned())
-    }
-
-    fn ozone(&self, words: &str) -> String {
-        let mut command = Command::new(PROGRAM);
-        command
-            .current_dir(&self.home)
-            .env("OZONE_CONF_DIR", self.home.path().join("cluster/conf"));
-        let output = command.args(words.split(' ')).output().unwrap();
-        assert!(output.status.success(), "{words}: {output:?}");
-        String::from_utf8(output.stdout).unwrap().trim().to_owned()
-    }
-
-    /// WebHDFS, with the file of [`file`].
-    fn webhdfs(&self) -> Port {
-        self.ozone("fs -mkdir -p /vol/bucket");
-        let port = self.port("HDFS");
-        let (status, body) = port.send(&file("PUT", "CREATE"), &[], "old;");
-        assert!(status == 201 && body.contains("/webhdfs/v1/vol/bucket/file\""), "{status} {body}");
-        port
-    }
+/// WebHDFS, with the file of [`file`].
+fn webhdfs(cluster: &Cluster) -> Port {
+    cluster.ok("fs -mkdir -p /vol/bucket");
+    let port = Port::of(cluster, "HDFS");
+    let (status, body) = port.send(&file("PUT", "CREATE"), &[], "old;");
+    assert!(status == 201 && body.contains("/webhdfs/v1/vol/bucket/file\""), "{status} {body}");
+    port
 }
 
 struct Port(String);
 
 impl Port {
+    fn of(cluster: &Cluster, service: &str) -> Self {
+        Self(cluster.address(service).to_owned())
+    }
+
     fn begin(&self, request: &str, headers: &[&str], length: usize) -> TcpStream {
         let mut head = format!("{request} HTTP/1.1\r\nContent-Length: {length}\r\n");
         if !headers.iter().any(|it| it.starts_with("Host:")) {
@@ -106,47 +82,40 @@ fn file(method: &str, operation: &str) -> String {
     format!("{method} /webhdfs/v1/vol/bucket/file?op={operation}&user.name=alice&data=true")
 }
 
-#[track_caller]
-fn wait_until(condition: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < TIMEOUT, "timed out");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-}
-
 #[test]
 fn a_console_login_ends_with_its_access_key() {
-    let admins = format!("-Dozone.administrators={},boss", ozone_client::user::current());
-    let local = Local::start(&["-Dozonide.s3.access.control=true", &admins]);
-    let console = local.port("console");
-    let added = local.ozone("admin user add boss -e");
+    let admins = format!("ozone.administrators={},boss", ozone_client::user::current());
+    let cluster = start(&["ozonide.s3.access.control=true", &admins]);
+    let console = Port::of(&cluster, "console");
+    let added = cluster.ok("admin user add boss -e");
     let secret = added.split("SECRET_ACCESS_KEY=").nth(1).unwrap().lines().next().unwrap();
     let key = json!({ "accessKey": "boss", "secret": secret.trim_matches('\'') }).to_string();
     let [first, second, third] =
         [(); 3].map(|()| console.session("PUT /console/s3/session", &[], &key));
     assert_eq!(console.change_user(&first, "addUser", "alice"), 200);
 
-    local.ozone("admin user remove boss");
+    cluster.ok("admin user remove boss");
     assert_eq!(console.change_user(&first, "addUser", "boss"), 401);
-    local.ozone("admin user add boss");
+    cluster.ok("admin user add boss");
     assert_eq!(console.status("GET /api/v1/volumes", &[&second]), 401);
-    wait_until(|| console.status("GET /console/s3/request", &[&third]) == 401);
+    wait_until("the end of the session", || {
+        console.status("GET /console/s3/request", &[&third]) == 401
+    });
 }
 
 #[test]
 fn a_console_visitor_manages_only_the_access_key_of_their_principal() {
-    let local = Local::start(&["--secure"]);
-    let give = local.banner.iter().find(|line| line.contains("keys give alice")).unwrap();
-    local.ozone(give.trim().strip_prefix("ozone ").unwrap());
-    let header = local.ozone("-Dozonide.security.key.file=alice.keys keys header");
-    let console = local.port("console");
+    let cluster = Cluster::builder().datanodes(1).secure().start();
+    let give = cluster.banner.iter().find(|line| line.contains("keys give alice")).unwrap();
+    cluster.ok(give.trim().strip_prefix("ozone ").unwrap());
+    let header = cluster.ok("-Dozonide.security.key.file=alice.keys keys header").trim().to_owned();
+    let console = Port::of(&cluster, "console");
     for login in [console.session("POST /console/session", &[&header], ""), header] {
         assert_eq!(console.change_user(&login, "addUser", "alice"), 403);
         assert_eq!(console.change_user(&login, "addUser", "alice@KEYS"), 200);
         assert_eq!(console.change_user(&login, "renewSecret", "alice@KEYS"), 200);
         assert_eq!(
-            console.change_user(&local.ozone("keys header"), "removeUser", "alice@KEYS"),
+            console.change_user(cluster.ok("keys header").trim(), "removeUser", "alice@KEYS"),
             200
         );
     }
@@ -154,8 +123,8 @@ fn a_console_visitor_manages_only_the_access_key_of_their_principal() {
 
 #[test]
 fn every_loopback_port_rejects_dns_rebinding_and_serves_proxies() {
-    let local = Local::start(&["-Dozonide.http.allowed.hosts=listed.test"]);
-    local.webhdfs();
+    let cluster = start(&["ozonide.http.allowed.hosts=listed.test"]);
+    webhdfs(&cluster);
     let (open, proxy) = (file("GET", "OPEN"), "X-Forwarded-For: 127.0.0.1");
     let pages =
         ["Ozone Manager", "SCM", "datanodes", "HDFS", "console"].map(|it| (it, "GET /conf"));
@@ -168,12 +137,13 @@ fn every_loopback_port_rejects_dns_rebinding_and_serves_proxies() {
             (&["Host: host.docker.internal"], 200),
             (&[BROWSER], 200),
         ] {
-            let status = local.port(service).status(request, &[headers, &[ANY_KEY]].concat());
+            let status =
+                Port::of(&cluster, service).status(request, &[headers, &[ANY_KEY]].concat());
             assert_eq!(status, expected, "{service} {request} {headers:?}");
         }
     }
     let (s3, date) = (
-        local.port("S3"),
+        Port::of(&cluster, "S3"),
         chrono::Utc::now().format("x-amz-date: %a, %d %b %Y %T GMT").to_string(),
     );
     assert_eq!(s3.status("GET /", &[FOREIGN_HOST, ANY_KEY, &date]), 200);
@@ -182,8 +152,8 @@ fn every_loopback_port_rejects_dns_rebinding_and_serves_proxies() {
 
 #[test]
 fn a_page_of_another_origin_changes_neither_files_nor_log_levels() {
-    let local = Local::start(&[]);
-    let (port, append) = (local.webhdfs(), file("POST", "APPEND"));
+    let cluster = start(&[]);
+    let (port, append) = (webhdfs(&cluster), file("POST", "APPEND"));
     for origin in ["Origin: http://other.test", "Origin: null", "Origin: http://127.0.0.1:1"] {
         assert_eq!(port.send(&append, &[origin], "foreign;").0, 403, "{origin}");
     }
@@ -196,8 +166,8 @@ fn a_page_of_another_origin_changes_neither_files_nor_log_levels() {
 
 #[test]
 fn a_foreign_page_posts_to_an_open_s3_port_only_with_a_cors_rule() {
-    let local = Local::start(&["-Dozone.s3g.domain.name=s3.test"]);
-    let (s3, bucket) = (local.port("S3"), "Host: photos.s3.test:9878");
+    let cluster = start(&["ozone.s3g.domain.name=s3.test"]);
+    let (s3, bucket) = (Port::of(&cluster, "S3"), "Host: photos.s3.test:9878");
     assert_eq!(s3.status("PUT /", &[bucket, ANY_KEY, BROWSER]), 200);
     let request = "POST /key?uploads&AWSAccessKeyId=alice&Signature=any&Expires=4000000000";
     let post = |origin| s3.status(request, &[bucket, origin, BROWSER]);
@@ -211,12 +181,12 @@ fn a_foreign_page_posts_to_an_open_s3_port_only_with_a_cors_rule() {
 
 #[test]
 fn an_interrupted_append_closes_its_own_lease_and_no_other() {
-    let local = Local::start(&["-Dozone.scm.block.size=4MB"]);
-    let port = local.webhdfs();
-    let is_open = || local.ozone("sh key info /vol/bucket/file").contains("hsyncClientId");
+    let cluster = start(&["ozone.scm.block.size=4MB"]);
+    let port = webhdfs(&cluster);
+    let is_open = || cluster.ok("sh key info /vol/bucket/file").contains("hsyncClientId");
     let begin = |length| {
         let stream = port.begin(&file("POST", "APPEND"), &[], length);
-        wait_until(is_open);
+        wait_until("the start of the append", is_open);
         stream
     };
     let interrupt = |stream: TcpStream| {
@@ -225,7 +195,7 @@ fn an_interrupted_append_closes_its_own_lease_and_no_other() {
     };
     let stalled = begin(4);
     assert_eq!(port.status(&file("DELETE", "DELETE"), &[]), 200);
-    local.webhdfs();
+    webhdfs(&cluster);
     let next = begin(4);
     interrupt(stalled);
     assert_eq!(finish(next, "new;"), (200, String::new()));

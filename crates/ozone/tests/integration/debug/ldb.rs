@@ -8,7 +8,8 @@ use ozone_db_rocks::{RocksSettings, RocksStore};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{Outcome, contents, golden, keys, ozone};
+use super::{golden, keys};
+use crate::harness::{Outcome, contents, ozone};
 
 /// A directory with the database `db`, made of `golden/<daemon>/rows.tsv` and further lines of that form.
 fn database(daemon: &str, more: &'static str) -> TempDir {

@@ -7,10 +7,13 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use test_support::{TIMEOUT, print_log_tail, reserve_port};
+
+use crate::harness::checks::{check_data, check_log};
+use crate::harness::{Outcome, command, files};
 
 const DAEMONS: [&str; 3] = ["datanode", "om", "scm"];
 const ADMINS: &str = "ozone.administrators";
@@ -28,10 +31,11 @@ const HOSTS: &str = "ozone.scm.names hdds.datanode.hostname ozonide.datanode.bin
 const ENABLED: &str = "ozone.security.enabled hdds.grpc.tls.enabled hdds.block.token.enabled \
     hdds.container.token.enabled ozone.acl.enabled";
 
-/// A host with a configuration directory; a test that fails leaves no daemon behind.
+/// A host with a configuration directory, whose daemons run in the background. Dropping it stops them and checks their logs.
 struct Host {
     home: tempfile::TempDir,
     site: BTreeMap<&'static str, String>,
+    expected_errors: &'static [&'static str],
 }
 
 impl Drop for Host {
@@ -39,16 +43,22 @@ impl Drop for Host {
         for daemon in DAEMONS {
             self.run("cluster", &format!("--daemon stop {daemon}"));
         }
-        if std::thread::panicking() {
-            let logs = fs::read_dir(self.path("logs")).into_iter().flatten().flatten();
-            logs.for_each(|log| print_log_tail(&log.path()));
+        for log in files(&self.path("logs")) {
+            match std::thread::panicking() {
+                true => print_log_tail(&log),
+                false => check_log(&fs::read_to_string(log).unwrap(), self.expected_errors),
+            }
         }
     }
 }
 
 impl Host {
     fn new() -> Self {
-        let mut host = Self { home: tempfile::tempdir().unwrap(), site: BTreeMap::new() };
+        let mut host = Self {
+            home: tempfile::tempdir().unwrap(),
+            site: BTreeMap::new(),
+            expected_errors: &[],
+        };
         let home = host.home.path().display().to_string();
         let script =
             format!("export OZONE_PID_DIR={home}/pids\nOZONE_LOG_DIR=$OZONE_PID_DIR/../logs\n");
@@ -116,34 +126,29 @@ impl Host {
         .unwrap();
     }
 
-    fn run(&self, user: &str, words: &str) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
-        command.current_dir(&self.home).env("OZONE_CONF_DIR", self.home.path());
+    fn run(&self, user: &str, words: &str) -> Outcome {
+        let mut command = command(self.home.path(), words);
+        command.env("OZONE_CONF_DIR", self.home.path());
         command.env("OZONE_IDENT_STRING", "test").env("HOSTNAME", "host").env("OZONE_LOG", "info");
-        command.env("KEYS", self.path(&format!("{user}.keys"))).args(words.split(' '));
-        command.output().unwrap()
+        Outcome::of(command.env("KEYS", self.path(&format!("{user}.keys"))))
     }
 
     fn code(&self, words: &str) -> i32 {
-        self.run("cluster", words).status.code().unwrap()
+        self.run("cluster", words).code
     }
 
     fn may(&self, user: &str, words: &str) -> bool {
-        self.run(user, words).status.success()
+        self.run(user, words).is_ok()
     }
 
     #[track_caller]
     fn ok(&self, user: &str, words: &str) -> String {
-        let output = self.run(user, words);
-        assert!(output.status.success(), "{words}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
+        self.run(user, words).ok()
     }
 
     #[track_caller]
     fn error(&self, user: &str, words: &str) -> String {
-        let output = self.run(user, words);
-        assert!(!output.status.success(), "{user} may run {words}");
-        String::from_utf8(output.stderr).unwrap()
+        self.run(user, words).error()
     }
 
     fn reconfig(&self, service: &str, verb: &str) -> String {
@@ -245,6 +250,7 @@ fn a_running_cluster_is_reconfigured_by_its_administrators_only() {
         ("ozone.key.deleting.limit.per.task", "0"),
         ("hdds.scm.safemode.log.interval", "1h"),
     ]);
+    host.expected_errors = &["is not valid; expected true or false", "the XML is not well-formed"];
     host.wait_until("the OM's start", || host.may("admin", "sh volume create /vol"));
     let status = host.ok("admin", &host.reconfig("OM", "status"));
     assert!(
@@ -267,6 +273,7 @@ fn a_running_cluster_is_reconfigured_by_its_administrators_only() {
     a_malformed_value_changes_nothing(&mut host);
     om_deletion_follows_its_new_settings(&mut host);
     certificates_are_listed_and_keys_rotated(&host);
+    check_data(|words| host.run("admin", words));
 }
 
 fn scm_follows_its_new_settings(host: &mut Host) {

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::{Outcome, contents, files, golden, ozone};
+use super::golden;
+use crate::harness::{Outcome, contents, files, ozone};
 
 /// A volume with containers 3 and 1001, and their directory.
 fn volume() -> (TempDir, PathBuf) {

@@ -4,15 +4,15 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+
+use crate::harness::{Outcome, command};
 
 /// Both streams of a command with these variables, and whether it succeeded.
 fn ozone(directory: &Path, variables: &[(&str, &str)], words: &str) -> (String, bool) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ozone"));
-    command.env("OZONE_CONF_DIR", directory).envs(variables.iter().copied());
-    let output = command.args(words.split(' ')).output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    (text.trim().to_owned(), output.status.success())
+    let mut command = command(Path::new("."), words);
+    let outcome =
+        Outcome::of(command.env("OZONE_CONF_DIR", directory).envs(variables.iter().copied()));
+    (outcome.text().trim().to_owned(), outcome.is_ok())
 }
 
 #[test]
