@@ -4,13 +4,12 @@ import os
 import pathlib
 import re
 import subprocess
-import sys
 import time
 
+from tests.harness import clients
+
 HERE = pathlib.Path(__file__).resolve().parent
-OZONE_JAVA = HERE.parent / "interop/ozone-java"
-sys.path.insert(0, str(HERE.parent / "interop"))
-import clients  # noqa: E402
+OZONE_JAVA = HERE.parent / "harness/java/ozone-java"
 
 READY_SECONDS_MAX = 300
 # In the log of an Ozone Manager that was healed: how long that took, and how many bytes came.

@@ -8,7 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import boto3
 from botocore.config import Config
-from measure import cpu_seconds_of, resident_mib_of
+
+from tests.bench.measure import cpu_seconds_of, resident_mib_of
 
 SMALL_OBJECTS, LARGE_OBJECTS = 1000, 12
 

@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-import podman
-from cluster import write_site
-from podman import IMAGE, Podman
-from programs import CONTENT, OZONE_JAR, ROOT, docker_compose, eventually, install_hadoop, read_back, run, s3, store_and_read
+from tests.deploy import podman
+from tests.deploy.podman import IMAGE, Podman
+from tests.deploy.programs import CONTENT, OZONE_JAR, ROOT, docker_compose, eventually, install_hadoop, read_back, run, s3, store_and_read
+from tests.harness.configuration import write_site
 
 S3 = "http://127.0.0.1:9878"
 CONSOLE = "http://127.0.0.1:9888"

@@ -15,9 +15,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import hosts
-import suite
-from programs import ROOT, background, eventually, python_programs, read_back, run, store_and_read
+from tests.deploy.programs import ROOT, background, eventually, python_programs, read_back, run, store_and_read
+from tests.harness import hosts, invariants
 
 STOP_TIMEOUT_SECONDS = 10
 START_INTERVAL_SECONDS = 1
@@ -50,7 +49,7 @@ class Engine(hosts.Network):
         return [
             "env",
             "-i",
-            *suite.variables(),
+            *invariants.variables(),
             f"PATH={self.directory}/bin:{os.defpath}",
             *(re.sub(r"(^|=)/data\b", rf"\1{data}", word) for word in words),
         ]

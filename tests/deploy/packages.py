@@ -7,9 +7,9 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-import hosts
-import suite
-from programs import CONTENT, ROOT, TARGET, background, eventually, read_back, run, store_and_read
+from tests.deploy.programs import CONTENT, ROOT, TARGET, background, eventually, read_back, run, store_and_read
+from tests.harness import hosts, invariants
+from tests.harness.prerequisites import Unavailable
 
 SUITE = "bullseye"
 # Libraries are linked statically, and the maintainer is whoever builds the package.
@@ -97,9 +97,9 @@ def both_store_an_object_on_an_old_distribution(_binary: Path, work: Path) -> No
         run(*machine, "cp", "/etc/hosts", "/etc/resolv.conf", root / "etc")
         run(*machine, "mount", "--types", "proc", "proc", root / "proc")
         inside = [*machine, "chroot", str(root), "env", "-i", "HOME=/root", "PATH=/usr/sbin:/usr/bin:/sbin:/bin"]
-        inside += [f"{suite.CHECK}=1", f"{suite.FILE}=/violations"]
+        inside += [f"{invariants.CHECK}=1", f"{invariants.FILE}=/violations"]
         archive_works(root, machine, inside)
         debian_package_works(root, machine, inside)
     assert not violations.read_text(), violations.read_text()
     if not shutil.which("lintian"):
-        raise suite.Unavailable("lintian is not installed; the other checks passed")
+        raise Unavailable("lintian is not installed; the other checks passed")

@@ -7,8 +7,8 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from programs import ROOT, TARGET, background, eventually, run
-from suite import Unavailable
+from tests.deploy.programs import ROOT, TARGET, background, eventually, run
+from tests.harness.prerequisites import Unavailable
 
 BASE_IMAGE = "docker.io/library/debian:bookworm-slim"
 IMAGE = "localhost/ozonide:test"

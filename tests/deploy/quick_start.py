@@ -4,9 +4,8 @@ import os
 import re
 from pathlib import Path
 
-import hosts
-import suite
-from programs import ROOT, install_hadoop, python_programs, run
+from tests.deploy.programs import ROOT, install_hadoop, python_programs, run
+from tests.harness import hosts, invariants
 
 # `.ci/run` has built the binary and runs the tests itself. A cluster gets a terminal of its own, and the user waits for its banner.
 PRELUDE = r"""
@@ -47,5 +46,5 @@ def every_shell_block_works(binary: Path, work: Path) -> None:
         (home / "script").write_text(PRELUDE + "".join(blocks))
         environment = (f"HOME={home}", f"PATH={home}:{python_programs('s3')}:{os.defpath}", "AWS_EC2_METADATA_DISABLED=true")
         with hosts.network(home / "hosts", []) as network:
-            output = run(*network.prefix(hosts.CLIENT), "env", "-i", f"--chdir={home}", *environment, *suite.variables(), "bash", "script")
+            output = run(*network.prefix(hosts.CLIENT), "env", "-i", f"--chdir={home}", *environment, *invariants.variables(), "bash", "script")
         assert all(text in output for text in expected), f"{page} does not print {expected}:\n{output}"

@@ -10,7 +10,6 @@ import random
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
 import urllib.error
@@ -19,12 +18,14 @@ import urllib.request
 from collections.abc import Callable, Mapping
 from xml.sax.saxutils import escape
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE.parent / "interop"), str(HERE.parent / "contract")]
+from tests.harness import hadoop_jars
+from tests.harness.cluster import START_SECONDS_MAX, Cluster, Local, Separate
+from tests.harness.ports import HOST, free_ports, listens
+from tests.harness.prerequisites import UNAVAILABLE
+from tests.harness.process import end_on_sigterm
 
-import cluster  # noqa: E402
-import hadoop_jars  # noqa: E402
-import suite  # noqa: E402
+HERE = pathlib.Path(__file__).resolve().parent
+
 
 SECONDS_MAX = 1200
 ROOT_VOLUME, ROOT_BUCKET = "/hdfs", "/hdfs/prod"
@@ -71,7 +72,7 @@ def class_path(profile: str) -> str | None:
     return known.read_text().strip()
 
 
-class Site(cluster.Cluster):
+class Site(Cluster):
     """A cluster with one bucket as the root of hdfs://, and an engine's configuration that names it as the default file system."""
 
     uri: str
@@ -119,7 +120,7 @@ class Site(cluster.Cluster):
         """`name` is also the command."""
         if not self.is_running(name):
             gateway = self.spawn(name, "--config", str(self.conf), *(f"-D{key}={value}" for key, value in settings.items()), name)
-            self.wait_for(name, lambda: cluster.listens(address), gateway)
+            self.wait_for(name, lambda: listens(address), gateway)
 
     def enforce_permissions(self) -> None:
         self.ozone("sh", "bucket", "permissions", "enable", ROOT_BUCKET)
@@ -179,12 +180,12 @@ class Site(cluster.Cluster):
         return [*login, *JAVA, f"-Duser.name={user}", f"-Djava.io.tmpdir={self.root}", "-cp", self.class_path, *words]
 
 
-class Standalone(Site, cluster.Local):
+class Standalone(Site, Local):
     """`ozone local run`, optionally with a second HDFS gateway."""
 
     def __init__(self, binary: pathlib.Path, work: pathlib.Path, has_second_gateway: bool) -> None:
         super().__init__(binary, work, SETTINGS)
-        self.second_port = cluster.free_ports(2) if has_second_gateway else None
+        self.second_port = free_ports(2) if has_second_gateway else None
 
     def servers(self) -> list[str]:
         return ["local", "hdfs"] if self.second_port else ["local"]
@@ -194,8 +195,8 @@ class Standalone(Site, cluster.Local):
             self.start_local()
         if not self.second_port:
             return [self.first]
-        second = f"{cluster.HOST}:{self.second_port}"
-        own = {"address": second, "data-address": f"{cluster.HOST}:{self.second_port + 1}", "http.enabled": "false"}
+        second = f"{HOST}:{self.second_port}"
+        own = {"address": second, "data-address": f"{HOST}:{self.second_port + 1}", "http.enabled": "false"}
         self.start_gateway("hdfs", second, self.settings | {f"ozonide.hdfs.{key}": value for key, value in own.items()})
         return [self.first, second]
 
@@ -211,12 +212,12 @@ class Standalone(Site, cluster.Local):
         self.first, self.web = addresses()[:2]
 
 
-class Embedded(Site, cluster.Separate):
+class Embedded(Site, Separate):
     """Three OMs and the datanodes serve hdfs://, and `ozone httpfs` the script's own calls."""
 
     def __init__(self, binary: pathlib.Path, work: pathlib.Path) -> None:
         super().__init__(binary, work, SETTINGS | {"ozone.fs.hsync.enabled": "true", "ozone.hbase.enhancements.allowed": "true"}, oms=3)
-        self.namenodes, self.web = self.embed_hdfs(), f"{cluster.HOST}:{cluster.free_ports(1)}"
+        self.namenodes, self.web = self.embed_hdfs(), f"{HOST}:{free_ports(1)}"
 
     def servers(self) -> list[str]:
         return [*self.scms, *self.oms, *self.datanodes, "httpfs"]
@@ -224,7 +225,7 @@ class Embedded(Site, cluster.Separate):
     def serve(self) -> list[str]:
         if not self.is_running(self.scms[0]):
             self.start()
-            self.ozone("admin", "safemode", "wait", "-t", str(cluster.START_SECONDS_MAX))
+            self.ozone("admin", "safemode", "wait", "-t", str(START_SECONDS_MAX))
         self.start_gateway("httpfs", self.web, {"ozonide.httpfs.http-address": self.web})
         return list(self.namenodes.values())
 
@@ -240,7 +241,7 @@ def main(profile: str, description: str | None, test: Callable[[Site, random.Ran
     options = parser.parse_args()
     if (jars := class_path(profile)) is None:
         print(f"SKIPPED: failed to download {profile}")
-        return suite.UNAVAILABLE
+        return UNAVAILABLE
     if options.download:
         return 0
     print(f"seed {options.seed}", flush=True)
@@ -248,7 +249,7 @@ def main(profile: str, description: str | None, test: Callable[[Site, random.Ran
     work, began = pathlib.Path(tempfile.mkdtemp(prefix=f"ozonide-{profile}-")), time.monotonic()
     binary = (options.ozone or target / "release" / "ozone").resolve()
     site = Embedded(binary, work) if options.embedded else Standalone(binary, work, needs_failover)
-    cluster.end_on_sigterm()
+    end_on_sigterm()
     try:
         site.set_up(jars)
         test(site, random.Random(options.seed))

@@ -6,7 +6,7 @@ import hashlib
 import random
 import sqlite3
 
-from engine import Site
+from tests.engines.engine import Site
 
 ROWS = 30_000
 SOURCE = "/data/source"

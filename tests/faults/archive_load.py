@@ -11,11 +11,11 @@ import threading
 import time
 from collections.abc import Iterator
 
-import cluster
-import signed
-from nbd_tls import certificates
-from objects import S3_BUCKET, digest
-from operated import Operated, require
+from tests.harness import sigv4
+from tests.harness.objects import S3_BUCKET, digest
+from tests.harness.operated import Operated
+from tests.harness.ports import HOST, free_ports, listens
+from tests.harness.tls import nbd_certificates
 
 # The archive may lack writes that were acknowledged within so many seconds of the loss.
 LOSS_SECONDS = 2
@@ -36,7 +36,7 @@ class Writer(threading.Thread):
 
     def request(self, method: str, name: str, body: bytes = b"") -> tuple[int, bytes]:
         try:
-            return signed.request(self.objects.s3_address, method, f"{S3_BUCKET}/{name}", *self.objects.s3_credentials, body, seconds=60)
+            return sigv4.request(self.objects.s3_address, method, f"{S3_BUCKET}/{name}", *self.objects.s3_credentials, body, seconds=60)
         except (OSError, http.client.HTTPException) as error:
             return 0, repr(error).encode()
 
@@ -60,9 +60,9 @@ class Writer(threading.Thread):
         for name, writes in self.history.items():
             (found,) = it.until(f"{name} is readable", lambda name=name: self.read(name))
             places = [at for at, (written, _) in enumerate(writes) if written == found]
-            require(places, f"{name} has bytes that were never written, or is gone")
+            assert places, f"{name} has bytes that were never written, or is gone"
             age = max([0.0, *(lost_at - acknowledged for _, acknowledged in writes[places[-1] + 1 :])])
-            require(age < LOSS_SECONDS, f"{name} lacks a write that was acknowledged {age:.1f} s before the loss")
+            assert age < LOSS_SECONDS, f"{name} lacks a write that was acknowledged {age:.1f} s before the loss"
             oldest, writes[:] = max(oldest, age), [(found, -math.inf)]
         return oldest
 
@@ -92,7 +92,7 @@ class Features:
         it.admin.attempt("sh", "bucket", "create", DISK.rsplit("/", 1)[0])
         run("disk", "create", self.disk, "--size", "64MB")
         (tls := it.root / f"tls-{name}").mkdir()
-        self.server_tls, self.client_tls = certificates(tls, "ca", "server", "server"), certificates(tls, "ca", "admin", "client")
+        self.server_tls, self.client_tls = nbd_certificates(tls, "ca", "server", "server"), nbd_certificates(tls, "ca", "admin", "client")
         self.use_disk("write")
 
     def put(self, name: str, size: int, *options: str) -> None:
@@ -102,14 +102,14 @@ class Features:
 
     def s3(self, method: str, path: str, body: bytes = b"") -> bytes:
         objects = self.it.objects
-        status, response = signed.request(objects.s3_address, method, f"/versions-{self.name}{path}", *objects.s3_credentials, body, seconds=60)
-        require(status in (200, 204), f"{method} {path}: {status} {response[:300]!r}")
+        status, response = sigv4.request(objects.s3_address, method, f"/versions-{self.name}{path}", *objects.s3_credentials, body, seconds=60)
+        assert status in (200, 204), f"{method} {path}: {status} {response[:300]!r}"
         return response
 
     @contextlib.contextmanager
     def nbd(self) -> Iterator[str]:
         """A server without the journal of an earlier one."""
-        it, address = self.it, f"{cluster.HOST}:{cluster.free_ports(1)}"
+        it, address = self.it, f"{HOST}:{free_ports(1)}"
         own = {"address": address, "http.enabled": "false", "journal.dir": it.root / "journal", "tls.dir": self.server_tls}
         if (keytab := it.root / "realm/admin.keytab").exists():
             own |= {"kerberos.keytab.file": keytab, "kerberos.principal": "admin@EXAMPLE.COM"}
@@ -119,7 +119,7 @@ class Features:
             subprocess.Popen([it.binary, "--config", it.conf, "nbd", *words], stderr=log, stdout=log) as server,
         ):
             try:
-                it.until("the NBD server listens", lambda: server.poll() is not None or cluster.listens(address))
+                it.until("the NBD server listens", lambda: server.poll() is not None or listens(address))
                 yield address
             finally:
                 server.terminate()
@@ -132,17 +132,17 @@ class Features:
             command = ["qemu-io", "--object", f"tls-creds-x509,id=tls,endpoint=client,dir={self.client_tls}", "--image-opts", disk]
             command += ["-c", f"{operation} -P {self.pattern} 1M 2M", "-c", "flush"]
             done = subprocess.run(command, capture_output=True, text=True, timeout=self.it.options.patience, check=False)
-            require(not done.returncode, f"failed to {operation} {self.disk}: {done.stdout}{done.stderr}")
+            assert not done.returncode, f"failed to {operation} {self.disk}: {done.stdout}{done.stderr}"
 
     def verify(self) -> None:
         it, target = self.it, self.it.root / "target"
         for name, data in self.files.items():
             it.until(f"{name} is readable", lambda name=name: [it.admin.run("sh", "key", "get", "--force", f"{self.bucket}/{name}", target)])
-            require(target.read_bytes() == data, f"{name} has wrong bytes")
-        require("rw-r----x" in it.admin.run("fs", "-ls", f"{self.bucket}/file"), "the mode is gone")
+            assert target.read_bytes() == data, f"{name} has wrong bytes"
+        assert "rw-r----x" in it.admin.run("fs", "-ls", f"{self.bucket}/file"), "the mode is gone"
         listed = self.s3("GET", "?versions").decode()
         versions = [self.s3("GET", f"/object?versionId={id}") for id in re.findall(r"<Version>.*?<VersionId>(.*?)<", listed)]
-        require(versions == [b"second", b"first"] and "<DeleteMarker>" in listed, f"the versions have changed: {listed}")
-        status, response = signed.request(it.objects.s3_address, "GET", "/", *self.user, b"", seconds=60)
-        require(status == 200 or b"<Code>AccessDenied" in response, f"the user's key is gone: {response!r}")
+        assert versions == [b"second", b"first"] and "<DeleteMarker>" in listed, f"the versions have changed: {listed}"
+        status, response = sigv4.request(it.objects.s3_address, "GET", "/", *self.user, b"", seconds=60)
+        assert status == 200 or b"<Code>AccessDenied" in response, f"the user's key is gone: {response!r}"
         self.use_disk("read")

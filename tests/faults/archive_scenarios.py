@@ -11,16 +11,17 @@ import subprocess
 import time
 from collections.abc import Callable
 
-import cluster
-import manual
-from archive_load import Features, Writer
-from deployed import GATEWAY
-from kerberos_scenarios import kerberized
-from machines import BUCKET, Machines, Options
-from operated import Operated, require
-from reply_dropper import ReplyDropper
-from restorable import ARCHIVE, SETTINGS, Restorable, restorable
-from suite import Unavailable
+from tests.faults.archive_load import Features, Writer
+from tests.faults.kerberos_scenarios import kerberized
+from tests.faults.reply_dropper import ReplyDropper
+from tests.harness import manual
+from tests.harness.configuration import read_site
+from tests.harness.deployed import GATEWAY
+from tests.harness.machines import BUCKET, Machines
+from tests.harness.operated import Operated
+from tests.harness.options import Options
+from tests.harness.prerequisites import Unavailable
+from tests.harness.restorable import ARCHIVE, SETTINGS, Restorable, restorable
 
 PAGE = "recover/archive.md"
 KEYS_FILE = "ozonide.om.archive.keys.file"
@@ -83,7 +84,7 @@ def lose_twice(it: Operated, start_gateway: Callable[[], object], replace_datano
 
         (_, *rebuild), *_ = manual.commands(PAGE, "Rebuild the cluster")
         output = it.on("om1", *it.as_scm("scm1"), *(cluster_id if word == "CID" else word for word in rebuild))
-        require("has all changes up to" in output, output)
+        assert "has all changes up to" in output, output
         it.up("scm1", "om1")
         it.await_ready("om1")
         start_gateway()
@@ -141,7 +142,7 @@ def rebuilt_twice(options: Options) -> str:
         it.objects.put([10_000])
         it.admin.run("sh", "snapshot", "create", BUCKET, "alone")
         for kind in ("scm", "om"):
-            require("the only member of its service, but" in (error := it.on(f"{kind}2", kind, fails=True)), error)
+            assert "the only member of its service, but" in (error := it.on(f"{kind}2", kind, fails=True)), error
         return replace_the_others(it)
 
 
@@ -184,9 +185,9 @@ def former_leaders(options: Options) -> str:
             (leader,) = it.until("their leader stops", lambda: [name for name, process in returned.items() if not process.alive()])
         finally:
             it.processes |= {name: process for name, process in returned.items() if process.alive()}
-        require("no longer part of its service" in it.on(leader, "scm", fails=True), f"{leader} did not explain why it stays down")
+        assert "no longer part of its service" in it.on(leader, "scm", fails=True), f"{leader} did not explain why it stays down"
         for name in ("om1", "om2"):
-            require("removed from its Raft group" in it.on(name, "om"), f"{name} did not explain why it stopped")
+            assert "removed from its Raft group" in it.on(name, "om"), f"{name} did not explain why it stopped"
         it.restart("om3")
         it.objects.put([10_000])
         it.objects.verify()
@@ -224,31 +225,31 @@ def mass_deletion(options: Options) -> str:
         )
         spare = it.spare_om()
         error = failure_of(it, "om2", "-D", f"ozone.metadata.dirs={it.root / 'data/om1'}", *inspect)
-        require("in use by a running daemon" in error, error)
+        assert "in use by a running daemon" in error, error
         it.offline("om1", *restore, "--dry-run")
         it.offline("om2", *inspect)
         it.up("om2")
         it.verify(keys, spare)
-        require(it.status()["status"] == "OK" and it.names() == {"later"}, "the inspection has changed the service")
+        assert it.status()["status"] == "OK" and it.names() == {"later"}, "the inspection has changed the service"
         it.down("om2", "om1")
         error = failure_of(it, "om1", *restore[:-1], "1h ago")
-        require("no state before" in error, error)
+        assert "no state before" in error, error
         for at, expected in ((before, keys), (after, later), (before, keys)):
             it.offline("om1", *restore[:-1], at)
             it.up("om1")
             it.await_hold()
-            require(it.names() == expected.keys(), f"at {at} there were not {it.names()}")
+            assert it.names() == expected.keys(), f"at {at} there were not {it.names()}"
             it.verify(expected)
             await_complete(it)
             it.down("om1")
         it.up("om1")
         it.release()
         it.admin.run("admin", "recovery", "unprotect", "--all")
-        require("has freed the blocks" in (error := failure_of(it, "om2", *inspect)), error)
+        assert "has freed the blocks" in (error := failure_of(it, "om2", *inspect)), error
         it.let_deletions_run()
         it.lose_everything()
         it.verify(keys)
-        require("has freed the blocks" in (error := failure_of(it, "om2", *inspect)), f"after a rebuild, {error}")
+        assert "has freed the blocks" in (error := failure_of(it, "om2", *inspect)), f"after a rebuild, {error}"
         return f"{len(keys)} keys came back"
 
 
@@ -282,12 +283,12 @@ def rejections(options: Options) -> str:
     with restorable(options, settings=ARCHIVE | new_key(options.root)) as it:
         keys = {"very-secret-name": it.put("very-secret-name", 1_000)}
         it.offline("om1", "admin", "archive", "test")
-        require(not any(b"very-secret" in file.read_bytes() for file in it.stored_files()), "a name is stored in the clear")
+        assert not any(b"very-secret" in file.read_bytes() for file in it.stored_files()), "a name is stored in the clear"
         it.wipe_managers()
         rebuild = [*it.as_scm("scm1"), "repair", "rebuild", "--wait", "8s", "--clusterid", it.cluster_id()]
 
         def expect(text: str, *words: object) -> None:
-            require(text in (error := failure_of(it, "om1", *words)), f"expected {text!r}, but {error}")
+            assert text in (error := failure_of(it, "om1", *words)), f"expected {text!r}, but {error}"
 
         expect("--clusterid is required", *rebuild[:-2])
         expect("no archive was found", *rebuild[:-1], "CID-11111111-2222-3333-4444-555555555555")
@@ -300,7 +301,7 @@ def rejections(options: Options) -> str:
         shutil.rmtree(it.root / "data/scm1")
         for step in ("Initializing SCM", "Searching", "Downloading", "Replaying", "Restoring"):
             with subprocess.Popen([it.binary, *it.config("om1"), *rebuild], stdout=subprocess.PIPE, text=True) as command:
-                require(any(line.startswith(step) for line in command.stdout), f"the command ended before {step}")
+                assert any(line.startswith(step) for line in command.stdout), f"the command ended before {step}"
                 command.kill()
         it.rebuild()
         it.verify(keys)
@@ -315,17 +316,17 @@ def restarts(options: Options) -> str:
         it.let_deletions_run()
         written = it.om_metric("archive_metrics_written_bytes")
         time.sleep(6)
-        require(it.om_metric("archive_metrics_written_bytes") == written, "an idle OM has written to the archive")
+        assert it.om_metric("archive_metrics_written_bytes") == written, "an idle OM has written to the archive"
         for end in ("stop", "kill"):
             keys[end] = it.put(end, 1_000)
             getattr(it.processes.pop("om1"), end)()
             it.up("om1")
             it.offline("om1", "admin", "archive", "test")
-            require(it.om_metric("archive_metrics_checkpoints") == 0, f"a {end} has cost a checkpoint")
+            assert it.om_metric("archive_metrics_checkpoints") == 0, f"a {end} has cost a checkpoint"
         it.lose_scm()
         it.await_hold()
         it.release()
-        require(not it.fsck()["summary"]["unreferencedBlocks"], "the archive's blocks count as unreferenced")
+        assert not it.fsck()["summary"]["unreferencedBlocks"], "the archive's blocks count as unreferenced"
         path = pathlib.Path(str(new_key(options.root, "key2")[KEYS_FILE]))
         it.down("om1")
         it.up("om1")
@@ -361,7 +362,7 @@ def outage(options: Options) -> str:
     with restorable(options, settings=ARCHIVE) as it:
         keys = {name: it.put(name, 1_000) for name in ("kept", "deleted")}
         await_complete(it)
-        require(it.admin.attempt("admin", "archive", "suspend").returncode, "a working archive was suspended")
+        assert it.admin.attempt("admin", "archive", "suspend").returncode, "a working archive was suspended"
         it.down(*it.datanodes)
         it.delete("deleted")
 
@@ -369,14 +370,14 @@ def outage(options: Options) -> str:
             return "sent the blocks of deleted keys" in (it.root / "om1.log").read_text()
 
         it.until("status shows the failure", lambda: any("archive suspend" in found["advice"] for found in it.status()["problems"]), it.status)
-        require(not has_freed(), "blocks were freed that the archive refers to")
+        assert not has_freed(), "blocks were freed that the archive refers to"
         it.admin.run("admin", "archive", "suspend")
         it.until("blocks are freed", has_freed)
-        require(it.status()["archive"]["suspended"], "status hides the suspension")
+        assert it.status()["archive"]["suspended"], "status hides the suspension"
         it.up(*it.datanodes)
         it.await_clean_status()
         it.lose_everything()
-        require(it.names() == {"kept"}, f"the archive has not caught up: {it.names()}")
+        assert it.names() == {"kept"}, f"the archive has not caught up: {it.names()}"
         it.verify({"kept": keys["kept"]})
         return "the archive caught up"
 
@@ -384,7 +385,7 @@ def outage(options: Options) -> str:
 def second_service(options: Options) -> str:
     """Another OM service has no archive, and is down while SCM is rebuilt, released and reclaimed. It loses nothing."""
     with restorable(options, settings=ARCHIVE | {"ozone.om.open.key.expire.threshold": "3s"}) as it:
-        second, site = it.spare_om(), cluster.read_site(it.root / "conf/om2")
+        second, site = it.spare_om(), read_site(it.root / "conf/om2")
         own = {f"ozone.om.{key}.second.om2": site[f"ozone.om.{key}"] for key in ("address", "http-address", "grpc.port", "ratis.port")}
         own |= {"ozone.om.service.ids": "second", "ozone.om.nodes.second": "om2", "ozone.om.node.id": "om2"}
         it.configure("om2", {**own, "ozonide.om.archive.enabled": "false"})
@@ -401,7 +402,7 @@ def second_service(options: Options) -> str:
         it.close_containers()
         time.sleep(4)
         reclaimed = it.fsck("--reclaim")["summary"]
-        require(not reclaimed["reclaimedBlocks"] and reclaimed["foreignContainers"], f"the first service took the containers: {reclaimed}")
+        assert not reclaimed["reclaimedBlocks"] and reclaimed["foreignContainers"], f"the first service took the containers: {reclaimed}"
         it.let_deletions_run()
         it.up("om2")
         it.verify({"key": data}, second)
@@ -421,7 +422,7 @@ def lost_reply(options: Options) -> str:
                 output, _ = rename.communicate(timeout=60)
             finally:
                 rename.kill()
-        require(rename.returncode == 0, f"the retry was applied again: {output}")
+        assert rename.returncode == 0, f"the retry was applied again: {output}"
         it.verify({"key": data})
         return "it took effect once"
 

@@ -5,13 +5,13 @@ import dataclasses
 import time
 from collections.abc import Callable, Iterator
 
-import machines
-from clients import java, require_java
-from deployed import GATEWAY, Deployed, daemons_of, deployed, machine_of
-from machines import Options
-from objects import HSYNC, HsyncedFile
-from operated import SIZES, require
-from traffic import Client, JavaClient, LoadBalancer, S3Client, Worker
+from tests.harness import machines
+from tests.harness.clients import java, require_java
+from tests.harness.deployed import GATEWAY, Deployed, daemons_of, deployed, machine_of
+from tests.harness.objects import HSYNC, HsyncedFile
+from tests.harness.operated import SIZES
+from tests.harness.options import Options
+from tests.harness.traffic import Client, JavaClient, LoadBalancer, S3Client, Worker
 
 # Containers fill and close during the outage.
 SMALL_CONTAINERS: dict[str, object] = {"ozone.scm.container.size": "32MB", "ozone.scm.block.size": "8MB"}
@@ -47,7 +47,7 @@ def traffic(it: Deployed, step: Callable[[], str]) -> Iterator[list[Worker]]:
             worker.join()
             worker.read_all()
     failures = [failure for worker in workers for failure in worker.failures]
-    require(not failures, f"{len(failures)} requests failed: {failures[:3]}")
+    assert not failures, f"{len(failures)} requests failed: {failures[:3]}"
 
 
 def await_rounds(it: Deployed, workers: list[Worker]) -> None:
@@ -124,8 +124,8 @@ def outlives_the_others(options: Options, settings: dict[str, object], is_closed
         time.sleep(OM_NOTICES_SECONDS)
         path = f"ofs://{it.om}{file.PATH}"
         recover = (*RECOVER, path)
-        require(it.admin.attempt("fs", "-get", path, options.root / "short").returncode, "a reader got a truncated file")
-        require(it.admin.attempt(*recover).returncode, "the lease was recovered from a replica that is behind")
+        assert it.admin.attempt("fs", "-get", path, options.root / "short").returncode, "a reader got a truncated file"
+        assert it.admin.attempt(*recover).returncode, "the lease was recovered from a replica that is behind"
         it.up("dn1", "dn2")
         it.until("the lease is recovered", lambda: not it.admin.attempt(*recover).returncode)
         return file.verify()

@@ -11,11 +11,12 @@ import signal
 import time
 from collections.abc import Iterator
 
-import clients
-from machines import BUCKET, Machines, Options, machines
-from objects import S3_BUCKET, Objects, digest
-from operated import SECURE, require
-from power_scenarios import Clients
+from tests.faults.power_scenarios import Clients
+from tests.harness import clients
+from tests.harness.machines import BUCKET, Machines, machines
+from tests.harness.objects import S3_BUCKET, Objects, digest
+from tests.harness.operated import SECURE
+from tests.harness.options import Options
 
 CELL = 1 << 20
 # Around the borders of cells and stripes, and beyond the first PutBlock.
@@ -144,7 +145,7 @@ def read_with_java(objects: Objects, java: clients.JavaClient) -> None:
     back = objects.work / "java-back"
     for name, expected in objects.files.items():
         answer = java(["sh", "key", "get", "--force", f"{BUCKET}/{name}", str(back)])
-        require(answer.code == 0 and digest(back.read_bytes()) == expected, f"the Java client failed to read {name}: {answer.err[-300:]}")
+        assert answer.code == 0 and digest(back.read_bytes()) == expected, f"the Java client failed to read {name}: {answer.err[-300:]}"
 
 
 def beside_java(options: Options, java_daemons: tuple[str, ...]) -> str:
@@ -194,7 +195,7 @@ def s3(options: Options) -> str:
         for size in SIZES:
             objects.put_s3(size)
         listing = objects.s3("GET", "?list-type=2")
-        require(listing.count(b"STANDARD_IA") == len(objects) - 1, f"only the smallest object is replicated: {listing!r}")
+        assert listing.count(b"STANDARD_IA") == len(objects) - 1, f"only the smallest object is replicated: {listing!r}"
         daemons.admin.run("admin", "fsck")
         return reconstruct_and_depend_on_it(daemons, objects, ["dn6", "dn7"])
 
@@ -222,18 +223,18 @@ def conversion(options: Options) -> str:
 
         daemons.admin.run("sh", "bucket", "convert", BUCKET, *EC, "--bandwidth", "3MB")
         daemons.until("a key is converted", lambda: status()["converted"]["keys"] > 0)
-        require(status()["state"] == "RUNNING", f"the job has not kept its bandwidth: {status()}")
+        assert status()["state"] == "RUNNING", f"the job has not kept its bandwidth: {status()}"
         daemons.cut_power(*daemons.processes)
         daemons.up(*daemons.managers, *daemons.datanodes)
         objects.start_gateway()
         daemons.until("the job finishes", lambda: status()["state"] == "FINISHED", status)
-        require(status()["converted"] == {"keys": len(SIZES) - 1, "bytes": sum(SIZES[1:])}, f"the progress is wrong: {status()}")
+        assert status()["converted"] == {"keys": len(SIZES) - 1, "bytes": sum(SIZES[1:])}, f"the progress is wrong: {status()}"
 
         rule = b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><ObjectSizeGreaterThan>0</ObjectSizeGreaterThan></Filter>"
         rule += b"<Transition><Days>1</Days><StorageClass>STANDARD_IA</StorageClass></Transition></Rule></LifecycleConfiguration>"
         objects.s3("PUT", "?lifecycle", rule)
         daemons.until("the objects transition", lambda: objects.s3("GET", "?list-type=2").count(b"STANDARD_IA") == len(objects.s3_objects) - 1)
-        require(objects.s3("GET", "?list-type=2").replace(b"STANDARD_IA", b"STANDARD") == listing, "a transition has changed more than the class")
+        assert objects.s3("GET", "?list-type=2").replace(b"STANDARD_IA", b"STANDARD") == listing, "a transition has changed more than the class"
 
         def fsck() -> dict:
             daemons.admin.close_containers()
@@ -277,7 +278,7 @@ def hung_datanode(options: Options) -> str:
                 began = time.monotonic()
                 objects.put([3 * CELL])
                 seconds.append(round(time.monotonic() - began, 1))
-                require(seconds[-1] < 20, f"a write waited for {name}; the writes took {seconds} s")
+                assert seconds[-1] < 20, f"a write waited for {name}; the writes took {seconds} s"
             daemons.processes[name].child.send_signal(signal.SIGCONT)
         return f"{objects.verify()}; the writes took {seconds} s"
 
@@ -370,7 +371,7 @@ def empty_replica(options: Options) -> str:
         daemons.until("SCM finds the old id dead", lambda: "DEAD" in str(daemons.admin.query("datanode", "list", "--json")))
         await_blocks(daemons, container, "CLOSED", 1, 0)
         explained = daemons.admin.run("admin", "container", "info", container, "--explain")
-        require("It is UNDER_REPLICATED" in explained, f"the empty replica counts: {explained}")
+        assert "It is UNDER_REPLICATED" in explained, f"the empty replica counts: {explained}"
         daemons.admin.run("admin", "replicationmanager", "start")
         await_blocks(daemons, container, "CLOSED", 5, 8)
         lose(daemons, before[2][0], before[3][0])
@@ -396,7 +397,7 @@ def bit_errors_without_spare(options: Options) -> str:
         objects.verify()
         daemons.until("the cell that the reader reported is repaired", lambda: corrupt() <= 1)
         scan = daemons.admin.attempt("admin", "container", "scan", "--wait", container)
-        require(scan.stdout.count(": HEALTHY;") >= 3 and scan.returncode == ("CORRUPT" in scan.stdout), f"the scan failed: {scan}")
+        assert scan.stdout.count(": HEALTHY;") >= 3 and scan.returncode == ("CORRUPT" in scan.stdout), f"the scan failed: {scan}"
         daemons.until("both cells are repaired", lambda: corrupt() == 0)
         await_blocks(daemons, container, "CLOSED", 4, 8)
         lose(daemons, before[2][0])
@@ -411,7 +412,7 @@ def bit_errors_in_sources(options: Options) -> str:
         daemons.admin.run("admin", "replicationmanager", "stop")
         for index in (1, 2, 4):
             flip_bit(before[index][1], index)
-        require(daemons.admin.attempt("admin", "container", "scan", "--wait", container).returncode == 1, "the scan found nothing")
+        assert daemons.admin.attempt("admin", "container", "scan", "--wait", container).returncode == 1, "the scan found nothing"
         lose(daemons, before[3][0])
         daemons.until("SCM finds it dead", lambda: before[3][0] not in daemons.admin.replicas(container))
         daemons.admin.run("admin", "replicationmanager", "start")
@@ -429,7 +430,7 @@ def undecodable_block(options: Options) -> str:
         lose(daemons, before[1][0], before[2][0])
         await_blocks(daemons, container, "UNHEALTHY", 2, 7)
         explained = daemons.admin.run("admin", "container", "info", container, "--explain")
-        require("1 undecodable blocks" in explained and "It is UNHEALTHY" in explained, f"the loss is not reported: {explained}")
+        assert "1 undecodable blocks" in explained and "It is UNHEALTHY" in explained, f"the loss is not reported: {explained}"
         daemons.up(before[1][0])
         await_blocks(daemons, container, "CLOSED", 5, 8)
         lose(daemons, before[3][0], before[5][0])

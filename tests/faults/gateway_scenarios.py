@@ -8,10 +8,9 @@ import random
 import threading
 import time
 
-import hosts
-from machines import Options
-from operated import require
-from served import PORTS, S3_PAGES, Served, finish, served
+from tests.faults.served import PORTS, S3_PAGES, Served, finish, served
+from tests.harness import hosts
+from tests.harness.options import Options
 
 MB = 1 << 20
 USED = "gateway_memory_used_bytes"
@@ -29,7 +28,7 @@ def stall_and_resume(it: Served, write_path: str, read_path: str, port: int, pag
 
     idle = [begin(number, 10_000, 100 * MB) for number in range(99)]
     it.call("PUT", write_path.format("first"), data, port=port)
-    require(it.metric(USED, pages) == 0, "uploads that have sent little hold memory")
+    assert it.metric(USED, pages) == 0, "uploads that have sent little hold memory"
     stalled = {sent: begin(sent, sent, len(short)) for sent in range(300_001, 6_000_000, 300_001)}
     began = time.monotonic()
     it.call("PUT", write_path.format("fast"), data, port=port)
@@ -37,12 +36,12 @@ def stall_and_resume(it: Served, write_path: str, read_path: str, port: int, pag
     for sent, connection in stalled.items():
         connection.send(short[sent:])
         finish(connection)
-        require(it.call("GET", read_path.format(sent), port=port) == short, f"wrong data after a stall at {sent}")
+        assert it.call("GET", read_path.format(sent), port=port) == short, f"wrong data after a stall at {sent}"
 
     response = it.send("GET", read_path.format("fast"), port=port).getresponse()
     first = response.read(MB)
     it.until("a stalled download stops reading ahead", lambda: it.metric(USED, pages) <= 5 * MB)
-    require(first + response.read() == data, "wrong data in a stalled download")
+    assert first + response.read() == data, "wrong data in a stalled download"
     for connection in idle:
         connection.close()
     it.until("all memory is released", lambda: it.metric(USED, pages) == 0)
@@ -54,7 +53,7 @@ def slow_s3_clients(options: Options) -> str:
     with served(options, SMALL_BUDGETS) as it:
         times = [stall_and_resume(it, path, path, PORTS["s3g"], S3_PAGES) for path in ("/flat/{}", "/coded/{}")]
         copies = [it.send("PUT", f"/coded/copy{number}", headers={"x-amz-copy-source": "/flat/300001"}) for number in range(10)]
-        require(all(b"<ETag>" in finish(copy) for copy in copies), "a copy failed")
+        assert all(b"<ETag>" in finish(copy) for copy in copies), "a copy failed"
         return f"24 MB beside 118 stalled uploads: {', '.join(times)}"
 
 
@@ -92,7 +91,7 @@ def webhooks(options: Options) -> str:
         def expect(path: str, *wanted: str) -> None:
             it.call("PUT", path, b"1")
             found = received.get(timeout=options.patience)
-            require(found == wanted, f"the webhook got {found}")
+            assert found == wanted, f"the webhook got {found}"
 
         with http.server.HTTPServer(HOOK, Hook) as server:
             threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -104,12 +103,12 @@ def webhooks(options: Options) -> str:
         for number in range(50):
             it.call("PUT", f"/flat/{number}", b"1")
         counts = [it.metric(f"s3_gateway_events_{name}") for name in ("delivered", "lost", "pending")]
-        require(counts == [2, 1, 50], f"delivered, lost and pending: {counts}")
+        assert counts == [2, 1, 50], f"delivered, lost and pending: {counts}"
         shown = it.call("GET", "/conf", port=S3_PAGES).decode()
         it.down("s3g")
         shown += "".join(log.read_text(errors="replace") for log in options.root.glob("*.log"))
-        require("hush" not in shown, "a log or /conf shows a secret")
-        require("lost 51 event notifications since the start, 50 of" in shown, "the log does not count the lost events")
+        assert "hush" not in shown, "a log or /conf shows a secret"
+        assert "lost 51 event notifications since the start, 50 of" in shown, "the log does not count the lost events"
         return "51 lost events are counted"
 
 

@@ -6,13 +6,13 @@ import secrets
 from collections.abc import Iterator
 from unittest import mock
 
-import hosts
-import kerberos
-from deployed import GATEWAY, HTTP_PORTS, MACHINES, Deployed, daemons_of, deployed
-from machines import BUCKET, Options
-from operated import SECURE, require
-from operations_scenarios import require_full_host_names
-from secure_cluster import SERVICES
+from tests.faults.operations_scenarios import require_full_host_names
+from tests.harness import hosts, kerberos
+from tests.harness.deployed import GATEWAY, HTTP_PORTS, MACHINES, Deployed, daemons_of, deployed
+from tests.harness.machines import BUCKET
+from tests.harness.operated import SECURE
+from tests.harness.options import Options
+from tests.harness.secure_cluster import SERVICES
 
 REALM = "EXAMPLE.COM"
 TRUSTED_REALM = "CORP.TEST"
@@ -62,7 +62,7 @@ class Realms:
         with mock.patch.dict(os.environ, environment):
             done = self.it.admin.attempt(*command.split())
         output = done.stdout + done.stderr
-        require(bool(done.returncode) == fails and text in output, f"{command} with {environment} ended with {done.returncode}: {output}")
+        assert bool(done.returncode) == fails and text in output, f"{command} with {environment} ended with {done.returncode}: {output}"
 
 
 @contextlib.contextmanager
@@ -129,7 +129,7 @@ def kerberos_users(options: Options) -> str:
         def warns() -> bool:
             return any("WARN" in line and AUTHORIZER in line for line in it.log("om1").splitlines())
 
-        require(not warns(), "the OM warns of the native authorizer")
+        assert not warns(), "the OM warns of the native authorizer"
         it.configure("om1", {AUTHORIZER: "org.apache.hadoop.ozone.security.acl.OzoneAccessAuthorizer"})
         it.restart("om1")
         it.until("the OM warns that ACLs have no effect", warns)

@@ -9,13 +9,13 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 
-import cluster
-import hosts
-from admin import Admin
-from deployed import GATEWAY, GATEWAY_MACHINE, MACHINES, Deployed, daemons_of, deployed, machine_of, registered_host
-from machines import BUCKET, Options
-from operated import SIZES, remove, require, seconds_of
-from recovery_scenarios import STOP_SECONDS_MAX, write_to_new_containers
+from tests.harness import hosts
+from tests.harness.admin import Admin
+from tests.harness.cluster import Cluster
+from tests.harness.deployed import GATEWAY, GATEWAY_MACHINE, MACHINES, Deployed, daemons_of, deployed, machine_of, registered_host
+from tests.harness.machines import BUCKET
+from tests.harness.operated import SHUTDOWN_SECONDS_MAX, SIZES, remove, seconds_of
+from tests.harness.options import Options
 
 HEARTBEAT_SECONDS = 30
 STATUS_SECONDS_MAX = 3
@@ -27,7 +27,7 @@ LOG_LINES_PER_SECOND_MAX = 2
 BY_HOST_NAME = {"hdds.datanode.use.datanode.hostname": "true"}
 
 
-class LocalHa(cluster.Cluster):
+class LocalHa(Cluster):
     @property
     def conf(self) -> pathlib.Path:
         return self.root / "data" / "conf"
@@ -71,7 +71,7 @@ def repeating(*writes: Callable[[], None]) -> Iterator[list[str]]:
 
 def require_full_host_names(it: Deployed) -> None:
     names = sorted(map(registered_host, it.admin.datanodes().values()))
-    require(names == [it.host(name) for name in it.datanodes], f"the datanodes registered as {names}")
+    assert names == [it.host(name) for name in it.datanodes], f"the datanodes registered as {names}"
 
 
 def local_becomes_secure(options: Options) -> str:
@@ -87,9 +87,9 @@ def local_becomes_secure(options: Options) -> str:
                 if start == 0:
                     admin.run("fs", "-mkdir", "-p", BUCKET)
                 admin.run("sh", "key", "put", f"{BUCKET}/key{start}", source)
-                require(admin.run("sh", "key", "cat", f"{BUCKET}/key0") == source.read_text(), "the key has wrong bytes")
+                assert admin.run("sh", "key", "cat", f"{BUCKET}/key0") == source.read_text(), "the key has wrong bytes"
                 anonymous = admin.attempt("-D", "ozonide.security.key.file=", "-D", "ozone.security.enabled=false", "sh", "volume", "list")
-                require(bool(anonymous.returncode) == (start > 0), f"without a key after start {start}: {anonymous}")
+                assert bool(anonymous.returncode) == (start > 0), f"without a key after start {start}: {anonymous}"
                 local.stop()
         finally:
             local.kill()
@@ -101,14 +101,14 @@ def primordial_scm_lost(options: Options) -> str:
     with deployed(options, {"ozone.scm.primordial.node.id": "scm1"}) as it, it.running():
         it.wipe("scm1")
         advice = it.on("scm1", "scm", fails=True)
-        require("--bootstrap" in advice, f"an empty member is advised: {advice}")
+        assert "--bootstrap" in advice, f"an empty member is advised: {advice}"
         it.leader("scms")
         it.replace("scm1")
         it.verify()
         roles = it.admin.run("admin", "scm", "roles")
-        require(len(roles.splitlines()) == 3, roles)
+        assert len(roles.splitlines()) == 3, roles
         it.crash("scm1")
-        write_to_new_containers(it)
+        it.write_to_new_containers()
         return it.objects.verify()
 
 
@@ -121,7 +121,7 @@ def s3_volume_agrees(options: Options) -> str:
             it.admin.run("sh", "bucket", "create", f"/s3v/{bucket}")
             time.sleep(COMPARISON_SECONDS)
             alarms = [line for name in it.oms for line in it.log(name).splitlines() if "volumeTable" in line]
-            require(not alarms, f"{bucket}: {alarms[:3]}")
+            assert not alarms, f"{bucket}: {alarms[:3]}"
 
         change("new")
         it.kill()
@@ -204,11 +204,11 @@ def small_disk_fills(options: Options) -> str:
                 it.await_problem(it.host("dn2"), "full")
             it.disks.empty("m2")
             waited = seconds_of(lambda: it.until("a write succeeds", lambda: it.objects.put_s3(300_000) is None))
-            require(waited < HEARTBEAT_SECONDS, f"writes resumed after {waited:.0f} s")
+            assert waited < HEARTBEAT_SECONDS, f"writes resumed after {waited:.0f} s"
             for _ in range(20):
                 it.objects.put_s3(300_000)
             reported = [line for line in errors + it.log(GATEWAY).splitlines() if "space" in line]
-            require(any(it.host("dn2") in line for line in reported), f"no error names the full datanode: {reported[-1:] or errors[-1:]}")
+            assert any(it.host("dn2") in line for line in reported), f"no error names the full datanode: {reported[-1:] or errors[-1:]}"
             return f"writes resumed after {waited:.0f} s; {it.verify()}"
 
 
@@ -233,12 +233,12 @@ def key_rotation_under_load(options: Options) -> str:
                     it.restart(*daemons_of(machine))
                     it.await_ready(*daemons_of(machine))
                     it.until("status is clean", lambda: not it.problems(), it.problems)
-            require(not errors, f"{len(errors)} writes failed: {errors[:3]}")
+            assert not errors, f"{len(errors)} writes failed: {errors[:3]}"
             it.restart(GATEWAY)
             it.await_ready(GATEWAY)
             issue_user_key()
         denied = it.admin.attempt("-D", f"ozonide.security.key.file={former_keys}", "sh", "volume", "list")
-        require(denied.returncode and re.search("not known|unknown", denied.stderr), f"with the former key: {denied.stderr}")
+        assert denied.returncode and re.search("not known|unknown", denied.stderr), f"with the former key: {denied.stderr}"
         return it.verify()
 
 
@@ -248,13 +248,13 @@ def roles_name_failed_members(options: Options) -> str:
         for machine, expected in (("m1", r"m1\.example\.com.*down"), ("m2", "no leader")):
             it.switch_off(machine)
             it.await_problem(f"om{machine[-1]}", "down")
-            time.sleep(STOP_SECONDS_MAX)
+            time.sleep(SHUTDOWN_SECONDS_MAX)
             for service in ("om", "scm"):
                 done = it.admin.attempt("admin", service, "roles", seconds=ROLES_SECONDS_MAX)
                 output = done.stdout + done.stderr
-                require(re.search(expected, output, re.IGNORECASE), f"{service} roles with {machine} off: {output}")
+                assert re.search(expected, output, re.IGNORECASE), f"{service} roles with {machine} off: {output}"
         took = seconds_of(it.problems)
-        require(took < STATUS_SECONDS_MAX, f"status took {took:.1f} s without a leader")
+        assert took < STATUS_SECONDS_MAX, f"status took {took:.1f} s without a leader"
         it.switch_on("m1")
         it.switch_on("m2")
         return it.verify()
@@ -275,15 +275,15 @@ def quorum_lost(options: Options) -> str:
             ready = [name for name in ("om3", "scm3") if it.readiness(name)["ready"]]
             not_live = [name for name in left if not is_live(it.http_address(name))]
             stops = {name: seconds_of(lambda name=name: it.down(name)) for name in reversed(left)}
-        require("quorum" in error, f"the client reported: {error}")
-        require(not not_live, f"not live without a quorum: {not_live}")
-        require(not ready, f"ready without a quorum: {ready}")
-        require(max(rates.values()) < LOG_LINES_PER_SECOND_MAX, f"log lines per second: {rates}")
-        require(max(stops.values()) < STOP_SECONDS_MAX, f"seconds to stop: {stops}")
+        assert "quorum" in error, f"the client reported: {error}"
+        assert not not_live, f"not live without a quorum: {not_live}"
+        assert not ready, f"ready without a quorum: {ready}"
+        assert max(rates.values()) < LOG_LINES_PER_SECOND_MAX, f"log lines per second: {rates}"
+        assert max(stops.values()) < SHUTDOWN_SECONDS_MAX, f"seconds to stop: {stops}"
         it.up(*left)
-        time.sleep(STOP_SECONDS_MAX)
+        time.sleep(SHUTDOWN_SECONDS_MAX)
         stops = {name: max(stops[name], seconds_of(lambda name=name: it.down(name))) for name in left}
-        require(max(stops.values()) < STOP_SECONDS_MAX, f"seconds to stop after a start without a quorum: {stops}")
+        assert max(stops.values()) < SHUTDOWN_SECONDS_MAX, f"seconds to stop after a start without a quorum: {stops}"
         return f"at most {max(rates.values()):.1f} log lines per second; the slowest daemon stopped in {max(stops.values()):.1f} s"
 
 
@@ -296,7 +296,7 @@ def datanode_metadata_lost(options: Options) -> str:
         it.up("dn2")
         it.await_ready("dn2")
         node = it.admin.datanodes()["dn2"]
-        require((node["id"], node["healthState"]) == (former_id, "HEALTHY"), f"{former_id} is now {node['id']}, {node['healthState']}")
+        assert (node["id"], node["healthState"]) == (former_id, "HEALTHY"), f"{former_id} is now {node['id']}, {node['healthState']}"
         waited = seconds_of(lambda: it.objects.put(SIZES))
         return f"the next write took {waited:.0f} s; {it.verify()}"
 

@@ -8,11 +8,14 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
-import clients
-import cluster
-import environment
-from machines import Failed, Machines, Options, machines, mounted
-from objects import HSYNC, HsyncedFile, Objects
+from tests.harness import clients
+from tests.harness.cluster import Cluster
+from tests.harness.disks import mounted
+from tests.harness.machines import Machines, machines
+from tests.harness.objects import HSYNC, HsyncedFile, Objects
+from tests.harness.options import Options
+from tests.harness.ports import HOST, free_ports, listens
+from tests.harness.process import run
 
 # Around the limits of small blocks, chunks and flushes; the largest first, so that the last writes are fresh at the cut.
 SIZES = (100_000_000, 17 << 20, (4 << 20) + 1, 1 << 20, 102_400, 65_537, 65_536, 4096, 100, 1)
@@ -169,7 +172,7 @@ def datanodes_cut(options: Options, size: int, settings: dict[str, object], clos
         objects = Objects(daemons)
         objects.put([4096] * 20)
         for name in daemons.datanodes:
-            environment.run("sync", "-f", daemons.disks.points[name])
+            run("sync", "-f", daemons.disks.points[name])
         objects.put([size] * 200)
         if close:
             daemons.close_containers()
@@ -211,7 +214,7 @@ def bytes_used(options: Options) -> str:
         replicas = [daemons.admin.replicas(id) for id in daemons.admin.containers()]
         counted = {name: sum(of[name]["bytesUsed"] for of in replicas if name in of) for name in daemons.datanodes}
         if set(counted.values()) != {written}:
-            raise Failed(f"{written} bytes were written, and the replicas count {counted}")
+            raise AssertionError(f"{written} bytes were written, and the replicas count {counted}")
         return f"{result}; each datanode counts {written} bytes"
 
 
@@ -221,14 +224,14 @@ def milestones(data: pathlib.Path) -> set[str]:
 
 def first_start(options: Options) -> str:
     """`ozone local run --secure` loses power again and again during its first start, and starts all the same."""
-    members, port = "3" if options.ha else "1", cluster.free_ports(3)
-    local, om = cluster.Cluster(options.binary, options.root, {}), f"{cluster.HOST}:{port + 1}"
+    members, port = "3" if options.ha else "1", free_ports(3)
+    local, om = Cluster(options.binary, options.root, {}), f"{HOST}:{port + 1}"
     with mounted(options.root, ["local"]) as disks, contextlib.ExitStack() as cleanup:
         cleanup.callback(local.kill)
         data = disks.points["local"] / "cluster"
         words = [
             "-D",
-            f"ozone.s3g.http-address={cluster.HOST}:{port + 2}",
+            f"ozone.s3g.http-address={HOST}:{port + 2}",
             "local",
             "run",
             "--secure",
@@ -243,7 +246,7 @@ def first_start(options: Options) -> str:
         cuts, seen = 0, set()
         while True:
             process = local.spawn("local", *words)
-            local.wait_for("ozone local run", lambda: milestones(data) - seen or cluster.listens(om), process, interval=0.001)
+            local.wait_for("ozone local run", lambda: milestones(data) - seen or listens(om), process, interval=0.001)
             if not (new := milestones(data) - seen):
                 break
             # Right after each new file, whether or not it is durable yet.
@@ -251,8 +254,8 @@ def first_start(options: Options) -> str:
             seen.update(new)
             cuts += 1
         client = [options.binary, "--config", data / "conf", "sh"]
-        environment.run(*client, "bucket", "create", "/s3v/first")
-        environment.run(*client, "key", "put", "/s3v/first/key", __file__)
+        run(*client, "bucket", "create", "/s3v/first")
+        run(*client, "key", "put", "/s3v/first/key", __file__)
     return f"a key is written after {cuts} power cuts"
 
 

@@ -9,10 +9,11 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 
-import environment
-from machines import BUCKET, Failed, Machines, Options, machines
-from objects import Objects
-from suite import Unavailable
+from tests.harness.machines import BUCKET, Machines, machines
+from tests.harness.objects import Objects
+from tests.harness.options import Options
+from tests.harness.preload import Errors
+from tests.harness.prerequisites import Unavailable
 
 PACKED = "ozonide.datanode.small.blocks.packed"
 # A lost disk may add so much to twice the slowest read before it, in seconds.
@@ -113,7 +114,7 @@ def failed_sync(options: Options) -> str:
             is_replaced = os.fstat(original.fileno()).st_nlink == 0
         is_rewritten = "write" in trace.read_text().partition("INJECTED")[2]
         if state in ("CLOSED", "QUASI_CLOSED") and not is_rewritten and not is_replaced:
-            raise Failed(f"the replica is {state} after a failed sync, and nothing was written again: see {trace.name}")
+            raise AssertionError(f"the replica is {state} after a failed sync, and nothing was written again: see {trace.name}")
         return f"the replica is {'replaced' if is_replaced else 'rewritten' if is_rewritten else state}; {objects.verify()}"
 
 
@@ -128,7 +129,7 @@ def slowest_read(daemons: Machines, names: list[str], seconds: float) -> float:
 
 def reads_beside(options: Options, break_disk: Callable[[Machines, str, pathlib.Path], None]) -> str:
     with machines(options, {"hdds.container.report.interval": "3s"}, on_images=False) as daemons:
-        daemons.errors = environment.Errors(daemons.root, daemons.datanodes)
+        daemons.errors = Errors(daemons.root, daemons.datanodes)
         daemons.errors.create()
         for name in daemons.datanodes:
             daemons.configure(name, {"hdds.datanode.dir": ",".join(str(daemons.root / "data" / name / f"disk{n}") for n in (1, 2))})
@@ -144,7 +145,7 @@ def reads_beside(options: Options, break_disk: Callable[[Machines, str, pathlib.
         after = slowest_read(daemons, names, READ_SECONDS)
         result = f"the slowest read takes {after:.2f} s, and {before:.2f} s before the fault"
         if after > 2 * before + READ_DELAY_MAX:
-            raise Failed(result)
+            raise AssertionError(result)
         return f"{result}; {objects.verify()}"
 
 

@@ -7,7 +7,7 @@ import socketserver
 import threading
 from typing import Self
 
-import cluster
+from tests.harness.ports import HOST
 
 
 class ReplyDropper(socketserver.ThreadingTCPServer):
@@ -16,10 +16,10 @@ class ReplyDropper(socketserver.ThreadingTCPServer):
     daemon_threads = True
 
     def __init__(self, upstream: str, marker: bytes) -> None:
-        super().__init__((cluster.HOST, 0), Connection)
+        super().__init__((HOST, 0), Connection)
         host, port = upstream.rsplit(":", 1)
         self.upstream, self.marker, self.has_dropped = (host, int(port)), marker, False
-        self.address = f"{cluster.HOST}:{self.server_address[1]}"
+        self.address = f"{HOST}:{self.server_address[1]}"
 
     def __enter__(self) -> Self:
         threading.Thread(target=self.serve_forever, daemon=True).start()

@@ -5,9 +5,9 @@ import itertools
 import pathlib
 from collections.abc import Callable
 
-from machines import BUCKET, Options
-from operated import require
-from restorable import ARCHIVE, ONE, THREE, Restorable, restorable
+from tests.harness.machines import BUCKET
+from tests.harness.options import Options
+from tests.harness.restorable import ARCHIVE, ONE, THREE, Restorable, restorable
 
 STEPS = 45
 SNAPSHOTS_MAX = 2
@@ -91,10 +91,10 @@ class Model:
             return
         backup = self.random.choice(self.backups)
         self.it.repair("om1", "restore", backup.path)
-        require(self.it.names() == backup.keys.keys(), f"{backup.path.name} was restored with other keys")
+        assert self.it.names() == backup.keys.keys(), f"{backup.path.name} was restored with other keys"
         doubtful = backup.keys.keys() - backup.promised
         for name in sorted(doubtful):
-            require(self.it.read(name) in (None, backup.keys[name]), f"{name} has wrong bytes")
+            assert self.it.read(name) in (None, backup.keys[name]), f"{name} has wrong bytes"
         self.it.delete(*sorted(doubtful))
         self.keys = {name: data for name, data in backup.keys.items() if name in backup.promised}
         self.snapshots = dict(backup.snapshots)
@@ -120,7 +120,7 @@ class Model:
 
     def lose_everything(self) -> None:
         self.it.lose_everything()
-        require(self.it.names() == self.keys.keys(), "the cluster was rebuilt with other keys")
+        assert self.it.names() == self.keys.keys(), "the cluster was rebuilt with other keys"
         self.after_empty_scm()
 
     def after_empty_scm(self) -> None:

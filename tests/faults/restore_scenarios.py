@@ -5,11 +5,12 @@ import threading
 import time
 import urllib.request
 
-import cluster
-from machines import BUCKET, Options
-from objects import Objects
-from operated import require
-from restorable import DELETION_SECONDS, ONE, restorable
+from tests.harness.configuration import read_site
+from tests.harness.machines import BUCKET
+from tests.harness.objects import Objects
+from tests.harness.options import Options
+from tests.harness.ports import HOST, free_ports
+from tests.harness.restorable import DELETION_SECONDS, ONE, restorable
 
 LIFECYCLE = b"<LifecycleConfiguration><Rule><ID>r</ID><Status>Enabled</Status><Filter/><Expiration><Days>4</Days></Expiration></Rule></LifecycleConfiguration>"
 
@@ -45,9 +46,9 @@ def queued_deletions(options: Options) -> str:
         it.repair("om1", "restore", backup)
         it.let_deletions_run()
         it.verify(saved)
-        require("on hold" in " ".join(it.fsck("--reclaim")["problems"]), "fsck reclaimed during the hold")
+        assert "on hold" in " ".join(it.fsck("--reclaim")["problems"]), "fsck reclaimed during the hold"
         released = it.release()
-        require("deletion of 4 blocks" in released, released)
+        assert "deletion of 4 blocks" in released, released
         it.let_deletions_run()
         it.verify(saved)
         it.require_no_space_left_over()
@@ -62,10 +63,10 @@ def mass_deletion(options: Options) -> str:
         it.delete(*saved)
         it.let_deletions_run()
         recovery = it.status()["storage"]["recovery"]
-        require(recovery["protectedBytes"] == 3 * 400_000 and recovery["newestBackupAgeSeconds"] < 600, recovery)
-        url = f"http://{cluster.read_site(it.conf)['ozone.scm.http-address']}/prom"
+        assert recovery["protectedBytes"] == 3 * 400_000 and recovery["newestBackupAgeSeconds"] < 600, recovery
+        url = f"http://{read_site(it.conf)['ozone.scm.http-address']}/prom"
         metrics = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=10).read().decode()
-        require("scm_recovery_metrics_newest_backup_age_seconds{" in metrics, "the age of the backup is no metric")
+        assert "scm_recovery_metrics_newest_backup_age_seconds{" in metrics, "the age of the backup is no metric"
         it.admin.run("admin", "backup", backup, "--test")
 
         it.repair("om1", "restore", backup)
@@ -75,7 +76,7 @@ def mass_deletion(options: Options) -> str:
         it.verify(saved)
         it.require_no_space_left_over()
         tested = it.admin.attempt("admin", "backup", backup, "--test")
-        require(tested.returncode == 1 and tested.stdout.count("MISSING /") == len(saved), tested.stdout + tested.stderr)
+        assert tested.returncode == 1 and tested.stdout.count("MISSING /") == len(saved), tested.stdout + tested.stderr
         return f"{len(saved)} keys came back"
 
 
@@ -89,7 +90,7 @@ def trial_restore(options: Options) -> str:
         it.up("om2")
         it.verify(saved, spare)
         rejected = it.admin.attempt("fs", "-rm", "-skipTrash", f"ofs://{spare}{BUCKET}/old")
-        require("read-only" in rejected.stderr, rejected.stderr)
+        assert "read-only" in rejected.stderr, rejected.stderr
         it.await_clean_status()
 
         it.down("om2")
@@ -102,12 +103,12 @@ def trial_restore(options: Options) -> str:
         finally:
             threading.Timer(5, running.send_signal, [signal.SIGCONT]).start()
         rejected = it.admin.attempt(f"-Dozone.om.address={spare}", "admin", "recovery", "release")
-        require("still running" in rejected.stderr, rejected.stdout + rejected.stderr)
+        assert "still running" in rejected.stderr, rejected.stdout + rejected.stderr
         it.await_hold()
         it.until("the copy deletes the key", lambda: it.admin.run("fs", "-rm", "-skipTrash", f"ofs://{spare}{BUCKET}/old"))
         it.let_deletions_run()
         rejected = it.admin.attempt(f"-Dozone.om.address={spare}", "admin", "recovery", "release")
-        require("still running" in rejected.stderr, rejected.stdout + rejected.stderr)
+        assert "still running" in rejected.stderr, rejected.stdout + rejected.stderr
         copy = it.processes.pop("om2")
         try:
             it.release()
@@ -135,7 +136,7 @@ def conversion_after_backup(options: Options) -> str:
         it.release()
         it.verify(saved)
         convert()
-        require(it.fsck()["summary"]["pendingDeletionBlocks"] >= len(saved), "the old blocks are gone")
+        assert it.fsck()["summary"]["pendingDeletionBlocks"] >= len(saved), "the old blocks are gone"
         it.back_up("backup")
         it.until("the old blocks are freed", lambda: not it.fsck()["summary"]["pendingDeletionBlocks"])
         it.verify(saved)
@@ -155,7 +156,7 @@ def erasure_coded_adoption(options: Options) -> str:
         it.close_containers()
         coded = [row for row in it.admin.query("container", "list", "--all") if row["replicationConfig"]["replicationType"] == "EC"]
         cells = {row["replicationConfig"]["ecChunkSize"] for row in coded}
-        require(cells == {512 << 10, 1 << 20}, f"adopted as {coded}")
+        assert cells == {512 << 10, 1 << 20}, f"adopted as {coded}"
         it.down("dn1")
         it.until("dn1 is dead", lambda: it.admin.datanodes()["dn1"]["healthState"] == "DEAD")
         it.until("its replicas are rebuilt", lambda: it.fsck()["status"] == "HEALTHY", it.fsck)
@@ -189,11 +190,11 @@ def failed_backup(options: Options) -> str:
         leftover = backup / "om/elsewhere/(dev=1,ino=2)"
         leftover.parent.mkdir()
         leftover.write_bytes(b"partial")
-        failed = it.admin.attempt(f"-Dozone.om.http-address={cluster.HOST}:{cluster.free_ports(1)}", "admin", "backup", backup, "--protect", "1h")
-        require(failed.returncode and not leftover.exists(), f"the leftover stays: {failed.stderr}")
-        require(not it.status()["storage"]["recovery"]["protectedBackups"], "a failed backup is protected")
+        failed = it.admin.attempt(f"-Dozone.om.http-address={HOST}:{free_ports(1)}", "admin", "backup", backup, "--protect", "1h")
+        assert failed.returncode and not leftover.exists(), f"the leftover stays: {failed.stderr}"
+        assert not it.status()["storage"]["recovery"]["protectedBackups"], "a failed backup is protected"
         (backup / "backup.json").write_text('{"format": 1, "clu')
-        require("delete this file" in it.admin.attempt("admin", "backup", backup).stderr, "no advice")
+        assert "delete this file" in it.admin.attempt("admin", "backup", backup).stderr, "no advice"
         (backup / "backup.json").unlink()
         it.admin.run("admin", "backup", it.back_up("backup"), "--test")
         return "the next backup succeeded"

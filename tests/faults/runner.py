@@ -9,13 +9,14 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
-import clients
-import cluster
-from machines import Failed, Options, Scenario
-from suite import UNAVAILABLE, Unavailable
+from tests.harness import clients
+from tests.harness.options import Options
+from tests.harness.prerequisites import UNAVAILABLE, Unavailable
+from tests.harness.process import end_on_sigterm
 
+Scenario = Callable[[Options], str]
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 
 
@@ -56,12 +57,12 @@ def passes(name: str, scenario: Scenario, given: argparse.Namespace) -> bool | N
             f"{log.name}: {line}" for log in root.glob("*.log") for line in log.read_text(errors="replace").splitlines() if "panicked at" in line
         ]
         if panics:
-            raise Failed(panics[0])
+            raise AssertionError(panics[0])
     except Unavailable as reason:
         shutil.rmtree(root)
         print(f"NOT RUN {name}: {reason}", flush=True)
         return None
-    except (Failed, RuntimeError, subprocess.SubprocessError) as failure:
+    except (AssertionError, RuntimeError, subprocess.SubprocessError) as failure:
         print(f"FAILED  {name} ({time.monotonic() - began:.0f} s): {failure}\n        evidence: {root}", flush=True)
         return False
     print(f"passed  {name} ({time.monotonic() - began:.0f} s): {result}" + (f"\n        kept: {root}" if given.keep else ""), flush=True)
@@ -79,7 +80,7 @@ def main(description: str, functions: Iterable[Scenario], on_hosts: bool | None 
         return 0
     if not given.bin.exists():
         sys.exit(f"{given.bin} does not exist: build it with `cargo build --release`, or name another with --bin")
-    cluster.end_on_sigterm()
+    end_on_sigterm()
     print(f"seed {given.seed}", flush=True)
     runs = [(name, scenarios[name], given) for name in given.scenarios or scenarios]
     if given.jobs == 1:

@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-import cluster
-import hosts
-from machines import Machines, Options
-from operated import require
+from tests.harness import hosts
+from tests.harness.machines import Machines
+from tests.harness.options import Options
+from tests.harness.ports import listens
 
 MASTER = "master"
 DATANODES = [f"dn{number}" for number in range(1, 6)]
@@ -35,7 +35,7 @@ class Served(Machines):
         """Starts a gateway or the console; with `port`, a further S3 gateway."""
         own = ["-D", f"ozone.s3g.http-address=0.0.0.0:{port}"] if port else []
         process = self.spawn(name or command, "--config", self.conf, command, *own)
-        self.wait_for(command, lambda: cluster.listens(f"{self.host(MASTER)}:{port or PORTS[command]}"), process)
+        self.wait_for(command, lambda: listens(f"{self.host(MASTER)}:{port or PORTS[command]}"), process)
 
     def send(
         self, method: str, path: str, body: bytes = b"", headers: dict[str, str] | None = None, port: int = PORTS["s3g"]
@@ -50,7 +50,7 @@ class Served(Machines):
 
     def metric(self, name: str, port: int = S3_PAGES) -> float:
         values = re.findall(rf"^{name}\{{.* (\S+)$", self.call("GET", "/prom", port=port).decode(), re.MULTILINE)
-        require(values, f"there is no metric {name}")
+        assert values, f"there is no metric {name}"
         return sum(map(float, values))
 
     def status(self, *words: str) -> dict[str, Any]:
@@ -61,7 +61,7 @@ def finish(connection: http.client.HTTPConnection) -> bytes:
     with contextlib.closing(connection):
         response = connection.getresponse()
         body = response.read()
-    require(response.status < 300, f"a request failed with {response.status}: {body[:300]!r}")
+    assert response.status < 300, f"a request failed with {response.status}: {body[:300]!r}"
     return body
 
 

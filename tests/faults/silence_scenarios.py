@@ -13,16 +13,13 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 
-import cluster
-import hadoop_jars
-import hosts
-import latency
-import report
-import traffic
-from deployed import GATEWAY, S3_PORT, Deployed, machine_of
-from machines import BUCKET, Options
-from operated import require
-from suite import Unavailable
+from tests.harness import hadoop_jars, hosts, latency, traffic
+from tests.harness.deployed import GATEWAY, S3_PORT, Deployed, machine_of
+from tests.harness.machines import BUCKET
+from tests.harness.options import Options
+from tests.harness.ports import listens
+from tests.harness.prerequisites import Unavailable
+from tests.harness.tables import table
 
 MACHINES = [f"m{number}" for number in range(1, 6)]
 HDFS = "hdfs"
@@ -49,7 +46,7 @@ class Five(Deployed):
     def start_gateways(self) -> None:
         for name, address in ((GATEWAY, f"127.0.0.1:{S3_PORT}"), (HDFS, HDFS_ADDRESS)):
             process = self.spawn(name, *self.config(GATEWAY), name)
-            self.wait_for(name, lambda address=address: cluster.listens(address), process)
+            self.wait_for(name, lambda address=address: listens(address), process)
 
     def served_reads(self) -> int:
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -171,7 +168,7 @@ def doubled_share(five: Five) -> float:
         return five.served_reads() - before
 
     needed = min(requests(1, 1) for _ in range(3))
-    require(needed, "the datanodes count no reads")
+    assert needed, "the datanodes count no reads"
     return requests(rounds, 32) / (rounds * needed) - 1
 
 
@@ -203,7 +200,7 @@ class Load:
             for phase in (phase for phase, (began, ended) in spans.items() if began <= at < ended):
                 groups[request.client, request.operation][phase].append(request)
         rows = [self.judge(machine, bool({"OM", "SCM"} & {*roles[machine]}), *group, phases) for group, phases in sorted(groups.items())]
-        print(report.table(rows, ["client", "operation", "requests", *PHASES]), flush=True)
+        print(table(rows, ["client", "operation", "requests", *PHASES]), flush=True)
 
     def judge(self, machine: str, has_led: bool, client: str, operation: str, phases: dict[str, list[Request]]) -> list[object]:
         """Returns a row of the table."""
@@ -253,7 +250,7 @@ def loaded(options: Options) -> Iterator[Load]:
             worker.stopped.set()
             worker.join()
         problems = load.problems + [failure for worker in workers for failure in worker.failures]
-        require(not problems, "\n        ".join(problems))
+        assert not problems, "\n        ".join(problems)
 
 
 def leaders(options: Options) -> str:
@@ -293,7 +290,7 @@ def towards_clients(options: Options) -> str:
         time.sleep(PHASES["after"])
         load.await_rounds(1)
         slowest = max(it.ended - it.began for worker in load.workers if worker.kind != "Java" for it in worker.requests)
-        require(slowest <= 2 * latency.WRITE_SECONDS, f"a request took {slowest:.1f} s")
+        assert slowest <= 2 * latency.WRITE_SECONDS, f"a request took {slowest:.1f} s"
     return f"the slowest request took {slowest:.1f} s"
 
 

@@ -10,10 +10,11 @@ import shutil
 import time
 from collections.abc import Iterator
 
-import signed
-from machines import Machines, Options, mounted
-from objects import S3_BUCKET, Objects, digest
-from operated import require
+from tests.harness import sigv4
+from tests.harness.disks import mounted
+from tests.harness.machines import Machines
+from tests.harness.objects import S3_BUCKET, Objects, digest
+from tests.harness.options import Options
 
 MB = 1 << 20
 CLIENTS = 4
@@ -49,7 +50,7 @@ class SmallDisks(Machines):
 
     def request(self, method: str, name: str, body: bytes, seconds: float) -> bool:
         try:
-            status, answer = signed.request(self.objects.s3_address, method, f"{S3_BUCKET}/{name}", "tester", "secret", body, seconds=seconds)
+            status, answer = sigv4.request(self.objects.s3_address, method, f"{S3_BUCKET}/{name}", "tester", "secret", body, seconds=seconds)
         except (OSError, http.client.HTTPException) as error:
             status, answer = 0, repr(error).encode()
         if status not in (200, 204):
@@ -92,7 +93,7 @@ class SmallDisks(Machines):
     def delete_a_third(self) -> None:
         by_size = sorted(self.sizes, key=lambda name: (self.sizes[name], self.random.random()))
         for name in by_size[::3] + self.unacknowledged:
-            require(self.request("DELETE", name, b"", self.options.patience), self.last_error)
+            assert self.request("DELETE", name, b"", self.options.patience), self.last_error
             self.sizes.pop(name, None)
             self.objects.s3_objects.pop(name, None)
         self.unacknowledged.clear()
@@ -102,7 +103,7 @@ class SmallDisks(Machines):
 
         def read(name: str) -> None:
             data = self.until(f"{name} can be read", lambda: self.objects.s3("GET", f"/{name}"))
-            require(digest(data) == self.objects.s3_objects[name], f"{name} has wrong bytes")
+            assert digest(data) == self.objects.s3_objects[name], f"{name} has wrong bytes"
 
         with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
             return f"all {len(list(pool.map(read, self.sizes)))} acknowledged objects read back"
@@ -114,7 +115,7 @@ class SmallDisks(Machines):
         def client(size: int) -> float:
             slowest = 0.0
             while (began := time.monotonic()) < end:
-                require(self.put(size, self.options.patience), self.last_error)
+                assert self.put(size, self.options.patience), self.last_error
                 slowest = max(slowest, time.monotonic() - began)
                 time.sleep(0.05)
             return slowest

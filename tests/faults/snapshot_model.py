@@ -8,10 +8,11 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-import clients
-import cluster
-from admin import Admin
-from machines import Failed, Options
+from tests.harness import clients
+from tests.harness.admin import Admin
+from tests.harness.cluster import Separate
+from tests.harness.options import Options
+from tests.harness.ports import listens
 
 SETTINGS = {
     "hdds.datanode.volume.min.free.space": "256MB",
@@ -31,11 +32,10 @@ Files = dict[str, bytes]
 
 
 def require(holds: object, failure: str) -> None:
-    if not holds:
-        raise Failed(failure)
+    assert holds, failure
 
 
-class Swappable(cluster.Separate):
+class Swappable(Separate):
     """The daemons in `java` are Java Ozone's."""
 
     def __init__(self, options: Options, oms: int = 1, datanodes: int = 3, java: tuple[str, ...] = ()) -> None:
@@ -58,7 +58,7 @@ class Swappable(cluster.Separate):
 
     def start_om(self, name: str, java: bool) -> None:
         self.java = self.java | {name} if java else self.java - {name}
-        self.wait_for(name, lambda: cluster.listens(self.address_of(name)), self.start_daemon(name))
+        self.wait_for(name, lambda: listens(self.address_of(name)), self.start_daemon(name))
 
     def run(self, *words: str) -> str:
         answer = self.client(list(words))

@@ -7,11 +7,10 @@ import pathlib
 import subprocess
 import time
 
-import clients
-import hadoop_jars
-from machines import Options
-from snapshot_model import LAYOUTS, SETTINGS, Bucket, Swappable, require
-from suite import Unavailable
+from tests.faults.snapshot_model import LAYOUTS, SETTINGS, Bucket, Swappable
+from tests.harness import clients, hadoop_jars
+from tests.harness.options import Options
+from tests.harness.prerequisites import Unavailable
 
 LIVED_IN = pathlib.Path(__file__).resolve().parents[3] / "shared" / "lived-in"
 CHANGES = 25
@@ -69,13 +68,13 @@ def export(options: Options) -> str:
         time.sleep(SETTLE_SECONDS)
         running.processes["om1"].stop()
         exported = clients.OwnClient(options.binary, running.root / "conf/om1", options.root)(["repair", "om", "snapshot", "export"])
-        require(exported.code == 0, f"export: {exported.err}")
+        assert exported.code == 0, f"export: {exported.err}"
 
         running.start_om("om1", java=True)
         keys = settle_and_verify(running, buckets)
         for pair in pairs:
             here, java = comparable(ours[pair]), comparable(running.diff(*pair))
-            require(here == java, f"diff {pair}: only here {set(here) - set(java)}, only Java {set(java) - set(here)}")
+            assert here == java, f"diff {pair}: only here {set(here) - set(java)}, only Java {set(java) - set(here)}"
         for bucket in buckets:
             bucket.purge("s02")
             bucket.snapshot("s04")
@@ -109,7 +108,7 @@ def mixed_group(options: Options) -> str:
         lead("om2")
         for words in (["create", "s04"], ["delete", "s01"], ["restore", "s01"]):
             answer = running.client(["sh", "snapshot", words[0], buckets[0].path, words[1]])
-            require(answer.code and "NOT_SUPPORTED_OPERATION" in answer.err and "Java Ozone" in answer.err, f"{words} is not rejected: {answer}")
+            assert answer.code and "NOT_SUPPORTED_OPERATION" in answer.err and "Java Ozone" in answer.err, f"{words} is not rejected: {answer}"
         for bucket in buckets:
             bucket.change(CHANGES)
         keys = settle_and_verify(running, buckets)
@@ -152,15 +151,15 @@ def distcp(options: Options) -> str:
             began = time.monotonic()
             command = [*java, "-update", "-diff", old, new, source.uri, target.uri]
             done = subprocess.run(command, cwd=options.root, capture_output=True, text=True, timeout=options.patience, check=False)
-            require(done.returncode == 0, f"{new}: {done.stderr[-3000:]}")
+            assert done.returncode == 0, f"{new}: {done.stderr[-3000:]}"
             longest = max(longest, time.monotonic() - began)
             target.live = dict(source.live)
             target.verify()
             listings = [running.run("fs", "-ls", "-R", "-C", it.uri).replace(it.uri, "") for running, it in ((first, source), (second, target))]
-            require(listings[0] == listings[1], f"{new}: the directories differ: {set(listings[0].split()) ^ set(listings[1].split())}")
+            assert listings[0] == listings[1], f"{new}: the directories differ: {set(listings[0].split()) ^ set(listings[1].split())}"
             source.purge(old)
             target.purge(old)
-        require(longest < JAVA_DIFF_WAIT_SECONDS, f"a round took {longest:.0f} s")
+        assert longest < JAVA_DIFF_WAIT_SECONDS, f"a round took {longest:.0f} s"
     return f"{DISTCP_ROUNDS} rounds, the longest {longest:.1f} s"
 
 
@@ -186,11 +185,11 @@ def left_by_java(options: Options) -> str:
             running.admin.close_containers()
             time.sleep(SETTLE_SECONDS)
             for key, digest in keys.items():
-                require(hashlib.sha256(running.read(key)).hexdigest().startswith(digest), f"{key} differs")
+                assert hashlib.sha256(running.read(key)).hexdigest().startswith(digest), f"{key} differs"
             for pair, lines in itertools.groupby((row for row in rows if row[0] == "D"), lambda row: row[1:4]):
                 if all(any(key.startswith(f"{pair[0]}/.snapshot/{name}/") for key in keys) for name in pair[1:]):
                     here, java = comparable(running.diff(*pair)), comparable([" ".join(row[4:]) for row in lines])
-                    require(here == java, f"diff {pair}: {here} here, {java} in Java")
+                    assert here == java, f"diff {pair}: {here} here, {java} in Java"
 
         total = len(keys)
         verify()

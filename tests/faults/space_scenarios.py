@@ -7,12 +7,12 @@ import os
 import pathlib
 from collections.abc import Callable, Iterator
 
-from environment import run
-from machines import Options
-from objects import S3_BUCKET
-from operated import require, seconds_of
-from restorable import ARCHIVE
-from small_disks import MB, SmallDisks, small_disks
+from tests.faults.small_disks import MB, SmallDisks, small_disks
+from tests.harness.objects import S3_BUCKET
+from tests.harness.operated import seconds_of
+from tests.harness.options import Options
+from tests.harness.process import run
+from tests.harness.restorable import ARCHIVE
 
 CYCLES = 5
 DISK_BYTES = 96 * MB
@@ -69,7 +69,7 @@ def open_containers(options: Options) -> str:
     with small_disks(options, disks, 300 * MB, settings={"ozone.scm.container.size": "32MB"}) as it:
         it.serve()
         while it.stored() < 24 * MB:
-            require(it.put(60_000, options.patience), it.last_error)
+            assert it.put(60_000, options.patience), it.last_error
         for disk in disks:
             it.disks.fill(disk, 0)
         it.delete_a_third()
@@ -123,7 +123,7 @@ def archived(options: Options) -> str:
             it.disks.fill(disk, 0)
         it.delete_a_third()
         stored.append(it.fill(LARGE, it.stored() + 4 * MB))
-        require("is complete" in it.admin.run("admin", "fsck"), "the archive is incomplete")
+        assert "is complete" in it.admin.run("admin", "fsck"), "the archive is incomplete"
         return f"full at {', '.join(str(size // MB) for size in stored)} MB; {it.verify()}"
 
 
@@ -131,7 +131,7 @@ def failing_deletion(options: Options) -> str:
     """Block files cannot be removed. Status reports that until they can."""
     with small_disks(options, ["dn1/hdds"], DISK_BYTES) as it:
         it.serve()
-        require(all(it.put(200_000, options.patience) for _ in range(9)), it.last_error)
+        assert all(it.put(200_000, options.patience) for _ in range(9)), it.last_error
         it.close_containers()
         files = list(it.disks.points["dn1/hdds"].rglob("*.block"))
         run("chattr", "+i", *files)
@@ -213,7 +213,7 @@ def leaders_frozen(options: Options) -> str:
         for name in sorted(leaders(it)):
             with frozen(it.disks.points[name]):
                 slowest[name] = round(it.slowest_write([MB, MB], 10), 1)
-                require(name not in leaders(it), f"{name} still leads")
+                assert name not in leaders(it), f"{name} still leads"
         return f"the slowest writes in seconds: {slowest}; {it.verify()}"
 
 
@@ -243,7 +243,7 @@ def hands_over(options: Options, directory: str, fault: Callable[[pathlib.Path],
             slowest = it.slowest_write(MIXED, 8)
         after = it.slowest_write(MIXED, 8)
         times = f"the slowest write took {slowest:.1f} s, and {after:.1f} s when the disk was back"
-        require(max(slowest, after) <= WRITE_SECONDS_MAX, times)
+        assert max(slowest, after) <= WRITE_SECONDS_MAX, times
         return f"{times}; {it.verify()}"
 
 
@@ -255,7 +255,7 @@ def pipeline_leader(it: SmallDisks) -> str:
 
 @contextlib.contextmanager
 def frozen(disk: pathlib.Path) -> Iterator[None]:
-    require(disk.is_mount(), f"{disk} is not a file system of this test")
+    assert disk.is_mount(), f"{disk} is not a file system of this test"
     try:
         run("fsfreeze", "--freeze", disk)
         yield
@@ -300,7 +300,7 @@ def frozen_disk_avoided(options: Options) -> str:
             noticing = it.slowest_write([4 * MB], 15)
             # Each command is a new client, which knows nothing of the disk.
             later = max(seconds_of(lambda: it.admin.run("sh", "key", "put", f"/s3v{S3_BUCKET}/new", sample)) for _ in range(10))
-            require(later <= WRITE_SECONDS_MAX, f"a write took {later:.1f} s")
+            assert later <= WRITE_SECONDS_MAX, f"a write took {later:.1f} s"
             with frozen(it.disks.points[f"{second}/hdds"]):
                 it.until("status reports it", lambda: not it.put(4 * MB) and "no writable pipeline for" in it.problems(), it.problems)
         it.until("writes resume", lambda: it.put(4 * MB), it.describe)

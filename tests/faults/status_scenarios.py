@@ -4,9 +4,8 @@ import json
 import signal
 import time
 
-from machines import Options
-from operated import require
-from served import DATANODES, PORTS, Served, served
+from tests.faults.served import DATANODES, PORTS, Served, served
+from tests.harness.options import Options
 
 SECONDS_MAX = 30
 STATUS_SECONDS_MAX = 5
@@ -15,7 +14,7 @@ STATUS_SECONDS_MAX = 5
 def problems(it: Served) -> str:
     began = time.monotonic()
     found = it.status()["problems"]
-    require(time.monotonic() - began < STATUS_SECONDS_MAX, "status is slow")
+    assert time.monotonic() - began < STATUS_SECONDS_MAX, "status is slow"
     return "\n".join(f"{problem['severity']} {problem['subject']}: {problem['message']}" for problem in found)
 
 
@@ -25,7 +24,7 @@ def reports(it: Served, *texts: str) -> str:
 
     def has_all() -> bool:
         found = problems(it)
-        require(time.monotonic() - began < SECONDS_MAX, f"after {SECONDS_MAX} s, status lacks {texts}: {found}")
+        assert time.monotonic() - began < SECONDS_MAX, f"after {SECONDS_MAX} s, status lacks {texts}: {found}"
         return all(text in found for text in texts)
 
     it.until(f"status reports {texts}", has_all)
@@ -42,11 +41,11 @@ def datanodes_down(options: Options) -> str:
             it.network.run("client", "ip", "route", "add", "blackhole", it.host(name))
         end = time.monotonic() + 10
         it.until("SCM has probed the datanodes", lambda: bool(problems(it)) or time.monotonic() > end)
-        require(not problems(it), f"a false alarm: {problems(it)}")
+        assert not problems(it), f"a false alarm: {problems(it)}"
 
         it.processes["dn1"].child.send_signal(signal.SIGSTOP)
         frozen = reports(it, "CRITICAL writes: no writable pipeline for EC")
-        require("UNREADABLE" not in problems(it) and "RATIS" not in problems(it), problems(it))
+        assert "UNREADABLE" not in problems(it) and "RATIS" not in problems(it), problems(it)
         for name in ("dn2", "dn3"):
             it.network.set_connected(name, False)
         silent = reports(it, "CRITICAL containers")
@@ -55,8 +54,8 @@ def datanodes_down(options: Options) -> str:
         killed = reports(it, "RATIS/THREE", "2 UNREADABLE")
         for container in it.status()["storage"]["availability"]["unreadableSamples"]:
             lines = json.loads(it.call("GET", f"/console/containers/{container}", port=PORTS["recon"]))["explanation"]
-            require("It is HEALTHY" not in lines and "UNREADABLE" in lines[-1], str(lines))
-        require(json.loads(it.call("GET", "/console/cluster", port=PORTS["recon"]))["status"] == "CRITICAL", "the console is not CRITICAL")
+            assert "It is HEALTHY" not in lines and "UNREADABLE" in lines[-1], str(lines)
+        assert json.loads(it.call("GET", "/console/cluster", port=PORTS["recon"]))["status"] == "CRITICAL", "the console is not CRITICAL"
 
         it.processes["dn1"].child.send_signal(signal.SIGCONT)
         for name in ("dn2", "dn3"):
@@ -77,7 +76,7 @@ def datanodes_dead(options: Options) -> str:
         it.until("they are DEAD", lambda: problems(it).count("DEAD") == 3)
         end = time.monotonic() + 5
         it.until("SCM has dropped the replicas", lambda: "CRITICAL containers" not in problems(it) or time.monotonic() > end)
-        require("CRITICAL containers" in problems(it), problems(it))
+        assert "CRITICAL containers" in problems(it), problems(it)
         return "still CRITICAL"
 
 
@@ -91,13 +90,13 @@ def gateways_down(options: Options) -> str:
         it.serve("s3g", "third", 9001)
         it.until("they report", lambda: len(it.status().get("gateways", ())) in (0, 6))
         it.down("third")
-        require(not problems(it), f"a gateway that was stopped beside others is a problem: {problems(it)}")
+        assert not problems(it), f"a gateway that was stopped beside others is a problem: {problems(it)}"
         it.down("httpfs")
         it.processes["hdfs"].child.send_signal(signal.SIGSTOP)
         for name in ("nbd", "second"):
             it.processes.pop(name).kill()
         took = reports(it, "CRITICAL HDFS gateway", "CRITICAL HttpFS gateway", "CRITICAL NBD gateway", "WARNING S3 gateway")
-        require(it.status("--forget-gateways")["status"] == "OK", problems(it))
+        assert it.status("--forget-gateways")["status"] == "OK", problems(it)
         it.down("s3g")
         reports(it, "CRITICAL S3 gateway")
         it.serve("s3g")

@@ -14,12 +14,12 @@ import time
 import traceback
 from collections.abc import Callable
 
-import checksums as content_checksums
-import clients
-import endpoints as http_endpoints
-import operators
-import transcript
-from cluster import Local, Running, Separate, Services
+from tests.harness import clients
+from tests.harness.clients import Answer
+from tests.harness.cluster import Local, Running, Separate, Services
+from tests.interop import checksums as content_checksums
+from tests.interop import endpoints as http_endpoints
+from tests.interop import operators, transcript
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 TRANSCRIPTS = REPOSITORY / "golden" / "transcripts"
@@ -143,7 +143,7 @@ def own_step(step, work):
     return ""
 
 
-def await_diffs(client: Callable[[list[str]], transcript.Answer], bucket: str) -> None:
+def await_diffs(client: Callable[[list[str]], Answer], bucket: str) -> None:
     """Waits until no snapshot diff job of a bucket is in progress."""
     end = time.monotonic() + READY_SECONDS_MAX
     while "IN_PROGRESS" in client(["sh", "snapshot", "listDiff", bucket]).out and time.monotonic() < end:

@@ -5,10 +5,11 @@ Both ways to combine the checksums of chunks, over ofs, o3fs and `sh key checksu
 
 import hashlib
 import json
+import pathlib
 import random
 import zlib
 
-import clients
+from tests.harness import clients
 
 MIB = 1 << 20
 BLOCK_BYTES = 16 * MIB
@@ -135,7 +136,7 @@ def other_crc(setting, client, judge):
 def parts(setting, cluster, client, judge):
     """A key of two parts, made by the Java client: no command of ours makes one."""
     for verb in ("begin", "finish"):
-        program = str(clients.HERE / "Everything.java")
+        program = str(pathlib.Path(__file__).with_name("Everything.java"))
         answer = clients.java(cluster.conf, program, verb, "sums", "two", "fso", cwd=client.work)
         setting.report.check(f"a multipart upload: {verb}", answer.code == 0, answer.err[-2000:])
     judge.file(f"ofs://{cluster.om}/sums/fso/upload-two", b"".join(PARTS), PARTS)

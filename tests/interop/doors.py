@@ -8,8 +8,8 @@ import ssl
 import urllib.error
 import urllib.request
 
-import https
-from cluster import HOST
+from tests.harness import tls
+from tests.harness.ports import HOST
 
 SECONDS_MAX = 5
 # What a port has to ask for, by the setting that names it. Settings of a member end with a service and a node.
@@ -150,7 +150,7 @@ def without_signature(port, scheme="http"):
 
 def make_stranger(path):
     """A certificate that another authority signed, with its key."""
-    return https.sign_itself(path, "/CN=om@elsewhere")[0]
+    return tls.self_signed_certificate(path, "/CN=om@elsewhere")[0]
 
 
 def certificate_of(data, path):

@@ -9,8 +9,9 @@ import urllib.error
 import urllib.request
 import xml.etree.ElementTree
 
-import clients
-from cluster import Local, read_site
+from tests.harness import clients
+from tests.harness.cluster import Local
+from tests.harness.configuration import read_site
 
 SECONDS_MAX = 20
 # A line of Prometheus' text format 0.0.4.

@@ -4,10 +4,10 @@ import http.client
 import os
 import subprocess
 
-import cases
-import clients
-import cluster
-import doors
+from tests.harness import clients
+from tests.harness.cluster import Local
+from tests.harness.ports import HOST
+from tests.interop import cases, doors
 
 KEY_FILE = "ozonide.security.key.file"
 KEY_BYTES = 100_000
@@ -22,7 +22,7 @@ KINDS = (
 )
 
 
-class Secured(cluster.Local):
+class Secured(Local):
     """As its users start it."""
 
     def spawn(self, name, *words):
@@ -88,7 +88,7 @@ class Keyed:
 
         def ask(method, path):
             name, value = header.strip().split(": ", 1)
-            connection = http.client.HTTPConnection(cluster.HOST, port, timeout=COMMAND_SECONDS_MAX)
+            connection = http.client.HTTPConnection(HOST, port, timeout=COMMAND_SECONDS_MAX)
             connection.request(method, path, headers={name: value, "Accept": "application/json"})
             answer = connection.getresponse()
             return answer.status, answer.read().decode()

@@ -8,9 +8,11 @@ import subprocess
 import time
 import urllib.request
 
-from cluster import HOST, free_ports, write_site
-from kerberos import REALM, Realm
-from suite import Unavailable
+from tests.harness.clients import JAVA_SOURCES
+from tests.harness.configuration import write_site
+from tests.harness.kerberos import REALM, Realm
+from tests.harness.ports import HOST, free_ports
+from tests.harness.prerequisites import Unavailable
 
 HERE = pathlib.Path(__file__).resolve().parent
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-interop"
@@ -69,7 +71,7 @@ class Kms:
             f"-Dkms.config.dir={conf}",
             f"-Dkms.log.dir={self.root}",
             f"-Dhadoop.log.dir={self.root}",
-            f"-Dlog4j.configuration=file:{HERE / 'log4j.properties'}",
+            f"-Dlog4j.configuration=file:{JAVA_SOURCES / 'log4j.properties'}",
             f"-Dhadoop.tmp.dir={self.root / 'tmp'}",
         ]
         with (self.root / "kms.log").open("wb") as log:

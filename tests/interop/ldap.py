@@ -5,8 +5,9 @@ import shutil
 import subprocess
 import time
 
-from cluster import HOST, Process, free_ports, listens
-from kerberos import TOOLS
+from tests.harness.kerberos import TOOLS
+from tests.harness.ports import HOST, free_ports, listens
+from tests.harness.process import Process
 
 BASE = "dc=ozonide,dc=test"
 START_SECONDS_MAX = 60

@@ -1,6 +1,6 @@
 """What operators ask of Ozone Managers, by the client under test and by ours: `ozone admin om`, `ozone repair om quota`."""
 
-import clients
+from tests.harness import clients
 
 # Both clients print the same.
 SAME = [

@@ -19,6 +19,8 @@ import re
 import shlex
 from dataclasses import dataclass, field
 
+from tests.harness.clients import Answer
+
 # A warning of a client's own logging, and the stack trace below it: not the command's words, and different in every client.
 LOG_LINE = re.compile(r"^\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[,.]\d+Z? +(TRACE|DEBUG|INFO|WARN|ERROR|FATAL) ")
 STACK_LINE = re.compile(r"^(\s+at |Caused by: |\s+\.\.\. \d+ more)")
@@ -53,15 +55,6 @@ OWNED = re.compile(r"^([d-][rwxtT-]{9}[+ ] +\S+ |# (?:owner|group): )")
 
 # How picocli ends on a wrong command line.
 USAGE_CODE = 2
-
-
-@dataclass
-class Answer:
-    """What a command printed and how it ended."""
-
-    code: int = 0
-    out: str = ""
-    err: str = ""
 
 
 @dataclass

@@ -5,7 +5,7 @@ import random
 import threading
 import time
 
-import clients
+from tests.harness import clients
 
 
 class Writer(threading.Thread):

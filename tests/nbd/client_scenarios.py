@@ -6,10 +6,11 @@ import signal
 import threading
 import time
 
-import served as nbd
-from machines import BUCKET, Options
-from served import BLOCK, DISK, MB, Served, fails, need, require, run, served, wait_until
-from suite import Unavailable
+from tests.harness import nbd
+from tests.harness.machines import BUCKET
+from tests.harness.nbd import BLOCK, DISK, MB, Served, fails, run, served, wait_until
+from tests.harness.options import Options
+from tests.harness.prerequisites import Unavailable, require_programs
 
 
 def crash(options: Options) -> str:
@@ -24,7 +25,7 @@ def crash(options: Options) -> str:
         with it.qemu(export, delay=1) as vm:
             vm.require("write -P 3 0 1M")
             it.restart(loses_journals=True)
-            require(not vm.succeeds("write -f -P 4 1M 4k"), "a client goes on although its writes are lost")
+            assert not vm.succeeds("write -f -P 4 1M 4k"), "a client goes on although its writes are lost"
         fails("attach --force", "qemu-img", "info", it.uri(export))
         it.io(it.attach(DISK, "--force"), "read -P 0 1M 4k")
     return "kept or rejected"
@@ -57,7 +58,7 @@ def restart(options: Options) -> str:
 
 def takeover(options: Options) -> str:
     """Readers disturb no writer, through any server or link. A machine that was replaced stays fenced when it reconnects."""
-    need("nbdinfo")
+    require_programs("nbdinfo")
     with served(options) as it:
         it.disk("create", DISK, "--size", "64MB")
         it.start("nbd2")
@@ -74,10 +75,10 @@ def takeover(options: Options) -> str:
             with it.qemu(it.attach(DISK, "--force"), "nbd2") as new:
                 for pattern in (5, 6):
                     new.require(f"write -f -P {pattern} 0 1M")
-                    require(not old.succeeds("write -f -P 9 0 1M"), "the old machine writes")
+                    assert not old.succeeds("write -f -P 9 0 1M"), "the old machine writes"
                     it.restart()
                 new.require("read -P 6 0 1M")
-                require(it.connect(DISK).write(0, b"x") == nbd.EPERM, "the plain name is writable")
+                assert it.connect(DISK).write(0, b"x") == nbd.EPERM, "the plain name is writable"
     return "final"
 
 
@@ -98,7 +99,7 @@ def snapshot_taken_again(options: Options) -> str:
 def give_up(it: Served, sector: int, is_socket_full: bool) -> bytes:
     """Returns what a sector holds after a connection with a waiting write to it was closed."""
     old, new, om = it.connect(DISK), it.connect(DISK), it.daemons.processes["om1"].child
-    require(new.write(sector, b"0" * BLOCK, nbd.FUA) == 0, "the first write")
+    assert new.write(sector, b"0" * BLOCK, nbd.FUA) == 0, "the first write"
     om.send_signal(signal.SIGSTOP)
     try:
         for offset in (sector + MB, sector + 33 * MB, sector + 65 * MB)[: 2 + is_socket_full]:
@@ -106,13 +107,13 @@ def give_up(it: Served, sector: int, is_socket_full: bool) -> bytes:
             old.send(nbd.WRITE, offset, 32 * MB, b"x" * (32 * MB))
             old.send(nbd.WRITE, sector, BLOCK, b"1" * BLOCK)
             if offset == sector + MB:
-                require(old.reply() == old.reply() == 0, "the window is too small")
+                assert old.reply() == old.reply() == 0, "the window is too small"
     except TimeoutError:
-        require(is_socket_full, "the server has stopped reading")
+        assert is_socket_full, "the server has stopped reading"
     finally:
         old.close()
         threading.Timer(2, om.send_signal, [signal.SIGCONT]).start()
-    require(new.write(sector, b"1" * BLOCK) == new.write(sector, b"2" * BLOCK, nbd.FUA) == 0, "the repeated write")
+    assert new.write(sector, b"1" * BLOCK) == new.write(sector, b"2" * BLOCK, nbd.FUA) == 0, "the repeated write"
     time.sleep(2)
     return new.request(nbd.READ, sector, 1)[1]
 
@@ -122,12 +123,12 @@ def closed_connection(options: Options) -> str:
     with served(options) as it:
         it.disk("create", DISK, "--size", "1GB")
         for number in range(4):
-            require(give_up(it, number * 128 * MB, number % 2 == 1) == b"2", "a write of a closed connection came last")
+            assert give_up(it, number * 128 * MB, number % 2 == 1) == b"2", "a write of a closed connection came last"
         client = it.connect(DISK)
         for index in range(50):
             client.send(nbd.WRITE, index, 1, b"d")
         client.disconnect()
-        require(it.connect(DISK).request(nbd.READ, 0, 50)[1] == b"d" * 50, "writes before a disconnect request are lost")
+        assert it.connect(DISK).request(nbd.READ, 0, 50)[1] == b"d" * 50, "writes before a disconnect request are lost"
     return "dropped"
 
 
@@ -155,12 +156,12 @@ def datanodes_down(options: Options) -> str:
 
 def sparse(options: Options) -> str:
     """`qemu-img` maps a disk of which every second block is written. It asks for one run at a time."""
-    need("fio", "qemu-img")
+    require_programs("fio", "qemu-img")
     with served(options) as it:
         it.disk("create", DISK, "--size", "128MB")
         run("fio", "--name=sparse", "--ioengine=nbd", f"--uri={it.uri(DISK)}", "--rw=write:4k", "--bs=4k", "--iodepth=32", "--io_size=64M")
         runs = json.loads(run("timeout", 60, "qemu-img", "map", "--output=json", "-f", "raw", it.uri(DISK)))
-        require([(row["length"], row["data"]) for row in runs] == [(BLOCK, True), (BLOCK, False)] * 16_384, f"a wrong map: {runs[:4]}")
+        assert [(row["length"], row["data"]) for row in runs] == [(BLOCK, True), (BLOCK, False)] * 16_384, f"a wrong map: {runs[:4]}"
     return f"{len(runs)} runs"
 
 

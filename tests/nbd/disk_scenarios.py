@@ -14,12 +14,14 @@ import time
 import urllib.request
 from collections.abc import Iterator
 
-import cluster
-import served as nbd
-from machines import BUCKET, Failed, Options
-from nbd_tls import certificates
-from served import BLOCK, DISK, MB, Served, attempt, compare, fails, image, need, require, run, served, wait_until
-from suite import Unavailable
+from tests.harness import nbd
+from tests.harness.machines import BUCKET
+from tests.harness.nbd import BLOCK, DISK, MB, Served, attempt, compare, fails, image, run, served, wait_until
+from tests.harness.options import Options
+from tests.harness.ports import HOST, free_ports
+from tests.harness.prerequisites import Unavailable, require_programs
+from tests.harness.process import Process
+from tests.harness.tls import nbd_certificates
 
 
 def fio(it: Served, uri: str, *options: str) -> None:
@@ -29,7 +31,7 @@ def fio(it: Served, uri: str, *options: str) -> None:
 
 def images(options: Options) -> str:
     """In every layout, qemu-img and fio verify a disk, a snapshot and a clone, also after the server was killed."""
-    need("qemu-img", "nbdcopy", "nbdinfo", "fio")
+    require_programs("qemu-img", "nbdcopy", "nbdinfo", "fio")
     dice = random.Random(options.seed)
     with served(options) as it:
         first, second = (image(it.work / name, 64 * MB, dice) for name in ("first", "second"))
@@ -43,7 +45,7 @@ def images(options: Options) -> str:
             it.start()
             compare(first, it.uri(disk))
             totals = {row["description"]: row["size"] for row in json.loads(run("nbdinfo", "--map", "--totals", "--json", it.uri(disk)))}
-            require(0 < totals["data"] == it.info(disk)["allocatedBytes"] < 64 * MB, f"the disk is not thin: {totals}")
+            assert 0 < totals["data"] == it.info(disk)["allocatedBytes"] < 64 * MB, f"the disk is not thin: {totals}"
 
             it.disk("snapshot", disk, "one")
             it.disk("clone", snapshot, clone)
@@ -56,18 +58,18 @@ def images(options: Options) -> str:
             it.disk("snapshot", f"{clone}@two")
             fio(it, it.uri(f"{clone}@two"), "--rw=randwrite", "--verify_only")
             run("qemu-img", "convert", "-f", "raw", "-O", "raw", it.uri(snapshot), it.work / "back")
-            require((it.work / "back").read_bytes() == first.read_bytes(), "the snapshot has changed")
+            assert (it.work / "back").read_bytes() == first.read_bytes(), "the snapshot has changed"
 
-            require(snapshot[1:] in run("nbdinfo", "--list", it.uri("")), "the snapshot is not listed")
+            assert snapshot[1:] in run("nbdinfo", "--list", it.uri("")), "the snapshot is not listed"
             it.disk("resize", clone, "--size", "1TB")
-            require(run("nbdinfo", "--size", it.uri(clone)).strip() == str(1 << 40), "the size has not changed")
+            assert run("nbdinfo", "--size", it.uri(clone)).strip() == str(1 << 40), "the size has not changed"
             for path in (f"{clone}@two", clone, snapshot, disk):
                 it.disk("delete", path)
-            require(it.key_names(bucket) == [], f"keys are left: {it.key_names(bucket)}")
+            assert it.key_names(bucket) == [], f"keys are left: {it.key_names(bucket)}"
             run(*it.ozone, "sh", "bucket", "delete", bucket)
-        with urllib.request.urlopen(f"http://{cluster.HOST}:{it.ports['nbd1'] + 1}/prom") as page:
-            require(b"nbd_metrics_written_bytes" in page.read(), "no metrics")
-        urllib.request.urlopen(f"http://{cluster.HOST}:{it.ports['nbd1'] + 1}/health/ready").close()
+        with urllib.request.urlopen(f"http://{HOST}:{it.ports['nbd1'] + 1}/prom") as page:
+            assert b"nbd_metrics_written_bytes" in page.read(), "no metrics"
+        urllib.request.urlopen(f"http://{HOST}:{it.ports['nbd1'] + 1}/health/ready").close()
     return "three layouts"
 
 
@@ -78,10 +80,10 @@ def errors(options: Options) -> str:
         client = nbd.Client(it.ports["nbd1"])
         for name, text in (("", b"VOLUME/BUCKET/DISK"), (f"{BUCKET}/none", b"disk none not found"), ("/vol1/none/vm", b"bucket /vol1/none")):
             kind, message = client.go(name)
-            require(kind == nbd.REPLY_ERROR + 6 and text in message, f"{name}: {kind:#x} {message!r}")
+            assert kind == nbd.REPLY_ERROR + 6 and text in message, f"{name}: {kind:#x} {message!r}"
         for code, data, error in ((99, b"x", 1), (7, b"\xff\xff\xff\xff", 3), (3, b"x", 3), (5, b"", 2), (10, bytes(8), 3)):
-            require(client.option(code, data)[0] == nbd.REPLY_ERROR + error, f"option {code}")
-        require(client.go(DISK)[0] == nbd.ACK, "the handshake cannot go on after errors")
+            assert client.option(code, data)[0] == nbd.REPLY_ERROR + error, f"option {code}"
+        assert client.go(DISK)[0] == nbd.ACK, "the handshake cannot go on after errors"
         end, data = 64 * MB, b"x" * BLOCK
         for request, error in (
             ((nbd.WRITE, end - 1, BLOCK, data), nbd.ENOSPC),
@@ -97,24 +99,24 @@ def errors(options: Options) -> str:
             ((nbd.READ, end, 0), 0),
             ((nbd.WRITE, 3, BLOCK, data, nbd.FUA), 0),
         ):
-            require(client.request(*request)[0] == error, f"{request[:3]} should end with {error}")
-        require(client.request(nbd.READ, 2, 3) == (0, b"\0xx"), "an unaligned read")
+            assert client.request(*request)[0] == error, f"{request[:3]} should end with {error}"
+        assert client.request(nbd.READ, 2, 3) == (0, b"\0xx"), "an unaligned read"
         it.disk("snapshot", DISK, "one")
-        require(it.connect(f"{DISK}@one").write(0, data) == nbd.EPERM, "a snapshot takes a write")
+        assert it.connect(f"{DISK}@one").write(0, data) == nbd.EPERM, "a snapshot takes a write"
 
         used = json.loads(run(*it.ozone, "sh", "bucket", "info", BUCKET))["usedBytes"]
         run(*it.ozone, "sh", "bucket", "setquota", BUCKET, "--space-quota", f"{used + 100}B")
-        require(client.write(MB, b"q" * BLOCK, nbd.FUA) == nbd.ENOSPC, "the quota is not reported")
+        assert client.write(MB, b"q" * BLOCK, nbd.FUA) == nbd.ENOSPC, "the quota is not reported"
         run(*it.ozone, "sh", "bucket", "clrquota", BUCKET, "--space-quota")
         wait_until("a flush succeeds", lambda: client.request(nbd.FLUSH)[0] == 0)
 
         it.start("nbd2")
         other = it.connect(DISK, "nbd2")
-        require(other.write(0, data) == 0, "the takeover")
-        require(client.write(MB, b"late" * 1024, nbd.FUA) == nbd.EIO, "a fenced server acknowledges a write")
-        require(other.request(nbd.READ, MB, 4) == (0, b"qqqq"), "the write that waited for the quota is lost")
+        assert other.write(0, data) == 0, "the takeover"
+        assert client.write(MB, b"late" * 1024, nbd.FUA) == nbd.EIO, "a fenced server acknowledges a write"
+        assert other.request(nbd.READ, MB, 4) == (0, b"qqqq"), "the write that waited for the quota is lost"
         other.socket.sendall(bytes(28))
-        require(other.input.read(1) == b"", "a request without the magic number does not end the connection")
+        assert other.input.read(1) == b"", "a request without the magic number does not end the connection"
     return "all answered as specified"
 
 
@@ -149,11 +151,11 @@ class Ledger(threading.Thread):
 
     def verify(self, client: nbd.Client) -> None:
         error, data = client.request(nbd.READ, 0, len(self.allowed) * BLOCK)
-        require(not error, f"the read fails with {error}")
+        assert not error, f"the read fails with {error}"
         for block, versions in enumerate(self.allowed):
             found = data[block * BLOCK : (block + 1) * BLOCK]
             version = struct.unpack_from(">I", found)[0]
-            require(version in versions and found == self.content(version, block), f"block {block} has {version}, not one of {versions}")
+            assert version in versions and found == self.content(version, block), f"block {block} has {version}, not one of {versions}"
             versions[:] = [version]
 
 
@@ -184,18 +186,18 @@ def cold_data(options: Options) -> str:
     with served(options, {"ozonide.om.conversion.grace.period": "1s"}, datanodes=5) as it:
         it.disk("create", DISK, "--size", "64MB")
         cold, client = dice.randbytes(16 * MB), it.connect(DISK)
-        require(client.write(32 * MB, cold, nbd.FUA) == 0 and client.request(nbd.READ, 32 * MB, len(cold)) == (0, cold), "the first read")
+        assert client.write(32 * MB, cold, nbd.FUA) == 0 and client.request(nbd.READ, 32 * MB, len(cold)) == (0, cold), "the first read"
         ledger = Ledger(allowed, it.connect(DISK), dice)
         ledger.start()
         run(*it.ozone, "sh", "bucket", "convert", BUCKET, "--type", "EC", "--replication", "rs-3-2-1024k", "--wait")
-        require(client.request(nbd.READ, 32 * MB, len(cold)) == (0, cold), "the data differ after the conversion")
+        assert client.request(nbd.READ, 32 * MB, len(cold)) == (0, cold), "the data differ after the conversion"
         it.kill()
         ledger.join()
         it.start()
         client = it.connect(DISK)
         ledger.verify(client)
-        require(client.request(nbd.READ, 32 * MB, len(cold)) == (0, cold), "the erasure-coded data differ")
-        require('"EC"' in run(*it.ozone, "sh", "key", "list", "--all", BUCKET), "nothing was converted")
+        assert client.request(nbd.READ, 32 * MB, len(cold)) == (0, cold), "the erasure-coded data differ"
+        assert '"EC"' in run(*it.ozone, "sh", "key", "list", "--all", BUCKET), "nothing was converted"
         run(*it.ozone, "admin", "fsck", BUCKET)
     return f"{ledger.flushes} flushes meanwhile"
 
@@ -203,7 +205,7 @@ def cold_data(options: Options) -> str:
 @contextlib.contextmanager
 def as_file(it: Served, uri: str) -> Iterator[pathlib.Path]:
     """The disk as a file, through FUSE."""
-    need("nbdfuse")
+    require_programs("nbdfuse")
     if os.geteuid() or not os.path.exists("/dev/fuse"):
         raise Unavailable("FUSE needs root and /dev/fuse")
     directory = it.work / f"fuse-{time.monotonic_ns()}"
@@ -211,7 +213,7 @@ def as_file(it: Served, uri: str) -> Iterator[pathlib.Path]:
     process = subprocess.Popen(["nbdfuse", directory / "disk", uri], stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         wait_until("nbdfuse has mounted", lambda: process.poll() is not None or (directory / "disk").exists())
-        require(process.poll() is None, "nbdfuse has failed")
+        assert process.poll() is None, "nbdfuse has failed"
         yield directory / "disk"
     finally:
         attempt("umount", "--lazy", directory)
@@ -246,7 +248,7 @@ def write_files(directory: pathlib.Path, synced: dict[str, str], dice: random.Ra
 
 def ext4(options: Options) -> str:
     """An ext4 passes e2fsck and has every synced file after its server was killed or frozen under load and another took over."""
-    need("mkfs.ext4", "e2fsck")
+    require_programs("mkfs.ext4", "e2fsck")
     dice, synced = random.Random(options.seed), {}
     with served(options) as it:
         it.disk("create", DISK, "--size", "256MB")
@@ -264,7 +266,7 @@ def ext4(options: Options) -> str:
                     export = it.attach(DISK, "--force")
                     it.daemons.processes[server].child.send_signal(signal.SIGCONT)
                     load.join(60)
-                    require(not load.is_alive(), "the fenced server goes on taking writes")
+                    assert not load.is_alive(), "the fenced server goes on taking writes"
                 finally:
                     it.kill(server)
                     load.join()
@@ -273,30 +275,30 @@ def ext4(options: Options) -> str:
                 run("e2fsck", "-f", "-n", file)
                 with mounted(file, it.work / "mnt", "ro") as directory:
                     for name, digest in synced.items():
-                        require(hashlib.sha256((directory / name).read_bytes()).hexdigest() == digest, f"{name} differs")
+                        assert hashlib.sha256((directory / name).read_bytes()).hexdigest() == digest, f"{name} differs"
     return f"{len(synced)} synced files"
 
 
 def iscsi(options: Options) -> str:
     """With the manual's commands, an iSCSI initiator keeps its disk through a crash of the server, and frees space by a discard."""
-    need("tgtd", "tgtadm", "iscsi-readcapacity16", "qemu-img", "qemu-storage-daemon")
+    require_programs("tgtd", "tgtadm", "iscsi-readcapacity16", "qemu-img", "qemu-storage-daemon")
     if "iscsi" not in run("qemu-img", "--help") or os.geteuid() or not os.path.exists("/dev/fuse"):
         raise Unavailable("this needs root, /dev/fuse and the iSCSI driver of qemu-img")
     with served(options) as it, contextlib.ExitStack() as cleanup:
         it.disk("create", DISK, "--size", "32MB")
-        source, port, file = image(it.work / "source", 32 * MB, random.Random(options.seed)), cluster.free_ports(1), it.work / "web.disk"
+        source, port, file = image(it.work / "source", 32 * MB, random.Random(options.seed)), free_ports(1), it.work / "web.disk"
         recipe = nbd.MANUAL.read_text().split("### iSCSI")[1].split("```")[1].replace("$nbd", it.qemu_options(it.attach(DISK)))
-        recipe = recipe.replace("/run/web.disk", str(file)).replace("192.0.2.7", cluster.HOST).replace("tgtadm", f"tgtadm -C {port}")
+        recipe = recipe.replace("/run/web.disk", str(file)).replace("192.0.2.7", HOST).replace("tgtadm", f"tgtadm -C {port}")
         _, touch, export, *administration = (line.removesuffix("&").split() for line in recipe.splitlines())
         run(*touch)
         cleanup.callback(attempt, "umount", "--lazy", file)
-        for daemon in (export, ["tgtd", "-f", "-C", str(port), "--iscsi", f"portal={cluster.HOST}:{port}"]):
-            cleanup.callback(cluster.Process(daemon, it.work / f"{daemon[0]}.log").kill)
+        for daemon in (export, ["tgtd", "-f", "-C", str(port), "--iscsi", f"portal={HOST}:{port}"]):
+            cleanup.callback(Process(daemon, it.work / f"{daemon[0]}.log").kill)
         wait_until("both run", lambda: file.stat().st_size and not attempt("tgtadm", "-C", port, "--op", "show", "--mode", "target").returncode)
         for command in administration:
             run(*command)
-        url = f"iscsi://{cluster.HOST}:{port}/{administration[0][-1]}/1"
-        require(run("iscsi-readcapacity16", "-s", url).strip() == str(32 * MB), "the size differs")
+        url = f"iscsi://{HOST}:{port}/{administration[0][-1]}/1"
+        assert run("iscsi-readcapacity16", "-s", url).strip() == str(32 * MB), "the size differs"
         run("qemu-img", "convert", "-n", "-t", "writeback", "-f", "raw", "-O", "raw", source, url)
         # What the initiator has flushed is in the cluster.
         compare(source, it.uri(DISK))
@@ -304,36 +306,36 @@ def iscsi(options: Options) -> str:
         compare(source, url)
         run("qemu-io", "-f", "raw", "--discard", "unmap", url, "-c", "discard 0 32M", "-c", "write -P 7 0 1M")
         it.io(DISK, "read -P 7 0 1M")
-        require(it.info(DISK)["allocatedBytes"] == MB, f"the discard has freed too little: {it.info(DISK)}")
+        assert it.info(DISK)["allocatedBytes"] == MB, f"the discard has freed too little: {it.info(DISK)}"
     return "32 MB both ways"
 
 
 def secure(options: Options) -> str:
     """A secure cluster requires TLS, and a client has the rights of the user that its certificate names."""
-    need("qemu-io", "openssl")
-    root, port = options.root, cluster.free_ports(1)
+    require_programs("qemu-io", "openssl")
+    root, port = options.root, free_ports(1)
     local = [str(options.binary), *"local run --secure --nbd --datanodes 1 --scm-port 0 --om-port 0 --data-dir".split(), str(root / "data")]
     fails("ozonide.nbd.tls.dir must be set", *local)
-    server = certificates(root, "ca", "server", "server")
-    process = cluster.Process([*local, f"-Dozonide.nbd.tls.dir={server}", f"-Dozonide.nbd.address={cluster.HOST}:{port}"], root / "local.log")
+    server = nbd_certificates(root, "ca", "server", "server")
+    process = Process([*local, f"-Dozonide.nbd.tls.dir={server}", f"-Dozonide.nbd.address={HOST}:{port}"], root / "local.log")
 
     def qemu_io(directory: pathlib.Path, command: str) -> tuple[str, ...]:
-        disk = f"driver=nbd,server.type=inet,server.host={cluster.HOST},server.port={port},export=vol/disks/vm,tls-creds=tls"
+        disk = f"driver=nbd,server.type=inet,server.host={HOST},server.port={port},export=vol/disks/vm,tls-creds=tls"
         return ("qemu-io", "--object", f"tls-creds-x509,id=tls,endpoint=client,dir={directory}", "--image-opts", disk, "-c", command)
 
     try:
         wait_until("the cluster runs", lambda: "Ctrl-C" in process.log.read_text() or not process.alive())
-        require(process.alive(), process.log.read_text())
+        assert process.alive(), process.log.read_text()
         ozone = (options.binary, "--config", root / "data/conf")
         run(*ozone, "sh", "volume", "create", "/vol")
         run(*ozone, "sh", "volume", "addacl", "/vol", "-a", "world::r")
         run(*ozone, "sh", "bucket", "create", "/vol/disks")
         run(*ozone, "sh", "bucket", "addacl", "/vol/disks", "-a", "user:alice:a,user:alice:a[DEFAULT],user:carol:rl,user:carol:rl[DEFAULT]")
         run(*ozone, "disk", "create", "/vol/disks/vm", "--size", "16MB")
-        alice, bob, forged = (certificates(root, issuer, user, "client") for issuer, user in (("ca", "alice"), ("ca", "bob"), ("other", "alice")))
+        alice, bob, forged = (nbd_certificates(root, issuer, user, "client") for issuer, user in (("ca", "alice"), ("ca", "bob"), ("other", "alice")))
         run(*qemu_io(alice, "write -P 7 0 1M"))
         run(*qemu_io(alice, "read -P 7 0 1M"))
-        carol = certificates(root, "ca", "carol", "client")
+        carol = nbd_certificates(root, "ca", "carol", "client")
         fails("not permitted", *qemu_io(carol, "write -P 8 0 1M"))
         run(*qemu_io(carol, "read -P 7 0 1M"))
         fails("PERMISSION_DENIED", *qemu_io(bob, "read 0 512"))
@@ -342,10 +344,10 @@ def secure(options: Options) -> str:
         # GnuTLS withholds a certificate from an issuer that the server does not name.
         causes = ("UnknownIssuer", "no certificates")
         wait_until("the foreign certificate is logged", lambda: any(cause in process.log.read_text() for cause in causes))
-        require(nbd.Client(port).go("vol/disks/vm")[0] == nbd.REPLY_ERROR + 5, "a client without TLS is served")
+        assert nbd.Client(port).go("vol/disks/vm")[0] == nbd.REPLY_ERROR + 5, "a client without TLS is served"
         owners = {key["owner"] for key in json.loads(run(*ozone, "sh", "key", "list", "--all", "/vol/disks")) if "/log/" in key["name"]}
         if owners != {"alice"}:
-            raise Failed(f"the log belongs to {owners}")
+            raise AssertionError(f"the log belongs to {owners}")
     finally:
         process.kill()
     return "alice writes and carol reads; bob, a foreign certificate and plain NBD are rejected"

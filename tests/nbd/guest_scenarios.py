@@ -3,10 +3,12 @@
 import random
 import time
 
-import linux
-from linux import Linux, booted
-from machines import BUCKET, Options
-from served import DISK, MB, Served, need, require, run, served, wait_until
+from tests.harness.machines import BUCKET
+from tests.harness.nbd import DISK, MB, Served, run, served, wait_until
+from tests.harness.options import Options
+from tests.harness.prerequisites import require_programs
+from tests.nbd import linux
+from tests.nbd.linux import Linux, booted
 
 KILLS = 20
 OUTAGE_SECONDS = 180
@@ -19,7 +21,7 @@ WRITE_FILES = (
 
 
 def create_ext4(it: Served, disk: str) -> str:
-    need("mkfs.ext4", "qemu-img")
+    require_programs("mkfs.ext4", "qemu-img")
     it.disk("create", disk, "--size", "256MB")
     export = it.attach(disk)
     run("mkfs.ext4", "-q", "-F", it.work / "ext4", "256M")
@@ -73,7 +75,7 @@ def virtio(options: Options) -> str:
         with booted(it.work, "-drive", f"{it.qemu_options(it.attach(DISK, '--force'))},if=virtio") as guest:
             found = guest.sh("mkdir /vm && mount /dev/vda /vm && md5sum /vm/[0-9]*")
         wrong = set(sums.splitlines()) - set(found.splitlines())
-        require(not wrong, f"synced files differ after a power cut: {wrong}")
+        assert not wrong, f"synced files differ after a power cut: {wrong}"
     return f"{len(sums.splitlines())} synced files are right, and the guest saw no error"
 
 
@@ -102,7 +104,7 @@ def kernel_clients(options: Options) -> str:
         guest.sh(write)
         of_restart = survivors()
     result = f"the outage: {of_outage}; the restart too: {of_restart}"
-    require({"qemu-nbd", "nbd-client"} <= set(of_outage) and "qemu-nbd" in of_restart, result)
+    assert {"qemu-nbd", "nbd-client"} <= set(of_outage) and "qemu-nbd" in of_restart, result
     return result
 
 

@@ -10,8 +10,8 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 
-from served import attempt, need, require, run, wait_until
-from suite import Unavailable
+from tests.harness.nbd import attempt, run, wait_until
+from tests.harness.prerequisites import Unavailable, require_programs
 
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-guest"
 PACKAGES = ("busybox-static", "nbd-client", "libnl-3-200", "libnl-genl-3-200")
@@ -31,7 +31,7 @@ while read -r line; do eval "$line"; echo "=== $?"; done
 
 
 def build_images() -> None:
-    need("apt-get", "dpkg", "cpio", "qemu-nbd")
+    require_programs("apt-get", "dpkg", "cpio", "qemu-nbd")
     kernel = re.search(r"Depends: (linux-image-\S+)", attempt("apt-cache", "depends", "linux-image-cloud-amd64").stdout)
     with tempfile.TemporaryDirectory() as name:
         work = pathlib.Path(name)
@@ -69,13 +69,13 @@ class Linux:
     def reply(self) -> str:
         def replies() -> list[tuple[str, str]]:
             text = self.log.read_text(errors="replace")
-            require(self.child.poll() is None, f"QEMU has ended: {text[-1000:]}")
+            assert self.child.poll() is None, f"QEMU has ended: {text[-1000:]}"
             return re.findall(r"(?s)(.*?)=== (\d+)\n", text)
 
         wait_until("the guest responds", lambda: len(replies()) > self.replies, 400)
         output, code = replies()[self.replies]
         self.replies += 1
-        require(code == "0", f"a command in the guest failed with {code}: {output[-1500:]}")
+        assert code == "0", f"a command in the guest failed with {code}: {output[-1500:]}"
         return output.strip()
 
     def sh(self, line: str) -> str:
@@ -90,13 +90,13 @@ class Linux:
             output = b""
             while output.count(b"(qemu)") < 2 and (more := connection.recv(4096)):
                 output += more
-        require(b"Error" not in output, f"{command}: {output.splitlines()[-2:]}")
+        assert b"Error" not in output, f"{command}: {output.splitlines()[-2:]}"
 
 
 @contextlib.contextmanager
 def booted(work: pathlib.Path, *options: str) -> Iterator[Linux]:
     """It ends with a power cut."""
-    need("qemu-system-x86_64")
+    require_programs("qemu-system-x86_64")
     if not (CACHE / "init").exists() or (CACHE / "init").read_text() != INIT:
         build_images()
     guest = Linux(work, options)

@@ -3,10 +3,12 @@
 import json
 import random
 
-import served as nbd
-from machines import BUCKET, Options
-from objects import S3_BUCKET, Objects
-from served import BLOCK, DISK, MB, attempt, compare, fails, image, need, require, run, served, wait_until
+from tests.harness import nbd
+from tests.harness.machines import BUCKET
+from tests.harness.nbd import BLOCK, DISK, MB, attempt, compare, fails, image, run, served, wait_until
+from tests.harness.objects import S3_BUCKET, Objects
+from tests.harness.options import Options
+from tests.harness.prerequisites import require_programs
 
 EXPIRE_ALL = b"<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>"
 VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
@@ -14,7 +16,7 @@ VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConf
 
 def weekly_work(options: Options) -> str:
     """A disk grows in use, is backed up by its changes, rolled back, cloned, flattened and renamed."""
-    need("qemu-img")
+    require_programs("qemu-img")
     with served(options) as it:
         monday, backup, clone = image(it.work / "monday", 32 * MB, random.Random(options.seed)), f"{BUCKET}/backup", f"{BUCKET}/clone"
         it.disk("create", DISK, "--size", "32MB")
@@ -27,7 +29,7 @@ def weekly_work(options: Options) -> str:
             vm.require("write -f -P 3 4k 4k")
         it.disk("snapshot", DISK, "tuesday")
         changes = json.loads(it.disk("diff", f"{DISK}@tuesday", "--from", "monday"))
-        require([(row["offset"], row["length"]) for row in changes] == [(0, 2 * BLOCK), (60 * MB, BLOCK)], f"wrong changes: {changes}")
+        assert [(row["offset"], row["length"]) for row in changes] == [(0, 2 * BLOCK), (60 * MB, BLOCK)], f"wrong changes: {changes}"
         for snapshot, *start in (("monday",), ("tuesday", "--from", f"{DISK}@monday")):
             it.disk("export-diff", f"{DISK}@{snapshot}", *start, it.work / f"{snapshot}.diff")
             it.disk("import-diff", it.work / f"{snapshot}.diff", backup)
@@ -40,7 +42,7 @@ def weekly_work(options: Options) -> str:
         it.disk("clone", DISK, clone)
         it.disk("snapshot", clone, "new")
         it.disk("rename", DISK, "old")
-        require(it.info(clone)["parent"] == "old", "the clone does not follow its parent")
+        assert it.info(clone)["parent"] == "old", "the clone does not follow its parent"
         it.disk("flatten", clone)
         for name in ("old@monday", "old@tuesday", "old"):
             it.disk("delete", f"{BUCKET}/{name}")
@@ -53,7 +55,7 @@ def weekly_work(options: Options) -> str:
 
 def quotas(options: Options) -> str:
     """Overwrites go on within a quota of bytes or names. With a full one, a disk is read, trimmed and deleted."""
-    need("fio")
+    require_programs("fio")
     with served(options) as it:
         disk = "/vol1/small/vm"
         run(*it.ozone, "sh", "bucket", "create", "/vol1/small", "--type", "RATIS", "--replication", "ONE", "--space-quota", "96MB")
@@ -62,13 +64,13 @@ def quotas(options: Options) -> str:
         run(*load, "--size=64M", "--rw=write")
         run(*load, "--size=64M", "--rw=randwrite", "--norandommap", "--io_size=200M")
         client = it.connect(disk)
-        require(nbd.ENOSPC in (client.write(at * MB, b"x" * MB) for at in range(200)), "the quota does not apply")
-        require(client.request(nbd.READ, 0, 1) == (0, b"x"), "the full disk cannot be read")
-        require(client.request(nbd.TRIM, 0, 1024 * MB)[0] == client.write(0, b"y" * MB, nbd.FUA) == 0, "a trim frees nothing")
+        assert nbd.ENOSPC in (client.write(at * MB, b"x" * MB) for at in range(200)), "the quota does not apply"
+        assert client.request(nbd.READ, 0, 1) == (0, b"x"), "the full disk cannot be read"
+        assert client.request(nbd.TRIM, 0, 1024 * MB)[0] == client.write(0, b"y" * MB, nbd.FUA) == 0, "a trim frees nothing"
 
         run(*it.ozone, "sh", "bucket", "setquota", "/vol1/small", "--namespace-quota", 40)
-        require(not any(client.write(at * BLOCK, b"z" * BLOCK, nbd.FUA) for at in range(200)), "flushes use up the names")
-        require(nbd.ENOSPC in (client.write(at * MB, b"x" * MB) for at in range(200)), "the quota does not apply")
+        assert not any(client.write(at * BLOCK, b"z" * BLOCK, nbd.FUA) for at in range(200)), "flushes use up the names"
+        assert nbd.ENOSPC in (client.write(at * MB, b"x" * MB) for at in range(200)), "the quota does not apply"
         it.disk("delete", "--force", disk)
         run(*it.ozone, "sh", "bucket", "delete", "/vol1/small")
     return "no way into a dead end"
@@ -87,7 +89,7 @@ def bucket_restore(options: Options) -> str:
         rejection = attempt(*restore, ".disks/vm", "--delete")
         it.io(DISK, "write -P 3 0 1M")
         it.io(clone, "read -P 2 0 1M")
-        require("ozone disk" in rejection.stderr, f"{rejection}")
+        assert "ozone disk" in rejection.stderr, f"{rejection}"
         run(*restore, "--delete")
         it.io(DISK, "read -P 3 0 1M")
         for path in (clone, DISK):
@@ -118,7 +120,7 @@ def restored_clone(options: Options) -> str:
         fails("belongs to a block volume", *restore, ".disks/new")
         fails("Restore .disks/vm first", *restore, ".disks/web")
         run(*restore, ".disks/vm")
-        require(not it.info(DISK)["clones"], "the parent names a deleted clone")
+        assert not it.info(DISK)["clones"], "the parent names a deleted clone"
         run(*restore)
         it.io(clone, "read -P 1 0 8M")
     return "whole"
@@ -150,11 +152,11 @@ def copies(options: Options) -> str:
         run(*it.ozone, "fs", "-cp", f"{BUCKET}/.disks", f"{other}/.disks")
         for name in ("vm", "web"):
             rejection = attempt(*it.ozone, "fs", "-rm", "-r", "-skipTrash", f"{other}/.disks/{name}")
-            require(rejection.returncode != 0, f"{rejection}")
+            assert rejection.returncode != 0, f"{rejection}"
         it.io(f"{other}/web", "read -P 1 0 1M")
         run(*it.ozone, "fs", "-cp", f"{BUCKET}/.disks/web", f"{BUCKET}/.disks/alias")
         rejection = attempt(*it.ozone, "disk", "attach", f"{BUCKET}/alias")
-        require("only a copy of the header" in rejection.stderr, f"{rejection}")
+        assert "only a copy of the header" in rejection.stderr, f"{rejection}"
         it.disk("delete", "--force", f"{BUCKET}/alias")
         it.io(f"{BUCKET}/web", "read -P 1 0 1M")
     return "protected"
@@ -178,7 +180,7 @@ def guards(options: Options) -> str:
                 response = objects.s3(*request).decode()
             except RuntimeError as error:
                 response = str(error)
-            require("ozone disk" in response, f"{request}: {response}")
+            assert "ozone disk" in response, f"{request}: {response}"
         for bucket in buckets[:2]:
             fails("ozone disk", *it.ozone, "fs", "-mv", f"{bucket}/.disks/vm", f"{bucket}/.disks/new")
             for trash in ((), ("-skipTrash",)):
@@ -199,7 +201,7 @@ def lost_key(options: Options) -> str:
         run(*it.ozone, "fs", "-get", f"{BUCKET}/.disks/vm", it.work / "keys")
         max(it.work.glob("keys/*/log/*"), key=lambda key: key.stat().st_size).unlink()
         run(*it.ozone, "fs", "-put", it.work / "keys", f"{BUCKET}/.disks/copy")
-        require(it.connect(f"{copy}@one").request(nbd.READ, MB, 2 * MB)[0] == nbd.EIO, "missing data read as zeroes")
+        assert it.connect(f"{copy}@one").request(nbd.READ, MB, 2 * MB)[0] == nbd.EIO, "missing data read as zeroes"
         fails(f"CORRUPT_DISK {copy}:", *it.ozone, "admin", "fsck")
         it.disk("repair", copy)
         it.io(copy, "read -P 1 0 1M")
@@ -215,16 +217,16 @@ def om_restore(options: Options) -> str:
     with served(options) as it:
         it.disk("create", DISK, "--size", "64MB")
         client = it.connect(DISK)
-        require(client.write(0, b"\1" * BLOCK, nbd.FUA) == 0, "the first write")
+        assert client.write(0, b"\1" * BLOCK, nbd.FUA) == 0, "the first write"
         run(*it.ozone, "admin", "backup", it.work / "backup", "--protect", "1d")
-        require(client.write(0, b"\2" * BLOCK, nbd.FUA) == 0, "the second write")
+        assert client.write(0, b"\2" * BLOCK, nbd.FUA) == 0, "the second write"
         it.kill("om1")
         client.send(nbd.WRITE, BLOCK, BLOCK, b"\3" * BLOCK, nbd.FUA)
         run(options.binary, *it.daemons.config("om1"), "repair", "restore", it.work / "backup", "--om")
         it.daemons.up("om1")
-        require(client.reply() == nbd.EIO, "a flush succeeds although earlier writes are gone")
+        assert client.reply() == nbd.EIO, "a flush succeeds although earlier writes are gone"
         it.restart()
-        require(b"ozone disk repair" in nbd.Client(it.ports["nbd1"]).go(DISK)[1], "a client that reconnects is served")
+        assert b"ozone disk repair" in nbd.Client(it.ports["nbd1"]).go(DISK)[1], "a client that reconnects is served"
         it.disk("repair", DISK, "--force")
         it.io(DISK, "read -P 1 0 4k", "read -P 0 4k 4k", "write 0 4k")
     return "stopped and repaired"

@@ -20,7 +20,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
-from cases import ENDPOINT, ozone
+
+from tests.s3.cases import ENDPOINT, ozone
 
 SECRETS = {}
 # `run` makes him an administrator.

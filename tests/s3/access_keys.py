@@ -5,7 +5,7 @@ import json
 import threading
 import time
 
-from principals import ARN, Case, allow, deny, error_of, exported, policy, trusting, unique
+from tests.s3.principals import ARN, Case, allow, deny, error_of, exported, policy, trusting, unique
 
 
 class AccessKeys(Case):

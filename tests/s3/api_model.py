@@ -14,10 +14,11 @@ import unittest
 import uuid
 
 import botocore.session
-from access import client
 from botocore import xform_name
 from botocore.exceptions import ClientError
-from protocol import signed
+
+from tests.s3.access import client
+from tests.s3.protocol import signed
 
 MANUAL = (pathlib.Path(__file__).resolve().parents[2] / "docs/s3/requests.md").read_text()
 PAST = datetime.datetime(2001, 1, 1, tzinfo=datetime.UTC)

@@ -15,10 +15,9 @@ import uuid
 from collections.abc import Callable
 from typing import Any
 
-from access import client, secret
-from cases import ENDPOINT, SEED, ozone
-
-from tools import same
+from tests.s3.access import client, secret
+from tests.s3.cases import ENDPOINT, SEED, ozone
+from tests.s3.tools import same
 
 USER = "alice"
 MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"

@@ -7,10 +7,11 @@ import unittest
 import uuid
 
 import boto3
-from access import client, secret
 from botocore import UNSIGNED
 from botocore.exceptions import ClientError
-from cases import ENDPOINT, ozone
+
+from tests.s3.access import client, secret
+from tests.s3.cases import ENDPOINT, ozone
 
 
 class Case(unittest.TestCase):

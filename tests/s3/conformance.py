@@ -5,9 +5,9 @@ import json
 import urllib.parse
 from typing import Any
 
-import protocol
-from cases import ENDPOINT
-from protocol import Response, b64, send, signed
+from tests.s3 import protocol
+from tests.s3.cases import ENDPOINT
+from tests.s3.protocol import Response, b64, send, signed
 
 # The published checksums of no data.
 OF_NOTHING = {"XXHASH64": "ef46db3751d8e999", "XXHASH3": "2d06800538d394c2", "XXHASH128": "99aa06d3014798d86001c324468d497f"}

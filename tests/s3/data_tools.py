@@ -12,8 +12,9 @@ import pandas as pd
 import pyarrow as pa
 import s3fs
 import zarr
-from cases import ENDPOINT, Case
 from pyiceberg.catalog.sql import SqlCatalog
+
+from tests.s3.cases import ENDPOINT, Case
 
 FSSPEC = {"key": "alice", "secret": "any", "endpoint_url": ENDPOINT, "client_kwargs": {"region_name": "us-east-1"}, "use_listings_cache": False}
 OBJECT_STORE = {"aws_access_key_id": "alice", "aws_secret_access_key": "any", "aws_endpoint": ENDPOINT, "aws_region": "us-east-1"}

@@ -6,7 +6,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from botocore.exceptions import ClientError
-from cases import Case, client, ozone
+
+from tests.s3.cases import Case, client, ozone
 
 # Names that the Ozone Manager normalizes to `d/report`.
 ALIASES = ["d/report/", "/d/report", "d//report", "d/./report", "x/../d/report", "d/report/."]

@@ -15,8 +15,9 @@ import uuid
 import zlib
 
 import boto3
-from cases import SEED, Case, ozone
-from objects import PART, upload
+
+from tests.s3.cases import SEED, Case, ozone
+from tests.s3.objects import PART, upload
 
 SEGMENT = 64 << 10
 CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "a" * 32}

@@ -7,9 +7,10 @@ import subprocess
 import unittest
 import uuid
 
-from access import client, secret
 from botocore.exceptions import ClientError
-from cases import ozone
+
+from tests.s3.access import client, secret
+from tests.s3.cases import ozone
 
 
 def name(front):

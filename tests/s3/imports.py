@@ -14,7 +14,7 @@ import threading
 import time
 import urllib.parse
 
-from cases import ENDPOINT, MB, SEED, Case, ozone
+from tests.s3.cases import ENDPOINT, MB, SEED, Case, ozone
 
 KEYS = {f"{front}AWS_{name}": "alice" for front in ("", "SOURCE_") for name in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY")}
 LOCK = "x-amz-object-lock"

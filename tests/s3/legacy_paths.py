@@ -1,6 +1,6 @@
 """With `ozone.om.enable.filesystem.paths`, LEGACY buckets have directories, too."""
 
-import directories
+from tests.s3 import directories
 
 
 class Aliases(directories.Aliases):

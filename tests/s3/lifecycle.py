@@ -5,7 +5,7 @@ import functools
 import time
 import unittest
 
-from cases import Case
+from tests.s3.cases import Case
 
 MIDNIGHT = datetime.datetime(2020, 1, 1, tzinfo=datetime.UTC)
 

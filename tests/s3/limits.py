@@ -13,11 +13,12 @@ import urllib.parse
 import urllib.request
 import uuid
 
-from access import client, secret
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from cases import ENDPOINT
+
+from tests.s3.access import client, secret
+from tests.s3.cases import ENDPOINT
 
 PLACE = urllib.parse.urlsplit(ENDPOINT)
 

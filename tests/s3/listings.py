@@ -2,7 +2,7 @@
 
 import random
 
-from cases import SEED, Case, listing
+from tests.s3.cases import SEED, Case, listing
 
 LAST = "\U0010ffff"
 # The order of these differs from that of Ozone's rows or directory entries.

@@ -8,7 +8,7 @@ import re
 import subprocess
 import tempfile
 
-from principals import Case, unique
+from tests.s3.principals import Case, unique
 
 MANUAL = (pathlib.Path(__file__).resolve().parents[2] / "docs/s3/setup.md").read_text()
 EXAMPLE = re.search(r"```yaml\n(.*?)```", MANUAL, re.DOTALL)[1]

@@ -4,7 +4,7 @@ import os
 import re
 import urllib.request
 
-from cases import Case
+from tests.s3.cases import Case
 
 
 def scrape() -> dict[str, float]:

@@ -10,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import urllib3
 from botocore.exceptions import ClientError
-from cases import Case
+
+from tests.s3.cases import Case
 
 SECONDS_MAX = 20
 HOOK = int(os.environ["S3_HOOK"])

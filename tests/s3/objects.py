@@ -10,7 +10,7 @@ import unittest
 import urllib.request
 import zlib
 
-from cases import SEED, Case, ozone
+from tests.s3.cases import SEED, Case, ozone
 
 PART = 5 << 20
 CRC32 = base64.b64encode(zlib.crc32(b"data").to_bytes(4, "big")).decode()

@@ -4,8 +4,9 @@ import json
 import unittest
 import uuid
 
-from access import client
 from botocore.exceptions import ClientError
+
+from tests.s3.access import client
 
 
 class Policies(unittest.TestCase):

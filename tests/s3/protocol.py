@@ -15,11 +15,12 @@ import zlib
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from access import client, secret
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from cases import ENDPOINT, ozone
+
+from tests.s3.access import client, secret
+from tests.s3.cases import ENDPOINT, ozone
 
 PLACE = urllib.parse.urlsplit(ENDPOINT)
 WRONG_MD5 = "1B2M2Y8AsgTpgAmY7PhCfg=="

@@ -2,7 +2,7 @@
 
 import time
 
-import limits
+from tests.s3 import limits
 
 
 class Rate(limits.Raw):

@@ -4,7 +4,7 @@ import base64
 import json
 import urllib.request
 
-from principals import ARN, Case, allow, deny, exported, policy, trusting, unique
+from tests.s3.principals import ARN, Case, allow, deny, exported, policy, trusting, unique
 
 
 class BeforeAnyRole(Case):

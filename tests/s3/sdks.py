@@ -7,8 +7,8 @@ import subprocess
 import unittest
 import uuid
 
-from access import secret
-from cases import ENDPOINT
+from tests.s3.access import secret
+from tests.s3.cases import ENDPOINT
 
 USER = "alice"
 PROGRAMS = pathlib.Path(__file__).resolve().parent / "sdks"

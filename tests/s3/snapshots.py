@@ -4,9 +4,10 @@ import json
 import unittest
 import uuid
 
-from access import client
 from botocore.exceptions import ClientError
-from cases import MB, ozone
+
+from tests.s3.access import client
+from tests.s3.cases import MB, ozone
 
 
 class ObjectStore(unittest.TestCase):

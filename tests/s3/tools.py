@@ -14,8 +14,8 @@ import unittest
 import urllib.request
 import uuid
 
-from access import secret
-from cases import ENDPOINT, SEED
+from tests.s3.access import secret
+from tests.s3.cases import ENDPOINT, SEED
 
 USER = "alice"
 HOST = ENDPOINT.split("//")[1]

@@ -3,7 +3,7 @@
 import random
 from concurrent.futures import ThreadPoolExecutor
 
-from cases import SEED, Case, listing
+from tests.s3.cases import SEED, Case, listing
 
 # As directories, these sort differently by name and by full name.
 SEGMENTS = ["a", "a-b", "a.c", "a0", "b", "b c", "ü"]

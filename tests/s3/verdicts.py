@@ -11,8 +11,8 @@ import tempfile
 import urllib.parse
 import urllib.request
 
-from cases import SEED
-from principals import ARN, Case, allow, error_of, exported, policy, trusting, unique
+from tests.s3.cases import SEED
+from tests.s3.principals import ARN, Case, allow, error_of, exported, policy, trusting, unique
 
 ROUNDS = int(os.environ.get("S3_VERDICT_ROUNDS", "8"))
 KEYS = ("a", "shared/a", "shared/deep/a", "private/a")

@@ -4,7 +4,7 @@ import datetime
 import os
 import tempfile
 
-from cases import Case, client, ozone
+from tests.s3.cases import Case, client, ozone
 
 SOON = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=2)
 

@@ -11,7 +11,7 @@ import tempfile
 import threading
 import time
 
-from principals import ARN, Case, allow, policy, unique
+from tests.s3.principals import ARN, Case, allow, policy, unique
 
 
 def encoded(data):

@@ -7,7 +7,8 @@ import os
 import unittest
 
 from botocore.exceptions import ClientError
-from cases import ENDPOINT, Case
+
+from tests.s3.cases import ENDPOINT, Case
 
 DOMAIN = os.environ["S3_SITES"]
 

@@ -3,7 +3,7 @@
 import json
 import random
 
-from place import Place
+from tests.torture.place import Place
 
 EC = ("--type", "EC", "--replication", "rs-3-2-1024k")
 REPLICAS = ("--type", "RATIS", "--replication", "THREE")

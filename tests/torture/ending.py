@@ -5,10 +5,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import cluster
-import environment
-from admin import LIFECYCLE_STATES
-from place import Place
+from tests.harness.admin import LIFECYCLE_STATES
+from tests.harness.cluster import SERVICE
+from tests.harness.process import run
+from tests.torture.place import Place
 
 # How long the replication manager may take until every container is whole, and the deletion until the space is free.
 WHOLE_SECONDS_MAX = 400
@@ -105,14 +105,14 @@ def all_keys_replicated(place: Place, pause: Pause) -> str | None:
 
 
 def test_and_delete_archive(place: Place, pause: Pause) -> str | None:
-    tested = environment.run(*place.launcher("om1"), place.binary, *place.config("om1"), "admin", "archive", "test", check=False)
+    tested = run(*place.launcher("om1"), place.binary, *place.config("om1"), "admin", "archive", "test", check=False)
     if tested.returncode:
         return f"the test of the archive failed: {tested.stdout}{tested.stderr}"
     for name in place.oms:
         place.terminate(name)
         place.configure(name, {"ozonide.om.archive.enabled": "false"})
         place.start_daemon(name)
-    service = cluster.SERVICE if len(place.oms) > 1 else "omServiceIdDefault"
+    service = SERVICE if len(place.oms) > 1 else "omServiceIdDefault"
     return until_none(lambda: place.admin.run("admin", "archive", "delete", service) and None, FSCK_SECONDS_MAX, pause)
 
 

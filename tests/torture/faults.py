@@ -16,9 +16,11 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import attribution
-import cluster
-import environment
+from tests.harness.configuration import read_site
+from tests.harness.disks import sync
+from tests.harness.ports import listens
+from tests.harness.process import run
+from tests.torture import attribution
 
 DATANODES = "datanodes"
 EVERY = "every"
@@ -126,9 +128,9 @@ class TotalLoss(Fault):
     def end(self) -> None:
         place = self.place
         for name, kind in (("scm1", "--scm"), ("om1", "--om")):
-            environment.run(*place.launcher(name), place.binary, *place.config(name), "repair", "rebuild", kind, "--clusterid", place.cluster_id())
+            run(*place.launcher(name), place.binary, *place.config(name), "repair", "rebuild", kind, "--clusterid", place.cluster_id())
             place.start_daemon(name)
-            self.retry(lambda: cluster.listens(place.scm_address("scm1")))
+            self.retry(lambda: listens(place.scm_address("scm1")))
         for name in place.scms[1:]:
             place.format_now(name, "scm")
             place.start_daemon(name)
@@ -263,7 +265,7 @@ class ChangedPacking(Restart):
     hold = (0, 3)
 
     def end(self) -> None:
-        was_packing = cluster.read_site(self.place.root / "conf" / self.target).get(PACKED, "true") == "true"
+        was_packing = read_site(self.place.root / "conf" / self.target).get(PACKED, "true") == "true"
         self.place.configure(self.target, {PACKED: "false" if was_packing else "true"})
         self.note = "off" if was_packing else "on"
         super().end()
@@ -636,14 +638,14 @@ class LostDisk(Fault):
         self.disk = self.random.choice(self.place.disks_of(self.target))
         self.note = self.disk.name
         shutil.rmtree(self.disk, ignore_errors=True)
-        environment.sync(self.disk.parent)
+        sync(self.disk.parent)
 
     def end(self):
         self.place.kill(self.target)
         self.disk.mkdir(exist_ok=True)
         (self.disk / "replacement").touch()
-        environment.sync(self.disk)
-        environment.sync(self.disk.parent)
+        sync(self.disk)
+        sync(self.disk.parent)
         self.place.start_daemon(self.target)
 
 

@@ -6,10 +6,13 @@ import pathlib
 import shutil
 import time
 
-import clients
-import cluster
-import environment
-from admin import Admin
+from tests.harness import clients
+from tests.harness.admin import Admin
+from tests.harness.bridge import Bridge
+from tests.harness.cluster import DATANODES, Separate
+from tests.harness.disks import Disks, sync
+from tests.harness.ports import HOST
+from tests.harness.preload import Clock, Errors, preloading
 
 # Small, so that blocks, containers and log segments are begun and ended often.
 SETTINGS = {
@@ -70,10 +73,10 @@ SPARES = {
 }
 
 
-class Place(cluster.Separate):
+class Place(Separate):
     """`disks`, `network`, `clock` and `errors` are None where the machine does not permit them; `missing` says so."""
 
-    def __init__(self, binary, root, wanted, settings, disk_bytes, oms=1, scms=1, datanodes=cluster.DATANODES, java=()):
+    def __init__(self, binary, root, wanted, settings, disk_bytes, oms=1, scms=1, datanodes=DATANODES, java=()):
         self.java = java
         root.mkdir(parents=True, exist_ok=True)
         self.names = [*(f"scm{i}" for i in range(1, scms + 1)), *(f"om{i}" for i in range(1, oms + 1)), *(f"dn{i}" for i in range(1, datanodes + 1))]
@@ -83,15 +86,15 @@ class Place(cluster.Separate):
         # A rebuild forgets open keys and queued deletions, whose blocks are then unreferenced.
         self.was_rebuilt = False
         self.admin = Admin(self)
-        self.spares = datanodes > cluster.DATANODES
+        self.spares = datanodes > DATANODES
         # Containers of which one replica is damaged.
         self.damaged = set()
         self.disks = self.network = self.clock = self.errors = None
         try:
-            self.disks = self.made(wanted, "disks", lambda: environment.Disks(root, self.names, disk_bytes))
-            self.network = self.made(wanted, "network", lambda: environment.Network(self.names))
-            self.clock = self.made(wanted, "clock", lambda: environment.Clock(root, self.names))
-            self.errors = self.made(wanted, "errors", lambda: environment.Errors(root, self.names))
+            self.disks = self.made(wanted, "disks", lambda: Disks(root, self.names, disk_bytes))
+            self.network = self.made(wanted, "network", lambda: Bridge(self.names))
+            self.clock = self.made(wanted, "clock", lambda: Clock(root, self.names))
+            self.errors = self.made(wanted, "errors", lambda: Errors(root, self.names))
             super().__init__(binary, root, SETTINGS | (SPARES if self.spares else {}) | settings, oms, scms, datanodes)
             for name in java:
                 self.configure(name, JAVA_SETTINGS)
@@ -120,14 +123,14 @@ class Place(cluster.Separate):
         return part
 
     def host(self, name):
-        return self.network.addresses[name] if self.network else cluster.HOST
+        return self.network.addresses[name] if self.network else HOST
 
     def program(self, name: str) -> pathlib.Path | str:
         return clients.JAVA if name in self.java else self.binary
 
     def launcher(self, name):
         words = self.network.launcher(name) if self.network else []
-        return words + environment.preloading(name, *(part for part in (self.clock, self.errors) if part))
+        return words + preloading(name, *(part for part in (self.clock, self.errors) if part))
 
     def format(self, name, kind):
         mark = self.root / f"{name}.formatted"
@@ -159,7 +162,7 @@ class Place(cluster.Separate):
         """Nothing is left of what a daemon had."""
         for path in (self.root / "data" / name).iterdir():
             shutil.rmtree(path) if path.is_dir() else path.unlink()
-        environment.sync(self.root / "data" / name)
+        sync(self.root / "data" / name)
 
     def pause(self, seconds):
         time.sleep(seconds)

@@ -5,9 +5,9 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-import faults
-from load import Load
-from place import Place
+from tests.torture import faults
+from tests.torture.load import Load
+from tests.torture.place import Place
 
 # Two of them are longer than the 5 s after which the leader of a pipeline misses a follower.
 HEARTBEAT_SECONDS = 3

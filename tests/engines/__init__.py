@@ -1,0 +1,1 @@
+"""Spark, Hive, HBase, MapReduce and Flink on Ozonide."""

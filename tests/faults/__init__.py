@@ -1,0 +1,1 @@
+"""Faults, and the procedures that repair them."""

@@ -1,0 +1,14 @@
+"""What more than one suite uses. Benchmarks use it too, so only `plugin` and the harness's own tests import pytest.
+
+Start with `clusters`, which owns and checks the clusters of a test, and `plugin`, which offers it as a fixture. The kinds of cluster:
+
+    Cluster ─┬─ Local                        `ozone local run`
+             ├─ Hdfs                         Apache HDFS
+             └─ Separate                     a process for each daemon
+                ├─ Services                  two OM services
+                ├─ Ozonide                   in place of HDFS
+                ├─ Secure ── SecureGateways  Kerberos
+                └─ Machines                  short timeouts, and disks that can lose power
+                   ├─ Restorable             backups and restores
+                   └─ Operated ── Deployed   HA, repaired by the manual; on hosts with default timings
+"""

@@ -1,0 +1,135 @@
+"""Loop-mounted file systems for daemons. Needs root."""
+
+import contextlib
+import fcntl
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+
+from tests.harness.prerequisites import Unavailable
+from tests.harness.process import run
+
+DISK_BYTES = 16 << 30
+# Something else may look at a file system just when it should go.
+UNMOUNT_SECONDS_MAX = 30
+# The ioctl that stops an ext4 file system, and its flag to write neither data nor journal first (`fs/ext4/ext4.h`).
+EXT4_IOC_SHUTDOWN = 0x8004587D
+EXT4_GOING_FLAGS_NOLOGFLUSH = 2
+
+
+def sync(path: pathlib.Path) -> None:
+    """Makes what a test did to a file or directory survive a later power cut."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+class Disks:
+    """A file system in a file for each daemon, so that it can be full, read-only, broken or without power alone."""
+
+    def __init__(self, root, names, size_bytes):
+        # Sparse: an image takes the space that is used.
+        self.size_bytes = size_bytes
+        self.images = {name: root / "disks" / f"{name}.img" for name in names}
+        self.points = {name: root / "data" / name for name in names}
+        self.ballast = {name: self.points[name] / "ballast" for name in names}
+
+    def create(self):
+        for name, image in self.images.items():
+            image.parent.mkdir(exist_ok=True)
+            with image.open("wb") as file:
+                file.truncate(self.size_bytes)
+            run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "lazy_itable_init=1,lazy_journal_init=1", image)
+            self.mount(name)
+
+    def try_out(self):
+        """All that faults will do to a disk."""
+        name = next(iter(self.images))
+        self.fill(name, 0)
+        self.empty(name)
+        self.abort(name)
+        self.repair(name)
+        self.cut_power([name], [])
+        (self.points[name] / "probe").touch()
+        (self.points[name] / "probe").unlink()
+
+    def mount(self, name):
+        self.points[name].mkdir(parents=True, exist_ok=True)
+        run("mount", "-o", "loop,discard", self.images[name], self.points[name])
+
+    def unmount(self, name):
+        end = time.monotonic() + UNMOUNT_SECONDS_MAX
+        while run("umount", self.points[name], check=time.monotonic() > end).returncode:
+            time.sleep(0.2)
+
+    def fill(self, name, leave_bytes):
+        """Takes all space but `leave_bytes`."""
+        taken, step = 0, shutil.disk_usage(self.points[name]).free - leave_bytes
+        with self.ballast[name].open("wb") as file:
+            while step >= 4096:
+                try:
+                    os.posix_fallocate(file.fileno(), taken, step)
+                    taken += step
+                except OSError:
+                    # The daemon, or the file system itself, took some meanwhile.
+                    step //= 2
+
+    def empty(self, name):
+        self.ballast[name].unlink(missing_ok=True)
+        sync(self.points[name])
+
+    def cut_power(self, names: list[str], processes: list[subprocess.Popen]) -> None:
+        """The processes end, and the file systems lose what was not synced. They are mounted again when this returns."""
+        # Stopped first, so that no daemon sees its disk fail and reacts.
+        for process in processes:
+            process.send_signal(signal.SIGSTOP)
+        try:
+            for name in names:
+                descriptor = os.open(self.points[name], os.O_RDONLY)
+                try:
+                    fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH.to_bytes(4, sys.byteorder))
+                finally:
+                    os.close(descriptor)
+        finally:
+            for process in processes:
+                process.kill()
+        for process in processes:
+            process.wait()
+        for name in names:
+            self.unmount(name)
+            self.mount(name)
+
+    def abort(self, name):
+        """The file system turns read-only under the daemon, as after an error of the disk."""
+        run("mount", "-o", "remount,abort", self.points[name])
+
+    def repair(self, name):
+        """What an administrator does then, while the daemon is down."""
+        self.unmount(name)
+        run("e2fsck", "-p", self.images[name], check=False)
+        self.mount(name)
+
+    def close(self):
+        for name in self.images:
+            run("umount", "-l", self.points[name], check=False)
+
+
+@contextlib.contextmanager
+def mounted(root: pathlib.Path, names: list[str], size_bytes: int = DISK_BYTES) -> Iterator[Disks]:
+    disks = Disks(root, names, size_bytes)
+    try:
+        try:
+            disks.create()
+            disks.cut_power(names[:1], [])
+        except (RuntimeError, OSError) as problem:
+            raise Unavailable(f"loop mounts of ext4 are not available: {problem}") from None
+        yield disks
+    finally:
+        disks.close()

@@ -1,0 +1,37 @@
+"""The jars of a Hadoop client with Ozone's file systems, as java/hadoop-client.xml names them."""
+
+import hashlib
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import time
+
+from tests.harness.clients import JAVA_SOURCES
+
+CLIENT_POM = JAVA_SOURCES / "hadoop-client.xml"
+CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-contract"
+
+
+def class_path(pom: pathlib.Path = CLIENT_POM) -> str | None:
+    """The jars, resolved once; nothing if they cannot be had."""
+    CACHE.mkdir(parents=True, exist_ok=True)
+    known = CACHE / f"classpath-{hashlib.sha256(pom.read_bytes()).hexdigest()[:16]}"
+    for wait in (5, 10, 0):
+        if known.exists():
+            return known.read_text().strip()
+        if not shutil.which("mvn"):
+            print("failed to resolve the jars: Maven is not installed", file=sys.stderr)
+            break
+        done = subprocess.run(
+            ["mvn", "-q", "-B", "-f", str(pom), "dependency:build-classpath", f"-Dmdep.outputFile={known}"],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        if done.returncode:
+            print(f"failed to resolve the jars:\n{(done.stdout + done.stderr)[-1500:]}", file=sys.stderr)
+            time.sleep(wait)
+    return None

@@ -1,0 +1,42 @@
+"""The delays that docs/operate/failures.md promises, and a measure of those that the machine adds."""
+
+import bisect
+import os
+import pathlib
+import threading
+import time
+
+# Seconds for which a silent datanode may delay a read and a write, and a silent leader of the OMs or SCMs any request.
+READ_SECONDS = 0.5
+WRITE_SECONDS = 2
+FAILOVER_SECONDS = 3
+
+
+class Starvation(threading.Thread):
+    """Measures how long this machine keeps a process waiting for a CPU and for a sync."""
+
+    INTERVAL_SECONDS = 0.1
+    # A request needs several daemons, one after the other.
+    FACTOR = 3
+
+    def __init__(self, directory: pathlib.Path) -> None:
+        super().__init__(daemon=True)
+        self.file = (directory / "starvation").open("wb", buffering=0)
+        # Times of `time.monotonic`, each with the total delay until then.
+        self.samples = [(time.monotonic(), 0.0)]
+        self.stopped = threading.Event()
+        self.start()
+
+    def run(self) -> None:
+        with self.file:
+            while not self.stopped.wait(self.INTERVAL_SECONDS):
+                os.pwrite(self.file.fileno(), b"x", 0)
+                os.fdatasync(self.file.fileno())
+                (then, total), now = self.samples[-1], time.monotonic()
+                self.samples.append((now, total + max(0, now - then - self.INTERVAL_SECONDS)))
+
+    def discount(self, began: float, ended: float) -> float:
+        """The seconds of a request that the machine may have caused."""
+        first = max(bisect.bisect(self.samples, (began,)) - 1, 0)
+        last = min(bisect.bisect(self.samples, (ended,)), len(self.samples) - 1)
+        return self.FACTOR * (self.samples[last][1] - self.samples[first][1])

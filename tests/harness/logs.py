@@ -1,0 +1,68 @@
+"""Finds panics, diverged replicas and errors in the logs of daemons.
+
+Lines are recognized by their format, not by their file, because a Java daemon and an Ozonide daemon may take turns on one log.
+"""
+
+import collections
+import json
+import pathlib
+import re
+from collections.abc import Iterable, Iterator
+
+# log4j writes neither this fraction of a second nor a time zone.
+TEXT_ERROR = re.compile(r"\d{4}-\d\d-\d\dT[\d:]+\.\d{6}Z ERROR (.*)")
+# Ids, addresses, indexes and sizes, in which equal errors differ.
+VARIABLE = re.compile(r"\b[0-9a-f]{8}-[0-9a-f-]{27}\b|\b[0-9a-f]{32}\b|\d+")
+GROUPS_SHOWN_MAX = 20
+
+# Patterns for `Cluster.expect_errors`, by the fault that explains them.
+DISK_FULL = ("No space left on device",)
+
+
+def _logs(root: pathlib.Path) -> Iterator[tuple[str, list[str]]]:
+    for log in sorted(root.glob("*.log")):
+        yield log.stem, log.read_text(errors="replace").splitlines()
+
+
+def _error(line: str) -> str | None:
+    """What follows the level, if an Ozonide daemon has logged this line as an error."""
+    if found := TEXT_ERROR.search(line):
+        return found[1]
+    if not (line.startswith('{"timestamp"') and '"level":"ERROR"' in line):
+        return None
+    try:
+        fields = json.loads(line)
+    except ValueError:
+        # A crash has cut it short.
+        return line
+    del fields["timestamp"], fields["level"]
+    return " ".join([f"{fields.pop('target', '')}:", fields.pop("message", ""), *(f"{key}={value}" for key, value in fields.items())])
+
+
+def defects(root: pathlib.Path) -> list[str]:
+    """What no fault excuses: panics, and members of a Raft group that hold different rows."""
+    found = []
+    for daemon, lines in _logs(root):
+        for number, line in enumerate(lines):
+            if "panicked at" in line:
+                # The message is on the next line.
+                found.append(f"{daemon}: {' '.join(lines[number : number + 2])}")
+            elif "differ from those of" in line:
+                found.append(f"{daemon}: {line}")
+    return found
+
+
+def unexpected_errors(root: pathlib.Path, expected: list[str]) -> list[str]:
+    errors = (f"{daemon}: {error}" for daemon, lines in _logs(root) for line in lines if (error := _error(line)))
+    return [error for error in errors if not any(re.search(pattern, error) for pattern in expected)]
+
+
+def summarize(lines: Iterable[str]) -> str:
+    """The first of each group of lines that differ only in numbers, with the size of the group."""
+    groups = collections.defaultdict(list)
+    for line in lines:
+        groups[VARIABLE.sub("#", line)].append(line)
+    rows = [f"{len(group):5} × {group[0]}" for group in groups.values()]
+    if len(rows) > GROUPS_SHOWN_MAX:
+        rows[GROUPS_SHOWN_MAX:] = [f"and {len(rows) - GROUPS_SHOWN_MAX} more kinds"]
+    return "\n".join(rows)

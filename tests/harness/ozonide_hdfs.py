@@ -1,0 +1,54 @@
+"""A cluster of Ozonide that stands in for one of HDFS: a process for each daemon, and gateways whose root is one bucket."""
+
+import pathlib
+import subprocess
+
+from tests.harness.cluster import START_SECONDS_MAX, Separate
+from tests.harness.ports import HOST, free_ports, listens
+
+VOLUME, BUCKET = "/hdfs", "/hdfs/prod"
+
+
+class Ozonide(Separate):
+    """`address` and `web` are where `gateways`, of `hdfs` and `httpfs`, listen. If `embedded`, the leading OM replaces the first."""
+
+    def __init__(
+        self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, object], gateways: list[str], oms: int = 1, embedded: bool = False
+    ) -> None:
+        port = free_ports(3)
+        self.gateways, self.address, self.web = gateways, f"{HOST}:{port}", f"{HOST}:{port + 1}"
+        own = {
+            "ozone.fs.hsync.enabled": "true",
+            "ozone.hbase.enhancements.allowed": "true",
+            "ozonide.hdfs.root": BUCKET,
+            "ozonide.hdfs.address": self.address,
+            "ozonide.hdfs.data-address": f"{HOST}:{port + 2}",
+            "ozonide.hdfs.http.enabled": "false",
+            "ozonide.httpfs.http-address": self.web,
+        }
+        super().__init__(binary, root, own | settings, oms=oms)
+        self.namenodes = self.embed_hdfs() if embedded else {}
+
+    def ozone(self, *words: str) -> str:
+        command = [self.binary, *self.config("client"), *words]
+        return subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+    def leader(self) -> str:
+        if len(self.oms) == 1:
+            return self.oms[0]
+        return next(line.split()[0] for line in self.ozone("admin", "om", "roles").splitlines() if "LEADER" in line)
+
+    def enforce_permissions(self) -> None:
+        self.ozone("sh", "bucket", "permissions", "enable", BUCKET)
+
+    def start(self) -> None:
+        super().start()
+        self.ozone("admin", "safemode", "wait", "-t", str(START_SECONDS_MAX))
+        self.wait_for("a pipeline", lambda: "THREE" in self.ozone("admin", "pipeline", "list", "--state", "OPEN"), interval=0.5)
+        self.ozone("sh", "volume", "create", VOLUME)
+        self.ozone("sh", "bucket", "create", BUCKET, "--layout", "FILE_SYSTEM_OPTIMIZED", "--type", "RATIS", "--replication", "THREE")
+        if self.namenodes:
+            self.address = self.namenodes[self.leader()]
+        for name in [name for name in self.gateways if name != "hdfs" or not self.namenodes]:
+            address = self.address if name == "hdfs" else self.web
+            self.wait_for(name, lambda address=address: listens(address), self.spawn(name, *self.config("client"), name))

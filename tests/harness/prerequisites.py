@@ -1,0 +1,54 @@
+"""What tests need from the machine.
+
+As a program, this installs a requirements file and prints the interpreter that has it.
+"""
+
+import fcntl
+import hashlib
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+
+REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
+# Builds and downloads.
+TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")).resolve()
+# The exit code of a run that skipped a test, and in which none failed (EX_UNAVAILABLE).
+UNAVAILABLE = 69
+
+
+class Unavailable(Exception):
+    """This machine lacks something that the test needs. The test is skipped."""
+
+
+def require_programs(*names: str) -> None:
+    if missing := [name for name in names if not shutil.which(name)]:
+        raise Unavailable(f"not installed: {', '.join(missing)}")
+
+
+def virtual_environment(requirements: pathlib.Path) -> pathlib.Path:
+    """The interpreter of an environment with these packages. Concurrent runs share it, and it never changes once it is complete."""
+    digest = hashlib.sha256(sys.version.encode() + requirements.read_bytes()).hexdigest()
+    home = TARGET / "python" / digest[:16]
+    python, complete = home / "bin/python", home / "complete"
+    home.parent.mkdir(parents=True, exist_ok=True)
+    with home.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not complete.exists():
+            create = [sys.executable, "-m", "venv", "--clear", str(home)]
+            install = [str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement", str(requirements)]
+            for command in (create, install):
+                done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+                if done.returncode:
+                    raise Unavailable(f"failed to install {requirements}:\n{(done.stdout + done.stderr)[-1500:]}")
+            complete.touch()
+    return python
+
+
+if __name__ == "__main__":
+    try:
+        print(virtual_environment(pathlib.Path(sys.argv[1])))
+    except Unavailable as reason:
+        print(reason, file=sys.stderr)
+        sys.exit(UNAVAILABLE)

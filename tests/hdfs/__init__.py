@@ -1,0 +1,1 @@
+"""The HDFS gateways, with published clients."""

@@ -1,0 +1,1 @@
+"""Comparisons with Apache HDFS."""

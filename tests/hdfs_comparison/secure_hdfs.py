@@ -1,0 +1,33 @@
+"""Apache HDFS with Kerberos."""
+
+import pathlib
+from collections.abc import Mapping
+
+from tests.harness.apache_hdfs import Hdfs
+from tests.harness.ports import HOST
+from tests.harness.secure_gateways import java_properties, kerberos
+
+HERE = pathlib.Path(__file__).resolve().parent
+
+
+class SecureHdfs(Hdfs):
+    """A NameNode and one DataNode, with the principals `nn` and `dn` of `realm`."""
+
+    def __init__(self, root: pathlib.Path, realm: kerberos.Realm, settings: Mapping[str, object]) -> None:
+        self.realm = realm
+        own = {
+            "hadoop.security.authentication": "kerberos",
+            "dfs.block.access.token.enable": "true",
+            "dfs.namenode.kerberos.principal": realm.principal("nn"),
+            "dfs.namenode.keytab.file": realm.keytab("nn"),
+            "dfs.datanode.kerberos.principal": realm.principal("dn"),
+            "dfs.datanode.keytab.file": realm.keytab("dn"),
+            "dfs.web.authentication.kerberos.principal": f"HTTP/{HOST}@{realm.name}",
+            # Lets the DataNode start without HTTPS. It still requires SASL.
+            "ignore.secure.ports.for.testing": "true",
+        }
+        super().__init__(root, {**own, **settings}, datanodes=1)
+
+    def words(self, name: str) -> list[str]:
+        defined = [f"-D{key}={value}" for key, value in java_properties(self.realm).items()]
+        return ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", *defined, *super().words(name)]
