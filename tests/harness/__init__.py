@@ -10,5 +10,6 @@ Start with `clusters`, which owns and checks the clusters of a test, and `plugin
                 ├─ Secure ── SecureGateways  Kerberos
                 └─ Machines                  short timeouts, and disks that can lose power
                    ├─ Restorable             backups and restores
+                   ├─ Upgrade                rolling upgrade and rollback under load
                    └─ Operated ── Deployed   HA, repaired by the manual; on hosts with default timings
 """

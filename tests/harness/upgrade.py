@@ -1,35 +1,24 @@
-#!/usr/bin/env python3
-"""Upgrades a cluster daemon by daemon as docs/operate/upgrade.md says, rolls it back, upgrades it again and finalizes, all under load.
+"""The procedures of docs/operate/upgrade.md, daemon by daemon and under load.
 
-  tests/faults/rolling-upgrade --from OLD [--ozone NEW] [--datanodes 3] [--keep]
-
-Three Ozone Managers, three SCMs, datanodes and two S3 gateways begin on the release OLD. Two S3 clients behind a load balancer and the
-published Java client write, overwrite, delete and read all the time. The run fails if a request fails, an acknowledged object does not
-read back, a daemon ends by itself, the feature level rises before the upgrade is finalized, or `ozone admin fsck` finds anything but the
-unreferenced small blocks that the changelog announces.
+Three Ozone Managers, three SCMs, datanodes and two S3 gateways begin on the old release. Two S3 clients behind a load balancer and the
+Java client write, overwrite, delete and read all the time.
 """
 
-import argparse
 import contextlib
+import dataclasses
 import itertools
 import json
-import os
 import pathlib
-import sys
 import time
+from collections.abc import Iterator
 
-from tests.faults import runner
-from tests.harness import manual
+from tests.harness import clients, manual
 from tests.harness.configuration import read_site, write_site
 from tests.harness.machines import Machines
 from tests.harness.options import Options
 from tests.harness.ports import HOST, free_ports, listens
-from tests.harness.prerequisites import UNAVAILABLE
-from tests.harness.process import Process, end_on_sigterm, run
-from tests.harness.traffic import JavaClient, LoadBalancer, S3Client, Worker
-
-TESTS = pathlib.Path(__file__).resolve().parents[1]
-
+from tests.harness.process import Process, run
+from tests.harness.traffic import Client, JavaClient, LoadBalancer, S3Client, Worker
 
 PAGE = "operate/upgrade.md"
 GATEWAYS = ("gw1", "gw2")
@@ -39,6 +28,7 @@ UNFINALIZED = "WARNING: 1 problem\n\nWARNING Ozone Manager: the upgrade is not f
 # Two comparisons of digests.
 DIGEST_SECONDS = 5
 SMALL_BLOCK_BYTES = 64 << 10
+PATIENCE_SECONDS_MIN = 180
 # The defaults: a datanode that restarts is never stale.
 SETTINGS = {"ozone.scm.stale.node.interval": "5m", "ozone.scm.dead.node.interval": "10m"}
 
@@ -46,8 +36,10 @@ SETTINGS = {"ozone.scm.stale.node.interval": "5m", "ozone.scm.dead.node.interval
 class Upgrade(Machines):
     """The operator's commands are those of the new release throughout."""
 
-    def __init__(self, options: Options, old: pathlib.Path, datanodes: int) -> None:
-        super().__init__(options, datanodes, SETTINGS)
+    def __init__(self, options: Options, old: pathlib.Path, datanodes: int = 3, settings: dict[str, object] | None = None) -> None:
+        clients.require_java()
+        options = dataclasses.replace(options, ha=True, patience=max(options.patience, PATIENCE_SECONDS_MIN))
+        super().__init__(options, datanodes, SETTINGS | (settings or {}))
         self.old, self.new = old, options.binary
         self.order = [*self.scms, *self.datanodes, *self.oms, *GATEWAYS]
         self.programs = dict.fromkeys(self.order, old)
@@ -63,6 +55,16 @@ class Upgrade(Machines):
 
     def start_daemon(self, name: str) -> Process:
         return self.spawn(name, *self.config(name), "s3g") if name in GATEWAYS else super().start_daemon(name)
+
+    def supports_complete_fsck(self) -> bool:
+        return self.old not in self.programs.values()
+
+    def start(self) -> None:
+        """Starts a new cluster on the old release."""
+        self.binary = str(self.old)
+        self.begin(len(self.datanodes))
+        self.binary = str(self.new)
+        self.start_gateways()
 
     def start_gateways(self) -> None:
         ports = itertools.count(free_ports(2 * len(GATEWAYS)))
@@ -111,12 +113,12 @@ class Upgrade(Machines):
         self.step = step
         for worker in self.workers:
             worker.read_all()
-        report = json.loads(self.admin.attempt("admin", "fsck", "--json").stdout)
-        # The old release lacks what a complete check needs, and leaks the blocks that it had reserved for small keys at a failover.
-        summary, is_old = report["summary"], self.old in self.programs.values()
-        leaked = [block["length"] for block in report["unreferencedBlocks"]]
+        report = self.fsck()
+        # The old release leaks the blocks that it had reserved for small keys at a failover.
+        summary, leaked = report["summary"], [block["length"] for block in report["unreferencedBlocks"]]
         print(f"fsck {step}: {report['status']}, {summary['keys']} keys, {len(leaked)} unreferenced blocks of {sum(leaked)} bytes", flush=True)
-        if report["keys"] or not (report["complete"] or is_old) or max(leaked, default=0) > SMALL_BLOCK_BYTES:
+        is_incomplete = self.supports_complete_fsck() and not report["complete"]
+        if report["keys"] or is_incomplete or max(leaked, default=0) > SMALL_BLOCK_BYTES:
             self.findings.append(f"fsck {step}: {summary} {report['keys'][:2]} {report['unreferencedBlocks'][:2]}")
 
     def feature_levels(self) -> list[int]:
@@ -125,13 +127,16 @@ class Upgrade(Machines):
         pages = (run("curl", "--fail", "--silent", "--show-error", "--noproxy", "*", url).stdout for url in urls)
         return [json.loads(page)["beans"][0]["FeatureLevel"] for page in pages]
 
-    def upgrade(self, phase: str) -> None:
+    def upgrade(self, phase: str = "upgrade") -> None:
         self.roll(phase, self.order, self.new)
         self.follow("Upgrade", 1)
         status, levels = self.follow("Finalize", 0).strip(), self.feature_levels()
         self.held_level = max(levels)
         if status != "FINALIZATION_REQUIRED" or min(levels) != self.held_level:
             self.findings.append(f"{self.step}, without finalization: {status}, feature levels {levels}")
+
+    def roll_back(self) -> None:
+        self.roll("rollback", self.order[::-1], self.old)
 
     def finalize(self) -> None:
         self.step, self.is_finalized = "finalization", True
@@ -145,23 +150,25 @@ class Upgrade(Machines):
         time.sleep(DIGEST_SECONDS)
         self.follow("Before")
 
-    def run(self) -> None:
-        self.binary = str(self.old)
-        self.begin(len(self.datanodes))
-        self.binary = str(self.new)
-        self.start_gateways()
+    @contextlib.contextmanager
+    def under_load(self) -> Iterator[None]:
+        """Runs the clients. At its end it fails if a request has failed or a step has left a finding."""
         java = JavaClient(self)
         try:
-            made = {"Java": java, "S3": S3Client(self.balancer, "plain", False), "S3 versioned": S3Client(self.balancer, "versioned", True)}
+            made: dict[str, Client] = {
+                "Java": java,
+                "S3": S3Client(self.balancer, "plain", False),
+                "S3 versioned": S3Client(self.balancer, "versioned", True),
+            }
             self.workers = [Worker(name, client, self.options.seed, lambda: self.step) for name, client in made.items()]
             for worker in self.workers:
                 worker.start()
             self.await_progress()
             self.until("the cluster is healthy", lambda: self.follow("Before"))
-            self.upgrade("upgrade")
-            self.roll("rollback", self.order[::-1], self.old)
-            self.upgrade("second upgrade")
-            self.finalize()
+            yield
+        except Exception as error:
+            error.add_note("\n".join([f"step: {self.step}", *self.findings]))
+            raise
         finally:
             for worker in self.workers:
                 worker.stopped.set()
@@ -169,50 +176,6 @@ class Upgrade(Machines):
                 worker.join(self.options.patience)
                 print(worker.summary())
             java.kill()
-        self.check_alive()
-
-
-def arguments() -> argparse.Namespace:
-    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", TESTS.parent / "target"))
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--from", dest="old", type=pathlib.Path, required=True, metavar="OLD", help="the program of the last release")
-    parser.add_argument("--ozone", type=pathlib.Path, default=target / "release" / "ozone", metavar="NEW", help="default: the release build")
-    parser.add_argument("--datanodes", type=int, default=3, choices=range(3, 10), metavar="N", help="3 to 9")
-    parser.add_argument("--patience", type=int, default=180, metavar="SECONDS", help="how long the cluster may take for each step")
-    parser.add_argument("--seed", type=int, default=int.from_bytes(os.urandom(4), "little"), help="decides the operations of the clients")
-    parser.add_argument("--keep", action="store_true", help="keep the logs of a run that passes, too")
-    parser.add_argument("-D", dest="set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the cluster")
-    parser.set_defaults(hosts=False)
-    given = parser.parse_args()
-    for program in (given.old, given.ozone):
-        if not program.is_file():
-            parser.error(f"{program} does not exist")
-    return given
-
-
-def rolling_upgrade(options: Options, old: pathlib.Path, datanodes: int) -> str:
-    it = Upgrade(options, old, datanodes)
-    try:
-        it.run()
-    except (AssertionError, RuntimeError) as error:
-        it.findings.append(f"{it.step}: {error}")
-    finally:
-        it.kill()
-    failures = [failure for worker in it.workers for failure in worker.failures]
-    if failures:
-        it.findings.append(f"{len(failures)} requests failed, such as {failures[0]}")
-    assert not it.findings, "\n        ".join(it.findings)
-    return f"{3 * len(it.order)} restarts, and none of {sum(worker.operations for worker in it.workers)} operations failed"
-
-
-def main() -> int:
-    given = arguments()
-    end_on_sigterm()
-    print(f"seed {given.seed}", flush=True)
-    given.bin, given.ha, given.java, given.bytes_max = given.ozone, True, True, 0
-    passed = runner.passes("rolling-upgrade", lambda options: rolling_upgrade(options, given.old.resolve(), given.datanodes), given)
-    return UNAVAILABLE if passed is None else 0 if passed else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        if failures := [failure for worker in self.workers for failure in worker.failures]:
+            self.findings.append(f"{len(failures)} requests failed, such as {failures[0]}")
+        assert not self.findings, "\n".join(self.findings)
