@@ -5,6 +5,7 @@ import json
 import pathlib
 import subprocess
 import urllib.request
+from collections.abc import Mapping
 
 from tests.harness import hadoop_jars
 from tests.harness.clients import JAVA_SOURCES
@@ -34,13 +35,17 @@ log4j.appender.err.layout.ConversionPattern=%d %p %c: %m%n
 SERVER_LOG = LOG.format(level="INFO") + f"log4j.logger.{SERVER}.namenode.FSNamesystem.audit=WARN\n"
 
 
-def resolved(pom: pathlib.Path) -> list[str]:
-    if (jars := hadoop_jars.class_path(pom)) is None:
-        raise Unavailable("failed to download Hadoop's jars")
+def resolved(pom: pathlib.Path, profile: str = "") -> list[str]:
+    if (jars := hadoop_jars.class_path(pom, profile)) is None:
+        raise Unavailable(f"failed to download the jars of {profile or 'Hadoop'}")
     return jars.split(":")
 
 
-def write_hadoop_site(conf: pathlib.Path, name: str, settings: dict[str, object]) -> None:
+def defined(properties: Mapping[str, object]) -> list[str]:
+    return [f"-D{key}={value}" for key, value in properties.items()]
+
+
+def write_hadoop_site(conf: pathlib.Path, name: str, settings: Mapping[str, object]) -> None:
     write_site(conf, settings)
     (conf / "ozone-site.xml").rename(conf / name)
 
@@ -56,6 +61,9 @@ class Client:
         write_hadoop_site(root, "mapred-site.xml", local)
         (root / "log4j.properties").write_text(LOG.format(level="WARN"))
 
+    def add_ozone_jars(self) -> None:
+        self.jars = ":".join(resolved(hadoop_jars.CLIENT_POM))
+
     def compile(self, *sources: pathlib.Path) -> None:
         javac = ["javac", *(f"-J{option}" for option in SHORT_LIVED), "-nowarn", "-proc:none"]
         subprocess.run([*javac, "-d", self.root, "-cp", f"{self.root}:{self.jars}", *sources], timeout=SECONDS_MAX, check=True)
@@ -63,8 +71,19 @@ class Client:
     def command(self, *words: object) -> list[str]:
         return ["java", "-Xmx1g", *SHORT_LIVED, "-cp", f"{self.root}:{self.jars}", *map(str, words)]
 
-    def attempt(self, *words: object, given: str = "") -> subprocess.CompletedProcess[str]:
-        return subprocess.run(self.command(*words), cwd=self.root, input=given, capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
+    def attempt(
+        self, *words: object, given: str = "", env: Mapping[str, str] | None = None, seconds: int = SECONDS_MAX
+    ) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(self.command(*words), cwd=self.root, env=env, input=given, capture_output=True, text=True, timeout=seconds, check=False)
+
+    def run(self, *words: object, env: Mapping[str, str] | None = None, seconds: int | None = SECONDS_MAX) -> str:
+        """Returns the output of a program that must succeed. While it runs, `client.out` and `client.log` show its progress."""
+        output, log = self.root / "client.out", self.root / "client.log"
+        with output.open("w") as out, log.open("w") as err:
+            done = subprocess.run(self.command(*words), cwd=self.root, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=err, timeout=seconds)
+        printed = output.read_text(errors="replace")
+        assert done.returncode == 0, f"{printed}\nThe end of {log}:\n{log.read_text(errors='replace')[-3000:]}"
+        return printed
 
 
 class Hdfs(Cluster):

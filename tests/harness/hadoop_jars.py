@@ -14,10 +14,10 @@ CLIENT_POM = JAVA_SOURCES / "hadoop-client.xml"
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME", pathlib.Path.home() / ".cache")) / "ozonide-contract"
 
 
-def class_path(pom: pathlib.Path = CLIENT_POM) -> str | None:
+def class_path(pom: pathlib.Path = CLIENT_POM, profile: str = "") -> str | None:
     """The jars, resolved once; nothing if they cannot be had."""
     CACHE.mkdir(parents=True, exist_ok=True)
-    known = CACHE / f"classpath-{hashlib.sha256(pom.read_bytes()).hexdigest()[:16]}"
+    known = CACHE / f"{profile or 'classpath'}-{hashlib.sha256(pom.read_bytes()).hexdigest()[:16]}"
     for wait in (5, 10, 0):
         if known.exists():
             return known.read_text().strip()
@@ -25,7 +25,7 @@ def class_path(pom: pathlib.Path = CLIENT_POM) -> str | None:
             print("failed to resolve the jars: Maven is not installed", file=sys.stderr)
             break
         done = subprocess.run(
-            ["mvn", "-q", "-B", "-f", str(pom), "dependency:build-classpath", f"-Dmdep.outputFile={known}"],
+            ["mvn", "-q", "-B", "-f", str(pom), *([f"-P{profile}"] if profile else []), "dependency:build-classpath", f"-Dmdep.outputFile={known}"],
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,

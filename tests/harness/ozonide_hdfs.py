@@ -2,11 +2,25 @@
 
 import pathlib
 import subprocess
+from collections.abc import Mapping
 
-from tests.harness.cluster import START_SECONDS_MAX, Separate
+from tests.harness.apache_hdfs import defined
+from tests.harness.cluster import START_SECONDS_MAX, Cluster, Separate
 from tests.harness.ports import HOST, free_ports, listens
 
 VOLUME, BUCKET = "/hdfs", "/hdfs/prod"
+# What serves hdfs://: `ozone hdfs`, or the OMs and datanodes.
+LAYOUTS = ["standalone", "embedded"]
+HSYNC: dict[str, object] = {"ozone.fs.hsync.enabled": "true", "ozone.hbase.enhancements.allowed": "true"}
+
+
+def start_gateway(cluster: Cluster, name: str, settings: Mapping[str, object] | None = None, port: int | None = None) -> str:
+    """Starts an `ozone hdfs` whose data port follows its NameNode port, and returns the address of the latter."""
+    host, port = cluster.host(name), port or free_ports(2)
+    own = {"ozonide.hdfs.address": f"{host}:{port}", "ozonide.hdfs.data-address": f"{host}:{port + 1}", "ozonide.hdfs.http.enabled": "false"}
+    gateway = cluster.spawn(name, "--config", str(cluster.conf), *defined({**(settings or {}), **own}), "hdfs")
+    cluster.wait_for(name, lambda: listens(f"{host}:{port}"), gateway)
+    return f"{host}:{port}"
 
 
 class Ozonide(Separate):
@@ -17,9 +31,7 @@ class Ozonide(Separate):
     ) -> None:
         port = free_ports(3)
         self.gateways, self.address, self.web = gateways, f"{HOST}:{port}", f"{HOST}:{port + 1}"
-        own = {
-            "ozone.fs.hsync.enabled": "true",
-            "ozone.hbase.enhancements.allowed": "true",
+        own = HSYNC | {
             "ozonide.hdfs.root": BUCKET,
             "ozonide.hdfs.address": self.address,
             "ozonide.hdfs.data-address": f"{HOST}:{port + 2}",
