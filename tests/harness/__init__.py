@@ -2,7 +2,7 @@
 
 Start with `clusters`, which owns and checks the clusters of a test, and `plugin`, which offers it as a fixture. The kinds of cluster:
 
-    Cluster ─┬─ Local                        `ozone local run`
+    Cluster ─┬─ Local ── LocalWithGateways   `ozone local run`
              ├─ Hdfs                         Apache HDFS
              └─ Separate                     a process for each daemon
                 ├─ Services                  two OM services

@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import re
 import subprocess
 import time
 from collections.abc import Callable, Mapping
@@ -160,6 +161,8 @@ class Local(Cluster):
     def __init__(self, binary: pathlib.Path | str, root: pathlib.Path, settings: dict[str, Any]) -> None:
         super().__init__(binary, root, settings)
         self.scm_port = free_ports(2)
+        self.data_directory = root / "data"
+        self.run_options: list[str] = []
 
     @property
     def conf(self) -> pathlib.Path:
@@ -172,14 +175,15 @@ class Local(Cluster):
             *overrides,
             "local",
             "run",
+            *self.run_options,
             "--data-dir",
-            str(self.root / "data"),
+            str(self.data_directory),
             "--scm-port",
             str(self.scm_port),
             "--om-port",
             str(self.scm_port + 1),
         )
-        made = self.root / "data" / "conf"
+        made = self.data_directory / "conf"
 
         def answers():
             if not (made / "ozone-site.xml").exists():
@@ -189,6 +193,24 @@ class Local(Cluster):
             return listens(self.om)
 
         self.wait_for("ozone local run", answers, process)
+
+
+class LocalWithGateways(Local):
+    """`start` waits for the banner, which follows when keys can be written and the gateways and the console listen."""
+
+    def __init__(self, binary: pathlib.Path | str, root: pathlib.Path, settings: dict[str, Any], *run_options: str) -> None:
+        super().__init__(binary, root, settings)
+        self.run_options = ["--startup-timeout", "120", *run_options]
+        self.starts = 0
+
+    def start(self) -> None:
+        super().start()
+        self.starts += 1
+        self.wait_for("the banner", lambda: self.log("local").count("Press Ctrl-C") >= self.starts, self.processes["local"])
+
+    def url(self, service: str) -> str:
+        """Of `S3` or `console`, as the last banner has it."""
+        return re.findall(rf"^  {service} +(\S+)", self.log("local"), re.MULTILINE)[-1]
 
 
 class Separate(Cluster):

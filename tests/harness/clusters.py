@@ -77,10 +77,10 @@ def _fsck_problems(cluster: Cluster, patience: float) -> list[str]:
         return []
     if not cluster.processes:
         return [f"failed to run fsck: the cluster in {cluster.root} is down; start it again, or call skip_fsck()"]
-    return [problem for options in cluster.fsck_options() if (problem := _fsck_problem(cluster, options, patience))]
+    return [problem for options in cluster.fsck_options() if (problem := fsck_problem(cluster, options, patience))]
 
 
-def _fsck_problem(cluster: Cluster, options: list[str], patience: float) -> str | None:
+def fsck_problem(cluster: Cluster, options: list[str], patience: float) -> str | None:
     """Under-replicated and unreferenced blocks are no problem: their repair or deletion may be in flight."""
     end = time.monotonic() + patience
     while True:

@@ -10,6 +10,7 @@ import pathlib
 import shutil
 import subprocess
 import sys
+import tempfile
 
 REPOSITORY = pathlib.Path(__file__).resolve().parents[2]
 # Builds and downloads.
@@ -25,6 +26,31 @@ class Unavailable(Exception):
 def require_programs(*names: str) -> None:
     if missing := [name for name in names if not shutil.which(name)]:
         raise Unavailable(f"not installed: {', '.join(missing)}")
+
+
+def install_program(name: str, conda_package: str | None = None) -> str:
+    """The path of a program. Unless it is installed, it comes from conda-forge, or else from the Debian package of its name.
+
+    The package is only unpacked, so that no service is started.
+    """
+    home = TARGET / "programs" / name
+    path = f"{os.environ['PATH']}:{home}/bin:{home}/usr/bin"
+    if not shutil.which(name, path=path):
+        home.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory() as downloads:
+            try:
+                if conda_package:
+                    subprocess.run(
+                        ["micromamba", "create", "-y", "-q", "-p", home, "-c", "conda-forge", conda_package], capture_output=True, check=True
+                    )
+                else:
+                    subprocess.run(["apt-get", "download", "-qq", name], cwd=downloads, capture_output=True, check=True)
+                    subprocess.run(["dpkg", "--extract", *pathlib.Path(downloads).glob("*.deb"), home], capture_output=True, check=True)
+            except (OSError, subprocess.CalledProcessError) as error:
+                raise Unavailable(f"failed to install {name}: {error}") from None
+    found = shutil.which(name, path=path)
+    assert found, f"the package has no {name}"
+    return found
 
 
 def virtual_environment(requirements: pathlib.Path) -> pathlib.Path:
