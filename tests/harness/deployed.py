@@ -98,6 +98,10 @@ class Deployed(Operated):
         self.objects.s3("PUT", "")
         self.objects.put_s3(10_000)
 
+    def require_full_host_names(self) -> None:
+        names = sorted(map(registered_host, self.admin.datanodes().values()))
+        assert names == [self.host(name) for name in self.datanodes], f"the datanodes registered as {names}"
+
     def switch_off(self, machine: str) -> None:
         """Its peers get no connection reset."""
         self.network.set_connected(machine, False)

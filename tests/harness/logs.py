@@ -17,6 +17,8 @@ GROUPS_SHOWN_MAX = 20
 
 # Patterns for `Cluster.expect_errors`, by the fault that explains them.
 DISK_FULL = ("No space left on device",)
+VOLUME_FAILED = ("volume failed",)
+CORRUPT_BLOCK = ("corrupt block", "the scanner found a corrupt container", "container unhealthy")
 
 
 def _logs(root: pathlib.Path) -> Iterator[tuple[str, list[str]]]:

@@ -82,14 +82,20 @@ class Machines(Separate):
         for name in names:
             self.start_daemon(name)
 
+    def start_missing(self) -> None:
+        """Starts the daemons that are down, since fsck needs them."""
+        missing = [name for name in self.managers + self.datanodes if name not in self.processes]
+        self.up(*missing)
+        self.await_registration(*(name for name in missing if name in self.datanodes))
+
     def cut_power(self, *names: str) -> None:
         """Those without a disk are just killed."""
         processes = [self.processes.pop(name).child for name in names]
         self.disks.cut_power([name for name in names if name in self.disks.images], processes)
 
-    def until(self, what: str, look: Callable[[], T], describe: Callable[[], object] = str) -> T:
+    def until(self, what: str, look: Callable[[], T], describe: Callable[[], object] = str, seconds: float | None = None) -> T:
         """Waits until `look` returns something true. A command that fails meanwhile is retried."""
-        end, last = time.monotonic() + self.options.patience, ""
+        end, last = time.monotonic() + (seconds or self.options.patience), ""
         while True:
             self.check_alive()
             try:
