@@ -69,13 +69,13 @@ class OwnClient:
 
     name = "ours"
 
-    def __init__(self, binary, conf, cwd):
+    def __init__(self, binary, conf, cwd, environment=None, seconds=COMMAND_SECONDS_MAX):
         self.command = [str(binary), "--config", str(conf)]
-        self.cwd = cwd
+        self.cwd, self.environment, self.seconds = cwd, environment, seconds
 
     def __call__(self, words, stdin=""):
         done = subprocess.run(
-            [*self.command, *words], cwd=self.cwd, input=stdin.encode(), capture_output=True, timeout=COMMAND_SECONDS_MAX, check=False
+            [*self.command, *words], cwd=self.cwd, env=self.environment, input=stdin.encode(), capture_output=True, timeout=self.seconds, check=False
         )
         return Answer(done.returncode, done.stdout.decode(errors="replace"), done.stderr.decode(errors="replace"))
 

@@ -48,6 +48,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--seed", type=int, metavar="N", help="decides contents and the moments of faults; default: random")
     add("--keep", action="store_true", help="also keep the work directories of tests that pass")
     add("--set", type=setting, action="append", default=[], metavar="KEY=VALUE", help="a setting of every cluster")
+    add("--conf", type=program, metavar="DIRECTORY", help="replay transcripts on the running cluster with this client configuration")
+    add("--record", action="store_true", help="write the answers of Java Ozone to golden/ instead of comparing with them")
     add("--ha", action="store_true", help="three OMs and three SCMs")
     add("--java", action="store_true", help="also use the Java client")
     add("--hosts", action="store_true", help="three machines in namespaces, with host names and default timings; needs root")
