@@ -27,9 +27,9 @@ DISK = "/vol1/vms/disk"
 class Writer(threading.Thread):
     """Writes, overwrites and deletes its objects through S3 until it is stopped."""
 
-    def __init__(self, it: Operated, name: str) -> None:
+    def __init__(self, cluster: Operated, name: str) -> None:
         super().__init__(name=name, daemon=True)
-        self.objects, self.random = it.objects, random.Random(f"{it.options.seed} {name}")
+        self.objects, self.random = cluster.objects, random.Random(f"{cluster.options.seed} {name}")
         # Of each object: its digests, `None` for a deletion, with the time of the acknowledgement.
         self.history: dict[str, list[tuple[str | None, float]]] = {}
         self.stopped = threading.Event()
@@ -54,11 +54,11 @@ class Writer(threading.Thread):
             raise RuntimeError(f"GET {name}: {status} {body[:300]!r}")
         return [digest(body) if status == 200 else None]
 
-    def verify(self, it: Operated, lost_at: float) -> float:
+    def verify(self, cluster: Operated, lost_at: float) -> float:
         """Returns the age of the oldest acknowledged write that is gone. What was found must stay."""
         oldest = 0.0
         for name, writes in self.history.items():
-            (found,) = it.until(f"{name} is readable", lambda name=name: self.read(name))
+            (found,) = cluster.until(f"{name} is readable", lambda name=name: self.read(name))
             places = [at for at, (written, _) in enumerate(writes) if written == found]
             assert places, f"{name} has bytes that were never written, or is gone"
             age = max([0.0, *(lost_at - acknowledged for _, acknowledged in writes[places[-1] + 1 :])])
@@ -70,8 +70,8 @@ class Writer(threading.Thread):
 class Features:
     """One use of each feature that has rows of its own."""
 
-    def __init__(self, it: Operated, name: str) -> None:
-        self.it, self.name, run = it, name, it.admin.run
+    def __init__(self, cluster: Operated, name: str) -> None:
+        self.cluster, self.name, run = cluster, name, cluster.admin.run
         self.bucket, self.disk, self.pattern = f"{FILES}-{name}", f"{DISK}-{name}", sum(name.encode()) % 255 + 1
         self.files: dict[str, bytes] = {}
         run("sh", "bucket", "create", self.bucket)
@@ -79,7 +79,7 @@ class Features:
         run("sh", "snapshot", "create", self.bucket, "before")
         self.files[".snapshot/before/file"] = self.files["file"]
         self.put("file", 60_000)
-        if len(it.datanodes) >= 5:
+        if len(cluster.datanodes) >= 5:
             self.put("coded", 3_500_000, "--type", "EC", "--replication", "rs-3-2-1024k")
         run("sh", "bucket", "permissions", "enable", self.bucket)
         run("fs", "-chmod", "641", f"{self.bucket}/file")
@@ -89,19 +89,19 @@ class Features:
         for body in (b"first", b"second"):
             self.s3("PUT", "/object", body)
         self.s3("DELETE", "/object")
-        it.admin.attempt("sh", "bucket", "create", DISK.rsplit("/", 1)[0])
+        cluster.admin.attempt("sh", "bucket", "create", DISK.rsplit("/", 1)[0])
         run("disk", "create", self.disk, "--size", "64MB")
-        (tls := it.root / f"tls-{name}").mkdir()
+        (tls := cluster.root / f"tls-{name}").mkdir()
         self.server_tls, self.client_tls = nbd_certificates(tls, "ca", "server", "server"), nbd_certificates(tls, "ca", "admin", "client")
         self.use_disk("write")
 
     def put(self, name: str, size: int, *options: str) -> None:
-        source, self.files[name] = self.it.root / "source", self.it.objects.new(name, size)[1]
+        source, self.files[name] = self.cluster.root / "source", self.cluster.objects.new(name, size)[1]
         source.write_bytes(self.files[name])
-        self.it.until(f"{name} is written", lambda: [self.it.admin.run("sh", "key", "put", *options, f"{self.bucket}/{name}", source)])
+        self.cluster.until(f"{name} is written", lambda: [self.cluster.admin.run("sh", "key", "put", *options, f"{self.bucket}/{name}", source)])
 
     def s3(self, method: str, path: str, body: bytes = b"") -> bytes:
-        objects = self.it.objects
+        objects = self.cluster.objects
         status, response = sigv4.request(objects.s3_address, method, f"/versions-{self.name}{path}", *objects.s3_credentials, body, seconds=60)
         assert status in (200, 204), f"{method} {path}: {status} {response[:300]!r}"
         return response
@@ -109,40 +109,42 @@ class Features:
     @contextlib.contextmanager
     def nbd(self) -> Iterator[str]:
         """A server without the journal of an earlier one."""
-        it, address = self.it, f"{HOST}:{free_ports(1)}"
-        own = {"address": address, "http.enabled": "false", "journal.dir": it.root / "journal", "tls.dir": self.server_tls}
-        if (keytab := it.root / "realm/admin.keytab").exists():
+        cluster, address = self.cluster, f"{HOST}:{free_ports(1)}"
+        own = {"address": address, "http.enabled": "false", "journal.dir": cluster.root / "journal", "tls.dir": self.server_tls}
+        if (keytab := cluster.root / "realm/admin.keytab").exists():
             own |= {"kerberos.keytab.file": keytab, "kerberos.principal": "admin@EXAMPLE.COM"}
         words = [word for key, value in own.items() for word in ("-D", f"ozonide.nbd.{key}={value}")]
         with (
-            (it.root / "nbd.log").open("ab") as log,
-            subprocess.Popen([it.binary, "--config", it.conf, "nbd", *words], stderr=log, stdout=log) as server,
+            (cluster.root / "nbd.log").open("ab") as log,
+            subprocess.Popen([cluster.binary, "--config", cluster.conf, "nbd", *words], stderr=log, stdout=log) as server,
         ):
             try:
-                it.until("the NBD server listens", lambda: server.poll() is not None or listens(address))
+                cluster.until("the NBD server listens", lambda: server.poll() is not None or listens(address))
                 yield address
             finally:
                 server.terminate()
-        it.admin.attempt("admin", "status", "--forget-gateways")
-        shutil.rmtree(it.root / "journal", ignore_errors=True)
+        cluster.admin.attempt("admin", "status", "--forget-gateways")
+        shutil.rmtree(cluster.root / "journal", ignore_errors=True)
 
     def use_disk(self, operation: str) -> None:
         with self.nbd() as address:
             disk = f"driver=nbd,server.type=inet,server.host={address.replace(':', ',server.port=')},export={self.disk},tls-creds=tls"
             command = ["qemu-io", "--object", f"tls-creds-x509,id=tls,endpoint=client,dir={self.client_tls}", "--image-opts", disk]
             command += ["-c", f"{operation} -P {self.pattern} 1M 2M", "-c", "flush"]
-            done = subprocess.run(command, capture_output=True, text=True, timeout=self.it.options.patience, check=False)
+            done = subprocess.run(command, capture_output=True, text=True, timeout=self.cluster.options.patience, check=False)
             assert not done.returncode, f"failed to {operation} {self.disk}: {done.stdout}{done.stderr}"
 
     def verify(self) -> None:
-        it, target = self.it, self.it.root / "target"
+        cluster, target = self.cluster, self.cluster.root / "target"
         for name, data in self.files.items():
-            it.until(f"{name} is readable", lambda name=name: [it.admin.run("sh", "key", "get", "--force", f"{self.bucket}/{name}", target)])
+            cluster.until(
+                f"{name} is readable", lambda name=name: [cluster.admin.run("sh", "key", "get", "--force", f"{self.bucket}/{name}", target)]
+            )
             assert target.read_bytes() == data, f"{name} has wrong bytes"
-        assert "rw-r----x" in it.admin.run("fs", "-ls", f"{self.bucket}/file"), "the mode is gone"
+        assert "rw-r----x" in cluster.admin.run("fs", "-ls", f"{self.bucket}/file"), "the mode is gone"
         listed = self.s3("GET", "?versions").decode()
         versions = [self.s3("GET", f"/object?versionId={id}") for id in re.findall(r"<Version>.*?<VersionId>(.*?)<", listed)]
         assert versions == [b"second", b"first"] and "<DeleteMarker>" in listed, f"the versions have changed: {listed}"
-        status, response = sigv4.request(it.objects.s3_address, "GET", "/", *self.user, b"", seconds=60)
+        status, response = sigv4.request(cluster.objects.s3_address, "GET", "/", *self.user, b"", seconds=60)
         assert status == 200 or b"<Code>AccessDenied" in response, f"the user's key is gone: {response!r}"
         self.use_disk("read")

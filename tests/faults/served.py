@@ -2,12 +2,13 @@
 
 import contextlib
 import http.client
+import http.server
 import json
 import re
-from collections.abc import Iterator
 from typing import Any
 
 from tests.harness import hosts
+from tests.harness.clusters import Clusters
 from tests.harness.machines import Machines
 from tests.harness.options import Options
 from tests.harness.ports import listens
@@ -65,17 +66,14 @@ def finish(connection: http.client.HTTPConnection) -> bytes:
     return body
 
 
-@contextlib.contextmanager
-def served(options: Options, settings: dict[str, object]) -> Iterator[Served]:
-    """A running cluster with an S3 gateway, and the buckets `flat` and `coded`. The caller is on the client's machine."""
-    with hosts.network(options.root / "hosts", [MASTER, *DATANODES]) as network, network.entered():
-        it = Served(options, network, settings)
-        try:
-            it.start_new(len(DATANODES))
-            it.until("a pipeline opens", lambda: "3" in (it.status()["storage"] or {}).get("openPipelines", {}) and it.is_out_of_safe_mode())
-            it.serve("s3g")
-            it.call("PUT", "/flat")
-            it.admin.run("sh", "bucket", "create", "/s3v/coded", "--type", "EC", "--replication", "rs-3-2-1024k")
-            yield it
-        finally:
-            it.kill()
+def served(clusters: Clusters, settings: dict[str, object]) -> Served:
+    """A running cluster with an S3 gateway, and the buckets `flat` and `coded`. The rest of the test runs on the client's machine."""
+    network = clusters.enter_context(hosts.network(clusters.root / "hosts", [MASTER, *DATANODES]))
+    clusters.enter_context(network.entered())
+    cluster = clusters.add(Served(clusters.options, network, settings))
+    cluster.start_new(len(DATANODES))
+    cluster.until("a pipeline opens", lambda: "3" in (cluster.status()["storage"] or {}).get("openPipelines", {}) and cluster.is_out_of_safe_mode())
+    cluster.serve("s3g")
+    cluster.call("PUT", "/flat")
+    cluster.admin.run("sh", "bucket", "create", "/s3v/coded", "--type", "EC", "--replication", "rs-3-2-1024k")
+    return cluster

@@ -1,22 +1,26 @@
 """A cluster on small disks, which S3 clients fill and empty."""
 
 import concurrent.futures
-import contextlib
+import dataclasses
 import http.client
+import http.server
 import itertools
 import json
 import random
 import shutil
 import time
-from collections.abc import Iterator
+from typing import Any
 
-from tests.harness import sigv4
+from tests.harness import logs, sigv4
+from tests.harness.clusters import Clusters
 from tests.harness.disks import mounted
 from tests.harness.machines import Machines
 from tests.harness.objects import S3_BUCKET, Objects, digest
 from tests.harness.options import Options
 
 MB = 1 << 20
+MIXED = [10_000, 10_000, 200_000, 200_000]
+MANAGERS = [f"{kind}{number}" for kind in ("om", "scm") for number in (1, 2, 3)]
 CLIENTS = 4
 # A write to a full cluster waits for space. After this time, the client asks `status` why.
 PUT_SECONDS = 4
@@ -64,6 +68,16 @@ class SmallDisks(Machines):
             return False
         self.objects.s3_objects[name], self.sizes[name] = digest(data), size
         return True
+
+    def take_all_space(self, *disks: str) -> None:
+        """As other software would."""
+        for disk in disks:
+            self.expect_errors(*(f"^{disk.split('/')[0]}: .*{error}" for error in logs.DISK_FULL))
+            self.disks.fill(disk, 0)
+
+    def leaders(self) -> set[str]:
+        status = json.loads(self.admin.attempt("admin", "status", "--json").stdout)
+        return {member["id"] for member in status["ozoneManagers"] + status["scms"] if member["role"] == "LEADER"}
 
     def stored(self) -> int:
         return sum(self.sizes.values())
@@ -123,20 +137,16 @@ class SmallDisks(Machines):
         with concurrent.futures.ThreadPoolExecutor(len(sizes)) as pool:
             return max(pool.map(client, sizes))
 
-    def log(self, name: str) -> str:
-        return (self.root / f"{name}.log").read_text(errors="replace")
+
+def of_datanodes(directory: str, count: int = 3) -> list[str]:
+    return [f"dn{number}{directory}" for number in range(1, count + 1)]
 
 
-@contextlib.contextmanager
 def small_disks(
-    options: Options, disks: list[str], disk_bytes: int, datanodes: int = 3, settings: dict[str, object] | None = None
-) -> Iterator[SmallDisks]:
-    """A cluster that is not started. `disks` are directories of its daemons, such as `om1` or `dn1/hdds`."""
-    made = SmallDisks(options, datanodes, settings or {})
-    (options.root / "disks").mkdir()
-    with mounted(options.root, disks, disk_bytes) as made.disks:
-        try:
-            yield made
-            made.check_alive()
-        finally:
-            made.kill()
+    clusters: Clusters, disks: list[str], disk_bytes: int, datanodes: int = 3, settings: dict[str, object] | None = None, **options: Any
+) -> SmallDisks:
+    """A cluster that is not started. `disks` are directories of its daemons, such as `om1` or `dn1/hdds`. `options` replace those of the run."""
+    cluster = clusters.add(SmallDisks(dataclasses.replace(clusters.options, **options), datanodes, settings or {}))
+    clusters.directory("disks")
+    cluster.disks = clusters.enter_context(mounted(clusters.root, disks, disk_bytes))
+    return cluster

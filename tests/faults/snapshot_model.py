@@ -1,15 +1,13 @@
 """A cluster whose daemons can be swapped for Java's, and buckets that change at random and know what each snapshot holds."""
 
-import contextlib
 import json
 import pathlib
 import random
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 from tests.harness import clients
-from tests.harness.admin import Admin
 from tests.harness.cluster import Separate
 from tests.harness.options import Options
 from tests.harness.ports import listens
@@ -31,72 +29,56 @@ LAYOUTS = {"tree": "FILE_SYSTEM_OPTIMIZED", "flat": "OBJECT_STORE"}
 Files = dict[str, bytes]
 
 
-def require(holds: object, failure: str) -> None:
-    assert holds, failure
-
-
 class Swappable(Separate):
     """The daemons in `java` are Java Ozone's."""
 
     def __init__(self, options: Options, oms: int = 1, datanodes: int = 3, java: tuple[str, ...] = ()) -> None:
         super().__init__(options.binary, options.root, SETTINGS | options.settings, oms, datanodes=datanodes)
-        self.options, self.java, self.admin = options, set(java), Admin(self)
-        self.client = clients.OwnClient(options.binary, self.conf, options.root)
+        self.options, self.java = options, set(java)
 
     def program(self, name: str) -> str:
         return str(clients.JAVA) if name in self.java else self.binary
 
-    @contextlib.contextmanager
-    def running(self) -> Iterator["Swappable"]:
-        try:
-            self.start()
-            self.until("SCM leaves safe mode", lambda: "out of safe mode" in self.client(["admin", "safemode", "status"]).out)
-            yield self
-            self.stop()
-        finally:
-            self.kill()
+    def start(self) -> None:
+        super().start()
+        self.until("SCM leaves safe mode", lambda: "out of safe mode" in self.admin.attempt("admin", "safemode", "status").stdout)
 
     def start_om(self, name: str, java: bool) -> None:
         self.java = self.java | {name} if java else self.java - {name}
         self.wait_for(name, lambda: listens(self.address_of(name)), self.start_daemon(name))
 
-    def run(self, *words: str) -> str:
-        answer = self.client(list(words))
-        require(answer.code == 0, f"{' '.join(words)}: {answer.err[-1000:]}")
-        return answer.out
-
     def until(self, what: str, holds: Callable[[], object]) -> None:
         end = time.monotonic() + self.options.patience
         while not holds():
-            require(time.monotonic() < end, f"timed out: {what}")
+            assert time.monotonic() < end, f"timed out: {what}"
             time.sleep(0.5)
 
     def read(self, key: str) -> bytes:
         file = self.root / "read"
-        self.run("sh", "key", "get", "--force", key, str(file))
+        self.admin.run("sh", "key", "get", "--force", key, str(file))
         return file.read_bytes()
 
     def files(self, bucket: str, prefix: str = "") -> Files:
-        keys = json.loads(self.run("sh", "key", "list", "--all", bucket, *(["--prefix", prefix] if prefix else [])))
+        keys = json.loads(self.admin.run("sh", "key", "list", "--all", bucket, *(["--prefix", prefix] if prefix else [])))
         return {key["name"].removeprefix(prefix): self.read(f"{bucket}/{key['name']}") for key in keys if not key["name"].endswith("/")}
 
     def snapshots(self, bucket: str) -> list[dict[str, Any]]:
-        return json.loads(self.run("sh", "snapshot", "list", "--all", bucket))
+        return json.loads(self.admin.run("sh", "snapshot", "list", "--all", bucket))
 
     def diff(self, bucket: str, first: str, second: str) -> list[str]:
         """The report's lines, with a space behind the kind."""
         words = ["sh", "snapshot", "diff", bucket, first, second]
-        self.run(*words)
-        self.until(f"{' '.join(words)} is done", lambda: self.run(*words, "-r").startswith("Difference"))
-        return [line.replace("\t", " ") for line in self.run(*words, "-r").splitlines()[1:] if line]
+        self.admin.run(*words)
+        self.until(f"{' '.join(words)} is done", lambda: self.admin.run(*words, "-r").startswith("Difference"))
+        return [line.replace("\t", " ") for line in self.admin.run(*words, "-r").splitlines()[1:] if line]
 
     def purge(self, bucket: str, *names: str) -> None:
         for name in names:
-            self.run("sh", "snapshot", "delete", bucket, name)
+            self.admin.run("sh", "snapshot", "delete", bucket, name)
         self.until(f"{names} of {bucket} are purged", lambda: not {it["name"] for it in self.snapshots(bucket)} & set(names))
 
     def usage(self, bucket: str) -> tuple[int, ...]:
-        info = json.loads(self.run("sh", "bucket", "info", bucket))
+        info = json.loads(self.admin.run("sh", "bucket", "info", bucket))
         return tuple(info[field] for field in ("usedBytes", "usedNamespace", "pendingDeleteBytes", "pendingDeleteNamespace"))
 
     def await_clean(self) -> None:
@@ -104,9 +86,8 @@ class Swappable(Separate):
 
         def is_clean() -> bool:
             self.admin.close_containers()
-            report = self.client(["admin", "fsck", "--json"]).out
-            (self.root / "fsck.json").write_text(report)
-            found = json.loads(report)
+            found = self.fsck()
+            (self.root / "fsck.json").write_text(json.dumps(found))
             # A container that was never written has no replica to close.
             is_closed = not any(
                 state in ("OPEN", "CLOSING", "QUASI_CLOSED") and self.admin.replicas(id) for id, state in self.admin.containers().items()
@@ -120,7 +101,7 @@ class Swappable(Separate):
 
         def is_empty() -> bool:
             self.admin.close_containers()
-            return not any(it["numberOfKeys"] for it in json.loads(self.run("admin", "container", "list", "--all")) if it["state"] != "DELETED")
+            return not any(it["numberOfKeys"] for it in self.admin.query("container", "list", "--all") if it["state"] != "DELETED")
 
         self.until("all containers are empty", is_empty)
 
@@ -128,13 +109,13 @@ class Swappable(Separate):
 class Bucket:
     """Changes at random, and remembers its snapshots."""
 
-    def __init__(self, running: Swappable, name: str) -> None:
-        self.cluster, self.path, self.is_tree = running, f"/vol/{name}", name == "tree"
-        self.random = random.Random(f"{running.options.seed} {name}")
+    def __init__(self, cluster: Swappable, name: str) -> None:
+        self.cluster, self.path, self.is_tree = cluster, f"/vol/{name}", name == "tree"
+        self.random = random.Random(f"{cluster.options.seed} {name}")
         self.live: Files = {}
         self.held: dict[str, Files] = {}
         self.serial = 0
-        running.run("sh", "bucket", "create", "--layout", LAYOUTS[name], self.path)
+        cluster.admin.run("sh", "bucket", "create", "--layout", LAYOUTS[name], self.path)
 
     @property
     def uri(self) -> str:
@@ -151,18 +132,18 @@ class Bucket:
         self.live[key] = self.random.randbytes(self.random.randrange(1, 5000))
         file = self.cluster.root / "written"
         file.write_bytes(self.live[key])
-        self.cluster.run("sh", "key", "put", f"{self.path}/{key}", str(file))
+        self.cluster.admin.run("sh", "key", "put", f"{self.path}/{key}", str(file))
 
     def below(self, path: str) -> list[str]:
         return [key for key in self.live if f"{key}/".startswith(f"{path}/")]
 
     def rename(self, old: str, new: str) -> None:
-        self.cluster.run("sh", "key", "rename", self.path, old, new)
+        self.cluster.admin.run("sh", "key", "rename", self.path, old, new)
         self.live |= {new + key.removeprefix(old): self.live.pop(key) for key in self.below(old)}
 
     def delete(self, path: str) -> None:
         words = ["fs", "-rm", "-r", "-skipTrash", f"{self.uri}/{path}"] if self.is_tree else ["sh", "key", "delete", f"{self.path}/{path}"]
-        self.cluster.run(*words)
+        self.cluster.admin.run(*words)
         for key in self.below(path):
             del self.live[key]
 
@@ -186,7 +167,7 @@ class Bucket:
                     self.rename(self.random.choice(others), path)
 
     def snapshot(self, name: str) -> None:
-        self.cluster.run("sh", "snapshot", "create", self.path, name)
+        self.cluster.admin.run("sh", "snapshot", "create", self.path, name)
         self.held[name] = dict(self.live)
 
     def purge(self, *names: str) -> None:
@@ -200,5 +181,5 @@ class Bucket:
         for prefix, files in expected.items():
             found = self.cluster.files(self.path, prefix)
             wrong = sorted(key for key in files.keys() | found.keys() if files.get(key) != found.get(key))
-            require(not wrong, f"{self.path}/{prefix} differs in {wrong}")
+            assert not wrong, f"{self.path}/{prefix} differs in {wrong}"
         return sum(map(len, expected.values()))

@@ -1,4 +1,7 @@
-"""The scenarios of `silence`. Each of five machines has a datanode, the first three also an OM and an SCM. Gateways run beside the clients."""
+"""A cluster with default timeouts under a load whose every request is timed.
+
+Each of five machines has a datanode, the first three also an OM and an SCM. The gateways run beside the clients.
+"""
 
 import collections
 import concurrent.futures
@@ -8,23 +11,22 @@ import json
 import math
 import pathlib
 import subprocess
-import sys
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
 
-from tests.harness import hadoop_jars, hosts, latency, traffic
+from tests.harness import hosts, latency, traffic
+from tests.harness.clusters import Clusters
 from tests.harness.deployed import GATEWAY, S3_PORT, Deployed, machine_of
 from tests.harness.machines import BUCKET
-from tests.harness.options import Options
 from tests.harness.ports import listens
-from tests.harness.prerequisites import Unavailable
+from tests.harness.prerequisites import virtual_environment
 from tests.harness.tables import table
 
+HERE = pathlib.Path(__file__).parent
 MACHINES = [f"m{number}" for number in range(1, 6)]
 HDFS = "hdfs"
 HDFS_ADDRESS = "127.0.0.1:8020"
-HDFS_PACKAGE = "hdfs-native==0.14.*"
 SETTINGS: dict[str, object] = {"ozone.fs.hsync.enabled": "true", "ozone.hbase.enhancements.allowed": "true", "hdds.scm.safemode.min.datanode": 5}
 # The phases of one fault, in seconds. The machine is silent in the second and third.
 PHASES = {"before": 20, "first 10 s": 10, "after": 20, "returned": 15}
@@ -89,24 +91,11 @@ class ShellClient:
 class HdfsClient(traffic.JavaClient):
     def __init__(self, five: Five, python: pathlib.Path) -> None:
         self.local = five.root / "hdfs.data"
-        command = [python, "-B", traffic.HERE / "hdfs_copy.py", f"hdfs://{HDFS_ADDRESS}", self.local]
+        command = [python, "-B", HERE / "hdfs_copy.py", f"hdfs://{HDFS_ADDRESS}", self.local]
         self.child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
 
     def request(self, operation: str, name: str) -> None:
         super().request(operation, f"hdfs/{name}")
-
-
-def hdfs_python() -> pathlib.Path:
-    home = hadoop_jars.CACHE / "python"
-
-    def succeeds(*command: object) -> bool:
-        return not subprocess.run([*map(str, command)], capture_output=True, check=False).returncode
-
-    python = home / "bin/python"
-    if not (python.exists() and succeeds(python, "-c", "import hdfs_native")):
-        if not (succeeds(sys.executable, "-m", "venv", home) and succeeds(home / "bin/pip", "install", HDFS_PACKAGE)):
-            raise Unavailable(f"failed to install {HDFS_PACKAGE}")
-    return python
 
 
 @dataclasses.dataclass(frozen=True)
@@ -223,11 +212,13 @@ class Load:
 
 
 @contextlib.contextmanager
-def loaded(options: Options) -> Iterator[Load]:
-    python = hdfs_python()
-    with hosts.network(options.root / "hosts", MACHINES) as network, network.entered(), contextlib.ExitStack() as stack:
-        five = Five(options, network, SETTINGS)
-        stack.callback(five.kill)
+def loaded(clusters: Clusters) -> Iterator[Load]:
+    """At its end it fails if a request has failed or was late."""
+    options, python = clusters.options, virtual_environment(HERE / "requirements.txt")
+    network = clusters.enter_context(hosts.network(options.root / "hosts", MACHINES))
+    clusters.enter_context(network.entered())
+    five = clusters.add(Five(options, network, SETTINGS))
+    with contextlib.ExitStack() as stack:
         five.begin(Five.DATANODES)
         five.start_gateways()
         doubled = doubled_share(five)
@@ -250,48 +241,4 @@ def loaded(options: Options) -> Iterator[Load]:
             worker.stopped.set()
             worker.join()
         problems = load.problems + [failure for worker in workers for failure in worker.failures]
-        assert not problems, "\n        ".join(problems)
-
-
-def leaders(options: Options) -> str:
-    """The leader of a pipeline falls silent, then that of the OMs, then that of the SCMs."""
-    with loaded(options) as load:
-        for role in ("pipeline", "OM", "SCM"):
-            load.silence(lambda roles, role=role: min(MACHINES, key=lambda machine: (role not in roles[machine], len({*roles[machine]}))))
-    return "no request failed or was late"
-
-
-def every_machine(options: Options) -> str:
-    """Each of the five machines falls silent in turn."""
-    with loaded(options) as load:
-        for machine in MACHINES:
-            load.silence(lambda _, machine=machine: machine)
-    return "no request failed or was late"
-
-
-def back_to_back(options: Options) -> str:
-    """A machine is silent for a minute. Soon after its return the quorums need it, because another one falls silent."""
-    with loaded(options) as load:
-        roles = load.five.roles()
-        first, second = sorted(MACHINES[:3], key=lambda machine: "OM" in roles[machine])[:2]
-        load.five.network.set_silent(first, True)
-        time.sleep(60)
-        load.five.network.set_silent(first, False)
-        load.silence(lambda _: second)
-    return "no request failed or was late"
-
-
-def towards_clients(options: Options) -> str:
-    """A pipeline's leader is silent only towards the clients, so it keeps the leadership. Writes move to other pipelines."""
-    with loaded(options) as load:
-        network, roles = load.five.network, load.five.roles()
-        machine = min(MACHINES, key=lambda machine: ("pipeline" not in roles[machine], "OM" in roles[machine], len(roles[machine])))
-        network.run(machine, "ip", "route", "add", "blackhole", network.addresses[hosts.CLIENT])
-        time.sleep(PHASES["after"])
-        load.await_rounds(1)
-        slowest = max(it.ended - it.began for worker in load.workers if worker.kind != "Java" for it in worker.requests)
-        assert slowest <= 2 * latency.WRITE_SECONDS, f"a request took {slowest:.1f} s"
-    return f"the slowest request took {slowest:.1f} s"
-
-
-ALL = (leaders, every_machine, back_to_back, towards_clients)
+        assert not problems, "\n".join(problems)

@@ -1,0 +1,91 @@
+"""A cluster under load loses all OMs and SCMs, and is rebuilt with the commands of docs/recover/archive.md."""
+
+import time
+from collections.abc import Callable
+
+import pytest
+
+from tests.faults.archive_load import Features, Writer
+from tests.faults.archives import BUSY, PAGE, await_complete, new_key
+from tests.faults.realms import kerberized
+from tests.harness import manual
+from tests.harness.clusters import Clusters
+from tests.harness.deployed import GATEWAY
+from tests.harness.operated import Operated
+from tests.harness.prerequisites import require_programs
+from tests.harness.restorable import SETTINGS
+
+NBD_PROXY = {f"hadoop.proxyuser.{user}.{what}": "*" for user in ("nbd", "admin") for what in ("users", "hosts")}
+LOAD_SECONDS = 4
+
+
+class Wide(Operated):
+    """Erasure-coded keys can be repaired after two losses."""
+
+    DATANODES = 7
+
+
+def lose_twice(clusters: Clusters, cluster: Operated, start_gateway: Callable[[], object], replace_datanode: Callable[[str], object]) -> str:
+    features, writers, lost = [], [], []
+    for turn in ("one", "two"):
+        await_complete(cluster)
+        features.append(Features(cluster, turn))
+        active = [Writer(cluster, f"{turn}{number}") for number in range(2)]
+        writers += active
+        for writer in active:
+            writer.start()
+            clusters.callback(writer.stopped.set)
+        for service in ("scms", "ozoneManagers", "ozoneManagers"):
+            time.sleep(LOAD_SECONDS)
+            cluster.admin.close_containers()
+            cluster.crash(leader := cluster.leader(service))
+            cluster.leader(service)
+            cluster.up(leader)
+        cluster.on("om2", "admin", "archive", "test")
+        time.sleep(LOAD_SECONDS)
+        # A datanode with the end of the log.
+        newest = max(row["containerID"] for row in cluster.admin.query("container", "list", "--all") if row["owner"].endswith("#archive"))
+        victim, cluster_id = min(cluster.until("it has replicas", lambda newest=newest: cluster.admin.replicas(newest))), cluster.cluster_id()
+        lost_at = time.monotonic()
+        cluster.wipe(*cluster.oms, *cluster.scms, victim)
+        cluster.crash(GATEWAY)
+        for writer in active:
+            writer.stopped.set()
+            writer.join()
+
+        (_, *rebuild), *_ = manual.commands(PAGE, "Rebuild the cluster")
+        output = cluster.on("om1", *cluster.as_scm("scm1"), *(cluster_id if word == "CID" else word for word in rebuild))
+        assert "has all changes up to" in output, output
+        cluster.up("scm1", "om1")
+        cluster.await_ready("om1")
+        start_gateway()
+        lost.append(max(writer.verify(cluster, lost_at) for writer in writers))
+        replace_datanode(victim)
+        cluster.replace("scm2", "scm3", "om2", "om3")
+        cluster.release()
+        for stored in features:
+            stored.verify()
+        cluster.verify()
+    return f"{sum(len(writer.history) for writer in writers)} objects; the oldest lost writes were {lost[0]:.2f} and {lost[1]:.2f} s old"
+
+
+def test_the_archive_rebuilds_a_secure_cluster(clusters, note):
+    """Under load and failovers, a secure cluster loses all OMs, all SCMs and a datanode, twice. Every write of 2 s before is back."""
+    require_programs("qemu-io")
+    cluster = clusters.add(Wide(clusters.options, SETTINGS | BUSY | NBD_PROXY | new_key(clusters.root))).start_with_objects()
+    cluster.up(*cluster.datanodes[3:])
+    cluster.await_registration(*cluster.datanodes)
+    cluster.objects.s3_credentials = [line.split("=", 1)[1] for line in cluster.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]
+    cluster.objects.start_gateway()
+    note(lose_twice(clusters, cluster, cluster.objects.start_gateway, cluster.datanodes.remove))
+
+
+@pytest.mark.hosts
+def test_the_archive_rebuilds_a_cluster_with_kerberos(clusters, note):
+    """The same with Kerberos, on three machines with host names."""
+    require_programs("qemu-io")
+    quick = Operated.BASE_SETTINGS | {"hdds.heartbeat.interval": "1s", "hdds.scm.wait.time.after.safemode.exit": "1s"}
+    cluster, _ = kerberized(clusters, quick | BUSY | NBD_PROXY | new_key(clusters.root))
+    cluster.POLL_SECONDS = Operated.POLL_SECONDS
+    cluster.add_gateway()
+    note(lose_twice(clusters, cluster, lambda: (cluster.up(GATEWAY), cluster.await_ready(GATEWAY)), cluster.up))

@@ -1,0 +1,99 @@
+"""Disks freeze or disappear, and the cluster goes on without a restart. Needs root."""
+
+import contextlib
+import json
+import pathlib
+from collections.abc import Iterator
+
+import pytest
+
+from tests.faults.erasure_coded import EC
+from tests.faults.small_disks import MANAGERS, MB, MIXED, SmallDisks, of_datanodes, small_disks
+from tests.harness import logs
+from tests.harness.objects import S3_BUCKET
+from tests.harness.operated import seconds_of
+from tests.harness.process import run
+
+pytestmark = pytest.mark.usefixtures("private_namespaces")
+
+WRITE_SECONDS_MAX = 2
+
+
+def pipeline_leader(cluster: SmallDisks) -> str:
+    pipelines = cluster.admin.query("pipeline", "list", "--json", "--state", "OPEN")
+    leader = next(json.dumps(row["leaderId"]) for row in pipelines if len(row["nodes"]) == 3)
+    return next(name for name, node in cluster.admin.datanodes().items() if node["id"] in leader)
+
+
+@contextlib.contextmanager
+def frozen(disk: pathlib.Path) -> Iterator[None]:
+    assert disk.is_mount(), f"{disk} is not a file system of this test"
+    try:
+        run("fsfreeze", "--freeze", disk)
+        yield
+    finally:
+        run("fsfreeze", "--unfreeze", disk, check=False)
+
+
+@contextlib.contextmanager
+def gone(disk: pathlib.Path) -> Iterator[None]:
+    (disk / "hdds").rename(disk / "away")
+    (disk / "hdds").touch()
+    yield
+    (disk / "hdds").unlink()
+    (disk / "away").rename(disk / "hdds")
+
+
+def test_leaders_with_frozen_disks_are_replaced(clusters, note):
+    """The disk of the leading OM freezes, and then that of the leading SCM. Writes that need new containers go on."""
+    cluster = small_disks(clusters, MANAGERS, 256 * MB, ha=True)
+    cluster.serve()
+    slowest = {}
+    for name in sorted(cluster.leaders()):
+        with frozen(cluster.disks.points[name]):
+            slowest[name] = round(cluster.slowest_write([MB, MB], 10), 1)
+            assert name not in cluster.leaders(), f"{name} still leads"
+    note(f"the slowest writes in seconds: {slowest}; {cluster.verify()}")
+
+
+@pytest.mark.parametrize(
+    ("directory", "fault", "errors"),
+    [
+        pytest.param("", frozen, (), id="disk-frozen"),
+        pytest.param("/hdds", frozen, (), id="volume-frozen"),
+        pytest.param("/hdds", gone, (*logs.VOLUME_FAILED, "Not a directory"), id="volume-gone"),
+    ],
+)
+def test_a_pipeline_leader_with_a_failing_disk_is_replaced(clusters, directory, fault, errors, note):
+    """Its disk freezes, with or without its Raft log, or the directory of its containers disappears. No write takes over 2 s."""
+    cluster = small_disks(clusters, of_datanodes(directory), 4096 * MB, settings={"ozone.scm.container.size": "256MB"})
+    cluster.serve()
+    cluster.slowest_write(MIXED, 2)
+    leader = pipeline_leader(cluster)
+    cluster.expect_errors(*(f"^{leader}: .*{error}" for error in errors))
+    with fault(cluster.disks.points[leader + directory]):
+        slowest = cluster.slowest_write(MIXED, 8)
+    after = cluster.slowest_write(MIXED, 8)
+    times = f"the slowest write took {slowest:.1f} s, and {after:.1f} s when the disk was back"
+    assert max(slowest, after) <= WRITE_SECONDS_MAX, times
+    note(f"{times}; {cluster.verify()}")
+
+
+def test_erasure_coded_writes_avoid_a_frozen_disk(clusters, note):
+    """Erasure-coded writes need every datanode of a block group. They avoid a frozen disk, and `status` reports when too few are left."""
+    disks = of_datanodes("/hdds", 6)
+    cluster = small_disks(clusters, disks, 4096 * MB, len(disks), {"ozone.scm.container.size": "64MB"})
+    cluster.serve(*EC)
+    cluster.slowest_write([4 * MB], 1)
+    (sample := cluster.root / "sample").write_bytes(cluster.random.randbytes(4 * MB))
+    groups = (row["nodes"] for row in cluster.admin.query("pipeline", "list", "--json", "--state", "OPEN") if len(row["nodes"]) == 5)
+    first, second, *_ = map(cluster.admin.name, next(groups))
+    with frozen(cluster.disks.points[f"{first}/hdds"]):
+        noticing = cluster.slowest_write([4 * MB], 15)
+        # Each command is a new client, which knows nothing of the disk.
+        later = max(seconds_of(lambda: cluster.admin.run("sh", "key", "put", f"/s3v{S3_BUCKET}/new", sample)) for _ in range(10))
+        assert later <= WRITE_SECONDS_MAX, f"a write took {later:.1f} s"
+        with frozen(cluster.disks.points[f"{second}/hdds"]):
+            cluster.until("status reports it", lambda: not cluster.put(4 * MB) and "no writable pipeline for" in cluster.problems(), cluster.problems)
+    cluster.until("writes resume", lambda: cluster.put(4 * MB), cluster.describe)
+    note(f"the slowest write took {noticing:.1f} s, and later {later:.1f} s; {cluster.verify()}")

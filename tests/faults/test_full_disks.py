@@ -1,0 +1,184 @@
+"""Small disks fill up, and the cluster goes on without a restart. Needs root."""
+
+import pytest
+
+from tests.faults.erasure_coded import EC
+from tests.faults.small_disks import MANAGERS, MB, MIXED, of_datanodes, small_disks
+from tests.harness.process import run
+from tests.harness.restorable import ARCHIVE
+
+pytestmark = pytest.mark.usefixtures("private_namespaces")
+
+CYCLES = 5
+DISK_BYTES = 96 * MB
+SMALL = [60_000, 60_000, 45_000, 700]
+LARGE = [300_000, 1_000_000, 2_500_000]
+# Space is handed out in containers, each a tenth of a disk.
+REFILLED_SHARE_MIN = 0.85
+NO_SPACE = "No space left on device"
+
+
+@pytest.mark.parametrize(
+    ("sizes", "container_bytes", "per_disk", "bucket_options"),
+    [
+        pytest.param(SMALL, 4 * MB, 12, (), id="packed"),
+        pytest.param(LARGE, 8 * MB, 12, (), id="block-files"),
+        pytest.param([3 * MB, 3 * MB - 1000], 4 * MB, 12, EC, id="erasure-coded"),
+        # The small objects are replicated. Their open containers stay nearly empty but reserve their full size, a quarter of the smaller disks.
+        pytest.param([3 * MB, 60_000, 3 * MB - 1000, 700], 4 * MB, 48, EC, id="mixed"),
+    ],
+)
+def test_a_full_cluster_is_refilled_after_deletions(clusters, sizes, container_bytes, per_disk, bucket_options, note):
+    """Fills the cluster; then deletes a third and fills it again, five times."""
+    disk_bytes, datanodes = per_disk * container_bytes, 5 if bucket_options else 3
+    settings: dict[str, object] = {"ozone.scm.container.size": f"{container_bytes}B", "ozone.scm.block.size": f"{container_bytes // 4}B"}
+    cluster = small_disks(clusters, of_datanodes("/hdds", datanodes), disk_bytes, datanodes, settings)
+    cluster.serve(*bucket_options)
+    stored = [cluster.fill(sizes, disk_bytes / 2)]
+    for _ in range(CYCLES):
+        cluster.delete_a_third()
+        stored.append(cluster.fill(sizes, REFILLED_SHARE_MIN * stored[0]))
+    note(f"full at {', '.join(str(size // MB) for size in stored)} MB; {cluster.verify()}")
+
+
+def test_deletions_free_space_in_open_containers(clusters, note):
+    """Other software takes the last byte while all containers are open. Deleting a third frees its space."""
+    disks = of_datanodes("/hdds")
+    cluster = small_disks(clusters, disks, 300 * MB, settings={"ozone.scm.container.size": "32MB"})
+    cluster.serve()
+    while cluster.stored() < 24 * MB:
+        assert cluster.put(60_000, cluster.options.patience), cluster.last_error
+    cluster.take_all_space(*disks)
+    cluster.delete_a_third()
+    cluster.until("the space is free", lambda: min(map(cluster.free, disks)) > 7 * MB, cluster.describe)
+    note(cluster.verify())
+
+
+def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestconfig, note):
+    """Datanodes start on disks without a free byte or a reserve, after failed compactions of the --previous release, if one is named."""
+    previous, disks = pytestconfig.option.previous or ozone, of_datanodes("/hdds")
+    sizes: dict[str, object] = {"ozone.scm.container.size": "64MB", "ozone.scm.block.size": "8MB"}
+    cluster = small_disks(clusters, disks, 300 * MB, settings=sizes, binary=previous)
+    cluster.serve()
+    cluster.fill([60_000], 150 * MB)
+    for disk in disks:
+        (cluster.disks.points[disk] / "others").write_bytes(bytes(max(0, cluster.free(disk) - 20 * MB)))
+    cluster.delete_a_third()
+    cluster.until(
+        "deletion has begun", lambda: all("failed to delete" in cluster.log(dn) or "blocks removed" in cluster.log(dn) for dn in cluster.datanodes)
+    )
+    cluster.down(*cluster.datanodes)
+    for disk in disks:
+        for reserve in cluster.disks.points[disk].glob("hdds/*/tmp/reserve"):
+            reserve.unlink()
+        cluster.take_all_space(disk)
+    cluster.binary = ozone
+    cluster.up(*cluster.datanodes)
+    cluster.delete_a_third()
+    cluster.delete_a_third()
+    wanted = cluster.stored() + 30 * MB
+    cluster.until("writes resume", lambda: all(cluster.put(MB) for _ in range(10)) and cluster.stored() >= wanted, cluster.describe)
+    cluster.verify()
+    cluster.down(*cluster.datanodes)
+    cluster.binary = previous
+    cluster.up(*cluster.datanodes)
+    note(f"{cluster.verify()}, also with {previous.name}")
+    # Only this release supports a complete fsck.
+    cluster.stop()
+    cluster.binary = ozone
+    cluster.start_missing()
+
+
+def test_a_full_cluster_with_the_archive_frees_space(clusters, note):
+    """With the archive, a full cluster deletes its way out: without pipelines, and after other software has taken the last byte."""
+    disks = of_datanodes("/hdds")
+    cluster = small_disks(clusters, disks, DISK_BYTES, settings=ARCHIVE)
+    cluster.serve()
+    stored = [cluster.fill(LARGE, DISK_BYTES / 2)]
+    for pipeline in cluster.admin.pipelines("OPEN"):
+        cluster.admin.run("admin", "pipeline", "close", pipeline)
+    cluster.down("om1")
+    cluster.up("om1")
+    cluster.delete_a_third()
+    stored.append(cluster.fill(LARGE, REFILLED_SHARE_MIN * stored[0]))
+    cluster.take_all_space(*disks)
+    cluster.delete_a_third()
+    stored.append(cluster.fill(LARGE, cluster.stored() + 4 * MB))
+    assert "is complete" in cluster.admin.run("admin", "fsck"), "the archive is incomplete"
+    note(f"full at {', '.join(str(size // MB) for size in stored)} MB; {cluster.verify()}")
+
+
+def test_status_reports_a_failing_deletion(clusters, note):
+    """Block files cannot be removed. Status reports that until they can."""
+    cluster = small_disks(clusters, ["dn1/hdds"], DISK_BYTES)
+    cluster.serve()
+    assert all(cluster.put(200_000, cluster.options.patience) for _ in range(9)), cluster.last_error
+    cluster.close_containers()
+    files = list(cluster.disks.points["dn1/hdds"].rglob("*.block"))
+    cluster.expect_errors("^dn1: .*block deletion failed.*Operation not permitted")
+    run("chattr", "+i", *files)
+    cluster.delete_a_third()
+    cluster.until("status reports it", lambda: "failed to delete blocks" in cluster.problems(), cluster.problems)
+    run("chattr", "-i", *files)
+    cluster.until("status is clean", lambda: "failed to delete blocks" not in cluster.problems(), cluster.problems)
+    note(cluster.verify())
+
+
+@pytest.mark.parametrize(
+    ("disks", "settings", "restarts"),
+    [
+        pytest.param(of_datanodes("/ratis"), {}, False, id="datanode-log"),
+        pytest.param(of_datanodes("/meta"), {}, True, id="datanode"),
+        pytest.param(["om1"], {}, False, id="om"),
+        pytest.param(["om1/log"], {"ozone.om.ratis.storage.dir": "{root}/data/om1/log/ratis"}, False, id="om-log"),
+        pytest.param(["scm1"], {"ozone.scm.ha.ratis.segment.preallocated.size": "1KB"}, False, id="scm"),
+    ],
+)
+def test_writes_resume_once_a_full_metadata_disk_has_room(clusters, disks, settings, restarts, note):
+    """Writes until the full disks stop that, and again once they have room. Reads go on. With `restarts`, they are full at a start."""
+    settings = {key: value.format(root=clusters.root) for key, value in settings.items()}
+    # Another OM or SCM would take over.
+    cluster = small_disks(clusters, disks, 256 * MB, settings=settings, ha=clusters.options.ha and disks[0].startswith("dn"))
+    cluster.serve()
+    cluster.slowest_write(MIXED, 1)
+    daemons = [disk.split("/")[0] for disk in disks]
+    restarted = daemons if restarts else []
+    cluster.down(*restarted)
+    cluster.take_all_space(*disks)
+    cluster.up(*restarted)
+
+    def is_rejected() -> bool:
+        # New pipelines and containers make SCM and the datanodes write metadata.
+        for pipeline in cluster.admin.pipelines("OPEN"):
+            cluster.admin.attempt("admin", "pipeline", "close", pipeline, seconds=5)
+        return not all(map(cluster.put, MIXED * 20)) and any(NO_SPACE in cluster.log(name) for name in daemons)
+
+    if all(map(cluster.put, [10_000] * 200)) and not restarts:
+        cluster.until("writes fail, and a log names the cause", is_rejected, cluster.describe)
+    cluster.until("status names the cause", lambda: "is full" in cluster.problems(), cluster.problems)
+    cluster.verify()
+    for disk in disks:
+        cluster.disks.empty(disk)
+    cluster.until("writes resume", lambda: all(map(cluster.put, MIXED * 5)), cluster.describe)
+    cluster.verify()
+    everybody = [*cluster.managers, *cluster.datanodes]
+    cluster.disks.cut_power(disks, [cluster.processes.pop(name).child for name in everybody])
+    cluster.up(*everybody)
+    note(f"{cluster.verify()}, also after a power cut")
+
+
+def test_leaders_with_full_disks_are_replaced(clusters, note):
+    """The disks of the leading OM and SCM fill up. No write fails, and both catch up once there is room."""
+    cluster = small_disks(clusters, MANAGERS, 256 * MB, ha=True)
+    cluster.serve()
+    full = cluster.leaders()
+    cluster.take_all_space(*full)
+    slowest = cluster.slowest_write(MIXED, 10)
+    cluster.until("others lead", lambda: len(now := cluster.leaders()) == 2 and not now & full)
+    for name in full:
+        cluster.disks.empty(name)
+    # The majorities now need the members whose disks were full.
+    cluster.down(*cluster.leaders())
+    cluster.admin.close_containers()
+    cluster.slowest_write(MIXED, 2)
+    note(f"the slowest write took {slowest:.1f} s; {cluster.verify()}")

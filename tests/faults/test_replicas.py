@@ -1,0 +1,187 @@
+"""Datanodes are away, differ in their settings, or have a failing disk. Every acknowledged object must read back."""
+
+import contextlib
+import itertools
+import os
+import pathlib
+import shutil
+import subprocess
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from tests.harness import logs
+from tests.harness.machines import BUCKET, Machines, machines
+from tests.harness.objects import Objects
+from tests.harness.preload import Errors
+from tests.harness.prerequisites import Unavailable, require_programs
+
+PACKED = "ozonide.datanode.small.blocks.packed"
+# A lost disk may add so much to twice the slowest read before it, in seconds.
+READ_DELAY_MAX = 1
+# Longer than a datanode waits for a failing disk.
+READ_SECONDS = 30
+
+
+def decommission(cluster: Machines, *names: str) -> None:
+    known = cluster.admin.datanodes()
+    cluster.admin.run("admin", "datanode", "decommission", *(f"{known[name]['ipAddress']}:{cluster.admin.port(name)}" for name in names))
+    is_done = lambda: all(cluster.admin.datanodes()[name]["opState"] == "DECOMMISSIONED" for name in names)  # noqa: E731
+    cluster.until("the decommissioning ends", is_done, lambda: (cluster.admin.report()[1], cluster.replica_states()))
+
+
+def test_a_lagging_replica_replaces_no_complete_one(clusters, note):
+    """All writers are away; the one that lagged returns first. Its replicas must not replace the complete ones."""
+    containers = {"ozone.scm.pipeline.owner.container.count": 12, "ozone.scm.pipeline.per.metadata.disk": 12, "ozone.scm.datanode.pipeline.limit": 1}
+    cluster = machines(clusters, containers, datanodes=6, on_images=False)
+    cluster.begin()
+    objects, pipelines = Objects(cluster), cluster.admin.pipelines()
+    for _ in range(3):
+        objects.put([4096] * 400)
+    cluster.down("dn3")
+    objects.put([4096] * 600)
+    cluster.down("dn1", "dn2")
+    cluster.up("dn4", "dn5", "dn6")
+    cluster.await_removal(pipelines)
+    cluster.until("the writers are dead", lambda: cluster.admin.datanodes()["dn2"]["healthState"] == "DEAD")
+    for returning in (["dn3"], ["dn1", "dn2"]):
+        cluster.await_replication_passes(6)
+        cluster.up(*returning)
+        cluster.await_registration(*returning)
+    cluster.await_replication_passes(7)
+
+    def replicas_agree() -> bool:
+        replicas = [list(cluster.admin.replicas(id).values()) for id in cluster.admin.containers()]
+        return all(len(of) == 3 and len({(row["state"], row["sequenceId"]) for row in of}) == 1 for of in replicas if of)
+
+    cluster.until("each container has three replicas with one sequence id", replicas_agree, cluster.replica_states)
+    note(objects.verify())
+
+
+def test_imported_replicas_are_packed_once_packing_is_enabled(clusters, note):
+    """Datanodes that do not pack small blocks import packed replicas, and begin to pack at a restart."""
+    cluster = machines(clusters, {"hdds.datanode.block.deleting.service.interval": "2s"}, datanodes=6, on_images=False)
+    cluster.begin()
+    objects, old, new = Objects(cluster), cluster.datanodes[:3], cluster.datanodes[3:]
+    objects.put([4096] * 1000)
+    for name in new:
+        cluster.configure(name, {PACKED: "false"})
+    cluster.up(*new)
+    cluster.await_registration(*new)
+    decommission(cluster, *old)
+    cluster.down(*old)
+    objects.verify()
+    cluster.down(*new)
+    for name in new:
+        cluster.configure(name, {PACKED: "true"})
+    cluster.up(*new)
+    cluster.until("the blocks are packed", lambda: not any(any((cluster.root / "data" / name).rglob("*.block")) for name in new))
+    note(objects.verify())
+
+
+@contextlib.contextmanager
+def first_sync_fails(pid: int, file: pathlib.Path, trace: pathlib.Path) -> Iterator[None]:
+    """In each thread of a process. Syncs and writes of the file are recorded in `trace`."""
+    require_programs("strace")
+    calls = ["-e", "trace=fdatasync,fsync,pwrite64,pwritev,write", "-e", "inject=fdatasync,fsync:error=EIO:when=1"]
+    with subprocess.Popen(["strace", "-f", "-o", trace, "-P", file, *calls, "-p", str(pid)], stderr=subprocess.PIPE, text=True) as strace:
+        try:
+            if "attached" not in (said := strace.stderr.readline()):
+                raise Unavailable(f"strace cannot attach: {said.strip()}")
+            yield
+        finally:
+            strace.terminate()
+
+
+def test_a_failed_sync_never_closes_a_replica(clusters, note):
+    """A sync of a pack fails. Linux reports that once, so the replica is rewritten or UNHEALTHY, never CLOSED by a second sync."""
+    cluster = machines(clusters, on_images=False)
+    cluster.expect_errors("^dn1: .*Input/output error")
+    cluster.begin()
+    objects, trace, data = Objects(cluster), cluster.root / "strace.txt", cluster.root / "data" / "dn1"
+    objects.put([4096] * 50)
+    pack = cluster.until("dn1 has a pack", lambda: max(data.rglob("*.pack"), key=lambda path: path.stat().st_size, default=None))
+    container = int(pack.parent.parent.name)
+
+    def final_state() -> str | None:
+        state = cluster.admin.replicas(container).get("dn1", {"state": "deleted"})["state"]
+        return None if state in ("OPEN", "CLOSING") else state
+
+    # Held open, to see whether the pack is replaced by another file.
+    with pack.open("rb") as original, first_sync_fails(cluster.processes["dn1"].child.pid, pack, trace):
+        cluster.admin.run("admin", "container", "close", container)
+        cluster.until("a sync of the pack fails", lambda: "INJECTED" in trace.read_text())
+        state = cluster.until("the replica closes or fails", final_state)
+        is_replaced = os.fstat(original.fileno()).st_nlink == 0
+    is_rewritten = "write" in trace.read_text().partition("INJECTED")[2]
+    assert state not in ("CLOSED", "QUASI_CLOSED") or is_rewritten or is_replaced, f"nothing was written after the failed sync: see {trace}"
+    note(f"the replica is {'replaced' if is_replaced else 'rewritten' if is_rewritten else state}; {objects.verify()}")
+
+
+def slowest_read(cluster: Machines, names: list[str], seconds: float) -> float:
+    slowest, end = 0.0, time.monotonic() + seconds
+    for name in itertools.takewhile(lambda _: time.monotonic() < end, itertools.cycle(names)):
+        began = time.monotonic()
+        cluster.admin.run("fs", "-get", "-f", f"{BUCKET}/{name}", cluster.root / "work" / "read")
+        slowest = max(slowest, time.monotonic() - began)
+    return slowest
+
+
+def busiest_disk(cluster: Machines, names: list[str]) -> tuple[str, pathlib.Path]:
+    """The datanode that serves most of the reads, and its disk with the most blocks."""
+
+    def read_bytes(name: str) -> int:
+        return int(pathlib.Path(f"/proc/{cluster.processes[name].child.pid}/io").read_text().split()[1])
+
+    before = {name: read_bytes(name) for name in cluster.datanodes}
+    slowest_read(cluster, names, 2)
+    name = max(cluster.datanodes, key=lambda name: read_bytes(name) - before[name])
+    return name, max((cluster.root / "data" / name).glob("disk*"), key=lambda disk: len(list(disk.rglob("*.block"))))
+
+
+@pytest.mark.parametrize("fault", ["removed", "eio"])
+def test_no_read_waits_for_a_failed_disk(clusters, fault, note):
+    """One of a datanode's two disks disappears, or fails every operation with EIO."""
+    cluster = machines(clusters, {"hdds.container.report.interval": "3s"}, on_images=False)
+    cluster.errors = Errors(cluster.root, cluster.datanodes)
+    cluster.errors.create()
+    for name in cluster.datanodes:
+        cluster.configure(name, {"hdds.datanode.dir": ",".join(str(cluster.root / "data" / name / f"disk{n}") for n in (1, 2))})
+    cluster.begin()
+    objects = Objects(cluster)
+    for _ in range(3):
+        objects.put([300_000] * 10)
+        cluster.close_containers()
+    names = sorted(objects.files)
+    before = slowest_read(cluster, names, 3)
+    name, disk = busiest_disk(cluster, names)
+    cluster.expect_errors(*(f"^{name}: .*{error}" for error in logs.VOLUME_FAILED))
+    if fault == "removed":
+        shutil.rmtree(disk, ignore_errors=True)
+    else:
+        cluster.errors.begin(name, disk, "all")
+    after = slowest_read(cluster, names, READ_SECONDS)
+    result = f"the slowest read takes {after:.2f} s, and {before:.2f} s before the fault"
+    assert after <= 2 * before + READ_DELAY_MAX, result
+    note(f"{result}; {objects.verify()}")
+
+
+def test_decommissioning_ends_though_a_writer_never_returns(clusters, note):
+    """Two writers are away until the pipeline is removed, and one never returns. A decommissioning still ends."""
+    cluster = machines(clusters, {"hdds.scm.replication.thread.interval": "8s"}, datanodes=5, on_images=False)
+    cluster.begin()
+    objects, pipelines = Objects(cluster), cluster.admin.pipelines()
+    objects.put([4096] * 50)
+    cluster.down("dn2", "dn3")
+    cluster.await_removal(pipelines)
+    cluster.up("dn2", "dn4", "dn5")
+    cluster.await_registration("dn2", "dn4", "dn5")
+    cluster.await_replication_passes(3)
+    # One that holds a replica, if either does.
+    holders = {name for id in cluster.admin.containers() for name in cluster.admin.replicas(id)}
+    decommission(cluster, "dn4" if "dn5" not in holders else "dn5")
+    cluster.await_replication_passes(1)
+    is_replicated = lambda: not any("UNDER_REPLICATED" in state or "MISSING" in state for state in cluster.admin.report()[1])  # noqa: E731
+    cluster.until("no container is under-replicated", is_replicated, cluster.admin.report)
+    note(objects.verify())

@@ -1,0 +1,17 @@
+"""The rolling upgrade of docs/operate/upgrade.md, from the release that --previous names."""
+
+from tests.harness.upgrade import Upgrade
+
+
+def test_upgrade_rollback_and_finalization_fail_no_request(clusters, previous, pytestconfig, note):
+    """Every acknowledged object reads back, and the feature level rises only with the finalization.
+
+    fsck finds nothing but the unreferenced small blocks that the changelog announces.
+    """
+    cluster = clusters.start(Upgrade(clusters.options, previous, pytestconfig.option.upgrade_datanodes))
+    with cluster.under_load():
+        cluster.upgrade()
+        cluster.roll_back()
+        cluster.upgrade("second upgrade")
+        cluster.finalize()
+    note(f"{3 * len(cluster.order)} restarts, and none of {sum(worker.operations for worker in cluster.workers)} operations failed")

@@ -1,0 +1,52 @@
+"""Drops all packets of one machine of five, under load through S3, ofs:// and hdfs://, and measures the requests. Needs root and an idle machine.
+
+A test fails if a request fails, or takes longer than docs/operate/failures.md promises. The Java client's times are only reported.
+"""
+
+import time
+
+import pytest
+
+from tests.faults.timed_load import MACHINES, PHASES, loaded
+from tests.harness import hosts, latency
+
+pytestmark = pytest.mark.hosts
+
+
+def test_silent_leaders_delay_no_request_too_long(clusters):
+    """The leader of a pipeline falls silent, then that of the OMs, then that of the SCMs."""
+    with loaded(clusters) as load:
+        for role in ("pipeline", "OM", "SCM"):
+            load.silence(lambda roles, role=role: min(MACHINES, key=lambda machine: (role not in roles[machine], len({*roles[machine]}))))
+
+
+def test_any_machine_may_fall_silent(clusters):
+    """Each of the five machines falls silent in turn."""
+    with loaded(clusters) as load:
+        for machine in MACHINES:
+            load.silence(lambda _, machine=machine: machine)
+
+
+def test_a_returned_machine_soon_serves_the_quorums(clusters):
+    """A machine is silent for a minute. Soon after its return the quorums need it, because another one falls silent."""
+    with loaded(clusters) as load:
+        roles = load.five.roles()
+        first, second = sorted(MACHINES[:3], key=lambda machine: "OM" in roles[machine])[:2]
+        load.five.network.set_silent(first, True)
+        time.sleep(60)
+        load.five.network.set_silent(first, False)
+        load.silence(lambda _: second)
+
+
+def test_writes_leave_a_leader_that_clients_cannot_reach(clusters, note):
+    """A pipeline's leader is silent only towards the clients, so it keeps the leadership. Writes move to other pipelines."""
+    with loaded(clusters) as load:
+        network, roles = load.five.network, load.five.roles()
+        machine = min(MACHINES, key=lambda machine: ("pipeline" not in roles[machine], "OM" in roles[machine], len(roles[machine])))
+        network.run(machine, "ip", "route", "add", "blackhole", network.addresses[hosts.CLIENT])
+        time.sleep(PHASES["after"])
+        load.await_rounds(1)
+        slowest = max(it.ended - it.began for worker in load.workers if worker.kind != "Java" for it in worker.requests)
+        assert slowest <= 2 * latency.WRITE_SECONDS, f"a request took {slowest:.1f} s"
+    network.run(machine, "ip", "route", "delete", "blackhole", network.addresses[hosts.CLIENT])
+    note(f"the slowest request took {slowest:.1f} s")

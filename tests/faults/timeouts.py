@@ -1,0 +1,12 @@
+"""For machines in namespaces whose outage must not take the ten minutes of the default timings."""
+
+from tests.harness.machines import SETTINGS
+
+SHORT_TIMEOUTS: dict[str, object] = {
+    **SETTINGS,
+    "hdds.heartbeat.interval": "2s",
+    "ozone.scm.stale.node.interval": "20s",
+    "ozone.scm.dead.node.interval": "30s",
+    "hdds.scm.wait.time.after.safemode.exit": "5s",
+    **{f"{prefix}.block.deleting.service.interval": "2s" for prefix in ("ozone", "hdds.scm", "hdds.datanode")},
+}
