@@ -1,21 +1,20 @@
-"""With `--erasure-coded`: one bucket is erasure coded, and the keys of both are converted back and forth under the faults."""
+"""One bucket is erasure coded, and the keys of both are converted back and forth under the faults."""
 
 import json
 import random
 
-from tests.torture.place import Place
+from tests.torture.cluster import TortureCluster
 
 EC = ("--type", "EC", "--replication", "rs-3-2-1024k")
 REPLICAS = ("--type", "RATIS", "--replication", "THREE")
 BUCKETS = ("/torture/objects", "/torture/files")
-DATANODES_MIN = 7
 # Old blocks are deleted under their readers, which have to go on in the new ones.
 SETTINGS = {"ozonide.om.conversion.grace.period": "1s", "ozonide.om.conversion.bandwidth": "10MB", "ozone.scm.ec.pipeline.minimum": 2}
 
 
 class Conversions:
-    def __init__(self, place: Place, seed: int) -> None:
-        self.admin = place.admin
+    def __init__(self, cluster: TortureCluster, seed: int) -> None:
+        self.admin = cluster.admin
         self.random = random.Random(seed)
         self.started = 0
 

@@ -8,7 +8,7 @@ from typing import Any
 from tests.harness.admin import LIFECYCLE_STATES
 from tests.harness.cluster import SERVICE
 from tests.harness.process import run
-from tests.torture.place import Place
+from tests.torture.cluster import TortureCluster
 
 # How long the replication manager may take until every container is whole, and the deletion until the space is free.
 WHOLE_SECONDS_MAX = 400
@@ -43,40 +43,40 @@ def until_none(problem: Callable[[], str | None], seconds: float, pause: Pause) 
         pause(1)
 
 
-def containers_become(place: Place, accepted: tuple[str, ...], pause: Pause) -> str | None:
+def containers_become(cluster: TortureCluster, accepted: tuple[str, ...], pause: Pause) -> str | None:
     """Waits for a new report of the replication manager in which every container is in an accepted state."""
     # With spare datanodes, the scanner first has to find what is corrupt.
-    since = time.time() + (30 if place.spares else 0)
+    since = time.time() + (30 if cluster.spares else 0)
 
     def problem() -> str | None:
-        at, counts = place.admin.report()
+        at, counts = cluster.admin.report()
         others = {state: count for state, count in counts.items() if state not in accepted}
         return f"containers are not whole: {others}" if others else None if at > since else "the replication manager does not run"
 
     return until_none(problem, WHOLE_SECONDS_MAX, pause)
 
 
-def all_close_whole(place: Place, pause: Pause) -> str | None:
+def all_close_whole(cluster: TortureCluster, pause: Pause) -> str | None:
     """A replica that lags or is unhealthy shows when its container closes."""
 
     def unclosed() -> str | None:
-        place.admin.close_containers()
-        left = {id: state for id, state in place.admin.containers().items() if state not in ("CLOSED", "DELETING")}
+        cluster.admin.close_containers()
+        left = {id: state for id, state in cluster.admin.containers().items() if state not in ("CLOSED", "DELETING")}
         for id in (id for id, state in left.items() if state == "QUASI_CLOSED"):
-            replicas = place.admin.replicas(id).values()
+            replicas = cluster.admin.replicas(id).values()
             # Only a leader without a quorum wrote to it, so SCM waits for origins that never had a replica: the operator's case.
             if len(replicas) >= 3 and len({it["placeOfBirth"] for it in replicas}) == 1 and not any(it["sequenceId"] for it in replicas):
-                place.admin.attempt("admin", "container", "close", "--origins-lost", id)
+                cluster.admin.attempt("admin", "container", "close", "--origins-lost", id)
         return f"containers do not close: {left}" if left else None
 
-    return until_none(unclosed, WHOLE_SECONDS_MAX, pause) or containers_become(place, WHOLE, pause)
+    return until_none(unclosed, WHOLE_SECONDS_MAX, pause) or containers_become(cluster, WHOLE, pause)
 
 
-def held_bytes(place: Place) -> int:
+def held_bytes(cluster: TortureCluster) -> int:
     """The space of block files and packs on all datanodes; not that of Raft logs and databases, which settings bound."""
     total = 0
-    for name in place.datanodes:
-        for file in place.files(name, "*"):
+    for name in cluster.datanodes:
+        for file in cluster.files(name, "*"):
             try:
                 total += file.stat().st_blocks * 512 if file.parent.name == "chunks" else 0
             except FileNotFoundError:
@@ -84,15 +84,15 @@ def held_bytes(place: Place) -> int:
     return total
 
 
-def fsck(place: Place, unreferenced: bool) -> str | None:
+def fsck(cluster: TortureCluster, unreferenced: bool) -> str | None:
     """What `ozone admin fsck` finds: keys with missing or under-replicated blocks, and if asked, unreferenced blocks."""
-    done = place.admin.attempt("admin", "fsck", "--json", *(["--reclaim"] if unreferenced and place.was_rebuilt else []))
+    done = cluster.admin.attempt("admin", "fsck", "--json", *(["--reclaim"] if unreferenced and cluster.was_rebuilt else []))
     if not done.stdout:
         return f"fsck failed: {done.stderr.strip()[-500:]}"
-    (place.root / "fsck.json").write_text(done.stdout)
+    (cluster.root / "fsck.json").write_text(done.stdout)
     found = json.loads(done.stdout)
     # Java datanodes show fsck only their block tables, so its report is never complete with them.
-    only_java = bool(place.java and found["problems"]) and all("list their block tables only" in it for it in found["problems"])
+    only_java = bool(cluster.java and found["problems"]) and all("list their block tables only" in it for it in found["problems"])
     is_healthy = found["status"] == "HEALTHY" or only_java and not found["keys"] and not found["unreferencedBlocks"]
     is_clean = is_healthy and found["summary"]["unreferencedChecked"]
     if is_clean or not unreferenced and (found["complete"] or only_java) and not found["keys"]:
@@ -100,44 +100,46 @@ def fsck(place: Place, unreferenced: bool) -> str | None:
     return f"fsck reports {found['status']} (see fsck.json): {found['summary']} {found['problems']}"
 
 
-def all_keys_replicated(place: Place, pause: Pause) -> str | None:
-    return until_none(lambda: fsck(place, unreferenced=False), FSCK_SECONDS_MAX, pause)
+def all_keys_replicated(cluster: TortureCluster, pause: Pause) -> str | None:
+    return until_none(lambda: fsck(cluster, unreferenced=False), FSCK_SECONDS_MAX, pause)
 
 
-def test_and_delete_archive(place: Place, pause: Pause) -> str | None:
-    tested = run(*place.launcher("om1"), place.binary, *place.config("om1"), "admin", "archive", "test", check=False)
+def verify_and_delete_archive(cluster: TortureCluster, pause: Pause) -> str | None:
+    tested = run(*cluster.launcher("om1"), cluster.binary, *cluster.config("om1"), "admin", "archive", "test", check=False)
     if tested.returncode:
         return f"the test of the archive failed: {tested.stdout}{tested.stderr}"
-    for name in place.oms:
-        place.terminate(name)
-        place.configure(name, {"ozonide.om.archive.enabled": "false"})
-        place.start_daemon(name)
-    service = SERVICE if len(place.oms) > 1 else "omServiceIdDefault"
-    return until_none(lambda: place.admin.run("admin", "archive", "delete", service) and None, FSCK_SECONDS_MAX, pause)
+    for name in cluster.oms:
+        cluster.down(name)
+        cluster.configure(name, {"ozonide.om.archive.enabled": "false"})
+        cluster.start_daemon(name)
+    service = SERVICE if len(cluster.oms) > 1 else "omServiceIdDefault"
+    return until_none(lambda: cluster.admin.run("admin", "archive", "delete", service) and None, FSCK_SECONDS_MAX, pause)
 
 
-def delete_everything(place: Place, written_bytes: int, pause: Pause) -> tuple[dict[str, Any] | None, str | None]:
+def delete_everything(cluster: TortureCluster, written_bytes: int, pause: Pause) -> tuple[dict[str, Any] | None, str | None]:
     """Deletes the volume, and waits until the space is free and `fsck` finds nothing. Returns the figures, and the problem."""
-    began, before = time.monotonic(), held_bytes(place)
-    for name in place.oms:
-        place.terminate(name)
-        place.configure(name, EXPIRY)
-        place.start_daemon(name)
-    deleted = place.admin.attempt("sh", "volume", "delete", "-r", "-y", "/torture", seconds=RECLAIM_SECONDS_MAX)
+    began, before = time.monotonic(), held_bytes(cluster)
+    for name in cluster.oms:
+        cluster.down(name)
+        cluster.configure(name, EXPIRY)
+        cluster.start_daemon(name)
+    deleted = cluster.admin.attempt("sh", "volume", "delete", "-r", "-y", "/torture", seconds=RECLAIM_SECONDS_MAX)
     if deleted.returncode:
         return None, f"failed to delete the volume: {deleted.stderr.strip()[-500:]}"
 
     def left() -> str | None:
-        place.admin.close_containers()
-        if place.was_rebuilt:
-            fsck(place, unreferenced=True)
-        held = held_bytes(place)
+        cluster.admin.close_containers()
+        if cluster.was_rebuilt:
+            fsck(cluster, unreferenced=True)
+        held = held_bytes(cluster)
         return (
-            f"the datanodes hold {held} bytes of {written_bytes} written" if held > written_bytes * LEFT_SHARE_MAX else fsck(place, unreferenced=True)
+            f"the datanodes hold {held} bytes of {written_bytes} written"
+            if held > written_bytes * LEFT_SHARE_MAX
+            else fsck(cluster, unreferenced=True)
         )
 
     problem = until_none(left, RECLAIM_SECONDS_MAX, pause)
     if problem and "fsck" not in problem:
-        problem += f"; {fsck(place, unreferenced=True) or 'fsck finds nothing'}"
-    figures = {"written_bytes": written_bytes, "before_bytes": before, "after_bytes": held_bytes(place), "seconds": round(time.monotonic() - began)}
+        problem += f"; {fsck(cluster, unreferenced=True) or 'fsck finds nothing'}"
+    figures = {"written_bytes": written_bytes, "before_bytes": before, "after_bytes": held_bytes(cluster), "seconds": round(time.monotonic() - began)}
     return figures, problem and f"everything is deleted, and {problem}"

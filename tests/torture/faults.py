@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from tests.harness import logs
 from tests.harness.configuration import read_site
 from tests.harness.disks import sync
 from tests.harness.ports import listens
@@ -35,9 +36,9 @@ class Fault:
     service manager."""
 
     name = ""
-    needs = None
-    targets = EVERY
-    hold = (1, 12)
+    needs: str | None = None
+    targets: str | tuple[str] = EVERY
+    hold: tuple[float, float] = (1, 12)
     supervised = False
     # Which errors it may cause.
     effect = attribution.UNAVAILABLE
@@ -45,9 +46,11 @@ class Fault:
     takes_replicas = False
     # The daemons are wholly gone or silent, so the others must take over in the times of `latency.py`.
     is_clean = False
+    # What the daemons that it hits may log as errors.
+    logged: tuple[str, ...] = ()
 
-    def __init__(self, place, target, random):
-        self.place = place
+    def __init__(self, cluster, target, random):
+        self.cluster = cluster
         self.target = target
         self.random = random
         self.note = ""
@@ -55,7 +58,7 @@ class Fault:
 
     def choose_hits(self) -> list[str]:
         """The daemons that it hits."""
-        return {"all": self.place.names, "datanodes": self.place.datanodes}.get(self.target, [self.target])
+        return {"all": self.cluster.names, "datanodes": self.cluster.datanodes}.get(self.target, [self.target])
 
     def begin(self):
         raise NotImplementedError
@@ -69,21 +72,17 @@ class Kill(Fault):
     is_clean = True
 
     def begin(self):
-        self.place.kill(self.target)
+        self.cluster.crash(self.target)
 
     def end(self):
-        self.place.start_daemon(self.target)
+        self.cluster.start_daemon(self.target)
 
 
-class Restart(Fault):
+class Restart(Kill):
     name = "stop and start"
-    is_clean = True
 
     def begin(self):
-        self.place.terminate(self.target)
-
-    def end(self):
-        self.place.start_daemon(self.target)
+        self.cluster.down(self.target)
 
 
 class KillAll(Fault):
@@ -92,17 +91,14 @@ class KillAll(Fault):
     hold = (0, 3)
 
     def begin(self):
-        for name in self.place.names:
-            self.place.processes[name].child.kill()
-        for name in self.place.names:
-            self.place.kill(name)
+        self.cluster.kill()
 
     def end(self):
-        names = list(self.place.names)
+        names = list(self.cluster.names)
         self.random.shuffle(names)
         self.note = "started again: " + " ".join(names)
         for name in names:
-            self.place.start_daemon(name)
+            self.cluster.start_daemon(name)
 
 
 class TotalLoss(Fault):
@@ -114,41 +110,40 @@ class TotalLoss(Fault):
     takes_replicas = True
 
     def begin(self) -> None:
-        place = self.place
-        self.retry(lambda: json.loads(place.admin.attempt("admin", "status", "--json").stdout)["archive"]["restorable"])
-        place.load.send_signal(signal.SIGSTOP)
-        place.pause(ARCHIVE_LAG_SECONDS)
-        for name in place.oms + place.scms:
-            place.kill(name)
-        place.load.send_signal(signal.SIGCONT)
-        for name in place.oms + place.scms:
-            place.wipe(name)
-        place.was_rebuilt = True
+        cluster = self.cluster
+        self.retry(lambda: json.loads(cluster.admin.attempt("admin", "status", "--json").stdout)["archive"]["restorable"])
+        cluster.load.send_signal(signal.SIGSTOP)
+        time.sleep(ARCHIVE_LAG_SECONDS)
+        cluster.crash(*cluster.oms, *cluster.scms)
+        cluster.load.send_signal(signal.SIGCONT)
+        for name in cluster.oms + cluster.scms:
+            cluster.wipe(name)
+        cluster.was_rebuilt = True
 
     def end(self) -> None:
-        place = self.place
+        cluster = self.cluster
         for name, kind in (("scm1", "--scm"), ("om1", "--om")):
-            run(*place.launcher(name), place.binary, *place.config(name), "repair", "rebuild", kind, "--clusterid", place.cluster_id())
-            place.start_daemon(name)
-            self.retry(lambda: listens(place.scm_address("scm1")))
-        for name in place.scms[1:]:
-            place.format_now(name, "scm")
-            place.start_daemon(name)
-        self.retry(lambda: place.admin.attempt("admin", "recovery", "release").returncode == 0)
-        for name in place.oms[1:]:
-            place.spawn(name, *place.config(name), "om", "--bootstrap")
+            run(*cluster.launcher(name), cluster.binary, *cluster.config(name), "repair", "rebuild", kind, "--clusterid", cluster.cluster_id())
+            cluster.start_daemon(name)
+            self.retry(lambda: listens(cluster.scm_address("scm1")))
+        for name in cluster.scms[1:]:
+            cluster.format_now(name, "scm")
+            cluster.start_daemon(name)
+        self.retry(lambda: cluster.admin.attempt("admin", "recovery", "release").returncode == 0)
+        for name in cluster.oms[1:]:
+            cluster.spawn(name, *cluster.config(name), "om", "--bootstrap")
         self.retry(lambda: all(it["readiness"] and it["readiness"]["ready"] for it in self.members()))
 
     def members(self) -> list[dict[str, Any]]:
-        report = json.loads(self.place.admin.attempt("admin", "status", "--json").stdout)
+        report = json.loads(self.cluster.admin.attempt("admin", "status", "--json").stdout)
         return report["ozoneManagers"] + report["scms"]
 
     def retry(self, is_done: Callable[[], object]) -> None:
         end = time.monotonic() + REMOVAL_SECONDS_MAX
         while not is_done():
             if time.monotonic() > end:
-                raise RuntimeError(f"{self.name} timed out: {self.place.admin.attempt('admin', 'status').stdout}")
-            self.place.pause(0.5)
+                raise RuntimeError(f"{self.name} timed out: {self.cluster.admin.attempt('admin', 'status').stdout}")
+            time.sleep(0.5)
 
 
 class KillTwice(Fault):
@@ -158,14 +153,14 @@ class KillTwice(Fault):
     hold = (1, 4)
 
     def begin(self):
-        self.place.kill(self.target)
+        self.cluster.crash(self.target)
         for _ in range(3):
-            self.place.start_daemon(self.target)
-            self.place.pause(self.random.uniform(0.02, 1.5))
-            self.place.kill(self.target)
+            self.cluster.start_daemon(self.target)
+            time.sleep(self.random.uniform(0.02, 1.5))
+            self.cluster.crash(self.target)
 
     def end(self):
-        self.place.start_daemon(self.target)
+        self.cluster.start_daemon(self.target)
 
 
 class PowerCut(Fault):
@@ -174,13 +169,13 @@ class PowerCut(Fault):
     needs = "disks"
 
     def begin(self) -> None:
-        self.place.cut_power(self.hits)
+        self.cluster.cut_power(self.hits)
 
     def end(self) -> None:
         names = list(self.hits)
         self.random.shuffle(names)
         for name in names:
-            self.place.start_daemon(name)
+            self.cluster.start_daemon(name)
 
 
 class PowerCutTwice(PowerCut):
@@ -191,11 +186,11 @@ class PowerCutTwice(PowerCut):
     hold = (1, 4)
 
     def begin(self) -> None:
-        self.place.kill(self.target)
+        self.cluster.crash(self.target)
         for _ in range(2):
-            self.place.start_daemon(self.target)
-            self.place.pause(self.random.uniform(0.02, 2))
-            self.place.cut_power(self.hits)
+            self.cluster.start_daemon(self.target)
+            time.sleep(self.random.uniform(0.02, 2))
+            self.cluster.cut_power(self.hits)
 
 
 class PowerCutAll(PowerCut):
@@ -210,7 +205,7 @@ class PowerCutSeveral(PowerCut):
     hold = (0, 8)
 
     def choose_hits(self) -> list[str]:
-        names = sorted(self.random.sample(self.place.names, self.random.randrange(2, len(self.place.names))))
+        names = sorted(self.random.sample(self.cluster.names, self.random.randrange(2, len(self.cluster.names))))
         self.note = " ".join(names)
         return names
 
@@ -223,30 +218,29 @@ class PipelineAway(Fault):
     hold = (0, 5)
 
     def choose_hits(self) -> list[str]:
-        pipelines = sorted(self.place.admin.pipelines("OPEN").values()) or [self.place.datanodes[:3]]
+        pipelines = sorted(self.cluster.admin.pipelines("OPEN").values()) or [self.cluster.datanodes[:3]]
         return pipelines[int(self.random.random() * len(pipelines))]
 
     def take_away(self) -> None:
-        for name in self.hits:
-            self.place.kill(name)
+        self.cluster.crash(*self.hits)
 
     def begin(self) -> None:
         # An SCM that has just started removes no pipeline of datanodes that it has not heard from.
-        self.place.admin.run("admin", "safemode", "wait", "-t", 30)
+        self.cluster.admin.run("admin", "safemode", "wait", "-t", 30)
         self.take_away()
         began = time.monotonic()
-        while self.hits in self.place.admin.pipelines().values():
+        while self.hits in self.cluster.admin.pipelines().values():
             if time.monotonic() - began > REMOVAL_SECONDS_MAX:
                 raise RuntimeError(f"SCM did not remove the pipeline of {self.hits} within {REMOVAL_SECONDS_MAX} s")
-            self.place.pause(1)
+            time.sleep(1)
         self.note = f"{' '.join(self.hits)}, removed after {time.monotonic() - began:.0f} s"
 
     def end(self) -> None:
         gap = self.random.choice((0, 6))
         self.note += ", back in turn" if gap else ", back together"
         for turn, name in enumerate(self.random.sample(self.hits, len(self.hits))):
-            self.place.pause(gap if turn else 0)
-            self.place.start_daemon(name)
+            time.sleep(gap if turn else 0)
+            self.cluster.start_daemon(name)
 
 
 class PipelineWithoutPower(PipelineAway):
@@ -254,7 +248,7 @@ class PipelineWithoutPower(PipelineAway):
     needs = "disks"
 
     def take_away(self) -> None:
-        self.place.cut_power(self.hits)
+        self.cluster.cut_power(self.hits)
 
 
 class ChangedPacking(Restart):
@@ -265,8 +259,8 @@ class ChangedPacking(Restart):
     hold = (0, 3)
 
     def end(self) -> None:
-        was_packing = read_site(self.place.root / "conf" / self.target).get(PACKED, "true") == "true"
-        self.place.configure(self.target, {PACKED: "false" if was_packing else "true"})
+        was_packing = read_site(self.cluster.root / "conf" / self.target).get(PACKED, "true") == "true"
+        self.cluster.configure(self.target, {PACKED: "false" if was_packing else "true"})
         self.note = "off" if was_packing else "on"
         super().end()
 
@@ -277,10 +271,10 @@ class Hang(Fault):
     hold = (1, 20)
 
     def begin(self):
-        self.place.signal(self.target, signal.SIGSTOP)
+        self.cluster.signal(self.target, signal.SIGSTOP)
 
     def end(self):
-        self.place.signal(self.target, signal.SIGCONT)
+        self.cluster.signal(self.target, signal.SIGCONT)
 
 
 class HangDatanodes(Fault):
@@ -291,18 +285,19 @@ class HangDatanodes(Fault):
     hold = (1, 8)
 
     def begin(self):
-        for name in self.place.datanodes:
-            self.place.signal(name, signal.SIGSTOP)
+        for name in self.cluster.datanodes:
+            self.cluster.signal(name, signal.SIGSTOP)
 
     def end(self):
-        names = list(self.place.datanodes)
+        names = list(self.cluster.datanodes)
         self.random.shuffle(names)
         for name in names:
-            self.place.signal(name, signal.SIGCONT)
+            self.cluster.signal(name, signal.SIGCONT)
 
 
 class FullDisk(Fault):
     name = "full disk"
+    logged = logs.DISK_FULL
     effect = attribution.DISK
     needs = "disks"
     hold = (3, 15)
@@ -312,47 +307,49 @@ class FullDisk(Fault):
         leave = self.random.choice((0, 4096, 300_000, 5 << 20))
         self.note = f"{leave} bytes left"
         for name in self.hits:
-            self.place.disks.fill(name, leave)
+            self.cluster.disks.fill(name, leave)
 
     def end(self):
         for name in self.hits:
-            self.place.disks.empty(name)
+            self.cluster.disks.empty(name)
 
 
 class ReadOnly(Fault):
     name = "read-only file system"
+    logged = ("Read-only file system", "Input/output error")
     effect = attribution.DISK
     needs = "disks"
     hold = (3, 12)
     supervised = True
 
     def begin(self):
-        self.place.disks.abort(self.target)
+        self.cluster.disks.abort(self.target)
 
     def end(self):
-        self.place.kill(self.target)
-        self.place.disks.repair(self.target)
-        self.place.start_daemon(self.target)
+        self.cluster.crash(self.target)
+        self.cluster.disks.repair(self.target)
+        self.cluster.start_daemon(self.target)
 
 
 class PassingErrors(Fault):
     """A database, or all that the daemon has, fails for a while; nobody starts the daemon again but itself."""
 
     name = "passing I/O errors"
+    logged = ("Input/output error",)
     effect = attribution.DISK
     needs = "errors"
     hold = (0.2, 12)
     supervised = True
 
     def begin(self):
-        databases = {file.parent for file in self.place.files(self.target, "CURRENT")}
-        place = self.random.choice([self.place.root / "data" / self.target, *sorted(databases)])
+        databases = {file.parent for file in self.cluster.files(self.target, "CURRENT")}
+        directory = self.random.choice([self.cluster.root / "data" / self.target, *sorted(databases)])
         what = self.random.choice(("writes", "all"))
-        self.note = f"{what} in {place.relative_to(self.place.root / 'data')}"
-        self.place.errors.begin(self.target, place, what)
+        self.note = f"{what} in {directory.relative_to(self.cluster.root / 'data')}"
+        self.cluster.errors.begin(self.target, directory, what)
 
     def end(self):
-        self.place.errors.end(self.target)
+        self.cluster.errors.end(self.target)
 
 
 class LastingErrors(PassingErrors):
@@ -363,8 +360,8 @@ class LastingErrors(PassingErrors):
 
     def end(self):
         super().end()
-        self.place.kill(self.target)
-        self.place.start_daemon(self.target)
+        self.cluster.crash(self.target)
+        self.cluster.start_daemon(self.target)
 
 
 class Cut(Fault):
@@ -375,11 +372,11 @@ class Cut(Fault):
 
     def begin(self):
         for name in self.hits:
-            self.place.network.cut(name)
+            self.cluster.network.cut(name)
 
     def end(self):
         for name in self.hits:
-            self.place.network.join(name)
+            self.cluster.network.join(name)
 
 
 class Deaf(Fault):
@@ -388,12 +385,12 @@ class Deaf(Fault):
     hold = (3, 20)
 
     def begin(self):
-        self.other = self.random.choice([name for name in self.place.names if name != self.target])
+        self.other = self.random.choice([name for name in self.cluster.names if name != self.target])
         self.note = f"to {self.other}"
-        self.place.network.deafen(self.target, self.other)
+        self.cluster.network.deafen(self.target, self.other)
 
     def end(self):
-        self.place.network.undeafen(self.target, self.other)
+        self.cluster.network.undeafen(self.target, self.other)
 
 
 class Slow(Fault):
@@ -405,11 +402,11 @@ class Slow(Fault):
         rate = self.random.choice(("64kbit", "512kbit", "4mbit"))
         self.note = rate
         for name in self.hits:
-            self.place.network.slow(name, rate)
+            self.cluster.network.slow(name, rate)
 
     def end(self):
         for name in self.hits:
-            self.place.network.unslow(name)
+            self.cluster.network.unslow(name)
 
 
 class OfMachine(Fault):
@@ -418,9 +415,9 @@ class OfMachine(Fault):
     targets = ("machine",)
 
     def choose_hits(self) -> list[str]:
-        number = self.random.choice(self.place.datanodes).removeprefix("dn")
+        number = self.random.choice(self.cluster.datanodes).removeprefix("dn")
         self.target = f"m{number}"
-        return [name for name in (f"scm{number}", f"om{number}", f"dn{number}") if name in self.place.names]
+        return [name for name in (f"scm{number}", f"om{number}", f"dn{number}") if name in self.cluster.names]
 
 
 class SilentMachine(OfMachine, Cut):
@@ -445,26 +442,27 @@ class ClockJump(Fault):
     def begin(self):
         seconds = self.random.choice((-3600, -30, 30, 3600, 86400))
         self.note = f"{seconds:+d} s"
-        self.place.clock.jump(self.target, seconds)
+        self.cluster.clock.jump(self.target, seconds)
 
     def end(self):
-        self.place.clock.jump(self.target, 0)
+        self.cluster.clock.jump(self.target, 0)
 
 
 class FlipBlock(Fault):
     """For good, on a node that runs or not: no replica is repaired, so that one of a container has to be enough."""
 
     name = "bit flip in a block file"
+    logged = logs.CORRUPT_BLOCK
     targets = DATANODES
     hold = (0, 4)
 
     def begin(self):
-        damaged = self.place.damaged
-        files = [file for file in self.place.files(self.target, "*.block") if file.parent.parent.name not in damaged]
+        damaged = self.cluster.damaged
+        files = [file for file in self.cluster.files(self.target, "*.block") if file.parent.parent.name not in damaged]
         self.stopped = self.random.random() < 0.3
         self.effect = attribution.UNAVAILABLE if self.stopped else attribution.CORRUPTION
         if self.stopped:
-            self.place.kill(self.target)
+            self.cluster.crash(self.target)
         self.note = "no file"
         self.random.shuffle(files)
         for file in files:
@@ -478,7 +476,7 @@ class FlipBlock(Fault):
 
     def end(self):
         if self.stopped:
-            self.place.start_daemon(self.target)
+            self.cluster.start_daemon(self.target)
 
 
 class FlipFile(Fault):
@@ -492,26 +490,26 @@ class FlipFile(Fault):
         raise NotImplementedError
 
     def begin(self):
-        self.place.kill(self.target)
+        self.cluster.crash(self.target)
         self.found = self.choose()
         if self.found:
             self.file, first, end = self.found
             self.offset = self.random.randrange(first, end)
             self.bit = self.random.randrange(8)
-            self.log = self.place.log_size(self.target)
+            self.log = self.cluster.log_size(self.target)
             xor(self.file, self.offset, self.bit)
-        self.place.start_daemon(self.target)
+        self.cluster.start_daemon(self.target)
 
     def end(self):
-        self.place.kill(self.target)
+        self.cluster.crash(self.target)
         if self.found:
-            told = [line for line in self.place.log_since(self.target, self.log) if self.file.name in line]
+            told = [line for line in self.cluster.log_since(self.target, self.log) if self.file.name in line]
             self.note = f"{self.file.name} at {self.offset}: {'refused' if told else 'not noticed'}"
             if self.file.exists():
                 xor(self.file, self.offset, self.bit)
         else:
             self.note = "no file"
-        self.place.start_daemon(self.target)
+        self.cluster.start_daemon(self.target)
 
 
 class FlipLog(FlipFile):
@@ -519,7 +517,7 @@ class FlipLog(FlipFile):
 
     def choose(self):
         files = []
-        for file in self.place.files(self.target, "log_*"):
+        for file in self.cluster.files(self.target, "log_*"):
             used = used_bytes(file)
             if re.fullmatch(r"log_\d+-\d+", file.name):
                 files.append((file, 8, used))
@@ -534,7 +532,7 @@ class FlipTable(FlipFile):
     name = "bit flip in a RocksDB table"
 
     def choose(self):
-        files = [(file, 0, file.stat().st_size) for file in self.place.files(self.target, "*.sst")]
+        files = [(file, 0, file.stat().st_size) for file in self.cluster.files(self.target, "*.sst")]
         return self.random.choice(sorted(files)) if files else None
 
 
@@ -569,11 +567,11 @@ class LostDatanode(Fault):
     takes_replicas = True
 
     def begin(self):
-        self.place.kill(self.target)
-        self.place.wipe(self.target)
+        self.cluster.crash(self.target)
+        self.cluster.wipe(self.target)
 
     def end(self):
-        self.place.start_daemon(self.target)
+        self.cluster.start_daemon(self.target)
 
 
 class ReplacedDatanode(LostDatanode):
@@ -587,6 +585,7 @@ class FlipSeveral(Fault):
     """In up to four replicas of an erasure-coded container, but in at most two of each block: that many can be decoded."""
 
     name = "bit errors in several replicas"
+    logged = logs.CORRUPT_BLOCK
     needs = "spares"
     targets = ("datanodes",)
     hold = (0, 4)
@@ -595,8 +594,8 @@ class FlipSeveral(Fault):
 
     def begin(self) -> None:
         containers: dict[str, list[list[pathlib.Path]]] = {}
-        for name in self.place.datanodes:
-            for descriptor in self.place.files(name, "*.container"):
+        for name in self.cluster.datanodes:
+            for descriptor in self.cluster.files(name, "*.container"):
                 with contextlib.suppress(FileNotFoundError):
                     blocks = sorted(descriptor.parent.with_name("chunks").glob("*.block"))
                     if blocks and re.search(r"^replicaIndex: [1-9]", descriptor.read_text(), re.MULTILINE):
@@ -615,19 +614,20 @@ class FlipSeveral(Fault):
                     flip(file, self.random)
                     flipped.append(file.name)
         self.note = f"container {container}, {' '.join(flipped)}"
-        self.place.damaged.add(container)
+        self.cluster.damaged.add(container)
         # Only a closed container is scanned and repaired.
-        self.place.admin.attempt("admin", "container", "close", container)
+        self.cluster.admin.attempt("admin", "container", "close", container)
 
     def end(self) -> None:
         if self.container:
-            self.place.admin.attempt("admin", "container", "scan", "--wait", self.container, seconds=40)
+            self.cluster.admin.attempt("admin", "container", "scan", "--wait", self.container, seconds=40)
 
 
 class LostDisk(Fault):
     """While the datanode runs; a new disk comes with its next start."""
 
     name = "disk lost for good"
+    logged = logs.VOLUME_FAILED
     effect = attribution.DISK
     needs = "spares"
     targets = DATANODES
@@ -635,21 +635,21 @@ class LostDisk(Fault):
     takes_replicas = True
 
     def begin(self):
-        self.disk = self.random.choice(self.place.disks_of(self.target))
+        self.disk = self.random.choice(self.cluster.disks_of(self.target))
         self.note = self.disk.name
         shutil.rmtree(self.disk, ignore_errors=True)
         sync(self.disk.parent)
 
     def end(self):
-        self.place.kill(self.target)
+        self.cluster.crash(self.target)
         self.disk.mkdir(exist_ok=True)
         (self.disk / "replacement").touch()
         sync(self.disk)
         sync(self.disk.parent)
-        self.place.start_daemon(self.target)
+        self.cluster.start_daemon(self.target)
 
 
-ALL = (
+ALL: tuple[type[Fault], ...] = (
     Kill,
     Restart,
     KillAll,
@@ -682,3 +682,4 @@ ALL = (
 )
 ARCHIVED = (TotalLoss,)
 ERASURE_CODED = (ReplacedDatanode, FlipSeveral)
+BY_NAME = {kind.name: kind for kind in ALL + ERASURE_CODED + ARCHIVED}

@@ -22,7 +22,7 @@ def key_bytes_max(root):
 
 
 class Load:
-    def __init__(self, binary, conf, seed, options, root):
+    def __init__(self, binary, conf, seed, scenario, root):
         self.log = root / "load.log"
         self.violations = []
         self.errors = []
@@ -34,26 +34,11 @@ class Load:
         self.answers = {}
         self.report = None
         self.probes = 0
-        self.limit = options.recovery_limit
-        command = [
-            str(binary),
-            "--config",
-            str(conf),
-            "--seed",
-            str(seed),
-            "--think-ms",
-            str(options.think_ms),
-            "--recovery-limit",
-            str(options.recovery_limit),
-            "--key-bytes-max",
-            str(options.key_bytes_max or key_bytes_max(root)),
-            "--evidence",
-            str(root / "evidence"),
-            "--replicas",
-            "--snapshots",
-        ]
+        self.limit = scenario.recovery_limit
+        command = [binary, "--config", conf, "--seed", seed, "--think-ms", scenario.think_ms, "--recovery-limit", self.limit]
+        command += ["--key-bytes-max", scenario.key_bytes_max or key_bytes_max(root), "--evidence", root / "evidence", "--replicas", "--snapshots"]
         with self.log.open("ab") as log:
-            self.child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+            self.child = subprocess.Popen(list(map(str, command)), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
         self.thread = threading.Thread(target=self.listen, daemon=True)
         self.thread.start()
 

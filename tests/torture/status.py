@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Any
 
 from tests.torture import faults
+from tests.torture.cluster import TortureCluster
 from tests.torture.load import Load
-from tests.torture.place import Place
 
 # Two of them are longer than the 5 s after which the leader of a pipeline misses a follower.
 HEARTBEAT_SECONDS = 3
@@ -27,26 +27,26 @@ def may_go_unnoticed(fault: faults.Fault) -> bool:
 class StatusCheck:
     """`missed` collects the faults that were not named; they fail the run at its end."""
 
-    def __init__(self, place: Place) -> None:
-        self.place = place
+    def __init__(self, cluster: TortureCluster) -> None:
+        self.cluster = cluster
         self.missed: list[str] = []
         # What the subject of a problem contains, for each daemon.
         self.subjects: dict[str, str] = {}
 
     def report(self) -> dict[str, Any]:
-        return json.loads(self.place.admin.attempt("admin", "status", "--json").stdout)
+        return json.loads(self.cluster.admin.attempt("admin", "status", "--json").stdout)
 
     def learn_subjects(self) -> None:
         report = self.report()
         for kind, members in (("om", report["ozoneManagers"]), ("scm", report["scms"])):
             self.subjects |= {f"{kind}{number}": f"({member['address']})" for number, member in enumerate(members, 1)}
         # A replaced datanode stays in the list, as DEAD.
-        healthy = self.place.admin.query("datanode", "list", "--json", "--node-state", "HEALTHY")
-        self.subjects |= {self.place.admin.name(node): node["id"] for node in healthy}
+        healthy = self.cluster.admin.query("datanode", "list", "--json", "--node-state", "HEALTHY")
+        self.subjects |= {self.cluster.admin.name(node): node["id"] for node in healthy}
 
     def naming(self, fault: faults.Fault, report: dict[str, Any]) -> dict[str, Any] | None:
         """A problem that names a daemon of the fault, if each of them is named. Only a leading SCM knows the datanodes."""
-        hits = [name for name in fault.hits if report["storage"] or name not in self.place.datanodes]
+        hits = [name for name in fault.hits if report["storage"] or name not in self.cluster.datanodes]
         named = [next((it for it in report["problems"] if self.subjects[name] in it["subject"] + it["message"]), None) for name in hits]
         return named[0] if named and all(named) else None
 
@@ -77,7 +77,7 @@ class StatusCheck:
     def becomes_clean(self, pause: Callable[[float], None]) -> list[str]:
         began = time.monotonic()
         # A corrupt replica stays a problem until there is a datanode to replace it on.
-        while problems := [it for it in self.report()["problems"] if not (self.place.damaged and "container" in it["subject"] + it["message"])]:
+        while problems := [it for it in self.report()["problems"] if not (self.cluster.damaged and "container" in it["subject"] + it["message"])]:
             if time.monotonic() - began > CLEAN_SECONDS_MAX:
                 return [f"status is not clean {CLEAN_SECONDS_MAX} s after the fault: {problems}"]
             pause(0.5)

@@ -1,18 +1,22 @@
-"""The cluster under torture: separate processes, each in surroundings of its own."""
+"""The cluster under torture: each daemon has its own disk, network namespace and clock."""
 
 import fnmatch
 import os
 import pathlib
 import shutil
-import time
+import subprocess
+from typing import TypeVar
 
 from tests.harness import clients
-from tests.harness.admin import Admin
 from tests.harness.bridge import Bridge
 from tests.harness.cluster import DATANODES, Separate
+from tests.harness.clusters import Clusters
 from tests.harness.disks import Disks, sync
 from tests.harness.ports import HOST
 from tests.harness.preload import Clock, Errors, preloading
+from tests.torture.scenario import Scenario
+
+Injector = TypeVar("Injector", Disks, Bridge, Clock, Errors)
 
 # Small, so that blocks, containers and log segments are begun and ended often.
 SETTINGS = {
@@ -73,54 +77,43 @@ SPARES = {
 }
 
 
-class Place(Separate):
-    """`disks`, `network`, `clock` and `errors` are None where the machine does not permit them; `missing` says so."""
+class TortureCluster(Separate):
+    """`disks`, `network`, `clock` and `errors` are None unless they are `wanted` and work on this machine; `missing` says why they do not."""
 
-    def __init__(self, binary, root, wanted, settings, disk_bytes, oms=1, scms=1, datanodes=DATANODES, java=()):
-        self.java = java
-        root.mkdir(parents=True, exist_ok=True)
-        self.names = [*(f"scm{i}" for i in range(1, scms + 1)), *(f"om{i}" for i in range(1, oms + 1)), *(f"dn{i}" for i in range(1, datanodes + 1))]
-        self.missing = {}
+    def __init__(self, clusters: Clusters, scenario: Scenario, wanted: set[str | None], settings: dict[str, object]) -> None:
+        root, self.java = clusters.root, scenario.java
+        counts = {"scm": scenario.scms, "om": scenario.oms, "dn": scenario.datanodes}
+        self.names = [f"{kind}{i}" for kind, count in counts.items() for i in range(1, count + 1)]
+        self.missing: dict[str, str] = {}
         # The process of the load generator.
-        self.load = None
+        self.load: subprocess.Popen[str]
         # A rebuild forgets open keys and queued deletions, whose blocks are then unreferenced.
         self.was_rebuilt = False
-        self.admin = Admin(self)
-        self.spares = datanodes > DATANODES
+        self.spares = scenario.datanodes > DATANODES
         # Containers of which one replica is damaged.
-        self.damaged = set()
-        self.disks = self.network = self.clock = self.errors = None
-        try:
-            self.disks = self.made(wanted, "disks", lambda: Disks(root, self.names, disk_bytes))
-            self.network = self.made(wanted, "network", lambda: Bridge(self.names))
-            self.clock = self.made(wanted, "clock", lambda: Clock(root, self.names))
-            self.errors = self.made(wanted, "errors", lambda: Errors(root, self.names))
-            super().__init__(binary, root, SETTINGS | (SPARES if self.spares else {}) | settings, oms, scms, datanodes)
-            for name in java:
-                self.configure(name, JAVA_SETTINGS)
-            if self.spares:
-                for name in self.datanodes:
-                    self.configure(name, {"hdds.datanode.dir": ",".join(map(str, self.disks_of(name)))})
-        except BaseException:
-            self.close_surroundings()
-            raise
+        self.damaged: set[str] = set()
+        self.disks = self.set_up(clusters, "disks", Disks(root, self.names, scenario.disk_gb << 30)) if "disks" in wanted else None
+        self.network = self.set_up(clusters, "network", Bridge(self.names)) if "network" in wanted else None
+        self.clock = self.set_up(clusters, "clock", Clock(root, self.names)) if "clock" in wanted else None
+        self.errors = self.set_up(clusters, "errors", Errors(root, self.names)) if "errors" in wanted else None
+        settings = SETTINGS | (SPARES if self.spares else {}) | settings
+        super().__init__(clusters.binary, root, settings, scenario.oms, scenario.scms, scenario.datanodes)
+        for name in self.java:
+            self.configure(name, JAVA_SETTINGS)
+        if self.spares:
+            for name in self.datanodes:
+                self.configure(name, {"hdds.datanode.dir": ",".join(map(str, self.disks_of(name)))})
 
-    def made(self, wanted, kind, make):
-        """Surroundings that work, or None."""
-        if kind not in wanted:
-            return None
-        part = make()
+    def set_up(self, clusters: Clusters, kind: str, injector: Injector) -> Injector | None:
+        clusters.callback(injector.close)
         try:
-            part.create()
-            part.try_out()
+            injector.create()
+            injector.try_out()
         except (RuntimeError, OSError, ValueError) as problem:
-            part.close()
+            injector.close()
             self.missing[kind] = str(problem)
             return None
-        except BaseException:
-            part.close()
-            raise
-        return part
+        return injector
 
     def host(self, name):
         return self.network.addresses[name] if self.network else HOST
@@ -164,32 +157,12 @@ class Place(Separate):
             shutil.rmtree(path) if path.is_dir() else path.unlink()
         sync(self.root / "data" / name)
 
-    def pause(self, seconds):
-        time.sleep(seconds)
-
-    def kill(self, name):
-        self.processes[name].kill()
-
     def cut_power(self, names: list[str]) -> None:
-        self.disks.cut_power(names, [self.processes[name].child for name in names])
-
-    def terminate(self, name):
-        self.processes[name].stop()
+        self.disks.cut_power(names, [self.processes.pop(name).child for name in names])
 
     def signal(self, name, number):
         self.processes[name].child.send_signal(number)
 
     def ended(self):
         """Daemons that run no more."""
-        return [name for name in self.names if not self.processes[name].alive()]
-
-    def close(self):
-        for process in self.processes.values():
-            if process.alive():
-                process.kill()
-        self.close_surroundings()
-
-    def close_surroundings(self):
-        for part in (self.disks, self.network):
-            if part:
-                part.close()
+        return [name for name in self.names if name not in self.processes or not self.processes[name].alive()]
