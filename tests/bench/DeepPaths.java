@@ -5,7 +5,7 @@ import org.apache.hadoop.conf.Configuration;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.fs.permission.FsPermission;
 
-/** The load of tests/bench/permissions. For each line "ADDRESS OPERATION COUNT" of its input, it makes the calls and prints a line. */
+/** The load of tests/bench/run permissions. For each line "ADDRESS OPERATION COUNT" of its input, it makes the calls and prints a line. */
 public final class DeepPaths {
   private static final int THREADS = 32, FILES = 1000;
   private static final Path DIRECTORY = new Path("/data/warehouse/sales.db/orders/year=2026/month=12/day=30");

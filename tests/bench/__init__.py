@@ -1,1 +1,1 @@
-"""Benchmarks. They are programs, not tests."""
+"""Benchmarks: the modules with a `main`, which `run` starts. They share `arguments`, `cluster` and `measure`."""

@@ -21,7 +21,7 @@ class Limit:
     def add(self, pid: int) -> None:
         (self.group / "cgroup.procs").write_text(str(pid))
 
-    def remove(self) -> None:
+    def close(self) -> None:
         self.group.rmdir()
 
 

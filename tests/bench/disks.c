@@ -1,4 +1,4 @@
-/* Disks as slow as real ones, for a process that tests/bench/multi-raft starts: each directory that DISKS names, separated by colons, is a
+/* Disks as slow as real ones, for a process that tests/bench/run multi-raft starts: each directory that DISKS names, separated by colons, is a
  * disk with one head. Whatever is written moves the head to its file (SEEK_US) and takes it at KB_PER_SECOND; nobody waits for that but who
  * syncs, and who writes while more than a second of work is queued. Reads cost nothing: they come from memory.
  * A write of exactly STAND_IN bytes takes as long as a chunk of 4 MB: so a small machine can write large files to many disks. */

@@ -1,4 +1,4 @@
-"""The default client of tests/bench/s3: `s3_load.py ENDPOINT PIDS ACCESS_KEY SECRET`. Prints the servers' CPU time per request."""
+"""The default client of the benchmark `s3`: `s3_load.py ENDPOINT PIDS ACCESS_KEY SECRET`. Prints the servers' CPU time per request."""
 
 import os
 import sys
@@ -14,7 +14,7 @@ from tests.bench.measure import cpu_seconds_of, resident_mib_of
 SMALL_OBJECTS, LARGE_OBJECTS = 1000, 12
 
 
-def main(endpoint: str, processes: str, access_key: str, secret: str) -> None:
+def load(endpoint: str, processes: str, access_key: str, secret: str) -> None:
     pids = [int(pid) for pid in processes.split(",")]
     config = Config(s3={"addressing_style": "path"}, request_checksum_calculation="when_required")
     s3 = boto3.client("s3", "us-east-1", endpoint_url=endpoint, aws_access_key_id=access_key, aws_secret_access_key=secret, config=config)
@@ -51,4 +51,4 @@ def main(endpoint: str, processes: str, access_key: str, secret: str) -> None:
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    load(*sys.argv[1:])

@@ -1,4 +1,4 @@
-/* Counts the syncs of a process: preloaded into a daemon by tests/bench/matrix. The count is the first eight bytes of the file
+/* Counts the syncs of a process: preloaded into a daemon by tests/bench/run matrix. The count is the first eight bytes of the file
  * $SYNCS_DIR/<pid>, which whoever measures may read at any time. */
 #define _GNU_SOURCE
 #include <dlfcn.h>

@@ -1,4 +1,4 @@
-//! Prints the data megabytes per second that one core encodes and decodes. `tests/bench/erasure-coding coder` compares that with ISA-L.
+//! Prints the data megabytes per second that one core encodes and decodes. `tests/bench/run erasure-coding coder` compares that with ISA-L.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};

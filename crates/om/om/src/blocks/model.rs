@@ -1,4 +1,4 @@
-//! The cluster of `tests/bench/multi-raft` in virtual time, around the real pool: 8 datanodes with 10 disks, and 16 pipelines of different
+//! The cluster of `tests/bench/run multi-raft` in virtual time, around the real pool: 8 datanodes with 10 disks, and 16 pipelines of different
 //! speeds with 5 containers each.
 
 use super::*;

@@ -1,4 +1,4 @@
-//! The container store of a dense datanode, for `tests/bench/dense-datanode`.
+//! The container store of a dense datanode, for `tests/bench/run dense-datanode`.
 //!
 //! ```text
 //! cargo bench -p benches --bench dense_datanode -- fill CONTAINERS CLUSTER_ID DATANODE_ID METADATA_DIR VOLUME...

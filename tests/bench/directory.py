@@ -1,23 +1,21 @@
-#!/usr/bin/env python3
 """A directory of small files, up and down with one command, beside a copy on the same disk and beside Java Ozone.
 
-  tests/bench/directory [--ozone target/release/ozone] [--files 100000] [--java-files 2000]
+  tests/bench/run directory [--files 100000] [--java-files 2000]
 
 Files have 4 KB, a thousand in a folder. Every row finds them in the page cache and ends with `sync`, and what comes back is compared.
 Java's `ozone fs` against the published daemons gets fewer files, since it copies one at a time; its time is worked out for the whole number.
 """
 
-import argparse
 import os
 import pathlib
 import subprocess
 import tempfile
 import time
 
-from tests.bench.measure import OZONE_JAVA, Commands, cpu_seconds, wait_ready
-from tests.harness.cluster import Separate
-
-from tests.harness.process import end_on_sigterm  # isort: skip
+from tests.bench.arguments import Parser
+from tests.bench.cluster import running
+from tests.bench.measure import children_seconds, cpu_seconds
+from tests.harness.clients import JAVA
 
 FILE_BYTES = 4096
 FOLDER_FILES = 1000
@@ -39,29 +37,25 @@ def timed(source: pathlib.Path, *command: object) -> tuple[float, float]:
         for file in source.glob("*/*"):
             file.read_bytes()
     os.sync()
-    began, cpu = time.monotonic(), sum(os.times()[2:4])
+    began, cpu = time.monotonic(), children_seconds()
     subprocess.run([str(word) for word in command], stdin=subprocess.DEVNULL, check=True)
     os.sync()
-    return time.monotonic() - began, sum(os.times()[2:4]) - cpu
+    return time.monotonic() - began, children_seconds() - cpu
 
 
-def measure(binary: pathlib.Path, root: pathlib.Path, source: pathlib.Path, scale: float, copy: float) -> None:
-    cluster = Separate(binary, root, {"ozone.scm.container.size": "5GB"})
-    try:
-        cluster.start()
-        url = f"ofs://{cluster.om}/vol/bucket"
-        if binary == OZONE_JAVA:
-            wait_ready(cluster)
+def measure(ozone: pathlib.Path, binary: pathlib.Path, source: pathlib.Path, scale: float, copy: float) -> None:
+    with running(ozone, {"ozone.scm.container.size": "5GB"}, program=binary) as cluster:
+        root, url = cluster.root, f"ofs://{cluster.om}/vol/bucket"
+        if binary == JAVA:
             rows = {"Java: fs -put": ["fs", "-put", source, f"{url}/a"], "Java: fs -get": ["fs", "-get", f"{url}/a", root / "back"]}
         else:
-            Commands(binary, cluster).run("admin", "safemode", "wait", "-t", "120")
             rows = {
                 "fs -put": ["fs", "-put", source, f"{url}/a"],
                 "fs -get": ["fs", "-get", f"{url}/a", root / "back"],
                 "sh key put -R": ["sh", "key", "put", "-R", "/vol/bucket/b", source],
                 "sh key get -R": ["sh", "key", "get", "-R", "/vol/bucket/b", root / "back-by-sh"],
             }
-        Commands(binary, cluster).run("fs", "-mkdir", "-p", url)
+        cluster.run("fs", "-mkdir", "-p", url)
         for name, words in rows.items():
             before = cpu_seconds(cluster)
             seconds, client = (scale * figure for figure in timed(source, binary, "--config", cluster.conf, *words))
@@ -69,17 +63,13 @@ def measure(binary: pathlib.Path, root: pathlib.Path, source: pathlib.Path, scal
             print(f"| {name} | {seconds:.1f} s | {seconds / copy:.1f} | {client:.1f} s, {daemons:.1f} s |", flush=True)
         for back in root.glob("back*"):
             subprocess.run(["diff", "-rq", source, back], check=True)
-    finally:
-        cluster.kill()
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ozone", type=pathlib.Path, default=pathlib.Path("target/release/ozone"), help="the binary")
+    parser = Parser(__doc__)
     parser.add_argument("--files", type=int, default=100_000)
     parser.add_argument("--java-files", type=int, default=2000, help="0: without Java Ozone")
     options = parser.parse_args()
-    end_on_sigterm()
     with tempfile.TemporaryDirectory(prefix="directory-") as work:
         root = pathlib.Path(work)
         source = make(root / "source", options.files)
@@ -87,10 +77,6 @@ def main() -> None:
         copy, cpu = copies[1]
         print("| | time | times cp | CPU time of client, daemons |\n|---|---|---|---|")
         print(f"| cp -r, of three | {copy:.1f} s ({copies[0][0]:.1f} to {copies[2][0]:.1f}) | 1 | {cpu:.1f} s |", flush=True)
-        measure(options.ozone.resolve(), root / "ours", source, 1, copy)
+        measure(options.ozone, options.ozone, source, 1, copy)
         if options.java_files:
-            measure(OZONE_JAVA, root / "java", make(root / "fewer", options.java_files), options.files / options.java_files, copy)
-
-
-if __name__ == "__main__":
-    main()
+            measure(options.ozone, JAVA, make(root / "fewer", options.java_files), options.files / options.java_files, copy)

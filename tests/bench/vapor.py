@@ -1,29 +1,27 @@
-#!/usr/bin/env python3
 """Java Ozone's own loads for an SCM (`ozone vapor`), against ours and against the published one.
 
-  tests/bench/vapor [--ozone target/release/ozone] [--only-ours]
+  tests/bench/run vapor [--only-ours]
 
 Prints as Markdown, for each load: the CPU time of SCM for each operation, and its memory afterwards. The tool invents datanodes
 with any address and wants the usual ports, so everything runs in a network of its own (`unshare`, `ip`).
 """
 
-import argparse
 import os
 import pathlib
 import re
 import socket
 import subprocess
 import sys
-import tempfile
 import time
 import urllib.request
 
-from tests.bench.measure import OZONE_JAVA, cpu_seconds, resident_mib
+from tests.bench.arguments import Parser
+from tests.bench.cluster import temporary_clusters
+from tests.bench.measure import cpu_seconds, print_row, resident_mib
+from tests.harness.clients import JAVA
 from tests.harness.cluster import Cluster
 from tests.harness.configuration import write_site
 from tests.harness.ports import HOST, listens
-
-from tests.harness.process import end_on_sigterm  # isort: skip
 
 INSIDE = "VAPOR_HAS_OWN_NETWORK"
 SECONDS_MAX = 600
@@ -79,7 +77,7 @@ class Alone(Cluster):
     """An SCM, and the tool."""
 
     def program(self, name: str) -> str:
-        return self.binary if name == "scm" else str(OZONE_JAVA)
+        return self.binary if name == "scm" else str(JAVA)
 
     def start(self) -> None:
         for name in ("scm", "tool"):
@@ -91,42 +89,31 @@ class Alone(Cluster):
 
 def measure(binary: pathlib.Path, loads: list[str]) -> list[str]:
     cells = []
-    with tempfile.TemporaryDirectory(prefix="vapor-") as root:
-        cluster = Alone(binary, pathlib.Path(root), {})
-        try:
-            cluster.start()
-            for load in loads:
-                before = cpu_seconds(cluster, ["scm"])
-                count = run(cluster, load)
-                cells.append(
-                    f"{(cpu_seconds(cluster, ['scm']) - before) / count * 1000:.3f} ms for each of {count}, {resident_mib(cluster, ['scm']):.0f} MiB"
-                )
-                print(binary.name, load, count, cells[-1], file=sys.stderr, flush=True)
-        finally:
-            cluster.kill()
+    with temporary_clusters(binary) as clusters:
+        cluster = clusters.start(Alone(binary, clusters.root, {}))
+        for load in loads:
+            before = cpu_seconds(cluster, ["scm"])
+            count = run(cluster, load)
+            cost = (cpu_seconds(cluster, ["scm"]) - before) / count * 1000
+            cells.append(f"{cost:.3f} ms for each of {count}, {resident_mib(cluster, ['scm']):.0f} MiB")
+            print(binary.name, load, count, cells[-1], file=sys.stderr, flush=True)
     return cells
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ozone", type=pathlib.Path, default=pathlib.Path("target/release/ozone"), help="the binary")
+    parser = Parser(__doc__)
     parser.add_argument("--only-ours", action="store_true")
     options = parser.parse_args()
     if INSIDE not in os.environ:
         # The jars have to be here before the network is gone.
         for words in (["resolve"], ["vapor", "--help"]):
-            subprocess.run([OZONE_JAVA, *words], stdout=subprocess.DEVNULL, check=True)
-        os.execvpe("unshare", ["unshare", "--map-root-user", "--net", "--uts", sys.executable, *sys.argv], os.environ | {INSIDE: "1"})
+            subprocess.run([JAVA, *words], stdout=subprocess.DEVNULL, check=True)
+        os.execvpe("unshare", ["unshare", "--map-root-user", "--net", "--uts", sys.executable, *sys.orig_argv[1:]], os.environ | {INSIDE: "1"})
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     socket.sethostname("localhost")
-    end_on_sigterm()
-    binaries = [options.ozone.resolve()] + ([] if options.only_ours else [OZONE_JAVA])
+    binaries = [options.ozone] + ([] if options.only_ours else [JAVA])
     # Only the first load opens pipelines, which the next two need.
     columns = [measure(binary, list(LOADS)[:3]) + measure(binary, list(LOADS)[3:]) for binary in binaries]
     print("| load | Ozonide | Java |\n|---|---|---|")
     for row in zip(LOADS, *columns):
-        print(f"| {' | '.join(row)} |")
-
-
-if __name__ == "__main__":
-    main()
+        print_row(*row)

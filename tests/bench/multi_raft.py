@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """How many pipelines are best for datanodes with many slow disks: fixed limits beside the number that SCM chooses itself.
 
-    tests/bench/multi-raft [--limits 1 2 4 8 0] [--loads small large mixed] [--slower 5] [--rate 100] [--double]
+    tests/bench/run multi-raft [--limits 1 2 4 8 0] [--loads small large mixed] [--slower 5] [--rate 100] [--double]
 
 One SCM, one Ozone Manager and the datanodes, a process each, in memory (`--directory`), with a modelled disk below each directory: 8 ms
 to move the head to another file, 150 MB/s (`disks.c`; needs a C compiler), or so many times slower (`--slower`): on a machine with few cores
@@ -17,25 +16,19 @@ disk of the cluster are from the average, in percent. Large files have as many c
 in the place of each chunk of 4 MB, which the disk takes its whole time for; their rate is what arrives on the disks.
 """
 
-import argparse
 import contextlib
-import os
+import itertools
 import pathlib
 import re
-import shutil
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Iterator
 
-from tests.harness.cluster import Separate
-from tests.harness.configuration import read_site, write_site
-from tests.harness.process import end_on_sigterm
-
-HERE = pathlib.Path(__file__).resolve().parent
-REPOSITORY = HERE.parents[1]
+from tests.bench.arguments import Parser
+from tests.bench.cluster import Bench, temporary_clusters
+from tests.bench.measure import HERE, print_row
 
 MEMORY = pathlib.Path("/dev/shm")
 READY_SECONDS_MAX = 120
@@ -63,21 +56,20 @@ SETTINGS = {
 }
 
 
-class Disks(Separate):
+class SlowDisks(Bench):
     """Datanodes with several modelled disks each, and a Raft log on every one."""
 
-    def __init__(self, binary, root, library, a, limit):
-        self.library, self.a = library, a
-        settings = SETTINGS | {"ozone.scm.datanode.pipeline.limit": limit, "hdds.scm.safemode.min.datanode": a.datanodes}
-        super().__init__(binary, root, settings | dict(it.split("=", 1) for it in a.set), datanodes=a.datanodes)
+    def __init__(self, clusters, options, limit):
+        self.library, self.options = clusters.root / "disks.so", options
+        subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", self.library, HERE / "disks.c", "-ldl", "-lpthread"], check=True)
+        settings = SETTINGS | {"ozone.scm.datanode.pipeline.limit": limit, "hdds.scm.safemode.min.datanode": options.datanodes}
+        super().__init__(clusters, settings | dict(options.settings), datanodes=options.datanodes)
         for name in self.datanodes:
-            conf = root / "conf" / name
-            own = read_site(conf) | {"hdds.datanode.dir": ",".join(map(str, self.disks(name)))}
-            own["hdds.container.ratis.datanode.storage.dir"] = ",".join(str(disk / "ratis") for disk in self.disks(name))
-            write_site(conf, own)
+            data, logs = (",".join(str(disk / below) for disk in self.disks(name)) for below in ("", "ratis"))
+            self.configure(name, {"hdds.datanode.dir": data, "hdds.container.ratis.datanode.storage.dir": logs})
 
     def disks(self, name):
-        count = self.a.disks * (2 if self.a.double and name == "dn1" else 1)
+        count = self.options.disks * (2 if self.options.double and name == "dn1" else 1)
         return [self.root / "data" / name / f"disk{at}" for at in range(count)]
 
     def launcher(self, name):
@@ -87,55 +79,35 @@ class Disks(Separate):
             "DISKS": ":".join(map(str, self.disks(name))),
             "LD_PRELOAD": self.library,
             "STAND_IN": STAND_IN,
-            "SEEK_US": int(8000 * self.a.slower),
-            "KB_PER_SECOND": int(150_000 / self.a.slower),
+            "SEEK_US": int(8000 * self.options.slower),
+            "KB_PER_SECOND": int(150_000 / self.options.slower),
         }
         return ["env", *(f"{key}={value}" for key, value in slow.items())]
 
-
-class Bench:
-    def __init__(self, a, root, library, limit):
-        self.binary = str(binary(a))
-        self.cluster = Disks(self.binary, root, library, a, limit)
-        self.a = a
-
-    def command(self, *words):
-        return [self.binary, "--config", str(self.cluster.conf), *map(str, words)]
-
-    def ours(self, *words, check=True):
-        done = subprocess.run(self.command(*words), stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        if check and done.returncode:
-            raise RuntimeError(f"ozone {' '.join(map(str, words))}: {done.stdout}{done.stderr}")
-        return done.stdout
-
     def pipelines(self):
-        return self.ours("admin", "pipeline", "list", "--state", "OPEN", check=False).count("Pipeline{ Id")
+        return self.admin.attempt("admin", "pipeline", "list", "--state", "OPEN").stdout.count("Pipeline{ Id")
 
     def start(self):
         """Waits until there are as many pipelines as there will be."""
-        self.cluster.start()
-        self.ours("admin", "safemode", "wait", "-t", READY_SECONDS_MAX)
+        super().start()
+        self.run("admin", "safemode", "wait", "-t", READY_SECONDS_MAX)
         count, since, end = 0, time.monotonic(), time.monotonic() + READY_SECONDS_MAX
-        while not count or time.monotonic() < since + self.a.settle:
+        while not count or time.monotonic() < since + self.options.settle:
             now = self.pipelines()
             if now != count:
                 count, since = now, time.monotonic()
             if time.monotonic() > end:
-                raise RuntimeError(f"{count} pipelines, and still changing; see {self.cluster.root}")
+                raise RuntimeError(f"{count} pipelines, and still changing")
             time.sleep(0.5)
-        return count
 
     def load(self, parts, seconds, name):
         """What each part of a load did."""
-        pace = ("--rate", self.a.rate) if self.a.rate else ()
+        pace = ("--rate", self.options.rate) if self.options.rate else ()
         words = [
             ("freon", "ockg", "-s", size, "-t", 1000 if pace else threads, "--duration", f"{seconds}s", "-n", 10**8, "-p", f"{name}{size}", *pace)
             for size, threads in parts
         ]
-        children = [
-            subprocess.Popen(self.command(*part), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-            for part in words
-        ]
+        children = [self.client.spawn(*part) for part in words]
         time.sleep(seconds)
         return [figures(child.communicate()[0]) for child in children]
 
@@ -147,9 +119,7 @@ class Bench:
         # Four small messages count as one.
         scaled.append("-Dhdds.ratis.raft.client.async.outstanding-requests.max=8")
         words = [("freon", *scaled, "ockg", "-s", f"{chunks * STAND_IN}B", "-t", threads, "-n", 10**8) for chunks, threads in parts]
-        children = [
-            subprocess.Popen(self.command(*part), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for part in words
-        ]
+        children = [self.client.spawn(*part, output=subprocess.DEVNULL) for part in words]
         try:
             yield
             if any(child.poll() is not None for child in children):
@@ -161,7 +131,7 @@ class Bench:
 
     def megabytes(self) -> tuple[float, float]:
         """Of large files so far, and when that was."""
-        sizes = [file.stat().st_size for file in self.cluster.root.rglob("*.block")]
+        sizes = [file.stat().st_size for file in self.root.rglob("*.block")]
         return sum(size // STAND_IN for size in sizes if size % STAND_IN == 0) * CHUNK / 3e6, time.monotonic()
 
     def rows(self, load: str, warm_seconds: int) -> tuple[list[list[str]], list[int]]:
@@ -171,7 +141,7 @@ class Bench:
             self.load(objects, warm_seconds, "warm")
             held = self.used()
             before, began = self.megabytes()
-            done = self.load(objects, self.a.seconds, "load")
+            done = self.load(objects, self.options.seconds, "load")
             after, ended = self.megabytes()
             got = [now - then for now, then in zip(self.used(), held)]
         rows = [
@@ -181,9 +151,7 @@ class Bench:
         return rows + [["files", "", f"{(after - before) / (ended - began):.0f}", "", "", "", ""]] * bool(files), got
 
     def used(self) -> list[int]:
-        return [
-            sum(file.stat().st_blocks * 512 for file in disk.rglob("*.block")) for name in self.cluster.datanodes for disk in self.cluster.disks(name)
-        ]
+        return [sum(file.stat().st_blocks * 512 for file in disk.rglob("*.block")) for name in self.datanodes for disk in self.disks(name)]
 
 
 def unevenness(used: list[int]) -> str:
@@ -200,17 +168,8 @@ def figures(text):
     return [float(rate.group(1)), int(rate.group(2)) / 1e6, *map(float, found.groups())]
 
 
-def binary(a):
-    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"))
-    found = a.ozone or target / "release" / "ozone"
-    if not found.exists():
-        sys.exit(f"multi-raft: {found} does not exist: build it with `cargo build --release`, or name one with --ozone")
-    return found.resolve()
-
-
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ozone", type=pathlib.Path, help="the binary (default: the release build)")
+    parser = Parser(__doc__)
     parser.add_argument("--limits", nargs="+", type=int, default=[1, 2, 4, 8, 0])
     parser.add_argument("--loads", nargs="+", choices=LOADS, default=["small"])
     parser.add_argument("--datanodes", type=int, default=8)
@@ -221,37 +180,21 @@ def main():
     parser.add_argument("--seconds", type=int, default=20)
     parser.add_argument("--warm", type=int, help="seconds of load before those; a file keeps the pipelines that there were when it began")
     parser.add_argument("--settle", type=int, default=5, help="seconds without a new pipeline before the load begins")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the cluster")
+    parser.add_settings("--set", "a setting of the cluster")
     parser.add_argument("--directory", type=pathlib.Path, default=MEMORY if MEMORY.is_dir() else None)
-    a = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="multi-raft-", dir=a.directory) as base:
-        base = pathlib.Path(base)
-        library = base / "disks.so"
-        subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, HERE / "disks.c", "-ldl", "-lpthread"], check=True)
-        print("| load | limit | pipelines | objects/s | MB/s | median | 75 % | 95 % | 98 % | disks |\n|---|---|---|---|---|---|---|---|---|---|")
-        for load in a.loads:
-            for limit in a.limits:
-                bench = Bench(a, base / "cluster", library, limit)
-                try:
-                    bench.start()
-                    rows, used = bench.rows(load, a.warm or (WARM_SECONDS if limit else AUTOMATIC_SECONDS))
-                    count = bench.pipelines()
-                    uneven = unevenness(used)
-                    for part, *found in rows:
-                        cells = [f"{load}, {part}", limit or "automatic", count, *found, uneven]
-                        print(f"| {' | '.join(map(str, cells))} |", flush=True)
-                    if a.double:
-                        first = sum(used[: 2 * a.disks])
-                        print(
-                            f"the datanode with twice the disks has {first / ((sum(used) - first) / (a.datanodes - 1)):.2f} times the data of another"
-                        )
-                    if limit == 0:
-                        print(bench.ours("admin", "pipeline", "list", "--explain"), file=sys.stderr)
-                finally:
-                    bench.cluster.kill()
-                    shutil.rmtree(base / "cluster", ignore_errors=True)
-
-
-if __name__ == "__main__":
-    end_on_sigterm()
-    main()
+    options = parser.parse_args()
+    print("| load | limit | pipelines | objects/s | MB/s | median | 75 % | 95 % | 98 % | disks |\n|---|---|---|---|---|---|---|---|---|---|")
+    for load, limit in itertools.product(options.loads, options.limits):
+        with temporary_clusters(options.ozone, options.directory) as clusters:
+            cluster = clusters.start(SlowDisks(clusters, options, limit))
+            rows, used = cluster.rows(load, options.warm or (WARM_SECONDS if limit else AUTOMATIC_SECONDS))
+            count = cluster.pipelines()
+            for part, *found in rows:
+                print_row(f"{load}, {part}", limit or "automatic", count, *found, unevenness(used))
+            if options.double:
+                first = sum(used[: 2 * options.disks])
+                print(
+                    f"the datanode with twice the disks has {first / ((sum(used) - first) / (options.datanodes - 1)):.2f} times the data of another"
+                )
+            if limit == 0:
+                print(cluster.run("admin", "pipeline", "list", "--explain"), file=sys.stderr)

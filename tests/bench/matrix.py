@@ -1,9 +1,8 @@
-#!/usr/bin/env python3
 """Keys of several sizes, written and read with 1, 16 and 128 in flight: what a cluster does, and what that costs.
 
-    tests/bench/matrix                            prints the tables (a few minutes)
-    tests/bench/matrix --write                    and puts them into docs/reference/keys-by-size.md
-    tests/bench/matrix --sizes 10KB --in-flight 16
+    tests/bench/run matrix            prints the tables (a few minutes)
+    tests/bench/run matrix --write    and puts them into docs/reference/keys-by-size.md
+    tests/bench/run matrix --sizes 10KB --in-flight 16
 
 One OM, one SCM and three datanodes, a process each, RATIS/THREE, our own `ozone freon` as the client (`ockg`, then `ockv`), a new
 cluster for every size. CPU time is that of each daemon in /proc; syncs are counted inside the daemons by a preloaded library
@@ -12,12 +11,10 @@ It takes up to 9 GB of disk for the largest keys (`--directory` says where) and 
 64 MB at most, and no more in flight. `--sizes 64MB --in-flight 128 --scale 6.4` has 128 of them, with 25 GB.
 """
 
-import argparse
 import datetime
 import os
 import pathlib
 import re
-import resource
 import shutil
 import struct
 import subprocess
@@ -25,15 +22,13 @@ import sys
 import tempfile
 import time
 
-from tests.harness.cluster import Separate
-
-HERE = pathlib.Path(__file__).resolve().parent
-REPOSITORY = HERE.parents[1]
-
+from tests.bench.arguments import Parser
+from tests.bench.cluster import Bench, temporary_clusters
+from tests.bench.measure import HERE, children_seconds, cpu_seconds_of, wait_until
+from tests.harness.prerequisites import REPOSITORY
 
 PAGE = REPOSITORY / "docs/reference/keys-by-size.md"
 BEGIN, END = "<!-- matrix: begin -->", "<!-- matrix: end -->"
-TICKS = os.sysconf("SC_CLK_TCK")
 READY_SECONDS_MAX = 90
 # Keys by size and number in flight: a few seconds each, and not more data than a small disk has.
 KEYS = {
@@ -43,27 +38,17 @@ KEYS = {
     "64MB": {1: 3, 16: 16, 128: 20},
 }
 WARM_UP = 300
-UNITS = {"KB": 1 << 10, "MB": 1 << 20}
 
 
 def arguments():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ozone", type=pathlib.Path, help="the binary (default: the release build)")
+    parser = Parser(__doc__)
     parser.add_argument("--directory", type=pathlib.Path, help="where the clusters' data goes (default: the temporary directory)")
     parser.add_argument("--sizes", nargs="*", choices=KEYS, default=list(KEYS))
     parser.add_argument("--in-flight", nargs="*", type=int, choices=(1, 16, 128), default=[1, 16, 128])
     parser.add_argument("--scale", type=float, default=1.0, help="times the number of keys")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the cluster and the client")
+    parser.add_settings("--set", "a setting of the cluster and the client")
     parser.add_argument("--write", action="store_true", help="put the tables into docs/reference/keys-by-size.md")
     return parser.parse_args()
-
-
-def binary(options):
-    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"))
-    found = options.ozone or target / "release" / "ozone"
-    if not found.exists():
-        sys.exit(f"matrix: {found} does not exist: build it with `cargo build --release`, or name one with --ozone")
-    return found.resolve()
 
 
 class Syncs:
@@ -79,8 +64,8 @@ class Syncs:
         if not self.library:
             print("matrix: no C compiler, so syncs are not counted", file=sys.stderr)
 
-    def environment(self):
-        return {"LD_PRELOAD": str(self.library), "SYNCS_DIR": str(self.directory)} if self.library else {}
+    def launcher(self):
+        return ["env", f"LD_PRELOAD={self.library}", f"SYNCS_DIR={self.directory}"] if self.library else []
 
     def of(self, pid):
         if not self.library:
@@ -88,51 +73,32 @@ class Syncs:
         return struct.unpack("@L", (self.directory / str(pid)).read_bytes())[0]
 
 
-def cpu_seconds(pid):
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS
+class Counted(Bench):
+    """A cluster whose daemons count their syncs."""
 
+    def __init__(self, clusters, settings):
+        super().__init__(clusters, settings)
+        self.syncs = Syncs(self.root)
 
-class Bench:
-    """One cluster, and loads on it."""
+    def launcher(self, _name):
+        return self.syncs.launcher()
 
-    def __init__(self, ozone, cluster, syncs):
-        self.ozone = str(ozone)
-        self.cluster = cluster
-        self.syncs = syncs
-
-    def freon(self, *words, check=True):
-        command = [self.ozone, "--config", str(self.cluster.conf), "freon", *map(str, words)]
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        if check and done.returncode:
-            raise RuntimeError(f"{' '.join(command)} left with {done.returncode}:\n{done.stdout}\n{done.stderr[-3000:]}")
-        return done
-
-    def await_ready(self):
-        end = time.monotonic() + READY_SECONDS_MAX
-        while self.freon("ockg", "-n", 1, "-t", 1, "-s", 1, "-p", "ready", check=False).returncode:
-            if time.monotonic() > end:
-                raise RuntimeError(f"no key could be written within {READY_SECONDS_MAX} s, see {self.cluster.root}")
-            time.sleep(0.2)
-        self.freon("ockg", "-n", WARM_UP, "-t", 16, "-s", "10KB", "-p", "warm")
-        self.freon("ockv", "-n", WARM_UP, "-t", 16, "-p", "warm")
-
-    def pids(self):
-        return {name: process.child.pid for name, process in self.cluster.processes.items()}
+    def warm_up(self):
+        wait_until(self.client.can_write, READY_SECONDS_MAX)
+        self.run("freon", "ockg", "-n", WARM_UP, "-t", 16, "-s", "10KB", "-p", "warm")
+        self.run("freon", "ockv", "-n", WARM_UP, "-t", 16, "-p", "warm")
 
     def measure(self, count, *words):
         """Runs a load of `count` keys and gives what it did and cost."""
-        pids = self.pids()
-        cpu = {name: cpu_seconds(pid) for name, pid in pids.items()}
+        pids = {name: process.child.pid for name, process in self.processes.items()}
+        cpu = {name: cpu_seconds_of([pid]) for name, pid in pids.items()}
         syncs = {name: self.syncs.of(pid) for name, pid in pids.items()}
-        client = resource.getrusage(resource.RUSAGE_CHILDREN)
-        done = self.freon(*words)
-        after = resource.getrusage(resource.RUSAGE_CHILDREN)
-        cell = report(done.stdout)
-        spent = {name: (cpu_seconds(pid) - cpu[name]) / count for name, pid in pids.items()}
+        client = children_seconds()
+        cell = report(self.run("freon", *words))
+        spent = {name: (cpu_seconds_of([pid]) - cpu[name]) / count for name, pid in pids.items()}
         cell["om"], cell["scm"] = spent["om1"], spent["scm1"]
         cell["dn"] = sum(seconds for name, seconds in spent.items() if name.startswith("dn"))
-        cell["client"] = (after.ru_utime + after.ru_stime - client.ru_utime - client.ru_stime) / count
+        cell["client"] = (children_seconds() - client) / count
         if self.syncs.library:
             more = {name: (self.syncs.of(pid) - syncs[name]) / count for name, pid in pids.items()}
             cell["syncs"] = (more["om1"], more["scm1"], sum(more[name] for name in pids if name.startswith("dn")))
@@ -147,43 +113,17 @@ def report(text):
     return {"rate": float(rates.group(1)), "bytes": float(rates.group(2) or 0), "p50": float(fields["median"]), "p99": float(fields["p99"])}
 
 
-def size_bytes(text):
-    number, unit = re.fullmatch(r"(\d+)(KB|MB)", text).groups()
-    return int(number) * UNITS[unit]
-
-
-def start(ozone, root, settings, syncs):
-    cluster = Separate(ozone, root, settings)
-    before = dict(os.environ)
-    os.environ.update(syncs.environment())
-    try:
-        cluster.start()
-    finally:
-        os.environ.clear()
-        os.environ.update(before)
-    return cluster
-
-
-def run_size(options, ozone, root, size, rows):
-    settings = dict(pair.split("=", 1) for pair in options.set)
-    root.mkdir()
-    syncs = Syncs(root)
-    cluster = start(ozone, root / "cluster", settings, syncs)
-    try:
-        bench = Bench(ozone, cluster, syncs)
-        bench.await_ready()
+def run_size(options, size, rows):
+    with temporary_clusters(options.ozone, options.directory) as clusters:
+        cluster = clusters.start(Counted(clusters, dict(options.settings)))
+        cluster.warm_up()
         for threads in options.in_flight:
             count = max(1, round(KEYS[size][threads] * options.scale))
             common = ["-n", count, "-t", threads, "-p", f"k{size}x{threads}".lower()]
-            write = bench.measure(count, "ockg", "-s", size, *common)
-            read = bench.measure(count, "ockv", *common)
+            write = cluster.measure(count, "ockg", "-s", size, *common)
+            read = cluster.measure(count, "ockv", *common)
             rows.append((size, threads, count, write, read))
             print(f"{size} x {count}, {threads} in flight: written {write['rate']:.1f}/s, read {read['rate']:.1f}/s", flush=True)
-        cluster.stop()
-    finally:
-        if cluster.processes:
-            cluster.kill()
-        shutil.rmtree(root, ignore_errors=True)
 
 
 def milliseconds(seconds):
@@ -257,22 +197,13 @@ def put_into_page(text):
 
 def main():
     options = arguments()
-    ozone = binary(options)
     began = time.monotonic()
     head = heading()
-    root = pathlib.Path(tempfile.mkdtemp(prefix="ozonide-matrix-", dir=options.directory))
-    rows = []
-    try:
-        machine = limits(ozone, root)
-        for size in options.sizes:
-            run_size(options, ozone, root / size, size, rows)
-    finally:
-        shutil.rmtree(root, ignore_errors=True)
+    with tempfile.TemporaryDirectory(prefix="ozonide-bench-", dir=options.directory) as root:
+        machine, rows = limits(options.ozone, root), []
+    for size in options.sizes:
+        run_size(options, size, rows)
     text = f"{head}\n\n{tables(rows, machine)}"
     print(f"\n{text}\n{time.monotonic() - began:.0f} s in all")
     if options.write:
         put_into_page(text)
-
-
-if __name__ == "__main__":
-    main()

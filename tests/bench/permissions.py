@@ -1,27 +1,22 @@
-#!/usr/bin/env python3
 """CPU time of the Ozone Manager for calls on paths of eight levels, with and without enforced permissions.
 
-  tests/bench/permissions [--ozone target/release/ozone] [--baseline BINARY] [--rounds 7]
+  tests/bench/run permissions [--baseline BINARY] [--rounds 7]
 
 The clusters run side by side, and an HDFS client loads them in turns. The figures are medians. Needs a JDK 17 and Maven.
 """
 
-import argparse
 import collections
 import contextlib
 import getpass
 import pathlib
 import statistics
 import subprocess
-import sys
-import tempfile
 
-from tests.bench.measure import daemons
+from tests.bench.arguments import Parser, program
+from tests.bench.cluster import temporary_clusters
+from tests.bench.measure import HERE, daemons
 from tests.harness.apache_hdfs import USERS, Client
 from tests.harness.ozonide_hdfs import Ozonide
-from tests.harness.process import end_on_sigterm
-
-HERE = pathlib.Path(__file__).resolve().parent
 
 CALLS = {"create": 2000, "status": 8000, "open": 6000, "rename": 2000, "delete": 2000}
 PLAIN, ENFORCED, BASELINE = "Not enforced", "Enforced", "Baseline"
@@ -57,24 +52,19 @@ def print_table(names: list[str], figures: dict[tuple[str, str], list[float]]) -
         print(f"| {operation}", *cells, sep=" | ", end=" |\n")
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ozone", type=pathlib.Path, default=HERE.parents[1] / "target/release/ozone")
-    parser.add_argument("--baseline", type=pathlib.Path, help="another build, which runs without enforcement")
+def main() -> None:
+    parser = Parser(__doc__)
+    parser.add_argument("--baseline", type=program, help="another build, which runs without enforcement")
     parser.add_argument("--rounds", type=int, default=7)
     options = parser.parse_args()
-    end_on_sigterm()
     binaries = {PLAIN: options.ozone, ENFORCED: options.ozone} | ({BASELINE: options.baseline} if options.baseline else {})
     figures: dict[tuple[str, str], list[float]] = collections.defaultdict(list)
+    settings = USERS | {"ozone.administrators": getpass.getuser()}
     with contextlib.ExitStack() as stack:
-        work = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ozonide-permissions-")))
-        clusters: dict[str, Ozonide] = {}
-        for name, binary in binaries.items():
-            clusters[name] = Ozonide(binary.resolve(), work / str(len(clusters)), USERS | {"ozone.administrators": getpass.getuser()}, ["hdfs"])
-            stack.callback(clusters[name].kill)
-            clusters[name].start()
+        owners = {name: stack.enter_context(temporary_clusters(binary)) for name, binary in binaries.items()}
+        clusters = {name: owner.start(Ozonide(owner.binary, owner.root, settings, ["hdfs"])) for name, owner in owners.items()}
         clusters[ENFORCED].enforce_permissions()
-        client = Client(work / "client", "file:///")
+        client = Client(owners[PLAIN].root / "client", "file:///")
         client.compile(HERE / "DeepPaths.java")
         load = stack.enter_context(subprocess.Popen(client.command("DeepPaths"), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
         for turn in range(options.rounds + 1):
@@ -82,8 +72,3 @@ def main() -> int:
                 for name in sorted(clusters, reverse=turn % 2 == 1):
                     figures[name, operation].append(microseconds_per_call(load, clusters[name], operation))
     print_table(list(binaries), figures)
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

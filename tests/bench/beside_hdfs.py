@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """CPU time and memory of Apache HDFS and of Ozonide over hdfs://, under Hadoop's NNBench and TestDFSIO.
 
-  tests/bench/beside-hdfs [--ozone target/release/ozone] [--rounds 1] [--callers 4] [--oms 1] [--file-bytes 0] [--standalone] [-D KEY=VALUE] [ROW ...]
+  tests/bench/run beside-hdfs [--rounds 1] [--callers 4] [--oms 1] [--file-bytes 0] [--standalone] [-D KEY=VALUE] [ROW ...]
 
 Starts one cluster after the other, each with three datanodes, three replicas and a process for each daemon, and runs the same client on it.
 The figures are medians of the rounds. HDFS first gets rounds to warm up, and the time of its JIT compiler threads is not charged to it.
@@ -13,22 +12,20 @@ import argparse
 import collections
 import contextlib
 import dataclasses
+import os
 import pathlib
 import re
-import shutil
 import signal
 import statistics
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator
 
-from tests.bench.measure import TICKS, cpu_seconds_of, resident_mib_of
+from tests.bench.arguments import Parser
+from tests.bench.cluster import temporary_clusters
+from tests.bench.measure import HERE, cpu_seconds_of, resident_mib_of
 from tests.harness.apache_hdfs import Client, Hdfs
 from tests.harness.ozonide_hdfs import Ozonide
-from tests.harness.process import end_on_sigterm
-
-HERE = pathlib.Path(__file__).resolve().parent
 
 TASKS = 4
 METADATA = ["create_write", "open_read", "rename", "delete"]
@@ -109,7 +106,7 @@ def compiler_seconds(pid: int) -> float:
             name, fields = (task / "stat").read_text().rsplit(")", 1)
             if " CompilerThre" in name:
                 ticks += sum(map(int, fields.split()[11:13]))
-    return ticks / TICKS
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def cpu_by_role(pids: dict[str, int]) -> dict[str, float]:
@@ -136,11 +133,7 @@ def profile(pids: dict[str, int], output: pathlib.Path | None) -> Iterator[None]
 
 def measure(servers: Hdfs | Ozonide, options: argparse.Namespace, warm_up: int, profiles: pathlib.Path | None) -> dict[str, Cost]:
     costs: dict[str, Cost] = collections.defaultdict(Cost)
-    with contextlib.ExitStack() as cleanup:
-        cleanup.callback(shutil.rmtree, servers.root)
-        cleanup.callback(servers.kill)
-        servers.start()
-        jobs = cleanup.enter_context(contextlib.closing(Jobs(Client(servers.root / "client", f"hdfs://{servers.address}"), options)))
+    with contextlib.closing(Jobs(Client(servers.root / "client", f"hdfs://{servers.address}"), options)) as jobs:
         pids = {name: process.child.pid for name, process in servers.processes.items()}
         for turn in range(warm_up + options.rounds):
             is_warm, is_last = turn >= warm_up, turn == warm_up + options.rounds - 1
@@ -150,7 +143,7 @@ def measure(servers: Hdfs | Ozonide, options: argparse.Namespace, warm_up: int, 
                     units = jobs.run(row, directory)
                     spent = {role: seconds - before[role] for role, seconds in cpu_by_role(pids).items()}
                 figures = ", ".join(f"{role} {seconds:.2f} s" for role, seconds in spent.items())
-                print(f"{servers.root.name}, {'round' if is_warm else 'warm-up'} {turn + 1}, {row}: {figures}", file=sys.stderr)
+                print(f"{type(servers).__name__.lower()}, {'round' if is_warm else 'warm-up'} {turn + 1}, {row}: {figures}", file=sys.stderr)
                 if is_warm and is_measured:
                     costs[row].memory = resident_mib_of(list(pids.values()))
                     costs[row].rounds.append({role: seconds / units for role, seconds in spent.items()})
@@ -178,9 +171,8 @@ def print_tables(options: argparse.Namespace, ours: dict[str, Cost], theirs: dic
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = Parser(__doc__)
     parser.add_argument("rows", nargs="*", metavar="ROW", help=f"some of: {' '.join(METADATA + DATA)}")
-    parser.add_argument("--ozone", type=pathlib.Path, default=HERE.parents[1] / "target/release/ozone")
     parser.add_argument("--warm-up", type=int, default=3, help="earlier rounds for the JVMs of HDFS (default: %(default)s)")
     parser.add_argument("--rounds", type=int, default=1, help="rounds that are counted (default: %(default)s)")
     parser.add_argument("--files", type=int, default=5000, help="files of an NNBench job (default: %(default)s)")
@@ -188,7 +180,7 @@ def main() -> None:
     parser.add_argument("--file-bytes", type=int, default=0, help="size of NNBench's files, which `open_read` reads (default: %(default)s)")
     parser.add_argument("--oms", type=int, choices=(1, 3), default=1, help="Ozone Managers; HDFS keeps one NameNode (default: %(default)s)")
     parser.add_argument("--megabytes", type=int, default=256, help="MiB of a TestDFSIO job (default: %(default)s)")
-    parser.add_argument("-D", dest="settings", action="append", default=[], metavar="KEY=VALUE", help="a setting for the daemons of both")
+    parser.add_settings("-D", "a setting for the daemons of both")
     parser.add_argument("--standalone", action="store_true", help="measure `ozone hdfs` instead of the embedded gateways")
     parser.add_argument("--only-ours", action="store_true")
     parser.add_argument("--profile", type=pathlib.Path, metavar="DIRECTORY", help="record Ozonide's last round with perf, which adds CPU time")
@@ -199,20 +191,15 @@ def main() -> None:
         parser.error("--rounds and --callers must be at least 1, and --warm-up and --file-bytes at least 0")
     if options.files < options.callers or options.megabytes < TASKS:
         parser.error(f"--files must be at least --callers, and --megabytes at least {TASKS}")
-    if not all("=" in setting for setting in options.settings):
-        parser.error("-D needs KEY=VALUE")
     options.rows = options.rows or METADATA + DATA
-    settings = dict(setting.split("=", 1) for setting in options.settings)
-    end_on_sigterm()
-    with tempfile.TemporaryDirectory(prefix="ozonide-bench-") as work:
-        # HDFS's DataNodes also send a heartbeat every 3 s.
-        own = {"ozone.scm.container.size": "2GB", "hdds.heartbeat.interval": "3s"}
-        servers = Ozonide(options.ozone.resolve(), pathlib.Path(work, "ozonide"), own | settings, ["hdfs"], options.oms, not options.standalone)
+    settings, theirs = dict(options.settings), {}
+    # HDFS's DataNodes also send a heartbeat every 3 s.
+    own = {"ozone.scm.container.size": "2GB", "hdds.heartbeat.interval": "3s"}
+    with temporary_clusters(options.ozone) as clusters:
+        servers = clusters.start(Ozonide(clusters.binary, clusters.root, own | settings, ["hdfs"], options.oms, not options.standalone))
         ours = measure(servers, options, 0, options.profile)
-        theirs = {} if options.only_ours else measure(Hdfs(pathlib.Path(work, "hdfs"), settings), options, options.warm_up, None)
+    if not options.only_ours:
+        with temporary_clusters(options.ozone) as clusters:
+            theirs = measure(clusters.start(Hdfs(clusters.root, settings)), options, options.warm_up, None)
     print("Processor:", *re.findall(r"model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text())[:1])
     print_tables(options, ours, theirs)
-
-
-if __name__ == "__main__":
-    main()

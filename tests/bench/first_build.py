@@ -1,18 +1,18 @@
-#!/usr/bin/env python3
 """Measures the CPU time of the README's first command from a clean clone, in total and by crate.
 
 With several commits, prints the ratio of each total to the first one.
 """
 
-import argparse
 import collections
 import os
-import resource
 import subprocess
 import tempfile
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.bench.arguments import Parser
+from tests.bench.measure import children_seconds
+from tests.harness.prerequisites import REPOSITORY
+
 # The second line of `times` is the CPU time of the shell's children.
 WRAPPER = """#!/bin/sh
 "$@"
@@ -20,11 +20,6 @@ status=$?
 { echo "${CARGO_PKG_NAME:-cargo}"; times; } >"$(mktemp "$0.times/XXXXXXXX")"
 exit $status
 """
-
-
-def children_seconds() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
 
 
 def seconds(text: str) -> float:
@@ -38,7 +33,7 @@ def measure(commit: str, directory: Path) -> dict[str, float]:
     times.mkdir(parents=True)
     wrapper.write_text(WRAPPER)
     wrapper.chmod(0o755)
-    subprocess.run(["git", "clone", "-q", "--no-checkout", ROOT, clone], check=True)
+    subprocess.run(["git", "clone", "-q", "--no-checkout", REPOSITORY, clone], check=True)
     subprocess.run(["git", "checkout", "-q", "--detach", commit], cwd=clone, check=True)
     subprocess.run(["cargo", "fetch", "-q", "--locked"], cwd=clone, check=True)
     inherited = {key: value for key, value in os.environ.items() if not key.startswith(("ROCKSDB_", "CARGO_TARGET_DIR"))}
@@ -60,7 +55,7 @@ def measure(commit: str, directory: Path) -> dict[str, float]:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = Parser(__doc__, with_ozone=False)
     parser.add_argument("commits", nargs="*", default=["HEAD"], metavar="COMMIT")
     parser.add_argument("--rows", type=int, default=25, help="number of crates to list")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="build in DIR, and keep the clones and binaries")
@@ -73,7 +68,3 @@ def main() -> None:
         print(f"{commit}: {totals[-1]:.0f} CPU seconds, {len(crates)} crates, ratio {totals[-1] / totals[0]:.2f}")
         for name in sorted(crates, key=lambda name: -crates[name])[: arguments.rows]:
             print(f"{crates[name]:8.1f}  {name}", flush=True)
-
-
-if __name__ == "__main__":
-    main()

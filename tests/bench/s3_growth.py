@@ -1,34 +1,28 @@
-#!/usr/bin/env python3
 """Whether S3 calls cost the servers more per item when there are ten times as many items, or the object is ten times as large.
 
-  tests/bench/s3-growth [--ozone target/release/ozone] [--parts 15] [GROUP ...]
+  tests/bench/run s3-growth [--parts 15] [GROUP ...]
 
 Measures the CPU time of `ozone local run` at size N and at 10 N, less what it uses while idle, and prints their ratio. The limit is 1.5.
 Listing 1,000 folders must also cost no more than listing 2,000 keys. Needs about 6 GB of disk. Exit code: 1 if a row is over its limit.
 """
 
-import argparse
-import ctypes
 import functools
 import http.client
 import itertools
 import os
-import pathlib
 import re
 import statistics
-import sys
-import tempfile
 import time
 import urllib.parse
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from tests.bench.measure import Commands, daemons
+from tests.bench.arguments import Parser
+from tests.bench.cluster import Commands, temporary_clusters
+from tests.bench.measure import cpu_clock, daemons
 from tests.harness.cluster import Local
 from tests.harness.ports import HOST, free_ports, listens
-
-from tests.harness.process import end_on_sigterm  # isort: skip
 
 LIMIT = 1.5
 MB = 1 << 20
@@ -58,14 +52,10 @@ class Server:
     """The gateway of a running cluster, and the CPU time of its process."""
 
     def __init__(self, cluster: Local, address: str, part_count: int) -> None:
-        self.commands, self.address = Commands(cluster.binary, cluster), address
+        self.commands, self.address = Commands(cluster), address
         self.connections: list[http.client.HTTPConnection] = []
         self.buckets, self.part_count = itertools.count(), part_count
-        # Unlike /proc, this clock counts nanoseconds.
-        clock = ctypes.c_int()
-        if error := ctypes.CDLL(None).clock_getcpuclockid(daemons(cluster)[0], ctypes.byref(clock)):
-            raise OSError(error, os.strerror(error))
-        self.cpu_seconds = functools.partial(time.clock_gettime, clock.value)
+        self.cpu_seconds = functools.partial(cpu_clock, daemons(cluster)[0])
         self.idle_load = 0.0
 
     def request(self, method: str, path: str, body: bytes | str = b"", headers: dict[str, str] | None = None) -> tuple[http.client.HTTPMessage, str]:
@@ -262,28 +252,18 @@ def report(server: Server, groups: list[str]) -> bool:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ozone", type=pathlib.Path, default=pathlib.Path("target/release/ozone"), help="the binary")
+    parser = Parser(__doc__)
     parser.add_argument("--parts", type=int, default=15, help="of the smaller multipart object; each takes 165 MB of disk in all")
     parser.add_argument("groups", nargs="*", metavar="GROUP", help=f"{', '.join(GROUPS)}; all by default")
     options = parser.parse_args()
     if unknown := set(options.groups) - GROUPS.keys():
         parser.error(f"unknown groups: {', '.join(sorted(unknown))}")
-    end_on_sigterm()
-    with tempfile.TemporaryDirectory(prefix="s3-growth-") as root:
+    with temporary_clusters(options.ozone) as clusters:
         port = free_ports(2)
         address = f"{HOST}:{port}"
         settings = {"ozone.s3g.http-address": address, "ozone.s3g.webadmin.http-address": f"{HOST}:{port + 1}", "ozone.scm.container.size": "5GB"}
-        cluster = Local(options.ozone.resolve(), pathlib.Path(root), settings)
-        try:
-            cluster.start()
-            cluster.wait_for("the S3 gateway", lambda: listens(address), *cluster.processes.values())
-            server = Server(cluster, address, options.parts)
-            server.commands.run("admin", "safemode", "wait", "-t", "120")
-            return 0 if report(server, options.groups or list(GROUPS)) else 1
-        finally:
-            cluster.kill()
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        cluster = clusters.start(Local(clusters.binary, clusters.root, settings))
+        cluster.wait_for("the S3 gateway", lambda: listens(address), *cluster.processes.values())
+        server = Server(cluster, address, options.parts)
+        server.commands.run("admin", "safemode", "wait", "-t", "120")
+        return 0 if report(server, options.groups or list(GROUPS)) else 1

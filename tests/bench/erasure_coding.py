@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """What erasure coding costs, as medians of alternating rounds.
 
 coder   one core beside ISA-L; needs libisal2
@@ -10,10 +9,7 @@ s3      an EC bucket beside a replicated one and four MinIO processes; needs Go,
 import argparse
 import contextlib
 import ctypes
-import os
 import pathlib
-import re
-import resource
 import statistics
 import subprocess
 import tempfile
@@ -21,18 +17,18 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 
-from tests.bench.measure import OZONE_JAVA, Commands, cpu_seconds, daemons, freon, wait_ready
-from tests.harness.cluster import Cluster, Separate
-from tests.harness.ports import HOST, listens
+from tests.bench.arguments import Parser
+from tests.bench.cluster import OBS, Bench, running, temporary_clusters
+from tests.bench.measure import HERE, children_seconds, cpu_seconds, daemons, freon
+from tests.bench.s3 import USER, configure_minio, start_gateway
+from tests.harness.clients import JAVA
+from tests.harness.cluster import Cluster
+from tests.harness.ports import HOST
 
-from tests.harness.process import end_on_sigterm  # isort: skip
-
-HERE = pathlib.Path(__file__).resolve().parent
 MB = 1 << 20
 EC = ("--type", "EC", "--replication", "rs-3-2-1024k")
 REPLICAS = ("--type", "RATIS", "--replication", "THREE")
 KEYS = 24
-USER = "bench"
 GATEWAY = f"{HOST}:9878"
 # Several MinIO processes do not take a loopback address for theirs.
 MINIO_HOST = "10.99.0.1"
@@ -74,20 +70,12 @@ def coder(options: argparse.Namespace, figures: Figures) -> None:
 
 
 @contextlib.contextmanager
-def running(binary: pathlib.Path, operator: pathlib.Path) -> Iterator[tuple[Separate, Commands]]:
+def with_buckets(ozone: pathlib.Path, binary: pathlib.Path | None = None) -> Iterator[Bench]:
     """Five datanodes, with the buckets /vol/coded and /vol/replicated."""
-    with tempfile.TemporaryDirectory(prefix="erasure-coding-") as root:
-        cluster = Separate(binary.resolve(), pathlib.Path(root), SETTINGS | {"ozone.http.basedir": root}, datanodes=5)
-        try:
-            cluster.start()
-            commands = Commands(operator.resolve(), cluster)
-            wait_ready(cluster) if binary == OZONE_JAVA else commands.run("admin", "safemode", "wait", "-t", "120")
-            commands.run("sh", "volume", "create", "/vol")
-            for bucket, replication in (("coded", EC), ("replicated", REPLICAS)):
-                commands.run("sh", "bucket", "create", f"/vol/{bucket}", "--layout", "OBJECT_STORE", *replication)
-            yield cluster, commands
-        finally:
-            cluster.kill()
+    with running(ozone, SETTINGS, program=binary, datanodes=5) as cluster:
+        for bucket, replication in (("coded", EC), ("replicated", REPLICAS)):
+            cluster.run("sh", "bucket", "create", f"/vol/{bucket}", "--layout", OBS, *replication)
+        yield cluster
 
 
 def load(kind: str, bucket: str, prefix: str) -> list[str]:
@@ -95,28 +83,22 @@ def load(kind: str, bucket: str, prefix: str) -> list[str]:
     return [kind, "-n", str(KEYS), "-t", "4", *size, "-p", prefix, "-v", "vol", "-b", bucket]
 
 
-def client_seconds() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
-
-
 def keys(options: argparse.Namespace, figures: Figures) -> None:
-    with running(options.ozone, options.ozone) as (cluster, commands):
+    with with_buckets(options.ozone) as cluster:
         for turn in range(options.rounds + 1):
             for bucket in ("coded", "replicated"):
                 for name, kind in (("write", "ockg"), ("read", "ockv")):
-                    before = cpu_seconds(cluster) + client_seconds()
-                    commands.run("freon", *load(kind, bucket, f"k{turn}"))
+                    before = cpu_seconds(cluster) + children_seconds()
+                    cluster.run("freon", *load(kind, bucket, f"k{turn}"))
                     if turn:
-                        spent = cpu_seconds(cluster) + client_seconds() - before
+                        spent = cpu_seconds(cluster) + children_seconds() - before
                         figures[f"CPU of client and daemons per {name} (ms)", bucket].append(spent * 1000 / KEYS)
         for turn in range(options.rounds):
             victims = [cluster.datanodes[(turn + at) % 5] for at in (0, 1)]
             for subject, killed in (("healthy", []), ("two killed", victims)):
-                for name in killed:
-                    cluster.processes[name].kill()
+                cluster.crash(*killed)
                 began = time.monotonic()
-                commands.run("freon", *load("ockv", "coded", "k0"))
+                cluster.run("freon", *load("ockv", "coded", "k0"))
                 figures[f"time to read {KEYS} keys (ms)", subject].append((time.monotonic() - began) * 1000)
             for name in victims:
                 cluster.start_daemon(name)
@@ -124,8 +106,8 @@ def keys(options: argparse.Namespace, figures: Figures) -> None:
 
 
 def java(options: argparse.Namespace, figures: Figures) -> None:
-    for subject, binary in (("Ozonide", options.ozone), ("Java Ozone", OZONE_JAVA)):
-        with running(binary, options.ozone) as (cluster, _):
+    for subject, binary in (("Ozonide", options.ozone), ("Java Ozone", JAVA)):
+        with with_buckets(options.ozone, binary) as cluster:
             for turn in range(options.rounds + 1):
                 for name, kind in (("write", "ockg"), ("read", "ockv")):
                     before = cpu_seconds(cluster)
@@ -135,25 +117,20 @@ def java(options: argparse.Namespace, figures: Figures) -> None:
 
 
 def ours_s3(options: argparse.Namespace, replication: tuple[str, ...], measure: Callable[[Cluster, str, str], None]) -> None:
-    with running(options.ozone, options.ozone) as (cluster, commands):
-        cluster.wait_for("the gateway", lambda: listens(GATEWAY), cluster.spawn("s3g", *cluster.config("client"), "s3g"))
-        secret = re.findall(r"SECRET_ACCESS_KEY='?(\w+)", commands.run("admin", "user", "add", USER, "-e"))[0]
-        commands.run("sh", "bucket", "create", "/s3v/bench", "--layout", "OBJECT_STORE", "--user", USER, *replication)
+    with with_buckets(options.ozone) as cluster:
+        secret = start_gateway(cluster, GATEWAY)
+        cluster.run("sh", "bucket", "create", "/s3v/bench", "--layout", "OBJECT_STORE", "--user", USER, *replication)
         measure(cluster, GATEWAY, secret)
 
 
 def minio_s3(measure: Callable[[Cluster, str, str], None]) -> None:
-    secret = os.urandom(16).hex()
-    os.environ.update(MINIO_ROOT_USER=USER, MINIO_ROOT_PASSWORD=secret, MINIO_BROWSER="off", MINIO_UPDATE="off", MINIO_CI_CD="on")
-    with tempfile.TemporaryDirectory(prefix="erasure-coding-") as root:
-        cluster, ports = Cluster("minio", pathlib.Path(root), {}), range(9001, 9005)
-        try:
-            for port in ports:
-                cluster.spawn(f"minio{port}", "server", "--address", f":{port}", *(f"http://{MINIO_HOST}:{it}{root}/disk{it}" for it in ports))
-            time.sleep(15)
-            measure(cluster, f"{HOST}:{ports[0]}", secret)
-        finally:
-            cluster.kill()
+    secret, ports = configure_minio(), range(9001, 9005)
+    with temporary_clusters(pathlib.Path("minio")) as clusters:
+        cluster = clusters.add(Cluster(clusters.binary, clusters.root, {}))
+        for port in ports:
+            cluster.spawn(f"minio{port}", "server", "--address", f":{port}", *(f"http://{MINIO_HOST}:{it}{cluster.root}/disk{it}" for it in ports))
+        time.sleep(15)
+        measure(cluster, f"{HOST}:{ports[0]}", secret)
 
 
 def s3(options: argparse.Namespace, figures: Figures) -> None:
@@ -188,17 +165,11 @@ def s3(options: argparse.Namespace, figures: Figures) -> None:
 
 def main() -> None:
     parts = {part.__name__: part for part in (coder, keys, java, s3)}
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = Parser(__doc__)
     parser.add_argument("part", choices=parts)
-    parser.add_argument("--ozone", type=pathlib.Path, default=HERE.parents[1] / "target/release/ozone", help="the binary")
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
-    end_on_sigterm()
     figures: Figures = defaultdict(list)
     parts[options.part](options, figures)
     for (measure, subject), values in sorted(figures.items(), key=lambda item: item[0][0]):
         print(f"{measure:42} {subject:15} {statistics.median(values):10.2f}   ({min(values):.2f} to {max(values):.2f})")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Small objects: what one costs to write, and what many take on a disk.
 
-  tests/bench/small-objects [--ozone target/release/ozone] [--objects 1000000] [--set KEY=VALUE]
+  tests/bench/run small-objects [--objects 1000000] [--set KEY=VALUE]
 
 Starts our SCM, Ozone Manager and three datanodes as separate processes, twice: with small blocks packed, and with a file for each. Prints
 as Markdown: the median of one writer of 10 KB, and the CPU time of all daemons and changes of thread on the datanodes for each object, with
@@ -9,20 +8,17 @@ one and with 64 writers; bytes and files on the disk of a datanode for objects o
 until they serve again after SIGKILL, to list the objects, to read them all against their checksums, and until their space is free again.
 """
 
-import argparse
-import json
 import os
 import pathlib
 import re
 import sys
-import tempfile
 import time
 import urllib.request
 
-from tests.bench.measure import Commands, cpu_seconds, daemons, wait_until
-from tests.harness.cluster import Separate
+from tests.bench.arguments import Parser
+from tests.bench.cluster import Bench, temporary_clusters
+from tests.bench.measure import cpu_seconds, daemons, operations_per_second, timer, wait_until
 from tests.harness.configuration import read_site
-from tests.harness.process import end_on_sigterm
 
 PACKED = "ozonide.datanode.small.blocks.packed"
 WRITERS = {1: 2000, 64: 30_000}
@@ -42,10 +38,9 @@ PROMPT = {
 
 
 def arguments():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ozone", type=pathlib.Path, default=pathlib.Path("target/release/ozone"), help="the binary")
+    parser = Parser(__doc__)
     parser.add_argument("--objects", type=int, default=1_000_000, help="objects of 1 KB")
-    parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the cluster and the client")
+    parser.add_settings("--set", "a setting of the cluster and the client")
     parser.add_argument("--only-packed", action="store_true", help="leave out the form with a file for each, which takes much longer")
     return parser.parse_args()
 
@@ -75,15 +70,13 @@ def on_disk(directory):
     return size, count
 
 
-def write(bench, cluster, size, objects, writers, prefix):
+def write(cluster, size, objects, writers, prefix):
     """The median in milliseconds, and for each object the CPU time in milliseconds and the changes of thread."""
     cpu, changes = cpu_seconds(cluster), switches(daemons(cluster, cluster.datanodes))
-    out = bench.run("freon", "ockg", "-n", str(objects), "-t", str(writers), "-s", size, "-p", prefix, "-v", "vol", "-b", "small")
+    out = cluster.run("freon", "ockg", "-n", str(objects), "-t", str(writers), "-s", size, "-p", prefix, "-v", "vol", "-b", "small")
     cpu = (cpu_seconds(cluster) - cpu) / objects * 1000
     changes = (switches(daemons(cluster, cluster.datanodes)) - changes) / objects
-    median = float(re.search(r"\bmedian=([\d.]+)", out).group(1))
-    rate = float(re.search(r"Operations per second: ([\d.]+)", out).group(1))
-    return median, cpu, changes, rate
+    return *timer(out, "median"), cpu, changes, operations_per_second(out)
 
 
 def cost(cluster, work):
@@ -92,19 +85,19 @@ def cost(cluster, work):
     return f"{time.monotonic() - began:.1f} s, {cpu_seconds(cluster, cluster.datanodes) - cpu:.1f} s CPU of the datanodes"
 
 
-def scan(bench, cluster, size):
+def scan(cluster, size):
     """Closes the containers, and waits until each datanode has read so many bytes of them."""
 
     def scanned(name):
         with urllib.request.urlopen(f"http://{read_site(cluster.root / 'conf' / name)['hdds.datanode.http-address']}/prom") as page:
             return float(re.search(r"^container_data_scanner\w*bytes\S* (\S+)", page.read().decode(), re.MULTILINE).group(1))
 
-    containers = json.loads(bench.run("admin", "container", "list", "--all"))
-    bench.run("admin", "container", "close", *(str(it["containerID"]) for it in containers if it["state"] == "OPEN"))
+    containers = cluster.admin.query("container", "list", "--all")
+    cluster.run("admin", "container", "close", *(str(it["containerID"]) for it in containers if it["state"] == "OPEN"))
     wait_until(lambda: min(map(scanned, cluster.datanodes)) >= size, BACKGROUND_SECONDS_MAX)
 
 
-def delete(bench, cluster):
+def delete(cluster):
     def is_free():
         # Counting a million files again and again would cost more than deleting them.
         files = (file for chunks in cluster.root.glob("data/*/hdds/hdds/*/current/*/*/chunks") for file in os.scandir(chunks))
@@ -113,39 +106,33 @@ def delete(bench, cluster):
         except FileNotFoundError:
             return False
 
-    bench.run("sh", "bucket", "delete", "-r", "-y", "/vol/small")
+    cluster.run("sh", "bucket", "delete", "-r", "-y", "/vol/small")
     wait_until(is_free, BACKGROUND_SECONDS_MAX)
 
 
-def measure(binary, root, settings, objects):
-    cluster = Separate(binary, root, PROMPT | settings)
-    bench = Commands(binary, cluster)
-    cluster.start()
-    try:
-        can_write = lambda prefix: bench.spawn("freon", "ockg", "-n", "1", "-t", "1", "-s", "1", "-p", prefix).wait() == 0  # noqa: E731
-        wait_until(lambda: can_write("ready"), READY_SECONDS_MAX)
-        write(bench, cluster, "10KB", 500, 16, "warm")
+def measure(binary, settings, objects):
+    with temporary_clusters(binary) as clusters:
+        cluster = clusters.start(Bench(clusters, PROMPT | settings))
+        wait_until(cluster.client.can_write, READY_SECONDS_MAX)
+        write(cluster, "10KB", 500, 16, "warm")
         for writers, count in WRITERS.items():
-            median, cpu, changes, rate = write(bench, cluster, "10KB", count, writers, f"w{writers}")
+            median, cpu, changes, rate = write(cluster, "10KB", count, writers, f"w{writers}")
             yield f"10 KB, {writers} writers", f"{rate:.0f}/s, median {median:.2f} ms, {cpu:.2f} ms CPU, {changes:.1f} changes of thread"
         data = cluster.root / "data" / cluster.datanodes[0]
         before = on_disk(data)
-        *_, rate = write(bench, cluster, "1KB", objects, 64, "k")
+        *_, rate = write(cluster, "1KB", objects, 64, "k")
         size, files = (now - then for now, then in zip(on_disk(data), before, strict=True))
         logs, _ = on_disk(data / "ratis")
         yield f"{objects:,} objects of 1 KB", f"{rate:.0f}/s; {size / objects / 1024:.2f} times the data, {files} files; {logs >> 20} MiB of logs"
-        for name in cluster.datanodes:
-            cluster.processes[name].kill()
+        cluster.crash(*cluster.datanodes)
         began = time.monotonic()
         for name in cluster.datanodes:
             cluster.start_daemon(name)
-        wait_until(lambda: can_write(f"again{time.monotonic_ns()}"), READY_SECONDS_MAX)
+        wait_until(lambda: cluster.client.can_write(f"again{time.monotonic_ns()}"), READY_SECONDS_MAX)
         yield "datanodes killed: written again after", f"{time.monotonic() - began:.1f} s"
-        yield "listed", cost(cluster, lambda: bench.run("fs", "-ls", "-C", f"ofs://{cluster.om}/vol/small/k"))
-        yield "closed and scanned", cost(cluster, lambda: scan(bench, cluster, objects * 1024 + sum(WRITERS.values()) * 10_240))
-        yield "deleted, until the space is free", cost(cluster, lambda: delete(bench, cluster))
-    finally:
-        cluster.kill()
+        yield "listed", cost(cluster, lambda: cluster.run("fs", "-ls", "-C", f"ofs://{cluster.om}/vol/small/k"))
+        yield "closed and scanned", cost(cluster, lambda: scan(cluster, objects * 1024 + sum(WRITERS.values()) * 10_240))
+        yield "deleted, until the space is free", cost(cluster, lambda: delete(cluster))
 
 
 def tell(row):
@@ -155,19 +142,9 @@ def tell(row):
 
 
 def main():
-    end_on_sigterm()
     options = arguments()
-    extra = dict(pair.split("=", 1) for pair in options.set)
     print("| | packed | a file for each |\n|---|---|---|")
-    with tempfile.TemporaryDirectory(prefix="small-objects-") as root:
-        forms = [
-            measure(options.ozone.resolve(), pathlib.Path(root) / packed, {PACKED: packed} | extra, options.objects)
-            for packed in (["true"] if options.only_packed else ["true", "false"])
-        ]
-        columns = [[tell(row) for row in form] for form in forms]
+    forms = ["true"] if options.only_packed else ["true", "false"]
+    columns = [[tell(row) for row in measure(options.ozone, {PACKED: packed} | dict(options.settings), options.objects)] for packed in forms]
     for row in zip(*columns, strict=True):
         print(f"| {row[0][0]} | {' | '.join(cell for _, cell in row)} |")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Cost of every operation of the namespace that freon knows, on our Ozone Manager and on the published Java one.
 
-  tests/bench/namespace [--ozone target/release/ozone] [--om COUNT] [--quick] [--only-ours] [--minutes N] [--list] [ROW ...]
+  tests/bench/run namespace [--om COUNT] [--quick] [--only-ours] [--minutes N] [--list] [ROW ...]
 
 Starts one cluster after the other (SCM, OM, three datanodes as separate processes) and runs each row with the published Java
 client: a first time for the just-in-time compilers, a second time that counts (`--quick`: once, a fifth of the operations). Prints a
@@ -11,17 +10,18 @@ layout, a slash and an operation: `obs/CREATE_KEY`; `obs/` names all of that lay
 this leaves out are named. With several Ozone Managers, which replicate each other, the CPU time is that of one, on average. Ratios of CPU time hold on a busy machine, operations per second do not.
 """
 
-import argparse
-import os
-import pathlib
 import sys
-import tempfile
 import time
 
-from tests.bench.measure import OZONE_JAVA, FreonError, clients, cpu_seconds, freon, number, wait_ready
-from tests.harness.cluster import Separate
-
-HERE = pathlib.Path(__file__).resolve().parent
+from tests.bench.arguments import Parser
+from tests.bench.cluster import FSO, OBS, running
+from tests.bench.measure import (
+    FreonError,
+    cpu_seconds,
+    freon,
+    number,
+)
+from tests.harness.clients import JAVA
 
 WRITES, READS = 8, 5  # the bar: so many times less CPU time than the Java OM
 QUICK = 5
@@ -78,29 +78,8 @@ def rows_of(layout):
 ROWS = [
     *rows_of("obs"),
     *rows_of("fso"),
-    Row("ofs/dfsg", WRITES, 2000, "dfsg", "-r", "ofs://{om}/vol/fso/dfsg{turn}", "-n", "{count}", "-t", "16", "-s", "1KB", "-p", "f"),
-    Row(
-        "ofs/dtsg",
-        WRITES,
-        40,
-        "dtsg",
-        "-r",
-        "ofs://{om}/vol/fso/dtsg{turn}",
-        "-n",
-        "{count}",
-        "-t",
-        "8",
-        "-d",
-        "3",
-        "-s",
-        "3",
-        "-c",
-        "2",
-        "-g",
-        "1KB",
-        "-p",
-        "d",
-    ),
+    Row("ofs/dfsg", WRITES, 2000, *"dfsg -r ofs://{om}/vol/fso/dfsg{turn} -n {count} -t 16 -s 1KB -p f".split()),
+    Row("ofs/dtsg", WRITES, 40, *"dtsg -r ofs://{om}/vol/fso/dtsg{turn} -n {count} -t 8 -d 3 -s 3 -c 2 -g 1KB -p d".split()),
     Row("om/ombg", WRITES, 2000, "ombg", "-n", "{count}", "-t", "16", "-v", "many", "-p", "b{turn}"),
 ]
 
@@ -115,31 +94,21 @@ def run_row(cluster, row, quick):
     return figures
 
 
-def measure(binary, root, rows, oms, quick, minutes):
+def measure(binary, rows, options):
+    minutes, figures = options.minutes, {}
     deadline = time.monotonic() + minutes * 60 if minutes else None
-    cluster = Separate(binary, root, {"ozone.scm.container.size": "1GB", "hdds.heartbeat.interval": "5s"}, oms)
-    cluster.start()
-    figures = {}
-    try:
-        wait_ready(cluster)
-        for words in (
-            ("volume", "create", "vol"),
-            ("volume", "create", "many"),
-            ("bucket", "create", "vol/obs", "--layout", "OBJECT_STORE"),
-            ("bucket", "create", "vol/fso", "--layout", "FILE_SYSTEM_OPTIMIZED"),
-        ):
-            clients.java(cluster.conf, "sh", *words)
+    settings = {"ozone.scm.container.size": "1GB", "hdds.heartbeat.interval": "5s"}
+    with running(options.ozone, settings, {"obs": OBS, "fso": FSO}, binary, oms=options.om) as cluster:
+        cluster.run("sh", "volume", "create", "many")
         for row in rows:
             if deadline and time.monotonic() > deadline:
                 print(f"{binary} {row.name}: left out, {minutes} minutes are over", file=sys.stderr)
                 continue
             try:
-                figures[row.name] = run_row(cluster, row, quick)
+                figures[row.name] = run_row(cluster, row, options.quick)
                 print(f"{binary} {row.name}: {figures[row.name][0]:.0f} /s, {figures[row.name][1] * 1e6:.0f} µs", file=sys.stderr)
             except FreonError as error:
                 print(f"{binary} {row.name} failed: {error}", file=sys.stderr)
-    finally:
-        cluster.stop()
     return figures
 
 
@@ -160,8 +129,7 @@ def table(rows, ours, java):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ozone", default=str(HERE.parent.parent / "target/release/ozone"))
+    parser = Parser(__doc__)
     parser.add_argument("--om", type=int, default=1, metavar="COUNT", help="Ozone Managers, which replicate each other")
     parser.add_argument("--quick", action="store_true", help="each row once, a fifth of the operations")
     parser.add_argument("--only-ours", action="store_true")
@@ -180,12 +148,4 @@ def main():
         parser.error("no such row; --list names them")
     for row in rows:
         row.count *= options.times
-    with tempfile.TemporaryDirectory(prefix="ozonide-bench-") as root:
-        root = pathlib.Path(root)
-        ours = measure(os.path.abspath(options.ozone), root / "ours", rows, options.om, options.quick, options.minutes)
-        java = {} if options.only_ours else measure(str(OZONE_JAVA), root / "java", rows, options.om, options.quick, options.minutes)
-    table(rows, ours, java)
-
-
-if __name__ == "__main__":
-    main()
+    table(rows, measure(options.ozone, rows, options), {} if options.only_ours else measure(JAVA, rows, options))

@@ -1,18 +1,17 @@
-#!/usr/bin/env python3
 """Short runs of the benchmarks of every interface, from which `tools/package --pgo` learns which code is hot.
 
 What they leave out is optimized for size, so add a new hot path here. Needs a JDK 17, Maven and Go.
 """
 
-import argparse
 import os
-import pathlib
 import shutil
 import subprocess
 import sys
 import tempfile
 
-HERE = pathlib.Path(__file__).resolve().parent
+from tests.bench.arguments import Parser, program
+from tests.bench.measure import HERE
+
 LOADS = (
     "beside-hdfs --only-ours --files 1500 --megabytes 128",
     "beside-hdfs --only-ours --files 300 --megabytes 64 --standalone --oms 3 --callers 8 --file-bytes 10240",
@@ -25,9 +24,9 @@ OPTIONAL_LOADS = {"secure": ("krb5kdc", "kadmin.local", "kinit"), "block-volumes
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("ozone", type=pathlib.Path, help="the instrumented binary")
-    ozone = parser.parse_args().ozone.resolve()
+    parser = Parser(__doc__, with_ozone=False)
+    parser.add_argument("ozone", type=program, help="the instrumented binary")
+    ozone = parser.parse_args().ozone
     with tempfile.TemporaryDirectory() as work:
         s3_client = f"{work}/s3-load"
         subprocess.run(["go", "build", "-o", s3_client, HERE / "s3_load.go"], check=True)
@@ -37,9 +36,5 @@ def main() -> None:
                 continue
             print(f"training: {load}", file=sys.stderr, flush=True)
             name, *words = (word.format(s3_client=s3_client) for word in load.split())
-            if code := subprocess.run([HERE / name, "--ozone", ozone, *words], stdout=sys.stderr, check=False).returncode:
+            if code := subprocess.run([HERE / "run", name, "--ozone", ozone, *words], stdout=sys.stderr, check=False).returncode:
                 sys.exit(f"training: {name} failed with exit code {code}")
-
-
-if __name__ == "__main__":
-    main()

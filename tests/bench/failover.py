@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """How long writers wait when the leading Ozone Manager of three is gone, the leading SCM, or a datanode.
 
-  tests/bench/failover [--ozone target/release/ozone] [--victim om|scm|datanode] [--times 10] [--how kill|stop|cut]
+  tests/bench/run failover [--victim om|scm|datanode] [--times 10] [--how kill|stop|cut]
                        [--client ours|java] [--java]
 
 Sixteen threads write small keys (`freon ockg`) into a cluster of separate processes. The leader is killed with `kill -9`, or stopped with
@@ -10,27 +9,22 @@ after it, as the audit logs of the Ozone Managers have it, or the published freo
 Then the member comes back, and the next leader is hit; datanodes take turns. Prints every time, and their median. Ends with 1 if any write failed.
 """
 
-import argparse
+import contextlib
 import datetime
 import itertools
-import os
-import pathlib
 import re
-import shutil
 import signal
 import statistics
-import subprocess
-import sys
-import tempfile
 import time
 
-from tests.bench.measure import OZONE_JAVA, wait_ready
+from tests.bench.arguments import Parser
+from tests.bench.cluster import Bench, temporary_clusters
 from tests.harness.bridge import Bridge
-from tests.harness.cluster import SCM_SERVICE, Separate
-from tests.harness.configuration import read_site, write_site
-from tests.harness.process import end_on_sigterm
-
-HERE = pathlib.Path(__file__).resolve().parent
+from tests.harness.clients import JAVA
+from tests.harness.cluster import SCM_SERVICE
+from tests.harness.configuration import read_site
+from tests.harness.prerequisites import REPOSITORY
+from tests.harness.process import Process
 
 THREADS = 16
 MEMBERS = [f"{kind}{i}" for kind in ("scm", "om", "dn") for i in (1, 2, 3)]
@@ -42,26 +36,23 @@ WATCHED_SECONDS = 6
 COMMITTED = re.compile(r"^(\S+ \S+) .*op=COMMIT_KEY .*ret=SUCCESS")
 
 
-class Ring(Separate):
-    """Three Ozone Managers, or SCMs; the former say what they did. Datanodes are always three."""
+class Replicated(Bench):
+    """Three Ozone Managers, or SCMs; the former write audit logs. Datanodes are always three."""
 
-    def __init__(self, binary, root, victim, java, network):
-        self.java, self.network = java, network
-        super().__init__(binary, root, {}, **{f"{victim}s": 3})
+    def __init__(self, clusters, victim, java, network):
+        self.victim, self.network = victim, network
+        super().__init__(clusters, {}, **{f"{victim}s": 3})
         self.turns = itertools.cycle(self.datanodes)
-        self.samples = root / "samples"
-        self.victim = victim
+        self.samples = self.root / "samples"
         for name in self.oms:
-            write_site(root / "conf" / name, read_site(root / "conf" / name) | {"ozonide.audit.dir": root / "audit" / name})
+            self.configure(name, {"ozonide.audit.dir": self.root / "audit" / name})
+            self.programs[name] = JAVA if java else clusters.binary
 
     def host(self, name):
         return self.network.addresses[name] if self.network else super().host(name)
 
     def launcher(self, name):
         return self.network.launcher(name) if self.network else []
-
-    def program(self, name):
-        return OZONE_JAVA if self.java and name in self.oms else self.binary
 
     def committed_after(self, moment):
         """When keys were committed after a moment."""
@@ -83,42 +74,39 @@ class Ring(Separate):
     def leader(self):
         if self.victim == "datanode":
             return next(self.turns)
-        said = subprocess.run([self.binary, "--config", str(self.conf), "admin", self.victim, "roles"], capture_output=True, text=True, check=True)
-        line = next(line for line in said.stdout.splitlines() if "LEADER" in line)
+        line = next(line for line in self.admin.run("admin", self.victim, "roles").splitlines() if "LEADER" in line)
         if self.victim == "om":
             return line.split()[0]
         settings, port = read_site(self.conf), line.split(":")[1]
         return next(name for name in self.scms if str(settings[f"ozone.scm.ratis.port.{SCM_SERVICE}.{name}"]) == port)
 
 
-def hit(ring, how):
+def hit(cluster, how):
     """Takes the leader away; the longest time without a key after it, in seconds."""
-    name = ring.leader()
-    process = ring.processes[name]
+    name = cluster.leader()
+    process = cluster.processes[name]
     moment = time.time()
     if how == "kill":
         process.kill()
     elif how == "cut":
-        ring.network.cut(name)
+        cluster.network.cut(name)
     else:
         process.child.send_signal(signal.SIGSTOP)
-    while not (times := ring.committed_after(moment)) or times[-1] < moment + WATCHED_SECONDS:
+    while not (times := cluster.committed_after(moment)) or times[-1] < moment + WATCHED_SECONDS:
         if time.time() > moment + LIMIT_SECONDS:
-            sys.exit(f"failover: no key in {LIMIT_SECONDS} s, see {ring.root}")
+            raise RuntimeError(f"no key was committed in {LIMIT_SECONDS} s")
         time.sleep(0.5)
     if how == "kill":
-        ring.start_daemon(name)
+        cluster.start_daemon(name)
     elif how == "cut":
-        ring.network.join(name)
+        cluster.network.join(name)
     else:
         process.child.send_signal(signal.SIGCONT)
     return max(after - before for before, after in zip([moment, *times], times))  # noqa: B905
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", HERE.parents[1] / "target"))
-    parser.add_argument("--ozone", type=pathlib.Path, default=target / "release" / "ozone")
+    parser = Parser(__doc__)
     parser.add_argument("--times", type=int, default=10)
     parser.add_argument("--victim", choices=("om", "scm", "datanode"), default="om")
     parser.add_argument("--how", choices=("kill", "stop", "cut"), default="kill")
@@ -127,42 +115,33 @@ def main():
     options = parser.parse_args()
     if options.java and (options.client, options.victim) != ("java", "om"):
         parser.error("--java goes with --client java and --victim om")
-    end_on_sigterm()
-    root = pathlib.Path(tempfile.mkdtemp(prefix="ozonide-failover-"))
-    network = Bridge(MEMBERS) if options.how == "cut" else None
-    ring, load = Ring(options.ozone.resolve(), root, options.victim, options.java, network), None
-    try:
+    with temporary_clusters(options.ozone) as clusters:
+        network = clusters.enter_context(contextlib.closing(Bridge(MEMBERS))) if options.how == "cut" else None
         if network:
             network.create()
-        ring.start()
-        wait_ready(ring)
-        freon = ["freon"]
-        if options.client == "java":
-            freon = [str(HERE.parent / "faults/Freon.java"), str(ring.samples)]
-        program = OZONE_JAVA if options.client == "java" else ring.binary
-        command = [str(program), "--config", str(ring.conf), *freon, "ockg", "-n", "100000000", "-t", str(THREADS), "-s", "100"]
-        with (root / "load.log").open("wb") as log:
-            load = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
-        while not ring.committed_after(0):
-            if load.poll() is not None:
-                sys.exit(f"failover: the load ended, see {root}")
-            time.sleep(0.2)
+        cluster = clusters.start(Replicated(clusters, options.victim, options.java, network))
+        cluster.await_pipeline()
+        is_java = options.client == "java"
+        client = [str(REPOSITORY / "tests/harness/java/Freon.java"), str(cluster.samples)] if is_java else ["freon"]
+        command = [
+            str(JAVA if is_java else options.ozone),
+            *cluster.config("client"),
+            *client,
+            "ockg",
+            "-n",
+            "100000000",
+            "-t",
+            str(THREADS),
+            "-s",
+            "100",
+        ]
+        load = cluster.processes["load"] = Process(command, cluster.root / "load.log")
+        cluster.wait_for("the first key", lambda: cluster.committed_after(0), load, interval=0.2)
         waits = []
         for _ in range(options.times):
             time.sleep(CALM_SECONDS)
-            waits.append(hit(ring, options.how))
+            waits.append(hit(cluster, options.how))
             print(f"{waits[-1]:.2f} s", flush=True)
-        if load.poll() is not None:
-            sys.exit(f"failover: a write failed, see {root}")
+        if not load.alive():
+            raise RuntimeError("a write failed, see load.log")
         print(f"median {statistics.median(waits):.2f} s, longest {max(waits):.2f} s ({options.victim}, {options.client} client, {options.how})")
-    finally:
-        if load and load.poll() is None:
-            os.killpg(load.pid, signal.SIGKILL)
-        ring.kill()
-        if network:
-            network.close()
-    shutil.rmtree(root, ignore_errors=True)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Block volumes with three replicas beside `nbdkit file` on the same disk, and their space after random overwrites. Prints Markdown.
 
 Needs fio and nbdkit. Every load that writes ends with a flush.
@@ -7,29 +6,23 @@ With --baseline, a second build runs in a cluster of its own, and the rounds alt
 measured then, on a smaller disk. Values are medians, and ratios are medians of the ratios within a round.
 """
 
-import argparse
 import concurrent.futures
 import contextlib
 import json
 import os
-import pathlib
 import re
-import shutil
 import statistics
-import tempfile
 import time
 import urllib.request
 from collections.abc import Callable
 from functools import partial
 
+from tests.bench.arguments import Parser, program
+from tests.bench.cluster import temporary_clusters
 from tests.harness import nbd
 from tests.harness.machines import BUCKET
-from tests.harness.options import Options
 from tests.harness.ports import HOST, free_ports, listens
-from tests.harness.process import Process, end_on_sigterm
-
-TESTS = pathlib.Path(__file__).resolve().parents[1]
-
+from tests.harness.process import Process
 
 DISK = f"{BUCKET}/bench"
 OURS = "Ozonide"
@@ -113,7 +106,7 @@ def throughput(builds: dict[str, nbd.Served], megabytes: int, rounds: int) -> No
 def latency(builds: dict[str, nbd.Served], rounds: int) -> None:
     def writes(client: nbd.Client) -> Round:
         started = time.monotonic()
-        nbd.require(not any(client.write(at << 16, b"x" * 4096, nbd.FUA) for at in range(PUTS)), "a write has failed")
+        assert not any(client.write(at << 16, b"x" * 4096, nbd.FUA) for at in range(PUTS)), "a write has failed"
         return {FLUSHED_WRITE: (time.monotonic() - started) * 1000 / PUTS}
 
     def puts() -> Round:
@@ -126,7 +119,7 @@ def latency(builds: dict[str, nbd.Served], rounds: int) -> None:
         build.disk("create", DISK, "--size", "1GB")
         clients[name] = build.connect(DISK)
         # The first write takes the disk.
-        nbd.require(clients[name].write(0, b"x", nbd.FUA) == 0, "the first write has failed")
+        assert clients[name].write(0, b"x", nbd.FUA) == 0, "the first write has failed"
     table("Latency", "ms", alternate({**{name: partial(writes, client) for name, client in clients.items()}, "Key put": puts}, rounds), 2)
     for name, build in builds.items():
         clients[name].close()
@@ -176,30 +169,23 @@ def many_extents(it: nbd.Served) -> None:
     while checkpoints() < goal:
         for request in [(nbd.WRITE, 0, 1, b"x"), (nbd.FLUSH,), (nbd.READ, 1 << 20, 512)] * PUTS:
             started = time.monotonic()
-            nbd.require(client.request(*request)[0] == 0, "a request has failed")
+            assert client.request(*request)[0] == 0, "a request has failed"
             slowest[request[0]] = max(slowest[request[0]], 1000 * (time.monotonic() - started))
     times = ", ".join(f"{milliseconds:.0f}" for milliseconds in slowest.values())
     print(f"\nDuring three checkpoints of a million extents, the slowest write, flush and read took {times} ms.")
 
 
 def main() -> None:
-    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", TESTS.parent / "target"))
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--ozone", type=pathlib.Path, default=target / "release" / "ozone", help="default: the release build")
-    parser.add_argument("--baseline", type=pathlib.Path, metavar="OZONE", help="another build to compare with")
+    parser = Parser(__doc__)
+    parser.add_argument("--baseline", type=program, metavar="OZONE", help="another build to compare with")
     parser.add_argument("--megabytes", type=int, help="the size of the disk; default: 1024, or 256 with --baseline")
     parser.add_argument("--rounds", type=int, help="default: 3, or 5 with --baseline")
     parser.add_argument("--only", choices=("throughput", "latency", "space", "extents"))
     given = parser.parse_args()
-    end_on_sigterm()
-    root = pathlib.Path(tempfile.mkdtemp(prefix="ozonide-disks-"))
     megabytes, rounds = given.megabytes or (256 if given.baseline else 1024), given.rounds or (5 if given.baseline else 3)
-    with contextlib.ExitStack() as clusters:
-        builds = {}
-        for name, binary in ((OURS, given.ozone), ("Baseline", given.baseline)):
-            if binary:
-                (root / name).mkdir()
-                builds[name] = clusters.enter_context(nbd.served(Options(binary.resolve(), root / name, False, False, 0, 120, 0, {})))
+    binaries = {OURS: given.ozone, "Baseline": given.baseline}
+    with contextlib.ExitStack() as stack:
+        builds = {name: nbd.served(stack.enter_context(temporary_clusters(binary))) for name, binary in binaries.items() if binary}
         it = builds[OURS]
         parts = {
             # First, because datanodes delete the blocks of the other parts in the background.
@@ -210,8 +196,3 @@ def main() -> None:
         }
         for name in [given.only] if given.only else ("latency", "throughput") if given.baseline else parts:
             parts[name]()
-    shutil.rmtree(root)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,9 +1,8 @@
-#!/usr/bin/env python3
 """What bucket snapshots cost the Ozone Manager: by the size of the database, beside Java Ozone, and by their number.
 
-  tests/bench/snapshots size [--keys 100000 1000000] [--java]
-  tests/bench/snapshots count [--snapshots 1000]
-  tests/bench/snapshots restore [--keys 10000 100000]
+  tests/bench/run snapshots size [--keys 100000 1000000] [--java]
+  tests/bench/run snapshots count [--snapshots 1000]
+  tests/bench/run snapshots restore [--keys 10000 100000]
 
 `size` fills two buckets with the `fill_bucket` bench, then repeatedly writes 100 keys, creates a snapshot and compares it with the previous one.
 With --java, a Java Ozone Manager does the same on a copy of each database. Its native diff library needs a recent libstdc++ in LD_LIBRARY_PATH.
@@ -16,16 +15,19 @@ import contextlib
 import pathlib
 import shutil
 import statistics
-import tempfile
 import time
 from collections.abc import Callable, Iterator
 
-from tests.bench.measure import OZONE_JAVA, READY_SECONDS_MAX, Commands, fill_bucket, resident_mib, wait_until
-from tests.harness.cluster import Separate
+from tests.bench.arguments import Parser
+from tests.bench.cluster import OBS, Bench, temporary_clusters
+from tests.bench.measure import (
+    fill_bucket,
+    print_row,
+    resident_mib,
+    wait_until,
+)
+from tests.harness.clients import JAVA
 from tests.harness.ports import listens
-from tests.harness.process import end_on_sigterm
-
-HERE = pathlib.Path(__file__).resolve().parent
 
 CHANGES = 100
 # `count` overwrites these sets of keys in turn.
@@ -36,31 +38,9 @@ SETTLE_SECONDS = 0.4
 BUCKET = "vol/keys"
 
 
-class Bench(Separate):
-    """A cluster whose Ozone Manager can be Java's."""
-
-    is_java = False
-
-    def program(self, name: str) -> pathlib.Path:
-        return OZONE_JAVA if self.is_java and name == "om1" else super().program(name)
-
-    @property
-    def database(self) -> pathlib.Path:
-        return self.root / "data" / "om1" / "om.db"
-
-    def run(self, *words: str) -> str:
-        return Commands(self.binary, self).run(*words)
-
-    def om_cpu_ms(self) -> float:
-        # Linux's id of the CPU clock of a process; /proc counts only in ticks.
-        return time.clock_gettime(~self.processes["om1"].child.pid << 3 | 2) * 1000
-
+class Snapshotted(Bench):
     def cost_ms(self, work: Callable[[], object]) -> float:
-        """CPU of the Ozone Manager."""
-        before = self.om_cpu_ms()
-        work()
-        time.sleep(SETTLE_SECONDS)
-        return self.om_cpu_ms() - before
+        return self.om_cost_ms(work, SETTLE_SECONDS)
 
     def start_om(self) -> float:
         """Seconds until it has answered."""
@@ -81,30 +61,21 @@ class Bench(Separate):
     def diff(self, first: str, second: str) -> None:
         words = ("sh", "snapshot", "diff", BUCKET, first, second)
         self.run(*words)
-        wait_until(lambda: "Difference between" in self.run(*words, "--get-report"), READY_SECONDS_MAX)
+        wait_until(lambda: "Difference between" in self.run(*words, "--get-report"))
 
 
 @contextlib.contextmanager
-def running(options: argparse.Namespace) -> Iterator[Bench]:
-    with tempfile.TemporaryDirectory(prefix="ozonide-snapshots-") as root:
-        cluster = Bench(options.ozone, pathlib.Path(root), {})
-        try:
-            cluster.start()
-            wait_until(lambda: "out of safe mode" in cluster.run("admin", "safemode", "status"), READY_SECONDS_MAX)
-            cluster.run("sh", "volume", "create", "vol")
-            for bucket in (BUCKET, "vol/other"):
-                cluster.run("sh", "bucket", "create", bucket, "--layout", "OBJECT_STORE")
-                cluster.run("sh", "key", "put", f"{bucket}/model", __file__)
-            yield cluster
-        finally:
-            cluster.stop()
+def with_models(options: argparse.Namespace) -> Iterator[Snapshotted]:
+    """Two buckets with one key each."""
+    with temporary_clusters(options.ozone) as clusters:
+        cluster = clusters.start(Snapshotted(clusters, {}))
+        cluster.create_buckets({"keys": OBS, "other": OBS})
+        for bucket in (BUCKET, "vol/other"):
+            cluster.run("sh", "key", "put", f"{bucket}/model", __file__)
+        yield cluster
 
 
-def row(*cells: str) -> None:
-    print("| " + " | ".join(cells) + " |", flush=True)
-
-
-def create_and_diff(cluster: Bench, keys: int, rounds: int) -> tuple[float, float]:
+def create_and_diff(cluster: Snapshotted, keys: int, rounds: int) -> tuple[float, float]:
     """Median CPU of both in milliseconds."""
     cluster.snapshot("round-0")
     costs = []
@@ -121,41 +92,42 @@ def create_and_diff(cluster: Bench, keys: int, rounds: int) -> tuple[float, floa
 
 
 def size(options: argparse.Namespace) -> None:
-    row("Ozone Manager", "keys in the bucket, and in another", "create (CPU ms)", f"diff of {CHANGES} changes (CPU ms)")
-    row("---", "--:", "--:", "--:")
+    print_row("Ozone Manager", "keys in the bucket, and in another", "create (CPU ms)", f"diff of {CHANGES} changes (CPU ms)")
+    print_row("---", "--:", "--:", "--:")
     for keys in options.keys or (100_000, 1_000_000):
-        with running(options) as cluster:
-            cluster.processes["om1"].stop()
+        with with_models(options) as cluster:
+            cluster.down("om1")
             for bucket in ("keys", "other"):
-                fill_bucket(cluster.database, "vol", bucket, keys, options.fill_bucket)
-            data, copy = cluster.database.parent, cluster.root / "copy"
+                fill_bucket(cluster.database(), "vol", bucket, keys, options.fill_bucket)
+            data, copy = cluster.database().parent, cluster.root / "copy"
             shutil.copytree(data, copy)
-            for cluster.is_java in (False, True) if options.java else (False,):  # noqa: B020
+            for is_java in (False, True) if options.java else (False,):
+                cluster.programs["om1"] = JAVA if is_java else options.ozone
                 shutil.rmtree(data)
                 shutil.copytree(copy, data)
                 cluster.start_om()
                 create, diff = create_and_diff(cluster, keys, options.rounds)
                 is_native = "ozone_rocksdb_tools" in pathlib.Path(f"/proc/{cluster.processes['om1'].child.pid}/maps").read_text()
-                name = ("Java, native library" if is_native else "Java, NO native library") if cluster.is_java else "Ozonide"
-                row(name, f"{keys:,}", f"{create:.2f}", f"{diff:.2f}")
-                cluster.processes["om1"].stop()
+                name = ("Java, native library" if is_native else "Java, NO native library") if is_java else "Ozonide"
+                print_row(name, f"{keys:,}", f"{create:.2f}", f"{diff:.2f}")
+                cluster.down("om1")
 
 
 def count(options: argparse.Namespace) -> None:
-    with running(options) as without, running(options) as with_snapshots:
+    with with_models(options) as without, with_models(options) as with_snapshots:
         clusters = (without, with_snapshots)
 
-        def compare(what: str, measure: Callable[[Bench, int], float], rounds: int = options.rounds) -> list[float]:
+        def compare(what: str, measure: Callable[[Snapshotted, int], float], rounds: int = options.rounds) -> list[float]:
             figures = [[measure(cluster, number) for cluster in clusters] for number in range(rounds)]
             none, many = map(statistics.median, zip(*figures, strict=True))
-            row(what, f"{none:,.1f}", f"{many:,.1f}", f"{many / none:.2f}")
+            print_row(what, f"{none:,.1f}", f"{many:,.1f}", f"{many / none:.2f}")
             return [none, many]
 
-        def restart(cluster: Bench, _: int) -> float:
-            cluster.processes["om1"].stop()
+        def restart(cluster: Snapshotted, _: int) -> float:
+            cluster.down("om1")
             return cluster.start_om() * 1000
 
-        def cost_of_write(cluster: Bench, prefix: str, name: str) -> float:
+        def cost_of_write(cluster: Snapshotted, prefix: str, name: str) -> float:
             if cluster is with_snapshots:
                 cluster.snapshot(name)
             return cluster.cost_ms(lambda: cluster.write(prefix, 2000)) / 2000 * 1000
@@ -164,20 +136,20 @@ def count(options: argparse.Namespace) -> None:
             for cluster in clusters:
                 cluster.write(f"set{number % KEY_SETS}")
             with_snapshots.snapshot(f"round-{number}")
-        row("", "no snapshots", f"{options.snapshots:,} snapshots", "ratio")
-        row("---", "--:", "--:", "--:")
+        print_row("", "no snapshots", f"{options.snapshots:,} snapshots", "ratio")
+        print_row("---", "--:", "--:", "--:")
         compare("memory after the load (MiB)", lambda cluster, _: resident_mib(cluster, ["om1"]), 1)
         compare("start-up (ms)", restart)
         compare("memory after a restart (MiB)", lambda cluster, _: resident_mib(cluster, ["om1"]), 1)
-        none, many = compare("tables of om.db (KB)", lambda cluster, _: sum(it.stat().st_size for it in cluster.database.glob("*.sst")) / 1024, 1)
-        row("disk per snapshot (KB)", "", f"{(many - none) / options.snapshots:.1f}", "")
+        none, many = compare("tables of om.db (KB)", lambda cluster, _: sum(it.stat().st_size for it in cluster.database().glob("*.sst")) / 1024, 1)
+        print_row("disk per snapshot (KB)", "", f"{(many - none) / options.snapshots:.1f}", "")
         compare("CPU per new key (µs)", lambda cluster, number: cost_of_write(cluster, f"new{number}", f"new-{number}"))
         compare("CPU per first overwrite after a snapshot (µs)", lambda cluster, number: cost_of_write(cluster, f"new{number}", f"again-{number}"))
 
 
 def restore(options: argparse.Namespace) -> None:
     def cost(layout: str, keys: int) -> float:
-        with running(options) as cluster:
+        with with_models(options) as cluster:
             bucket = "vol/restored"
             cluster.run("sh", "bucket", "create", bucket, "--layout", layout)
             cluster.run("freon", "ockg", "-v", "vol", "-b", "restored", "-n", str(keys), "-t", "32", "-s", "0", "-p", "dir")
@@ -195,28 +167,22 @@ def restore(options: argparse.Namespace) -> None:
                 costs.append(cluster.cost_ms(restore_one))
             return statistics.median(costs[WARM_UP_ROUNDS:])
 
-    row("layout", "keys in the bucket", "restore of one changed key (CPU ms)", "ratio to the first")
-    row("---", "--:", "--:", "--:")
+    print_row("layout", "keys in the bucket", "restore of one changed key (CPU ms)", "ratio to the first")
+    print_row("---", "--:", "--:", "--:")
     for layout in ("OBJECT_STORE", "FILE_SYSTEM_OPTIMIZED"):
         medians = []
         for keys in options.keys or (10_000, 100_000):
             medians.append(cost(layout, keys))
-            row(layout, f"{keys:,}", f"{medians[-1]:.2f}", f"{medians[-1] / medians[0]:.2f}")
+            print_row(layout, f"{keys:,}", f"{medians[-1]:.2f}", f"{medians[-1] / medians[0]:.2f}")
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = Parser(__doc__)
     parser.add_argument("what", choices=("size", "count", "restore"))
-    parser.add_argument("--ozone", type=pathlib.Path, default=HERE.parents[1] / "target/release/ozone")
-    parser.add_argument("--fill-bucket", type=pathlib.Path, help="the built `fill_bucket` bench; by default Cargo builds it")
+    parser.add_fill_bucket()
     parser.add_argument("--keys", type=int, nargs="+")
     parser.add_argument("--java", action="store_true", help="also measure a Java Ozone Manager")
     parser.add_argument("--snapshots", type=int, default=1000)
     parser.add_argument("--rounds", type=int, default=9, help="measurements per median")
     options = parser.parse_args()
-    end_on_sigterm()
     {"size": size, "count": count, "restore": restore}[options.what](options)
-
-
-if __name__ == "__main__":
-    main()

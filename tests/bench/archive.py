@@ -1,32 +1,26 @@
-#!/usr/bin/env python3
 """What the archive costs the Ozone Manager, and how a rebuild grows with the namespace.
 
-  tests/bench/archive cpu [--ozone target/release/ozone] [--pairs 5] [--rounds 2]
-  tests/bench/archive rebuild [--keys 1000000 10000000]
+  tests/bench/run archive cpu [--pairs 5] [--rounds 2]
+  tests/bench/run archive rebuild [--keys 1000000 10000000]
 
 For `cpu`, two clusters run side by side. Equal OMs differ by several percent, so the figures are medians of several pairs.
 For `rebuild`, most keys are rows that `cargo bench -p benches --bench fill_bucket` writes while the OM is down.
 """
 
-import argparse
 import contextlib
 import os
 import pathlib
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.bench.measure import fill_bucket
-from tests.harness.options import Options
-from tests.harness.process import end_on_sigterm
+from tests.bench.arguments import Parser
+from tests.bench.cluster import temporary_clusters
+from tests.bench.measure import cpu_clock, fill_bucket
 from tests.harness.restorable import Restorable, restorable
-
-TESTS = pathlib.Path(__file__).resolve().parents[1]
-
 
 CREATE = ("ommg", "--operation", "CREATE_KEY", "--threads", 64)
 LOADS = {"Empty keys": (*CREATE, "-n", 30_000), "Keys of 1 KB": (*CREATE, "--size", "1KB", "-n", 6_000)}
@@ -37,16 +31,13 @@ LOG_SHARE = 0.05
 
 @contextlib.contextmanager
 def started(binary: pathlib.Path, is_archived: bool, log_size: str = "64MB") -> Iterator[Restorable]:
-    with tempfile.TemporaryDirectory(prefix="ozonide-archive-") as root:
-        options = Options(binary.resolve(), pathlib.Path(root), ha=False, java=False, bytes_max=0, patience=300, seed=0, settings={})
-        settings = {"ozonide.om.archive.enabled": str(is_archived).lower(), "ozonide.om.archive.log.size": log_size}
-        with restorable(options, settings=settings) as it:
-            yield it
+    settings: dict[str, object] = {"ozonide.om.archive.enabled": str(is_archived).lower(), "ozonide.om.archive.log.size": log_size}
+    with temporary_clusters(binary, patience=300, seed=0) as clusters:
+        yield restorable(clusters, settings=settings)
 
 
 def cpu_seconds(it: Restorable) -> float:
-    """Reads the CPU clock of the OM's process, whose id Linux derives from the process id."""
-    return time.clock_gettime(~it.processes["om1"].child.pid << 3 | 2)
+    return cpu_clock(it.processes["om1"].child.pid)
 
 
 def give_files(it: Restorable) -> None:
@@ -111,23 +102,16 @@ def rebuild(binary: pathlib.Path, counts: list[int], filler: pathlib.Path | None
             print(f"| {count:,} | {size / 1e6:.0f} | {seconds:.1f} | {usage.ru_maxrss / 1024:.0f} | {time.monotonic() - began:.1f} |", flush=True)
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def main() -> None:
+    parser = Parser(__doc__)
     parser.add_argument("what", choices=("cpu", "rebuild"))
-    parser.add_argument("--ozone", type=pathlib.Path, default=TESTS.parent / "target/release/ozone")
     parser.add_argument("--pairs", type=int, default=5)
     parser.add_argument("--rounds", type=int, default=2)
     parser.add_argument("--log-size", default="64MB", help="2MB gives each pair a checkpoint (default: %(default)s)")
     parser.add_argument("--keys", type=int, nargs="+", default=[1_000_000, 10_000_000])
-    parser.add_argument("--fill-bucket", type=pathlib.Path, metavar="PROGRAM", help="default: Cargo builds the benchmark of that name")
+    parser.add_fill_bucket()
     options = parser.parse_args()
-    end_on_sigterm()
     if options.what == "cpu":
         cpu(options.ozone, options.pairs, options.rounds, options.log_size)
     else:
         rebuild(options.ozone, options.keys, options.fill_bucket)
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """What bounds one Ozone Manager: the CPU time of its apply thread, and how its costs grow with the namespace.
 
-  tests/bench/om-cost threads --baseline OTHER_OZONE [--ozone target/release/ozone] [--rounds 5] [--files 20000]
-  tests/bench/om-cost growth [--keys 1000000 10000000] [-D ozonide.om.db.cache.size=64MB]
+  tests/bench/run om-cost threads --baseline OTHER_OZONE [--rounds 5] [--files 20000]
+  tests/bench/run om-cost growth [--keys 1000000 10000000] [-D ozonide.om.db.cache.size=64MB]
 
 Both clusters of a comparison run at once and take turns under the load. The figures are medians of the rounds.
 `threads` creates empty files as `ofs://` does, with two log entries each. The thread `raft-group` appends, syncs and applies them.
@@ -14,14 +13,11 @@ import collections
 import contextlib
 import pathlib
 import statistics
-import tempfile
 from collections.abc import Callable, Iterator
 
-from tests.bench.measure import Commands, cpu_seconds, fill_bucket, resident_mib
-from tests.harness.cluster import Separate
-from tests.harness.process import end_on_sigterm
-
-HERE = pathlib.Path(__file__).resolve().parent
+from tests.bench.arguments import Parser, program
+from tests.bench.cluster import Bench, running
+from tests.bench.measure import cpu_seconds, fill_bucket, resident_mib
 
 THREADS = {"raft-group": "Apply thread", "om-double-buffe": "Flush thread"}
 ALL = "All threads"
@@ -33,10 +29,10 @@ KEYS_PER_WARM_UP_LOOKUP = 25
 
 
 class Om:
-    """A cluster, and the client under test."""
+    """The Ozone Manager of a running cluster."""
 
-    def __init__(self, daemons: Separate, client: pathlib.Path) -> None:
-        self.daemons, self.run = daemons, Commands(client, daemons).run
+    def __init__(self, daemons: Bench) -> None:
+        self.daemons, self.run = daemons, daemons.run
 
     def seconds(self) -> collections.Counter[str]:
         seconds = collections.Counter({ALL: cpu_seconds(self.daemons, ["om1"])})
@@ -54,17 +50,9 @@ class Om:
 
 @contextlib.contextmanager
 def started(binary: pathlib.Path, options: argparse.Namespace) -> Iterator[Om]:
-    with tempfile.TemporaryDirectory(prefix="ozonide-bench-") as root:
-        settings = {"ozone.scm.container.size": "1GB", "hdds.heartbeat.interval": "5s"} | dict(it.split("=", 1) for it in options.settings)
-        daemons = Separate(binary.resolve(), pathlib.Path(root), settings)
-        try:
-            daemons.start()
-            om = Om(daemons, options.ozone.resolve())
-            om.run("admin", "safemode", "wait", "-t", "180")
-            om.run("sh", "volume", "create", "vol")
-            yield om
-        finally:
-            daemons.kill()
+    settings = {"ozone.scm.container.size": "1GB", "hdds.heartbeat.interval": "5s"} | dict(options.settings)
+    with running(options.ozone, settings, program=binary) as cluster:
+        yield Om(cluster)
 
 
 def compare(title: str, oms: list[Om], rounds: int, load: Callable[[int, int], dict[str, float]], names: list[str]) -> None:
@@ -91,8 +79,8 @@ def threads(options: argparse.Namespace) -> None:
 def fill(om: Om, keys: int, program: pathlib.Path | None) -> None:
     om.run("sh", "bucket", "create", "vol/keys", "--layout", "OBJECT_STORE")
     om.run(*RANDOM_KEYS, "--size", "1000", "-n", "1")
-    om.daemons.processes["om1"].stop()
-    fill_bucket(om.daemons.root / "data/om1/om.db", "vol", "keys", keys, program, PREFIX)
+    om.daemons.down("om1")
+    fill_bucket(om.daemons.database(), "vol", "keys", keys, program, PREFIX)
     om.daemons.start_daemon("om1")
     om.run(*LOOKUPS, "--range", str(keys), "-n", str(keys // KEYS_PER_WARM_UP_LOOKUP + 1))
 
@@ -114,23 +102,17 @@ def growth(options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = Parser(__doc__)
     parser.add_argument("part", choices=["threads", "growth"])
-    parser.add_argument("--ozone", type=pathlib.Path, default=HERE.parents[1] / "target/release/ozone")
-    parser.add_argument("--baseline", type=pathlib.Path, help="the build to compare with")
+    parser.add_argument("--baseline", type=program, help="the build to compare with")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--files", type=int, default=20_000, help="created in a round (default: %(default)s)")
     parser.add_argument("--keys", type=int, nargs=2, default=[1_000_000, 10_000_000])
-    parser.add_argument("--fill-bucket", type=pathlib.Path, help="that program, instead of building it")
-    parser.add_argument("-D", dest="settings", action="append", default=[], metavar="KEY=VALUE", help="a setting for the daemons")
+    parser.add_fill_bucket()
+    parser.add_settings("-D", "a setting for the daemons")
     options = parser.parse_args()
     if options.part == "threads" and not options.baseline:
         parser.error("threads needs --baseline")
-    if min(options.rounds, options.files, *options.keys) < 1 or not all("=" in setting for setting in options.settings):
-        parser.error("--rounds, --files and --keys must be at least 1, and -D needs KEY=VALUE")
-    end_on_sigterm()
+    if min(options.rounds, options.files, *options.keys) < 1:
+        parser.error("--rounds, --files and --keys must be at least 1")
     {"threads": threads, "growth": growth}[options.part](options)
-
-
-if __name__ == "__main__":
-    main()

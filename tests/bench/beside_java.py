@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Cost of the same freon commands on our daemons and on the published Java ones, measured from /proc.
 
-  tests/bench/beside-java [--ozone target/release/ozone] [--rounds 3] [--quick] [ROW ...]
+  tests/bench/run beside-java [--rounds 3] [--quick] [ROW ...]
 
 Starts one cluster after the other (SCM, OM, three datanodes as separate processes), warms it up, lets it rest, runs each row
 ROUNDS times with the published Java client and prints medians as a Markdown table: operations per second as the client saw them,
@@ -11,19 +10,17 @@ With `--baseline OZONE`, another build of ours takes the place of the Java daemo
 round. The table then also has the data files that an operation creates on a datanode, and the flushes that the disk receives for it.
 """
 
-import argparse
 import contextlib
 import os
 import pathlib
 import statistics
 import sys
-import tempfile
 import time
 
-from tests.bench.measure import OZONE_JAVA, READY_SECONDS_MAX, Commands, clients, cpu_seconds, freon, number, resident_mib, wait_ready, wait_until
-from tests.harness.cluster import Separate
-
-HERE = pathlib.Path(__file__).resolve().parent
+from tests.bench.arguments import Parser, program
+from tests.bench.cluster import OBS, Bench, running
+from tests.bench.measure import cpu_seconds, freon, number, print_row, resident_mib
+from tests.harness.clients import JAVA
 
 REST_SECONDS = 30
 SETTINGS = {"ozone.scm.container.size": "1GB", "hdds.heartbeat.interval": "5s"}
@@ -32,8 +29,8 @@ SETTINGS = {"ozone.scm.container.size": "1GB", "hdds.heartbeat.interval": "5s"}
 class Row:
     """One freon command: `count` operations; `{n}` in the words is the number of the round, so that names differ."""
 
-    def __init__(self, name, target, count, *words):
-        self.name, self.target, self.count, self.words = name, target, count, words
+    def __init__(self, name, target, count, words):
+        self.name, self.target, self.count, self.words = name, target, count, f"{words} -n {{count}} -v vol -b obs".split()
 
     def command(self, turn, scale):
         # A listing wants as many keys as its clients list together, so that row is never made smaller.
@@ -42,43 +39,19 @@ class Row:
 
 
 ROWS = [
-    Row("create-key", 12, 10000, "ommg", "--operation", "CREATE_KEY", "-n", "{count}", "-t", "32", "-p", "c{n}", "-v", "vol", "-b", "obs"),
-    Row("get-key-info", 5, 10000, "ommg", "--operation", "GET_KEYINFO", "-n", "{count}", "-t", "32", "-p", "c{n}", "-v", "vol", "-b", "obs"),
-    Row(
-        "list-keys",
-        5,
-        1000,
-        "ommg",
-        "--operation",
-        "LIST_KEYS",
-        "-n",
-        "{count}",
-        "-t",
-        "8",
-        "--batch-size",
-        "1000",
-        "-p",
-        "c{n}",
-        "-v",
-        "vol",
-        "-b",
-        "obs",
-    ),
-    Row("put-10k", 12, 3000, "ockg", "-n", "{count}", "-t", "16", "-s", "10KB", "-p", "s{n}", "-v", "vol", "-b", "obs"),
-    Row("get-10k", 5, 3000, "ockv", "-n", "{count}", "-t", "16", "-p", "s{n}", "-v", "vol", "-b", "obs"),
-    Row("put-32m", 8, 24, "ockg", "-n", "{count}", "-t", "4", "-s", "32MB", "-p", "l{n}", "-v", "vol", "-b", "obs"),
-    Row("get-32m", 5, 24, "ockv", "-n", "{count}", "-t", "4", "-p", "l{n}", "-v", "vol", "-b", "obs"),
+    Row("create-key", 12, 10000, "ommg --operation CREATE_KEY -t 32 -p c{n}"),
+    Row("get-key-info", 5, 10000, "ommg --operation GET_KEYINFO -t 32 -p c{n}"),
+    Row("list-keys", 5, 1000, "ommg --operation LIST_KEYS -t 8 --batch-size 1000 -p c{n}"),
+    Row("put-10k", 12, 3000, "ockg -t 16 -s 10KB -p s{n}"),
+    Row("get-10k", 5, 3000, "ockv -t 16 -p s{n}"),
+    Row("put-32m", 8, 24, "ockg -t 4 -s 32MB -p l{n}"),
+    Row("get-32m", 5, 24, "ockv -t 4 -p l{n}"),
 ]
 
 
-def measure(binary, root, rows, rounds, scale):
-    cluster = Separate(binary, root, SETTINGS)
-    cluster.start()
+def measure(ozone, binary, rows, rounds, scale):
     figures = {}
-    try:
-        wait_ready(cluster)
-        clients.java(cluster.conf, "sh", "volume", "create", "vol")
-        clients.java(cluster.conf, "sh", "bucket", "create", "vol/obs", "--layout", "OBJECT_STORE")
+    with running(ozone, SETTINGS, {"obs": OBS}, binary) as cluster:
         for row in rows:
             _, words = row.command("warm", scale * 2)
             freon(cluster, words)
@@ -94,8 +67,6 @@ def measure(binary, root, rows, rounds, scale):
                 runs.append((rate, (cpu_seconds(cluster) - before) / count, resident_mib(cluster)))
                 print(f"{binary} {row.name} {turn}: {rate} /s, {runs[-1][1] * 1000:.3f} ms, {runs[-1][2]:.0f} MiB", file=sys.stderr)
             figures[row.name] = tuple(statistics.median(x for x in column) if None not in column else None for column in zip(*runs))
-    finally:
-        cluster.stop()
     return figures
 
 
@@ -108,11 +79,11 @@ def disk_flushes(path: pathlib.Path) -> int | None:
     return int(fields[15]) if len(fields) > 15 else None
 
 
-def data_files(cluster: Separate) -> set[pathlib.Path]:
+def data_files(cluster: Bench) -> set[pathlib.Path]:
     return set(cluster.root.glob("data/dn*/hdds/hdds/*/current/*/*/chunks/*"))
 
 
-def run_row(cluster: Separate, row: Row, turn: int, scale: int) -> tuple[float | None, ...]:
+def run_row(cluster: Bench, row: Row, turn: int, scale: int) -> tuple[float | None, ...]:
     """Operations per second; then for each operation CPU milliseconds, new files on a datanode, and flushes."""
     count, words = row.command(turn, scale)
     files, flushes, cpu = data_files(cluster), disk_flushes(cluster.root), cpu_seconds(cluster)
@@ -122,24 +93,13 @@ def run_row(cluster: Separate, row: Row, turn: int, scale: int) -> tuple[float |
     return rate, cpu * 1000 / count, created / count, None if flushes is None or after is None else (after - flushes) / count
 
 
-def warm_up(cluster: Separate) -> None:
-    """With our client, which starts faster."""
-    ours = Commands(cluster.binary, cluster)
-    wait_until(lambda: "out of safe mode" in ours.run("admin", "safemode", "status"), READY_SECONDS_MAX)
-    ours.run("sh", "volume", "create", "vol")
-    ours.run("sh", "bucket", "create", "vol/obs", "--layout", "OBJECT_STORE")
-    ours.run("freon", "ockg", "-n", "200", "-t", "16", "-s", "10KB", "-p", "warm", "-v", "vol", "-b", "obs")
-
-
-def compare_builds(binaries: dict[str, str], root: pathlib.Path, rows: list[Row], rounds: int, scale: int) -> None:
-    clusters = {name: Separate(os.path.abspath(binary), root / name, SETTINGS) for name, binary in binaries.items()}
+def compare_builds(binaries: dict[str, pathlib.Path], rows: list[Row], rounds: int, scale: int) -> None:
     table = []
-    with contextlib.ExitStack() as running:
+    with contextlib.ExitStack() as stack:
+        clusters = {name: stack.enter_context(running(binary, SETTINGS, {"obs": OBS})) for name, binary in binaries.items()}
         for cluster in clusters.values():
-            running.callback(cluster.stop)
-            cluster.start()
-        for cluster in clusters.values():
-            warm_up(cluster)
+            # Our client starts faster.
+            cluster.run("freon", "ockg", "-n", 200, "-t", 16, "-s", "10KB", "-p", "warm", "-v", "vol", "-b", "obs")
         for row in rows:
             runs: dict[str, list[tuple[float | None, ...]]] = {name: [] for name in clusters}
             for turn in range(rounds):
@@ -154,26 +114,23 @@ def compare_builds(binaries: dict[str, str], root: pathlib.Path, rows: list[Row]
     print("| row | build | ops/s | CPU ms per op | CPU / baseline | files per op and datanode | flushes per op |")
     print("|---|---|--:|--:|--:|--:|--:|")
     for cells in table:
-        print("|", " | ".join(cells), "|")
+        print_row(*cells)
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ozone", default=str(HERE.parent.parent / "target/release/ozone"))
+    parser = Parser(__doc__)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--quick", action="store_true", help="a tenth of the operations")
     parser.add_argument("--only-ours", action="store_true")
-    parser.add_argument("--baseline", metavar="OZONE", help="compare with this build of ours instead of the Java daemons")
+    parser.add_argument("--baseline", type=program, metavar="OZONE", help="compare with this build of ours instead of the Java daemons")
     parser.add_argument("rows", nargs="*", help=f"some of: {' '.join(row.name for row in ROWS)}")
     options = parser.parse_args()
     rows = [row for row in ROWS if not options.rows or row.name in options.rows]
     scale = 10 if options.quick else 1
-    with tempfile.TemporaryDirectory(prefix="ozonide-bench-") as root:
-        root = pathlib.Path(root)
-        if options.baseline:
-            return compare_builds({"baseline": options.baseline, "ours": options.ozone}, root, rows, options.rounds, scale)
-        ours = measure(os.path.abspath(options.ozone), root / "ours", rows, options.rounds, scale)
-        java = {} if options.only_ours else measure(str(OZONE_JAVA), root / "java", rows, options.rounds, scale)
+    if options.baseline:
+        return compare_builds({"baseline": options.baseline, "ours": options.ozone}, rows, options.rounds, scale)
+    ours = measure(options.ozone, options.ozone, rows, options.rounds, scale)
+    java = {} if options.only_ours else measure(options.ozone, JAVA, rows, options.rounds, scale)
     print("| row | ops/s, ours | ops/s, Java | CPU ms per op, ours | CPU ms per op, Java | Java / ours | target | MiB, ours | MiB, Java |")
     print("|---|---|---|---|---|---|---|---|---|")
     for row in rows:
@@ -187,7 +144,3 @@ def main():
     for name, figures in (("ours", ours), ("Java", java)):
         if figures:
             print(f"At rest after the warm-up, {name}: {figures['idle'][1] * 100:.2f} % of a core, {figures['idle'][2]:.0f} MiB")
-
-
-if __name__ == "__main__":
-    main()
