@@ -58,16 +58,16 @@ def load_source(site: Site, chance: random.Random) -> sqlite3.Connection:
     """Stores random rows in the model, and over ofs:// as a text file of several HDFS blocks."""
     rows = [(number, chance.randrange(10**9), chance.randbytes(32).hex(), chance.choice(PARTS)) for number in range(ROWS)]
     (site.root / "rows.csv").write_text("".join(",".join(map(str, row)) + "\n" for row in rows))
-    site.ozone("fs", "-mkdir", "-p", site.ofs(SOURCE))
-    site.ozone("fs", "-put", str(site.root / "rows.csv"), site.ofs(SOURCE))
+    site.admin.run("fs", "-mkdir", "-p", site.ofs(SOURCE))
+    site.admin.run("fs", "-put", str(site.root / "rows.csv"), site.ofs(SOURCE))
     model = sqlite3.connect(":memory:")
     model.execute("CREATE TABLE source (id, amount, note, part)")
     model.executemany("INSERT INTO source VALUES (?, ?, ?, ?)", rows)
     return model
 
 
-def check(site: Site, chance: random.Random, driver: str, setup: list[str], tables: list[Table]) -> None:
-    """`driver` is a Java class that runs a file of statements, and prints each row of a SELECT after the statement's index."""
+def check(site: Site, chance: random.Random, driver: str, setup: list[str], tables: list[Table]) -> str:
+    """Returns a digest of each table. `driver` is a Java class that runs a file of statements, and prints each row after its statement's index."""
     model, statements = load_source(site, chance), list(setup)
     # By the index of a query: its table, the change before it, and its rows.
     expected: dict[int, tuple[str, str, list[str]]] = {}
@@ -89,15 +89,13 @@ def check(site: Site, chance: random.Random, driver: str, setup: list[str], tabl
         returned[index].append(row)
     digests = {table.name: hashlib.sha256() for table in tables}
     for at, (name, change, rows) in expected.items():
-        if (found := sorted(returned[str(at)])) != rows:
-            raise RuntimeError(f"after {change}, {statements[at]} returned {len(found)} rows for {len(rows)}: {sorted({*found} ^ {*rows})[:3]}")
+        found = sorted(returned[str(at)])
+        assert found == rows, f"after {change}, {statements[at]} returned {len(found)} rows for {len(rows)}: {sorted({*found} ^ {*rows})[:3]}"
         digests[name].update("\n".join(found).encode())
-    for table in tables:
-        print(f"{table.name}: as in SQLite after each of {len(table.steps)} statements; digest {digests[table.name].hexdigest()[:16]}")
+    return "; ".join(f"{table.name}: {len(table.steps)} statements, digest {digests[table.name].hexdigest()[:16]}" for table in tables)
 
 
 def check_stored(site: Site, directory: str) -> None:
     """The table is in the cluster, with the partitions that DROP_PARTITION leaves and without staging directories."""
-    found = sorted(line.rsplit("/", 1)[1] for line in site.ozone("fs", "-ls", "-C", site.ofs(directory)).splitlines())
-    if [name for name in found if name != "_SUCCESS"] != ["part=2026-01-01 10%3A00%2Fx", "part=a", "part=b"]:
-        raise RuntimeError(f"over ofs://, {directory} has {found}")
+    found = sorted(line.rsplit("/", 1)[1] for line in site.admin.run("fs", "-ls", "-C", site.ofs(directory)).splitlines())
+    assert [name for name in found if name != "_SUCCESS"] == ["part=2026-01-01 10%3A00%2Fx", "part=a", "part=b"]

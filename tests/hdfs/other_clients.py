@@ -1,4 +1,4 @@
-"""Clients without a JVM write, list and read. Arguments: the hdfs:// URI, the host and port of WebHDFS, and the URL of S3."""
+"""A client without a JVM writes, lists and reads. Arguments: its name, the hdfs:// URI, the host and port of WebHDFS, and the URL of S3."""
 
 import getpass
 import pathlib
@@ -54,14 +54,13 @@ def over_s3(url: str, name: str) -> bytes:
 
 
 def main() -> None:
-    uri, web, s3 = sys.argv[1:4]
-    for name, client, address in [("hdfs-native", with_hdfs_native, uri), ("hdfs", with_hdfs, web), ("fsspec", with_fsspec, web)]:
-        path = f"{DIRECTORY}/{name}"
-        listed, data = client(address, path)
-        assert path in listed, f"{name} lists {listed}"
-        assert data == DATA, f"{name} reads other bytes than it wrote"
-        assert over_s3(s3, name) == DATA, f"S3 reads other bytes than {name} wrote"
-        print(f"{name}: written, appended, listed and read")
+    name, uri, web, s3 = sys.argv[1:]
+    client, address = {"hdfs-native": (with_hdfs_native, uri), "hdfs": (with_hdfs, web), "fsspec": (with_fsspec, web)}[name]
+    path = f"{DIRECTORY}/{name}"
+    listed, data = client(address, path)
+    assert path in listed, f"{name} lists {listed}"
+    assert data == DATA, f"{name} reads other bytes than it wrote"
+    assert over_s3(s3, name) == DATA, f"S3 reads other bytes than {name} wrote"
 
 
 if __name__ == "__main__":

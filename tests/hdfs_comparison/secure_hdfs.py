@@ -3,11 +3,10 @@
 import pathlib
 from collections.abc import Mapping
 
-from tests.harness.apache_hdfs import Hdfs
+from tests.harness import kerberos
+from tests.harness.apache_hdfs import SHORT_LIVED, Hdfs, defined
 from tests.harness.ports import HOST
-from tests.harness.secure_gateways import java_properties, kerberos
-
-HERE = pathlib.Path(__file__).resolve().parent
+from tests.harness.secure_gateways import java_properties
 
 
 class SecureHdfs(Hdfs):
@@ -29,5 +28,4 @@ class SecureHdfs(Hdfs):
         super().__init__(root, {**own, **settings}, datanodes=1)
 
     def words(self, name: str) -> list[str]:
-        defined = [f"-D{key}={value}" for key, value in java_properties(self.realm).items()]
-        return ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", *defined, *super().words(name)]
+        return [*SHORT_LIVED, *defined(java_properties(self.realm)), *super().words(name)]

@@ -1,6 +1,6 @@
 import java.util.*;
 
-/** Runs episodes on two clusters and prints the report. side_by_side.py passes its options as system properties. */
+/** Runs episodes on two clusters and prints the report. test_random_calls.py passes its options as system properties. */
 public final class Comparison {
   private static final int PROGRESS_EPISODES = 50;
 

@@ -41,7 +41,7 @@ abstract class Generator {
 
   Call next() {
     if (!names.containsAll(without)) {
-      throw new IllegalArgumentException("--without takes some of " + names + ", got " + without);
+      throw new IllegalArgumentException("--hdfs-without takes some of " + names + ", got " + without);
     }
     for (int attempt = 0; attempt < 100_000; attempt++) {
       kind = pick(kinds);

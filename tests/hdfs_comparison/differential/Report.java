@@ -36,7 +36,7 @@ final class Report {
 
   /** Keeps the example with the fewest circumstances, and of those the earliest in its episode. */
   void add(String heading, Set<String> circumstances, int position, Supplier<String> example) {
-    Optional<String> reason = ignores(heading) ? Optional.of("--ignore") : Accepted.reason(heading, circumstances);
+    Optional<String> reason = ignores(heading) ? Optional.of("--hdfs-ignore") : Accepted.reason(heading, circumstances);
     if (reason.isPresent()) {
       accepted.merge(reason.get(), 1, Integer::sum);
       return;

@@ -1,15 +1,18 @@
-#!/usr/bin/env python3
 """Hive on Tez writes, overwrites and reads partitioned ORC tables over hdfs://, one of them transactional.
 
-With the same --seed, tests/engines/spark prints the same digest for the table `plain`.
+With the same --seed, test_spark.py reports the same digest for the table `plain`.
 """
 
 import random
-import sys
 import tarfile
+from collections.abc import Callable
+
+import pytest
 
 from tests.engines import engine, tables
 from tests.engines.tables import COLUMNS, Table
+from tests.harness.clusters import Clusters
+from tests.harness.ozonide_hdfs import LAYOUTS
 
 LAYOUT = f"{{table}} ({COLUMNS}) PARTITIONED BY (part STRING) STORED AS ORC"
 # The metastore and Tez run inside HiveServer2. The warehouse and the scratch directory have their default paths.
@@ -41,16 +44,14 @@ def create_schema(site: engine.Site) -> None:
     site.run("schema", "env", f"METASTORE_HOME={site.root}", *tool)
 
 
-def test(site: engine.Site, chance: random.Random) -> None:
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_orc_tables_match_sqlite(clusters: Clusters, layout: str, seed: int, note: Callable[[str], None]) -> None:
+    site, chance = engine.start(clusters, layout, "hive"), random.Random(seed)
     site.give(tables.SOURCE, "/user/hive/warehouse")
     site.write_xml("hive-site.xml", SETTINGS)
     create_schema(site)
     setup = [f"CREATE EXTERNAL TABLE source ({COLUMNS}, part STRING) ROW FORMAT DELIMITED FIELDS TERMINATED BY ',' LOCATION '{tables.SOURCE}'"]
     plain = Table("plain", f"CREATE TABLE {LAYOUT}", [*tables.WRITE_AND_OVERWRITE, tables.DROP_PARTITION])
     acid = Table("acid", f"CREATE TABLE {LAYOUT} TBLPROPERTIES ('transactional' = 'true')", [*tables.WRITE_AND_OVERWRITE, *tables.CHANGE_ROWS])
-    tables.check(site, chance, "HiveSql", setup, [plain, acid])
+    note(tables.check(site, chance, "HiveSql", setup, [plain, acid]))
     tables.check_stored(site, "/user/hive/warehouse/plain")
-
-
-if __name__ == "__main__":
-    sys.exit(engine.main("hive", __doc__, test))

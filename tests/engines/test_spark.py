@@ -1,14 +1,17 @@
-#!/usr/bin/env python3
 """Spark writes, overwrites and reads partitioned Parquet and Iceberg tables over hdfs://.
 
-With the same --seed, tests/engines/hive prints the same digest for the table `plain`.
+With the same --seed, test_hive.py reports the same digest for the table `plain`.
 """
 
 import random
-import sys
+from collections.abc import Callable
+
+import pytest
 
 from tests.engines import engine, tables
 from tests.engines.tables import COLUMNS, Step, Table
+from tests.harness.clusters import Clusters
+from tests.harness.ozonide_hdfs import LAYOUTS
 
 CREATE = f"CREATE TABLE {{table}} ({COLUMNS}, part STRING) USING %s PARTITIONED BY (part)"
 MAINTENANCE = [
@@ -17,15 +20,13 @@ MAINTENANCE = [
 ]
 
 
-def test(site: engine.Site, chance: random.Random) -> None:
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_parquet_and_iceberg_tables_match_sqlite(clusters: Clusters, layout: str, seed: int, note: Callable[[str], None]) -> None:
+    site, chance = engine.start(clusters, layout, "spark"), random.Random(seed)
     site.give("/data", "/warehouse", "/lake")
     setup = [f"CREATE TABLE source ({COLUMNS}, part STRING) USING csv LOCATION '{tables.SOURCE}'"]
     plain = Table("plain", CREATE % "parquet", [*tables.WRITE_AND_OVERWRITE, tables.DROP_PARTITION])
     iceberg = Table("lake.db.iceberg", CREATE % "iceberg", [*tables.WRITE_AND_OVERWRITE, *tables.CHANGE_ROWS, *MAINTENANCE])
-    tables.check(site, chance, "SparkSql", setup, [plain, iceberg])
+    note(tables.check(site, chance, "SparkSql", setup, [plain, iceberg]))
     tables.check_stored(site, "/warehouse/plain")
-    site.ozone("fs", "-test", "-s", site.ofs("/lake/db/iceberg/metadata/version-hint.text"))
-
-
-if __name__ == "__main__":
-    sys.exit(engine.main("spark", __doc__, test))
+    site.admin.run("fs", "-test", "-s", site.ofs("/lake/db/iceberg/metadata/version-hint.text"))

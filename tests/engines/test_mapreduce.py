@@ -1,12 +1,14 @@
-#!/usr/bin/env python3
 """An ordinary user's MapReduce job runs on YARN, with a home and a staging directory that the administrator has made, as DistCp does."""
 
 import collections
 import random
-import sys
+
+import pytest
 
 from tests.engines import engine
 from tests.engines.engine import HOME, USER
+from tests.harness.clusters import Clusters
+from tests.harness.ozonide_hdfs import LAYOUTS
 
 WORDS = 20_000
 MAPREDUCE = {
@@ -26,7 +28,9 @@ YARN = {
 }
 
 
-def test(site: engine.Site, chance: random.Random) -> None:
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_a_users_job_runs_on_yarn(clusters: Clusters, layout: str, seed: int) -> None:
+    site, chance = engine.start(clusters, layout, "mapreduce"), random.Random(seed)
     site.give(f"{HOME}/.staging", mode="700")
     site.write_xml("mapred-site.xml", MAPREDUCE)
     site.write_xml("yarn-site.xml", YARN)
@@ -34,13 +38,6 @@ def test(site: engine.Site, chance: random.Random) -> None:
     (site.root / "words").write_text("\n".join(words))
     site.compile("YarnWordCount.java")
     site.run("engine", *site.java("YarnWordCount", USER, "words", user="yarn"))
-    if (owners := site.owners(f"{HOME}/counts")) != {"_SUCCESS": USER, "part-r-00000": USER}:
-        raise RuntimeError(f"the job's output and its owners are {owners}")
+    assert site.owners(f"{HOME}/counts") == {"_SUCCESS": USER, "part-r-00000": USER}
     expected = sorted(f"{word}\t{count}" for word, count in collections.Counter(words).items())
-    if (found := site.webhdfs("GET", f"{HOME}/counts/part-r-00000", "OPEN").splitlines()) != expected:
-        raise RuntimeError(f"the job returned {len(found)} counts for {len(expected)}: {sorted({*found} ^ {*expected})[:5]}")
-    print(f"the job of {USER} has counted all {WORDS} words")
-
-
-if __name__ == "__main__":
-    sys.exit(engine.main("mapreduce", __doc__, test))
+    assert site.webhdfs("GET", f"{HOME}/counts/part-r-00000", "OPEN").splitlines() == expected

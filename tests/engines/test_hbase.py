@@ -1,16 +1,19 @@
-#!/usr/bin/env python3
 """HBase over several HDFS gateways loses no acknowledged row to kill -9.
 
-While a client writes, the script kills the region server, then the master too, then also all of Ozonide. After each restart, a scan
+While a client writes, the test kills the region server, then the master too, then also all of Ozonide. After each restart, a scan
 must return every acknowledged row. The region server alternates between HBase's two WAL writers, and is set to roll its WAL, flush and
 compact often.
 """
 
 import random
 import re
-import sys
+from collections.abc import Callable
+
+import pytest
 
 from tests.engines import engine
+from tests.harness.clusters import Clusters
+from tests.harness.ozonide_hdfs import LAYOUTS
 from tests.harness.ports import HOST, free_ports, listens
 from tests.harness.process import Process
 
@@ -68,24 +71,22 @@ def write_and_kill(site: engine.Site, seed: int, first: int, count: int, victims
     victims = [name for victim in victims for name in (site.servers() if victim == "Ozonide" else [victim])]
     for name in victims:
         site.processes[name].child.kill()
-    for name in [*victims, "writer"]:
-        site.processes[name].kill()
+    site.crash(*victims, "writer")
     return acknowledged()
 
 
-def test(site: engine.Site, chance: random.Random) -> None:
-    port, seed, acknowledged = free_ports(len(DAEMONS)), chance.randrange(2**32), set[int]()
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_no_acknowledged_row_is_lost_to_kill_9(clusters: Clusters, layout: str, seed: int, note: Callable[[str], None]) -> None:
+    site, chance = engine.start(clusters, layout, "hbase", needs_failover=True), random.Random(seed)
+    port, row_seed, acknowledged = free_ports(len(DAEMONS)), chance.randrange(2**32), set[int]()
     site.give("/hbase")
     site.compile("HBaseRows.java")
     start(site, port, ROUNDS[0][0])
     for index, (provider, victims) in enumerate(ROUNDS):
-        acknowledged |= write_and_kill(site, seed, index * NUMBERS_PER_ROUND, chance.choice(ROWS_PER_ROUND), victims)
+        acknowledged |= write_and_kill(site, row_seed, index * NUMBERS_PER_ROUND, chance.choice(ROWS_PER_ROUND), victims)
         start(site, port, ROUNDS[(index + 1) % len(ROUNDS)][0])
-        found = {int(line) for line in site.run("scan", *site.java("HBaseRows", "scan", str(seed))).split()}
-        if lost := sorted(acknowledged - found):
-            raise RuntimeError(f"{len(lost)} of {len(acknowledged)} acknowledged rows are lost, such as {lost[:10]}")
-        print(f"WAL provider {provider}, killed {', '.join(victims)}: all {len(acknowledged)} acknowledged rows are intact", flush=True)
-
-
-if __name__ == "__main__":
-    sys.exit(engine.main("hbase", __doc__, test, needs_failover=True))
+        found = {int(line) for line in site.run("scan", *site.java("HBaseRows", "scan", str(row_seed))).split()}
+        lost = sorted(acknowledged - found)
+        assert not lost, f"{len(lost)} of {len(acknowledged)} acknowledged rows are lost, such as {lost[:10]}"
+        note(f"WAL provider {provider}, killed {', '.join(victims)}: all {len(acknowledged)} acknowledged rows are intact")
+    site.crash(*DAEMONS)
