@@ -1,4 +1,4 @@
-# The alert rules against failures: `promtool test rules`, which tests/interop/monitoring runs.
+# The alert rules against failures: `promtool test rules`, which test_monitoring.py runs.
 rule_files: [../../deploy/monitoring/alerts.yml]
 tests:
   - name: three of five datanodes are dead, and the others have pipelines of one replica

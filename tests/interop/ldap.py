@@ -7,14 +7,17 @@ import time
 
 from tests.harness.kerberos import TOOLS
 from tests.harness.ports import HOST, free_ports, listens
+from tests.harness.prerequisites import Unavailable
 from tests.harness.process import Process
 
 BASE = "dc=ozonide,dc=test"
 START_SECONDS_MAX = 60
 
 
-def program() -> str | None:
-    return shutil.which("slapd", path=TOOLS)
+def program() -> str:
+    if not (slapd := shutil.which("slapd", path=TOOLS)):
+        raise Unavailable("not installed: slapd")
+    return slapd
 
 
 class Directory:
@@ -24,7 +27,7 @@ class Directory:
         self.root, self.port = root, free_ports(1)
         self.process: Process | None = None
         (root / "db").mkdir(parents=True)
-        schema = pathlib.Path(str(program())).parents[2] / "etc/ldap/schema/core.schema"
+        schema = pathlib.Path(program()).parents[2] / "etc/ldap/schema/core.schema"
         (root / "slapd.conf").write_text(
             f"include {schema}\nTLSCertificateFile {certificate}\nTLSCertificateKeyFile {certificate}\naccess to * by users read\n"
             f"database ldif\ndirectory {root / 'db'}\nsuffix {BASE}\nrootdn cn=reader,{BASE}\nrootpw {password}\n"
@@ -35,7 +38,7 @@ class Directory:
         for group, members in groups.items():
             listed = "".join(f"member: cn={member},{BASE}\n" for member in members)
             entries.append(f"dn: cn={group},{BASE}\nobjectClass: groupOfNames\ncn: {group}\n{listed}")
-        subprocess.run([str(program()), "-T", "add", "-f", root / "slapd.conf"], input="\n".join(entries), text=True, check=True)
+        subprocess.run([program(), "-T", "add", "-f", root / "slapd.conf"], input="\n".join(entries), text=True, check=True)
 
     def start(self) -> None:
         command = [program(), "-d", "stats", "-f", str(self.root / "slapd.conf"), "-h", f"ldaps://{HOST}:{self.port}"]

@@ -1,7 +1,7 @@
 """Transcripts: commands with what the genuine client answered, replayed against whatever cluster and client are chosen.
 
     # a comment
-    % random big 31457280          a step of the runner itself (see `own_step` in cases.py)
+    % random big 31457280          a directive (see test_transcripts.py)
     % let f ofs://{om}/vol/fso     from here on {f} in a line stands for that; {om} is the address of the Ozone Manager
     $ sh key put v/b/k big         a command of `ozone`
     $ fs -put - {f}/typed < words  the same, with a line on its standard input
@@ -59,7 +59,7 @@ USAGE_CODE = 2
 
 @dataclass
 class Step:
-    """One command, or one step of the runner, with the recorded answer."""
+    """One command, or one directive, with the recorded answer."""
 
     line: str
     number: int
@@ -78,7 +78,7 @@ class Step:
         return shlex.split(line), typed + "\n" if typed else ""
 
     @property
-    def own(self):
+    def is_directive(self):
         return self.line.startswith("% ")
 
 

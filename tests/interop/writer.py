@@ -1,57 +1,74 @@
-"""The published Java client, writing while something else happens."""
+"""A client that writes while the test changes the cluster."""
 
 import hashlib
+import itertools
 import random
 import threading
 import time
+from collections.abc import Sequence
+from typing import Self
 
-from tests.harness import clients
+from tests.interop.shell import Shell
+
+STOP_SECONDS_MAX = 180
 
 
 class Writer(threading.Thread):
-    """Puts keys, one after the other, until told to stop."""
+    """Puts keys during a `with` block, in which no other thread may use `shell`. `sizes` and `options` are used in rotation."""
 
-    def __init__(self, conf, work, bucket, sizes, pause=1):
+    def __init__(self, shell: Shell, prefix: str, sizes: Sequence[int], pause: float = 0, options: Sequence[str] = ("",)) -> None:
         super().__init__(daemon=True)
-        self.client = clients.JavaClient(conf, work)
-        self.work = work
-        self.bucket = bucket
-        self.sizes = sizes
-        self.pause = pause
-        self.random = random.Random(1)
-        self.acknowledged = {}
-        self.failed = []
-        self.times = []
-        self.stopping = False
-        self.error = None
+        self.shell, self.prefix, self.sizes, self.pause, self.options = shell, prefix, sizes, pause, options
+        # The SHA-256 of each key.
+        self.acknowledged: dict[str, bytes] = {}
+        self.failed: list[str] = []
+        self.times: list[tuple[float, float]] = []
+        self.stopping = threading.Event()
+        self.error: Exception | None = None
 
-    def run(self):
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, failure: object, *_: object) -> None:
+        self.stopping.set()
+        if not failure:
+            self.join(STOP_SECONDS_MAX)
+            assert not self.is_alive(), "the last put has not ended"
+            assert self.error is None
+
+    def run(self) -> None:
         try:
-            while not self.stopping:
-                self.put(len(self.acknowledged) + len(self.failed))
-                time.sleep(self.pause)
-        except Exception as error:  # noqa: BLE001
+            for number, size, options in zip(itertools.count(), itertools.cycle(self.sizes), itertools.cycle(self.options)):
+                self.put(f"{self.prefix}{number:04}", size, options)
+                if self.stopping.wait(self.pause):
+                    return
+        except Exception as error:
             self.error = error
 
-    def put(self, number):
-        data = self.random.randbytes(self.sizes[number % len(self.sizes)])
-        file = self.work / "data"
-        file.write_bytes(data)
+    def put(self, key: str, size: int, options: str) -> None:
+        content = random.Random(key).randbytes(size)
+        (self.shell.work / "written").write_bytes(content)
         began = time.monotonic()
-        answer = self.client(["sh", "key", "put", f"{self.bucket}/k{number:04}", str(file)])
+        answer = self.shell.attempt(f"sh key put {key} written {options}")
         self.times.append((began, time.monotonic()))
         if answer.code == 0:
-            self.acknowledged[f"k{number:04}"] = hashlib.sha256(data).hexdigest()
+            self.acknowledged[key] = hashlib.sha256(content).digest()
         else:
-            self.failed.append((f"k{number:04}", answer.err.strip()[-300:]))
+            self.failed.append(f"{key}: {answer.err.strip()[-300:]}")
 
-    def until(self, count, seconds):
-        """Waits until as many keys are acknowledged."""
-        end = time.monotonic() + seconds
-        while len(self.acknowledged) < count and time.monotonic() < end and not self.error:
-            time.sleep(0.2)
-        return len(self.acknowledged) >= count
+    def await_keys(self, count: int, seconds: float) -> None:
+        """Waits until `count` more keys are acknowledged."""
+        goal, end = len(self.acknowledged) + count, time.monotonic() + seconds
+        while len(self.acknowledged) < goal:
+            assert self.error is None
+            assert time.monotonic() < end, f"{count} keys were not written within {seconds} s; last failures: {self.failed[-2:]}"
+            time.sleep(0.1)
 
-    def longest(self, since):
-        """Longest time of one key since then, in seconds."""
+    def slowest_put_seconds(self, since: float) -> float:
         return max((end - began for began, end in self.times if end > since), default=0)
+
+    def verify(self, reader: Shell) -> None:
+        """Every acknowledged key reads back."""
+        corrupt = [key for key, digest in self.acknowledged.items() if hashlib.sha256(reader.read(key)).digest() != digest]
+        assert not corrupt

@@ -2,7 +2,7 @@
 //!
 //! `golden/om/answers/<set>.txt` holds the genuine answers, with ids and times masked; the test asks
 //! an Ozone Manager of ours in this process. What differs on purpose is in `golden/om/answers/explained.tsv`.
-//! `side_by_side` asks two running servers instead, see `tests/interop/side-by-side`, which also makes the golden files anew.
+//! `side_by_side` asks two running servers instead, see `tests/interop/test_side_by_side.py`, which also makes the golden files anew.
 
 #![allow(clippy::large_futures, reason = "a script of questions is one long future, run once")]
 
@@ -64,7 +64,7 @@ impl Set {
         }
     }
 
-    /// What it is configured with, see `settings.tsv`; `tests/interop/side-by-side` reads that, too.
+    /// What it is configured with, see `settings.tsv`; `tests/interop/test_side_by_side.py` reads that, too.
     fn settings(self) -> impl Iterator<Item = (&'static str, &'static str)> {
         rows(include_str!("settings.tsv")).filter_map(move |row| {
             let [set, key, value] = row;
@@ -280,7 +280,7 @@ fn variable(name: &str) -> String {
 /// `OM_ANSWERS_SET=plain|strict|upgrade|releases OM_ANSWERS_GENUINE=HOST:PORT`, and see [`random::Settings`]. Without
 /// `OM_ANSWERS_OURS=HOST:PORT` ours runs in this process.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "asks two running servers, see tests/interop/side-by-side"]
+#[ignore = "asks two running servers, see tests/interop/test_side_by_side.py"]
 async fn side_by_side_at_random() {
     let set = Set::named(&variable("OM_ANSWERS_SET"));
     let java = variable("OM_ANSWERS_GENUINE").parse().expect("an address");
@@ -304,7 +304,7 @@ async fn record_at(set: Set, address: &str, file: &Path) -> String {
 
 /// `OM_ANSWERS_SET=plain|strict|upgrade|releases OM_ANSWERS_GENUINE=HOST:PORT OM_ANSWERS_OURS=HOST:PORT OM_ANSWERS_TO=DIRECTORY`
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "asks two running servers, see tests/interop/side-by-side"]
+#[ignore = "asks two running servers, see tests/interop/test_side_by_side.py"]
 async fn side_by_side() {
     let set = Set::named(&variable("OM_ANSWERS_SET"));
     let to = PathBuf::from(variable("OM_ANSWERS_TO"));
