@@ -1,4 +1,4 @@
-// The pages of volumes and users as an administrator uses them. Start it with tests/console/run.
+// The pages of volumes and users as an administrator uses them.
 
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
@@ -38,7 +38,7 @@ describe("an administrator", () => {
     await local.ozone("sh", "bucket", "create", "/s3v/reports", "--user", "alice", "--layout", "OBJECT_STORE");
     await local.put("/s3v/reports/private/pay", 1100 * KIB);
   });
-  after(() => Promise.all([browser.close(), local.stop()]));
+  after(() => browser.close());
 
   async function session(user) {
     const body = JSON.stringify({ accessKey: user, secret: secrets[user] });

@@ -1,10 +1,10 @@
-// Recon's API as programs use it. Start it with tests/console/run.
+// Recon's API as programs use it.
 
 const assert = require("node:assert/strict");
 const { execFile } = require("node:child_process");
 const fs = require("node:fs");
 const path = require("node:path");
-const { after, before, describe, test } = require("node:test");
+const { before, describe, test } = require("node:test");
 const { promisify } = require("node:util");
 const { cluster, eventually } = require("./harness.cjs");
 
@@ -44,7 +44,6 @@ describe("Recon's API", () => {
     container = JSON.parse(await local.ozone("sh", "key", "info", "/vol/tree/a/two")).ozoneKeyLocations[0].containerID;
     await eventually(async () => assert.equal((await api("/namespace/usage?path=/")).status, "OK"));
   });
-  after(() => local.stop());
 
   test("every call of the OpenAPI description exists, and returns what it describes", async () => {
     const { paths } = await api("/openapi.json");

@@ -1,4 +1,4 @@
-// The cluster pages as an operator uses them. Start it with tests/console/run.
+// The cluster pages as an operator uses them.
 
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
@@ -6,10 +6,11 @@ const fs = require("node:fs");
 const http = require("node:http");
 const path = require("node:path");
 const { after, before, describe, test } = require("node:test");
-const { cluster, daemon, eventually, follow, inspect, launch, open, press, reported, rows, title } = require("./harness.cjs");
+const { cluster, eventually, follow, inspect, launch, open, press, reported, rows, title } = require("./harness.cjs");
 
 /** The name of the data directory, which appears in the paths of the disks. */
 const MARKUP = "<img src=x onerror=alert(1)>";
+const ON_LOOPBACK = ["ozone.recon.http-address=127.0.0.1:0", "ozone.recon.http-bind-host=127.0.0.1"];
 const QUICK = [
   "ozone.scm.heartbeat.thread.interval=1s",
   "ozone.scm.stale.node.interval=8s",
@@ -29,7 +30,6 @@ describe("the console", () => {
 
   test("the overview shows the archive's lag, size and window", async (t) => {
     const local = await cluster("archived", ["ozonide.om.archive.enabled=true", "ozonide.om.archive.window=2h"], []);
-    t.after(() => local.stop());
     const page = await open(t, browser, local.url);
     const tile = page.locator(".tile", { hasText: "Archive" });
     await tile.getByText("Up to date").waitFor();
@@ -48,7 +48,6 @@ describe("the console", () => {
       await local.ozone("fs", "-mkdir", "-p", "/vol/bucket");
       await put("first");
     });
-    after(() => local.stop());
 
     test("the overview is small, and shows members, keys, traffic and the backup", async (t) => {
       const page = await open(t, browser, local.url);
@@ -229,9 +228,7 @@ describe("the console", () => {
     });
 
     test("ozone recon runs on its own, outlives the SCM, and its page notices when it stops", async (t) => {
-      const settings = ["-D", "ozone.recon.http-address=127.0.0.1:0", "-D", "ozone.recon.http-bind-host=127.0.0.1"];
-      const recon = await daemon(["--config", local.conf, ...settings, "recon"], /console is running.*?(http:[\d./:]+\/)/);
-      t.after(recon.stop);
+      const recon = await local.recon(...ON_LOOPBACK);
       const page = await open(t, browser, recon.url, /ERR_CONNECTION|ERR_EMPTY_RESPONSE|status of 503/);
       await title(page, "No problems");
 
@@ -255,7 +252,6 @@ describe("the console", () => {
       ["ozone.readonly.administrators=recon", "hadoop.proxyuser.recon.users=*", "hadoop.proxyuser.recon.hosts=*"],
       ["--secure", "--datanodes", "1"],
     );
-    t.after(local.stop);
     const clusterKeys = path.join(
       local.data,
       fs.readdirSync(local.data).find((name) => name.endsWith(".keys")),
@@ -281,23 +277,12 @@ describe("the console", () => {
     assert.equal(await status("conf", {}), 401);
 
     // The manual makes the console's own user only a read-only administrator.
-    const own = [
-      `ozonide.security.key.file=${clusterKeys}`,
-      "ozone.recon.http-address=127.0.0.1:0",
-      "ozone.recon.http-bind-host=127.0.0.1",
-    ];
-    const recon = await daemon(
-      ["--config", local.conf, ...own.flatMap((it) => ["-D", it]), "recon"],
-      /console is running.*?(http:[\d./:]+\/)/,
-    );
-    try {
-      for (const call of ["containers/1/keys", "keys/open?includeFso=true", "keys/open/summary"]) {
-        const response = await fetch(`${recon.url}api/v1/${call}`, { headers: header(await admin()) });
-        assert.equal(response.status, 200, `${call}: ${await response.text()}`);
-      }
-    } finally {
-      await recon.stop();
+    const recon = await local.recon(`ozonide.security.key.file=${clusterKeys}`, ...ON_LOOPBACK);
+    for (const call of ["containers/1/keys", "keys/open?includeFso=true", "keys/open/summary"]) {
+      const response = await fetch(`${recon.url}api/v1/${call}`, { headers: header(await admin()) });
+      assert.equal(response.status, 200, `${call}: ${await response.text()}`);
     }
+    await recon.stop();
 
     const page = await open(t, browser, local.url, /status of 40[13]/);
     const logIn = async (line) => {

@@ -1,4 +1,4 @@
-// The data pages as two users of a cluster with S3 access control use them. Start it with tests/console/run.
+// The data pages as two users of a cluster with S3 access control use them.
 
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
@@ -12,9 +12,8 @@ const HOSTILE = "<img src=x onerror=alert(1)> a+b&c=%41#?é.html";
 const SCRIPT = "<script>alert(1)</script>";
 
 function masterKeys() {
-  const file = path.join(os.tmpdir(), `console-keys-${process.pid}`);
+  const file = path.join(os.tmpdir(), "master-keys");
   fs.writeFileSync(file, `first = ${"A".repeat(43)}=\n`, { mode: 0o600 });
-  process.on("exit", () => fs.rmSync(file));
   return file;
 }
 

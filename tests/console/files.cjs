@@ -1,4 +1,4 @@
-// Folders, deletion, archives and previews on the data pages. Start it with tests/console/run.
+// Folders, deletion, archives and previews on the data pages.
 
 const assert = require("node:assert/strict");
 const path = require("node:path");

@@ -1,22 +1,20 @@
 // Local clusters, and a browser that records what must never happen.
 
 const assert = require("node:assert/strict");
-const { execFile, spawn } = require("node:child_process");
-const { once } = require("node:events");
+const { execFile } = require("node:child_process");
 const fs = require("node:fs");
-const os = require("node:os");
 const path = require("node:path");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { promisify } = require("node:util");
 const axe = require("axe-core");
 const { chromium } = require("playwright-core");
 
-const { OZONE, CHROMIUM, SCREENSHOTS } = process.env;
+const { OZONE, CLUSTER_SERVICE, CHROMIUM, SCREENSHOTS } = process.env;
 const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 120_000);
 const WIDE = { width: 1280, height: 800 };
 const NARROW = { width: 390, height: 800 };
 
-// The handlers of "exit" stop the daemons and remove their directories.
+// The handlers of "exit" stop the browser, nginx and Keycloak.
 process.on("SIGTERM", () => process.exit(143));
 
 /** Repeats `check` until it stops throwing. */
@@ -32,44 +30,19 @@ async function eventually(check) {
   }
 }
 
-/** Starts `ozone WORDS`, and returns the first group of `ready` once the output matches it. */
-async function daemon(words, ready) {
-  const child = spawn(OZONE, words, { stdio: ["ignore", "pipe", "pipe"] });
-  const exited = once(child, "exit");
-  let output = "";
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.on("data", (text) => {
-      output += text;
-    });
-  }
-  process.prependListener("exit", () => child.kill("SIGKILL"));
-  await eventually(() => assert(child.exitCode !== null || ready.test(output), output));
-  assert.equal(child.exitCode, null, output);
-  const stop = async () => {
-    child.kill("SIGTERM");
-    assert.deepEqual(await exited, [0, null], output);
-  };
-  return { url: output.match(ready)[1], output, stop };
+/** Calls a method of cluster_service.py. */
+async function service(method, ...values) {
+  const response = await fetch(`${CLUSTER_SERVICE}/${method}`, { method: "POST", body: JSON.stringify(values) });
+  assert(response.ok, await response.clone().text());
+  return response.json();
 }
 
-/** A local cluster in a directory called `name`. */
+const freePort = () => service("free_port");
+
+/** A local cluster in a directory called `name`. pytest checks and stops it after the last case of the file. */
 async function cluster(name, settings, options) {
-  const home = fs.mkdtempSync(path.join(os.tmpdir(), "console-"));
-  process.on("exit", () => fs.rmSync(home, { recursive: true, force: true, maxRetries: 5 }));
-  const data = path.join(home, name);
+  const { number, url, s3, home, data } = await service("start_cluster", name, settings, options);
   const conf = path.join(data, "conf");
-  const words = [
-    ...[...settings, `ozonide.audit.dir=${home}`].flatMap((setting) => ["-D", setting]),
-    "local",
-    "run",
-    "--data-dir",
-    data,
-    "--om-port",
-    "0",
-    "--scm-port",
-    "0",
-  ];
-  const running = await daemon([...words, "--startup-timeout", "120", ...options], /^ {2}console +(\S+)$[\s\S]*Ctrl-C/m);
   const env = { ...process.env, OZONE_CONF_DIR: conf };
   const ozone = async (...words) => (await promisify(execFile)(OZONE, words, { env, timeout: PATIENCE_MS })).stdout;
   const put = (key, size) => {
@@ -81,7 +54,9 @@ async function cluster(name, settings, options) {
     const files = fs.readdirSync(home).filter((file) => file.startsWith(`${daemon}-audit`));
     return files.map((file) => fs.readFileSync(path.join(home, file), "utf8")).join("");
   };
-  return { ...running, s3: running.output.match(/^ {2}S3 +(\S+)/m)?.[1], home, data, conf, ozone, put, auditLog };
+  /** Starts `ozone recon` as a process of its own. */
+  const recon = async (...settings) => ({ url: await service("start_recon", number, settings), stop: () => service("stop_recon", number) });
+  return { url, s3, home, data, conf, ozone, put, auditLog, recon };
 }
 
 function launch() {
@@ -152,4 +127,4 @@ const reported = (page, text) =>
 const rows = (page, name, count) =>
   eventually(async () => assert.equal(await page.getByRole("group", { name, exact: true }).locator("tbody tr").count(), count));
 
-module.exports = { cluster, daemon, eventually, follow, inspect, launch, open, press, reported, rows, title };
+module.exports = { cluster, eventually, follow, freePort, inspect, launch, open, press, reported, rows, title };

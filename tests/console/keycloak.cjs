@@ -1,27 +1,18 @@
-// Single sign-on and web identities with a real Keycloak. Start it with `tests/console/run keycloak`.
+// Single sign-on and web identities with a real Keycloak.
 
 const assert = require("node:assert/strict");
 const { execFile, execFileSync, spawn } = require("node:child_process");
 const { once } = require("node:events");
 const fs = require("node:fs");
-const net = require("node:net");
 const os = require("node:os");
 const path = require("node:path");
 const { after, before, describe, test } = require("node:test");
 const { promisify } = require("node:util");
-const { cluster, eventually, follow, inspect, launch, open, press, reported, title } = require("./harness.cjs");
+const { cluster, eventually, follow, freePort, inspect, launch, open, press, reported, title } = require("./harness.cjs");
 
 const CLIENT = { client_id: "storage", client_secret: "a+b/c%d" };
 const GROUPS = { ann: ["staff"], bob: ["staff"], boss: ["staff", "operators"], guest: [] };
 const REJECTIONS = /status of 40[134]/;
-
-async function freePort() {
-  const server = net.createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  await new Promise((resolve) => server.close(resolve));
-  return port;
-}
 
 function realm(name) {
   const config = { "claim.name": "groups", "full.path": "false", "id.token.claim": "true", "access.token.claim": "true" };
@@ -75,7 +66,7 @@ describe("Keycloak", () => {
     };
     // The CLI caches sessions in its home.
     const env = { ...process.env, ...variables, HOME: fs.mkdtempSync(path.join(home, "aws-")), AWS_EC2_METADATA_DISABLED: "true" };
-    return (await promisify(execFile)("aws", words, { env })).stdout;
+    return (await promisify(execFile)(process.env.AWS_CLI, words, { env })).stdout;
   }
   const read = (token) => aws(token, "s3", "cp", "s3://home/ann/note.txt", "-");
   const tokenOf = (username, more, name = "main") => grant(name, { ...CLIENT, username, ...more });
@@ -108,7 +99,6 @@ describe("Keycloak", () => {
     });
     process.on("exit", () => {
       if (keycloak.signalCode === null) process.kill(-keycloak.pid, "SIGKILL");
-      fs.rmSync(home, { recursive: true, force: true, maxRetries: 5 });
     });
 
     const [issuer, name, secret] = [`${origin}/realms/main`, `127.0.0.1:${port}/realms/main`, path.join(home, "secret")];
@@ -139,7 +129,7 @@ describe("Keycloak", () => {
     for (const it of ["main", "other"]) await administer("POST", "", realm(it));
     browser = await launch();
   });
-  after(() => Promise.all([keycloak.kill("SIGKILL"), browser?.close(), local?.stop()]));
+  after(() => Promise.all([keycloak.kill("SIGKILL"), browser?.close()]));
 
   test("the AWS CLI needs only three variables, also across a rotation of the keys", async () => {
     const old = await tokenOf("ann");

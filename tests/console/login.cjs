@@ -1,4 +1,4 @@
-// Logins, the pages that they open, and access keys. Start it with tests/console/run.
+// Logins, the pages that they open, and access keys.
 
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
@@ -21,7 +21,7 @@ describe("with access control", () => {
       ["--datanodes", "1"],
     );
   });
-  after(() => Promise.all([browser.close(), local.stop()]));
+  after(() => browser.close());
 
   const add = async (...words) => [...(await local.ozone("admin", ...words, "-e")).matchAll(/='([^']+)/g)].map((match) => match[1]);
 
@@ -100,7 +100,7 @@ describe("with access control", () => {
 test("without access control, every page opens without a login, and a login takes nothing away", async (t) => {
   const [browser, local] = [await launch(), await cluster("open", [], ["--datanodes", "1"])];
   const page = await open(t, browser, `${local.url}#/data`, REJECTIONS);
-  t.after(() => Promise.all([browser.close(), local.stop()]));
+  t.after(() => browser.close());
   await page.getByLabel("Name of a new bucket").fill("photos");
   await press(page, "Create");
   await page.getByRole("link", { name: "Bucket settings" }).click();

@@ -1,4 +1,4 @@
-// An ordinary user behind nginx with TLS, which is configured as the manual says. Start it with tests/console/run.
+// An ordinary user behind nginx with TLS, which is configured as the manual says.
 
 const assert = require("node:assert/strict");
 const { execFileSync, spawn } = require("node:child_process");
@@ -8,18 +8,8 @@ const fs = require("node:fs");
 const net = require("node:net");
 const path = require("node:path");
 const { after, before, describe, test } = require("node:test");
-const { eventually, inspect, press, reported, rows, title } = require("./harness.cjs");
+const { eventually, freePort, inspect, press, reported, rows, title } = require("./harness.cjs");
 const { assertZip, download, keysOf, team, transferred, writeTree } = require("./team.cjs");
-
-const { NGINX_PROGRAM } = process.env;
-
-async function freePort() {
-  const server = net.createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  await once(server.close(), "close");
-  return port;
-}
 
 /** Writes a certificate, and a configuration with the `nginx` blocks of the manual. */
 function configure(home, port, upstreams) {
@@ -39,7 +29,7 @@ function configure(home, port, upstreams) {
 
 /** Starts nginx, and returns a function that kills it with all its connections. */
 async function startNginx(home, port) {
-  const child = spawn(NGINX_PROGRAM, ["-p", home, "-c", "nginx.conf", "-e", "stderr"], { stdio: ["ignore", "inherit", "inherit"] });
+  const child = spawn("nginx", ["-p", home, "-c", "nginx.conf", "-e", "stderr"], { stdio: ["ignore", "inherit", "inherit"] });
   const exited = once(child, "exit");
   process.prependListener("exit", () => child.kill("SIGKILL"));
   await eventually(async () => {
@@ -49,7 +39,7 @@ async function startNginx(home, port) {
   return () => child.kill("SIGKILL") && exited;
 }
 
-describe("behind nginx with TLS", { skip: !NGINX_PROGRAM && "nginx or openssl is missing" }, () => {
+describe("behind nginx with TLS", () => {
   const { start, stop, visit, client } = team();
   let browser;
   let local;

@@ -1,4 +1,4 @@
-// How a login by single sign-on is renewed and ends. Start it with tests/console/run.
+// How a login by single sign-on is renewed and ends.
 
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
@@ -7,7 +7,7 @@ const path = require("node:path");
 const { text } = require("node:stream/consumers");
 const { after, before, beforeEach, describe, test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
-const { cluster, daemon, eventually } = require("./harness.cjs");
+const { cluster, eventually } = require("./harness.cjs");
 const { ID_TOKEN_SECONDS, listen, provider } = require("./provider.cjs");
 
 const BRIEF_SESSION_MS = 8000;
@@ -38,25 +38,21 @@ describe("single sign-on", () => {
     await local.ozone("admin", "apply", manifest);
 
     const oidc = { issuer: idp.issuer, "client.id": "storage", roles: "staff", "admin.groups": "operators" };
-    const settings = [
+    recon = await local.recon(
       ...Object.entries(oidc).map(([key, value]) => `ozonide.recon.oidc.${key}=${value}`),
       `ozone.s3g.http-address=${await shorteningProxy(local.s3)}`,
       "ozone.recon.http-address=127.0.0.1:0",
-    ];
-    recon = await daemon(
-      ["--config", local.conf, ...settings.flatMap((it) => ["-D", it]), "recon"],
-      /console is running.*?(http:[\d./:]+)\//,
     );
   });
   beforeEach(() => {
     idp.reset();
     hasBriefSessions = false;
   });
-  after(() => Promise.all([recon?.stop(), local?.stop()]));
+  after(() => recon?.stop());
 
   /** Returns a function that requests an administrators' page, and gives its status. */
   async function logIn() {
-    const redirect = recon.url;
+    const redirect = new URL(recon.url).origin;
     const put = async (call, body) => {
       const response = await fetch(`${redirect}/console/sso/${call}`, { method: "PUT", body: JSON.stringify({ redirect, ...body }) });
       assert(response.ok, await response.clone().text());

@@ -60,7 +60,7 @@ function team() {
     return alice;
   }
 
-  return { start, stop: () => Promise.all([browser.close(), local.stop()]), logIn, visit, client, bucketOfAlice };
+  return { start, stop: () => browser.close(), logIn, visit, client, bucketOfAlice };
 }
 
 async function fill(client, bucket, objects) {

@@ -1,4 +1,4 @@
-// Uploads and downloads that meet errors. Start it with tests/console/run.
+// Uploads and downloads that meet errors.
 
 const assert = require("node:assert/strict");
 const { randomBytes } = require("node:crypto");

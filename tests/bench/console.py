@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""What the console costs: its CPU while nobody looks, the size of its first page, and the latency of every page in a large cluster.
+"""The console in a large cluster: its idle CPU, the size of its first page, and the latency of every page.
 
 Starts SCM, an Ozone Manager, three datanodes and `ozone recon` as separate processes. The `fill_bucket` bench writes the keys into om.db, and
 simulated datanodes register at the SCM. A page's latency is that of the calls that it makes, one after the other; it excludes rendering.
@@ -10,27 +9,23 @@ import argparse
 import getpass
 import json
 import multiprocessing
-import pathlib
 import re
 import statistics
-import sys
-import tempfile
 import time
 import urllib.error
 import urllib.request
 
-from tests.bench.measure import Commands, cpu_seconds_of, fill_bucket, resident_mib_of, wait_until
-from tests.console import simulator
+from tests.bench import arguments, simulated_datanodes
+from tests.bench.cluster import temporary_clusters
+from tests.bench.measure import cpu_seconds_of, fill_bucket, resident_mib_of, wait_until
 from tests.harness.cluster import Separate
 from tests.harness.configuration import read_site
 from tests.harness.ports import free_ports, listens
-from tests.harness.process import end_on_sigterm
 
 IDLE_PERCENT_MAX = 1
 FIRST_PAGE_BYTES_MAX = 500_000
 LATENCY_MS_MAX = 200
 HEARTBEAT_SECONDS = 5
-READY_SECONDS_MAX = 300
 ROUNDS = 7
 FOLDER = "/s3v/keys/"
 
@@ -90,12 +85,12 @@ def pages(datanode: str, container: int) -> dict[str, list[str]]:
 
 def fill(cluster: Separate, options: argparse.Namespace) -> int:
     """Returns the container that the keys name."""
-    ozone, om = Commands(cluster.binary, cluster), cluster.oms[0]
-    wait_until(lambda: "out of safe mode" in ozone.run("admin", "safemode", "status"), READY_SECONDS_MAX)
+    ozone, om = cluster.admin, cluster.oms[0]
+    wait_until(lambda: "out of safe mode" in ozone.run("admin", "safemode", "status"))
     ozone.run("sh", "bucket", "create", FOLDER, "--layout", "OBJECT_STORE")
     ozone.run("sh", "key", "put", f"{FOLDER}model", __file__)
     container = json.loads(ozone.run("sh", "key", "info", f"{FOLDER}model"))["ozoneKeyLocations"][0]["containerID"]
-    cluster.processes[om].stop()
+    cluster.down(om)
     fill_bucket(cluster.root / "data" / om / "om.db", "s3v", "keys", options.keys, options.fill_bucket)
     cluster.start_daemon(om)
     return container
@@ -114,8 +109,8 @@ def measure(cluster: Separate, options: argparse.Namespace) -> bool:
     pid = cluster.spawn("recon", *words, "recon").child.pid
     cluster.spawn("s3g", *words, "s3g")
     address = read_site(cluster.conf)["ozone.scm.datanode.address"]
-    multiprocessing.Process(target=simulator.run, args=(address, options.datanodes, HEARTBEAT_SECONDS), daemon=True).start()
-    wait_until(lambda: listens(console.address) and listens(settings["ozone.s3g.http-address"]), READY_SECONDS_MAX)
+    multiprocessing.Process(target=simulated_datanodes.run, args=(address, options.datanodes, HEARTBEAT_SECONDS), daemon=True).start()
+    wait_until(lambda: listens(console.address) and listens(settings["ozone.s3g.http-address"]))
 
     def is_complete() -> bool:
         keys = console.json(f"volumes?path={FOLDER}&order=name").get("totals", {}).get("files")
@@ -123,7 +118,7 @@ def measure(cluster: Separate, options: argparse.Namespace) -> bool:
             raise RuntimeError(f"the OM counts {keys} keys: fill_bucket must be built from the same commit")
         return keys is not None and len(console.json("cluster")["storage"]["datanodes"]) == options.datanodes + len(cluster.datanodes)
 
-    wait_until(is_complete, READY_SECONDS_MAX)
+    wait_until(is_complete)
     # The last refresh in the background must have ended.
     time.sleep(3)
     before = cpu_seconds_of([pid])
@@ -156,24 +151,16 @@ def measure(cluster: Separate, options: argparse.Namespace) -> bool:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--ozone", type=pathlib.Path, default=pathlib.Path("target/release/ozone"), help="the binary")
-    parser.add_argument("--fill-bucket", type=pathlib.Path, help="the built bench; by default Cargo builds it")
+    parser = arguments.Parser(__doc__)
+    parser.add_fill_bucket()
     parser.add_argument("--datanodes", type=int, default=1000, help="simulated ones")
     parser.add_argument("--keys", type=int, default=1_000_000)
     parser.add_argument("--idle-seconds", type=int, default=60, help="the console samples once a minute")
     options = parser.parse_args()
-    end_on_sigterm()
-    with tempfile.TemporaryDirectory(prefix="ozonide-bench-") as root:
-        cluster = Separate(options.ozone.resolve(), pathlib.Path(root), {"hdds.heartbeat.interval": f"{HEARTBEAT_SECONDS}s"})
+    with temporary_clusters(options.ozone) as clusters:
+        cluster = clusters.start(Separate(clusters.binary, clusters.root, {"hdds.heartbeat.interval": f"{HEARTBEAT_SECONDS}s"}))
         try:
-            cluster.start()
             return int(not measure(cluster, options))
         finally:
             for child in multiprocessing.active_children():
                 child.kill()
-            cluster.kill()
-
-
-if __name__ == "__main__":
-    sys.exit(main())
