@@ -34,7 +34,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: tools/package archive deb image
       - run: sudo apt-get update && sudo apt-get install -y debootstrap debian-archive-keyring
-      - run: sudo tests/deploy/run packages
+      - run: sudo tests/run tests/deploy/test_packages.py
       - run: docker compose -f deploy/compose/ha/compose.yaml up --wait
       - uses: actions/upload-artifact@v4
         with:

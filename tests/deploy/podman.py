@@ -7,8 +7,8 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.deploy.programs import ROOT, TARGET, background, eventually, run
-from tests.harness.prerequisites import Unavailable
+from tests.deploy.programs import background, eventually, run
+from tests.harness.prerequisites import REPOSITORY, TARGET, Unavailable, require_programs
 
 BASE_IMAGE = "docker.io/library/debian:bookworm-slim"
 IMAGE = "localhost/ozonide:test"
@@ -66,9 +66,8 @@ def base_system() -> Path:
 
 
 @contextlib.contextmanager
-def running(binary: Path, work: Path) -> Iterator[Podman]:
-    if missing := [name for name in ("podman", "crun", "iptables", "debootstrap") if not shutil.which(name)]:
-        raise Unavailable(f"{', '.join(missing)} not installed")
+def running(binary: str, work: Path) -> Iterator[Podman]:
+    require_programs("podman", "crun", "iptables", "debootstrap")
     base, context = base_system(), work / "image"
     for name, text in (("containers.conf", SETTINGS), ("storage.conf", STORAGE)):
         (work / name).write_text(text.format(work=work))
@@ -86,7 +85,7 @@ def running(binary: Path, work: Path) -> Iterator[Podman]:
         podman = Podman(["nsenter", "--target", run("pgrep", "--parent", service.pid).strip(), "--net", "--mount", "--pid", *variables])
         context.mkdir()
         run("strip", "--strip-debug", "-o", context / "ozone", binary)
-        for file in (ROOT / "deploy/container/Dockerfile", ROOT / "LICENSE"):
+        for file in (REPOSITORY / "deploy/container/Dockerfile", REPOSITORY / "LICENSE"):
             shutil.copy(file, context)
         (context / "THIRD-PARTY-LICENSES").touch()
         # A development build may link RocksDB dynamically.

@@ -1,22 +1,46 @@
-"""The clients and checkers that the scenarios use, installed on demand, and how they are run."""
+"""The clients that the tests use, and how they are run."""
 
 import contextlib
-import os
-import runpy
+import json
 import shlex
 import shutil
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from typing import Any
 
+from tests.harness import hadoop_jars, process
+from tests.harness.cluster import Cluster
+from tests.harness.clusters import fsck_problem
 from tests.harness.prerequisites import Unavailable
 
-ROOT = Path(__file__).resolve().parents[2]
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 OZONE_JAR = "ozone-filesystem-hadoop3-2.2.0.jar"
 TIMEOUT_SECONDS = 300
 CONTENT = "stored and read back"
+
+
+class Deployment(Cluster):
+    """Daemons that a container engine or a shell starts and stops. Their logs belong in `root`, where the harness searches them."""
+
+    def __init__(self, binary: Path, root: Path) -> None:
+        super().__init__(binary, root, {})
+        self.ozone: Sequence[object] = ()
+        self.skip_fsck("the test runs it inside the deployment, before that is stopped")
+
+    def configure_all(self, settings: object) -> None:
+        raise Unavailable("--set does not apply to a deployment")
+
+    def fsck(self, *options: str, seconds: float = 0) -> dict[str, Any]:
+        done = process.run(*self.ozone, "admin", "fsck", "--json", *options, check=False)
+        if not done.stdout:
+            raise RuntimeError(f"fsck failed with {done.returncode}: {done.stderr[-500:]}")
+        return json.loads(done.stdout)
+
+    def assert_consistent(self, *ozone: object) -> None:
+        """Runs the harness's fsck. `ozone` is the command of a client inside the deployment."""
+        self.ozone = ozone
+        assert not (problem := fsck_problem(self, [], TIMEOUT_SECONDS / 2)), problem
 
 
 def run(*command: object) -> str:
@@ -41,12 +65,12 @@ def eventually(attempt: Callable[..., object], *arguments: object) -> None:
 @contextlib.contextmanager
 def background(command: Sequence[object], log: Path) -> Iterator["subprocess.Popen[bytes]"]:
     with log.open("ab") as output:
-        process = subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        child = subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, stdout=output, stderr=output)
     try:
-        yield process
+        yield child
     finally:
-        process.kill()
-        process.wait()
+        child.kill()
+        child.wait()
 
 
 def s3(prefix: list[str], method: str, url: str, body: str = "", key: str = "any:any") -> str:
@@ -66,31 +90,9 @@ def read_back(prefix: list[str], bucket_url: str) -> None:
     assert s3(prefix, "GET", f"{bucket_url}/key") == CONTENT, f"{bucket_url}/key has another content"
 
 
-def python_programs(suite: str) -> Path:
-    """The `bin` directory of an environment with the requirements of a test suite."""
-    install = runpy.run_path(str(ROOT / "tests/s3/run"))["python_with"]
-    python = install(ROOT / "tests" / suite / "requirements.txt", TARGET / suite / "python")
-    if not python:
-        raise Unavailable(f"failed to install tests/{suite}/requirements.txt")
-    return Path(python).parent
-
-
-def docker_compose() -> list[str]:
-    with contextlib.suppress(RuntimeError, OSError):
-        run("docker", "compose", "version")
-        return ["docker", "compose"]
-    prefix = TARGET / "deploy/compose"
-    if not (prefix / "bin/docker-compose").exists():
-        try:
-            run("micromamba", "create", "-y", "-q", "-p", prefix, "-c", "conda-forge", "docker-compose")
-        except (RuntimeError, OSError) as error:
-            raise Unavailable(f"Docker Compose is missing, and installing it failed: {error}") from None
-    return [str(prefix / "bin/docker-compose")]
-
-
 def install_hadoop(directory: Path) -> None:
     """Creates `hdfs`, which takes `--config DIR dfs ...` and has only Hadoop's own jars, and puts Ozone's jar beside it."""
-    class_path = runpy.run_path(str(ROOT / "tests/contract/hadoop_jars.py"))["class_path"]()
+    class_path = hadoop_jars.class_path()
     if not class_path:
         raise Unavailable("failed to download Hadoop")
     jars = class_path.split(":")

@@ -1,4 +1,4 @@
-//! The environment variables of Ozone's container image. `tests/deploy/run` starts whole clusters with them.
+//! The environment variables of Ozone's container image. `tests/deploy` starts whole clusters with them.
 
 #![cfg(feature = "daemons")]
 

@@ -7,9 +7,11 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.deploy.programs import CONTENT, ROOT, TARGET, background, eventually, read_back, run, store_and_read
+import pytest
+
+from tests.deploy.programs import CONTENT, Deployment, background, eventually, read_back, run, store_and_read
 from tests.harness import hosts, invariants
-from tests.harness.prerequisites import Unavailable
+from tests.harness.prerequisites import REPOSITORY, TARGET, require_programs
 
 SUITE = "bullseye"
 # Libraries are linked statically, and the maintainer is whoever builds the package.
@@ -17,8 +19,14 @@ ACCEPTED_LINTIAN_TAGS = ("embedded-library", "bogus-mail-host", "bogus-mail-host
 BUCKET_URL = "http://127.0.0.1:9878/first"
 
 
+@pytest.fixture
+def ozone() -> Path:
+    """The program under test is the packaged one, so no build is needed."""
+    return Path("/usr/bin/ozone")
+
+
 def newest(pattern: str) -> Path:
-    found = list((ROOT / "target/package").glob(pattern))
+    found = list((REPOSITORY / "target/package").glob(pattern))
     assert found, f"target/package has no {pattern}: run `tools/package archive deb`"
     return max(found, key=lambda file: file.stat().st_mtime)
 
@@ -26,8 +34,7 @@ def newest(pattern: str) -> Path:
 def base_system() -> Path:
     cached = TARGET / "deploy" / SUITE
     if not cached.exists():
-        if not shutil.which("debootstrap"):
-            raise hosts.Unavailable("debootstrap is not installed")
+        require_programs("debootstrap")
         partial = cached.with_suffix(".partial")
         partial.mkdir(parents=True, exist_ok=True)
         run("unshare", "--mount", "debootstrap", "--variant=minbase", SUITE, partial)
@@ -63,9 +70,7 @@ def archive_works(root: Path, machine: list[str], inside: list[str]) -> None:
         store_and_read(machine, BUCKET_URL)
 
 
-def debian_package_works(root: Path, machine: list[str], inside: list[str]) -> None:
-    if shutil.which("lintian"):
-        run("lintian", "--fail-on", "error", "--suppress-tags", ",".join(ACCEPTED_LINTIAN_TAGS), newest("*.deb"))
+def debian_package_works(deployment: Deployment, root: Path, machine: list[str], inside: list[str]) -> None:
     shutil.copy(newest("*.deb"), root / "ozonide.deb")
     run(*inside, "dpkg", "--install", "/ozonide.deb")
     with units_running(root, inside):
@@ -81,25 +86,29 @@ def debian_package_works(root: Path, machine: list[str], inside: list[str]) -> N
     with units_running(root, inside):
         read_back(machine, BUCKET_URL)
         assert run(*inside, "ozone", "sh", "key", "cat", "/s3v/first/key") == CONTENT
+        deployment.assert_consistent(*inside, "ozone")
 
 
-def both_store_an_object_on_an_old_distribution(_binary: Path, work: Path) -> None:
-    root = work / "root"
+def test_archive_and_debian_package_store_an_object_on_debian_11(deployment: Deployment) -> None:
+    root = deployment.root / "root"
     run("cp", "--archive", base_system(), root)
     for library in root.glob("usr/lib/*/libstdc++*"):
         library.unlink()
-    # The file of the suite is outside the chroot.
+    # The harness's file is outside the chroot.
     violations = root / "violations"
     violations.touch()
     violations.chmod(0o666)
-    with hosts.network(work / "hosts", []) as network:
+    with hosts.network(deployment.root / "hosts", []) as network:
         machine = network.prefix(hosts.CLIENT)
         run(*machine, "cp", "/etc/hosts", "/etc/resolv.conf", root / "etc")
         run(*machine, "mount", "--types", "proc", "proc", root / "proc")
         inside = [*machine, "chroot", str(root), "env", "-i", "HOME=/root", "PATH=/usr/sbin:/usr/bin:/sbin:/bin"]
         inside += [f"{invariants.CHECK}=1", f"{invariants.FILE}=/violations"]
         archive_works(root, machine, inside)
-        debian_package_works(root, machine, inside)
+        debian_package_works(deployment, root, machine, inside)
     assert not violations.read_text(), violations.read_text()
-    if not shutil.which("lintian"):
-        raise Unavailable("lintian is not installed; the other checks passed")
+
+
+def test_lintian_finds_no_error_in_the_debian_package() -> None:
+    require_programs("lintian")
+    run("lintian", "--fail-on", "error", "--suppress-tags", ",".join(ACCEPTED_LINTIAN_TAGS), newest("*.deb"))

@@ -15,8 +15,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.deploy.programs import ROOT, background, eventually, python_programs, read_back, run, store_and_read
+from tests.deploy.programs import Deployment, background, eventually, read_back, run, store_and_read
 from tests.harness import hosts, invariants
+from tests.harness.prerequisites import REPOSITORY, Unavailable, virtual_environment
 
 STOP_TIMEOUT_SECONDS = 10
 START_INTERVAL_SECONDS = 1
@@ -94,7 +95,7 @@ class Engine(hosts.Network):
 
 
 @contextlib.contextmanager
-def deployed(binary: Path, work: Path, containers: dict[str, Container]) -> Iterator[Engine]:
+def deployed(binary: str, work: Path, containers: dict[str, Container]) -> Iterator[Engine]:
     (work / "bin").mkdir()
     (work / "bin/ozone").symlink_to(binary)
     with contextlib.ExitStack() as stack:
@@ -103,14 +104,14 @@ def deployed(binary: Path, work: Path, containers: dict[str, Container]) -> Iter
         try:
             engine.open()
         except (RuntimeError, OSError) as error:
-            raise hosts.Unavailable(f"network namespaces are not available: {error}") from None
+            raise Unavailable(f"network namespaces are not available: {error}") from None
         engine.up_in_reverse_order()
         yield engine
 
 
 def pods() -> dict[str, Container]:
     """The pods of the manifests, which must match the schema of Kubernetes."""
-    programs, folder = python_programs("deploy"), ROOT / "deploy/kubernetes"
+    programs, folder = virtual_environment(Path(__file__).with_name("requirements.txt")).parent, REPOSITORY / "deploy/kubernetes"
     [kustomization] = json.loads(run(programs / "python", "-c", YAML_TO_JSON, folder / "kustomization.yaml"))
     files = [folder / name for name in kustomization["resources"]]
     run(programs / "kubernetes-validate", "--strict", *files)
@@ -134,8 +135,8 @@ def pods() -> dict[str, Container]:
     return found
 
 
-def pods_become_ready_and_survive_new_addresses(binary: Path, work: Path) -> None:
-    with deployed(binary, work, pods()) as engine:
+def test_pods_become_ready_and_survive_new_addresses(deployment: Deployment) -> None:
+    with deployed(deployment.binary, deployment.root, pods()) as engine:
         client = engine.prefix(hosts.CLIENT)
         store_and_read(client, "http://s3g-0:9878/first")
         engine.down()
@@ -143,3 +144,4 @@ def pods_become_ready_and_survive_new_addresses(binary: Path, work: Path) -> Non
         read_back(client, "http://s3g-1:9878/first")
         store_and_read(client, "http://s3g-1:9878/second")
         assert "second" in run(*client, "curl", "--noproxy", "*", "-fsS", "http://console-0:9888/api/v1/buckets")
+        deployment.assert_consistent(*engine.prefix("s3g-0"), *engine.inside("s3g-0", "ozone"))

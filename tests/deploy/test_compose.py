@@ -1,4 +1,4 @@
-"""The image and the Compose files of deploy/, under Podman."""
+"""The image and the Compose files of deploy/, under Podman with crun, netavark and aardvark-dns."""
 
 import contextlib
 import dataclasses
@@ -7,10 +7,13 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from tests.deploy import podman
 from tests.deploy.podman import IMAGE, Podman
-from tests.deploy.programs import CONTENT, OZONE_JAR, ROOT, docker_compose, eventually, install_hadoop, read_back, run, s3, store_and_read
+from tests.deploy.programs import CONTENT, OZONE_JAR, Deployment, eventually, install_hadoop, read_back, run, s3, store_and_read
 from tests.harness.configuration import write_site
+from tests.harness.prerequisites import REPOSITORY, install_program
 
 S3 = "http://127.0.0.1:9878"
 CONSOLE = "http://127.0.0.1:9888"
@@ -22,6 +25,7 @@ KEY = "admin:change-this"
 class Project:
     engine: Podman
     command: list[object]
+    log: Path
 
     def __call__(self, *words: object) -> str:
         return run(*self.engine.prefix, *self.command, *words)
@@ -40,20 +44,32 @@ class Project:
         self("stop", "--timeout", "10")
         codes = self.engine("inspect", "--format", "{{.Name}} {{.State.ExitCode}}", *self("ps", "--all", "--quiet").split())
         assert all(line.endswith(" 0") for line in codes.splitlines()), f"not all exited with 0 after SIGTERM: {codes}"
+        self.save_logs()
         self("down")
+
+    def save_logs(self) -> None:
+        with self.log.open("a") as log:
+            log.write(self("logs", "--no-color"))
+
+
+def docker_compose() -> list[str]:
+    with contextlib.suppress(RuntimeError, OSError):
+        run("docker", "compose", "version")
+        return ["docker", "compose"]
+    return [install_program("docker-compose", "docker-compose")]
 
 
 @contextlib.contextmanager
-def deployed(binary: Path, work: Path, folder: str, variables: dict[str, str]) -> Iterator[Project]:
+def deployed(deployment: Deployment, folder: str, variables: dict[str, str]) -> Iterator[Project]:
     assignments = [f"{name}={value}" for name, value in (variables | {"OZONIDE_IMAGE": IMAGE}).items()]
-    command = ["env", *assignments, *docker_compose(), "--file", ROOT / "deploy/compose" / folder / "compose.yaml"]
-    with podman.running(binary, work) as engine:
-        project = Project(engine, command)
+    command = ["env", *assignments, *docker_compose(), "--file", REPOSITORY / "deploy/compose" / folder / "compose.yaml"]
+    with podman.running(deployment.binary, deployment.root) as engine:
+        project = Project(engine, command, deployment.root / "containers.log")
         try:
             project.up()
             yield project
         finally:
-            (work / "containers.log").write_text(project("logs", "--no-color"))
+            project.save_logs()
 
 
 def console(engine: Podman, call: str, token: str = "guest", *options: str) -> str:
@@ -62,12 +78,12 @@ def console(engine: Podman, call: str, token: str = "guest", *options: str) -> s
     )
 
 
-def only_the_administrator_gets_in(engine: Podman) -> None:
+def assert_only_the_administrator_has_access(engine: Podman) -> None:
     eventually(s3, engine.prefix, "PUT", f"{S3}/photos/key", CONTENT, KEY)
     assert "<Name>logs<" in s3(engine.prefix, "GET", f"{S3}/", key=KEY)
     for denied in (lambda: read_back(engine.prefix, f"{S3}/photos"), lambda: console(engine, "console/users")):
-        with contextlib.suppress(RuntimeError):
-            raise AssertionError(f"a stranger has read {denied()}")
+        with pytest.raises(RuntimeError):
+            denied()
     login = json.dumps(dict(zip(("accessKey", "secret"), KEY.split(":"), strict=True)))
     token = json.loads(console(engine, "console/s3/session", "guest", "--request", "PUT", "--data", login))["token"]
     assert console(engine, "console/s3/request?path=photos/key", token) == CONTENT
@@ -76,8 +92,8 @@ def only_the_administrator_gets_in(engine: Podman) -> None:
     assert run(*engine.prefix, "curl", "--noproxy", "*", "-fsS", link) == CONTENT
 
 
-def one_container_keeps_objects_over_a_restart(binary: Path, work: Path) -> None:
-    with deployed(binary, work, "single", {}) as project:
+def test_one_container_keeps_objects_over_a_restart(deployment: Deployment) -> None:
+    with deployed(deployment, "single", {}) as project:
         engine = project.engine
         eventually(store_and_read, engine.prefix, f"{S3}/first")
         project.down()
@@ -85,34 +101,27 @@ def one_container_keeps_objects_over_a_restart(binary: Path, work: Path) -> None
         eventually(read_back, engine.prefix, f"{S3}/first")
         assert console(engine, "console/s3/request?path=first/key") == CONTENT
         assert "first" in project("exec", "-T", "ozone", "ozone", "sh", "bucket", "list", "/s3v")
+        deployment.assert_consistent(*engine.prefix, *project.command, "exec", "-T", "ozone", "ozone")
         project.down()
         variables = [f"--env={name}={value}" for name, value in ADMINISTRATOR.items()]
-        engine("run", "--detach", "--publish=127.0.0.1:9878:9878", "--publish=127.0.0.1:9888:9888", *variables, IMAGE)
-        only_the_administrator_gets_in(engine)
+        container = engine("run", "--detach", "--publish=127.0.0.1:9878:9878", "--publish=127.0.0.1:9888:9888", *variables, IMAGE).strip()
+        assert_only_the_administrator_has_access(engine)
+        (deployment.root / "container.log").write_text(run("sh", "-c", '"$@" 2>&1', "-", *engine.prefix, "podman", "logs", container))
 
 
-def ha_services_survive_the_leader(binary: Path, work: Path) -> None:
+def test_ha_services_survive_the_loss_of_the_om_leader(deployment: Deployment) -> None:
+    work = deployment.root
     install_hadoop(work)
-    with deployed(binary, work, "ha", ADMINISTRATOR) as project:
+    with deployed(deployment, "ha", ADMINISTRATOR) as project:
         engine = project.engine
-        only_the_administrator_gets_in(engine)
+        assert_only_the_administrator_has_access(engine)
         environment = json.loads(project("config", "--format", "json"))["services"]["om1"]["environment"]
         write_site(work / "hadoop", {name.split("_", 1)[1]: value for name, value in environment.items() if ".XML_" in name})
         (work / "hadoop/core-site.xml").symlink_to("ozone-site.xml")
         # Hadoop's client runs in the network of a container, with its name server.
         pid, resolver = engine("inspect", "--format", "{{.State.Pid}} {{.ResolvConfPath}}", project.container("s3g")).split()
-        inside = (
-            "nsenter",
-            "--target",
-            pid,
-            "--net",
-            "unshare",
-            "--mount",
-            "sh",
-            "-c",
-            f'mount --bind {resolver} /etc/resolv.conf && exec "$@"',
-            "-",
-        )
+        with_resolver = f'mount --bind {resolver} /etc/resolv.conf && exec "$@"'
+        inside = ("nsenter", "--target", pid, "--net", "unshare", "--mount", "sh", "-c", with_resolver, "-")
         hdfs = (*engine.prefix, *inside, "env", f"HADOOP_CLASSPATH={work / OZONE_JAR}", work / "hdfs", "--config", work / "hadoop", "dfs")
         (work / "file").write_text(CONTENT)
         project("exec", "-T", "s3g", "ozone", "fs", "-mkdir", "-p", "/volume/bucket")
@@ -127,3 +136,4 @@ def ha_services_survive_the_leader(binary: Path, work: Path) -> None:
         project.down()
         project.up()
         assert s3(engine.prefix, "GET", f"{S3}/logs/key", key=KEY) == CONTENT
+        deployment.assert_consistent(*engine.prefix, *project.command, "exec", "-T", "s3g", "ozone")
