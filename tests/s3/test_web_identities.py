@@ -1,0 +1,144 @@
+"""`AssumeRoleWithWebIdentity` with a small provider in this process. tests/console/keycloak.cjs uses a real one."""
+
+import base64
+import http.server
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+
+import pytest
+
+from tests.s3.errors import assert_denied, assert_fails
+from tests.s3.gateway import ACCESS_CONTROL, ENCRYPTED_SECRETS, S3Cluster, policy, unique
+from tests.s3.principals import add_bucket, add_role, add_user, allow, assert_revoked
+
+pytestmark = pytest.mark.s3_cluster(ACCESS_CONTROL | ENCRYPTED_SECRETS)
+
+
+def encoded(data):
+    return base64.urlsafe_b64encode(data if isinstance(data, bytes) else json.dumps(data).encode()).decode().rstrip("=")
+
+
+def openssl(*words, given=b""):
+    return subprocess.run(["openssl", *words], input=given, capture_output=True, check=True).stdout
+
+
+class Provider(http.server.ThreadingHTTPServer):
+    def __init__(self, directory):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.directory, self.published, self.is_down = directory, ["first"], False
+        self.name = f"127.0.0.1:{self.server_port}/realm"
+        self.issuer = f"http://{self.name}"
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def key(self, name):
+        if not (file := self.directory / name).exists():
+            openssl("genrsa", "-out", file, "2048")
+        return file
+
+    def keys(self):
+        moduli = {name: openssl("rsa", "-in", self.key(name), "-noout", "-modulus").decode().split("=")[1] for name in self.published}
+        return {"keys": [{"kty": "RSA", "kid": name, "e": "AQAB", "n": encoded(bytes.fromhex(it))} for name, it in moduli.items()]}
+
+    def token(self, key="first", header=None, **claims):
+        usual = {"iss": self.issuer, "sub": "ann", "aud": "storage", "groups": ["staff"], "exp": int(time.time()) + 600}
+        text = f"{encoded({'alg': 'RS256', 'kid': key} | (header or {}))}.{encoded(usual | claims)}"
+        return f"{text}.{encoded(openssl('dgst', '-sha256', '-sign', self.key(key), given=text.encode()))}"
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        issuer = self.server.issuer
+        body = self.server.keys() if self.path.endswith("/keys") else {"issuer": issuer, "jwks_uri": f"{issuer}/keys"}
+        self.send_response(503 if self.server.is_down else 200)
+        self.end_headers()
+        self.wfile.write(json.dumps(body).encode())
+
+    def log_message(self, *_):
+        pass
+
+
+class Federation:
+    """A role that the provider's tokens of the group `staff` assume. It reads the folder of their subject."""
+
+    def __init__(self, cluster: S3Cluster, provider: Provider) -> None:
+        self.cluster, self.provider = cluster, provider
+        self.federated = cluster.ozone("admin", "provider", "set", provider.issuer, "--audience", "storage").strip()
+        self.bucket = add_bucket(cluster, add_user(cluster)[1], "ann/a", "bob/a")
+        own = allow("s3:GetObject", f"{self.bucket.arn}/${{{self.provider.name}:sub}}/*")
+        _, self.arn = add_role(cluster, self.trust(Condition={"ForAnyValue:StringEquals": {f"{self.provider.name}:groups": "staff"}}), own)
+
+    def trust(self, **more):
+        return policy({"Effect": "Allow", "Principal": {"Federated": self.federated}, "Action": "sts:AssumeRoleWithWebIdentity"} | more)
+
+    def exchange(self, token):
+        sts = self.cluster.client_of(None, "sts")
+        return sts.assume_role_with_web_identity(RoleArn=self.arn, RoleSessionName="test", WebIdentityToken=token)["Credentials"]
+
+
+@pytest.fixture
+def provider(cluster: S3Cluster) -> Iterator[Provider]:
+    with Provider(cluster.root) as server:
+        yield server
+        server.shutdown()
+
+
+@pytest.fixture
+def federation(cluster: S3Cluster, provider: Provider) -> Federation:
+    return Federation(cluster, provider)
+
+
+def test_the_aws_cli_needs_only_its_three_variables(cluster: S3Cluster, provider: Provider, federation: Federation, directory: pathlib.Path) -> None:
+    (file := directory / unique("token")).write_text(provider.token() + "\n")
+    variables = {"AWS_ROLE_ARN": federation.arn, "AWS_WEB_IDENTITY_TOKEN_FILE": str(file), "AWS_ENDPOINT_URL": cluster.endpoint}
+    aws = [sys.executable, "-m", "awscli", "s3", "cp", f"s3://{federation.bucket}/ann/a", "-"]
+    environment = variables | {"HOME": str(directory), "PATH": os.environ["PATH"], "AWS_EC2_METADATA_DISABLED": "true"}
+    done = subprocess.run(aws, env=environment, capture_output=True, text=True, check=False)
+    assert done.stdout == "ann/a", done.stderr
+
+
+def test_a_subject_is_only_text(cluster: S3Cluster, provider: Provider, federation: Federation) -> None:
+    for subject in ("bob", "*", "ann/../bob", "${aws:username}", "root"):
+        assert_denied(cluster.client_of(federation.exchange(provider.token(sub=subject))).get_object, Bucket=federation.bucket, Key="ann/a")
+
+
+def test_expired_foreign_and_unsigned_tokens_are_rejected(provider: Provider, federation: Federation) -> None:
+    token = provider.token
+    assert_fails("ExpiredTokenException", federation.exchange, token(exp=int(time.time()) - 5))
+    assert_denied(federation.exchange, token(groups=["guests"]))
+    unsigned = token(header={"alg": "none"}).rsplit(".", 1)[0] + "."
+    forged = token("other", {"kid": "first"})
+    for wrong in (token(aud="mail"), token(iss="https://other.example"), token("other"), forged, token(header={"alg": "HS256"}), unsigned, "none"):
+        assert_fails("InvalidIdentityToken", federation.exchange, wrong)
+
+
+def test_a_new_key_works_at_once_and_the_known_ones_during_an_outage(provider: Provider, federation: Federation) -> None:
+    federation.exchange(provider.token())
+    provider.published = ["second"]
+    federation.exchange(provider.token("second"))
+    provider.is_down = True
+    assert_fails("IDPCommunicationError", federation.exchange, provider.token("other"))
+    federation.exchange(provider.token("second"))
+
+
+def test_given_keys_need_no_provider(cluster: S3Cluster, provider: Provider, federation: Federation) -> None:
+    provider.is_down = True
+    cluster.ozone("admin", "provider", "set", provider.issuer, "--audience", "storage", "--jwks", "-", given=json.dumps(provider.keys()))
+    federation.exchange(provider.token())
+
+
+def test_sessions_end_with_their_provider(cluster: S3Cluster, provider: Provider, federation: Federation) -> None:
+    session = federation.exchange(provider.token())
+    cluster.ozone("admin", "provider", "remove", provider.issuer)
+    assert_fails("InvalidIdentityToken", federation.exchange, provider.token())
+    cluster.ozone("admin", "provider", "set", provider.issuer, "--audience", "storage")
+    assert_revoked(cluster, session)
+
+
+def test_a_trust_policy_must_not_admit_every_token(cluster: S3Cluster, federation: Federation) -> None:
+    assert "admits every token" in cluster.attempt("admin", "role", "add", unique("role"), "--trust", "-", given=federation.trust()).stderr
