@@ -12,13 +12,12 @@ import time
 from collections.abc import Iterator
 
 from tests.harness import sigv4
+from tests.harness.archives import LOSS_SECONDS
 from tests.harness.objects import S3_BUCKET, digest
 from tests.harness.operated import Operated
 from tests.harness.ports import HOST, free_ports, listens
 from tests.harness.tls import nbd_certificates
 
-# The archive may lack writes that were acknowledged within so many seconds of the loss.
-LOSS_SECONDS = 2
 NAMES = 60
 FILES = "/vol1/files"
 DISK = "/vol1/vms/disk"

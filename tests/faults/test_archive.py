@@ -6,9 +6,9 @@ import shutil
 import subprocess
 import time
 
-from tests.faults.archives import BUSY, KEYS_FILE, PAGE, await_complete, new_key
 from tests.faults.reply_dropper import ReplyDropper
 from tests.harness import manual
+from tests.harness.archives import BUSY, KEYS_FILE, PAGE, await_complete, new_key
 from tests.harness.configuration import read_site
 from tests.harness.machines import BUCKET
 from tests.harness.restorable import ARCHIVE, Restorable, restorable

@@ -6,9 +6,9 @@ from collections.abc import Callable
 import pytest
 
 from tests.faults.archive_load import Features, Writer
-from tests.faults.archives import BUSY, PAGE, await_complete, new_key
 from tests.faults.realms import kerberized
 from tests.harness import manual
+from tests.harness.archives import BUSY, PAGE, await_complete, new_key
 from tests.harness.clusters import Clusters
 from tests.harness.deployed import GATEWAY
 from tests.harness.operated import Operated

@@ -2,7 +2,7 @@
 
 import signal
 
-from tests.faults.archives import new_key
+from tests.harness.archives import new_key
 from tests.harness.machines import BUCKET
 from tests.harness.operated import Operated
 from tests.harness.restorable import ARCHIVE

@@ -33,6 +33,19 @@ PATIENCE_SECONDS_MIN = 180
 SETTINGS = {"ozone.scm.stale.node.interval": "5m", "ozone.scm.dead.node.interval": "10m"}
 
 
+def follow(cluster: Machines, heading: str, block: int = 0, daemon: str = "om1", is_finalized: bool = False) -> str:
+    """Runs a block of the manual, and returns its output."""
+    output = ""
+    for program, *words in manual.commands(PAGE, heading, block):
+        words = [word.replace("ADDRESS", cluster.http_address(daemon)).replace(manual.BACKUP, str(cluster.root / "backup")) for word in words]
+        done = cluster.admin.attempt(*words) if program == "ozone" else run("env", "no_proxy=*", program, *words, check=False)
+        output += done.stdout
+        is_reminder = done.stdout.startswith(UNFINALIZED) and not is_finalized
+        if done.returncode and not is_reminder:
+            raise RuntimeError(f"{program} {' '.join(words)} ended with {done.returncode}: {done.stdout[-1500:]}{done.stderr[-500:]}")
+    return output
+
+
 class Upgrade(Machines):
     """The operator's commands are those of the new release throughout."""
 
@@ -76,16 +89,7 @@ class Upgrade(Machines):
             self.until(f"{name} listens", lambda address=address: listens(address))
 
     def follow(self, heading: str, block: int = 0, daemon: str = "om1") -> str:
-        """Runs a block of the manual."""
-        output = ""
-        for program, *words in manual.commands(PAGE, heading, block):
-            words = [word.replace("ADDRESS", self.http_address(daemon)).replace(manual.BACKUP, str(self.root / "backup")) for word in words]
-            done = self.admin.attempt(*words) if program == "ozone" else run("env", "no_proxy=*", program, *words, check=False)
-            output += done.stdout
-            is_reminder = done.stdout.startswith(UNFINALIZED) and not self.is_finalized
-            if done.returncode and not is_reminder:
-                raise RuntimeError(f"{program} {' '.join(words)} ended with {done.returncode}: {done.stdout[-1500:]}{done.stderr[-500:]}")
-        return output
+        return follow(self, heading, block, daemon, self.is_finalized)
 
     def await_restart(self, name: str) -> None:
         heading = "Upgrade" if self.programs[name] == self.new else "Roll back"

@@ -10,6 +10,8 @@ from tests.harness.restorable import ARCHIVE, SETTINGS
 
 PAGE = "recover/archive.md"
 KEYS_FILE = "ozonide.om.archive.keys.file"
+# The archive may lack writes that were acknowledged within so many seconds of the loss of all OMs.
+LOSS_SECONDS = 2
 # Blocks are freed within seconds, and checkpoints are frequent.
 BUSY = ARCHIVE | {key: value for key, value in SETTINGS.items() if "deleting" in key} | {"ozonide.om.archive.log.size": "32KB"}
 
