@@ -10,6 +10,15 @@ import time
 READ_SECONDS = 0.5
 WRITE_SECONDS = 2
 FAILOVER_SECONDS = 3
+# Seconds after the end of an outage in which requests may still wait.
+RECOVERY_SECONDS = 16
+# What a request may take without any fault, on a machine that runs the whole cluster.
+SERVICE_SECONDS = 1
+SERVICE_BYTES_PER_SECOND = 4 << 20
+
+
+def service_seconds(size: int) -> float:
+    return SERVICE_SECONDS + size / SERVICE_BYTES_PER_SECOND
 
 
 class Starvation(threading.Thread):

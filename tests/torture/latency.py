@@ -3,16 +3,11 @@
 import dataclasses
 from typing import Any
 
-from tests.harness.latency import FAILOVER_SECONDS, READ_SECONDS, WRITE_SECONDS, Starvation
+from tests.harness.latency import FAILOVER_SECONDS, READ_SECONDS, RECOVERY_SECONDS, SERVICE_SECONDS, WRITE_SECONDS, Starvation, service_seconds
 from tests.torture.attribution import READS, WRITES, Window
 
 # Seconds for which a datanode with a slow link or a failing disk may delay a read.
 SLOW_READ_SECONDS = 5
-# Seconds after the end of an outage in which requests may still wait.
-RECOVERY_SECONDS = 16
-# What a request may take without any fault, on a machine that runs the whole cluster.
-SERVICE_SECONDS = 1
-SERVICE_BYTES_PER_SECOND = 4 << 20
 # Snapshots and restores wait for background work.
 JUDGED = (*READS, *WRITES, "delete", "rename", "list")
 
@@ -42,7 +37,7 @@ class Promises:
         """The seconds that a request may take, and the faults of its time."""
         began = start = request["at"] - request["took"]
         active = [window for window in self.windows if window.began <= request["at"] and began <= window.ended + RECOVERY_SECONDS]
-        seconds = SERVICE_SECONDS + request.get("bytes", 0) / SERVICE_BYTES_PER_SECOND
+        seconds = service_seconds(request.get("bytes", 0))
         for window in active:
             if (delay := self.delay(window, request["op"])) is None:
                 start = max(start, window.ended + RECOVERY_SECONDS)
