@@ -1,7 +1,6 @@
 """How long writers wait when the leading Ozone Manager of three is gone, the leading SCM, or a datanode.
 
-  tests/bench/run failover [--victim om|scm|datanode] [--times 10] [--how kill|stop|cut]
-                       [--client ours|java] [--java]
+  tests/bench/run failover [--victim om|scm|datanode] [--times 10] [--how kill|stop|cut] [--client ours|java] [--java]
 
 Sixteen threads write small keys (`freon ockg`) into a cluster of separate processes. The leader is killed with `kill -9`, or stopped with
 SIGSTOP, or cut from everybody else (network namespaces: needs root); what counts is the longest time without a committed key in the seconds
@@ -20,10 +19,9 @@ import time
 from tests.bench.arguments import Parser
 from tests.bench.cluster import Bench, temporary_clusters
 from tests.harness.bridge import Bridge
-from tests.harness.clients import JAVA
+from tests.harness.clients import JAVA, JAVA_SOURCES
 from tests.harness.cluster import SCM_SERVICE
 from tests.harness.configuration import read_site
-from tests.harness.prerequisites import REPOSITORY
 from tests.harness.process import Process
 
 THREADS = 16
@@ -121,21 +119,9 @@ def main():
             network.create()
         cluster = clusters.start(Replicated(clusters, options.victim, options.java, network))
         cluster.await_pipeline()
-        is_java = options.client == "java"
-        client = [str(REPOSITORY / "tests/harness/java/Freon.java"), str(cluster.samples)] if is_java else ["freon"]
-        command = [
-            str(JAVA if is_java else options.ozone),
-            *cluster.config("client"),
-            *client,
-            "ockg",
-            "-n",
-            "100000000",
-            "-t",
-            str(THREADS),
-            "-s",
-            "100",
-        ]
-        load = cluster.processes["load"] = Process(command, cluster.root / "load.log")
+        client, *freon = [JAVA, JAVA_SOURCES / "Freon.java", cluster.samples] if options.client == "java" else [options.ozone, "freon"]
+        command = [client, *cluster.config("client"), *freon, "ockg", "-n", 100_000_000, "-t", THREADS, "-s", 100]
+        load = cluster.processes["load"] = Process(list(map(str, command)), cluster.root / "load.log")
         cluster.wait_for("the first key", lambda: cluster.committed_after(0), load, interval=0.2)
         waits = []
         for _ in range(options.times):

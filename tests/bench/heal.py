@@ -13,12 +13,7 @@ import time
 
 from tests.bench.arguments import Parser
 from tests.bench.cluster import OBS, Bench, output_of, running
-from tests.bench.measure import (
-    INSTALLED,
-    latencies,
-    mib,
-    print_row,
-)
+from tests.bench.measure import INSTALLED, latencies, mib, print_row
 
 FOLDERS = 10
 WRITER_SECONDS = 10

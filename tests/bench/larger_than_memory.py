@@ -16,14 +16,7 @@ import time
 from tests.bench import control_group
 from tests.bench.arguments import Parser
 from tests.bench.cluster import OBS, output_of, running
-from tests.bench.measure import (
-    INSTALLED,
-    fill_bucket,
-    mib,
-    print_row,
-    resident_mib,
-    timer,
-)
+from tests.bench.measure import INSTALLED, fill_bucket, mib, print_row, resident_mib, timer
 from tests.harness.ports import listens
 
 LOOKUP_SECONDS = 15

@@ -15,12 +15,7 @@ import time
 
 from tests.bench.arguments import Parser
 from tests.bench.cluster import FSO, OBS, running
-from tests.bench.measure import (
-    FreonError,
-    cpu_seconds,
-    freon,
-    number,
-)
+from tests.bench.measure import FreonError, cpu_seconds, freon, number
 from tests.harness.clients import JAVA
 
 WRITES, READS = 8, 5  # the bar: so many times less CPU time than the Java OM

@@ -20,12 +20,7 @@ from collections.abc import Callable, Iterator
 
 from tests.bench.arguments import Parser
 from tests.bench.cluster import OBS, Bench, temporary_clusters
-from tests.bench.measure import (
-    fill_bucket,
-    print_row,
-    resident_mib,
-    wait_until,
-)
+from tests.bench.measure import fill_bucket, print_row, resident_mib, wait_until
 from tests.harness.clients import JAVA
 from tests.harness.ports import listens
 
