@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -59,7 +60,8 @@ def run_cases(clusters: Clusters, node_modules: pathlib.Path, subtests: pytest.S
             finally:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(node.pid, signal.SIGTERM)
-        cases = list(ElementTree.parse(report).iter("testcase"))
+        # Node copies the control characters of a message into its XML.
+        cases = list(ElementTree.fromstring(re.sub(r"[\x00-\x08\x0b-\x1f]", "", report.read_text())).iter("testcase"))
         for case in cases:
             with subtests.test(case.get("name")):
                 if (failure := case.find("failure")) is not None:
