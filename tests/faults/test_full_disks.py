@@ -115,7 +115,6 @@ def test_status_reports_a_failing_deletion(clusters, note):
     assert all(cluster.put(200_000, cluster.options.patience) for _ in range(9)), cluster.last_error
     cluster.close_containers()
     files = list(cluster.disks.points["dn1/hdds"].rglob("*.block"))
-    cluster.expect_errors("^dn1: .*block deletion failed.*Operation not permitted")
     run("chattr", "+i", *files)
     cluster.delete_a_third()
     cluster.until("status reports it", lambda: "failed to delete blocks" in cluster.problems(), cluster.problems)

@@ -160,6 +160,7 @@ def test_no_read_waits_for_a_failed_disk(clusters, fault, note):
     if fault == "removed":
         shutil.rmtree(disk, ignore_errors=True)
     else:
+        cluster.expect_errors(f"^{name}: .*Input/output error")
         cluster.errors.begin(name, disk, "all")
     after = slowest_read(cluster, names, READ_SECONDS)
     result = f"the slowest read takes {after:.2f} s, and {before:.2f} s before the fault"
