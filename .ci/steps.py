@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import shlex
 import shutil
 import signal
 import sys
@@ -10,7 +11,8 @@ from pathlib import Path
 
 from history import LastPassed, git
 from scheduler import UNAVAILABLE, Host, Result, Scheduler, Step, needs
-from turns import ON_REQUEST, TURNS, turns_of
+from selection import collect, tests
+from turns import ON_REQUEST, all_turns, turns_of
 
 # No suite is started that is expected to end after BUDGET. Whatever still runs at DEADLINE is stopped, and fails the run.
 BUDGET_SECONDS = 70 * 60
@@ -21,7 +23,7 @@ FREE_GB_MIN = 15
 OZONE = '"$CARGO_TARGET_DIR/release/ozone"'
 PYTHON_PROGRAMS = "git grep -lE '^#!.*python' --"
 PYTHON_FILES = f"$(git ls-files '*.py'; {PYTHON_PROGRAMS} ':!*.py')"
-TYPED_PYTHON = "tools/package tools/check .ci/steps.py .ci/scheduler.py .ci/history.py .ci/turns.py tests/interop/suite.py"
+TYPED_PYTHON = "tools/package tools/check .ci/steps.py .ci/scheduler.py .ci/history.py .ci/turns.py .ci/selection.py"
 
 
 def released(name: str, command: str) -> Step:
@@ -37,12 +39,12 @@ REQUIRED = [
     Step(
         "python",
         f"""python3 -B -m unittest discover --quiet --start-directory .ci
-        for program in $({PYTHON_PROGRAMS} tests ':!*.py'); do "$program" --help >/dev/null; done
         {needs("command -v ruff >/dev/null", "ruff")}
         ruff format --no-cache --check {PYTHON_FILES}
         ruff check --no-cache {PYTHON_FILES}
         mypy --cache-dir "$CARGO_TARGET_DIR/mypy" --strict --scripts-are-modules {TYPED_PYTHON}""",
     ),
+    tests("harness", "harness", "bench", options="-n 2"),
     Step("licenses", needs("command -v cargo-deny >/dev/null", "cargo-deny") + "cargo-deny --locked check licenses sources"),
     Step("advisories", needs("timeout 60 cargo-deny fetch db 2>/dev/null", "the advisory database") + "cargo-deny --locked check advisories"),
     Step("clippy", "cargo clippy --release --locked --workspace --all-targets -- -D warnings"),
@@ -55,79 +57,102 @@ REQUIRED = [
 BLOCK_LAYER = ("crates/hdds", "crates/support/ozone-db")
 RAFT = ("crates/raft/",)
 NAMESPACE = ("crates/om", "crates/ozone-client")
-WIRE = (*NAMESPACE, "crates/hadoop/hadoop-rpc", "crates/hdds/datanode", "crates/raft/ratis/", "proto/", "golden/transcripts", "tests/interop")
-COMMANDS = (
-    "crates/ozone/",
-    "crates/commands/ozone-fs",
-    "crates/commands/ozone-admin",
-    "crates/commands/ozone-cli",
-    "crates/ozone-client",
-    "golden/transcripts",
-)
-SECURITY = ("crates/hadoop/", "crates/hdds/hdds-security", "crates/support/ozone-transport", "crates/s3/s3-authz", "tests/interop/secure")
-TORTURE = (*BLOCK_LAYER, *RAFT, "crates/testing/torture", "tests/torture")
+WIRE = (*NAMESPACE, "crates/hadoop/hadoop-rpc", "crates/hdds/datanode", "crates/raft/ratis/", "proto/", "golden/transcripts")
+COMMANDS = ("crates/ozone/", "crates/commands/ozone-", "crates/ozone-client", "golden/transcripts")
+SECURITY = ("crates/hadoop/", "crates/hdds/hdds-security", "crates/support/ozone-transport", "crates/s3/s3-authz")
+TORTURE = (*BLOCK_LAYER, *RAFT, "crates/testing/torture")
+HDFS = (*NAMESPACE, "crates/gateways/hdfs-gateway")
+RECOVERY = (*NAMESPACE, "crates/hdds/scm", "crates/commands/backup", "crates/commands/fsck", "crates/commands/ozone-repair")
+
+CLIENTS = [
+    f"interop/test_{name}.py"
+    for name in ("transcripts", "keys", "service_ids", "restarts", "own_commands", "freon", "debug_tools", "http_endpoints", "checksums")
+]
+FAULTS = "torture/test_faults.py::test_random_faults_lose_no_data"
+LINEARIZABILITY = "torture/test_linearizability.py::test_the_namespace_is_linearizable"
 
 # In the order of their importance, each with its seconds on two busy cores and the cores that it uses.
-SUITES = [
-    Step("java-clients", "tests/interop/run", 750, 1.5, WIRE),
-    Step("torture", "tests/torture/run --seconds 50 --seed 1 --first 'pipeline without power'", 110, 1, TORTURE),
-    Step("s3", "tests/s3/run", 520, 1, ("crates/s3/", *NAMESPACE, "tests/s3")),
-    Step(
-        "torture-ha",
-        "tests/torture/run --seconds 70 --seed 2 --om 3 --scm 3 --first 'power cut of all' 'packing changed at a restart'",
-        130,
-        1,
-        TORTURE,
-    ),
+SUITES: list[Step] = [
+    tests("java-clients", *CLIENTS, options="-k 'not [ours'", seconds=750, cores=1.5, covers=WIRE),
+    tests("torture", f"{FAULTS}[single]", seconds=110, cores=1, covers=TORTURE),
+    tests("s3", "s3", without=("s3/test_crowd.py",), seconds=520, cores=1, covers=("crates/s3/", *NAMESPACE)),
+    tests("torture-ha", f"{FAULTS}[replicated]", seed=2, seconds=130, cores=1, covers=TORTURE),
     # Alone: its tokens live for 10 s, which a JVM without a core of its own can exceed.
-    Step("secure", "tests/interop/secure", 260, 2, SECURITY),
-    Step("contract", "tests/contract/run", 110, 1.5, (*NAMESPACE, "tests/contract")),
-    Step("hdfs", "tests/hdfs/run", 180, 1.5, (*NAMESPACE, "crates/gateways/hdfs-gateway", "tests/hdfs")),
-    Step("hdfs-cases", "tests/hdfs-comparison/cases", 120, 1.5, (*NAMESPACE, "crates/gateways/hdfs-gateway", "tests/hdfs-comparison")),
-    Step("block-volumes", "tests/nbd/run --jobs 2", 180, 1, ("crates/gateways/nbd", "crates/gateways/block-volume", "tests/nbd")),
-    Step("console", "tests/console/run", 360, 1, ("crates/gateways/recon", "crates/commands/cluster-status", "tests/console")),
-    Step("our-client", "tests/interop/run --client ours", 160, 0.5, COMMANDS),
-    Step("linearizability", "tests/torture/linear --seconds 10 --seed 1", 20, 1, (*NAMESPACE, *RAFT)),
-    Step("linearizability-ha", "tests/torture/linear --seconds 15 --seed 1 --om 3", 25, 1, (*NAMESPACE, *RAFT)),
-    Step(
+    tests("secure", "interop/test_key_authentication.py", "interop/test_kerberos.py", seconds=260, cores=2, covers=SECURITY),
+    tests(
+        "contract",
+        "contract/test_file_systems.py::test_contract_tests_pass",
+        "contract/test_dfs_commands.py",
+        seconds=110,
+        cores=1.5,
+        covers=NAMESPACE,
+    ),
+    tests("hdfs", "hdfs", seconds=180, cores=1.5, covers=HDFS),
+    tests("hdfs-cases", "hdfs_comparison/test_scenarios.py::test_scenarios_end_as_on_hdfs[standalone]", seconds=120, cores=1.5, covers=HDFS),
+    tests(
+        "block-volumes",
+        "nbd",
+        without=("nbd/test_guest.py",),
+        options="-n 2",
+        seconds=180,
+        cores=1,
+        covers=("crates/gateways/nbd", "crates/gateways/block-volume"),
+    ),
+    tests(
+        "console",
+        "console",
+        without=("console/test_browser.py::test_keycloak",),
+        seconds=360,
+        cores=1,
+        covers=("crates/gateways/recon", "crates/commands/cluster-status"),
+    ),
+    tests("our-client", *CLIENTS, options="-k [ours", seconds=160, cores=0.5, covers=COMMANDS),
+    tests("linearizability", LINEARIZABILITY, seconds=45, cores=1, covers=(*NAMESPACE, *RAFT)),
+    tests(
         "recovery",
-        "tests/faults/recovery --seed 1 two-oms-lost all-scms-lost",
-        60,
-        0.5,
-        ("crates/commands/backup", "crates/commands/ozone-repair", "tests/faults"),
+        "faults/test_recovery.py::test_two_lost_oms_are_recovered_from_the_survivor",
+        "faults/test_recovery.py::test_all_lost_scms_are_restored_from_a_backup",
+        seconds=60,
+        cores=0.5,
+        covers=RECOVERY,
     ),
-    Step(
+    tests(
         "restores",
-        "tests/faults/restores --seed 1 --jobs 2",
-        180,
-        1,
-        (*NAMESPACE, "crates/commands/backup", "crates/commands/fsck", "crates/hdds/scm", "tests/faults"),
+        "faults/test_restore_model.py::test_every_promised_key_is_restored[backups]",
+        "faults/test_restores.py",
+        options="-n 2",
+        seconds=180,
+        cores=1,
+        covers=RECOVERY,
     ),
-    Step(
+    tests(
         "archive",
-        "tests/faults/archive --seed 1 mass-deletion rejections restarts",
-        150,
-        0.5,
-        (*NAMESPACE, "crates/hdds/scm", "crates/commands/ozone-repair"),
+        "faults/test_archive.py::test_a_point_in_time_restore_undoes_a_mass_deletion",
+        "faults/test_archive.py::test_a_rebuild_rejects_wrong_input_and_can_be_repeated",
+        "faults/test_archive.py::test_the_archive_continues_across_restarts",
+        seconds=150,
+        cores=0.5,
+        covers=RECOVERY,
     ),
-    Step(
+    tests(
         "separate-daemons",
-        "tests/interop/run --separate volume bucket key restart daemons",
-        240,
-        1.5,
-        ("crates/ozone/", "crates/support/ozone-daemon"),
+        *(f"interop/test_transcripts.py::test_commands_match[java-{name}]" for name in ("volume", "bucket", "key")),
+        "interop/test_restarts.py::test_keys_survive_a_stop_and_a_crash_of_the_cluster[java]",
+        options="--separate",
+        seconds=240,
+        cores=1.5,
+        covers=("crates/ozone/", "crates/support/ozone-daemon"),
     ),
-    Step("deploy", "tests/deploy/run", 330, 0.5, ("deploy/", "README.md", "docs/quick-start.md", "tests/deploy")),
+    tests("deploy", "deploy", without=("deploy/test_packages.py",), seconds=330, cores=0.5, covers=("deploy/", "README.md", "docs/quick-start.md")),
     Step("package", f"tools/package archive --binary {OZONE}", 20, 0.5, ("deploy/", "tools/package")),
 ]
-STEPS = [*REQUIRED, *SUITES, *TURNS, *ON_REQUEST]
 
 
-def turns_at(commit: str) -> list[Step]:
+def turns_at(commit: str, turns: list[Step]) -> list[Step]:
     """They depend only on the content of crates/, so that neither a rebase nor a correction of a suite changes them."""
     if not (tree := git("rev-parse", "--quiet", "--verify", f"{commit}:crates")):
         sys.exit(f"ci: no such commit: {commit}")
-    return turns_of(tree)
+    return turns_of(tree, turns)
 
 
 def exit_code(results: list[Result], is_requested: bool) -> int:
@@ -140,11 +165,11 @@ def exit_code(results: list[Result], is_requested: bool) -> int:
 def report(results: list[Result], seconds: float) -> None:
     print("\n=== summary")
     for result in results:
-        print(f"{result.step.name:42}{result.seconds:6.0f} s  {result.verdict}")
-    print(f"{'total':42}{seconds:6.0f} s")
+        print(f"{result.seconds:6.0f} s  {result.verdict:12}{result.step.name}")
+    print(f"{seconds:6.0f} s  in total")
     for result in results:
         if result.verdict == "left out":
-            print(f"ci: LEFT OUT for lack of time: {result.step.name}; run `.ci/run {result.step.name}`")
+            print(f"ci: LEFT OUT for lack of time: {result.step.name}; run `.ci/run {shlex.quote(result.step.name)}`")
         elif result.verdict == "incomplete":
             print(f"ci: LEFT OUT wholly or in part: {result.step.name}; a tool or a download is not available, see its output")
         elif result.is_failure:
@@ -163,10 +188,11 @@ def main() -> int:
     parser.add_argument("--list", action="store_true", help="print the names of the steps")
     parser.add_argument("--turns", nargs="?", const="HEAD", metavar="COMMIT", help="print the turns of a commit; default: HEAD")
     options = parser.parse_args()
-    names = [step.name for step in STEPS]
+    turns = all_turns(collect(), [*REQUIRED, *SUITES])
+    names = [step.name for step in (*REQUIRED, *SUITES, *turns, *ON_REQUEST)]
     if options.turns:
-        for step in turns_at(options.turns):
-            print(f"{step.name:42}{step.seconds:4} s  {step.command.splitlines()[-1]}")
+        for step in turns_at(options.turns, turns):
+            print(f"{step.seconds:4} s  {step.command.splitlines()[-1]}")
         return 0
     if options.list:
         print("\n".join(names))
@@ -176,10 +202,10 @@ def main() -> int:
     last_passed = LastPassed(Path(os.environ["CARGO_TARGET_DIR"]) / "last-passed.json")
     suites, is_requested = last_passed.order(SUITES), bool(options.all or options.names)
     if is_requested:
-        suites = [step for step in suites + TURNS + ON_REQUEST if step.name in (options.names or names)]
+        suites = [step for step in (*suites, *turns, *ON_REQUEST) if step.name in (options.names or names)]
     else:
         # One turn precedes the suites, which would use up the time of a slow machine.
-        turns = turns_at("HEAD")
+        turns = turns_at("HEAD", turns)
         suites = turns[:1] + suites + turns[1:]
     required = [step for step in REQUIRED if step.name in (options.names or names) or step.name == "build" and suites]
     budget, deadline = (float("inf"), float("inf")) if is_requested else (BUDGET_SECONDS, DEADLINE_SECONDS)

@@ -1,52 +1,41 @@
-"""The steps cover every test program, and none of them is forgotten."""
+"""The steps cover every test, and none of them is forgotten."""
 
-import re
-import runpy
 import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 from unittest import mock
 
-from history import LastPassed, git
+from history import LastPassed
 from scheduler import Result, Step
-from steps import STEPS, exit_code
-from turns import NOT_TESTS, TURNS, turns_of
-
-ROOT = Path(__file__).resolve().parents[1]
-
-
-def programs():
-    rows = (row.split() for row in git("-C", str(ROOT), "ls-files", "--stage", "tests", "fuzz").splitlines())
-    return [row[3] for row in rows if row[0] == "100755" and not row[3].startswith(tuple(NOT_TESTS))]
+from selection import Tests, collect, is_among
+from steps import REQUIRED, SUITES, exit_code
+from turns import ON_REQUEST, all_turns, turns_of
 
 
 class Coverage(unittest.TestCase):
-    def test_every_test_program_is_in_a_step(self):
-        listed = {word for step in STEPS for word in step.command.split() if word.startswith(("tests/", "fuzz/")) and not word.endswith(".py")}
-        self.assertEqual(set(programs()), listed, "list it in .ci/steps.py or .ci/turns.py")
+    @classmethod
+    def setUpClass(cls):
+        cls.tests = collect()
+        if not cls.tests:
+            raise unittest.SkipTest("pytest is not available")
+        cls.turns = all_turns(cls.tests, [*REQUIRED, *SUITES])
+        cls.steps = [*REQUIRED, *SUITES, *cls.turns, *ON_REQUEST]
 
-    def test_every_test_program_checks_invariants(self):
-        unchecked = [path for path in programs() if not re.search(r"suite\.run\(|tools/checked", (ROOT / path).read_text())]
-        self.assertEqual(unchecked, [])
+    def test_a_test_that_no_step_names_is_a_turn(self):
+        added = all_turns([*self.tests, "hdfs_new/test_a.py::test_b[c]", "hdfs/test_a.py::test_b"], [*REQUIRED, *SUITES])
+        self.assertEqual([step.command for step in added if step not in self.turns], ["tests/run --seed=1 'tests/hdfs_new/test_a.py::test_b[c]'"])
 
-    def test_every_scenario_of_a_sliced_program_is_in_one_step(self):
-        for program in (path for path in programs() if "runner.main(" in (ROOT / path).read_text()):
-            words = [word for step in STEPS if step.command.startswith(program) for word in step.command.split()[1:]]
-            if named := [word for word in words if word[0].isalpha()]:
-                listed = subprocess.check_output([ROOT / program, "--list"], text=True)
-                self.assertCountEqual(named, re.findall(r"^\S+", listed, re.MULTILINE), program)
-
-    def test_every_module_of_s3_tests_has_a_cluster(self):
-        listed = [module for modules, _ in runpy.run_path(str(ROOT / "tests/s3/run"))["CLUSTERS"] for module in modules]
-        self.assertCountEqual(listed, [path.stem for path in ROOT.glob("tests/s3/*.py") if "def test" in path.read_text()])
+    def test_steps_name_only_tests_that_exist(self):
+        names = [name for step in self.steps if isinstance(step, Tests) for name in step.selected + step.deselected]
+        self.assertEqual([name for name in names if not any(is_among(test, (name,)) for test in self.tests)], [])
 
     def test_steps_have_unique_names_and_valid_shell_syntax(self):
-        self.assertEqual(len({step.name for step in STEPS}), len(STEPS))
-        subprocess.run(["bash", "-n", "-c", "\n".join(step.command for step in STEPS)], check=True)
+        self.assertEqual(len({step.name for step in self.steps}), len(self.steps))
+        subprocess.run(["bash", "-n", "-c", "\n".join(step.command for step in self.steps)], check=True)
 
-    def test_every_slice_gets_a_turn(self):
-        self.assertEqual({step for tree in range(500) for step in turns_of(str(tree))}, set(TURNS))
+    def test_every_long_test_gets_a_turn(self):
+        self.assertEqual({step for tree in range(1000) for step in turns_of(str(tree), self.turns)}, set(self.turns))
 
 
 class Verdicts(unittest.TestCase):
