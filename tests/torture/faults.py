@@ -29,6 +29,7 @@ PACKED = "ozonide.datanode.small.blocks.packed"
 ARCHIVE_LAG_SECONDS = 2
 # How long SCM may take to remove a pipeline whose datanodes are away.
 REMOVAL_SECONDS_MAX = 180
+IO_ERRORS = ("Input/output error", "unrecoverable write error in om.db", *logs.VOLUME_FAILED)
 
 
 class Fault:
@@ -316,7 +317,7 @@ class FullDisk(Fault):
 
 class ReadOnly(Fault):
     name = "read-only file system"
-    logged = ("Read-only file system", "Input/output error")
+    logged = ("Read-only file system", *IO_ERRORS)
     effect = attribution.DISK
     needs = "disks"
     hold = (3, 12)
@@ -335,7 +336,7 @@ class PassingErrors(Fault):
     """A database, or all that the daemon has, fails for a while; nobody starts the daemon again but itself."""
 
     name = "passing I/O errors"
-    logged = ("Input/output error",)
+    logged = IO_ERRORS
     effect = attribution.DISK
     needs = "errors"
     hold = (0.2, 12)
@@ -497,6 +498,7 @@ class FlipFile(Fault):
             self.offset = self.random.randrange(first, end)
             self.bit = self.random.randrange(8)
             self.log = self.cluster.log_size(self.target)
+            self.cluster.expect_errors(f"^{self.target}: .*{re.escape(self.file.name)}")
             xor(self.file, self.offset, self.bit)
         self.cluster.start_daemon(self.target)
 
@@ -637,6 +639,7 @@ class LostDisk(Fault):
     def begin(self):
         self.disk = self.random.choice(self.cluster.disks_of(self.target))
         self.note = self.disk.name
+        self.cluster.expect_errors(f"^{self.target}: .*{re.escape(str(self.disk))}")
         shutil.rmtree(self.disk, ignore_errors=True)
         sync(self.disk.parent)
 
