@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.harness import logs
 from tests.interop.shell import MIB, Shell
 
 pytestmark = pytest.mark.clients("ours")
@@ -27,6 +28,7 @@ def test_fs_changes_and_shows_replication(shell: Shell, directory: str) -> None:
 
 def test_a_failed_download_keeps_the_local_file(shell: Shell, directory: str) -> None:
     (shell.work / "local").write_text("precious")
+    shell.cluster.expect_errors(*logs.CORRUPT_BLOCK)
     for block in shell.cluster.find("*.block"):
         with block.open("r+b") as file:
             file.seek(100)
