@@ -1,0 +1,1 @@
+"""The life of one secure cluster: upgrade, faults and total loss, under load through every interface."""

@@ -1,0 +1,157 @@
+"""The faults, one at a time, each with what docs/operate/failures.md allows it to cost."""
+
+import contextlib
+import itertools
+import random
+import shutil
+import time
+from collections.abc import Callable, Iterator
+
+from tests.harness import latency, logs
+from tests.harness.deployed import machine_of
+from tests.rehearsal.cluster import NBD, S3_GATEWAYS, STORAGE, Site
+from tests.rehearsal.timeline import ADMIN, BLOCK, HDFS, JAVA, READ, S3, Request
+from tests.rehearsal.workloads import Load
+
+HOLD_SECONDS_MIN, HOLD_SECONDS_MAX = 5, 60
+# The Java client's own timeouts at a silent machine.
+JAVA_READ_SECONDS, JAVA_WRITE_SECONDS = 30, 300
+
+
+def one_away(site: Site, daemons: list[str], is_silent: bool = False) -> Callable[[Request], float]:
+    def delay(request: Request) -> float:
+        if is_silent and request.interface == JAVA:
+            return JAVA_READ_SECONDS if request.operation == READ else JAVA_WRITE_SECONDS
+        if set(daemons) & set(site.managers):
+            return latency.FAILOVER_SECONDS
+        return latency.READ_SECONDS if request.operation == READ else latency.WRITE_SECONDS
+
+    return delay
+
+
+def waiting(*interfaces: str) -> Callable[[Request], float | None]:
+    """These interfaces may wait for the end of the event, and the others not at all."""
+    return lambda request: None if request.interface in interfaces else 0
+
+
+def hdfs_failover(request: Request) -> float:
+    """The manual has no time for it. Hadoop's client pauses for seconds before it retries a block."""
+    return latency.RECOVERY_SECONDS if request.interface == HDFS else 0
+
+
+class Faults:
+    """After the first round, the daemons of two machines and the NBD server are never restarted, so that their leaks would show."""
+
+    def __init__(self, load: Load, minutes: float) -> None:
+        self.load, self.site, self.timeline, self.minutes = load, load.site, load.timeline, minutes
+        self.random = random.Random(f"{self.site.options.seed} faults")
+        self.spared: list[str] = []
+        self.end = time.monotonic() + 60 * minutes
+        self.repeated = [self.crash, self.silence, self.full_disk, self.power_cut, self.gateway_crash]
+
+    def first_round(self) -> None:
+        faults = [*self.repeated, self.blackout, self.nbd_crash, self.hypervisor_reboot]
+        for fault in self.random.sample(faults, len(faults)):
+            self.inject(fault)
+
+    def further_rounds(self) -> None:
+        self.spared = [self.random.choice(STORAGE[:3]), machine_of(self.random.choice(S3_GATEWAYS))]
+        rounds = (self.random.sample(self.repeated, len(self.repeated)) for _ in itertools.count())
+        for fault in itertools.takewhile(lambda _: time.monotonic() < self.end, itertools.chain.from_iterable(rounds)):
+            self.inject(fault)
+
+    def inject(self, fault: Callable[[], contextlib.AbstractContextManager[None]]) -> None:
+        with fault():
+            time.sleep(self.random.uniform(HOLD_SECONDS_MIN, min(HOLD_SECONDS_MAX, HOLD_SECONDS_MIN + 3 * self.minutes)))
+        time.sleep(latency.RECOVERY_SECONDS)
+        self.load.await_progress()
+
+    @contextlib.contextmanager
+    def hit(self, kind: str, is_silent: bool = False, kills: bool = False) -> Iterator[tuple[str, list[str]]]:
+        """Chooses a machine, most often a leader's. The fault lasts until its daemons are ready again."""
+        leaders = {"OM": machine_of(self.site.leader("ozoneManagers")), "SCM": machine_of(self.site.leader("scms"))}
+        choices = [*self.random.sample([*leaders.values(), self.random.choice(STORAGE[3:])], 3), *self.random.sample(STORAGE, len(STORAGE))]
+        machine = next(it for it in choices if not (kills and it in self.spared))
+        daemons, roles = self.site.daemons_on(machine), [f"{service} leader" for service, leader in leaders.items() if leader == machine]
+        with self.timeline.event(kind, ", ".join([machine, *roles]), one_away(self.site, daemons, is_silent), (ADMIN,)):
+            yield machine, daemons
+            self.site.up(*(daemons if kills else ()))
+            self.site.await_ready(*daemons)
+
+    @contextlib.contextmanager
+    def crash(self) -> Iterator[None]:
+        with self.hit("crash", kills=True) as (_, daemons):
+            self.site.crash(*daemons)
+            yield
+
+    @contextlib.contextmanager
+    def silence(self) -> Iterator[None]:
+        with self.hit("silence", is_silent=True) as (machine, _):
+            self.site.network.set_silent(machine, True)
+            yield
+            self.site.network.set_silent(machine, False)
+
+    @contextlib.contextmanager
+    def full_disk(self) -> Iterator[None]:
+        with self.hit("full disk") as (machine, daemons):
+            # A daemon reports each write that the file system rejects.
+            self.site.expect_errors(*(f"^{name}: .*{error}" for name in daemons for error in logs.DISK_FULL))
+            self.site.disks.fill(machine, 0)
+            yield
+            self.site.disks.empty(machine)
+
+    def cut_power(self, machines: list[str]) -> None:
+        self.site.disks.cut_power(machines, [self.site.processes.pop(name).child for name in self.site.daemons_on(*machines)])
+
+    @contextlib.contextmanager
+    def power_cut(self) -> Iterator[None]:
+        with self.hit("power cut", is_silent=True, kills=True) as (machine, _):
+            self.site.network.set_silent(machine, True)
+            self.cut_power([machine])
+            yield
+            self.site.network.set_silent(machine, False)
+
+    @contextlib.contextmanager
+    def blackout(self) -> Iterator[None]:
+        """All machines with disks lose power at once."""
+        with self.timeline.event("blackout", "m1 to m5", waiting(S3, JAVA, HDFS, BLOCK), (ADMIN,)):
+            self.cut_power(STORAGE)
+            yield
+            self.site.up(*self.site.daemons_on(*STORAGE))
+            self.site.await_ready(*self.site.daemons_on(*STORAGE))
+
+    @contextlib.contextmanager
+    def gateway_crash(self) -> Iterator[None]:
+        """Only the S3 requests fail that reach the gateway before the load balancer has noticed."""
+        machine = self.random.choice([it for it in map(machine_of, S3_GATEWAYS) if it not in self.spared])
+        s3, hdfs = self.site.daemons_on(machine)
+        with self.timeline.event("gateway crash", hdfs, hdfs_failover), contextlib.ExitStack() as stack:
+            with self.timeline.event("gateway crash", s3, waiting(), (S3,)):
+                self.site.crash(s3, hdfs)
+                stack.enter_context(self.site.balancer.drained(s3))
+            yield
+            self.site.up(s3, hdfs)
+            self.site.await_ready(s3, hdfs)
+
+    @contextlib.contextmanager
+    def nbd_crash(self) -> Iterator[None]:
+        """The guest waits, and keeps its unflushed writes."""
+        with self.timeline.event("crash", NBD, waiting(BLOCK)):
+            self.site.crash(NBD)
+            yield
+            self.site.up(NBD)
+            self.site.await_ready(NBD)
+
+    @contextlib.contextmanager
+    def hypervisor_reboot(self) -> Iterator[None]:
+        """The guest, its NBD server and the journal are gone, and only flushed writes must be left."""
+        with self.timeline.event("reboot", "the hypervisor", waiting(BLOCK), (BLOCK,)):
+            self.site.crash(NBD)
+            self.load.disk.guest.process.kill()
+            with self.load.disk.busy:
+                self.load.disk.forget_unflushed()
+                shutil.rmtree(self.site.journals)
+                yield
+                self.site.up(NBD)
+                self.site.await_ready(NBD)
+                self.load.disk.boot("--force")

@@ -1,0 +1,114 @@
+"""What the operator does, by docs/operate/upgrade.md, the upgrade notes of CHANGELOG.md, and docs/recover/archive.md."""
+
+import contextlib
+import pathlib
+import time
+
+from tests.harness import archives, manual, upgrade
+from tests.harness.clusters import fsck_problem
+from tests.harness.nbd import DISK
+from tests.harness.operated import remove
+from tests.rehearsal.cluster import HDFS_GATEWAYS, NBD, S3_GATEWAYS
+from tests.rehearsal.faults import hdfs_failover, one_away, waiting
+from tests.rehearsal.timeline import ADMIN, BLOCK, HDFS, JAVA, S3
+from tests.rehearsal.workloads import Load
+
+HEARTBEAT_SECONDS = 30
+
+
+class Operator:
+    def __init__(self, load: Load) -> None:
+        self.load, self.site, self.timeline = load, load.site, load.timeline
+        self.new, self.is_finalized = self.site.options.binary, False
+
+    def follow(self, heading: str, block: int = 0, daemon: str = "om1") -> str:
+        return upgrade.follow(self.site, heading, block, daemon, self.is_finalized)
+
+    def await_health(self) -> None:
+        self.site.until("status is OK", lambda: self.follow("Before"))
+
+    def verify(self, when: str) -> None:
+        self.load.verify(when)
+        if set(self.site.programs[name] for name in self.site.managers) == {self.new}:
+            if problem := fsck_problem(self.site, [], self.site.options.patience):
+                self.timeline.violate("fsck", f"{when}: {problem}")
+
+    def restart(self, step: str, name: str, program: pathlib.Path) -> None:
+        site, is_gateway = self.site, name in S3_GATEWAYS + HDFS_GATEWAYS
+        delay = hdfs_failover if name in HDFS_GATEWAYS else waiting() if is_gateway else one_away(site, [name])
+        # Open files survive their gateway only if both gateways run this release.
+        breaks_files = name in HDFS_GATEWAYS and any(site.programs[it] != self.new for it in HDFS_GATEWAYS)
+        with self.timeline.event(step, name, delay, (HDFS,) if breaks_files else ()):
+            with site.balancer.drained(name) if name in S3_GATEWAYS else contextlib.nullcontext():
+                site.down(name)
+                # Clients must be served without it, not just wait for its return.
+                self.load.await_progress()
+                site.programs[name] = program
+                site.up(name)
+                if is_gateway and program != self.new:
+                    site.admin.attempt("admin", "status", "--forget-gateways")
+                heading = "Upgrade" if program == self.new else "Roll back"
+                site.until(f"{name} is back", lambda: "in safe mode" not in self.follow(heading, daemon=name))
+            time.sleep(HEARTBEAT_SECONDS if name in site.datanodes and program != self.new else 0)
+
+    def roll(self, step: str, program: pathlib.Path) -> None:
+        """The NBD server has to wait for the finalization."""
+        order = [name for name in self.site.programs if name != NBD]
+        self.await_health()
+        for name in order if program == self.new else reversed(order):
+            self.restart(step, name, program)
+        self.verify(f"after the {step}")
+        if program == self.new:
+            self.follow("Upgrade", 1)
+            if (status := self.follow("Finalize").strip()) != "FINALIZATION_REQUIRED":
+                self.timeline.violate("finalization", f"{status} after the {step}")
+
+    def finalize(self) -> None:
+        site, disk = self.site, self.load.disk
+        with self.timeline.event("finalization", "the OMs", waiting()):
+            self.follow("Finalize", 1)
+            self.is_finalized = True
+            self.await_health()
+        with self.timeline.event("upgrade", NBD, waiting()), disk.busy:
+            disk.shut_down()
+            site.down(NBD)
+            site.programs[NBD] = self.new
+            site.up(NBD)
+            site.until(f"{NBD} is back", lambda: self.follow("Upgrade", daemon=NBD))
+            disk.boot()
+        site.configure_all(archives.new_key(site.root) | {"ozonide.om.archive.enabled": "true"})
+        for name in site.oms:
+            self.restart("enabling the archive", name, self.new)
+        self.verify("after the finalization")
+
+    def rebuild(self) -> None:
+        """All OMs and SCMs lose their disks under load. Clients begin no new requests until the gateways are back."""
+        site, disk, gateways = self.site, self.load.disk, [*S3_GATEWAYS, *HDFS_GATEWAYS, NBD]
+        archives.await_complete(site)
+        site.on("om1", *manual.commands(archives.PAGE, "Check it")[0][1:])
+        interfaces = (S3, JAVA, HDFS, BLOCK, ADMIN)
+        with self.timeline.event("rebuild", "all OMs and SCMs", waiting(*interfaces), interfaces):
+            lost = time.monotonic()
+            self.timeline.loss = (lost, float("inf"))
+            for name in site.managers:
+                site.processes[name].child.kill()
+            with self.load.paused():
+                site.crash(*site.managers)
+                remove([path for name in site.managers for path in site.files(name)])
+                disk.guest.process.kill()
+                (_, *command), *_ = manual.commands(archives.PAGE, "Rebuild the cluster")
+                self.timeline.say(site.on("om1", *(site.cluster_id() if word == "CID" else word for word in command)))
+                self.timeline.loss = (lost, time.monotonic())
+                site.up("scm1", "om1")
+                site.admin.run("admin", "safemode", "wait", "-t", site.options.patience)
+                site.await_ready("om1")
+                site.replace("scm2", "scm3", "om2", "om3")
+                site.restart(*gateways)
+                site.await_ready(*site.programs)
+                with disk.busy:
+                    disk.forget_unflushed()
+                    site.admin.run("disk", "repair", "--force", DISK)
+                    disk.boot("--force")
+                self.verify("after the rebuild")
+            self.load.await_progress()
+            site.release()
