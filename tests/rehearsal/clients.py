@@ -24,12 +24,10 @@ class S3Client(traffic.S3Client):
         self.site = site
 
     def request(self, method: str, path: str, body: bytes = b"", user: str = "") -> bytes:
-        site, path = self.site, path.removeprefix("//s3v")
+        site, path, (key, secret) = self.site, path.removeprefix("//s3v"), self.site.s3_credentials
         with site.balancer.pick() as gateway:
             try:
-                status, response = sigv4.request(
-                    site.balancer.addresses[gateway], method, path, *site.s3_credentials, body, seconds=site.options.patience
-                )
+                status, response = sigv4.request(site.balancer.addresses[gateway], method, path, key, secret, body, seconds=site.options.patience)
             except (OSError, http.client.HTTPException) as error:
                 raise RuntimeError(f"{gateway}: {error!r}") from None
         if method == "GET" and status == 404 and b"NoSuchKey" in response:

@@ -29,7 +29,7 @@ class Operator:
 
     def verify(self, when: str) -> None:
         self.load.verify(when)
-        if set(self.site.programs[name] for name in self.site.managers) == {self.new}:
+        if all(self.site.programs[name] == self.new for name in self.site.managers):
             if problem := fsck_problem(self.site, [], self.site.options.patience):
                 self.timeline.violate("fsck", f"{when}: {problem}")
 
