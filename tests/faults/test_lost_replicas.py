@@ -153,7 +153,7 @@ def test_decommissioning_estimates_its_end_and_fails_no_request(repairs, note):
 
     def have_left() -> bool:
         status = cluster.admin.run("admin", "datanode", "status", "decommission", "--explain")
-        shares = [int(done) / int(all) for done, all in re.findall(r"(\d+) of (\d+) containers are sufficiently replicated", status) if int(all)]
+        shares = [int(done) / int(of) for done, of in re.findall(r"(\d+) of (\d+) containers are sufficiently replicated", status) if int(of)]
         remaining = [int(seconds) for seconds in re.findall(r"time remaining: (\d+) s", status)]
         if len(shares) == len(remaining) == 2 and min(shares) >= 0.2:
             estimates.append(time.monotonic() - repairs.began + max(remaining))

@@ -107,6 +107,7 @@ def test_a_trial_restore_costs_the_running_service_no_block(clusters):
     cluster.let_deletions_run()
     rejected = cluster.admin.attempt(f"-Dozone.om.address={spare}", "admin", "recovery", "release")
     assert "still running" in rejected.stderr, rejected.stdout + rejected.stderr
+    cluster.expect_errors("^om2: .*this Ozone Manager stops: .* was replaced by a restore or recovery")
     copy = cluster.processes.pop("om2")
     clusters.callback(copy.kill)
     cluster.release()

@@ -45,6 +45,7 @@ def test_two_rebuilt_leaders_suspend_themselves(clusters, note):
     cluster.await_ready("scm1", "om1")
     for name in ("scm1", "om1"):
         cluster.processes[name].child.send_signal(signal.SIGSTOP)
+    cluster.expect_errors("^(om|scm)[12]: .*this member is suspended: it was restored or rebuilt, but")
     cluster.up("scm2", "om2")
     cluster.await_ready("scm2", "om2")
     for name in ("scm1", "om1"):
@@ -69,6 +70,7 @@ def test_former_leaders_stop_after_a_rebuild(clusters, note):
     cluster.up("scm3", "om3")
     cluster.await_ready("scm3", "om3")
     cluster.objects.put([10_000])
+    cluster.expect_errors("^scm[12]: .*this member is suspended: its state is from before a restore or rebuild")
     cluster.up("scm1", "scm2")
     # One of them is expected to end.
     returned = {name: cluster.processes.pop(name) for name in ("scm1", "scm2")}
