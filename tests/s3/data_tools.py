@@ -120,3 +120,5 @@ class Cases:
 
 if __name__ == "__main__":
     getattr(Cases(*sys.argv[2:]), sys.argv[1])()
+    # Threads of pyarrow can abort the interpreter while it shuts down.
+    os._exit(0)

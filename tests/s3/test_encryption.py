@@ -33,6 +33,7 @@ def gateway_with_other_master_keys(cluster: S3Cluster) -> Iterator[Client]:
     address = f"{HOST}:{free_ports(1)}"
     settings = {"ozone.s3g.http-address": address, "ozone.s3g.webadmin.http.enabled": "false"}
     settings |= dict.fromkeys(MASTER_KEYS, str(write_keys(cluster.root / "other.keys", "first")))
+    cluster.expect_errors("^s3g: .*encrypted under another master key of this name")
     gateway = cluster.spawn("s3g", "--config", str(cluster.conf), *(f"-D{name}={value}" for name, value in settings.items()), "s3g")
     cluster.wait_for("the second gateway", lambda: listens(address), gateway)
     yield boto3.client("s3", "us-east-1", endpoint_url=f"http://{address}", aws_access_key_id="alice", aws_secret_access_key="any")
