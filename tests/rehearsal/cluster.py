@@ -61,9 +61,7 @@ class Site(Deployed):
         self.journals = self.root / "journals"
         self.mount_disks(clusters, DISK_BYTES)
         self.realm = clusters.enter_context(kerberos.Realm(self.root / "realm", (), ("admin", USER), "EXAMPLE.COM", network.addresses[hosts.CLIENT]))
-        # The manual's check after a rollback requests a page that needs SPNEGO.
-        (self.root / ".curlrc").write_text('negotiate\nuser = ":"\n')
-        os.environ.update(KRB5CCNAME=self.realm.of("admin")["KRB5CCNAME"], CURL_HOME=str(self.root))
+        os.environ.update(KRB5CCNAME=self.realm.of("admin")["KRB5CCNAME"])
         self.issue_credentials()
 
     def write_configuration(self) -> None:
