@@ -32,7 +32,11 @@ class Shell:
     call: Callable[[list[str], str], Answer]
 
     def attempt(self, line: str) -> Answer:
-        return self.call(line.split(), "")
+        try:
+            return self.call(line.split(), "")
+        except subprocess.TimeoutExpired as timeout:
+            timeout.add_note((timeout.stderr or b"")[-3000:].decode(errors="replace"))
+            raise
 
     def run(self, line: str, text: str = "", code: int = 0) -> str:
         """Asserts the exit code and a text on either stream. Returns the standard output."""
