@@ -250,7 +250,7 @@ fn a_running_cluster_is_reconfigured_by_its_administrators_only() {
         ("ozone.key.deleting.limit.per.task", "0"),
         ("hdds.scm.safemode.log.interval", "1h"),
     ]);
-    host.expected_errors = &["is not valid; expected true or false", "the XML is not well-formed"];
+    host.expected_errors = &["failed to reconfigure property"];
     host.wait_until("the OM's start", || host.may("admin", "sh volume create /vol"));
     let status = host.ok("admin", &host.reconfig("OM", "status"));
     assert!(
