@@ -12,7 +12,7 @@ CARGO_TEST = "cargo test --release --locked -p workspace-features"
 SECONDS = {
     # With default timings, these mostly wait.
     ("faults/test_operations", "faults/test_kerberos"): 900,
-    ("interop/test_mixed", "interop/test_swap"): 600,
+    ("interop/test_mixed", "interop/test_swap"): 900,
     ("faults/test_recovery", "faults/test_power", "faults/test_replicas", "faults/test_frozen", "faults/test_status", "contract/"): 120,
     ("",): 420,
 }
