@@ -6,6 +6,7 @@ import time
 
 from tests.harness import archives, manual, upgrade
 from tests.harness.clusters import fsck_problem
+from tests.harness.configuration import read_site
 from tests.harness.nbd import DISK
 from tests.harness.operated import remove
 from tests.rehearsal.cluster import HDFS_GATEWAYS, NBD, S3_GATEWAYS
@@ -97,7 +98,9 @@ class Operator:
                 remove([path for name in site.managers for path in site.files(name)])
                 disk.guest.process.kill()
                 (_, *command), *_ = manual.commands(archives.PAGE, "Rebuild the cluster")
-                self.timeline.say(site.on("om1", *(site.cluster_id() if word == "CID" else word for word in command)))
+                # The command runs both daemons of the machine, and each has its own keytab.
+                keytabs = [f"-D{key}={value}" for key, value in read_site(site.root / "conf/scm1").items() if "keytab" in key and "scm" in key]
+                self.timeline.say(site.on("om1", *keytabs, *(site.cluster_id() if word == "CID" else word for word in command)))
                 self.timeline.loss = (lost, time.monotonic())
                 site.up("scm1", "om1")
                 site.admin.run("admin", "safemode", "wait", "-t", site.options.patience)
