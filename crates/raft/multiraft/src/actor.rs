@@ -228,8 +228,6 @@ impl Actor {
         self.carry_out();
         self.redirect_clients_without_disk();
         self.look_at_applied();
-        // Evict after commits and replies too, or an idle group would keep its last burst in
-        // memory.
         self.evict();
         self.log.work();
         let deadline = self.core.deadline().min(self.watches_deadline().unwrap_or(Millis::MAX));

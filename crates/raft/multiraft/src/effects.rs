@@ -116,7 +116,6 @@ impl Actor {
         }
         self.durability.hold(entries);
         self.release_held();
-        self.evict();
     }
 
     fn truncate(&mut self, index: u64) {

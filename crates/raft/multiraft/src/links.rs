@@ -181,6 +181,7 @@ impl Links {
                 .or_else(|| log.cache().range(entries.start, entries.end, count, usize::MAX));
             let Some(mut found) = found.filter(|f| f.len() >= count) else {
                 tracing::error!(group = %group.id, %peer, ?entries, "failed to load log entries for a peer");
+                debug_assert!(false, "entries {entries:?} were evicted before they were sent");
                 let failure =
                     PeerAnswer::StreamFailed(0, None, "log entries are unavailable".into());
                 group.send(Event::Answer(peer.clone(), failure));
@@ -261,7 +262,6 @@ impl Links {
     /// Closes both append streams to a peer after a failure, and returns the back-off in
     /// milliseconds.
     pub fn broken(&mut self, peer: &PeerId, reason: &str) -> Millis {
-        self.loaded.remove(peer);
         let Some(link) = self.links.get_mut(peer) else { return BACKOFF_MAX_MS };
         link.data = None;
         link.heartbeat = None;
@@ -289,14 +289,13 @@ impl Links {
 
     /// Closes the streams to a peer.
     pub fn reset(&mut self, peer: &PeerId) {
-        self.loaded.remove(peer);
         if let Some(link) = self.links.get_mut(peer) {
             link.data = None;
             link.heartbeat = None;
         }
     }
 
-    /// Stores entries read from disk until the core sends them to the peer.
+    /// Stores entries read from disk for the append request that follows, even if the stream fails first.
     pub fn keep_loaded(&mut self, peer: &PeerId, entries: Vec<LogEntryProto>) {
         self.loaded.insert(peer.clone(), entries);
     }

@@ -40,8 +40,12 @@ impl Actor {
         self.held_since = self.durability.has_held().then(Instant::now);
     }
 
-    /// Evicts cached entries that can be read back from disk.
+    /// Evicts cached entries that can be read back from disk. The core must have no effects left.
     pub fn evict(&mut self) {
+        // An append request names its entries by index, and takes them from the cache when it is sent.
+        if !self.deferred.is_empty() {
+            return;
+        }
         let keep_from = self.durability.keep_from(self.log.reader().next());
         let apply_next = self.durability.apply_next();
         // Entries that neither the applier nor a follower still needs are evicted first.

@@ -9,7 +9,8 @@
 //!    for an entry that was truncated meanwhile is recognized by its term and ignored.
 //! 3. For an [`Effect::Send`] with entries, copy `entries` from memory into `request.entries` and
 //!    send it on the peer's entry stream. The core only names entries from `Core::cached_from` on,
-//!    so this never waits. Heartbeats (no entries) may use a second stream.
+//!    so this never waits, provided that the engine evicts entries only when no effects are left.
+//!    Heartbeats (no entries) may use a second stream.
 //! 4. For [`Effect::Load`], read as many entries from `first` as fit, at least one, with their
 //!    state machine data, in the background. Then call `Core::loaded`. If it returns true, a `Send`
 //!    of exactly these entries follows.

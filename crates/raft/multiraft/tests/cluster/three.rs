@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use multiraft::{RaftError, RaftSettings, Reply};
 use ratis_proto::common::{RaftPeerProto, ReplicationLevel};
 use uuid::Uuid;
@@ -224,6 +225,28 @@ async fn a_member_that_was_away_catches_up_from_the_log_on_disk() {
     cluster.nodes[away].start_again().await;
     cluster.agree(&expected).await;
     assert_eq!(cluster.nodes[away].machines.seen(GROUP).lock().bulk.len(), 30);
+    cluster.stop().await;
+}
+
+/// Builds with debug assertions panic if an append request finds its entries evicted.
+#[tokio::test(flavor = "multi_thread")]
+async fn entries_for_a_slow_follower_stay_cached_until_they_are_sent() {
+    let root = tempfile::tempdir().unwrap();
+    let tune = |s: &mut RaftSettings| {
+        s.cache_bytes_max = 1;
+        s.append_outstanding_max = 1;
+    };
+    let cluster = Cluster::start(root.path(), tune).await;
+    let leader = &cluster.nodes[cluster.leader().await];
+    let writer = async |number: u64| {
+        for call in number * 100..(number + 1) * 100 {
+            leader.write(GROUP, call, &format!("m{call}")).await.unwrap();
+            // Writes that are out of step arrive together with the followers' replies.
+            tokio::time::sleep(Duration::from_millis(call * number % 7)).await;
+        }
+    };
+    join_all((1..=32).map(writer)).await;
+    cluster.agree(&leader.applied(GROUP)).await;
     cluster.stop().await;
 }
 
