@@ -13,7 +13,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     .generate()?;
     proto_build::Schemas {
-        names: &["archive_admin", "epoch", "extended", "fsck", "gateways", "identity", "usage"],
+        names: &[
+            "archive_admin",
+            "epoch",
+            "extended",
+            "fsck",
+            "gateways",
+            "hdfs_peers",
+            "identity",
+            "usage",
+        ],
         elsewhere: &[
             (".hadoop.hdds", "::hdds_proto::hdds"),
             (".ozonide.inode", "::om_inode"),

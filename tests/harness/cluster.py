@@ -338,8 +338,6 @@ class Separate(Cluster):
         """Makes OMs and datanodes serve hdfs:// from their next start on. Returns the NameNode address of each OM."""
         ports = iter(range(free_ports(len(self.oms) + 2 * len(self.datanodes)), 65536))
         namenodes = {name: f"{self.host(name)}:{next(ports)}" for name in self.oms}
-        # These gateways start before their root can be created.
-        self.expect_errors(r"\(ozonide.hdfs.root\) does not exist")
         for name in [*self.oms, *self.datanodes]:
             own = {"address": namenodes[name]} if name in namenodes else {}
             own = own or {key: f"{self.host(name)}:{next(ports)}" for key in ("data-address", "datanode.rpc-address")}

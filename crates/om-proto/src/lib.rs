@@ -30,6 +30,7 @@ mod messages {
 
 pub use messages::hadoop::ozone::*;
 pub use om_inode as inode;
+pub use schemas::hdfs_peers;
 
 /// Records that only live in `om.db`: user volumes, prefixes and their ACLs.
 pub mod storage {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use om_proto::gateways::{self, Kind};
-use om_proto::partial::find_field;
-use prost::encoding::{decode_key, decode_varint};
+use om_proto::hdfs_peers::Unverified;
+use prost::Message;
 use serde::Serialize;
 use tokio::net::TcpStream;
 
@@ -15,37 +15,27 @@ use crate::Member;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const PROBES_MAX: usize = 128;
 
-/// Field numbers in `hdfs.proto` of the HDFS gateway: of its `Token`, and of the `Advertisement` in that.
-const IDENTIFIER: u32 = 1;
-const DATANODE: u32 = 4;
-const IS_IN_OM: u32 = 8;
-
 /// The process of an HDFS gateway.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum HdfsHost<'a> {
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum HdfsHost {
     Own,
     OzoneManager,
     /// With its UUID.
-    Datanode(&'a [u8]),
+    Datanode(String),
 }
 
-impl<'a> HdfsHost<'a> {
+impl HdfsHost {
     /// `None` for another kind of gateway, and for one of a release that does not report this.
-    pub fn of(gateway: &'a gateways::Gateway) -> Option<Self> {
-        let advertised = bytes_field(&gateway.advertisement, IDENTIFIER)
-            .filter(|_| gateway.kind() == Kind::Hdfs)?;
-        Some(match find_field(advertised, IS_IN_OM) {
+    pub fn of(gateway: &gateways::Gateway) -> Option<Self> {
+        if gateway.kind() != Kind::Hdfs || gateway.advertisement.is_empty() {
+            return None;
+        }
+        let advertised = Unverified::decode(&*gateway.advertisement).ok()?.advertisement;
+        Some(match advertised.is_in_om {
             Some(_) => Self::OzoneManager,
-            None => bytes_field(advertised, DATANODE).map_or(Self::Own, Self::Datanode),
+            None => advertised.datanode.map_or(Self::Own, Self::Datanode),
         })
     }
-}
-
-fn bytes_field(message: &[u8], number: u32) -> Option<&[u8]> {
-    let mut field = &message[find_field(message, number)?];
-    decode_key(&mut field).ok()?;
-    decode_varint(&mut field).ok()?;
-    Some(field)
 }
 
 /// Whether a gateway serves.

@@ -1,12 +1,12 @@
 //! The blocks that HDFS clients see. For readers they are equal ranges of a key, and the block token says which.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use hdds_client::Pipeline;
-use md5::{Digest, Md5};
 use ozone_client::fs::FileHandle;
 use ozone_client::key::Key;
 use ozone_daemon::now_ms;
@@ -60,7 +60,9 @@ fn cache_id(grant: &BlockGrant, header: &BlockHeader) -> (String, Bytes) {
     let mut id = grant.content_id().to_vec();
     if let Some(token) = carried(header) {
         id.extend(grant.start().to_be_bytes());
-        id.extend(Md5::digest(&token.service));
+        id.extend(
+            BuildHasherDefault::<DefaultHasher>::new().hash_one(&token.service).to_be_bytes(),
+        );
     }
     (grant.user().to_owned(), id.into())
 }
@@ -250,10 +252,10 @@ impl Blocks {
     }
 
     /// Keeps the locations that a read had to look up. Its client has seen no error, and goes on with the old token.
-    pub fn remember(&self, grant: &BlockGrant, header: &BlockHeader, key: Key) {
+    pub fn remember(&self, grant: &BlockGrant, header: &BlockHeader, key: &Key) {
         let needed = match carried(header) {
             Some(_) => key.excerpt(grant.start(), grant.length()),
-            None => Some(key),
+            None => Some(key.clone()),
         };
         if let Some(key) = needed {
             self.opened.insert(cache_id(grant, header), self.handle(grant, key));
@@ -275,7 +277,7 @@ impl Blocks {
             return Ok(file);
         }
         let file = self.look_up(grant).await?;
-        self.remember(grant, header, file.key().clone());
+        self.remember(grant, header, file.key());
         Ok(file)
     }
 

@@ -43,6 +43,7 @@ mod webhdfs;
 mod proto {
     #![allow(clippy::all, clippy::pedantic, missing_docs)]
     include!(concat!(env!("OUT_DIR"), "/hdfs.rs"));
+    pub use om_proto::hdfs_peers::Advertisement;
 }
 
 pub use gateway::HdfsGateway;

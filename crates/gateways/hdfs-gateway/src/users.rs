@@ -60,7 +60,7 @@ impl Users {
             if let Err(error) = Box::pin(fs.status("/")).await
                 && matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput)
             {
-                tracing::error!(%error, "/{volume}/{bucket} (ozonide.hdfs.root) does not exist or is not a file system bucket");
+                tracing::warn!(%error, "/{volume}/{bucket} (ozonide.hdfs.root) does not exist or is not a file system bucket");
             }
         });
     }

@@ -78,7 +78,7 @@ fn of_heartbeats(storage: &Storage) -> Option<Problem> {
 }
 
 /// The processes of the HDFS gateways whose heartbeats an OM receives.
-fn heard_by(om: &Member) -> impl Iterator<Item = HdfsHost<'_>> {
+fn heard_by(om: &Member) -> impl Iterator<Item = HdfsHost> {
     om.gateways.iter().filter(|it| it.is_running()).filter_map(HdfsHost::of)
 }
 
@@ -122,7 +122,7 @@ fn of_embedded_gateways(leader: &Member, datanodes: &[Datanode]) -> Vec<Problem>
     let known = BTreeSet::from_iter(known);
     let of_datanode = |node: &Datanode| {
         let is_expected = node.is_running() && !node.is_out_of_service();
-        (is_expected && !known.contains(&HdfsHost::Datanode(node.id.as_bytes()))).then(|| {
+        (is_expected && !known.contains(&HdfsHost::Datanode(node.id.clone()))).then(|| {
             problem(
                 Severity::Warning,
                 &datanode_subject(&node.host, &node.id),

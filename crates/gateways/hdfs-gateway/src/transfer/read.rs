@@ -64,7 +64,7 @@ impl<'a> BlockReader<'a> {
         if (!self.has_begun || piece.is_none())
             && let Some(key) = self.download.key_if_moved(self.file.key()).await
         {
-            self.shared.blocks.remember(self.grant, self.header, key);
+            self.shared.blocks.remember(self.grant, self.header, &key);
         }
         self.has_begun = true;
         Ok(piece)
@@ -78,7 +78,7 @@ impl<'a> BlockReader<'a> {
         let found = self.shared.blocks.look_up(self.grant).await.ok();
         let name = &self.file.key().summary.name;
         self.file = found.filter(|it| it.key().summary.name != *name).ok_or(error)?;
-        self.shared.blocks.remember(self.grant, self.header, self.file.key().clone());
+        self.shared.blocks.remember(self.grant, self.header, self.file.key());
         self.download = download(self.shared, &self.file, &self.rest).await?;
         Ok(self.download.next().await?)
     }
