@@ -79,7 +79,11 @@ class Operator:
             disk.boot()
         site.configure_all(archives.new_key(site.root) | {"ozonide.om.archive.enabled": "true"})
         for name in site.oms:
-            self.restart("enabling the archive", name, self.new)
+            with self.timeline.event("enabling the archive", name, one_away(site, [name])):
+                site.restart(name)
+                site.await_ready(name)
+                self.load.await_progress()
+        self.await_health()
         self.verify("after the finalization")
 
     def rebuild(self) -> None:
