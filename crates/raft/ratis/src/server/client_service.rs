@@ -21,6 +21,7 @@ use tonic::server::NamedService;
 use crate::exception::Exception;
 use crate::frames::Messages;
 use crate::ids;
+use crate::server::client_kind::ClientKind;
 use crate::server::stream::{Answered, respond};
 use crate::server::window::SlidingWindow;
 
@@ -94,9 +95,10 @@ impl<H: ClientHandler> Service<http::Request<Body>> for ClientService<H> {
         let (head, body) = request.into_parts();
         let requests = Messages::new(body, self.message_bytes_max, super::REQUEST_BULK_PATH);
         let (handler, stop) = (self.handler.clone(), self.stop.clone().cancelled_owned());
+        let client = ClientKind::of(&head.headers);
         future::ready(Ok(match head.uri.path() {
-            ORDERED_PATH => respond(ordered(handler, requests).take_until(stop)),
-            UNORDERED_PATH => respond(unordered(handler, requests).take_until(stop)),
+            ORDERED_PATH => respond(ordered(handler, client, requests).take_until(stop)),
+            UNORDERED_PATH => respond(unordered(handler, client, requests).take_until(stop)),
             _ => Status::unimplemented("no such method").into_http(),
         }))
     }
@@ -105,6 +107,7 @@ impl<H: ClientHandler> Service<http::Request<Body>> for ClientService<H> {
 /// Serves requests in the order of their sequence numbers.
 fn ordered<H: ClientHandler>(
     handler: Arc<H>,
+    client: ClientKind,
     requests: impl Stream<Item = Incoming> + Send,
 ) -> impl Stream<Item = Result<RaftClientReplyProto, Status>> + Send {
     let in_order = requests
@@ -112,16 +115,19 @@ fn ordered<H: ClientHandler>(
         .flat_map(stream::iter);
     let mut rejected = None;
     in_order
-        .map(move |item| serve(&*handler, item, Some(&mut rejected)))
+        .map(move |item| serve(&*handler, client, item, Some(&mut rejected)))
         .buffered(STREAM_IN_FLIGHT_MAX)
 }
 
 /// Serves requests concurrently and replies in completion order.
 fn unordered<H: ClientHandler>(
     handler: Arc<H>,
+    client: ClientKind,
     requests: impl Stream<Item = Incoming> + Send,
 ) -> impl Stream<Item = Result<RaftClientReplyProto, Status>> + Send {
-    requests.map(move |item| serve(&*handler, item, None)).buffer_unordered(STREAM_IN_FLIGHT_MAX)
+    requests
+        .map(move |item| serve(&*handler, client, item, None))
+        .buffer_unordered(STREAM_IN_FLIGHT_MAX)
 }
 
 /// The state of an ordered stream: its single Raft group and its sliding window.
@@ -162,6 +168,7 @@ impl Ordered {
 /// window.
 fn serve<H: ClientHandler>(
     handler: &H,
+    client: ClientKind,
     item: Incoming,
     mut rejected: Option<&mut Option<Exception>>,
 ) -> impl Future<Output = Result<RaftClientReplyProto, Status>> + Send + use<H> {
@@ -177,22 +184,24 @@ fn serve<H: ClientHandler>(
     let for_reply = header.clone();
     header.replied_call_ids = replied_call_ids;
     let server = handler.server_id();
+    let reply = move |answer: Result<Answer, Exception>| {
+        reply(&for_reply, &server, answer.map_err(|exception| client.adapt(exception)))
+    };
     if let Some(rejected) = &mut rejected {
         if header.sliding_window_entry.is_some_and(|entry| entry.is_first) {
             **rejected = None;
         }
         if let Some(exception) = rejected.as_ref() {
-            let reply = reply(&for_reply, &server, Err(exception.clone()));
-            return Either::Left(future::ready(reply));
+            return Either::Left(future::ready(reply(Err(exception.clone()))));
         }
     }
     match handler.submit(request) {
-        Ok(answer) => Either::Right(async move { reply(&for_reply, &server, answer.await) }),
+        Ok(answer) => Either::Right(async move { reply(answer.await) }),
         Err(exception) => {
             if let Some(rejected) = rejected {
                 *rejected = Some(exception.clone());
             }
-            Either::Left(future::ready(reply(&for_reply, &server, Err(exception))))
+            Either::Left(future::ready(reply(Err(exception))))
         }
     }
 }
@@ -214,4 +223,93 @@ pub(crate) fn reply(
         Err(exception) => exception.into_reply(&mut reply)?,
     }
     Ok(reply)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use ratis_proto::common::SlidingWindowEntry;
+
+    use super::*;
+
+    const JAVA: &str = "grpc-java-netty/1.75.0";
+
+    /// Fails call 1, either before or after queueing it, and serves all others.
+    struct FailsFirst {
+        exception: Exception,
+        is_queued: bool,
+    }
+
+    impl ClientHandler for FailsFirst {
+        fn server_id(&self) -> Bytes {
+            Bytes::new()
+        }
+
+        fn submit(&self, request: RaftClientRequestProto) -> Result<Submitted, Exception> {
+            match (request.rpc_request.unwrap().call_id, self.is_queued) {
+                (1, false) => Err(self.exception.clone()),
+                (1, true) => Ok(future::err(self.exception.clone()).boxed()),
+                _ => Ok(future::ok(Answer::default()).boxed()),
+            }
+        }
+    }
+
+    fn client(agent: &'static str) -> ClientKind {
+        let agent = (http::header::USER_AGENT, http::HeaderValue::from_static(agent));
+        ClientKind::of(&[agent].into_iter().collect())
+    }
+
+    fn calls(count: u64) -> impl Stream<Item = Incoming> + Send {
+        stream::iter(1..=count).map(|call_id| {
+            let entry = SlidingWindowEntry { seq_num: call_id, is_first: call_id == 1 };
+            let sliding_window_entry = Some(entry);
+            let header =
+                RaftRpcRequestProto { call_id, sliding_window_entry, ..Default::default() };
+            Ok(RaftClientRequestProto { rpc_request: Some(header), ..Default::default() })
+        })
+    }
+
+    fn without_group() -> Arc<FailsFirst> {
+        let exception = Exception::GroupMismatch("gone".into());
+        Arc::new(FailsFirst { exception, is_queued: false })
+    }
+
+    /// The exceptions of a stream that consists of failed replies, and has no gRPC error.
+    async fn failures(
+        replies: impl Stream<Item = Result<RaftClientReplyProto, Status>>,
+    ) -> Vec<Exception> {
+        let failure = |reply: RaftClientReplyProto| {
+            assert!(!reply.rpc_reply.as_ref().unwrap().success && reply.commit_infos.is_empty());
+            Exception::from_reply(&reply).unwrap()
+        };
+        replies.map(Result::unwrap).map(failure).collect().await
+    }
+
+    #[tokio::test]
+    async fn a_missing_group_fails_all_writes_of_a_java_client_in_replies() {
+        let failed = failures(ordered(without_group(), client(JAVA), calls(3))).await;
+        assert_eq!(failed, vec![Exception::AlreadyClosed("gone".into()); 3]);
+    }
+
+    #[tokio::test]
+    async fn a_missing_group_fails_the_watch_of_a_java_client_in_a_reply() {
+        let failed = failures(unordered(without_group(), client(JAVA), calls(1))).await;
+        assert_eq!(failed, [Exception::AlreadyClosed("gone".into())]);
+    }
+
+    #[tokio::test]
+    async fn a_leadership_transfer_fails_a_java_write_without_a_throwable() {
+        let exception = Exception::SteppingDown("soon".into());
+        let handler = Arc::new(FailsFirst { exception, is_queued: true });
+        let failed = failures(ordered(handler, client(JAVA), calls(1))).await;
+        assert_eq!(failed, [Exception::AlreadyClosed("soon".into())]);
+    }
+
+    #[tokio::test]
+    async fn other_clients_get_a_missing_group_in_the_trailers() {
+        let replies: Vec<_> =
+            ordered(without_group(), client("tonic/0.14.2"), calls(1)).collect().await;
+        let exception = Exception::from_status(replies[0].as_ref().unwrap_err());
+        assert_eq!(exception, Some(Exception::GroupMismatch("gone".into())));
+    }
 }

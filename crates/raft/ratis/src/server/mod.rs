@@ -1,6 +1,7 @@
 //! The Ratis gRPC services for clients, peers and administrators, and their listeners.
 
 pub mod admin_service;
+mod client_kind;
 pub mod client_service;
 mod listen;
 pub mod peer_service;

@@ -1,0 +1,82 @@
+"""How long a Java writer waits when it loses its pipeline or its leader, with the default retry policy.
+
+The `ofs://` jar that Hadoop users deploy is shaded: it cannot load the exception classes of Ratis by their usual names.
+"""
+
+import concurrent.futures
+import re
+import subprocess
+
+import pytest
+
+from tests.harness import apache_hdfs, clients
+from tests.harness.clusters import Clusters
+from tests.harness.configuration import read_site, write_site
+from tests.harness.machines import Machines, machines
+from tests.harness.objects import HSYNC, HsyncedFile
+from tests.harness.operated import seconds_of
+
+# A write that is not retried, on a busy machine.
+WRITE_SECONDS_MAX = 15
+# After a broken connection, the client pauses for 0.5 to 1.5 times the first entry of hdds.ratis.client.multilinear.random.retry.policy.
+PAUSE_SECONDS_MAX = 7.5
+
+
+class ShadedHsyncedFile(HsyncedFile):
+    """Written with Hadoop's client and ozone-filesystem-hadoop3."""
+
+    def __init__(self, cluster: Machines) -> None:
+        self.machines, self.synced_bytes = cluster, 0
+        root = f"ofs://{cluster.om}"
+        client = apache_hdfs.Client(cluster.root / "jvm", root, {"fs.ofs.impl": "org.apache.hadoop.fs.ozone.RootedOzoneFileSystem"})
+        write_site(client.root, read_site(cluster.conf))
+        client.add_ozone_jars()
+        client.compile(clients.JAVA_SOURCES / "Hsync.java")
+        command = client.command("Hsync", root + self.PATH)
+        with (cluster.root / "hsync.log").open("ab") as log:
+            self.child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, bufsize=1)
+
+
+def open_file(clusters: Clusters, kind: type[HsyncedFile]) -> tuple[Machines, HsyncedFile]:
+    """A file with hsynced data, on the cluster's only pipeline."""
+    clients.require_java()
+    cluster = machines(clusters, HSYNC | {"ozone.scm.datanode.pipeline.limit": 1}, on_images=False)
+    cluster.begin()
+    (cluster.root / "work").mkdir()
+    file = kind(cluster)
+    clusters.callback(file.kill)
+    file.append(1000)
+    return cluster, file
+
+
+def timed_append(file: HsyncedFile, seconds_max: float) -> float:
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        appended = pool.submit(seconds_of, lambda: file.append(2000))
+        if concurrent.futures.wait([appended], seconds_max).not_done:
+            file.kill()
+            raise AssertionError(f"the hsync took more than {seconds_max} s, see hsync.log")
+        return appended.result()
+
+
+@pytest.mark.parametrize("kind", [ShadedHsyncedFile, HsyncedFile], ids=["shaded", "unshaded"])
+def test_a_writer_leaves_a_removed_pipeline_at_once(clusters, kind, note):
+    cluster, file = open_file(clusters, kind)
+    (pipeline,) = cluster.admin.pipelines()
+    cluster.admin.run("admin", "pipeline", "close", pipeline)
+    removed = f"pipeline removed pipeline={pipeline}"
+    cluster.until("the datanodes remove the pipeline", lambda: all(removed in cluster.log(name) for name in cluster.datanodes))
+    cluster.until("another pipeline opens", lambda: cluster.admin.pipelines("OPEN"))
+    logged = len(cluster.log("hsync"))
+    note(f"the hsync took {timed_append(file, WRITE_SECONDS_MAX):.2f} s")
+    # Ratis logs this before each retry.
+    assert not re.search(rf"Failed\* .*@group-{pipeline[-12:].upper()}", cluster.log("hsync")[logged:])
+    file.verify()
+
+
+def test_a_crashed_leader_costs_a_writer_one_pause(clusters, note):
+    cluster, file = open_file(clusters, ShadedHsyncedFile)
+    (pipeline,) = (row for row in cluster.admin.query("pipeline", "list", "--json") if len(row["nodes"]) == 3)
+    cluster.crash(next(cluster.admin.name(node) for node in pipeline["nodes"] if node["id"] == pipeline["leaderId"]))
+    note(f"the hsync took {timed_append(file, PAUSE_SECONDS_MAX + WRITE_SECONDS_MAX):.2f} s")
+    file.verify()
+    cluster.start_missing()
