@@ -7,11 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::future::select_ok;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use hdds_client::command::BlockCommands;
 use hdds_client::{
-    BlockLength, BlockLocation, Datanodes, Replicas, finalize_in_pipeline, longest_replica,
+    BlockError, BlockLength, BlockLocation, Datanodes, Node, Replicas, finalize_in_pipeline,
+    inventory, longest_replica,
 };
+use hdds_proto::datanode::Result as Code;
+use hdds_proto::datanode::container_data_proto::State;
 use hdds_proto::hdds::LifeCycleState;
+use hdds_types::BlockId;
 use om_core::snapshots::open_files::{self, OpenFile, Query};
 use om_core::{Failure, OmError};
 use om_proto::{KeyLocation, OmRequest, Status};
@@ -24,6 +31,10 @@ use crate::tables::Tables;
 pub(crate) const CONCURRENT_FILES: usize = 16;
 /// How long a request waits for the length of one file.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a reader waits for SCM before the datanodes of a closed container are asked too.
+const SCM_WAIT: Duration = Duration::from_millis(500);
+/// How long a reader waits for further replicas once one is known to be complete.
+const REPLICAS_WAIT: Duration = Duration::from_millis(200);
 
 /// The clients that find the length of a block.
 pub(crate) struct SyncedLengths {
@@ -97,15 +108,79 @@ impl SyncedLengths {
 
     /// Like [`Self::guard`], but a failure only leaves the block without replicas: the caller may just want the file's status.
     pub async fn guard_reader(&self, block: &mut KeyLocation) {
-        let guarded = tokio::time::timeout(MEASURE_TIMEOUT, self.guard(block)).await;
-        if let Err(error) = guarded.context("timed out").flatten()
-            && let Some(pipeline) = &mut block.pipeline
-        {
-            tracing::debug!("withholding the location of an open file: {error:#}");
-            pipeline.members.clear();
-            pipeline.member_orders.clear();
-            pipeline.member_replica_indexes.clear();
+        let mut located = block.clone();
+        let by_scm = async move { self.guard(&mut located).await.map(|()| located) };
+        let by_datanodes = self
+            .locations
+            .final_bcsid(block)
+            .map(|bcsid| self.guard_closed(block.clone(), bcsid).boxed());
+        let first = select_ok([by_scm.boxed()].into_iter().chain(by_datanodes));
+        match tokio::time::timeout(MEASURE_TIMEOUT, first).await.context("timed out").flatten() {
+            Ok((guarded, _)) => *block = guarded,
+            Err(error) => {
+                tracing::debug!("withholding the location of an open file: {error:#}");
+                if let Some(pipeline) = &mut block.pipeline {
+                    pipeline.members.clear();
+                    pipeline.member_orders.clear();
+                    pipeline.member_replica_indexes.clear();
+                }
+            }
         }
+    }
+
+    /// Guards the cached location of a container that was closed at `bcsid`, without SCM. The datanodes report what SCM would know of
+    /// their replicas.
+    async fn guard_closed(
+        &self,
+        mut block: KeyLocation,
+        bcsid: u64,
+    ) -> anyhow::Result<KeyLocation> {
+        tokio::time::sleep(SCM_WAIT).await;
+        let pipeline = block.pipeline.clone().unwrap_or_default();
+        // No length is taken from an erasure-coded block.
+        if pipeline.ec_replication_config.is_some() {
+            return Ok(block);
+        }
+        let location = &self.authorized(&mut block.clone());
+        let asked = pipeline.members.into_iter().map(|member| async move {
+            let node = Node::from_wire(&member)?;
+            self.is_complete(&node, location, bcsid).await.then_some(member)
+        });
+        let mut found = FuturesUnordered::from_iter(asked).filter_map(std::future::ready);
+        let mut complete = vec![found.next().await.context("no complete replica responds")?];
+        complete
+            .extend(found.take_until(tokio::time::sleep(REPLICAS_WAIT)).collect::<Vec<_>>().await);
+        self.locations.set_complete(&mut block, bcsid, complete);
+        Ok(block)
+    }
+
+    /// Whether a datanode confirms that its replica is closed and has reached `bcsid`.
+    async fn is_complete(&self, node: &Node, location: &BlockLocation, bcsid: u64) -> bool {
+        let (container, user) = (location.block.container, crate::users::process_user());
+        let token = self.security.as_ref().and_then(|it| it.container_token(&user, container));
+        let describe =
+            inventory::read_container(container.0.cast_signed(), &node.uuid, token.as_deref());
+        // No command returns a replica's BCSID. GetBlock rejects a higher one with UNKNOWN_BCSID, before it looks for the block.
+        let commands = BlockCommands {
+            block: BlockId { bcsid, ..location.block },
+            replica_index: 0,
+            node: node.uuid.clone(),
+            token: location.token.clone(),
+        };
+        let (described, found) = tokio::join!(
+            self.datanodes.send(node, describe),
+            self.datanodes.send(node, commands.get_block())
+        );
+        let replica = described.ok().and_then(|it| it.read_container?.container_data);
+        replica.is_some_and(|it| it.state() == State::Closed)
+            && matches!(
+                found,
+                Ok(_)
+                    | Err(BlockError::Refused {
+                        code: Code::BcsidMismatch | Code::NoSuchBlock,
+                        ..
+                    })
+            )
     }
 
     /// Finalizes a block on its datanodes and sets its final length. `replicas` is the required replica count.

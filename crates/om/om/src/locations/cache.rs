@@ -36,6 +36,8 @@ pub(super) struct Entry {
     lacks_majority: bool,
     /// Its replicas may all be copies of one that is behind.
     is_unverified: bool,
+    /// The container's BCSID, if it is closed.
+    final_bcsid: Option<u64>,
 }
 
 impl Entry {
@@ -91,9 +93,15 @@ impl Cache {
             || self.entries.get(&container).is_some_and(|it| it.lacks_majority || it.is_unverified)
     }
 
-    /// Records that the datanodes in `complete` have all data of a closed container.
-    pub fn verify(&mut self, container: i64, complete: &[hdds_types::DatanodeId]) {
+    /// The BCSID of a container that is known to be closed.
+    pub fn final_bcsid(&self, container: i64) -> Option<u64> {
+        self.entries.get(&container)?.final_bcsid
+    }
+
+    /// Records that the datanodes in `complete` have all data of a container that was closed at `bcsid`.
+    pub fn verify(&mut self, container: i64, bcsid: u64, complete: &[hdds_types::DatanodeId]) {
         if let Some(entry) = self.entries.get_mut(&container) {
+            entry.final_bcsid = Some(bcsid);
             let mut ids = entry.reported.pipeline.members.iter().filter_map(convert::datanode_id);
             entry.is_unverified = !ids.all(|id| complete.contains(&id));
         }
@@ -122,6 +130,8 @@ impl Cache {
                 info.state(),
                 LifeCycleState::QuasiClosed | LifeCycleState::Closed
             ),
+            final_bcsid: (info.state() == LifeCycleState::Closed)
+                .then(|| info.sequence_id().cast_unsigned()),
         };
         entry.revise(&self.nodes);
         let found =

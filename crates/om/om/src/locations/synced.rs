@@ -72,6 +72,25 @@ impl Locations {
         self.cache.lock().may_be_behind(container_of(last)).then_some(last)
     }
 
+    /// The BCSID of a block's container, if the cache has that as closed.
+    pub(crate) fn final_bcsid(&self, block: &KeyLocation) -> Option<u64> {
+        self.cache.lock().final_bcsid(container_of(block))
+    }
+
+    /// Restricts a block to the datanodes that have all data of its container, which was closed at `bcsid`.
+    pub(crate) fn set_complete(
+        &self,
+        block: &mut KeyLocation,
+        bcsid: u64,
+        complete: Vec<DatanodeDetailsProto>,
+    ) {
+        let ids = Vec::from_iter(complete.iter().filter_map(convert::datanode_id));
+        self.cache.lock().verify(container_of(block), bcsid, &ids);
+        if let Some(pipeline) = &mut block.pipeline {
+            set_members(pipeline, complete);
+        }
+    }
+
     /// Returns the location of a block, and whether its longest replica is known to have all acknowledged data.
     async fn find_complete(
         &self,
@@ -113,7 +132,8 @@ impl Locations {
             } else if prefer(&mut replicas, |it| it.state == "CLOSED") {
                 let ids =
                     replicas.iter().filter_map(|it| convert::datanode_id(&it.datanode_details));
-                self.cache.lock().verify(info.container_id, &Vec::from_iter(ids));
+                let bcsid = info.sequence_id().cast_unsigned();
+                self.cache.lock().verify(info.container_id, bcsid, &Vec::from_iter(ids));
                 // They are equal, so no reader has to wait for a silent one.
                 prefer(&mut replicas, is_healthy);
                 is_complete = true;
@@ -142,10 +162,15 @@ fn prefer<T>(items: &mut Vec<T>, is_preferred: impl Fn(&T) -> bool) -> bool {
     has_any
 }
 
-/// For a replicated container, whose replica indexes are all 0.
 fn restrict(pipeline: &mut Pipeline, replicas: &[ScmContainerReplicaProto]) {
     let member = |replica| pipeline.members.iter().find(|it| is_on(replica, it)).cloned();
-    pipeline.members = replicas.iter().filter_map(member).collect();
+    let members = replicas.iter().filter_map(member).collect();
+    set_members(pipeline, members);
+}
+
+/// For a replicated container, whose replica indexes are all 0.
+fn set_members(pipeline: &mut Pipeline, members: Vec<DatanodeDetailsProto>) {
+    pipeline.members = members;
     pipeline.member_replica_indexes.truncate(pipeline.members.len());
     pipeline.member_orders.clear();
 }

@@ -16,6 +16,13 @@ impl Security {
         self.grant(owner, blocks.iter_mut(), &[Access::Read, Access::Write]);
     }
 
+    /// Issues an encoded container token for this OM's own use, if container tokens are enabled.
+    pub fn container_token(&self, owner: &str, container: ContainerId) -> Option<String> {
+        let key = self.secrets.known().current().filter(|_| self.settings.container_tokens)?;
+        let expires = now_ms() + self.settings.token_life.as_millis() as u64;
+        Some(token::encode(&token::for_container(&key, owner, container, expires)))
+    }
+
     fn grant<'a>(
         &self,
         owner: &str,

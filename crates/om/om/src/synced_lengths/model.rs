@@ -3,6 +3,7 @@
 //! Whenever a snapshot, a reader or a lease recovery gets a length, that has every acknowledged byte, and no hsync follows a recovery.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -52,6 +53,7 @@ struct World {
     has_pipeline: bool,
     /// The Raft log has the block's finalization, or the container's close.
     is_final: bool,
+    is_scm_up: bool,
 }
 
 fn datanode(index: usize) -> hdds::DatanodeDetailsProto {
@@ -84,6 +86,24 @@ fn response(length: u64) -> Response {
 }
 
 impl World {
+    fn new() -> Self {
+        let member = |origin| Replica {
+            length: 1,
+            state: Open,
+            origin,
+            is_up: true,
+            reported: Some((1, Open)),
+        };
+        Self {
+            replicas: (0..MEMBERS).map(member).collect(),
+            acknowledged: 1,
+            state: Open,
+            has_pipeline: true,
+            is_final: false,
+            is_scm_up: true,
+        }
+    }
+
     /// The members that commit the next entry of the Raft log, if they are a majority.
     fn quorum(&mut self) -> Option<Vec<&mut Replica>> {
         let members = Vec::from_iter(
@@ -144,6 +164,9 @@ impl RpcTransport for Cluster {
         _: Bytes,
     ) -> BoxFuture<'_, Result<Bytes, CallError>> {
         let (world, mut it) = (self.0.lock(), ScmContainerLocationResponse::default());
+        if !world.is_scm_up {
+            return Box::pin(std::future::pending());
+        }
         it.set_status(scm_container_location_response::Status::Ok);
         it.in_safe_mode_response = Some(Default::default());
         let known = || {
@@ -185,10 +208,27 @@ impl RpcTransport for Cluster {
 }
 
 impl Transport for Cluster {
-    fn exchange(&self, node: &Node, _: Request) -> BoxFuture<'static, Result<Response, String>> {
+    fn exchange(
+        &self,
+        node: &Node,
+        request: Request,
+    ) -> BoxFuture<'static, Result<Response, String>> {
         let replica = self.0.lock().replicas[index_of(&node.uuid)];
+        let mut response = response(replica.length);
+        let described = response
+            .read_container
+            .get_or_insert_default()
+            .container_data
+            .insert(Default::default());
+        described.set_state(State::from_str_name(replica.state.as_str_name()).unwrap());
+        if request
+            .get_block
+            .is_some_and(|it| it.block_id.block_commit_sequence_id() > replica.length)
+        {
+            response.set_result(Code::UnknownBcsid);
+        }
         Box::pin(std::future::ready(
-            replica.is_up.then(|| response(replica.length)).ok_or_else(|| "down".to_owned()),
+            replica.is_up.then_some(response).ok_or_else(|| "down".to_owned()),
         ))
     }
 }
@@ -222,8 +262,31 @@ impl RaftGroup for Cluster {
 enum Asker {
     Snapshot,
     JavaReader,
+    ReaderWithoutScm,
     JavaRecovery,
     ExpiredLease,
+}
+
+fn clients(world: World) -> (SyncedLengths, Arc<Cluster>) {
+    static SETTINGS: LazyLock<BlockSettings> =
+        LazyLock::new(|| BlockSettings::load(&ozone_config::Configuration::default()).unwrap());
+    let cluster = Arc::new(Cluster(Arc::new(world.into())));
+    let address = hdds_client::addresses::HostPort { host: "scm".into(), port: 1 };
+    let scm = ScmClient::new(vec![address], Default::default(), "om").over(cluster.clone());
+    let datanodes = Datanodes::over(SETTINGS.clone(), cluster.clone());
+    datanodes.install_raft_group(PIPELINE, cluster.clone());
+    let locations = Arc::new(Locations::new(scm, 1, Duration::ZERO));
+    (SyncedLengths { locations, datanodes, security: None }, cluster)
+}
+
+/// The location that a reader gets if SCM has stopped since the OM cached it.
+async fn read_without_scm(lengths: &SyncedLengths, cluster: &Cluster) -> Option<KeyLocation> {
+    let mut block = KeyLocation::default();
+    lengths.locations.fill_blocks(vec![&mut block], false).await.ok()?;
+    cluster.0.lock().is_scm_up = false;
+    lengths.guard_reader(&mut block).await;
+    cluster.0.lock().is_scm_up = true;
+    Some(block)
 }
 
 /// The length that it gets, unless it fails.
@@ -237,6 +300,7 @@ async fn ask(asker: Asker, lengths: &SyncedLengths, cluster: &Cluster) -> Option
             let mut file = OpenFile { growing: Some(block), ..OpenFile::default() };
             return lengths.measure(&mut file).await.ok().and(file.growing).map(|it| it.length);
         }
+        Asker::ReaderWithoutScm => block = read_without_scm(lengths, cluster).await?,
         Asker::JavaReader | Asker::JavaRecovery => lengths.guard(&mut block).await.ok()?,
     }
     let pipeline = block.pipeline.clone()?;
@@ -256,33 +320,8 @@ async fn ask(asker: Asker, lengths: &SyncedLengths, cluster: &Cluster) -> Option
 #[tokio::test(start_paused = true)]
 async fn no_length_lacks_an_acknowledged_hsync_and_a_recovery_fences_the_writer() {
     let mut served = BTreeSet::new();
-    let settings = BlockSettings::load(&ozone_config::Configuration::default()).unwrap();
     for seed in 0..SEEDS {
-        let member = |origin| Replica {
-            length: 1,
-            state: Open,
-            origin,
-            is_up: true,
-            reported: Some((1, Open)),
-        };
-        let world = World {
-            replicas: (0..MEMBERS).map(member).collect(),
-            acknowledged: 1,
-            state: Open,
-            has_pipeline: true,
-            is_final: false,
-        };
-        let (cluster, mut rng) =
-            (Arc::new(Cluster(Arc::new(world.into()))), StdRng::seed_from_u64(seed));
-        let address = hdds_client::addresses::HostPort { host: "scm".into(), port: 1 };
-        let scm = ScmClient::new(vec![address], Default::default(), "om").over(cluster.clone());
-        let datanodes = Datanodes::over(settings.clone(), cluster.clone());
-        datanodes.install_raft_group(PIPELINE, cluster.clone());
-        let lengths = SyncedLengths {
-            locations: Arc::new(Locations::new(scm, 1, Duration::ZERO)),
-            datanodes,
-            security: None,
-        };
+        let ((lengths, cluster), mut rng) = (clients(World::new()), StdRng::seed_from_u64(seed));
         for _ in 0..rng.random_range(0..60) {
             cluster.0.lock().step(&mut rng);
             cluster.0.lock().hsync();
@@ -290,6 +329,7 @@ async fn no_length_lacks_an_acknowledged_hsync_and_a_recovery_fences_the_writer(
         cluster.0.lock().step(&mut rng);
         for asker in [
             Asker::Snapshot,
+            Asker::ReaderWithoutScm,
             Asker::JavaReader,
             *[Asker::JavaRecovery, Asker::ExpiredLease].choose(&mut rng).unwrap(),
         ] {
@@ -303,5 +343,35 @@ async fn no_length_lacks_an_acknowledged_hsync_and_a_recovery_fences_the_writer(
             }
         }
     }
-    assert_eq!(served.len(), 4 * 4, "some never get a length: {served:?}");
+    // Without SCM, only a closed container gives a length.
+    assert_eq!(served.len(), 4 * 4 + 1, "some never get a length: {served:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_scm_a_reader_soon_gets_the_replicas_that_are_closed_and_complete() {
+    for (replicas, expected) in [
+        ([(2, Closed, true); 3], &[0, 1, 2][..]),
+        ([(1, QuasiClosed, true), (2, Closed, false), (2, Closed, true)], &[2]),
+        ([(1, Closed, true), (2, Closed, true), (2, QuasiClosed, true)], &[1]),
+        ([(1, QuasiClosed, true), (1, QuasiClosed, true), (2, Closed, false)], &[]),
+    ] {
+        let replicas = replicas.map(|(length, state, is_up)| Replica {
+            length,
+            state,
+            origin: 0,
+            is_up,
+            reported: Some((length, state)),
+        });
+        let (lengths, cluster) = clients(World {
+            replicas: replicas.into(),
+            acknowledged: 2,
+            state: Closed,
+            ..World::new()
+        });
+        let began = tokio::time::Instant::now();
+        let members = read_without_scm(&lengths, &cluster).await.unwrap().pipeline.unwrap().members;
+        let found = BTreeSet::from_iter(members.iter().map(|it| index_of(it.uuid())));
+        assert_eq!(Vec::from_iter(found), expected, "{replicas:?}");
+        assert!(expected.is_empty() || began.elapsed() < Duration::from_secs(1));
+    }
 }
