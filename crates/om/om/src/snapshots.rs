@@ -59,8 +59,10 @@ impl Service {
             (self.clone(), context.user.clone(), context.principal.clone());
         let planned = tokio::task::spawn_blocking(move || {
             let Service { tables, access, raft, .. } = &*service;
-            // The quotas of directories are checked against flushed sums.
-            let flushed = tables.buffer.write_for_usage().map_err(Failure::Store);
+            let flushed = match tables.look(|ns| restore::needs_flush(&query, ns)) {
+                true => tables.buffer.write_for_usage().map_err(Failure::Store),
+                false => Ok(()),
+            };
             let cache = tables.current.open().ok_or_else(|| raft.installing())?;
             let (agreed, caller) = (tables.agreed(), access.sender(&request, &user, &principal));
             let mut reply = command::reply_to(&request);

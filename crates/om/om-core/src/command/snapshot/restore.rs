@@ -16,7 +16,7 @@ use om_proto::disks::DIRECTORY;
 use om_proto::snapshot::{RESTORE_NAMES_MAX, Restore, Restored};
 use om_proto::{KeyArgs, KeyInfo, Status};
 
-pub use plan::plan;
+pub use plan::{needs_flush, plan};
 use restorer::Restorer;
 
 use super::bucket_to_change;

@@ -3,10 +3,11 @@
 //! The leader checks them before it logs a write, against the derived sums and what it has admitted since those were flushed. So a
 //! quota is set, and a tree moved or deleted, without counting any rows, and apply knows nothing of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use om_proto::extended::Extended;
 use om_proto::inode::{Action, Quota, property};
+use om_proto::snapshot::Restore;
 use om_proto::{KeyArgs, OmRequest, Status, Type};
 
 use super::Amount;
@@ -16,11 +17,13 @@ use crate::namespace::derived::{
     self,
     rows::{Node, tree_key},
 };
+use crate::namespace::history::View;
 use crate::namespace::inodes::{Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::rows::{attributes, key, replication};
 use crate::rules::operation::Operation;
-use crate::rules::snapshots::restore::Difference;
+use crate::rules::snapshots::Snapshot;
+use crate::rules::snapshots::restore::{Comparison, Difference};
 use crate::rules::{lease, parts};
 
 /// What a write adds below one directory that has a quota.
@@ -41,6 +44,11 @@ pub struct Demand {
 
 pub(crate) fn quota_of(inode: &Inode) -> Quota {
     inode.attribute(property::QUOTA).map(Quota::parse).unwrap_or_default()
+}
+
+/// Whether a directory of the bucket may have a quota.
+pub(crate) fn has_quotas(bucket: &Bucket) -> bool {
+    attributes::get(&bucket.info.metadata, property::HAS_QUOTAS).is_some()
 }
 
 /// What is below a directory, as of the last flush.
@@ -82,7 +90,7 @@ impl Demand {
     }
 }
 
-/// What a whole restore adds below the directories that have quotas.
+/// What a whole restore, or one of its batches, adds below the directories that have quotas.
 pub(crate) struct RestoreDemands<'a> {
     ns: &'a Namespace<'a>,
     bucket: &'a Bucket,
@@ -92,8 +100,7 @@ pub(crate) struct RestoreDemands<'a> {
 impl<'a> RestoreDemands<'a> {
     /// An empty sum; `None` if no directory of the bucket has a quota.
     pub fn new(ns: &'a Namespace<'a>, bucket: &'a Bucket) -> Option<Self> {
-        let has_quotas = attributes::get(&bucket.info.metadata, property::HAS_QUOTAS).is_some();
-        has_quotas.then(|| Self { ns, bucket, by_directory: BTreeMap::new() })
+        has_quotas(bucket).then(|| Self { ns, bucket, by_directory: BTreeMap::new() })
     }
 
     /// Adds the restore or deletion of one name.
@@ -119,6 +126,28 @@ impl<'a> RestoreDemands<'a> {
         let mut demands = self.by_directory.values();
         demands.try_for_each(|demand| demand.check(self.ns, Amount::default()).map(drop))
     }
+}
+
+/// The demands of one batch of a restore. Without a session there was no plan, so each batch must fit. Such a client deletes first.
+fn of_restore_batch(restore: &Restore, ns: &Namespace<'_>) -> Result<Vec<Demand>, Failure> {
+    let bucket = ns.bucket(&restore.volume, &restore.bucket)?;
+    let Some(mut sum) = RestoreDemands::new(ns, &bucket).filter(|_| !restore.deletes) else {
+        return Ok(Vec::new());
+    };
+    let view = ns.with_view(View::History(Snapshot::open(ns, &bucket, &restore.snapshot)?.epoch()));
+    let (comparison, mut seen) =
+        (Comparison { live: ns, view: &view, bucket: &bucket }, BTreeSet::new());
+    for name in &restore.names {
+        let Some(own) = comparison.of_name(name)?.filter(|it| it.old.is_some()) else { continue };
+        for difference in comparison.missing_parents(name)?.into_iter().chain([own]) {
+            if seen.insert(difference.name.clone()) {
+                sum.add(&difference)?;
+            }
+        }
+    }
+    let demands = sum.by_directory.into_values();
+    // A planned batch may exceed a quota until the deletions that follow it, but counts for the next write.
+    Ok(demands.map(|it| if restore.session == 0 { it } else { it.unlimited() }).collect())
 }
 
 /// How a request makes a path grow.
@@ -188,7 +217,7 @@ fn growth<'a>(operation: &'a Operation, r: &'a OmRequest) -> Option<([&'a str; 3
     }
 }
 
-/// The demands of a prepared request, innermost directory first.
+/// The demands of a prepared request. Those of one path have the innermost directory first.
 ///
 /// # Errors
 /// The bucket was deleted meanwhile, or the store failed.
@@ -197,10 +226,13 @@ pub fn demands(
     request: &OmRequest,
     ns: &Namespace<'_>,
 ) -> Result<Vec<Demand>, Failure> {
+    if let Some(Extended::Restore(restore)) = operation.extended() {
+        return of_restore_batch(restore, ns);
+    }
     let growth = ns.cache().has_inode_settings().then(|| growth(operation, request)).flatten();
     let Some(([volume, bucket, name], growth)) = growth else { return Ok(Vec::new()) };
     let bucket = ns.resolve(volume, bucket)?;
-    if attributes::get(&bucket.info.metadata, property::HAS_QUOTAS).is_none() {
+    if !has_quotas(&bucket) {
         return Ok(Vec::new());
     }
     let (mut path, mut source) = (InodePath::resolve(ns, &bucket, name)?, None);

@@ -12,7 +12,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::history::View;
 use crate::rules::disks::DiskRestore;
-use crate::rules::quota::directories::RestoreDemands;
+use crate::rules::quota::directories::{RestoreDemands, has_quotas};
 use crate::rules::rights::{self, needs};
 use crate::rules::snapshots::restore::{Comparison, Difference, Growth};
 
@@ -22,6 +22,12 @@ const CHANGES_MAX: usize = 10_000_000;
 const PAGE_BYTES_MAX: usize = if cfg!(test) { 4 << 10 } else { 16 << 20 };
 /// The encoded size of a step apart from its name.
 const STEP_BYTES: usize = 8;
+
+/// Whether [`plan`] will check the quotas of directories, whose sums must be flushed for that.
+pub fn needs_flush(query: &PlanRestore, ns: &Namespace<'_>) -> bool {
+    query.after.is_none()
+        && ns.resolve(&query.volume, &query.bucket).is_ok_and(|it| has_quotas(&it))
+}
 
 /// Compares a snapshot with its bucket, checks the permissions, conflicts and quotas of all differences, and returns the next page of
 /// steps. Does blocking disk I/O.

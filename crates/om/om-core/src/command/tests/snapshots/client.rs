@@ -6,6 +6,7 @@ use super::super::rights::Host;
 use super::super::*;
 use super::cluster::Cluster;
 use crate::command::snapshot::restore::plan;
+use crate::rules::quota::{Amount, directories};
 use crate::rules::snapshots::open_files::{self, Query};
 
 impl Cluster {
@@ -29,10 +30,19 @@ impl Cluster {
         }
     }
 
+    fn admit(&self, request: &mut OmRequest) -> Result<(), Failure> {
+        let (mut operation, ns) = (Operation::of_request(request), self.om.ns());
+        prepare_decoded(&mut operation, request, &ns, &self.owner(&self.om.bucket()))?;
+        for demand in directories::demands(&operation, request, &ns)? {
+            self.om.derive();
+            demand.check(&self.om.ns(), Amount::default())?;
+        }
+        Ok(())
+    }
+
     /// Sends one request of a restore as the bucket's owner.
     pub fn send(&mut self, mut request: OmRequest) -> Result<Restored, Status> {
-        prepare(&mut request, &self.om.ns(), &self.owner(&self.om.bucket()))
-            .map_err(|failure| failure.into_error().status)?;
+        self.admit(&mut request).map_err(|failure| failure.into_error().status)?;
         self.measure(&mut request);
         let reply = self.om.append(request);
         Restored::from_response(&reply).ok_or(reply.status())

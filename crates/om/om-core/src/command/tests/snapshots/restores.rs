@@ -5,6 +5,7 @@ use om_proto::inode::{Action, Quota};
 use om_proto::snapshot::{PIN_TIMEOUT, PlanRestore};
 
 use super::*;
+use crate::command::snapshot::restore::needs_flush;
 use crate::command::tests::inodes;
 use crate::namespace::inodes::InodePath;
 use crate::rules::quota::directories::quota_of;
@@ -126,6 +127,35 @@ fn a_restore_must_fit_the_quota_of_a_directory_once_it_has_ended() {
     }
     cluster.restore_path("one", "", true).unwrap();
     assert_eq!(cluster.names(), ["dir/", "dir/a", "dir/b"]);
+}
+
+#[test]
+fn each_batch_of_a_restore_without_a_plan_must_fit_the_quota_of_a_directory() {
+    for (fitting, exceeded) in [((5, -1), (4, -1)), ((-1, 90), (-1, 89))] {
+        let keys = ["dir/a", "dir/sub/b", "dir/sub/c", "other"];
+        let mut cluster = Cluster::with_snapshot(Om::with_hsync(FileSystemOptimized), &keys);
+        cluster.om.ok(delete_key("dir/sub", true));
+        cluster.om.ok(delete_key("other", false));
+        cluster.om.put("dir/a", 5);
+        let batch = names(&["dir/a", "/dir/sub/b", "dir/sub/b", "dir/sub/c"]);
+        cluster.limit_directory(exceeded.0, exceeded.1);
+        assert_eq!(cluster.restore("one", &batch, false), Err(Status::QuotaExceeded));
+        cluster.restore("one", &names(&["other"]), false).unwrap();
+        assert_eq!(cluster.names(), ["dir/", "dir/a", "other"]);
+        cluster.limit_directory(fitting.0, fitting.1);
+        cluster.restore("one", &batch, false).unwrap();
+    }
+}
+
+#[test]
+fn only_the_first_page_of_a_plan_needs_a_flush_and_only_for_the_quotas_of_directories() {
+    let mut cluster = Cluster::with_snapshot(Om::with_hsync(FileSystemOptimized), &["dir/a"]);
+    let mut query = PlanRestore::new("vol", "buck", "one", "");
+    assert!(!needs_flush(&query, &cluster.om.ns()));
+    cluster.limit_directory(5, -1);
+    assert!(needs_flush(&query, &cluster.om.ns()));
+    query.after = Some(Default::default());
+    assert!(!needs_flush(&query, &cluster.om.ns()));
 }
 
 #[test]
