@@ -108,6 +108,11 @@ impl History {
         known.map_or(epoch.number != 0, |it| it.is_on_hold)
     }
 
+    /// Whether the last announcement found a hold, which only an administrator ends. Does no I/O.
+    pub fn awaits_release(&self) -> bool {
+        self.announced.lock().as_ref().is_some_and(|it| it.is_on_hold)
+    }
+
     /// Whether SCM's last response was that this epoch is the current one, without a hold. Does no I/O.
     pub fn is_confirmed(&self) -> bool {
         self.announced.lock().as_ref().is_some_and(|it| !it.is_on_hold)

@@ -22,8 +22,8 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Stopped;
 use super::lifecycle::look_interval;
+use super::{Context, Stopped};
 use crate::ids::now_ms;
 pub(crate) use converter::Converter;
 use converter::{Conversion, Failed, KEYS_MAX};
@@ -41,6 +41,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(10);
 /// renamed.
 const PASSES_MAX: usize = 3;
 const ERROR_CHARS_MAX: usize = 300;
+/// The error of a job during a hold.
+const ON_HOLD: &str =
+    "conversions are on hold after a restore or recovery, until `ozone admin recovery release`";
 
 /// Runs conversions on the leader until `stop` is cancelled. `changed` signals a started or
 /// cancelled job.
@@ -49,13 +52,29 @@ pub async fn run(converter: Converter, changed: Arc<Notify>, stop: CancellationT
     let context = &converter.context;
     let mut tasks: Vec<(Work, AbortOnDropHandle<()>)> = Vec::new();
     let mut looked: Option<(u64, Instant)> = None;
+    // The term in which all jobs were marked as on hold.
+    let mut marked = None;
     let next_round = || tokio::time::timeout(ROUND, changed.notified());
     while let Some(woken) = stop.run_until_cancelled(next_round()).await {
-        if !context.may_work() || !context.tables.look(|ns| ns.has_object_model()) {
+        let (term, interval) = (context.raft.term(), look_interval(context.settings.lifecycle_day));
+        let is_supported = || context.tables.look(|ns| ns.has_object_model());
+        if !context.may_work() || !is_supported() {
             (tasks, looked) = (Vec::new(), None);
+            if !context.raft.accepts_writes()
+                || !context.history.awaits_release()
+                || !is_supported()
+            {
+                marked = None;
+            } else if woken.is_ok() || marked != Some(term) {
+                marked = Some(term);
+                if let Err(error) = mark_all_on_hold(&converter).await {
+                    tracing::warn!(%error, "failed to mark conversion jobs as on hold; will retry");
+                    marked = None;
+                }
+            }
             continue;
         }
-        let (term, interval) = (context.raft.term(), look_interval(context.settings.lifecycle_day));
+        marked = None;
         if woken.is_ok() || looked.is_none_or(|(then, at)| then != term || at.elapsed() >= interval)
         {
             match converter.scan(conversion::work).await {
@@ -68,6 +87,26 @@ pub async fn run(converter: Converter, changed: Arc<Notify>, stop: CancellationT
             tracing::warn!(%error, "failed to free the blocks of an unfinished conversion; will retry");
         }
     }
+}
+
+async fn mark_all_on_hold(converter: &Converter) -> Result<(), Stopped> {
+    for work in converter.scan(conversion::work).await? {
+        if let Work::Job(job, _) = work {
+            set_on_hold(&converter.context, &job, true).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Sets or clears the error with which a job's status shows that it waits for the release of a hold.
+async fn set_on_hold(context: &Context, job: &Selection, is_on_hold: bool) -> Result<(), Stopped> {
+    let bucket = context.tables.look(|ns| ns.bucket_row(&job.volume, &job.bucket))?;
+    let error = conversion::job_of(&bucket).and_then(|it| it.error);
+    if (error.as_deref() == Some(ON_HOLD)) == is_on_hold {
+        return Ok(());
+    }
+    let report = Step::report(job, None, None, is_on_hold.then(|| ON_HOLD.to_owned()));
+    context.raft.must_write(report.into_request()).await
 }
 
 fn reconcile(
@@ -118,6 +157,7 @@ struct Task<'a> {
 
 impl Task<'_> {
     async fn run_job(&self, job: &Selection) -> Result<(), Stopped> {
+        set_on_hold(&self.converter.context, job, false).await?;
         for pass in 0.. {
             let remaining = self.count(job).await?;
             let is_last = remaining.keys == 0 || pass == PASSES_MAX;
