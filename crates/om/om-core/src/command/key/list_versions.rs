@@ -38,8 +38,12 @@ impl Marker<'_> {
 }
 
 /// The versions read from one table, and whether more follow.
+#[derive(Default)]
 struct Rows {
     versions: Vec<KeyInfo>,
+    /// The first noncurrent versions whose names have a NUL. Such a key predates versioning. Its rows are not in the order of the
+    /// names, but anywhere among those of its stem, the name before the first NUL.
+    with_nul: BTreeMap<(String, Reverse<u64>), KeyInfo>,
     is_cut: bool,
 }
 
@@ -80,7 +84,7 @@ pub(crate) fn read(
     let is_cut = newest.is_cut || older.is_cut;
     let mut found: Vec<KeyInfo> = newest.versions;
     found.append(&mut older.versions);
-    found.extend(older_with_nul(ns, &scan, &marker, end.as_deref(), count)?);
+    found.extend(older.with_nul.into_values());
     if let Some(end) = end {
         found.retain(|version| version.key_name <= end);
     }
@@ -107,69 +111,50 @@ fn rows(
     marker: &Marker<'_>,
     count: usize,
 ) -> Result<Rows, DbError> {
-    let (mut versions, mut is_cut, mut bytes) = (Vec::new(), false, 0);
-    let mut malformed = Ok(());
-    scan.run(ns, (marker.name, suffix), &mut |row, value| {
-        if versions.len() > count || bytes > PAGE_BYTES_MAX {
-            is_cut = true;
+    let (mut found, mut bytes, mut malformed) = (Rows::default(), 0, Ok(()));
+    let (has_suffix, front) = (scan.suffix_bytes > 0, scan.bucket.flat_row("").len());
+    let is_out_of_order = |row: &[u8]| {
+        let name = row.get(front..row.len().saturating_sub(scan.suffix_bytes));
+        has_suffix && name.is_some_and(|name| name.contains(&0))
+    };
+    let mut add = |row: &[u8], value: &[u8]| {
+        if found.versions.len() > count || bytes > PAGE_BYTES_MAX {
+            found.is_cut = true;
             return ControlFlow::Break(());
         }
-        match table.decode(row, Bytes::copy_from_slice(value)) {
-            // These are left to `older_with_nul`.
-            Ok(version) if scan.suffix_bytes > 0 && version.key_name.contains('\0') => {}
-            Ok(version) if marker.is_before(&version) => {
-                bytes += value.len();
-                versions.push(KeyInfo { key_location_list: Vec::new(), ..version });
-            }
-            Ok(_) => {}
+        let version = match table.decode(row, Bytes::copy_from_slice(value)) {
+            Ok(version) if !marker.is_before(&version) => return ControlFlow::Continue(()),
+            Ok(version) => KeyInfo { key_location_list: Vec::new(), ..version },
             Err(error) => {
                 malformed = Err(error);
                 return ControlFlow::Break(());
             }
+        };
+        if is_out_of_order(row) {
+            let order = (version.key_name.clone(), Reverse(versions::position(&version)));
+            found.with_nul.insert(order, version);
+            if found.with_nul.len() > count + 1 {
+                found.with_nul.pop_last();
+            }
+        } else {
+            bytes += value.len();
+            found.versions.push(version);
         }
         ControlFlow::Continue(())
-    })?;
-    malformed.map(|()| Rows { versions, is_cut })
-}
-
-/// Reads the first `count + 1` noncurrent versions after the marker whose names have a NUL, up to the name `end`. Such a key predates
-/// versioning. Its rows are not in the order of the names, but anywhere among those of its stem, the name before the first NUL.
-fn older_with_nul(
-    ns: &Namespace<'_>,
-    scan: &GroupedScan<'_>,
-    marker: &Marker<'_>,
-    end: Option<&str>,
-    count: usize,
-) -> Result<Vec<KeyInfo>, DbError> {
-    let (front, mut found, mut malformed) =
-        (scan.bucket.flat_row("").len(), BTreeMap::new(), Ok(()));
-    let start = marker.name.split('\0').next().unwrap_or_default();
-    scan.run(ns, (start, &[]), &mut |row, value| {
-        let name = row.get(front..row.len().saturating_sub(scan.suffix_bytes)).unwrap_or_default();
-        let stem = name.split(|byte| *byte == 0).next().unwrap_or_default();
-        if end.is_some_and(|end| stem >= end.as_bytes()) {
-            return ControlFlow::Break(());
-        }
-        if stem.len() == name.len() {
-            return ControlFlow::Continue(());
-        }
-        match tables::VERSION.decode(row, Bytes::copy_from_slice(value)) {
-            Ok(version) if marker.is_before(&version) => {
-                let order = (name.to_vec(), Reverse(versions::position(&version)));
-                found.insert(order, KeyInfo { key_location_list: Vec::new(), ..version });
-                if found.len() > count + 1 {
-                    found.pop_last();
-                }
-            }
-            Ok(_) => {}
-            Err(error) => {
-                malformed = Err(error);
+    };
+    if has_suffix {
+        // A name with NUL that follows the marker can have rows before it, among those of the marker's stem.
+        let stem = marker.name.split('\0').next().unwrap_or_default();
+        let start = [&scan.bucket.flat_row(marker.name), suffix].concat();
+        scan.run(ns, (stem, &[]), &mut |row, value| {
+            if *row >= *start {
                 return ControlFlow::Break(());
             }
-        }
-        ControlFlow::Continue(())
-    })?;
-    malformed.map(|()| found.into_values().collect())
+            if is_out_of_order(row) { add(row, value) } else { ControlFlow::Continue(()) }
+        })?;
+    }
+    scan.run(ns, (marker.name, suffix), &mut add)?;
+    malformed.map(|()| found)
 }
 
 /// Adds the version `null` of the last key if it belongs among the versions read. Its row sorts
