@@ -294,7 +294,12 @@ pub fn position_of(
     if wanted != NULL_VERSION {
         return Ok(number_of(wanted).unwrap_or(0));
     }
-    Ok(find(ns, bucket, name, wanted)?.as_ref().map_or(u64::MAX, position))
+    // A listing also has directory markers and keys below a file, which `find` does not see.
+    let version = match ns.get(&tables::KEY, &bucket.flat_row(name))? {
+        Some(current) if id(&current) == wanted => Some(current),
+        _ => older(ns, bucket, name, wanted)?,
+    };
+    Ok(version.as_ref().map_or(u64::MAX, position))
 }
 
 /// The row of the version at this position. It does not apply to the version `null`, whose row is
