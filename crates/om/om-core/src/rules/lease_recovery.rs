@@ -6,6 +6,7 @@
 use om_proto::{KeyArgs, KeyInfo, KeyLocation};
 use rustc_hash::FxHashSet;
 
+use crate::rows::attributes;
 use crate::rows::key::{self, block_of, mark};
 use crate::rules::lease;
 
@@ -25,7 +26,17 @@ fn boundary<'k>(visible: &KeyInfo, open: &'k KeyInfo) -> [Option<&'k KeyLocation
     let is_broken = allocated.clone().any(|it| Some(block_of(it).1) == marked);
     // No byte of an erasure-coded file is acknowledged before it is closed.
     let is_broken = is_broken || open.ec_replication_config.is_some();
-    [last, allocated.next().filter(|_| !is_broken)]
+    [last, allocated.next().filter(|next| !is_broken && !begins_append(visible, open, next))]
+}
+
+/// Whether `next` may be the first block of a write that has reported nothing, such as a WebHDFS request, whose data must appear whole
+/// or not at all. A writer reports a block before it acknowledges any byte of it, so nothing that was promised is lost with it.
+fn begins_append(visible: &KeyInfo, open: &KeyInfo, next: &KeyLocation) -> bool {
+    let is_leased = attributes::holder(open).is_some();
+    key::latest_blocks(visible).last().map_or(is_leased, |last| {
+        // A block that Ozone's own writer has filled looks closed too, and is continued as in Java Ozone.
+        lease::is_closed(open, last) && (is_leased || last.length != next.length)
+    })
 }
 
 /// Removes the blocks that a recovery must not use from the copy of an open key that its client gets.

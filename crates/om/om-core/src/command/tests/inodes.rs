@@ -185,3 +185,25 @@ fn a_lease_names_the_gateway_that_resumed_it_last_but_only_to_its_holder() {
             .is_err()
     );
 }
+
+#[test]
+fn a_recovery_adds_nothing_to_an_append_that_has_reported_no_block() {
+    let capacity = Om::new().rules.agreed.block_bytes;
+    for (is_leased, size) in [(true, 0), (true, 3), (true, capacity), (false, 3)] {
+        let mut om = Om::with_hsync(TREE);
+        let before = open_keys::local_ids(&om.put("log", size));
+        let leased = change("log", Action::Append(new_lease()));
+        let opened = om.ok(if is_leased { leased } else { append::append("log") });
+        let writer = opened.create_file_response.unwrap().id();
+        let allocated = om.ok(requests::allocate("log", writer)).allocate_block_response.unwrap();
+        let shown = om.ok(keys::recover("log", true)).recover_lease_response.unwrap();
+        assert_eq!(open_keys::local_ids(&shown.open_key_info.unwrap()), before, "{size}");
+
+        let mut blocks = crate::rows::key::latest_blocks(&shown.key_info.unwrap()).to_vec();
+        blocks.extend(allocated.key_location.filter(|_| size > 0));
+        let mut close = commit("log", 0, crate::rows::key::length_of(&blocks), blocks);
+        close.commit_key_request.as_mut().unwrap().recovery = Some(true);
+        om.ok(close);
+        assert_eq!(om.entry("log").length, size);
+    }
+}
