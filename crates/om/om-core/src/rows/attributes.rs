@@ -24,6 +24,11 @@ pub(crate) fn is_enforced(bucket: &BucketInfo) -> bool {
     get(&bucket.metadata, property::ENFORCED).is_some()
 }
 
+/// The log index since which a bucket enforces modes.
+pub(crate) fn enforced_since(bucket: &BucketInfo) -> Option<u64> {
+    get(&bucket.metadata, property::ENFORCED).map(|index| index.parse().unwrap_or(0))
+}
+
 /// Whether a file has any attribute, and so can be located by its id.
 pub(crate) fn has_any(metadata: &[KeyValue]) -> bool {
     metadata.iter().any(|pair| property::is_reserved(&pair.key))

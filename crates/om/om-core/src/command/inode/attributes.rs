@@ -160,7 +160,8 @@ impl Edit<'_, '_, '_> {
             }
             Action::Enforce(false) => set(property::ENFORCED, None),
             Action::Enforce(true) => {
-                set(property::ENFORCED, Some(true.to_string()));
+                let since = attributes::enforced_since(&self.bucket.info);
+                set(property::ENFORCED, Some(since.unwrap_or(self.tx.at.index).to_string()));
                 set(property::PERMISSION, Some(permission.to_string()));
             }
             _ => return rejected(Status::InvalidRequest, "The change edits no attribute"),

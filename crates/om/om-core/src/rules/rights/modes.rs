@@ -11,6 +11,7 @@ use super::Right;
 use super::gate::Gate;
 use super::needs::{Need, Purpose};
 use crate::error::Failure;
+use crate::namespace::history::View;
 use crate::namespace::inodes::{Detail, Inode, InodePath};
 use crate::namespace::layout::Bucket;
 use crate::namespace::{Namespace, each_row, uploads};
@@ -26,7 +27,7 @@ pub(crate) struct ModeCheck<'a> {
     gate: Option<&'a Gate<'a>>,
     /// The caller may give files away, set quotas and see trusted attributes.
     pub is_superuser: bool,
-    /// A check has met an inode without a mode, so Ozone's ACLs must allow the request too.
+    /// A check has met an inode without a mode, or one whose mode guarded nothing at its time, so Ozone's ACLs must allow the request too.
     pub(super) needs_acls: Cell<bool>,
 }
 
@@ -46,11 +47,23 @@ impl<'a> ModeCheck<'a> {
         binds: bool,
     ) -> Result<Self, Failure> {
         let is_superuser = gate.is_superuser(bucket)?;
-        Ok(Self {
+        let check = Self {
             gate: (binds && !is_superuser).then_some(gate),
             is_superuser,
             ..Self::unrestricted(gate.ns, bucket)
-        })
+        };
+        check.note_view(gate.ns);
+        Ok(check)
+    }
+
+    /// The modes in a snapshot that is older than their enforcement may be a client's umask, and no `chmod` reaches them. Java Ozone,
+    /// which writes checkpoints, never enforces them.
+    fn note_view(&self, ns: &Namespace<'_>) {
+        let is_older = ns.view().is_some_and(|view| match view {
+            View::History(epoch) => Some(*epoch) < attributes::enforced_since(&self.bucket.info),
+            View::Checkpoint(_) => true,
+        });
+        self.needs_acls.update(|it| it || is_older && self.binds());
     }
 
     /// Whether any check can fail.
@@ -202,6 +215,7 @@ impl<'a> ModeCheck<'a> {
         path: &InodePath,
         access: Access,
     ) -> Result<(), Failure> {
+        self.note_view(ns);
         let top = path.leaf().filter(|it| it.is_directory() && self.binds());
         let (mut left, deletes) =
             (Vec::from_iter(top.map(|it| (it.clone(), path.to_string()))), access == Access::ALL);

@@ -395,3 +395,31 @@ fn only_a_bucket_that_enforces_modes_needs_groups() {
         assert_eq!(["buck", "link"].map(needs), [is_enforced; 2]);
     }
 }
+
+#[test]
+fn enabling_modes_does_not_publish_earlier_snapshots() {
+    let om = &mut Home::new(true, [0o755, 0o644]).om;
+    om.ok(change("", Action::Enforce(false)));
+    om.ok(create_snapshot("before"));
+    om.ok(change("", Action::Enforce(true)));
+    om.ok(create_snapshot("after"));
+    om.ok(change("", Action::Enforce(true)));
+    let about = |snapshot: &str| {
+        let [directory, file] =
+            ["home", "home/file"].map(|it| format!(".snapshot/{snapshot}/{it}"));
+        let diff = om_proto::inode::Diff { from: snapshot.into(), to: String::new() };
+        [
+            request!(LookupKey, lookup_key_request, key_args: args(&file)),
+            list(&directory, "", false),
+            query(&file, Question::Status(Empty {})),
+            query(&directory, Question::List(String::new())),
+            query("home", Question::Diff(diff)),
+        ]
+    };
+    // Ozone's ACLs admit Alice, but not Eve.
+    for (before, after) in about("before").into_iter().zip(about("after")) {
+        assert!(is_denied(&om.serve("eve", before.clone())), "{before:?}");
+        om.served("alice", before);
+        om.served("eve", after);
+    }
+}
