@@ -312,3 +312,29 @@ fn the_keys_of_a_disk_get_no_mode_that_would_replace_their_acl() {
     let modes = [".disks/vm", HEADER, LOG, "plain"].map(|it| om.entry(it).mode);
     assert_eq!(modes, [0o777, 0o666, 0o666, 0o644]);
 }
+
+#[test]
+fn the_directories_of_a_disk_get_no_mode_but_may_have_a_quota() {
+    use om_proto::inode::{Action, Owner, Quota};
+    for kind in [None, OWN] {
+        let mut om = Om::with_disk(LAYOUTS[0], kind);
+        for directory in LOG.match_indices('/').map(|(at, _)| &LOG[..at]) {
+            let owner = Owner { user: Some("hdfs".into()), group: None };
+            for action in [Action::SetMode(0o755), Action::SetOwner(owner)] {
+                assert!(om.rejected(inodes::change(directory, action)).1.contains("block volume"));
+            }
+            let quota = Quota { names: Some(100), bytes: None };
+            om.ok(inodes::change(directory, Action::SetQuota(quota)));
+        }
+    }
+}
+
+#[test]
+fn a_mode_that_is_older_than_the_disks_below_it_can_be_corrected() {
+    use om_proto::inode::Action;
+    let mut om = Om::with_bucket(LAYOUTS[0]);
+    om.ok(files::create_directory(".disks"));
+    om.ok(inodes::change(".disks", Action::SetMode(0o700)));
+    om.add_disk(OWN, "vm", DATA);
+    om.ok(inodes::change(".disks", Action::SetMode(0o777)));
+}

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use om_proto::disks::{DELETING, DIRECTORY, HEADER};
+use om_proto::inode::property::PERMISSION;
 use om_proto::{BucketInfo, Status};
 
 use super::{Intent, text};
@@ -10,6 +11,7 @@ use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::journal::{ChangedRow, Journal};
 use crate::namespace::layout::{Bucket, Versioning, property};
+use crate::rows::attributes;
 use crate::rows::summary::Role;
 use crate::rows::tables::{self, parent_of};
 use crate::rules::disks::{DiskKeys, Protection, rejection};
@@ -89,11 +91,14 @@ fn locate(journal: &Journal, change: &ChangedRow) -> Option<(Bucket, String)> {
     None
 }
 
-/// Whether only ACLs, tags or times change.
+/// Whether only ACLs, tags or times change, or the attributes of a directory. That must not get a mode, which would replace the ACL
+/// that the disk's writers share, and which no call removes.
 fn keeps_content(change: &ChangedRow) -> Result<bool, Failure> {
     let Some((old, new)) = change.old.clone().zip(change.new.clone()) else { return Ok(false) };
     if change.role == Role::Directory {
-        let [old, new] = [&change.old_keys, &change.new_keys].map(|it| Some(it.first()?.object_id));
+        let [old, new] = [old, new].map(|value| tables::DIRECTORY.decode(&change.row, value));
+        let [old, new] = [old?, new?]
+            .map(|it| (it.object_id, attributes::get(&it.metadata, PERMISSION).is_some()));
         return Ok(old == new);
     }
     let [old, new] = [old, new].map(|value| tables::KEY.decode(&change.row, value));
