@@ -1,5 +1,6 @@
 //! Snapshots, one behaviour at a time. `om-sim` combines them at random.
 
+mod attributes;
 mod client;
 pub(super) mod cluster;
 mod limits;

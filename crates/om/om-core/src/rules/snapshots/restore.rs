@@ -8,7 +8,7 @@ mod growth;
 
 use std::ops::ControlFlow;
 
-use om_proto::inode::property;
+use om_proto::inode::{Permission, STICKY, property};
 use om_proto::object_lock::Lock;
 use om_proto::{KeyInfo, Status};
 
@@ -119,16 +119,10 @@ impl Comparison<'_> {
             (None, None) => true,
             (Some(old), Some(live)) if old.is_directory == live.is_directory => {
                 diff::follow_conversion(self.live, &mut old.info, &live.info)?;
-                // Only a superuser may change the quota of a directory.
-                if let Some(quota) = attributes::get(&live.info.metadata, property::QUOTA)
-                    && live.is_directory
-                    && self.live.has_level(FeatureLevel::INTEGRITY)
-                {
-                    attributes::set(
-                        &mut old.info.metadata,
-                        property::QUOTA,
-                        Some(quota.to_owned()),
-                    );
+                // A directory keeps its quota, or stays without one.
+                if live.is_directory && self.live.has_level(FeatureLevel::INTEGRITY) {
+                    let quota = attributes::get(&live.info.metadata, property::QUOTA);
+                    attributes::set(&mut old.info.metadata, property::QUOTA, quota.map(Into::into));
                 }
                 let [one, other] = [&old.info, &live.info].map(|it| as_written(it.clone()));
                 // The row of an open file does not tell how long the file is.
@@ -140,6 +134,34 @@ impl Comparison<'_> {
             _ => false,
         };
         Ok((!is_same).then(|| Difference { name: name.to_owned(), old, live }))
+    }
+
+    /// The difference for a restore that deletes nothing. A directory then holds the files of two times, and opens for neither.
+    pub fn without_widening(
+        &self,
+        mut difference: Difference,
+    ) -> Result<Option<Difference>, Failure> {
+        let is_enforced = attributes::is_enforced(&self.bucket.info);
+        let pair = difference.old.as_mut().zip(difference.live.as_ref());
+        let Some((old, live)) =
+            pair.filter(|(old, live)| is_enforced && old.is_directory && live.is_directory)
+        else {
+            return Ok(Some(difference));
+        };
+        let [then, now] = [&old.info, &live.info]
+            .map(|it| attributes::get(&it.metadata, property::PERMISSION).map(Permission::parse));
+        let permission = match (then, now) {
+            (Some(then), Some(now)) => Some(narrowed(now, then)),
+            // Without a mode anyone may pass, but only its ACL lets a user list or change it.
+            (Some(then), None) => Some(Permission { mode: then.mode & (STICKY | 0o711), ..then }),
+            (None, now) => now,
+        };
+        let permission = permission.map(|it| it.to_string());
+        if now.is_some() {
+            old.info.owner_name.clone_from(&live.info.owner_name);
+        }
+        attributes::set(&mut old.info.metadata, property::PERMISSION, permission);
+        self.of_nodes(&difference.name, difference.old, difference.live)
     }
 
     /// The directories above a name that only the snapshot has, outermost first.
@@ -193,6 +215,19 @@ impl Comparison<'_> {
         }
         Ok(())
     }
+}
+
+/// The permission of a directory that holds the files of two times: `now`, without what `then` denied to anyone but the owner.
+fn narrowed<'a>(now: Permission<'a>, then: Permission<'_>) -> Permission<'a> {
+    let granted = if (now.group, now.acl) == (then.group, then.acl) {
+        then.mode & 0o77
+    } else if then.entries().all(|entry| entry.is_default) {
+        // The classes have other members now, so only what both had is safe.
+        (then.mode >> 3 & then.mode & 0o7) * 0o11
+    } else {
+        0
+    };
+    Permission { mode: now.mode & (STICKY | 0o700 | granted) | then.mode & STICKY, ..now }
 }
 
 /// Rejects a key that was stored with missing blocks, unless the bucket has it in that state.

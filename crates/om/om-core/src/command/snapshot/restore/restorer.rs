@@ -2,12 +2,13 @@
 
 use om_proto::s3::COMMIT_TIME;
 use om_proto::snapshot::Restored;
-use om_proto::{DirectoryInfo, KeyInfo, Status};
+use om_proto::{DirectoryInfo, KeyInfo, KeyLocation, Status};
 
+use crate::FeatureLevel;
 use crate::error::Failure;
 use crate::namespace::layout::{Bucket, CREATED_MAX, Versioning, key_as_folder};
 use crate::namespace::{At, Namespace};
-use crate::rows::{key, names, tables};
+use crate::rows::{attributes, key, names, tables};
 use crate::rules::key_table::{self, NewKey, Origin};
 use crate::rules::quota::{self, Amount};
 use crate::rules::snapshots::blocks;
@@ -51,7 +52,10 @@ impl Restorer<'_, '_> {
 
     /// Restores a name, with the directories above it that are missing. Returns false if the transaction has run out of object ids.
     pub fn restore(&mut self, name: &str, replaces: bool) -> Result<bool, Failure> {
-        let own = self.comparison().of_name(name)?;
+        let own = match self.comparison().of_name(name)? {
+            Some(own) if !replaces => self.comparison().without_widening(own)?,
+            own => own,
+        };
         let Some(own) = own.filter(|it| it.old.is_some()) else { return Ok(true) };
         // Only the name itself is replaced. In a flat bucket nothing is: the obstacle has a row of its own, and is deleted last.
         let is_flat = !self.bucket.layout.is_tree();
@@ -133,6 +137,7 @@ impl Restorer<'_, '_> {
         blocks::share(self.ns, &self.bucket, &key, existing.as_ref())?;
         let kept_id = existing
             .as_ref()
+            .filter(|live| !self.needs_new_id(&key, live))
             .and_then(|it| it.object_id)
             .filter(|_| self.bucket.versioning == Versioning::Off);
         // With Ozone's block versioning, an overwrite expects the new key to carry the blocks of the old one.
@@ -159,6 +164,15 @@ impl Restorer<'_, '_> {
             unused: None,
         };
         key_table::put_key(self.ns, &self.bucket, new, self.when).map(drop)
+    }
+
+    /// Whether a file whose id HDFS clients see gets other bytes. Engines cache data by that id.
+    fn needs_new_id(&self, old: &KeyInfo, live: &KeyInfo) -> bool {
+        let extent = |block: &KeyLocation| (key::block_of(block), block.offset, block.length);
+        self.ns.has_level(FeatureLevel::INTEGRITY)
+            && [old, live].iter().any(|it| attributes::has_any(&it.metadata))
+            && (key::hsync_client(live).is_some()
+                || !key::blocks(old).map(extent).eq(key::blocks(live).map(extent)))
     }
 
     /// Removes a restored key's blocks from the open key of its former writer. That open key still
