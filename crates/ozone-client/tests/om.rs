@@ -1,5 +1,7 @@
 //! The client against Ozone Managers in this process that answer as scripted.
 
+#[path = "om/epochs.rs"]
+mod epochs;
 // The pipeline and datanodes of hdds-client's own tests.
 #[path = "../../hdds-client/tests/fake/mod.rs"]
 #[allow(dead_code)]

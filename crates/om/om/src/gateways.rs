@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, RpcError};
+use hdds_proto::recovery::Sender;
 use om_proto::gateways::{self, Gateway, Gateways};
 use parking_lot::Mutex;
 use prost::Message;
@@ -60,14 +61,15 @@ fn expire(known: &mut Known, now: Instant) {
 }
 
 impl Service {
-    /// Serves the methods of [`om_proto::gateways`].
+    /// Serves the methods of [`om_proto::gateways`]. The response to a heartbeat ends with a [`Sender`], from whose epoch the gateway
+    /// learns of a restore.
     pub(crate) async fn serve_gateways(
         &self,
         context: &CallContext,
         method: &str,
         request: Bytes,
     ) -> Result<Bytes, RpcError> {
-        let mut response = Gateways::default();
+        let (mut response, mut sender) = (Gateways::default(), Sender::default());
         if method == gateways::LIST {
             response.gateways = self.gateways.list(Instant::now());
         } else if !self.may_change_gateways(context, method).await {
@@ -87,8 +89,9 @@ impl Service {
                 Instant::now(),
             );
             response.members = self.membership.voters();
+            sender.epoch = self.history.epoch().ok();
         }
-        Ok(response.encode_to_vec().into())
+        Ok([response.encode_to_vec(), sender.encode_to_vec()].concat().into())
     }
 
     /// In a secure cluster, a user must not raise or silence alarms. A gateway has a service principal, or is an S3 administrator.

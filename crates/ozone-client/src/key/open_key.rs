@@ -61,6 +61,8 @@ pub(super) struct OpenKey {
     retries: Retries,
     /// The number of blocks that an hsync has committed to the OM.
     synced_blocks: Option<usize>,
+    /// The client's count of epoch changes before the OM confirmed those blocks.
+    epoch_changes: u64,
     /// The number of blocks before an append, until an hsync may have committed more.
     blocks_before_append: Option<usize>,
     /// Aborts the open key if the writer is dropped. It is removed when a commit is sent.
@@ -196,6 +198,7 @@ impl OzoneClient {
             exclude: ExcludeList::default(),
             retries: Retries::default(),
             synced_blocks: None,
+            epoch_changes: self.om.epoch_changes(),
             blocks_before_append: None,
             inode: None,
         })
@@ -380,7 +383,8 @@ impl OpenKey {
     }
 
     /// Makes all written data durable. The OM is updated only if there is a new block, because
-    /// readers get the last block's length from its datanodes.
+    /// readers get the last block's length from its datanodes, or if it was restored and may have lost
+    /// the key or one of its blocks.
     pub async fn hsync(&mut self) -> Result<(), ClientError> {
         let is_part = self.args.multipart_number.is_some();
         if is_part || self.is_striped() || matches!(self.secret, Secret::Gdpr(_)) {
@@ -393,7 +397,8 @@ impl OpenKey {
         }
         let current = self.sync_block().await?;
         let count = self.done.len() + usize::from(current.is_some());
-        if self.synced_blocks == Some(count) {
+        let epoch_changes = self.client.om.epoch_changes();
+        if self.synced_blocks == Some(count) && self.epoch_changes == epoch_changes {
             return Ok(());
         }
         let (before_append, mut attempts) = (self.blocks_before_append.take(), 0);
@@ -403,6 +408,7 @@ impl OpenKey {
             self.follow_rename(error, &mut attempts).await?;
         }
         (self.synced_blocks, self.blocks_before_append) = (Some(count), None);
+        self.epoch_changes = epoch_changes;
         Ok(())
     }
 

@@ -1,11 +1,15 @@
 //! What gateways need of an Ozone Manager; see [`om_proto::gateways`].
 
+use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use hadoop_rpc::client::CallError;
+use hdds_proto::recovery::Sender;
 use om_proto::gateways::{self, Gateway};
 use om_proto::{OmRequest, Status};
+use parking_lot::Mutex;
 use prost::Message;
 
 use super::{Method, OmClient, OmTarget, SUBMIT, status_error};
@@ -13,6 +17,23 @@ use crate::{ClientError, OzoneClient};
 
 /// A callback that receives a request and the index of its log entry, whatever the status of its response.
 pub type LogObserver = Arc<dyn Fn(&OmRequest, u64) + Send + Sync>;
+
+/// The epochs in the responses to heartbeats. Every restore, rebuild and recovery of the Ozone Managers begins a new one.
+#[derive(Default)]
+pub(super) struct Epochs {
+    /// By node id, since former members may still respond beside a restored one.
+    numbers: Mutex<HashMap<String, u64>>,
+    changes: AtomicU64,
+}
+
+impl Epochs {
+    /// A member's first response is a change unless it has the original epoch, since the restore may have come just before it.
+    fn note(&self, node: &str, number: u64) {
+        if self.numbers.lock().insert(node.to_owned(), number).unwrap_or(0) != number {
+            self.changes.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
 
 impl OzoneClient {
     /// Returns a client that calls `observer` for each request of an S3 user that the Ozone Manager has logged. A retried request has
@@ -37,6 +58,11 @@ pub(super) async fn observed(
 }
 
 impl OmClient {
+    /// A number that changes when [`Self::report_gateway`] finds that the Ozone Managers may have lost what they had acknowledged.
+    pub(crate) fn epoch_changes(&self) -> u64 {
+        self.inner.epochs.changes.load(Ordering::Relaxed)
+    }
+
     /// The gateways that report to the Ozone Manager.
     ///
     /// # Errors
@@ -50,6 +76,7 @@ impl OmClient {
     }
 
     /// Sends a gateway's heartbeat to one Ozone Manager, without retries. Later calls also go to the members that it names.
+    /// If it was restored, the next hsync of each writer of this client and its clones checks that its key is still open.
     ///
     /// # Errors
     /// It is unreachable or denies the call; `NOT_SUPPORTED_OPERATION` if it is Java Ozone or an earlier release.
@@ -66,7 +93,11 @@ impl OmClient {
                 Err(status_error(Status::NotSupportedOperation.into(), Some(text)))
             }
             response => {
-                let members = super::decode::<gateways::Gateways>(response?)?.members;
+                let response = response?;
+                if let Some(epoch) = super::decode::<Sender>(response.clone())?.epoch {
+                    self.inner.epochs.note(&target.node, epoch.number);
+                }
+                let members = super::decode::<gateways::Gateways>(response)?.members;
                 members.iter().for_each(|it| self.inner.members.learn(self.targets().len(), it));
                 Ok(())
             }

@@ -124,6 +124,7 @@ struct Inner {
     /// The configured ones, with which `members` begins.
     targets: Vec<OmTarget>,
     members: Arc<targets::Members>,
+    epochs: Arc<gateways::Epochs>,
     addresses: Arc<targets::Addresses>,
     /// The node id of the OM in this process, and its server.
     local: OnceLock<(String, LocalServer)>,
@@ -179,6 +180,7 @@ impl OmClient {
             transport: own.transport.clone(),
             targets: own.targets.clone(),
             members: own.members.clone(),
+            epochs: own.epochs.clone(),
             addresses: own.addresses.clone(),
             local: own.local.clone(),
             doubtful: own.doubtful.load(Ordering::Relaxed).into(),
@@ -253,6 +255,7 @@ impl OmClient {
                 rpc: RpcClient::new(rpc, user),
                 transport: OnceLock::new(),
                 members: Arc::new(targets::Members::new(&targets)),
+                epochs: Arc::default(),
                 targets,
                 addresses: Arc::default(),
                 local: OnceLock::new(),

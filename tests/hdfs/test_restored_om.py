@@ -1,0 +1,45 @@
+"""Writers whose gateways keep running while the OM returns to an earlier state."""
+
+import datetime
+import pathlib
+import subprocess
+import time
+
+from tests.harness.apache_hdfs import Client
+from tests.harness.archives import await_complete
+from tests.harness.clusters import Clusters
+from tests.harness.machines import BUCKET
+from tests.harness.ozonide_hdfs import HSYNC
+from tests.harness.restorable import ARCHIVE, Restorable
+
+SETTINGS: dict[str, object] = {"ozonide.om.archive.window": "1h", "ozone.scm.block.size": "4MB", "ozone.om.open.key.expire.threshold": "7d"}
+HEARTBEAT_SECONDS = 5
+
+
+def test_hflush_fails_for_files_and_blocks_that_a_restore_has_lost(clusters: Clusters, client: Client) -> None:
+    cluster = clusters.add(Restorable(clusters.options, 3, ARCHIVE | HSYNC | SETTINGS))
+    namenode = cluster.embed_hdfs()["om1"]
+    cluster.begin()
+    await_complete(cluster)
+    client.compile(pathlib.Path(__file__).with_name("Flushes.java"))
+    log = clusters.enter_context((client.root / "client.log").open("w"))
+    command = client.command("Flushes", f"hdfs://{namenode}")
+    writer = clusters.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True))
+    clusters.callback(writer.kill)
+
+    def flush(name: str, size: int = 100) -> str:
+        assert writer.stdout
+        print(f"{BUCKET}/{name} {size}", file=writer.stdin, flush=True)
+        return writer.stdout.readline().strip()
+
+    assert [flush("kept"), flush("grown")] == ["flushed"] * 2
+    time.sleep(1)
+    before = datetime.datetime.now(datetime.UTC).isoformat()
+    time.sleep(1)
+    assert [flush("kept"), flush("grown", 5_000_000), flush("new")] == ["flushed"] * 3
+    cluster.await_archive()
+    cluster.repair("om1", "restore", "--from-datanodes", "--at", before)
+    time.sleep(2 * HEARTBEAT_SECONDS)
+    assert {name: flush(name) for name in ("kept", "grown", "new")} == {"kept": "flushed", "grown": "failed", "new": "failed"}
+    cluster.verify({"kept": bytes(300)})
+    cluster.release()
