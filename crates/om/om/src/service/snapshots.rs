@@ -56,16 +56,16 @@ impl Signals {
     }
 }
 
-/// Waits for a signal or the timeout, and then for leadership; false once the service must end.
+/// Waits for a signal or the timeout, and then until the service `may_work`; false once it must end.
 async fn next_round(
-    context: &Context,
+    may_work: impl Fn() -> bool,
     signal: &Notify,
     timeout: Duration,
     stop: &CancellationToken,
 ) -> bool {
     let waiting = async {
         let _ = tokio::time::timeout(timeout, signal.notified()).await;
-        while !context.may_work() {
+        while !may_work() {
             tokio::time::sleep(LEADERSHIP_POLL).await;
         }
     };
@@ -89,9 +89,13 @@ fn bucket_of(ns: &Namespace<'_>, state: &BucketState) -> Result<Option<Bucket>, 
 }
 
 /// Purges and migrates until stopped.
+///
+/// A hold stops neither: a restore waits for the migration, and a new snapshot for the purge of its name. Both only move blocks to the
+/// deleted table, where they stay until the release.
 pub(crate) async fn purge(context: Context, signals: Arc<Signals>, stop: CancellationToken) {
     let mut timeout = Duration::ZERO;
-    while next_round(&context, &signals.purge, timeout, &stop).await {
+    let may_work = || context.raft.accepts_writes() && !context.history.is_read_only;
+    while next_round(may_work, &signals.purge, timeout, &stop).await {
         timeout = context.settings.snapshot_deleting_interval;
         let mut plans = match buckets(&context) {
             Ok(buckets) => buckets.into_iter().map(|state| Plan { state, work: None }).collect(),
@@ -185,7 +189,7 @@ pub(crate) async fn follow_schedules(
     stop: CancellationToken,
 ) {
     let mut timeout = Duration::ZERO;
-    while next_round(&context, &signals.schedules, timeout, &stop).await {
+    while next_round(|| context.may_work(), &signals.schedules, timeout, &stop).await {
         let scheduled = context.tables.plan(schedule::buckets).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to read the snapshot schedules");
             Vec::new()

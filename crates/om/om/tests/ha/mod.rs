@@ -2,6 +2,7 @@
 
 mod backup;
 mod diverged;
+mod hold;
 mod snapshots;
 mod unreadable;
 

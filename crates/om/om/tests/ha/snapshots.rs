@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn create_snapshot(name: &str) -> OmRequest {
+pub(super) fn create_snapshot(name: &str) -> OmRequest {
     let body = CreateSnapshotRequest {
         volume_name: Some("vol".to_owned()),
         bucket_name: Some("buck".to_owned()),
