@@ -2,6 +2,7 @@
 
 import datetime
 import pathlib
+import re
 import shutil
 import subprocess
 import time
@@ -71,6 +72,31 @@ def test_a_point_in_time_restore_undoes_a_mass_deletion(clusters):
     cluster.verify(keys)
     error = failure_of(cluster, "om2", *inspect)
     assert "has freed the blocks" in error, f"after a rebuild, {error}"
+
+
+def test_keys_copied_from_an_earlier_state_keep_their_permissions(clusters):
+    """The manual's copy from an inspected state brings back owners, groups and modes."""
+    cluster = restorable(clusters, settings=ARCHIVE | WINDOW)
+    await_complete(cluster)
+    run, top = cluster.admin.run, f"{BUCKET}/dir"
+    run("sh", "bucket", "permissions", "enable", BUCKET)
+    modes = {"dir/pay": "600", "dir/large": "640", "dir/shared/notes": "666"}
+    keys = {name: cluster.put(name, 5_000_000 if "large" in name else 1_000) for name in modes}
+    run("fs", "-chown", "-R", "alice:hr", top)
+    for name, mode in (modes | {"dir": "700", "dir/shared": "777"}).items():
+        run("fs", "-chmod", mode, f"{BUCKET}/{name}")
+    expected, before = run("fs", "-getfacl", "-R", top), moment()
+    run("fs", "-rm", "-r", "-skipTrash", top)
+    cluster.await_archive()
+    spare = cluster.spare_om()
+    cluster.offline("om2", "repair", "restore", "--from-datanodes", "--om", "--at", before, "--inspect")
+    cluster.up("om2")
+    cluster.verify(keys, spare)
+    (copy,) = re.findall(r"`ozone (fs -cp .*SPARE_HOST.*?)`", (manual.DOCS / "recover/recovery.md").read_text())
+    run(*copy.replace("SPARE_HOST", spare).replace("cluster1", cluster.om).split())
+    cluster.down("om2")
+    assert run("fs", "-getfacl", "-R", top) == expected
+    cluster.verify(keys)
 
 
 def test_a_restored_om_may_start_after_the_window(clusters):

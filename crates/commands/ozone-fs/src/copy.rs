@@ -14,6 +14,7 @@ use ozone_client::key::many::IN_FLIGHT;
 use super::command_error::CommandError;
 use super::many::{Arrived, CopyOptions, UnderWay};
 use super::options::{Format, MANY, ParsedOptions};
+use super::preserve::Preserve;
 use super::shell::{Item, Shell};
 use super::system::{Reader, Writer};
 use super::walk::{self, Command, Outcome};
@@ -48,9 +49,7 @@ pub struct Transfer {
     overwrite: bool,
     direct: bool,
     write_crc: bool,
-    keep_times: bool,
-    keep_mode: bool,
-    keep_attributes: bool,
+    preserve: Preserve,
     single: bool,
     /// Maximum number of files in flight.
     threads: usize,
@@ -72,9 +71,7 @@ impl Transfer {
             overwrite: false,
             direct: false,
             write_crc: false,
-            keep_times: false,
-            keep_mode: false,
-            keep_attributes: false,
+            preserve: Preserve::default(),
             single: false,
             threads: IN_FLIGHT,
             is_new: false,
@@ -83,31 +80,13 @@ impl Transfer {
         }
     }
 
-    fn keep_all(&mut self) {
-        self.keep_times = true;
-        self.keep_mode = true;
-    }
-
     /// Parses and removes `-p`, which may be followed by letters for the attributes to preserve.
     fn take_preserve(&mut self, arguments: &mut Vec<String>) -> Outcome {
         let end = arguments.iter().position(|word| word == "--").unwrap_or(arguments.len());
         let Some(at) = arguments[..end].iter().position(|word| word.starts_with("-p")) else {
             return Ok(());
         };
-        let word = arguments.remove(at);
-        if word.len() == 2 {
-            self.keep_all();
-        }
-        for letter in word.chars().skip(2) {
-            match letter.to_ascii_uppercase() {
-                'T' => self.keep_times = true,
-                'P' | 'A' => self.keep_mode = true,
-                'X' => self.keep_attributes = true,
-                // Ozone's file system API cannot set owners, so this letter is ignored.
-                'O' => {}
-                _ => return Err(CommandError::Fatal(format!("No attribute for {letter}"))),
-            }
-        }
+        self.preserve = Preserve::parse(&arguments.remove(at)[2..])?;
         Ok(())
     }
 
@@ -218,6 +197,9 @@ impl Transfer {
         if !is_under_way && !target.system.mkdirs(&target.path)? {
             return Err(CommandError::failed_to("mkdir", &target.text, None));
         }
+        if !self.is_new {
+            self.preserve.make_private(source, &target)?;
+        }
         target.status = Some(FileStatus { is_directory: true, ..FileStatus::default() });
         Ok((target, true))
     }
@@ -237,7 +219,7 @@ impl Transfer {
         if self.write_crc && target.system.is_local() {
             super::crc::write_beside(&target.path.path)?;
         }
-        self.preserve(source, target)?;
+        self.preserve.apply(source, target)?;
         self.remove_moved(source)
     }
 
@@ -284,24 +266,6 @@ impl Transfer {
             return item.system.create_single(&item.path, size);
         }
         item.system.create(&item.path, size, true)
-    }
-
-    fn preserve(&self, source: &Item, target: &Item) -> Outcome {
-        let Some(status) = &source.status else { return Ok(()) };
-        if self.keep_times {
-            let (modified, accessed) = (status.modification_time, status.access_time);
-            target.system.set_times(&target.path, modified, accessed)?;
-        }
-        // This is how a key without a mode is shown. Its copy must not become writable for everybody.
-        let is_placeholder = !source.system.is_local() && matches!(status.mode, 0o666 | 0o777);
-        if self.keep_mode && (target.system.is_local() || !is_placeholder) {
-            target.system.set_mode(&target.path, status.mode)?;
-        }
-        if self.keep_attributes && !source.system.is_local() {
-            let text = "Ozone's file systems do not support extended attributes";
-            return Err(CommandError::Fatal(text.to_owned()));
-        }
-        Ok(())
     }
 
     fn move_to(&self, source: &Item, target: &Item) -> Outcome {
@@ -362,7 +326,7 @@ impl Command for Transfer {
                 // `-l` (lazy persist) writes a single replica.
                 self.single = given.has("l");
                 if given.has("p") {
-                    self.keep_all();
+                    self.preserve = Preserve::USUAL;
                 }
                 self.remote_target(shell, arguments)
             }
@@ -373,7 +337,7 @@ impl Command for Transfer {
                 self.overwrite = given.has("f");
                 self.write_crc = given.has("crc");
                 if given.has("p") {
-                    self.keep_all();
+                    self.preserve = Preserve::USUAL;
                 }
                 self.local_target(shell, arguments)
             }
@@ -476,14 +440,14 @@ impl Command for Transfer {
 
     fn leave(&mut self, shell: &mut Shell, source: &Item, whole: bool) -> Outcome {
         // Finish the entries before setting attributes on the directory or removing it.
-        if !whole || self.keep_times || self.keep_mode || self.verb == Verb::MoveFromLocal {
+        if !whole || self.preserve != Preserve::default() || self.verb == Verb::MoveFromLocal {
             self.wait(shell, 0)?;
         }
         let (above, was_new) = self.above.pop().unwrap_or_default();
         let target = std::mem::replace(&mut self.target, above);
         self.is_new = was_new;
         match target {
-            Some(target) if whole => self.preserve(source, &target),
+            Some(target) if whole => self.preserve.apply(source, &target),
             _ => Ok(()),
         }
     }

@@ -23,6 +23,7 @@ mod merge;
 mod options;
 mod path;
 mod permissions;
+mod preserve;
 mod sequence;
 mod shell;
 mod small;

@@ -59,8 +59,9 @@ const ENTRIES: &[(&str, &str, &str)] = &[
     (
         "cp",
         "[-f] [-p | -p[topax]] [-d] [-t <thread count>] [-q <thread pool queue size>] <src> ... <dst>",
-        "Copies files and directories. -f: overwrite. -p: preserve timestamps and permissions. -d: write \
-         without a temporary file.",
+        "Copies files and directories. -f: overwrite. -p: preserve timestamps (t), ownership (o) and \
+         permissions (p), or those named, also ACLs (a) and extended attributes (x). -d: write without a \
+         temporary file.",
     ),
     (
         "createSnapshot",
@@ -132,8 +133,8 @@ const ENTRIES: &[(&str, &str, &str)] = &[
     (
         "put",
         "[-f] [-p] [-l] [-d] [-t <thread count>] [-q <thread pool queue size>] <localsrc> ... <dst>",
-        "Copies from the local file system. -f: overwrite. -p: preserve timestamps. -d: write without a \
-         temporary file. <localsrc> - is standard input.",
+        "Copies from the local file system. -f: overwrite. -p: preserve timestamps, ownership and \
+         permissions. -d: write without a temporary file. <localsrc> - is standard input.",
     ),
     ("renameSnapshot", "<snapshotDir> <oldName> <newName>", "Renames a snapshot."),
     (

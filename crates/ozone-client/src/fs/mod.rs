@@ -298,7 +298,11 @@ impl OzoneFileSystem {
         }
     }
 
-    async fn key_status(&self, bucket: &Bucket, key: &str) -> Result<FileStatus, FsError> {
+    async fn stored_status(
+        &self,
+        bucket: &Bucket,
+        key: &str,
+    ) -> Result<om_proto::OzoneFileStatusProto, ClientError> {
         let args = KeyArgs {
             sort_datanodes: Some(self.client.settings().topology_aware_read),
             latest_version_location: Some(true),
@@ -310,10 +314,14 @@ impl OzoneFileSystem {
             ..Default::default()
         };
         let response = self.client.om().submit(request).await?;
-        let status = response
+        response
             .get_file_status_response
             .map(|found| found.status)
-            .ok_or(ClientError::Malformed("the status of the file"))?;
+            .ok_or(ClientError::Malformed("the status of the file"))
+    }
+
+    async fn key_status(&self, bucket: &Bucket, key: &str) -> Result<FileStatus, FsError> {
+        let status = self.stored_status(bucket, key).await?;
         let is_directory = status.is_directory.unwrap_or_default();
         let block_size = status.block_size.unwrap_or_default();
         let permission = modes::enforced(bucket, status.key_info.as_ref());

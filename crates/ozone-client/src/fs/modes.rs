@@ -86,8 +86,11 @@ impl OzoneFileSystem {
     ) -> Result<(), FsError> {
         self.change_if_enforced(path, Action::SetOwner(Owner { user, group })).await
     }
+}
 
-    async fn change_if_enforced(&self, path: &str, action: Action) -> Result<(), FsError> {
+#[doc(hidden)]
+impl OzoneFileSystem {
+    pub async fn change_if_enforced(&self, path: &str, action: Action) -> Result<(), FsError> {
         let Some(TreePath { location: at, is_enforced: true, .. }) =
             self.tree_path(path, false).await?
         else {
@@ -101,10 +104,19 @@ impl OzoneFileSystem {
             .change_inode(&Change::new(&at.volume, &at.bucket, &at.path, action), None)
             .await?)
     }
-}
 
-#[doc(hidden)]
-impl OzoneFileSystem {
+    /// The text of a [`Permission`]; `None` if the path has no mode, or its bucket does not enforce permissions.
+    pub async fn stored_permission(&self, path: &str) -> Result<Option<String>, FsError> {
+        let ResolvedPath::Key { volume, bucket, key, .. } = self.resolve_path(path)? else {
+            return Ok(None);
+        };
+        if key == om_proto::snapshot::DIRECTORY {
+            return Ok(None);
+        }
+        let bucket = self.bucket(&volume, &bucket).await?;
+        Ok(enforced(&bucket, self.stored_status(&bucket, &key).await?.key_info.as_ref()))
+    }
+
     /// `None` for the root, a volume, and other layouts.
     pub async fn tree_path(
         &self,
