@@ -20,6 +20,7 @@ use crate::namespace::Namespace;
 use crate::namespace::layout::Bucket;
 use crate::rows::records::Converted;
 use crate::rows::{key, replication};
+use crate::rules::quota::{Amount, directories};
 use crate::rules::versions;
 
 pub(crate) use job::prepare;
@@ -77,7 +78,7 @@ impl Candidate {
     /// The key with its full name, unless it has changed since the scan or cannot be converted.
     ///
     /// # Errors
-    /// The bucket is gone, or the store failed.
+    /// QUOTA_EXCEEDED: the converted key would not fit into a directory, by the flushed sums. The bucket is gone, or the store failed.
     pub fn find(
         &self,
         ns: &Namespace<'_>,
@@ -86,9 +87,14 @@ impl Candidate {
     ) -> Result<Option<KeyInfo>, Failure> {
         let bucket = ns.bucket(volume, bucket)?;
         let key = versions::find(ns, &bucket, &self.name, &self.version_id)?;
-        Ok(key.filter(|key| {
+        let is_due = |key: &KeyInfo| {
             key.update_id() == self.generation && is_convertible(&bucket, key, target)
-        }))
+        };
+        let Some(key) = key.filter(is_due) else { return Ok(None) };
+        for demand in directories::of_conversion(&key, target, ns)? {
+            demand.check(ns, Amount::default())?;
+        }
+        Ok(Some(key))
     }
 }
 

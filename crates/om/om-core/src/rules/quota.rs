@@ -23,6 +23,16 @@ pub const UNLIMITED: i64 = -1;
 /// While block volumes free space, they may exceed a quota by an eighth and by this.
 const DISK_RESERVE: Amount = Amount { bytes: 512 << 20, names: 4_096 };
 
+/// The limit that a quota of a bucket or directory sets for a request. `reserve` is its part of [`DISK_RESERVE`].
+fn limit_for(request: Option<DiskRequest>, quota: Option<i64>, reserve: i64) -> Option<i64> {
+    match quota {
+        Some(quota @ 0..) if request == Some(DiskRequest::WithReserve) => {
+            Some(quota.saturating_add(quota / 8 + reserve))
+        }
+        quota => quota,
+    }
+}
+
 /// Rejects a write if the bucket's usage plus `more`, minus `freed`, would exceed a quota. A write
 /// that does not increase the usage is always accepted.
 ///
@@ -49,11 +59,9 @@ pub(crate) struct Headroom<'a> {
 
 impl<'a> Headroom<'a> {
     pub fn of(ns: &Namespace<'_>, info: &'a BucketInfo) -> Result<Self, Failure> {
-        let limit = |quota: Option<i64>, reserve: i64| match quota.filter(|_| !ns.is_quota_waived) {
-            Some(quota @ 0..) if ns.disk_request == Some(DiskRequest::WithReserve) => {
-                quota.saturating_add(quota / 8 + reserve)
-            }
-            quota => quota.unwrap_or(UNLIMITED),
+        let limit = |quota: Option<i64>, reserve: i64| {
+            let quota = quota.filter(|_| !ns.is_quota_waived);
+            limit_for(ns.disk_request, quota, reserve).unwrap_or(UNLIMITED)
         };
         let quota = Amount {
             bytes: limit(info.quota_in_bytes, DISK_RESERVE.bytes),

@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hdds_types::ReplicationConfig;
+use om_proto::disks::{self, DiskRequest};
 use om_proto::extended::Extended;
 use om_proto::inode::{Action, Quota, property};
 use om_proto::snapshot::Restore;
-use om_proto::{KeyArgs, OmRequest, Status, Type};
+use om_proto::{KeyArgs, KeyInfo, OmRequest, Status, Type};
 
-use super::Amount;
+use super::{Amount, DISK_RESERVE, limit_for};
 use crate::error::Failure;
 use crate::namespace::Namespace;
 use crate::namespace::derived::{
@@ -266,10 +268,36 @@ pub fn demands(
         Growth::Rename { .. } => moved.and_then(Inode::file).map_or(0, key::replicated_size),
     };
     let more = Amount::new(after, path.missing() as u64) - Amount::new(before, 0);
-    Ok(of_path(&bucket, &path, source.as_ref(), more).collect())
+    let disk_request = DiskRequest::of(&request.client_id)
+        .filter(|_| name.split('/').next() == Some(disks::DIRECTORY));
+    Ok(of_path(&bucket, &path, source.as_ref(), more).map(|it| it.sent_as(disk_request)).collect())
+}
+
+/// The demands of converting a key, which must have its full name.
+///
+/// # Errors
+/// The bucket was deleted meanwhile, or the store failed.
+pub fn of_conversion(
+    key: &KeyInfo,
+    target: ReplicationConfig,
+    ns: &Namespace<'_>,
+) -> Result<Vec<Demand>, Failure> {
+    let bucket = ns.bucket(&key.volume_name, &key.bucket_name)?;
+    if !has_quotas(&bucket) {
+        return Ok(Vec::new());
+    }
+    let more = Amount::new(target.replicated_size(key.data_size), 0)
+        - Amount::new(key::replicated_size(key), 0);
+    Ok(of_path(&bucket, &InodePath::resolve(ns, &bucket, &key.key_name)?, None, more).collect())
 }
 
 impl Demand {
+    fn sent_as(self, request: Option<DiskRequest>) -> Self {
+        let names = limit_for(request, self.quota.names, DISK_RESERVE.names);
+        let bytes = limit_for(request, self.quota.bytes, DISK_RESERVE.bytes);
+        Self { quota: Quota { names, bytes }, ..self }
+    }
+
     fn unlimited(self) -> Self {
         Self { quota: Quota::default(), ..self }
     }

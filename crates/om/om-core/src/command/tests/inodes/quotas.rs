@@ -95,3 +95,43 @@ fn an_exceeded_quota_admits_what_adds_nothing_and_the_close_of_a_leased_file() {
         assert!(fits(om, (1, 1), request), "{position}");
     }
 }
+
+#[test]
+fn a_disk_may_exceed_the_quota_of_a_directory_only_on_request_and_by_a_bounded_reserve() {
+    use om_proto::disks::DiskRequest::{WithReserve, WithinQuota};
+    let om = &mut filled();
+    om.ok(change("", Action::SetQuota(Quota { names: Some(1), bytes: Some(1) })));
+    om.derive();
+    for (kind, name, size, expected) in [
+        (WithinQuota, ".disks/vm/key", 0, false),
+        (WithReserve, ".disks/vm/key", 100 << 20, true),
+        (WithReserve, ".disks/vm/key", 200 << 20, false),
+        (WithReserve, "dir/key", 1, false),
+    ] {
+        let request = OmRequest { client_id: kind.prefix().into(), ..create_key(name, size) };
+        assert_eq!(fits(om, (-1, -1), request), expected, "{kind:?} {name} {size}");
+    }
+}
+
+#[test]
+fn a_key_is_converted_only_if_its_growth_fits() {
+    use hdds_types::ReplicationConfig;
+    let om = &mut filled();
+    let mut create = create_key("dir/single", 10);
+    create.create_key_request.as_mut().unwrap().key_args.set_factor(ReplicationFactor::One);
+    let open = om.ok(create).create_key_response.unwrap();
+    om.ok(commit_key("dir/single", &open, 10));
+    let one = crate::rows::replication::of_stored(&om.file("dir/single").unwrap());
+    let three = ReplicationConfig::DEFAULT;
+    for (name, target, bytes, expected) in [
+        ("dir/single", three, 59, Err(Status::QuotaExceeded)),
+        ("dir/single", three, 60, Ok(true)),
+        ("dir/file", one, 1, Ok(true)),
+    ] {
+        om.ok(change("dir", Action::SetQuota(Quota { names: None, bytes: Some(bytes) })));
+        om.derive();
+        let candidate = crate::rules::conversion::Candidate::new(name, &om.file(name).unwrap());
+        let found = candidate.find(&om.ns(), ("vol", "buck"), target);
+        assert_eq!(found.map(|it| it.is_some()).map_err(|it| it.into_error().status), expected);
+    }
+}
