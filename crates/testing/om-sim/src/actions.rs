@@ -46,6 +46,7 @@ impl Action {
                 | RecoverAsJava(_)
                 | CloseAbandoned
                 | SetQuota(..)
+                | SetDirectoryQuota(..)
                 | DenyWrites(_)
                 | RestoreOm(_)
                 | LoseMetadata
@@ -109,7 +110,8 @@ impl World {
             SetMode(path, mode) => self.set_mode(path, mode).await?,
             SetXattr(path, value) => self.set_xattr(path, value).await?,
 
-            BeginUpload(slot, path) => self.begin_upload(slot, path).await?,
+            BeginUpload(slot, path) => self.begin_upload(slot, path, false).await?,
+            BeginPublicUpload(slot, path) => self.begin_upload(slot, path, true).await?,
             UploadPart(slot, number, size) => self.upload_part(slot, number, size).await?,
             CompleteUpload(slot, parts) => self.complete_upload(slot, parts).await?,
             AbortUpload(slot) => self.abort_upload(slot).await?,
@@ -125,6 +127,8 @@ impl World {
             Revoke(path) => self.share(path, false).await?,
             DenyWrites(prefix) => self.deny_writes(prefix).await?,
             SetQuota(space, names) => self.set_quota(space, names).await?,
+            SetDirectoryQuota(path, names) => self.set_directory_quota(path, names).await?,
+            BlockPublicAcls(blocks) => self.block_public_acls(blocks).await?,
 
             PutUser(user) => self.put_user(user).await?,
             RemoveUser(user, listing_fails) => self.remove_user(user, listing_fails).await?,

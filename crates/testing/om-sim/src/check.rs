@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use om_core::tables;
 use om_proto::fsck::ReferrerKind;
+use ozone_client::key::versions::Version;
 use ozone_client::usage::UsageQuery;
 
 use crate::oracle::{Rule, Seen, SeenFile, require};
@@ -36,6 +37,7 @@ impl World {
         }
         if self.oracle().bucket.versioning.is_some() {
             let listed = self.list_versions().await?;
+            self.check_pages(&listed).await?;
             // The versions of implicit directories are charged, but not listed.
             let names = (self.setup.layout != Layout::LegacyPaths).then_some(listed.len());
             let versions = self.observe_versions(listed).await?;
@@ -51,6 +53,31 @@ impl World {
             self.check_locations(&live).await?;
         }
         self.oracle().end_step();
+        Ok(())
+    }
+
+    /// Lists the versions again in small pages, whose size changes from step to step.
+    async fn check_pages(&self, whole: &[Version]) -> Result<()> {
+        let size = 1 + (self.cluster.lock().om.last.index % 4) as u32;
+        let id = |it: &Version| (it.key.summary.name.clone(), it.id.clone());
+        let expected = Vec::from_iter(whole.iter().map(id));
+        let mut found: Vec<(String, String)> = Vec::new();
+        let mut has_more = true;
+        for _ in 0..=whole.len() {
+            let (name, version) = found.last().cloned().unwrap_or_default();
+            let page;
+            (page, has_more) =
+                self.admin.list_versions(VOLUME, BUCKET, "", (&name, &version), size).await?;
+            found.extend(page.iter().map(id));
+            if !has_more {
+                break;
+            }
+        }
+        require!(
+            found == expected && !has_more,
+            Rule::PagesGiveTheWholeListing,
+            "pages of {size} give {found:?}, not {expected:?}"
+        );
         Ok(())
     }
 

@@ -181,6 +181,13 @@ const FEATURES: &[(usize, &[Choice])] = &[
             (1, |d| Some(RemoveRole(d.role()?))),
         ],
     ),
+    (
+        15,
+        &[
+            (2, |d| Some(BeginPublicUpload(d.slot(), d.target()?))),
+            (1, |d| Some(BlockPublicAcls(d.percent(30)))),
+        ],
+    ),
 ];
 
 /// The calls of a NameNode, which only an FSO bucket serves.
@@ -247,6 +254,12 @@ const INODE_FEATURES: &[(usize, &[Choice])] = &[
             }),
             (3, |d| Some(SetXattr(d.existing()?, d.percent(75).then(|| d.below(256) as u8)))),
         ],
+    ),
+    (
+        60,
+        &[(3, |d| {
+            Some(SetDirectoryQuota(d.existing()?.rsplit_once('/')?.0, d.below(3).saturating_sub(1)))
+        })],
     ),
 ];
 
@@ -324,6 +337,11 @@ impl<'a> Generator<'a> {
             self.planned.retain(|action| !self.without.contains(&action.name()));
             return self.next(world, tasks);
         }
+        if let Some(actions) = draw.around(action).filter(|_| draw.percent(60)) {
+            self.planned.extend(actions);
+            self.planned.retain(|action| !self.without.contains(&action.name()));
+            return self.next(world, tasks);
+        }
         if let CreateInode(slot, ..) | AppendInode(slot, _) | Resume(slot, _) = action
             && draw.percent(40)
         {
@@ -372,6 +390,39 @@ fn path_of(name: &str) -> Option<Path> {
 }
 
 impl Draw<'_> {
+    /// Surrounds an action that changes the rules with work that began under the old ones.
+    fn around(&mut self, action: Action) -> Option<Vec<Action>> {
+        let bucket = self.world.oracle().bucket.clone();
+        Some(match action {
+            SetDirectoryQuota(directory, _) if bucket.snapshots.len() < SNAPSHOTS_MAX => {
+                let names = bucket.live.files.keys().chain(&bucket.live.directories);
+                let child =
+                    self.pick(names.filter(|it| it.starts_with(&format!("{directory}/"))))?;
+                let (nth, deletes) = (bucket.snapshots.len(), self.percent(50));
+                let restore =
+                    self.pick([RestoreSnapshot(nth, "", deletes), RestoreListed(nth)].into_iter())?;
+                vec![CreateSnapshot, Delete(path_of(child)?), action, restore]
+            }
+            BeginPublicUpload(slot, _) => {
+                let (part, complete) = (UploadPart(slot, 1, self.size()), CompleteUpload(slot, 1));
+                vec![
+                    action,
+                    part,
+                    BlockPublicAcls(true),
+                    complete,
+                    BlockPublicAcls(false),
+                    complete,
+                ]
+            }
+            SetVersioning(_) if self.is(&[Layout::Obs]) && bucket.versioning.is_none() => {
+                let [stem, one, other] =
+                    ["a", "a\0", "a\0\0"].map(|path| Put(path, 2, Replication::Three));
+                vec![stem, one, other, action, stem, DeleteBatch("a\0", "a\0\0")]
+            }
+            _ => return None,
+        })
+    }
+
     fn below(&mut self, bound: usize) -> usize {
         self.random.below(bound)
     }

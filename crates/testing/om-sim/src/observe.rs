@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use om_proto::inode::{Empty, Entry, Names, Query, Question, property};
+use om_proto::inode::{Empty, Entry, Names, Query, Question, Quota, property};
 use om_proto::{
     KeyArgs, KeyInfo, ListKeysRequest, ListStatusRequest, OmRequest, OmResponse, Status, Type,
 };
@@ -74,6 +74,9 @@ impl World {
                 seen.attributes
                     .insert(listed.to_owned(), Attributes { modified, owner, permission, acl });
                 if is_directory {
+                    let quota = info.metadata.iter().find(|it| it.key == property::QUOTA);
+                    let names = quota.and_then(|it| Quota::parse(it.value()).names);
+                    seen.quotas.extend(names.map(|names| (name.clone(), names as usize)));
                     waiting.extend((self.setup.layout == Layout::Fso).then_some(info.key_name));
                     seen.directories.insert(name);
                 } else {

@@ -28,7 +28,10 @@ pub enum Rule {
     RejectedCommandDeletesNothing,
     RestoreGivesTheSnapshot,
     RestorePinsItsSnapshot,
+    RestoreKeepsDirectoryQuotas,
     DiffIsComplete,
+    PagesGiveTheWholeListing,
+    PublicAccessStaysBlocked,
     RevokedRightStaysRevoked,
     GrantedRightStaysGranted,
     CredentialWorksUntilRevoked,
@@ -99,6 +102,15 @@ pub struct Tree {
     pub directories: BTreeSet<String>,
     /// As last observed in the bucket, for files, directories and directory markers.
     pub attributes: BTreeMap<String, Attributes>,
+    /// The namespace quotas of directories, as last observed in the bucket.
+    pub quotas: BTreeMap<String, usize>,
+}
+
+impl Tree {
+    /// The files and directories that count against the quota of a directory, which is one of them.
+    pub fn names_within(&self, directory: &str) -> usize {
+        self.files.keys().chain(&self.directories).filter(|name| is_within(name, directory)).count()
+    }
 }
 
 /// All that a backup brings back.
@@ -113,12 +125,17 @@ pub struct Bucket {
     pub snapshots: Vec<(String, Tree)>,
     /// The parts by upload id and part number.
     pub uploads: BTreeMap<String, BTreeMap<u32, File>>,
+    /// The streams that a gateway has resumed.
+    pub handed_over: BTreeSet<Id>,
     pub was_restored: bool,
     pub had_snapshot: bool,
     /// A file was truncated or concatenated that a snapshot may have had.
     pub has_edited_blocks: bool,
     pub has_quota: bool,
+    pub had_directory_quota: bool,
     pub has_policy: bool,
+    /// Identifies the request since which public ACLs are blocked.
+    pub public_access_block: Option<Id>,
     pub identities: Identities,
 }
 
@@ -152,6 +169,8 @@ struct Backup {
 pub struct Restore {
     snapshot: String,
     wanted: Tree,
+    /// The bucket at its beginning.
+    before: Tree,
     path: String,
     deletes: bool,
     /// Without a plan, it may fail halfway.
@@ -177,6 +196,8 @@ pub struct Oracle {
     pub task: u64,
     /// By task.
     pub restores: BTreeMap<u64, Restore>,
+    /// The ids of the uploads that have a public ACL.
+    pub public_uploads: BTreeSet<String>,
     streams: BTreeMap<Id, Stream>,
     /// By the task that opened them.
     protected_writers: BTreeSet<u64>,
@@ -446,6 +467,7 @@ impl Oracle {
         let restore = Restore {
             snapshot,
             wanted,
+            before: self.bucket.live.clone(),
             path: path.to_owned(),
             deletes,
             is_planned: true,

@@ -90,6 +90,8 @@ pub enum Action {
     SetXattr(Path, Option<u8>),
 
     BeginUpload(Slot, Path),
+    /// Begins an upload with the S3 ACL `public-read`.
+    BeginPublicUpload(Slot, Path),
     UploadPart(Slot, u32, Units),
     /// Completes an upload with its last so many parts.
     CompleteUpload(Slot, usize),
@@ -113,6 +115,10 @@ pub enum Action {
     DenyWrites(Option<Path>),
     /// Sets the space and namespace quotas to the usage plus so much.
     SetQuota(Option<Units>, Option<u64>),
+    /// Sets the namespace quota of a directory to its usage plus so much.
+    SetDirectoryQuota(Path, usize),
+    /// Sets `BlockPublicAcls` of Block Public Access.
+    BlockPublicAcls(bool),
 
     /// Creates a user with the access key of their name, or replaces its secret.
     PutUser(Name),

@@ -484,3 +484,21 @@ fn a_deny_passes_to_the_other_name_of_a_removed_user_or_the_removal_fails() {
         );
     }
 }
+
+#[test]
+fn a_version_listing_continues_after_a_directory_marker() {
+    passes(LegacyPaths, &[Do(Open(2, "a/b")), Do(Hsync(2, 2)), Do(SetVersioning(false))]);
+}
+
+#[test]
+fn a_restore_neither_exceeds_nor_removes_the_quota_of_a_directory() {
+    for restore in [RestoreListed(0), RestoreSnapshot(0, "", true)] {
+        for more in [0, 1] {
+            let quota = SetDirectoryQuota("a", more);
+            passes(
+                Fso,
+                &[Put("a/b", 2, Three), CreateSnapshot, Delete("a/b"), quota, restore].map(Do),
+            );
+        }
+    }
+}

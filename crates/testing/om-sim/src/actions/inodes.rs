@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result};
 use om_proto::inode::{
-    Action, Change, Create, Creation, Delete, Lease, Location, Names, Query, Question, Rename,
-    Resume, SetXattr, Xattr,
+    Action, Change, Create, Creation, Delete, Lease, Location, Names, Query, Question, Quota,
+    Rename, Resume, SetXattr, Xattr,
 };
 use ozone_client::key::OpenedFile;
 
@@ -82,8 +82,7 @@ impl World {
 
     pub(super) async fn resume(&self, slot: Slot, nth: Nth) -> Result<()> {
         let leases = self.oracle().open_leases();
-        let (stream, Leased { path, inode, epoch, task, is_handed_over }) =
-            leases[index_of(nth, leases.len())?];
+        let (stream, Leased { path, inode, epoch, task }) = leases[index_of(nth, leases.len())?];
         let [volume, bucket, path] = [VOLUME, BUCKET, path].map(str::to_owned);
         let resume = Resume {
             client: client_of(task),
@@ -95,6 +94,7 @@ impl World {
         self.oracle().protect_writer();
         // A gateway in the Ozone Manager forwards a writer's calls to the one that the lease names.
         let query = Query::new(&volume, &bucket, &path, Question::Writer(inode));
+        let is_handed_over = self.oracle().bucket.handed_over.contains(&stream);
         if is_handed_over && self.owner.read_inode(query).await.is_ok_and(|it| it.gateway == 0) {
             let oracle = self.oracle();
             oracle.check_goes_on(oracle.task, stream, Some("the lease has lost its gateway"))?;
@@ -143,6 +143,15 @@ impl World {
     pub(super) async fn set_mode(&self, path: Path, mode: u32) -> Result<()> {
         self.change(path, Action::SetMode(mode)).await?;
         self.oracle().edit(path, |file| file.mode = Some(mode));
+        Ok(())
+    }
+
+    pub(super) async fn set_directory_quota(&self, path: Path, more: usize) -> Result<()> {
+        let names = Some((self.oracle().bucket.live.names_within(path) + more) as i64);
+        let change =
+            Change::new(VOLUME, BUCKET, path, Action::SetQuota(Quota { names, bytes: None }));
+        self.admin.change_inode(&change, None).await?;
+        self.oracle().bucket.had_directory_quota = true;
         Ok(())
     }
 

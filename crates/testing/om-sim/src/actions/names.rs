@@ -94,6 +94,14 @@ impl World {
         Ok(())
     }
 
+    pub(super) async fn block_public_acls(&self, blocks: bool) -> Result<()> {
+        let configuration = format!("<BlockPublicAcls>{blocks}</BlockPublicAcls>");
+        self.set_property("s3.public-access-block", &configuration).await?;
+        let id = self.oracle().next_id();
+        self.oracle().bucket.public_access_block = blocks.then_some(id);
+        Ok(())
+    }
+
     pub(super) async fn set_quota(&self, space: Option<Units>, names: Option<u64>) -> Result<()> {
         let bucket = self.owner.bucket(VOLUME, BUCKET).await?;
         let quota = |used: i64, more: Option<u64>| {

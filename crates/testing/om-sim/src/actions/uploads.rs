@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use ozone_client::key::upload::PartOf;
 use ozone_client::key::{Condition, NewKey};
 
-use crate::oracle::File;
+use crate::oracle::{File, Rule, require};
 use crate::step::{Path, Slot, Units};
 use crate::world::{BUCKET, VOLUME, World};
 
@@ -19,11 +19,11 @@ impl World {
         self.uploads.borrow().get(&slot).cloned().context("there is no such upload")
     }
 
-    pub(super) async fn begin_upload(&self, slot: Slot, path: Path) -> Result<()> {
-        let id = self
-            .owner
-            .begin_upload(VOLUME, BUCKET, path, NewKey::default(), BTreeMap::new())
-            .await?;
+    pub(super) async fn begin_upload(&self, slot: Slot, path: Path, is_public: bool) -> Result<()> {
+        let acl = is_public.then(|| ("Canned-ACL".to_owned(), "public-read".to_owned()));
+        let new = NewKey { metadata: BTreeMap::from_iter(acl), ..NewKey::default() };
+        let id = self.owner.begin_upload(VOLUME, BUCKET, path, new, BTreeMap::new()).await?;
+        self.oracle().public_uploads.extend(is_public.then(|| id.clone()));
         self.oracle().make_parents(path);
         self.oracle().bucket.uploads.insert(id.clone(), BTreeMap::new());
         self.uploads.borrow_mut().insert(slot, (path, id));
@@ -49,7 +49,14 @@ impl World {
         let numbers: Vec<u32> =
             parts.keys().copied().skip(parts.len().saturating_sub(count)).collect();
         let named = numbers.iter().map(|number| (*number, parts[number].id.to_string())).collect();
+        let block = self.oracle().bucket.public_access_block;
         self.owner.complete_upload(part_of(path, &id), named, Condition::None).await?;
+        let was_blocked = block.is_some() && block == self.oracle().bucket.public_access_block;
+        require!(
+            !(was_blocked && self.oracle().public_uploads.contains(&id)),
+            Rule::PublicAccessStaysBlocked,
+            "the public upload of {path} was completed"
+        );
         self.oracle().complete_upload(path, &id, &numbers);
         Ok(())
     }

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hadoop_rpc::client::{CallError, CallId};
 use hdds_client::{Replicas, RpcTransport, longest_replica};
-use om_core::command::snapshot::inside;
+use om_core::command::snapshot::{inside, restore};
 use om_core::command::{self, Answer};
+use om_core::quota::{Amount, directories};
 use om_core::snapshots::{diff, open_files};
-use om_core::{Failure, Namespace, TableCache, references};
+use om_core::{Failure, Namespace, Operation, TableCache, references};
 use om_proto::abort::Abort;
 use om_proto::extended::{self, Extended};
 use om_proto::fsck::{Inconsistency, Referrer, ScanResponse, ScanState, Scope, ServiceInfo};
@@ -163,7 +164,14 @@ impl Servers {
         request.agreed = Extended::from_request(request).map(Extended::encoded);
         request.user_info =
             Some(Box::new(UserInfo { user_name: Some(user.to_owned()), ..UserInfo::default() }));
-        if let Some(wanted) = command::prepare(request, &self.ns(), &self.caller(user))? {
+        let mut operation = Operation::of_request(request);
+        let wanted =
+            command::prepare_decoded(&mut operation, request, &self.ns(), &self.caller(user))?;
+        for demand in directories::demands(&operation, request, &self.ns())? {
+            self.om.flush();
+            demand.check(&self.ns(), Amount::default())?;
+        }
+        if let Some(wanted) = wanted {
             let blocks = (0..wanted.count).map(|_| self.allocate(wanted.replication));
             command::provide(request, blocks.collect());
         }
@@ -181,7 +189,10 @@ impl Servers {
         if let Some(query) = Extended::from_request(request) {
             let mut reply = command::reply_to(request);
             if let Extended::PlanRestore(query) = &query {
-                command::snapshot::restore::plan(query, &ns, &caller)?.write_to(&mut reply);
+                if restore::needs_flush(query, &ns) {
+                    self.om.flush();
+                }
+                restore::plan(query, &ns, &caller)?.write_to(&mut reply);
             } else if let Extended::ReadInode(query) = &query {
                 if query.needs_flush() {
                     self.om.flush();

@@ -42,6 +42,8 @@ pub struct Seen {
     pub files: BTreeMap<String, SeenFile>,
     pub directories: BTreeSet<String>,
     pub attributes: BTreeMap<String, Attributes>,
+    /// The namespace quotas of directories.
+    pub quotas: BTreeMap<String, usize>,
 }
 
 impl Oracle {
@@ -150,6 +152,9 @@ impl Oracle {
                 "the restore has removed {:?} after an OM restore undid its beginning",
                 restore.removed
             );
+            if restore.result.is_some() && !restore.is_disturbed {
+                self.check_quotas_kept(&restore.before, seen)?;
+            }
             match &restore.result {
                 None => _ = self.restores.insert(self.task, restore),
                 Some(_) if restore.is_disturbed => {}
@@ -161,6 +166,7 @@ impl Oracle {
         let rules = [Rule::NamesChangeOnlyOnRequest, Rule::AcknowledgedBytesReadBack];
         self.bucket.live = self.accept_tree("", &self.bucket.live, seen, rules)?;
         self.bucket.live.attributes.clone_from(&seen.attributes);
+        self.bucket.live.quotas.clone_from(&seen.quotas);
         for (name, file) in self.bucket.live.files.iter().filter(|_| !self.has_directories) {
             let version = &seen.files[name].version;
             let before = self.bucket.versions.insert((name.clone(), version.clone()), file.clone());
@@ -227,6 +233,18 @@ impl Oracle {
         });
     }
 
+    /// A directory that has outlasted a restore has its quota, and has not grown beyond it.
+    fn check_quotas_kept(&self, before: &Tree, seen: &Seen) -> Result<(), Violation> {
+        let rule = Rule::RestoreKeepsDirectoryQuotas;
+        for (name, quota) in before.quotas.iter().filter(|it| seen.directories.contains(it.0)) {
+            let found = seen.quotas.get(name);
+            require!(found == Some(quota), rule, "{name} has the quota {found:?}, not {quota}");
+            let (had, has) = (before.names_within(name), self.bucket.live.names_within(name));
+            require!(has <= had.max(*quota), rule, "{name} has {has} names, and the quota {quota}");
+        }
+        Ok(())
+    }
+
     fn check_restored(&self, restore: &Restore, seen: &Seen) -> Result<(), Violation> {
         let (Restore { wanted, path, deletes, .. }, rule) =
             (restore, Rule::RestoreGivesTheSnapshot);
@@ -268,6 +286,8 @@ impl Oracle {
                 .any(|name| name.contains('\0'));
         let has_obstacle = has_bad_name
             || self.bucket.has_quota
+            || !restore.before.quotas.is_empty() && error.contains("quota")
+            || self.bucket.public_access_block.is_some() && error.contains("Block Public Access")
             || self.bucket.has_policy
             || !restore.deletes
             || !restore.path.is_empty();

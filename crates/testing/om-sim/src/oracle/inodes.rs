@@ -11,20 +11,16 @@ pub struct Leased {
     pub epoch: u64,
     /// The task that opened it.
     pub task: u64,
-    /// A gateway has resumed it.
-    pub is_handed_over: bool,
 }
 
 impl Oracle {
     pub fn lease(&mut self, stream: Id, path: Path, inode: u64, epoch: u64) {
         self.streams.entry(stream).or_default().lease =
-            Some(Leased { path, inode, epoch, task: self.task, is_handed_over: false });
+            Some(Leased { path, inode, epoch, task: self.task });
     }
 
     pub fn hand_over(&mut self, stream: Id) {
-        if let Some(lease) = self.streams.get_mut(&stream).and_then(|it| it.lease.as_mut()) {
-            lease.is_handed_over = true;
-        }
+        self.bucket.handed_over.insert(stream);
     }
 
     /// The streams with a lease whose files are open.
@@ -35,7 +31,7 @@ impl Oracle {
 
     /// The writer that the current task opens must not fail while its file exists, whatever is renamed.
     pub fn protect_writer(&mut self) {
-        if !self.bucket.has_quota && !self.bucket.has_policy {
+        if !self.bucket.has_quota && !self.bucket.had_directory_quota && !self.bucket.has_policy {
             self.protected_writers.insert(self.task);
         }
     }
