@@ -134,7 +134,11 @@ class Conversions(Feature):
         if not self.is_running:
             self.command("sh", "bucket", "convert", bucket, "--type", kind, "--replication", replication, "--bandwidth", "2MB")
             self.is_running, self.began = True, time.monotonic()
-        elif (job := json.loads(self.command("sh", "bucket", "convert", bucket, "--status", "--json")))["state"] not in ("RUNNING", "WAITING"):
+        elif (job := json.loads(self.command("sh", "bucket", "convert", bucket, "--status", "--json")))["state"] not in (
+            "COUNTING",
+            "RUNNING",
+            "WAITING",
+        ):
             self.counts[f"keys converted to {kind}"] += job["converted"]["keys"]
             self.jobs, self.is_running = self.jobs + 1, False
 
