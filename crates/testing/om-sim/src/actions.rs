@@ -127,7 +127,8 @@ impl World {
             Revoke(path) => self.share(path, false).await?,
             DenyWrites(prefix) => self.deny_writes(prefix).await?,
             SetQuota(space, names) => self.set_quota(space, names).await?,
-            SetDirectoryQuota(path, names) => self.set_directory_quota(path, names).await?,
+            SetDirectoryQuota(path, more) => self.set_directory_quota(path, Some(more)).await?,
+            ClearDirectoryQuota(path) => self.set_directory_quota(path, None).await?,
             BlockPublicAcls(blocks) => self.block_public_acls(blocks).await?,
 
             PutUser(user) => self.put_user(user).await?,

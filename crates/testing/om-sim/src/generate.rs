@@ -401,7 +401,12 @@ impl Draw<'_> {
                 let (nth, deletes) = (bucket.snapshots.len(), self.percent(50));
                 let restore =
                     self.pick([RestoreSnapshot(nth, "", deletes), RestoreListed(nth)].into_iter())?;
-                vec![CreateSnapshot, Delete(path_of(child)?), action, restore]
+                let deletion = Delete(path_of(child)?);
+                if self.percent(30) {
+                    vec![action, CreateSnapshot, deletion, ClearDirectoryQuota(directory), restore]
+                } else {
+                    vec![CreateSnapshot, deletion, action, restore]
+                }
             }
             BeginPublicUpload(slot, _) => {
                 let (part, complete) = (UploadPart(slot, 1, self.size()), CompleteUpload(slot, 1));

@@ -156,6 +156,8 @@ struct Stream {
     /// An OM restore has lost what it wrote after the backup. An hsync within a block cannot notice that; a close must.
     predates_restore: bool,
     lease: Option<Leased>,
+    /// An hsync or a close has begun.
+    has_begun_commit: bool,
 }
 
 struct Backup {

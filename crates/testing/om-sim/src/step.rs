@@ -117,6 +117,7 @@ pub enum Action {
     SetQuota(Option<Units>, Option<u64>),
     /// Sets the namespace quota of a directory to its usage plus so much.
     SetDirectoryQuota(Path, usize),
+    ClearDirectoryQuota(Path),
     /// Sets `BlockPublicAcls` of Block Public Access.
     BlockPublicAcls(bool),
 

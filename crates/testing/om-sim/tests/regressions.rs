@@ -502,3 +502,18 @@ fn a_restore_neither_exceeds_nor_removes_the_quota_of_a_directory() {
         }
     }
 }
+
+#[test]
+fn a_restore_does_not_bring_back_a_cleared_quota() {
+    let (set, clear) = (SetDirectoryQuota("a", 0), ClearDirectoryQuota("a"));
+    let restore = RestoreSnapshot(0, "", false);
+    passes(Fso, &[Put("a/b", 2, Three), set, CreateSnapshot, clear, restore].map(Do));
+}
+
+#[test]
+fn a_recovery_adds_nothing_of_a_leased_append_that_has_not_synced() {
+    for size in [0, 3] {
+        let steps = [Put("a", size, Three), AppendInode(0, "a"), Write(0, 42), RecoverLease("a")];
+        passes(Fso, &steps.map(Do));
+    }
+}

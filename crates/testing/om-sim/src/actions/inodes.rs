@@ -146,8 +146,9 @@ impl World {
         Ok(())
     }
 
-    pub(super) async fn set_directory_quota(&self, path: Path, more: usize) -> Result<()> {
-        let names = Some((self.oracle().bucket.live.names_within(path) + more) as i64);
+    pub(super) async fn set_directory_quota(&self, path: Path, more: Option<usize>) -> Result<()> {
+        let used = self.oracle().bucket.live.names_within(path);
+        let names = Some(more.map_or(-1, |more| (used + more) as i64));
         let change =
             Change::new(VOLUME, BUCKET, path, Action::SetQuota(Quota { names, bytes: None }));
         self.admin.change_inode(&change, None).await?;

@@ -88,6 +88,7 @@ impl World {
         self.oracle().write(writer.stream, &data);
         self.send(&mut writer).await?;
         if syncs {
+            self.oracle().begin_commit(writer.stream);
             self.checked((writer.task, writer.stream), writer.key.hsync().await)?;
             self.oracle().acknowledge(writer.stream, writer.sent, false)?;
         }
@@ -105,6 +106,7 @@ impl World {
 
     pub(super) async fn close(&self, mut writer: Writer) -> Result<()> {
         self.send(&mut writer).await?;
+        self.oracle().begin_commit(writer.stream);
         self.checked((writer.task, writer.stream), writer.key.close().await)?;
         Ok(self.oracle().acknowledge(writer.stream, writer.sent, true)?)
     }

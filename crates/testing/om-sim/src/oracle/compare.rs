@@ -85,7 +85,10 @@ impl Oracle {
             rule,
             detail: format!("failed to read {name}: {error}"),
         })?;
-        let most = file.stream.map_or(&file.data, |stream| &self.streams[&stream].written);
+        // A WebHDFS request takes a lease and never syncs, and its data appear whole or not at all.
+        let stream = file.stream.map(|stream| &self.streams[&stream]);
+        let stream = stream.filter(|it| it.lease.is_none() || it.has_begun_commit);
+        let most = stream.map_or(&file.data, |it| &it.written);
         let (length, lengths) = (data.len(), file.data.len()..=most.len());
         require!(lengths.contains(&length), rule, "{name} has {length} bytes, not {lengths:?}");
         require!(most.starts_with(data), rule, "{name} has other bytes");
@@ -233,12 +236,13 @@ impl Oracle {
         });
     }
 
-    /// A directory that has outlasted a restore has its quota, and has not grown beyond it.
+    /// A directory that has outlasted a restore has its quota or still none, and has not grown beyond it.
     fn check_quotas_kept(&self, before: &Tree, seen: &Seen) -> Result<(), Violation> {
         let rule = Rule::RestoreKeepsDirectoryQuotas;
-        for (name, quota) in before.quotas.iter().filter(|it| seen.directories.contains(it.0)) {
-            let found = seen.quotas.get(name);
-            require!(found == Some(quota), rule, "{name} has the quota {found:?}, not {quota}");
+        for name in before.directories.intersection(&seen.directories) {
+            let (found, kept) = (seen.quotas.get(name), before.quotas.get(name));
+            require!(found == kept, rule, "{name} has the quota {found:?}, not {kept:?}");
+            let Some(quota) = kept else { continue };
             let (had, has) = (before.names_within(name), self.bucket.live.names_within(name));
             require!(has <= had.max(*quota), rule, "{name} has {has} names, and the quota {quota}");
         }

@@ -23,6 +23,10 @@ impl Oracle {
         self.bucket.handed_over.insert(stream);
     }
 
+    pub fn begin_commit(&mut self, stream: Id) {
+        self.streams.entry(stream).or_default().has_begun_commit = true;
+    }
+
     /// The streams with a lease whose files are open.
     pub fn open_leases(&self) -> Vec<(Id, Leased)> {
         let streams = self.bucket.live.files.values().filter_map(|file| file.stream);
