@@ -7,8 +7,9 @@ use std::time::Duration;
 use hdds_client::Datanodes;
 use hdds_types::ReplicationConfig;
 use om_core::conversion::{Candidate, Step};
+use om_core::quota::directories;
 use om_core::{Failure, Namespace};
-use om_proto::Status;
+use om_proto::{KeyInfo, Status};
 use ozone_daemon::pace::Pace;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -16,6 +17,7 @@ use tokio::sync::Semaphore;
 use super::copy::Copy;
 use super::turn::{JobPace, Turn};
 use crate::blocks::BlockPool;
+use crate::directory_quotas::{Admission, DirectoryQuotas};
 use crate::ids::now_ms;
 use crate::locations::Locations;
 use crate::parts::Service;
@@ -60,6 +62,7 @@ pub(crate) struct Converter {
     pub(super) datanodes: Datanodes,
     pub(super) access: Arc<AccessControl>,
     pub(super) pace: Pace,
+    quotas: Arc<DirectoryQuotas>,
     taken_slots: Mutex<HashSet<u32>>,
     /// Limits how many keys copy data at a time. See [`Turn`].
     permits: Semaphore,
@@ -88,6 +91,7 @@ impl Converter {
             datanodes: datanodes.verifying(),
             access: service.access.clone(),
             pace: Pace::new(service.settings.conversion_bandwidth),
+            quotas: service.preparer.quotas.clone(),
             taken_slots: Mutex::default(),
             permits: Semaphore::new(KEYS_MAX),
             scanning: tokio::sync::Mutex::default(),
@@ -126,6 +130,19 @@ impl Converter {
         Ok(())
     }
 
+    /// Takes the growth of a key from the quotas of its directories, as a client's write does.
+    async fn admit(
+        &self,
+        key: &KeyInfo,
+        target: ReplicationConfig,
+    ) -> Result<Vec<Admission>, Failure> {
+        let (Context { tables, raft, .. }, mut admissions) = (&self.context, Vec::new());
+        for demand in tables.look(|ns| directories::of_conversion(key, target, ns))? {
+            admissions.push(self.quotas.admit(demand, raft.term(), tables).await?);
+        }
+        Ok(admissions)
+    }
+
     /// Converts one key. A key that has changed since the scan, or changes meanwhile, is left as it
     /// is.
     pub(super) async fn convert(
@@ -141,6 +158,8 @@ impl Converter {
         let Some(key) = key.map_err(|error| Failed::Key(error.to_string()))? else { return Ok(()) };
         self.discard(&slot).await?;
         let blocks = Copy::new(self, conversion, &key, slot.number, turn).run().await?;
+        let admitted = self.admit(&key, conversion.target).await;
+        let _admissions = admitted.map_err(|error| Failed::Key(error.to_string()))?;
         let swap = Step::swap(&key, (slot.number, now_ms()), blocks, conversion.job);
         let reply =
             self.context.raft.write_own(swap.into_request()).await.map_err(Stopped::from)?;
