@@ -19,9 +19,7 @@ const SETS: [(&str, &[&str]); 2] = [
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let relative = "../../../proto";
-    println!("cargo::rerun-if-changed={relative}");
-    let proto = Path::new(&std::env::var("CARGO_MANIFEST_DIR")?).join(relative);
+    let proto = proto_build::proto_directory()?;
     for (name, files) in SETS {
         let mut compiler = protox::Compiler::new([&proto])?;
         compiler.include_imports(true).open_files(files)?;

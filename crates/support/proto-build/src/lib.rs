@@ -15,7 +15,10 @@ use prost_types::field_descriptor_proto::{Label, Type};
 pub use schemas::Schemas;
 
 /// Finds `proto/`, and makes Cargo run the build script again when it changes.
-fn proto_directory() -> Result<PathBuf, Box<dyn Error>> {
+///
+/// # Errors
+/// It is not called from a build script.
+pub fn proto_directory() -> Result<PathBuf, Box<dyn Error>> {
     // Of the crate that is built, now: clones that share a target directory share this library.
     let manifest = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
     let is_in_layer = !manifest.join("../../proto").is_dir();

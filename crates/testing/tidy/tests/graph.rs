@@ -481,6 +481,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-db",
             "ozone-db-rocks",
             "ozone-host",
+            "proto-build",
             "ratis-log",
         ],
     ),
