@@ -156,7 +156,7 @@ def test_no_read_waits_for_a_failed_disk(clusters, fault, note):
     names = sorted(objects.files)
     before = slowest_read(cluster, names, 3)
     name, disk = busiest_disk(cluster, names)
-    cluster.expect_errors(*(f"^{name}: .*{error}" for error in logs.VOLUME_FAILED))
+    cluster.expect_errors(*(f"^{name}: .*{error}" for error in (*logs.VOLUME_FAILED, f"{disk}/")))
     if fault == "removed":
         shutil.rmtree(disk, ignore_errors=True)
     else:

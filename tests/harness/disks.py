@@ -1,6 +1,7 @@
 """Loop-mounted file systems for daemons. Needs root."""
 
 import contextlib
+import ctypes
 import fcntl
 import os
 import pathlib
@@ -29,6 +30,13 @@ def sync(path: pathlib.Path) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def stop_threads(pid: int) -> None:
+    """A SIGSTOP for the process goes to one thread. While that waits for the disk, the others would go on."""
+    with contextlib.suppress(FileNotFoundError):
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            ctypes.CDLL(None).tgkill(pid, int(thread), signal.SIGSTOP)
 
 
 class Disks:
@@ -89,7 +97,7 @@ class Disks:
         """The processes end, and the file systems lose what was not synced. They are mounted again when this returns."""
         # Stopped first, so that no daemon sees its disk fail and reacts.
         for process in processes:
-            process.send_signal(signal.SIGSTOP)
+            stop_threads(process.pid)
         try:
             for name in names:
                 descriptor = os.open(self.points[name], os.O_RDONLY)

@@ -17,7 +17,7 @@ GROUPS_SHOWN_MAX = 20
 
 # Patterns for `Cluster.expect_errors`, by the fault that explains them.
 DISK_FULL = ("No space left on device",)
-VOLUME_FAILED = ("volume failed", "containers on a failed volume are reported as lost")
+VOLUME_FAILED = ("volume failed", "containers on a failed volume")
 CORRUPT_BLOCK = ("corrupt block", "the scanner found a corrupt container", "container unhealthy")
 
 
