@@ -9,7 +9,7 @@ import itertools
 import subprocess
 import time
 
-from tests.faults.snapshot_model import LAYOUTS, SETTINGS, Bucket, Swappable
+from tests.faults.snapshot_model import LAYOUTS, SETTINGS, Bucket, Files, Swappable
 from tests.harness import clients, hadoop_jars
 from tests.harness.prerequisites import REPOSITORY, Unavailable
 
@@ -58,6 +58,19 @@ def comparable(report: list[str]) -> list[str]:
     return sorted(line for line in report if not (line.startswith("- ") and line[2:].startswith(tuple(deleted))))
 
 
+def with_old_paths(report: list[str], first: Files) -> list[str]:
+    """Java gives a modified directory below a renamed one its new path. Keys have their path in the `first` snapshot there too."""
+    renames = [line[2:].split(" -> ") for line in report if line.startswith("R ")]
+    renames.sort(key=lambda rename: -len(rename[1]))
+
+    def with_old_path(line: str) -> str:
+        if not line.startswith("M ") or line.removeprefix("M ./") in first:
+            return line
+        return next((line.replace(new, old, 1) for old, new in renames if line.startswith(f"M {new}/")), line)
+
+    return list(map(with_old_path, report))
+
+
 def test_java_reads_exported_snapshots(clusters, note):
     """A Java Ozone Manager reads, compares and deletes exported snapshots and adds its own; Ozonide then migrates them all."""
     clients.require_java()
@@ -74,7 +87,8 @@ def test_java_reads_exported_snapshots(clusters, note):
     cluster.start_om("om1", java=True)
     keys = settle_and_verify(cluster, buckets)
     for pair in pairs:
-        here, java = comparable(ours[pair]), comparable(cluster.diff(*pair))
+        first = next(bucket for bucket in buckets if bucket.path == pair[0]).held[pair[1]]
+        here, java = comparable(ours[pair]), comparable(with_old_paths(cluster.diff(*pair), first))
         assert here == java, f"diff {pair}: only here {set(here) - set(java)}, only Java {set(java) - set(here)}"
     for bucket in buckets:
         bucket.purge("s02")
