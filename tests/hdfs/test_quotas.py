@@ -1,6 +1,7 @@
 """Quotas of directories, and the writes that no client sends."""
 
 import json
+import pathlib
 
 from tests.harness.apache_hdfs import Client
 from tests.harness.clusters import Clusters
@@ -21,7 +22,8 @@ def test_concurrent_conversions_stop_at_the_quota_of_a_directory(clusters: Clust
         run("sh", "key", "put", "--type", "RATIS", "--replication", "ONE", f"{directory}/{number}", file)
     # There is space for two more replicas of two keys.
     quota = str((KEYS + 2 * 2) * KEY_BYTES)
-    client.run("org.apache.hadoop.hdfs.tools.DFSAdmin", "-fs", f"hdfs://{namenode}", "-setSpaceQuota", quota, directory)
+    client.compile(pathlib.Path(__file__).with_name("SetSpaceQuota.java"))
+    client.run("SetSpaceQuota", f"hdfs://{namenode}{directory}", quota)
 
     def job() -> dict:
         return json.loads(cluster.admin.attempt("sh", "bucket", "convert", BUCKET, "--status", "--json").stdout)
