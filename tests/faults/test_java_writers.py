@@ -12,14 +12,13 @@ import pytest
 from tests.harness import apache_hdfs, clients
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import read_site, write_site
+from tests.harness.latency import JAVA_PAUSE_SECONDS
 from tests.harness.machines import Machines, machines
 from tests.harness.objects import HSYNC, HsyncedFile
 from tests.harness.operated import seconds_of
 
 # A write that is not retried, on a busy machine.
 WRITE_SECONDS_MAX = 15
-# After a broken connection, the client pauses for 0.5 to 1.5 times the first entry of hdds.ratis.client.multilinear.random.retry.policy.
-PAUSE_SECONDS_MAX = 7.5
 
 
 class ShadedHsyncedFile(HsyncedFile):
@@ -77,6 +76,6 @@ def test_a_crashed_leader_costs_a_writer_one_pause(clusters, note):
     cluster, file = open_file(clusters, ShadedHsyncedFile)
     (pipeline,) = (row for row in cluster.admin.query("pipeline", "list", "--json") if len(row["nodes"]) == 3)
     cluster.crash(next(cluster.admin.name(node) for node in pipeline["nodes"] if node["id"] == pipeline["leaderId"]))
-    note(f"the hsync took {timed_append(file, PAUSE_SECONDS_MAX + WRITE_SECONDS_MAX):.2f} s")
+    note(f"the hsync took {timed_append(file, JAVA_PAUSE_SECONDS + WRITE_SECONDS_MAX):.2f} s")
     file.verify()
     cluster.start_missing()

@@ -10,6 +10,8 @@ import time
 READ_SECONDS = 0.5
 WRITE_SECONDS = 2
 FAILOVER_SECONDS = 3
+# After a broken connection, a Java writer pauses for 0.5 to 1.5 times the first entry of hdds.ratis.client.multilinear.random.retry.policy.
+JAVA_PAUSE_SECONDS = 7.5
 # Seconds after the end of an outage in which requests may still wait.
 RECOVERY_SECONDS = 16
 # What a request may take without any fault, on a machine that runs the whole cluster.

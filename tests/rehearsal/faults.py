@@ -16,16 +16,14 @@ from tests.rehearsal.workloads import Load
 HOLD_SECONDS_MIN, HOLD_SECONDS_MAX = 5, 60
 # The Java client's own timeouts at a silent machine.
 JAVA_READ_SECONDS, JAVA_WRITE_SECONDS = 30, 300
-# Its own pause before it retries a write whose connection to a datanode has broken.
-JAVA_PAUSE_SECONDS = 7.5
 
 
 def one_away(site: Site, daemons: list[str], is_silent: bool = False) -> Callable[[Request], float]:
     def delay(request: Request) -> float:
-        if is_silent and request.interface == JAVA:
-            return JAVA_READ_SECONDS if request.operation == READ else JAVA_WRITE_SECONDS
         is_read = request.operation == READ
-        pause = JAVA_PAUSE_SECONDS if request.interface == JAVA and not is_read and set(daemons) & set(site.datanodes) else 0
+        if is_silent and request.interface == JAVA:
+            return JAVA_READ_SECONDS if is_read else JAVA_WRITE_SECONDS
+        pause = latency.JAVA_PAUSE_SECONDS if request.interface == JAVA and not is_read and set(daemons) & set(site.datanodes) else 0
         if set(daemons) & set(site.managers):
             return pause + latency.FAILOVER_SECONDS
         return latency.READ_SECONDS if is_read else pause + latency.WRITE_SECONDS

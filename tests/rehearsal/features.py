@@ -123,6 +123,7 @@ class Conversions(Feature):
     PROOFS = ("keys converted to EC", "keys converted to RATIS")
     PAUSE_SECONDS = 15
     EC, RATIS = ("EC", "rs-3-2-1024k"), ("RATIS", "THREE")
+    UNFINISHED = ("COUNTING", "RUNNING", "WAITING")
     JOBS = ((FILES, EC), (OBJECTS, EC), (FILES, RATIS), (FILES, EC), (OBJECTS, RATIS))
 
     def __init__(self, load: Load) -> None:
@@ -134,11 +135,7 @@ class Conversions(Feature):
         if not self.is_running:
             self.command("sh", "bucket", "convert", bucket, "--type", kind, "--replication", replication, "--bandwidth", "2MB")
             self.is_running, self.began = True, time.monotonic()
-        elif (job := json.loads(self.command("sh", "bucket", "convert", bucket, "--status", "--json")))["state"] not in (
-            "COUNTING",
-            "RUNNING",
-            "WAITING",
-        ):
+        elif (job := json.loads(self.command("sh", "bucket", "convert", bucket, "--status", "--json")))["state"] not in self.UNFINISHED:
             self.counts[f"keys converted to {kind}"] += job["converted"]["keys"]
             self.jobs, self.is_running = self.jobs + 1, False
 
