@@ -17,8 +17,8 @@ from tests.harness.machines import Machines, machines
 from tests.harness.objects import HSYNC, HsyncedFile
 from tests.harness.operated import seconds_of
 
-# A write that is not retried, on a busy machine.
-WRITE_SECONDS_MAX = 15
+# A write that is not retried.
+WRITE_SECONDS_MAX = 5
 
 
 class ShadedHsyncedFile(HsyncedFile):
