@@ -7,8 +7,9 @@ import time
 
 import pytest
 
-from tests.faults.timed_load import MACHINES, PHASES, loaded
+from tests.faults.timed_load import MACHINES, PHASES, loaded, s3_client, started
 from tests.harness import hosts, latency
+from tests.harness.operated import seconds_of
 
 pytestmark = pytest.mark.hosts
 
@@ -36,6 +37,30 @@ def test_a_returned_machine_soon_serves_the_quorums(clusters):
         time.sleep(60)
         load.five.network.set_silent(first, False)
         load.silence(lambda _: second)
+
+
+def test_a_returned_leader_stalls_no_write_on_an_idle_pipeline(clusters, note):
+    """The gateway's streams of several pipelines share a connection, and only one of them is used during the silence."""
+    five, client = started(clusters, {"ozone.scm.datanode.pipeline.limit": 6}), s3_client("idle")
+
+    def put() -> float:
+        return seconds_of(lambda: client.put("key", bytes(100_000)))
+
+    def leads_two(machine: str) -> bool:
+        return five.roles()[machine].count("pipeline") >= 2
+
+    machine = five.until("a datanode leads two pipelines", lambda: next(filter(leads_two, reversed(MACHINES)), None))
+    usual = max(put() for _ in range(100))
+    five.network.set_silent(machine, True)
+    assert any(put() > latency.READ_SECONDS for _ in range(20)), "no write has met the silent datanode"
+    # TCP retransmits after about 26 s, and then after 52 s.
+    time.sleep(28)
+    five.network.set_silent(machine, False)
+    five.until("it leads them again", lambda: leads_two(machine))
+    time.sleep(8)
+    slowest = max(put() for _ in range(100))
+    assert slowest <= usual + latency.WRITE_SECONDS, f"a write took {slowest:.1f} s"
+    note(f"the slowest write took {slowest:.2f} s")
 
 
 def test_writes_leave_a_leader_that_clients_cannot_reach(clusters, note):

@@ -211,16 +211,21 @@ class Load:
         self.five.until("every client makes progress", lambda: all(worker.rounds >= goal for worker, goal in goals))
 
 
+def started(clusters: Clusters, settings: dict[str, object]) -> Five:
+    network = clusters.enter_context(hosts.network(clusters.root / "hosts", MACHINES))
+    clusters.enter_context(network.entered())
+    five = clusters.add(Five(clusters.options, network, SETTINGS | settings))
+    five.begin(Five.DATANODES)
+    five.start_gateways()
+    return five
+
+
 @contextlib.contextmanager
 def loaded(clusters: Clusters) -> Iterator[Load]:
     """At its end it fails if a request has failed or was late."""
     options, python = clusters.options, virtual_environment(HERE / "requirements.txt")
-    network = clusters.enter_context(hosts.network(options.root / "hosts", MACHINES))
-    clusters.enter_context(network.entered())
-    five = clusters.add(Five(options, network, SETTINGS))
+    five = started(clusters, {})
     with contextlib.ExitStack() as stack:
-        five.begin(Five.DATANODES)
-        five.start_gateways()
         doubled = doubled_share(five)
         print(f"doubled reads without a fault: {doubled:.2%}", flush=True)
         children = [("hdfs://", HdfsClient(five, python)), *([("Java", traffic.JavaClient(five))] if options.java else [])]

@@ -9,6 +9,7 @@ mod transport;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hdds_proto::datanode::{
@@ -33,6 +34,9 @@ use crate::{BlockError, BlockSettings, Node, Pipeline};
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 /// The HTTP/2 flow-control window of a connection, in bytes.
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+/// Closes a connection whose data is not acknowledged. The idle streams of other pipelines keep it open even if the pool has
+/// dropped it, and after the datanode's return their next writes would wait for TCP's backoff.
+const USER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The error message for a datanode that a task no longer waits for.
 const LOST: &str = "timed out: the datanode does not respond to probes";
@@ -90,6 +94,7 @@ impl Datanodes {
 
     /// Creates a pool that opens its connections with `dialer`, which adds TLS in a secure cluster.
     pub fn dialled_by(settings: BlockSettings, dialer: Dialer) -> Self {
+        let dialer = dialer.with_user_timeout(USER_TIMEOUT);
         Self { settings: Arc::new(settings), inner: Inner::new(dialer, None) }
     }
 

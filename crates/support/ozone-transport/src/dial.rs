@@ -78,7 +78,7 @@ impl Dialer {
         Self { addressee: Some(addressee), ..self }
     }
 
-    /// Makes a [`Self::channel`] reconnect once sent data has not been acknowledged for `timeout`. TCP doubles the
+    /// Makes a lazy channel reconnect once sent data has not been acknowledged for `timeout`. TCP doubles the
     /// interval of its retransmissions up to two minutes, so a connection would stay silent long after its peer's return.
     #[must_use]
     pub fn with_user_timeout(self, timeout: Duration) -> Self {
@@ -102,7 +102,7 @@ impl Dialer {
     /// As [`Self::channel`], for responses with bulk data. The TCP options of `endpoint` are ignored.
     pub fn bulk_channel(&self, endpoint: &Endpoint) -> Channel {
         match self.tls {
-            None => self.wrap(endpoint.connect_with_connector_lazy(Plain)),
+            None => self.wrap(endpoint.connect_with_connector_lazy(Plain(self.tcp))),
             Some(_) => self.channel(endpoint),
         }
     }
@@ -207,7 +207,7 @@ async fn dial(
 }
 
 /// Connects without TLS, for responses with bulk data.
-struct Plain;
+struct Plain(Tcp);
 
 impl Service<Uri> for Plain {
     type Response = TokioIo<Yielding<TcpStream>>;
@@ -219,9 +219,8 @@ impl Service<Uri> for Plain {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        Box::pin(
-            async move { Ok(TokioIo::new(Yielding::new(Tcp::default().connect(&uri).await?))) },
-        )
+        let tcp = self.0;
+        Box::pin(async move { Ok(TokioIo::new(Yielding::new(tcp.connect(&uri).await?))) })
     }
 }
 
