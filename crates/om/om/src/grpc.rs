@@ -22,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::server::{Grpc, NamedService, UnaryService};
-use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
 use crate::rpc::OzoneManagerProtocol;
@@ -110,7 +109,7 @@ impl GrpcServer {
             message_bytes_max: settings.message_bytes_max,
             calls: Arc::new(AtomicUsize::new(0)),
         };
-        let served = Server::builder()
+        let served = ozone_transport::server()
             .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
             .tcp_nodelay(true)
             .add_service(service)

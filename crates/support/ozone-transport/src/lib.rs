@@ -15,6 +15,7 @@ mod channel;
 mod credentials;
 mod dial;
 mod pieces;
+mod server;
 mod trust_store;
 mod yielding;
 
@@ -24,4 +25,5 @@ pub use channel::{Channel, forget_details};
 pub use credentials::{Credentials, Peers, certificates};
 pub use dial::{Dialer, Duplex, Trust};
 pub use rustls;
+pub use server::server;
 pub use yielding::FRAME_BYTES_MAX;

@@ -30,7 +30,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
-use tonic::transport::Server;
 use tower::Service;
 
 use crate::dispatch::stream::BlockStream;
@@ -63,7 +62,7 @@ pub async fn serve(
     stop: CancellationToken,
 ) {
     let service = Xceiver { own, dispatcher, stop: stop.clone() };
-    let served = Server::builder()
+    let served = ozone_transport::server()
         .max_frame_size(FRAME_BYTES_MAX)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)

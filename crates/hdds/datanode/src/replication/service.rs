@@ -23,7 +23,6 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::transfer::{pack, take_in};
@@ -50,7 +49,7 @@ pub fn serve(
     let service = Service { store, pace, container_bytes };
     let service = IntraDatanodeProtocolServiceServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let served = Server::builder()
+    let served = ozone_transport::server()
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(2 * WINDOW_BYTES)
         .http2_keepalive_interval(Some(KEEPALIVE))

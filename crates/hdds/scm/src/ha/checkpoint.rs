@@ -22,7 +22,6 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
 use crate::machine::Machine;
@@ -138,7 +137,7 @@ pub async fn serve(
         }
         Err(error) => return Err(error),
     };
-    let served = Server::builder()
+    let served = ozone_transport::server()
         .add_service(InterScmProtocolServiceServer::new(checkpoints))
         .serve_with_incoming_shutdown(
             protect(Box::pin(connections(listener)), tls),
