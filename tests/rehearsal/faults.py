@@ -21,7 +21,9 @@ JAVA_BLOCK_READ_SECONDS, JAVA_WRITE_SECONDS, JAVA_OM_SECONDS = 30, 300, 900
 JAVA_RETRIES_SECONDS = 2
 
 
-def one_away(site: Site, daemons: list[str], is_silent: bool = False) -> Callable[[Request], float]:
+def one_away(site: Site, daemons: list[str], is_silent: bool = False, is_converting: bool = False) -> Callable[[Request], float]:
+    """Once conversions run, any key may be erasure-coded."""
+
     def delay(request: Request) -> float:
         is_read = request.operation == READ
         # Every failed pipeline ends a block early.
@@ -30,7 +32,7 @@ def one_away(site: Site, daemons: list[str], is_silent: bool = False) -> Callabl
             return JAVA_OM_SECONDS if set(daemons) & set(site.oms) else blocks * JAVA_BLOCK_READ_SECONDS if is_read else JAVA_WRITE_SECONDS
         pause = 0.0
         if request.interface == JAVA and set(daemons) & set(site.datanodes):
-            pause = blocks * JAVA_RETRIES_SECONDS if is_read else latency.JAVA_PAUSE_SECONDS
+            pause = blocks * JAVA_RETRIES_SECONDS * is_converting if is_read else latency.JAVA_PAUSE_SECONDS
         if set(daemons) & set(site.managers):
             return pause + latency.FAILOVER_SECONDS
         return pause + (latency.READ_SECONDS if is_read else latency.WRITE_SECONDS)
@@ -82,7 +84,7 @@ class Faults:
         choices = [*self.random.sample([*leaders.values(), self.random.choice(STORAGE[3:])], 3), *self.random.sample(STORAGE, len(STORAGE))]
         machine = next(it for it in choices if not (kills and it in self.spared))
         daemons, roles = self.site.daemons_on(machine), [f"{service} leader" for service, leader in leaders.items() if leader == machine]
-        with self.timeline.event(kind, ", ".join([machine, *roles]), one_away(self.site, daemons, is_silent), (ADMIN,)):
+        with self.timeline.event(kind, ", ".join([machine, *roles]), one_away(self.site, daemons, is_silent, is_converting=True), (ADMIN,)):
             yield machine, daemons
             self.site.up(*(daemons if kills else ()))
             self.site.await_ready(*daemons)
