@@ -220,11 +220,14 @@ impl Core {
         self.leads_since = now;
         self.drop_leader_state();
         self.nodes.count_all();
+        // A grace period goes on where it was, or frequent failovers would keep containers from closing, and their space from being freed.
+        let wall = self.ledger.wall(now);
+        let left = |since| self.rules.close_wait_ms.saturating_sub(wall.saturating_sub(since));
         let closing = self
             .ledger
             .containers_from(ContainerId(0))
             .filter(|container| container.state == ContainerState::Closing)
-            .map(|container| (container.id, now + self.rules.close_wait_ms));
+            .map(|container| (container.id, now + left(container.state_entered_ms)));
         self.leader.closing = closing.collect();
         for node in std::mem::take(&mut self.early) {
             // The datanode's earlier reports were dropped, and registering again brings a full

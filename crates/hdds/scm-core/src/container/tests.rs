@@ -54,6 +54,22 @@ fn a_full_container_closes_once_its_writers_had_their_time() {
 }
 
 #[test]
+fn failovers_neither_extend_nor_shorten_the_grace_period() {
+    let (mut world, id) = ready_with_container();
+    world.core.close_container(id, world.now);
+    world.settle();
+    for term in 2..=4 {
+        world.core.close_expired_containers(world.now);
+        assert!(!kinds(&world.beat_plain(1)).contains(&Type::CloseContainerCommand));
+        world.pass(world.core.rules.close_wait_ms / 3);
+        world.core.become_follower();
+        world.core.become_leader(term, world.now);
+    }
+    world.core.close_expired_containers(world.now);
+    assert!(kinds(&world.beat_plain(1)).contains(&Type::CloseContainerCommand));
+}
+
+#[test]
 fn an_unheard_close_is_sent_again() {
     let (mut world, id) = ready_with_container();
     world.core.close_container(id, world.now);
