@@ -155,6 +155,22 @@ def test_a_replay_counts_the_bytes_of_all_blocks(clusters, note):
     note(f"{result}; each datanode counts {written} bytes")
 
 
+def test_a_deleted_replica_is_not_missing_after_a_power_cut(clusters):
+    cluster = machines(clusters, {f"{daemon}.block.deleting.service.interval": "1s" for daemon in ("ozone", "hdds.scm", "hdds.datanode")})
+    cluster.begin()
+    objects = Objects(cluster)
+    objects.put([100_000])
+    cluster.close_containers()
+    cluster.admin.run("fs", "-rm", "-skipTrash", *(f"{BUCKET}/{name}" for name in objects.files))
+    cluster.until("its replicas are deleted", lambda: all("to=DELETED" in cluster.log(name) for name in cluster.datanodes))
+    # Longer than a deletion takes, and much shorter than the kernel's write-back.
+    time.sleep(1)
+    cluster.cut_power(*cluster.datanodes)
+    cluster.up(*cluster.datanodes)
+    cluster.until("the datanodes serve again", lambda: all(cluster.log(name).count("serving requests") == 2 for name in cluster.datanodes))
+    assert not [name for name in cluster.datanodes if "missing containers" in cluster.log(name)]
+
+
 def milestones(data: pathlib.Path) -> set[str]:
     return {f"{directory}/{name}" for directory, _, names in os.walk(data) for name in names if name in MILESTONES}
 

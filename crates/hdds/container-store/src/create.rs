@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use hdds_types::ContainerId;
+use ozone_db::Durability;
 use ozone_host::{Host, parent};
 
 use crate::container::{Form, Presence, database_path, reserve_space};
@@ -174,12 +175,8 @@ impl ContainerStore {
             let _running = container.volume().begin_write();
             self.create_files(container, &descriptor).and_then(|()| {
                 let (state, replica_index) = (descriptor.state, descriptor.replica_index);
-                let listed = self.witness.created(
-                    container.id(),
-                    state,
-                    replica_index,
-                    ozone_db::Durability::Synced,
-                );
+                let listed =
+                    self.witness.created(container.id(), state, replica_index, Durability::Synced);
                 listed.inspect_err(|_| self.discard_unfinished(container))
             })
         };
@@ -211,7 +208,7 @@ impl ContainerStore {
     fn forget_reservation(&self, container: &Container) {
         self.containers.write().remove(&container.id());
         reserve_space(container, -1);
-        if let Err(error) = self.witness.removed(container.id()) {
+        if let Err(error) = self.witness.removed(container.id(), Durability::Logged) {
             tracing::warn!(container = %container.id(), %error, "failed to remove the container from witnessed_container.db");
         }
     }

@@ -85,11 +85,12 @@ impl ContainerStore {
             ReplicaDeletion::Redundant { .. } => "Container force deleted",
         };
         self.step(container, ReplicaEvent::Delete, Some(message))?;
+        // Before the directory goes, or a power cut would make the replica count as missing.
+        let forgotten = self.witness.removed(id, Durability::Synced);
         let trash = move_to_trash(container)?;
         self.containers.write().remove(&id);
         container.set_presence(gone(format!("ContainerID {id} does not exist")));
         self.changed(container);
-        let forgotten = self.witness.removed(id);
         if container.replica_index() > 0 {
             // EC has no Raft group to stop a late writer from recreating the replica with a single
             // block.
@@ -205,7 +206,7 @@ impl ContainerStore {
             return Err(StoreError::new(Code::ContainerInternalError, message));
         }
         let trash = rename_to_trash(volume, id, dir)?;
-        self.witness.removed(id)?;
+        self.witness.removed(id, Durability::Logged)?;
         empty_trash(volume, id, schema == Schema::Three, &trash)
     }
 }

@@ -145,7 +145,7 @@ fn load_container(
     {
         tracing::info!(container = %id, "removing a reconstruction that has not committed a block");
         store.discard_unfinished(&container);
-        store.witness.removed(id)?;
+        store.witness.removed(id, Durability::Logged)?;
         return Ok(None);
     }
     if let Some(own) = container.own_database() {

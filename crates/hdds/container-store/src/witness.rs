@@ -68,10 +68,14 @@ impl Witness {
         Ok(())
     }
 
-    pub(crate) fn removed(&self, id: ContainerId) -> Result<(), StoreError> {
+    pub(crate) fn removed(
+        &self,
+        id: ContainerId,
+        durability: Durability,
+    ) -> Result<(), StoreError> {
         let mut batch = Batch::default();
         CONTAINER_CREATE_INFO.delete(&mut batch, &id.0);
-        self.database.write(batch, Durability::Logged)?;
+        self.database.write(batch, durability)?;
         self.missing.write().remove(&id);
         Ok(())
     }

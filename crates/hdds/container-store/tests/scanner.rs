@@ -3,10 +3,13 @@
 mod common;
 
 use std::fs;
+use std::sync::Once;
 
 use bytes::Bytes;
 use common::{BLOCKS, ID, Node, block_id, content, filled, put};
-use container_store::{BlockDiff, Container, Missing, NewContainer, ReplicaState, Scanned};
+use container_store::{
+    BlockDiff, Container, Missing, NewContainer, ReplicaDeletion, ReplicaState, Scanned,
+};
 use hdds_proto::hdds::DeletedBlocksTransaction;
 
 /// Turns one bit of a block file.
@@ -51,6 +54,20 @@ fn one_flipped_bit_makes_a_replica_unhealthy_and_a_scan_can_be_stopped() {
     };
     assert!(what.contains("block 7") && what.contains("checksum"), "{what}");
     assert_eq!(container.state(), ReplicaState::Unhealthy);
+}
+
+#[test]
+fn the_deletion_of_a_replica_stops_its_scan() {
+    let node = Node::new();
+    let store = node.start("dn-1");
+    let container = filled(&store, ID);
+    let deleted = Once::new();
+    let delete = |_| {
+        let reason = ReplicaDeletion::Redundant { kept_bcsid: None };
+        deleted.call_once(|| store.delete_container(&container, reason).unwrap());
+        true
+    };
+    assert_eq!(store.scan_data(&container, &delete).unwrap(), Scanned::Stopped);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use ozone_db::{Batch, Durability};
 use super::cells::index_fault;
 use super::tree::{self, Tree};
 use crate::descriptor::Descriptor;
-use crate::{ChunkWrite, Code, Container, ContainerStore, StoreError, tables};
+use crate::{ChunkWrite, Code, Container, ContainerStore, ReplicaState, StoreError, tables};
 
 /// Blocks whose rows are fetched at once.
 const BLOCKS_PER_PAGE: usize = 500;
@@ -84,6 +84,9 @@ impl ContainerStore {
                     Err(error) => finds.faults.push(format!("block {local_id}: {error}")),
                 }
             }
+        }
+        if container.state() == ReplicaState::Deleted {
+            return Ok(Scanned::Stopped);
         }
         self.conclude(container, finds)
     }
