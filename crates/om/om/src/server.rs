@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::future::BoxFuture;
@@ -39,7 +40,9 @@ use crate::storage::{self, Storage};
 use crate::{cluster, encryption, http, init, reconfig, users};
 
 /// How long a shutdown waits for the background services to finish their round.
-const SERVICES_STOP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+const SERVICES_STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a shutdown waits for other threads to release the database.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The mode in which an Ozone Manager starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -231,7 +234,16 @@ impl Om {
     /// # Errors
     /// RocksDB could not write.
     pub fn shutdown(self) -> BoxFuture<'static, anyhow::Result<()>> {
-        Box::pin(self.close())
+        let store = self.service.tables.current.get().store().clone();
+        Box::pin(async move {
+            self.close().await?;
+            // A thread that has finished its work may still hold the database, and with it the lock that the next start needs.
+            let deadline = tokio::time::Instant::now() + RELEASE_TIMEOUT;
+            while Arc::strong_count(&store) > 1 && tokio::time::Instant::now() < deadline {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            Ok(())
+        })
     }
 
     async fn close(self) -> anyhow::Result<()> {
