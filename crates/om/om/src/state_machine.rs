@@ -12,7 +12,7 @@ use multiraft::{
 use om_core::command::{Effect, Outcome};
 use om_core::namespace::At;
 use om_core::snapshots::checkpoints::CheckpointEffect;
-use om_core::{Agreed, Applied, FeatureLevel, Namespace, TableCache, command};
+use om_core::{Agreed, Applied, Namespace, TableCache, command};
 use om_proto::{OmRequest, Type};
 use ozone_db::DbError;
 use prost::Message;
@@ -85,16 +85,19 @@ impl OmStateMachine {
                 Ok((request, Some(agreed))) => (request, agreed),
                 Ok((mut request, None)) => {
                     command::adopt(&mut request, &self.groups);
-                    // A Java leader keeps no object versions, so all members apply its entries
-                    // without them.
-                    (request, Agreed { versions: false, level: FeatureLevel::BASE, ..self.agreed })
+                    (request, takeover::agreed_with_java(self.agreed))
                 }
                 Err(what) => self.stop_before(committed.at, &what),
             },
         };
         // Opening a key twice is harmless, and the responses are long.
         let is_kept = !matches!(request.cmd_type(), Type::CreateKey | Type::CreateFile);
-        let Outcome { mut reply, changes, effect } = self.run(tables, request, at, &agreed)?;
+        let is_from_java = request.agreed.is_none();
+        let Outcome { mut reply, mut changes, effect } = self.run(tables, request, at, &agreed)?;
+        if is_from_java {
+            // The checkpoint of a Java leader may already have the rows of this entry, which then need tombstones.
+            changes.iter_mut().for_each(|change| change.is_new = false);
+        }
         reply.leader_om_node_id = Some(self.node.clone());
         let applied = Applied { term: at.term, index: at.index };
         if let Some(effect @ (Effect::Prepare | Effect::CancelPrepare | Effect::Finalize(_))) =

@@ -3,11 +3,13 @@
 //! A killed Java OM leaves log entries that its tables lack. If one is unsupported, startup fails
 //! and the directory is unchanged.
 
+mod position;
+
 use std::ops::ControlFlow;
 
 use anyhow::{Context, bail};
 use multiraft::{GroupId, TermIndex};
-use om_core::{Agreed, command};
+use om_core::{Agreed, FeatureLevel, command};
 use om_proto::OmRequest;
 use prost::Message;
 
@@ -18,7 +20,7 @@ use crate::settings::Settings;
 pub(crate) const WAY_OUT: &str = "Start the Java Ozone Manager once on this directory, wait until it serves \
                                   and stop it; then start this one again";
 
-/// Checks that every Raft log entry not yet flushed to `om.db` is supported.
+/// Checks that every Raft log entry not yet flushed to `om.db` is supported, and then that none is applied twice.
 ///
 /// # Errors
 /// An entry is unsupported, or the disk cannot be read.
@@ -35,8 +37,13 @@ pub(crate) fn check(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
     })?;
     match unserved {
         Some(stop_message) => bail!("{stop_message}. Nothing was changed. {WAY_OUT}"),
-        None => Ok(()),
+        None => flushed.map_or(Ok(()), |flushed| position::correct(settings, group, flushed)),
     }
+}
+
+/// The settings for the entries of a Java leader. It keeps no object versions, so all members apply them without.
+pub(crate) fn agreed_with_java(own: Agreed) -> Agreed {
+    Agreed { versions: false, level: FeatureLevel::BASE, ..own }
 }
 
 /// The request of an entry and the settings that it was logged under, or why it cannot be carried out.

@@ -10,6 +10,7 @@ use multiraft::{
     StateMachineError, StateMachines, TermIndex,
 };
 use om_core::{Agreed, Applied, tables};
+use ozone_db::{Batch, Durability, Range, Store};
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use tonic_prost::ProstCodec;
 
@@ -117,6 +118,74 @@ async fn a_log_entry_is_carried_out_under_the_settings_of_who_logged_it() {
     let (om, client) = start(directory.path(), &scm).await;
     assert_eq!(client.send(create_volume("two")).await.status(), Status::Ok, "it was made");
     om.shutdown().await.unwrap();
+}
+
+fn writable(directory: &Path) -> RocksStore {
+    let names = [&tables::ALL[..], &om_core::usage::TABLES].concat();
+    RocksStore::open(&directory.join("om.db"), &names, &RocksSettings::default()).unwrap()
+}
+
+/// Leaves `om.db` as a Java Ozone Manager does whose Raft snapshot has overwritten the position of its last batch.
+fn forget_entries_after(directory: &Path, index: u64) {
+    let (mut batch, earlier) = (Batch::default(), Applied { index, ..flushed(directory) });
+    batch.put(tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY, earlier.to_row());
+    batch.delete(tables::ALL[tables::META_SLOT], tables::DIGESTS_KEY);
+    writable(directory).write(batch, Durability::Synced).unwrap();
+}
+
+/// Starts an Ozone Manager that has a bucket and reclaims nothing.
+async fn start_without_cleanup(directory: &Path, scm: &FakeScm) -> (Configuration, Om, Client) {
+    let mut conf = conf(directory, scm);
+    conf.set("ozone.block.deleting.service.interval", "1h");
+    conf.set("ozone.om.open.key.expire.threshold", "1h");
+    om::init(&conf).await.unwrap();
+    let om = Om::start(&conf).await.unwrap();
+    let client = Client::new(om.rpc_address());
+    client.ok(create_volume("vol")).await;
+    client.ok(create_bucket(BucketLayoutProto::ObjectStore)).await;
+    (conf, om, client)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_that_the_last_batch_of_java_has_opened_is_not_opened_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let scm = FakeScm::start().await;
+    let (conf, om, client) = start_without_cleanup(directory.path(), &scm).await;
+    client.ok(create_key("key", 0)).await;
+    om.shutdown().await.unwrap();
+    let open_keys = || tables::OPEN_KEY.def.rows(&writable(directory.path()), Range::ALL).unwrap();
+    let (row, mut key) = open_keys().remove(0);
+    // A replay would restore the time.
+    key.modification_time += 1;
+    let mut batch = Batch::default();
+    tables::OPEN_KEY.def.put(&mut batch, &row, &key);
+    writable(directory.path()).write(batch, Durability::Synced).unwrap();
+    forget_entries_after(directory.path(), key.update_id() - 1);
+
+    Om::start(&conf).await.unwrap().shutdown().await.unwrap();
+    assert_eq!(open_keys(), [(row, key)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_in_the_last_batch_of_java_frees_no_blocks_of_the_next_key_with_that_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let scm = FakeScm::start().await;
+    let (conf, om, client) = start_without_cleanup(directory.path(), &scm).await;
+    client.put("key", 10).await;
+    let first = client.info("key").await.get_key_info_response.unwrap().key_info.unwrap();
+    let delete = Some(Box::new(DeleteKeyRequest { key_args: args("key") }));
+    client.ok(OmRequest { delete_key_request: delete, ..kind(Type::DeleteKey) }).await;
+    client.put("key", 20).await;
+    om.shutdown().await.unwrap();
+    let deleted = || tables::DELETED.def.rows(&writable(directory.path()), Range::ALL).unwrap();
+    let before = deleted();
+    assert_eq!(before.len(), 1);
+    forget_entries_after(directory.path(), first.update_id());
+
+    let om = Om::start(&conf).await.unwrap();
+    assert_eq!(Client::new(om.rpc_address()).list("", 10).await, ["key"]);
+    om.shutdown().await.unwrap();
+    assert_eq!(deleted(), before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
