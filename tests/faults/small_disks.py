@@ -14,7 +14,7 @@ from typing import Any
 from tests.harness import logs, sigv4
 from tests.harness.clusters import Clusters
 from tests.harness.disks import mounted
-from tests.harness.machines import Machines
+from tests.harness.machines import FAST_DELETION, Machines
 from tests.harness.objects import S3_BUCKET, Objects, digest
 from tests.harness.options import Options
 
@@ -31,7 +31,7 @@ SETTINGS: dict[str, object] = {
     "ozone.scm.dead.node.interval": "10m",
     "hdds.datanode.volume.min.free.space": "0B",
     "ozone.scm.datanode.ratis.volume.free-space.min": "8MB",
-    **{f"{daemon}.block.deleting.service.interval": "1s" for daemon in ("ozone", "hdds.scm", "hdds.datanode")},
+    **FAST_DELETION,
 }
 
 

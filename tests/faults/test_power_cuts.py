@@ -16,7 +16,7 @@ from tests.faults.writers import Writers
 from tests.harness import clients
 from tests.harness.clusters import Clusters
 from tests.harness.disks import mounted
-from tests.harness.machines import BUCKET, Machines, machines
+from tests.harness.machines import BUCKET, FAST_DELETION, Machines, machines
 from tests.harness.objects import HSYNC, HsyncedFile, Objects
 from tests.harness.ports import HOST, free_ports, listens
 from tests.harness.process import run
@@ -156,7 +156,7 @@ def test_a_replay_counts_the_bytes_of_all_blocks(clusters, note):
 
 
 def test_a_deleted_replica_is_not_missing_after_a_power_cut(clusters):
-    cluster = machines(clusters, {f"{daemon}.block.deleting.service.interval": "1s" for daemon in ("ozone", "hdds.scm", "hdds.datanode")})
+    cluster = machines(clusters, FAST_DELETION)
     cluster.begin()
     objects = Objects(cluster)
     objects.put([100_000])

@@ -26,6 +26,7 @@ SETTINGS = {
     "hdds.scm.replication.thread.interval": "2s",
     "hdds.datanode.volume.min.free.space": "256MB",
 }
+FAST_DELETION: dict[str, object] = {f"{daemon}.block.deleting.service.interval": "1s" for daemon in ("ozone", "hdds.scm", "hdds.datanode")}
 
 T = TypeVar("T")
 
