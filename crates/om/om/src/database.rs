@@ -24,10 +24,15 @@ pub(crate) fn look(path: &Path) -> Result<RocksStore, DbError> {
     RocksStore::open_read_only(path, &tables::ALL, &RocksSettings::default())
 }
 
+/// Opens the `om.db` in `directory` read-only, if there is one.
+pub(crate) fn look_in(directory: &Path) -> Result<Option<RocksStore>, DbError> {
+    let path = path(directory);
+    path.join("CURRENT").exists().then(|| look(&path)).transpose()
+}
+
 /// Returns the last log entry flushed to `om.db`, or `None` if the database is absent or new.
 pub(crate) fn applied(directory: &Path) -> Result<Option<Applied>, DbError> {
-    let path = path(directory);
-    if path.join("CURRENT").exists() { Applied::in_store(&look(&path)?) } else { Ok(None) }
+    look_in(directory)?.map_or(Ok(None), |store| Applied::in_store(&store))
 }
 
 /// Completes a snapshot installation that a crash interrupted, and removes leftover checkpoints.

@@ -324,7 +324,7 @@ fn linked(backup: &Backup) -> anyhow::Result<tempfile::TempDir> {
 fn replay(conf: &Configuration, settings: &Settings) -> anyhow::Result<()> {
     let group = group_id(&settings.service);
     database::recover(&settings.directory)?;
-    takeover::check(settings, group)?;
+    takeover::prepare_replay(settings, group)?;
     let version = init::read_version(settings)?.context("om/current/VERSION is missing")?;
     let Storage { machine, buffer, installer, .. } =
         Storage::open(settings, &version, PageClient::read(conf, None)?)?;

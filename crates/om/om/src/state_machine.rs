@@ -92,12 +92,7 @@ impl OmStateMachine {
         };
         // Opening a key twice is harmless, and the responses are long.
         let is_kept = !matches!(request.cmd_type(), Type::CreateKey | Type::CreateFile);
-        let is_from_java = request.agreed.is_none();
-        let Outcome { mut reply, mut changes, effect } = self.run(tables, request, at, &agreed)?;
-        if is_from_java {
-            // The checkpoint of a Java leader may already have the rows of this entry, which then need tombstones.
-            changes.iter_mut().for_each(|change| change.is_new = false);
-        }
+        let Outcome { mut reply, changes, effect } = self.run(tables, request, at, &agreed)?;
         reply.leader_om_node_id = Some(self.node.clone());
         let applied = Applied { term: at.term, index: at.index };
         if let Some(effect @ (Effect::Prepare | Effect::CancelPrepare | Effect::Finalize(_))) =

@@ -44,7 +44,7 @@ pub(crate) fn recover(settings: &Settings) -> anyhow::Result<()> {
     ozone_daemon::recovery::check(&settings.directory, "om")?;
     database::recover(&settings.directory)?;
     keep_log(settings, group)?;
-    takeover::check(settings, group)?;
+    takeover::prepare_replay(settings, group)?;
     Ok(())
 }
 

@@ -1,15 +1,15 @@
-//! Checks at startup, before any write, that this OM can apply the rest of the Raft log.
+//! Makes sure at startup that this OM can apply the rest of the Raft log, and applies no entry twice.
 //!
 //! A killed Java OM leaves log entries that its tables lack. If one is unsupported, startup fails
 //! and the directory is unchanged.
 
-mod position;
+pub(crate) mod position;
 
 use std::ops::ControlFlow;
 
 use anyhow::{Context, bail};
 use multiraft::{GroupId, TermIndex};
-use om_core::{Agreed, FeatureLevel, command};
+use om_core::{Agreed, Applied, FeatureLevel, command};
 use om_proto::OmRequest;
 use prost::Message;
 
@@ -20,15 +20,30 @@ use crate::settings::Settings;
 pub(crate) const WAY_OUT: &str = "Start the Java Ozone Manager once on this directory, wait until it serves \
                                   and stop it; then start this one again";
 
-/// Checks that every Raft log entry not yet flushed to `om.db` is supported, and then that none is applied twice.
+/// Checks the Raft log entries that `om.db` lacks, and then corrects its position if it has some of them after all.
 ///
 /// # Errors
 /// An entry is unsupported, or the disk cannot be read.
-pub(crate) fn check(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
-    let flushed = database::applied(&settings.directory)?;
-    let mut unserved = None;
+pub(crate) fn prepare_replay(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
+    let store = database::look_in(&settings.directory)?;
+    let flushed = store.as_ref().map_or(Ok(None), |store| Applied::in_store(store))?;
+    let entries = check_entries(settings, group, flushed)?;
+    match store.zip(flushed).filter(|_| entries > 0) {
+        Some((store, flushed)) => position::correct_by_log(settings, group, store, flushed),
+        None => Ok(()),
+    }
+}
+
+/// Checks that the entries after `flushed` are supported, and returns their number.
+fn check_entries(
+    settings: &Settings,
+    group: GroupId,
+    flushed: Option<Applied>,
+) -> anyhow::Result<u64> {
+    let (mut entries, mut unserved) = (0, None);
     let after = flushed.map(|at| at.index);
     multiraft::look_behind(&settings.ratis_directory, group, after, &mut |at, entry| {
+        entries += 1;
         unserved = served(&entry.log_data).err().map(|what| stop_message(at, &what));
         if unserved.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })
@@ -37,7 +52,7 @@ pub(crate) fn check(settings: &Settings, group: GroupId) -> anyhow::Result<()> {
     })?;
     match unserved {
         Some(stop_message) => bail!("{stop_message}. Nothing was changed. {WAY_OUT}"),
-        None => flushed.map_or(Ok(()), |flushed| position::correct(settings, group, flushed)),
+        None => Ok(entries),
     }
 }
 

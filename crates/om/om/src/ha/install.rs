@@ -21,6 +21,7 @@ use ozone_daemon::durable;
 use ozone_daemon::exchange::{Exchanged, await_readers, exchange, sync_directory};
 use ozone_http::PageClient;
 use ozone_http::checkpoint::{self, Fetched, FileMap, SOURCE};
+use ozone_http::digests::{self, Other};
 use parking_lot::Mutex;
 
 use super::member::Member;
@@ -28,6 +29,7 @@ use crate::archive::Recording;
 use crate::current::CurrentTables;
 use crate::database;
 use crate::snapshots::{self, SnapshotCheckpoints};
+use crate::takeover::position;
 use crate::upgrade::Upgrade;
 
 /// The download directory for the leader's checkpoint, beside `om.db`.
@@ -80,15 +82,25 @@ impl Installer {
         let source = source.pages(&self.pages).to_string();
         recall(&self.directory, &folder, &source)?;
         prepare_download(&source, &folder)?;
+        let leader_pages = vec![Other { name: leader.to_owned(), address: source.clone() }];
+        let may_be_java =
+            !digests::silent(&self.pages, leader_pages, &Default::default()).await.is_empty();
         let Fetched { file_map, received } =
             checkpoint::fetch(&self.pages, &source, &folder, false).await?;
-        let at = tokio::task::spawn_blocking(move || self.exchange(&file_map, &source)).await??;
+        let at =
+            tokio::task::spawn_blocking(move || self.exchange(&file_map, &source, may_be_java))
+                .await??;
         let took = begun.elapsed();
         tracing::info!(leader, %at, ?took, received, "installed a Raft snapshot from the leader");
         Ok(at)
     }
 
-    fn exchange(&self, file_map: &FileMap, source: &str) -> anyhow::Result<TermIndex> {
+    fn exchange(
+        &self,
+        file_map: &FileMap,
+        source: &str,
+        may_be_java: bool,
+    ) -> anyhow::Result<TermIndex> {
         let folder = self.directory.join(FOLDER);
         let new = database::path(&folder);
         let own = database::path(&self.directory);
@@ -98,7 +110,7 @@ impl Installer {
         discard(&received, Reason::Download, &own)?;
         discard(&aside, Reason::Superseded, &own)?;
         assemble(file_map, &folder, &new)?;
-        let at = inspect_or_discard(&self.directory)?;
+        let at = inspect_or_discard(&self.directory, may_be_java)?;
         let mut last_applied = self.last_applied.lock();
         if let Some(own) = *last_applied
             && own >= at
@@ -165,9 +177,9 @@ fn stop(error: &anyhow::Error) -> ! {
 }
 
 /// Checks the assembled database. If it is corrupt, its files are dropped: otherwise every retry would reuse them.
-fn inspect_or_discard(directory: &Path) -> anyhow::Result<TermIndex> {
+fn inspect_or_discard(directory: &Path, may_be_java: bool) -> anyhow::Result<TermIndex> {
     let folder = directory.join(FOLDER);
-    let inspected = inspect(&database::path(&folder));
+    let inspected = inspect(&folder, may_be_java);
     if inspected.is_err() {
         durable::remove(&directory.join(ORIGIN))?;
         discard_download(&folder)?;
@@ -203,11 +215,13 @@ fn assemble(file_map: &FileMap, folder: &Path, new: &Path) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Verifies all checksums of a downloaded database, and returns its log position.
-fn inspect(path: &Path) -> anyhow::Result<TermIndex> {
-    let store = database::look(path)?;
+/// Verifies all checksums of the database downloaded to `folder`, and returns its log position, corrected if Java wrote it.
+fn inspect(folder: &Path, may_be_java: bool) -> anyhow::Result<TermIndex> {
+    let store = database::look(&database::path(folder))?;
     store.verify()?;
     let at = Applied::in_store(&store)?.context("the checkpoint has no transaction info")?;
+    drop(store);
+    let at = if may_be_java { position::correct_by_scan(folder, at)? } else { at };
     tracing::debug!(?at, "verified the leader's checkpoint");
     Ok(TermIndex::new(at.term, at.index))
 }
@@ -256,7 +270,47 @@ fn recall(directory: &Path, folder: &Path, source: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use om_core::command::volume::s3_volume;
+    use om_core::tables;
+    use om_proto::{KeyInfo, RepeatedKeyInfo};
+    use ozone_db::{Batch, Durability, Store};
+    use prost::Message;
+
     use super::*;
+
+    /// The position at which a checkpoint of Java is installed that records `3#10` and has this row.
+    fn position_with(table: &'static str, row: &impl Message) -> TermIndex {
+        let (folder, mut batch) = (tempfile::tempdir().unwrap(), Batch::default());
+        batch.put(tables::TRANSACTION_INFO, tables::TRANSACTION_INFO_KEY, "3#10");
+        batch.put("volumeTable", "/s3v", s3_volume("s3v", "om", None, 0).encode_to_vec());
+        batch.put(table, "/s3v/bucket/key", row.encode_to_vec());
+        let store = database::open_store(folder.path(), Default::default()).unwrap();
+        store.write(batch, Durability::Synced).unwrap();
+        drop(store);
+
+        let at = inspect(folder.path(), true).unwrap();
+        let stored = database::applied(folder.path()).unwrap();
+        assert_eq!(stored, Some(Applied { term: at.term, index: at.index }));
+        at
+    }
+
+    fn key(update_id: u64) -> KeyInfo {
+        KeyInfo { update_id: Some(update_id), ..KeyInfo::default() }
+    }
+
+    #[test]
+    fn a_checkpoint_of_java_is_installed_after_the_last_entry_that_it_contains() {
+        assert_eq!(position_with("keyTable", &key(12)), TermIndex::new(3, 12));
+        let deleted = RepeatedKeyInfo { key_info: vec![key(4), key(13)], bucket_id: None };
+        assert_eq!(position_with("deletedTable", &deleted), TermIndex::new(3, 13));
+    }
+
+    #[test]
+    fn update_ids_that_no_last_batch_can_have_written_leave_the_position() {
+        for id in [7, 10, 1_000_000] {
+            assert_eq!(position_with("keyTable", &key(id)), TermIndex::new(3, 10), "{id}");
+        }
+    }
 
     #[test]
     fn the_files_of_a_corrupt_download_are_not_reused() {
@@ -269,7 +323,7 @@ mod tests {
         let file_map = FileMap::from([("om.db/CURRENT".to_owned(), folder.join("inode-7"))]);
         assemble(&file_map, &folder, &database::path(&folder)).unwrap();
 
-        inspect_or_discard(directory).unwrap_err();
+        inspect_or_discard(directory, false).unwrap_err();
 
         recall(directory, &folder, "om1").unwrap();
         assert!(!folder.join("inode-7").exists());

@@ -10,6 +10,7 @@ use multiraft::{
     StateMachineError, StateMachines, TermIndex,
 };
 use om_core::{Agreed, Applied, tables};
+use ozone_db::digest::Digests;
 use ozone_db::{Batch, Durability, Range, Store};
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use tonic_prost::ProstCodec;
@@ -166,8 +167,8 @@ async fn a_key_that_the_last_batch_of_java_has_opened_is_not_opened_again() {
     assert_eq!(open_keys(), [(row, key)]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deletion_in_the_last_batch_of_java_frees_no_blocks_of_the_next_key_with_that_name() {
+/// Java's last batch deletes a key and writes it again. `edit` gets the database and the position before that batch.
+async fn assert_deletion_is_not_replayed(edit: impl FnOnce(&RocksStore, u64, &mut Batch)) {
     let directory = tempfile::tempdir().unwrap();
     let scm = FakeScm::start().await;
     let (conf, om, client) = start_without_cleanup(directory.path(), &scm).await;
@@ -176,16 +177,46 @@ async fn a_deletion_in_the_last_batch_of_java_frees_no_blocks_of_the_next_key_wi
     let delete = Some(Box::new(DeleteKeyRequest { key_args: args("key") }));
     client.ok(OmRequest { delete_key_request: delete, ..kind(Type::DeleteKey) }).await;
     client.put("key", 20).await;
+    assert_eq!(client.send(create_volume("vol")).await.status(), Status::VolumeAlreadyExists);
     om.shutdown().await.unwrap();
     let deleted = || tables::DELETED.def.rows(&writable(directory.path()), Range::ALL).unwrap();
     let before = deleted();
     assert_eq!(before.len(), 1);
     forget_entries_after(directory.path(), first.update_id());
+    let (store, mut batch) = (writable(directory.path()), Batch::default());
+    edit(&store, first.update_id(), &mut batch);
+    store.write(batch, Durability::Synced).unwrap();
+    drop(store);
 
     let om = Om::start(&conf).await.unwrap();
     assert_eq!(Client::new(om.rpc_address()).list("", 10).await, ["key"]);
     om.shutdown().await.unwrap();
     assert_eq!(deleted(), before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_in_the_last_batch_of_java_frees_no_blocks_of_the_next_key_with_that_name() {
+    assert_deletion_is_not_replayed(|_, _, _| {}).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_batch_of_java_is_found_if_it_directly_follows_our_own() {
+    assert_deletion_is_not_replayed(|_, index, batch| {
+        let digests = Digests::starting_after(index).to_text();
+        batch.put(tables::ALL[tables::META_SLOT], tables::DIGESTS_KEY, digests);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_batch_of_java_is_found_in_a_volume_without_an_update_id_like_that_of_s3() {
+    assert_deletion_is_not_replayed(|store, _, batch| {
+        for (row, mut volume) in tables::VOLUME.def.rows(store, Range::ALL).unwrap() {
+            volume.update_id = Some(u64::MAX);
+            tables::VOLUME.def.put(batch, &row, &volume);
+        }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
