@@ -12,6 +12,9 @@ use super::nodes::{Health, NodeTable};
 
 /// A location that lacks healthy replicas is fetched again at this age, if it is in use, to learn of new ones.
 pub(super) const DEGRADED_AGE_MAX: Duration = Duration::from_secs(5);
+/// An erasure-coded location that lacks a replica index is fetched again at this age before it is used: Java's reader asks only
+/// for the indexes that it was given, and so would fail without trying a reconstructed replica.
+const INCOMPLETE_AGE_MAX: Duration = Duration::from_secs(10);
 /// The maximum number of locations that are fetched again in one request.
 pub(super) const OUTDATED_MAX: usize = 1_000;
 
@@ -34,6 +37,10 @@ pub(super) struct Entry {
     version: u64,
     is_degraded: bool,
     lacks_majority: bool,
+    /// Readers get no datanode for some replica index.
+    lacks_index: bool,
+    /// From then on, it is not used with `lacks_index` unless SCM has been asked.
+    pub recheck_at: Instant,
     /// Its replicas may all be copies of one that is behind.
     is_unverified: bool,
     /// The container's BCSID, if it is closed.
@@ -48,6 +55,17 @@ impl Entry {
         self.is_degraded = healthy < required.max(pipeline.members.len());
         self.lacks_majority = 2 * healthy <= required;
         (self.revised, self.version) = (self.for_readers(nodes, self.may_omit), nodes.version);
+        let revised = &self.revised.pipeline;
+        let indexes = BTreeSet::from_iter(&revised.member_replica_indexes);
+        self.lacks_index = revised.ec_replication_config.is_some() && indexes.len() < required;
+    }
+
+    /// Revises it if the datanodes have changed, and returns whether SCM must be asked before its use.
+    fn needs_recheck(&mut self, nodes: &NodeTable, now: Instant) -> bool {
+        if self.version != nodes.version {
+            self.revise(nodes);
+        }
+        self.lacks_index && now >= self.recheck_at
     }
 
     fn for_readers(&self, nodes: &NodeTable, may_omit: bool) -> Arc<Known> {
@@ -59,11 +77,11 @@ impl Entry {
 }
 
 impl Cache {
-    /// Returns the location of a container, unless it is older than `ttl`.
+    /// Returns the location of a container, unless it is older than `ttl` or [`Self::due_for_recheck`] names it.
     pub fn get(&mut self, container: i64, ttl: Duration, now: Instant) -> Option<&Arc<Known>> {
         let entry = self.entries.get_mut(&container).filter(|it| now - it.reported_at < ttl)?;
-        if entry.version != self.nodes.version {
-            entry.revise(&self.nodes);
+        if entry.needs_recheck(&self.nodes, now) {
+            return None;
         }
         if entry.is_degraded
             && now - entry.reported_at >= DEGRADED_AGE_MAX
@@ -72,6 +90,23 @@ impl Cache {
             self.outdated.insert(container);
         }
         Some(&entry.revised)
+    }
+
+    /// Those of `containers` whose location may omit a reconstructed replica.
+    pub fn due_for_recheck(&mut self, containers: &BTreeSet<i64>, now: Instant) -> Vec<i64> {
+        let needs_recheck = |container: &i64| {
+            self.entries.get_mut(container).is_some_and(|it| it.needs_recheck(&self.nodes, now))
+        };
+        containers.iter().copied().filter(needs_recheck).collect()
+    }
+
+    /// Records that SCM was asked for these locations, whether or not it has responded.
+    pub fn note_rechecked(&mut self, containers: &[i64], now: Instant) {
+        for container in containers {
+            self.entries
+                .entry(*container)
+                .and_modify(|it| it.recheck_at = now + INCOMPLETE_AGE_MAX);
+        }
     }
 
     /// Has the locations with any of these datanodes fetched again, whether or not they are in use.
@@ -126,6 +161,8 @@ impl Cache {
             version: 0,
             is_degraded: false,
             lacks_majority: false,
+            lacks_index: false,
+            recheck_at: reported_at + INCOMPLETE_AGE_MAX,
             is_unverified: matches!(
                 info.state(),
                 LifeCycleState::QuasiClosed | LifeCycleState::Closed

@@ -32,6 +32,8 @@ const CLIENT_PORTS: [&str; 3] = ["RATIS", "STANDALONE", "RATIS_DATASTREAM"];
 const SAFE_MODE_WAIT: Duration = Duration::from_secs(20);
 /// The interval at which a waiting read polls an SCM in safe mode.
 const SAFE_MODE_POLL: Duration = Duration::from_millis(250);
+/// How long a read waits for SCM if the cache has a location that may lack a replica.
+const RECHECK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A cache from container id to pipeline, filled from SCM.
 pub struct Locations {
@@ -180,6 +182,10 @@ impl Locations {
         refresh: bool,
     ) -> Result<HashMap<i64, Arc<Known>>, ScmError> {
         let now = Instant::now();
+        let due = self.cache.lock().due_for_recheck(&containers, now);
+        if !refresh && !due.is_empty() {
+            Box::pin(self.recheck(&due, now)).await;
+        }
         let mut found = HashMap::with_capacity(containers.len());
         let mut missing = Vec::new();
         {
@@ -208,6 +214,15 @@ impl Locations {
             found.insert(container, cache.insert(answer, now, refresh));
         }
         Ok(found)
+    }
+
+    /// Updates cached locations if SCM responds soon. Otherwise readers get them as they are.
+    async fn recheck(&self, containers: &[i64], now: Instant) {
+        let outcome = tokio::time::timeout(RECHECK_TIMEOUT, self.refetch(containers, now)).await;
+        if !matches!(outcome, Ok(Ok(()))) {
+            tracing::debug!(?outcome, "failed to update container locations");
+        }
+        self.cache.lock().note_rechecked(containers, Instant::now());
     }
 
     async fn ask(&self, wanted: Vec<ContainerId>) -> Result<Vec<ContainerWithPipeline>, ScmError> {

@@ -16,6 +16,7 @@ struct Scm {
     nodes: Mutex<Vec<hdds::Node>>,
     container: Mutex<ContainerWithPipeline>,
     replicas: Mutex<Vec<hdds::ScmContainerReplicaProto>>,
+    is_silent: Mutex<bool>,
 }
 
 impl hdds_client::RpcTransport for Scm {
@@ -25,6 +26,9 @@ impl hdds_client::RpcTransport for Scm {
         _: CallId,
         _: Bytes,
     ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        if *self.is_silent.lock() {
+            return Box::pin(std::future::pending());
+        }
         let mut it = ScmContainerLocationResponse::default();
         it.set_status(scm_container_location_response::Status::Ok);
         it.in_safe_mode_response = Some(Default::default());
@@ -98,6 +102,11 @@ impl Fixture {
         Some(block.pipeline?.members.into_iter().map(|it| it.ip_address).collect())
     }
 
+    /// Nobody has read the container for a while.
+    fn idle(&self) {
+        self.1.cache.lock().entries.get_mut(&0).unwrap().recheck_at = Instant::now();
+    }
+
     async fn addresses(&self, refresh: bool) -> String {
         self.pipeline(refresh).await.members.into_iter().map(|it| it.ip_address).collect()
     }
@@ -127,6 +136,27 @@ async fn an_erasure_coded_location_keeps_its_indexes_and_enough_replicas() {
     assert_eq!(it.pipeline(false).await.member_replica_indexes, [2, 4, 5]);
     it.set(&[Dead, Healthy, Stale, Stale, Healthy]).await;
     assert_eq!(it.pipeline(false).await.member_replica_indexes, [2, 5, 1, 3, 4]);
+}
+
+#[tokio::test]
+async fn the_first_reader_after_a_reconstruction_gets_the_new_replicas() {
+    let it = Fixture::new(LifeCycleState::Closed, 5).await;
+    it.set(&[Dead, Healthy, Healthy, Healthy, Dead, Healthy, Healthy]).await;
+    it.0.container.lock().pipeline.members = [6, 2, 3, 4, 7].map(datanode).into();
+    it.idle();
+    assert_eq!(it.1.encoded_known(&[0].into()), None);
+    assert_eq!(it.addresses(false).await, "62347");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_location_that_lacks_an_index_is_served_while_scm_is_silent() {
+    let it = Fixture::new(LifeCycleState::Closed, 5).await;
+    it.set(&[Dead, Healthy, Healthy, Healthy, Healthy]).await;
+    *it.0.is_silent.lock() = true;
+    it.idle();
+    let begun = tokio::time::Instant::now();
+    assert_eq!([it.addresses(false).await, it.addresses(false).await], ["2345"; 2]);
+    assert!(begun.elapsed() < 2 * RECHECK_TIMEOUT, "only the first reader waits");
 }
 
 #[tokio::test]

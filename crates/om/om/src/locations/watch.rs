@@ -1,4 +1,4 @@
-//! Keeps cached locations current in the background, so that no read waits for SCM because a datanode has failed.
+//! Keeps cached locations current in the background, so that no read depends on SCM because a datanode has failed.
 //!
 //! SCM lists the datanodes, with a request that Java's SCM serves too. It calls one stale only after minutes, so the OM also probes
 //! them. Both have a fixed cost per second: a larger cluster takes longer for a round.
@@ -69,20 +69,26 @@ impl Locations {
         }
         let outdated = Vec::from_iter(std::mem::take(&mut self.cache.lock().outdated));
         for batch in outdated.chunks(OUTDATED_MAX) {
-            let ids: Vec<_> = batch.iter().map(|id| ContainerId(id.cast_unsigned())).collect();
-            let found = self.scm.get_existing_containers_with_pipeline(ids).await?;
-            // An SCM that has just started knows fewer replicas than the cache.
-            if !self.scm.in_safe_mode().await? {
-                let mut cache = self.cache.lock();
-                for container in found.into_iter().filter(|it| !it.pipeline.members.is_empty()) {
-                    cache.insert(container, now, false);
-                }
-            }
+            self.refetch(batch, now).await?;
         }
         let live = all.iter().filter(|node| !nodes::is_stale_or_dead(node));
         let mut live: Vec<_> = live.filter_map(|node| Node::from_wire(&node.node_id)).collect();
         live.sort_by(|a, b| a.uuid.cmp(&b.uuid));
         Ok(live)
+    }
+
+    /// Replaces cached locations with those that SCM has at `now`.
+    pub(super) async fn refetch(&self, containers: &[i64], now: Instant) -> Result<(), ScmError> {
+        let ids: Vec<_> = containers.iter().map(|id| ContainerId(id.cast_unsigned())).collect();
+        let found = self.scm.get_existing_containers_with_pipeline(ids).await?;
+        // An SCM that has just started knows fewer replicas than the cache.
+        if !self.scm.in_safe_mode().await? {
+            let mut cache = self.cache.lock();
+            for container in found.into_iter().filter(|it| !it.pipeline.members.is_empty()) {
+                cache.insert(container, now, false);
+            }
+        }
+        Ok(())
     }
 
     async fn probe(&self, datanodes: &Datanodes, pool: &BlockPool, live: &Mutex<Vec<Node>>) {
