@@ -182,5 +182,10 @@ pub(crate) fn every(
 
 fn may_delete(services: &Services, container: &Container) -> bool {
     let info = container.origin_pipeline().parse().ok().and_then(|group| services.raft.info(group));
-    services.dispatcher.may_delete_blocks(container, info.as_ref().map(|info| &*info.commits))
+    let members = info.as_ref().map_or(0, |info| info.peers.len());
+    services.dispatcher.may_delete_blocks(
+        container,
+        info.as_ref().map(|info| &*info.commits),
+        members,
+    )
 }

@@ -194,7 +194,8 @@ impl Process {
         store.delete_blocks(&|container| {
             let member = container.origin_pipeline().parse().ok().and_then(|it| members.get(&it));
             let commits = member.map(|member| member.core.commit_infos());
-            self.dispatcher.may_delete_blocks(container, commits.as_deref())
+            let peers = member.map_or(0, |member| member.core.configuration().peers.len());
+            self.dispatcher.may_delete_blocks(container, commits.as_deref(), peers)
         });
         store.sweep(&|| true);
         let suspects = store.take_suspects().into_iter().filter(|it| it.state().is_closed());

@@ -146,14 +146,15 @@ impl Dispatcher {
         }
     }
 
-    /// Whether the deleted blocks of a replica may be removed now; `commits` are the commit indexes
-    /// of its pipeline, if that runs here. Every member must have committed the replica's BCSID,
+    /// Whether the deleted blocks of a replica may be removed now; `commits` are the known commit indexes
+    /// of its pipeline, if that runs here. All `members` must have committed the replica's BCSID,
     /// since a slow follower may still need the data. The blocks are also kept until a stopped Raft
     /// log, or that of an UNHEALTHY replica, has been drained.
     pub fn may_delete_blocks(
         &self,
         container: &Container,
         commits: Option<&[CommitInfoProto]>,
+        members: usize,
     ) -> bool {
         let is_stopped = commits.is_none() || container.state() == ReplicaState::Unhealthy;
         if is_stopped
@@ -163,8 +164,9 @@ impl Dispatcher {
             return false;
         }
         let Some(commits) = commits else { return true };
-        // A member whose commit index is unknown has -1 on the wire.
+        // A member whose commit index is unknown has -1 on the wire, and a follower does not list it at all.
         let least = commits.iter().map(|commit| commit.commit_index.cast_signed()).min();
-        least.is_some_and(|least| least >= container.bcsid().cast_signed())
+        commits.len() >= members
+            && least.is_some_and(|least| least >= container.bcsid().cast_signed())
     }
 }

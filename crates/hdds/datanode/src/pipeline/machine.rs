@@ -505,9 +505,16 @@ impl StateMachine for ContainerStateMachine {
             let chunk = write::to_chunk(write, Bytes::new())?;
             let container = self.dispatcher.store.require(dispatch::container_id(&request)?)?;
             let (dispatcher, volume) = (self.dispatcher.clone(), container.volume().clone());
+            let block = write.block_id;
             Ok(volume.threads.read(move || {
                 dispatcher.store.read_chunk_verified(&container, &chunk).inspect_err(|error| {
-                    if !is_shared(error.code) {
+                    // A closed replica is sound without the data of a block that was deleted, or never committed.
+                    let is_deleted = !container.state().takes_writes()
+                        && dispatcher
+                            .store
+                            .get_block(&container, &block)
+                            .is_err_and(|it| it.code == Code::NoSuchBlock);
+                    if !is_deleted && !is_shared(error.code) {
                         dispatcher.doubt(&container, error);
                     }
                 })

@@ -5,7 +5,7 @@ use datanode::dispatch::Dispatcher;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto as Request, DeleteContainerRequestProto, Type,
 };
-use hdds_proto::hdds::CloseContainerCommandProto;
+use hdds_proto::hdds::{CloseContainerCommandProto, DeletedBlocksTransaction};
 use hdds_types::ContainerId;
 use multiraft::Committed;
 
@@ -75,9 +75,50 @@ async fn an_unhealthy_replica_deletes_no_blocks_that_its_log_may_still_bring() {
     dn.store.set_has_log(container.origin_pipeline(), true);
     dn.store.mark_unhealthy(&container, "a test").unwrap();
     let commits = [ratis_proto::common::CommitInfoProto { commit_index: 9, ..Default::default() }];
-    assert!(!dn.may_delete_blocks(&container, Some(&commits)));
+    assert!(!dn.may_delete_blocks(&container, Some(&commits), 1));
     dn.store.set_has_log(container.origin_pipeline(), false);
-    assert!(dn.may_delete_blocks(&container, None));
+    assert!(dn.may_delete_blocks(&container, None, 0));
+}
+
+#[tokio::test]
+async fn a_follower_deletes_no_blocks_until_it_has_heard_of_every_member() {
+    let (disks, mut log) = (Disks::new(), Vec::new());
+    let dn = disks.start();
+    let machine = open(&disks, &dn);
+    run(&machine, &mut log, large_block(1)).await;
+    run(&machine, &mut log, close()).await;
+    let container = dn.store.get(ID).unwrap();
+    let commit = ratis_proto::common::CommitInfoProto { commit_index: 9, ..Default::default() };
+    let may_delete =
+        |heard| dn.may_delete_blocks(&container, Some(&vec![commit.clone(); heard]), 3);
+    assert_eq!([may_delete(2), may_delete(3)], [false, true]);
+}
+
+#[tokio::test]
+async fn a_slow_follower_that_needs_a_deleted_block_does_not_make_the_replica_unhealthy() {
+    let (disks, mut log) = (Disks::new(), Vec::new());
+    let dn = disks.start();
+    let machine = open(&disks, &dn);
+    for request in [large_block(1), large_block(2), close()] {
+        run(&machine, &mut log, request).await;
+    }
+    let deletion = DeletedBlocksTransaction {
+        tx_id: 1,
+        container_id: CONTAINER,
+        local_id: vec![1],
+        ..Default::default()
+    };
+    dn.store.accept_deletion(&deletion).unwrap();
+    assert_eq!(dn.store.delete_blocks(&|_| true).blocks, 1);
+    let container = dn.store.get(ID).unwrap();
+
+    assert!(machine.read_bulk(at(0), &entry(&log[0])).await.is_err());
+    assert_eq!(container.state(), ReplicaState::Closed);
+    assert_eq!(disks.mail().pipeline_actions.len(), 1);
+
+    std::fs::write(container.block_path(2), b"wrong").unwrap();
+    assert!(machine.read_bulk(at(1), &entry(&log[1])).await.is_err());
+    assert_eq!(container.state(), ReplicaState::Unhealthy, "a live block still counts");
 }
 
 #[tokio::test]
