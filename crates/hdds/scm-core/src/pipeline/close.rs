@@ -142,8 +142,9 @@ impl Core {
         }
         let needed = self.pipelines_to_close_through();
         let had_time = |pipeline: &Pipeline| {
-            let led = now.saturating_sub(self.leads_since);
-            age(pipeline).min(led) >= timeout + close_wait_ms
+            // The grace period of its containers runs across failovers. A new leader only needs time to repeat the commands.
+            age(pipeline) >= timeout + close_wait_ms
+                && now.saturating_sub(self.leads_since) >= timeout
         };
         let spent = old.into_iter().filter(|p| had_time(p) || !needed.contains(&p.id));
         spent.map(|pipeline| pipeline.id).collect()

@@ -126,6 +126,28 @@ fn a_pipeline_stays_until_its_containers_had_time_to_close_through_it() {
 }
 
 #[test]
+fn a_failover_does_not_restart_the_wait_of_a_closed_pipeline() {
+    let mut world = World::ready(3);
+    let container = world.container();
+    let id = world.core.ledger.container(container).unwrap().pipeline.unwrap();
+    world.core.close_pipeline(id, world.now);
+    world.settle();
+    let Rules { pipeline_destroy_timeout_ms, close_wait_ms, .. } = world.core.rules;
+    world.pass(close_wait_ms + pipeline_destroy_timeout_ms);
+    world.core.become_follower();
+    world.core.become_leader(2, world.now);
+    for (wait, exists) in [(pipeline_destroy_timeout_ms - 1, true), (1, false)] {
+        world.pass(wait);
+        for number in 1..=3 {
+            world.beat_plain(number);
+        }
+        world.core.scrub_pipelines(world.now);
+        world.settle();
+        assert_eq!(world.core.ledger.pipeline(id).is_some(), exists);
+    }
+}
+
+#[test]
 fn a_pipeline_whose_containers_are_closed_or_cannot_close_goes_after_its_time() {
     for can_agree in [true, false] {
         let mut world = World::ready(3);
