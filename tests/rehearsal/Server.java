@@ -9,6 +9,14 @@ import java.io.OutputStream;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
+import java.time.Instant;
+import java.util.Arrays;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.TimeUnit;
 import org.apache.hadoop.conf.Configuration;
 import org.apache.hadoop.fs.FSDataOutputStream;
 import org.apache.hadoop.fs.FileSystem;
@@ -21,7 +29,35 @@ import org.apache.hadoop.io.IOUtils;
  */
 public final class Server {
   private static final Configuration CONF = new Configuration();
+  private static final ScheduledExecutorService TIMER = Executors.newSingleThreadScheduledExecutor();
+  /** A little less than any request may take. */
+  private static final long SLOW_MILLIS = 800;
+  private static final long SAMPLE_MILLIS = 50;
+  private static final Set<Thread> THREADS = ConcurrentHashMap.newKeySet();
   private FSDataOutputStream open;
+
+  /** Ozone's client sleeps for 100 ms or more to close each idle connection, and holds a lock that all of its requests need. */
+  private static void logSleep() {
+    if (THREADS.stream().anyMatch(Server::isClosingConnection)) {
+      long now = System.nanoTime();
+      System.err.println("closing a connection from " + (now - SAMPLE_MILLIS * 1_000_000) + " to " + now + " ns");
+    }
+  }
+
+  private static boolean isClosingConnection(Thread thread) {
+    return thread.getState() == Thread.State.TIMED_WAITING
+        && Arrays.stream(thread.getStackTrace()).anyMatch(frame -> frame.toString().contains("XceiverClientGrpc.close("));
+  }
+
+  /** Logs where the current thread waits if it is slow, unless the result is cancelled before. */
+  private static Future<?> traceIfSlow(String request) {
+    Thread thread = Thread.currentThread();
+    return TIMER.schedule(() -> {
+      Throwable trace = new Throwable(Instant.now() + " slow request: " + request);
+      trace.setStackTrace(thread.getStackTrace());
+      trace.printStackTrace();
+    }, SLOW_MILLIS, TimeUnit.MILLISECONDS);
+  }
 
   private byte[] run(String operation, Path path, byte[] data) throws IOException {
     FileSystem fs = path.getFileSystem(CONF);
@@ -53,6 +89,7 @@ public final class Server {
   }
 
   private void serve(Socket socket) {
+    THREADS.add(Thread.currentThread());
     try (socket) {
       socket.setTcpNoDelay(true);
       DataInputStream in = new DataInputStream(new BufferedInputStream(socket.getInputStream()));
@@ -61,6 +98,7 @@ public final class Server {
         String[] words = new String(in.readNBytes(in.readInt())).split(" ");
         byte[] data = in.readNBytes(in.readInt());
         String status = "ok";
+        Future<?> tracing = traceIfSlow(String.join(" ", words));
         try {
           data = run(words[0], new Path(words[1]), data);
         } catch (Exception e) {
@@ -70,6 +108,7 @@ public final class Server {
             e.printStackTrace();
           }
         }
+        tracing.cancel(false);
         for (byte[] part : new byte[][] {status.getBytes(), data}) {
           out.writeInt(part.length);
           out.write(part);
@@ -77,11 +116,12 @@ public final class Server {
         out.flush();
       }
     } catch (IOException disconnected) {
-      return;
+      THREADS.remove(Thread.currentThread());
     }
   }
 
   public static void main(String[] args) throws IOException {
+    TIMER.scheduleWithFixedDelay(Server::logSleep, 0, SAMPLE_MILLIS, TimeUnit.MILLISECONDS);
     try (ServerSocket listener = new ServerSocket(Integer.parseInt(args[0]), 0, InetAddress.getLoopbackAddress())) {
       while (true) {
         Socket socket = listener.accept();

@@ -2,6 +2,8 @@
 
 import contextlib
 import http.client
+import pathlib
+import re
 import socket
 import struct
 
@@ -59,6 +61,12 @@ class Jvm:
         process = Process(["env", f"KRB5CCNAME={site.realm.of(USER)['KRB5CCNAME']}", *command], site.root / "jvm.log")
         stack.callback(process.kill)
         site.wait_for("the JVM", lambda: listens(f"{HOST}:{self.port}"), process)
+
+
+def java_sleeps(root: pathlib.Path) -> list[tuple[float, float]]:
+    """When Ozone's Java client slept to close a connection. Its clock is that of `time.monotonic`."""
+    text = path.read_text(errors="replace") if (path := root / "jvm.log").exists() else ""
+    return [(int(began) / 1e9, int(ended) / 1e9) for began, ended in re.findall(r"closing a connection from (\d+) to (\d+) ns", text)]
 
 
 class HadoopClient:

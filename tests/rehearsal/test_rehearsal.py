@@ -13,6 +13,7 @@ from tests.harness import apache_hdfs, hadoop_jars
 from tests.harness.clusters import Clusters
 from tests.harness.latency import Starvation
 from tests.harness.prerequisites import require_programs
+from tests.rehearsal.clients import java_sleeps
 from tests.rehearsal.cluster import Site
 from tests.rehearsal.faults import Faults
 from tests.rehearsal.features import Backups, Conversions, Feature, Lifecycle, Snapshots
@@ -72,7 +73,7 @@ def test_a_cluster_survives_upgrade_faults_and_total_loss(clusters: Clusters, re
             operator.await_health()
             load.stop()
     finally:
-        timeline.judge()
+        timeline.judge(java_sleeps(site.root))
         print(timeline.summary())
         print(timeline.verdict())
     if timeline.violations:

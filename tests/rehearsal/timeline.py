@@ -106,7 +106,7 @@ class Timeline:
         stalled = (it.ended - event.ended for it in self.requests if it.interface == JAVA and event.overlaps(it))
         return max(RECOVERY_SECONDS, max(stalled, default=0))
 
-    def judge(self) -> None:
+    def judge(self, java_sleeps: list[tuple[float, float]]) -> None:
         """The manual has no times for commands. Before the first event, the clients are still starting."""
         aftermaths = [(event, self.java_aftermath(event)) for event in self.events]
         for it in sorted(self.requests, key=lambda it: it.began - it.ended):
@@ -116,8 +116,12 @@ class Timeline:
             if it.error and not any(event.overlaps(it) and it.interface in event.may_fail for event in events):
                 self.violations[f"unexplained error of {it.interface}"].append(f"{what}: {it.error}")
             limit, discount = self.limit(it, events), self.starvation.discount(it.began, it.ended)
+            if it.interface == JAVA and it.ended - it.began > limit:
+                discount += sum(max(0, min(ended, it.ended) - max(began, it.began)) for began, ended in java_sleeps)
             if it.interface != ADMIN and self.events and it.ended > self.events[0].began and it.ended - it.began > limit + discount:
-                took = f"took {it.ended - it.began:.1f} s; the limit is {limit:.1f} s, and {discount:.1f} s for this machine's delays"
+                took = (
+                    f"took {it.ended - it.began:.1f} s; the limit is {limit:.1f} s, and {discount:.1f} s for this machine's delays and Java's sleeps"
+                )
                 self.violations[f"stall of {it.interface}"].append(f"{what} {took}")
 
     def summary(self) -> str:
