@@ -19,6 +19,7 @@ use ozone_daemon::now_ms;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 use tokio_util::sync::CancellationToken;
 
+use super::new_pipelines::NewPipelines;
 use super::queue::{Executor, QueuedCommand, done};
 use crate::dispatch::replicas::{Closing, deletion_reason};
 use crate::layout;
@@ -35,11 +36,16 @@ impl Executor {
     /// Executes queued SCM commands one at a time until `stop`, dropping those of a previous
     /// leader.
     pub async fn run(mut self, node: Arc<Node>, stop: CancellationToken) {
+        let mut new_pipelines = NewPipelines::default();
         while let Some(Some(queued)) = stop.run_until_cancelled(self.receiver.recv()).await {
             let kind = queued.command.command_type;
             let term = queued.command.term;
             if node.leadership.counts(term) {
-                if stop.run_until_cancelled(execute(&node, queued)).await.is_none() {
+                if stop
+                    .run_until_cancelled(execute(&node, queued, &mut new_pipelines))
+                    .await
+                    .is_none()
+                {
                     return;
                 }
             } else {
@@ -76,7 +82,7 @@ impl Node {
     }
 }
 
-async fn execute(node: &Arc<Node>, queued: QueuedCommand) {
+async fn execute(node: &Arc<Node>, queued: QueuedCommand, new_pipelines: &mut NewPipelines) {
     let QueuedCommand { command, services } = queued;
     let kind = command.command_type();
     let (deadline, term) = (deadline(&command), command.term);
@@ -84,12 +90,12 @@ async fn execute(node: &Arc<Node>, queued: QueuedCommand) {
     match kind {
         Type::CreatePipelineCommand => {
             if let Some(command) = command.create_pipeline_command_proto {
-                create_pipeline(node, &services, *command).await;
+                create_pipeline(node, &services, *command, new_pipelines).await;
             }
         }
         Type::ClosePipelineCommand => {
             if let Some(command) = command.close_pipeline_command_proto {
-                close_pipeline(node, &services, &command).await;
+                close_pipeline(node, &services, &command, new_pipelines).await;
             }
         }
         Type::CloseContainerCommand => {
@@ -154,6 +160,7 @@ async fn create_pipeline(
     node: &Arc<Node>,
     services: &Arc<Services>,
     command: CreatePipelineCommandProto,
+    new_pipelines: &mut NewPipelines,
 ) {
     let Some(id) = convert::pipeline_id(&command.pipeline_id) else {
         tracing::warn!("invalid createPipeline command: no pipeline id");
@@ -196,6 +203,7 @@ async fn create_pipeline(
             return;
         }
     }
+    new_pipelines.insert(id);
     node.outbox.report_pipelines_now();
     // Create the group on the other members too. They also get SCM's command, and the first request
     // wins.
@@ -259,10 +267,17 @@ async fn close_pipeline(
     node: &Node,
     services: &Arc<Services>,
     command: &ClosePipelineCommandProto,
+    new_pipelines: &mut NewPipelines,
 ) {
     let Some(id) = convert::pipeline_id(&command.pipeline_id) else { return };
+    let info = services.raft.info(id.0);
+    // SCM repeats the command only for a running group, since no other is reported.
+    let is_unused = info.is_some() && services.store.containers_of(&id.to_string()).is_empty();
+    if is_unused && new_pipelines.defers_close(id, &node.outbox) {
+        return;
+    }
     let own = node.identity.lock().id.to_string();
-    let peers = services.raft.info(id.0).map(|info| info.peers).unwrap_or_default();
+    let peers = info.map(|info| info.peers).unwrap_or_default();
     for peer in peers.into_iter().filter(|peer| peer.id != own.as_bytes()) {
         let raft = services.raft.clone();
         tokio::spawn(async move {

@@ -13,6 +13,7 @@ pub mod capacity;
 pub mod commands;
 pub mod endpoint;
 mod leadership;
+mod new_pipelines;
 mod om_services;
 mod outbox;
 mod queue;

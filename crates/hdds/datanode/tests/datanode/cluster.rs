@@ -455,6 +455,35 @@ async fn pipeline_is_given_back(cluster: Cluster) {
     }
 }
 
+fn close_pipeline(pipeline: PipelineId) -> ScmCommandProto {
+    ScmCommandProto {
+        command_type: scm_command_proto::Type::ClosePipelineCommand.into(),
+        close_pipeline_command_proto: Some(Box::new(ClosePipelineCommandProto {
+            pipeline_id: convert::pipeline_id_proto(pipeline),
+            cmd_id: 3,
+        })),
+        ..ScmCommandProto::default()
+    }
+}
+
+/// Java's SCM closes a pipeline that is reported before it has stored it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_pipeline_is_closed_only_if_scm_repeats_the_command() {
+    let cluster = Cluster::start(1).await;
+    let (pipeline, next, scm) = (PipelineId::random(), PipelineId::random(), &cluster.scm);
+    let is_reported = |id: PipelineId| scm.all(|heard| heard.leads.contains_key(&id.to_string()));
+    cluster.create_pipeline(pipeline);
+    scm.send_command(&close_pipeline(pipeline));
+    cluster.create_pipeline(next);
+    eventually("the commands are executed", || is_reported(next)).await;
+    assert!(is_reported(pipeline));
+    eventually("the pipeline is removed", || {
+        scm.send_command(&close_pipeline(pipeline));
+        !is_reported(pipeline)
+    })
+    .await;
+}
+
 /// SCM's orders for a container's end: closed through the pipeline, then its blocks removed.
 async fn close_and_delete(cluster: &Cluster, pipeline: PipelineId) {
     let scm = &cluster.scm;
@@ -472,14 +501,7 @@ async fn close_and_delete(cluster: &Cluster, pipeline: PipelineId) {
         scm.all(|heard| heard.containers.get(&CONTAINER) == Some(&State::Closed))
     })
     .await;
-    scm.send_command(&ScmCommandProto {
-        command_type: scm_command_proto::Type::ClosePipelineCommand.into(),
-        close_pipeline_command_proto: Some(Box::new(ClosePipelineCommandProto {
-            pipeline_id: convert::pipeline_id_proto(pipeline),
-            cmd_id: 3,
-        })),
-        ..ScmCommandProto::default()
-    });
+    scm.send_command(&close_pipeline(pipeline));
     eventually("the pipeline is gone", || scm.all(|heard| heard.leads.is_empty())).await;
     scm.send_command(&ScmCommandProto {
         command_type: scm_command_proto::Type::DeleteBlocksCommand.into(),
