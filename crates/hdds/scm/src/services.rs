@@ -50,6 +50,7 @@ pub fn start(
     tasks.spawn(check_nodes(Arc::clone(shared), settings.health_interval, stop.clone()));
     every(settings.creation_interval, Core::tend_pipelines);
     every(PIPELINE_INTERVAL, Core::push_pipelines);
+    every(PIPELINE_INTERVAL, Core::remove_spent_ratis_pipelines);
     every(settings.scrub_interval, Core::scrub_pipelines);
     every(settings.deletion_interval, Core::delete_blocks);
     every(CLOSE_INTERVAL, Core::close_expired_containers);

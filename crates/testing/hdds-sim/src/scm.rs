@@ -183,8 +183,9 @@ impl Scms {
             }
         }
         let is_due = |every: u64| self.seconds.is_multiple_of(every);
-        let services: [(bool, fn(&mut Core, Millis)); 5] = [
+        let services: [(bool, fn(&mut Core, Millis)); 6] = [
             (true, Core::push_pipelines),
+            (true, Core::remove_spent_ratis_pipelines),
             (true, Core::close_expired_containers),
             (is_due(2), Core::scrub_pipelines),
             (is_due(3), Core::delete_blocks),

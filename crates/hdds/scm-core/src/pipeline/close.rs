@@ -114,6 +114,18 @@ impl Core {
         }
     }
 
+    /// Removes the closed Ratis pipelines that are past their timeout. Their members hold Raft logs
+    /// and caches for them, and the scrubber misses its turn whenever this SCM is a follower.
+    pub fn remove_spent_ratis_pipelines(&mut self, now: Millis) {
+        if self.leader_term.is_none() {
+            return;
+        }
+        let is_ratis = |it: &&Pipeline| matches!(it.replication, ReplicationConfig::Ratis(_));
+        for id in self.spent_pipelines(self.ledger.pipelines().filter(is_ratis), now) {
+            self.remove_pipeline(id);
+        }
+    }
+
     /// Whether an open pipeline has a member that has not registered with this leader within the
     /// stale interval. Such a datanode never becomes stale, and Raft logs would grow for it.
     fn lacks_member(&self, pipeline: &Pipeline, now: Millis) -> bool {

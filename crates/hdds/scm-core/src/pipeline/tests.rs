@@ -126,6 +126,20 @@ fn a_pipeline_stays_until_its_containers_had_time_to_close_through_it() {
 }
 
 #[test]
+fn a_closed_ratis_pipeline_does_not_wait_for_the_scrubber() {
+    let mut world = World::ready(3);
+    let id = world.core.ledger.pipelines().next().unwrap().id;
+    world.core.close_pipeline(id, world.now);
+    world.settle();
+    for (wait, exists) in [(world.core.rules.pipeline_destroy_timeout_ms - 1, true), (1, false)] {
+        world.pass(wait);
+        world.core.remove_spent_ratis_pipelines(world.now);
+        world.settle();
+        assert_eq!(world.core.ledger.pipeline(id).is_some(), exists);
+    }
+}
+
+#[test]
 fn a_failover_does_not_restart_the_wait_of_a_closed_pipeline() {
     let mut world = World::ready(3);
     let container = world.container();
