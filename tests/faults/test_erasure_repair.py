@@ -5,6 +5,8 @@ import pathlib
 import re
 import shutil
 
+import pytest
+
 from tests.faults.erasure_coded import CELL, EC, SETTINGS, await_complete
 from tests.harness import logs
 from tests.harness.clusters import Clusters
@@ -169,4 +171,23 @@ def test_an_undecodable_block_holds_back_no_other(clusters, note):
     await_blocks(cluster, container, "CLOSED", 5, 8)
     cluster.crash(before[3][0], before[5][0])
     note(objects.verify())
+    cluster.start_missing()
+
+
+def test_a_crashed_datanode_lacks_only_the_blocks_of_failed_writes(clusters, note):
+    """It has no cell of a short stripe, so the write fails only at its commit, which the other datanodes execute."""
+    cluster, objects, container = one_container(clusters, 5, {"ozone.scm.stale.node.interval": "5m", "ozone.scm.dead.node.interval": "10m"})
+    before = {index: name for index, (name, _) in directories(cluster, container).items()}
+    cluster.admin.run("admin", "replicationmanager", "stop")
+    cluster.crash(before[2])
+    with pytest.raises(RuntimeError):
+        objects.put([CELL // 2])
+    cluster.up(before[2])
+    await_complete(cluster)
+    blocks = {name: row["keyCount"] for name, row in cluster.admin.replicas(container).items()}
+    assert blocks[before[2]] == 8 < blocks[before[1]], blocks
+    cluster.admin.run("admin", "replicationmanager", "start")
+    cluster.until("the replica is repaired", lambda: "repaired blocks in place" in cluster.log(before[2]))
+    cluster.crash(before[1], before[3])
+    note(f"{objects.verify()}; blocks before the repair: {blocks}")
     cluster.start_missing()
