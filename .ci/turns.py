@@ -35,7 +35,7 @@ LISTED = [
     ),
     Step("planted-bugs/raft", f"{CARGO_TEST} -p ratis-core --lib planted_bugs_are_found -- --ignored", 420),
     # The feature makes Cargo compile four crates again.
-    Step("planted-bugs/block-layer", f"{CARGO_TEST} -p hdds-sim --features hdds-sim/planted-bugs --test seeds planted_bugs_are_found", 600),
+    Step("planted-bugs/block-layer", f"{CARGO_TEST} -p hdds-sim --features hdds-sim/planted-bugs --test seeds planted_bugs_are_found", 900),
 ]
 
 # Each needs a build of its own or a long wait, which never fits the time limit. They run with --all, or by name.

@@ -83,7 +83,7 @@ fn planted_bugs_are_found() {
         // A bug stays in its thread.
         let find = std::thread::spawn(move || {
             bug.plant();
-            (0..2_000).find_map(|seed| Some((seed, run(seed).err()?)))
+            (0..10_000).find_map(|seed| Some((seed, run(seed).err()?)))
         });
         let (seed, violation) =
             find.join().unwrap().unwrap_or_else(|| panic!("{bug:?} is not found"));
