@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from tests.faults.timeouts import SHORT_TIMEOUTS
+from tests.harness import manual
+from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import GATEWAY, Deployed, deployed
 from tests.harness.operated import SIZES
 from tests.harness.traffic import Client, JavaClient, LoadBalancer, S3Client, Worker
@@ -25,6 +27,7 @@ def traffic(cluster: Deployed, step: Callable[[], str]) -> Iterator[list[Worker]
     clients: dict[str, Client] = {"s3": S3Client(LoadBalancer({GATEWAY: cluster.objects.s3_address}), "traffic", is_versioned=False)}
     with contextlib.ExitStack() as cleanup:
         if cluster.options.java:
+            write_site(cluster.conf, read_site(cluster.conf) | manual.java_client_settings())
             clients["java"] = published = JavaClient(cluster)
             cleanup.callback(published.kill)
         workers = [Worker(name, client, cluster.options.seed, step) for name, client in clients.items()]

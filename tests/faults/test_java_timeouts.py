@@ -1,14 +1,15 @@
-"""The settings with which the manual lets Java clients leave an OM that does not respond. Needs root."""
+"""The settings with which the manual lets Java clients leave an OM or a datanode that does not respond. Needs root."""
 
-import re
 import signal
+import time
 
 import pytest
 
 from tests.faults.timed_load import MACHINES, Five
-from tests.harness import clients, hosts, manual
+from tests.harness import clients, hosts, manual, traffic
 from tests.harness.configuration import read_site, write_site
 from tests.harness.latency import FAILOVER_SECONDS
+from tests.harness.machines import machines
 from tests.harness.operated import seconds_of
 
 pytestmark = pytest.mark.hosts
@@ -23,8 +24,7 @@ def test_java_clients_leave_a_hung_and_a_silent_om_within_the_manuals_timeouts(c
     clusters.enter_context(network.entered())
     five = clusters.add(Five(clusters.options, network, {}))
     five.begin(Five.DATANODES)
-    advice = (manual.DOCS / "operate/failures.md").read_text().split("**Java clients wait")[1].split("\n\n")[0]
-    settings = dict(re.findall(r"`([\w.]+)=(\w+)`", advice))
+    settings = manual.java_client_settings()
     write_site(conf := clusters.root / "java", read_site(five.conf) | settings)
     java = clients.JavaClient(conf, clusters.root)
     clusters.callback(java.close)
@@ -49,3 +49,29 @@ def test_java_clients_leave_a_hung_and_a_silent_om_within_the_manuals_timeouts(c
     silent = delay(int(settings["ipc.client.connect.timeout"]) / 1000)
     network.set_silent("m1", False)
     note(f"a command took {hung:.1f} s with a hung OM, and {silent:.1f} s with a silent one")
+
+
+@pytest.mark.parametrize("is_advised", [False, True], ids=["defaults", "advised"])
+def test_java_readers_need_the_manuals_setting_to_leave_a_hung_datanode(clusters, is_advised, note):
+    """By default, each request for 16 KB goes first to the datanode that led the list when the file was opened."""
+    clients.require_java()
+    cluster = machines(clusters, {"ozone.scm.stale.node.interval": "5m", "ozone.scm.dead.node.interval": "10m"}, 3, on_images=False)
+    cluster.begin(3)
+    advice = manual.java_client_settings() if is_advised else {}
+    write_site(cluster.conf, read_site(cluster.conf) | advice | {"ozone.client.read.timeout": "1s"})
+    java, data = traffic.JavaClient(cluster), bytes(300_000)
+    clusters.callback(java.kill)
+    java.put("file", data)
+    assert java.get("file") == data
+    for name in cluster.datanodes * (COMMANDS_MAX // 3):
+        cluster.processes[name].child.send_signal(signal.SIGSTOP)
+        seconds = seconds_of(lambda: java.get("file"))
+        cluster.processes[name].child.send_signal(signal.SIGCONT)
+        if seconds >= 1:
+            break
+        # Until the OM finds it responsive again.
+        time.sleep(2)
+    else:
+        pytest.fail("no read has called the hung datanode")
+    assert (seconds < 10) == is_advised, f"the read took {seconds:.1f} s"
+    note(f"the read took {seconds:.1f} timeouts")

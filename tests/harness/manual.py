@@ -17,3 +17,9 @@ def commands(page: str, heading: str, block: int = 0) -> list[list[str]]:
     if block >= len(blocks):
         raise AssertionError(f"docs/{page} has no block {block} of commands under '{heading}'")
     return [words for line in re.split(r"\n|&&", blocks[block]) if (words := shlex.split(line, comments=True))]
+
+
+def java_client_settings() -> dict[str, str]:
+    """The settings with which Java clients leave a silent machine soon."""
+    advice = (DOCS / "operate/failures.md").read_text().split("**Java clients wait")[1].split("\n\n")[0]
+    return dict(re.findall(r"`([\w.]+)=(\w+)`", advice))
