@@ -9,11 +9,13 @@ import itertools
 import subprocess
 import time
 
+import pytest
+
+from tests.faults import java_clusters
 from tests.faults.snapshot_model import LAYOUTS, SETTINGS, Bucket, Files, Swappable
 from tests.harness import clients, hadoop_jars
-from tests.harness.prerequisites import REPOSITORY, Unavailable
+from tests.harness.prerequisites import Unavailable
 
-LIVED_IN = REPOSITORY.parent / "shared/lived-in"
 CHANGES = 25
 # Several rounds of every deleting service.
 SETTLE_SECONDS = 15
@@ -186,13 +188,11 @@ class Unpacked(Swappable):
             self.configure(name, SETTINGS | {"ozone.om.open.mpu.expire.threshold": "1s", "ozone.om.open.mpu.cleanup.service.interval": "5s"})
 
 
+@pytest.mark.usefixtures("private_namespaces")
 def test_snapshots_left_by_java_are_migrated(clusters, note):
     """Erasure-coded snapshots that a Java cluster has left are read, compared, added to and deleted."""
-    if not LIVED_IN.exists():
-        raise Unavailable(f"{LIVED_IN} does not exist")
-    subprocess.run([LIVED_IN / "unpack", LIVED_IN / "ec-snapshots.tar.xz", clusters.root], check=True)
-    rows = [line.split() for line in (LIVED_IN / "ec-snapshots.txt").read_text().splitlines()]
-    keys = {row[1]: row[-1] for row in rows if row[0] in "SK" and "=" in row}
+    rows = java_clusters.unpack("ec-snapshots", clusters.root)
+    keys = java_clusters.digests(rows)
     cluster = clusters.start(Unpacked(clusters.options, datanodes=5))
 
     def verify() -> None:

@@ -236,8 +236,7 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
 pub(crate) mod tests {
     use super::*;
 
-    /// The secret key file of a secure Java Ozone cluster; `../shared/protocol/security.md` has
-    /// tokens signed with this key.
+    /// The secret key file of a secure Java Ozone cluster.
     pub(crate) const JAVA: &str = r#"[{"id":"f4c9bf94-7d87-4602-bc2b-02d142502907","creationTime":"2026-12-17T14:50:52.274Z","expiryTime":"2026-12-26T14:50:52.274Z","algorithm":"HmacSHA256","encoded":"5Tr8UQ2q3s1/BZ1Q/abrRx8m2OcTcrDLKwrGNn/A9gs="}]"#;
 
     #[test]
