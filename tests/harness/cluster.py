@@ -205,6 +205,9 @@ class LocalWithGateways(Local):
 
     def start(self) -> None:
         super().start()
+        self.await_banner()
+
+    def await_banner(self) -> None:
         self.starts += 1
         self.wait_for("the banner", lambda: self.log("local").count("Press Ctrl-C") >= self.starts, self.processes["local"])
 
