@@ -9,6 +9,7 @@ import dataclasses
 import itertools
 import json
 import pathlib
+import re
 import time
 from collections.abc import Iterator
 
@@ -46,6 +47,18 @@ def follow(cluster: Machines, heading: str, block: int = 0, daemon: str = "om1",
     return output
 
 
+def finalization_status(old: pathlib.Path, new: pathlib.Path) -> str:
+    """What the OMs must report once all of them run `new`."""
+
+    def level(program: pathlib.Path) -> int:
+        if printed := re.search(r"Feature level (\d+)", run(program, "version").stdout):
+            return int(printed[1])
+        # Of the releases that do not print it, the one with the archive has level 5, and the others at most 3.
+        return 5 if re.search(r"(?m)^ +archive\b", run(program, "admin", "--help").stdout) else 3
+
+    return "FINALIZATION_REQUIRED" if level(new) > level(old) else "ALREADY_FINALIZED"
+
+
 class Upgrade(Machines):
     """The operator's commands are those of the new release throughout."""
 
@@ -54,6 +67,7 @@ class Upgrade(Machines):
         options = dataclasses.replace(options, ha=True, patience=max(options.patience, PATIENCE_SECONDS_MIN))
         super().__init__(options, datanodes, SETTINGS | (settings or {}))
         self.old, self.new = old, options.binary
+        self.expected_status = finalization_status(self.old, self.new)
         self.order = [*self.scms, *self.datanodes, *self.oms, *GATEWAYS]
         self.programs = dict.fromkeys(self.order, old)
         self.balancer = LoadBalancer({})
@@ -136,7 +150,7 @@ class Upgrade(Machines):
         self.follow("Upgrade", 1)
         status, levels = self.follow("Finalize", 0).strip(), self.feature_levels()
         self.held_level = max(levels)
-        if status != "FINALIZATION_REQUIRED" or min(levels) != self.held_level:
+        if status != self.expected_status or min(levels) != self.held_level:
             self.findings.append(f"{self.step}, without finalization: {status}, feature levels {levels}")
 
     def roll_back(self) -> None:
@@ -145,7 +159,8 @@ class Upgrade(Machines):
     def finalize(self) -> None:
         self.step, self.is_finalized = "finalization", True
         self.follow("Finalize", 1)
-        self.until("the feature level rises", lambda: min(self.feature_levels()) > self.held_level, self.feature_levels)
+        if self.expected_status == "FINALIZATION_REQUIRED":
+            self.until("the feature level rises", lambda: min(self.feature_levels()) > self.held_level, self.feature_levels)
         self.await_progress()
         self.verify("after the finalization")
         # Members that have diverged notice it only when they next change the rows that differ.

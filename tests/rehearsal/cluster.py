@@ -106,8 +106,7 @@ class Site(Deployed):
     def start(self) -> None:
         """Also creates the user's buckets and disk, with the first program's own commands."""
         self.binary = str(self.programs[NBD])
-        if self.programs[NBD] == self.options.binary:
-            self.configure_all(archives.new_key(self.root))
+        self.configure_all(archives.new_key(self.root))
         self.begin(self.DATANODES)
         for volume in ("/s3v", BUCKET.rsplit("/", 1)[0]):
             self.admin.run("sh", "volume", "addacl", "-a", f"user:{USER}:rl", volume)

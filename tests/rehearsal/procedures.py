@@ -21,6 +21,7 @@ class Operator:
     def __init__(self, load: Load) -> None:
         self.load, self.site, self.timeline = load, load.site, load.timeline
         self.new, self.is_finalized = self.site.options.binary, False
+        self.expected_status = upgrade.finalization_status(self.site.programs[NBD], self.new)
 
     def follow(self, heading: str, block: int = 0, daemon: str = "om1") -> str:
         return upgrade.follow(self.site, heading, block, daemon, self.is_finalized)
@@ -61,7 +62,7 @@ class Operator:
         self.verify(f"after the {step}")
         if program == self.new:
             self.follow("Upgrade", 1)
-            if (status := self.follow("Finalize").strip()) != "FINALIZATION_REQUIRED":
+            if (status := self.follow("Finalize").strip()) != self.expected_status:
                 self.timeline.violate("finalization", f"{status} after the {step}")
 
     def finalize(self) -> None:
@@ -77,12 +78,6 @@ class Operator:
             site.up(NBD)
             site.until(f"{NBD} is back", lambda: self.follow("Upgrade", daemon=NBD))
             disk.boot()
-        site.configure_all(archives.new_key(site.root) | {"ozonide.om.archive.enabled": "true"})
-        for name in site.oms:
-            with self.timeline.event("enabling the archive", name, one_away(site, [name])):
-                site.restart(name)
-                site.await_ready(name)
-                self.load.await_progress()
         self.await_health()
         self.verify("after the finalization")
 

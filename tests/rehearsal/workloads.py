@@ -160,9 +160,7 @@ class Disk(Worker):
         self.offsets = range(0, DISK_SIZE, self.EXTENT)
 
     def boot(self, *attach_options: str) -> None:
-        """The previous release has no tokens."""
-        has_tokens = self.site.programs["nbd"] == self.site.options.binary
-        self.guest = Guest(self.site, self.site.admin.run("disk", "attach", *attach_options, nbd.DISK).strip() if has_tokens else nbd.DISK)
+        self.guest = Guest(self.site, self.site.admin.run("disk", "attach", *attach_options, nbd.DISK).strip())
 
     def shut_down(self) -> None:
         self.flush()
