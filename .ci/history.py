@@ -1,46 +1,64 @@
-"""When each suite last passed on this machine, and the order that follows from it."""
+"""The last result of each step of the long run on this machine, and the order and seeds that follow from it."""
 
 import json
+import random
 import subprocess
-from collections.abc import Sequence
+import time
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from scheduler import Result, Step, by_importance
+from scheduler import Result, Step
 
 
 def git(*words: str) -> str:
     return subprocess.run(["git", *words], capture_output=True, text=True, check=False).stdout.strip()
 
 
-def changed_since(commit: str) -> list[str]:
-    """Every path if the commit is unknown."""
-    is_known = commit and git("rev-parse", "--quiet", "--verify", f"{commit}^{{commit}}")
-    return (git("diff", "--name-only", commit, "HEAD") if is_known else git("ls-files")).splitlines()
+def changed_since(tree: str) -> list[str]:
+    """Without a known tree, the change is the work of the day before the newest commit."""
+    if not tree or not git("cat-file", "-t", tree):
+        yesterday = int(git("log", "-1", "--format=%ct")) - 24 * 3600
+        tree = git("rev-list", "-1", f"--before={yesterday}", "HEAD")
+    return (git("diff", "--name-only", tree, "HEAD") if tree else git("ls-files")).splitlines()
 
 
-class LastPassed:
+@dataclass(frozen=True)
+class Entry:
+    # The Git tree on which the step last passed. Unlike a commit, it stays the same when uncommitted changes are committed.
+    tree: str = ""
+    # The start of that run, in seconds since 1970.
+    passed_at: float = 0
+    # A seed that has failed is kept until it passes, so that a luckier one cannot hide the failure.
+    failed_seed: int | None = None
+
+
+class History:
     def __init__(self, path: Path) -> None:
-        self.path = path
-        # By suite: the commit, and the start of the run in seconds since 1970.
-        self.marks: dict[str, tuple[str, float]] = json.loads(path.read_text()) if path.exists() else {}
+        self.path, self.tree, self.started = path, git("rev-parse", "HEAD^{tree}"), time.time()
+        self.entries = {name: Entry(**fields) for name, fields in json.loads(path.read_text()).items()} if path.exists() else {}
 
-    def order(self, suites: Sequence[Step]) -> list[Step]:
-        """First the suites whose paths have changed since they passed; within both groups, those that have waited longest.
+    def __getitem__(self, step: Step) -> Entry:
+        return self.entries.get(step.name, Entry())
 
-        On a new machine, the changes of the day before the newest commit count.
-        """
-        if not self.marks:
-            yesterday = int(git("log", "-1", "--format=%ct")) - 24 * 3600
-            return by_importance(suites, changed_since(git("rev-list", "-1", f"--before={yesterday}", "HEAD")))
+    def has_passed(self, step: Step) -> bool:
+        return self[step].tree == self.tree
 
-        def rank(suite: Step) -> tuple[bool, float]:
-            commit, started = self.marks.get(suite.name, ("", 0))
-            return not any(path.startswith(suite.covers) for path in changed_since(commit)), started
+    def plan(self, steps: Iterable[Step]) -> list[Step]:
+        """Failures come first, and then what covers a path that has changed since it passed. Within each group the oldest pass leads."""
+        changes = {tree: changed_since(tree) for tree in {"", *(entry.tree for entry in self.entries.values())}}
 
-        return sorted(suites, key=rank)
+        def rank(step: Step) -> tuple[bool, bool, float, float]:
+            covers_change = any(path.startswith(step.covers) for path in changes[self[step].tree])
+            # Neighbors that need equally many cores leave none idle.
+            return self[step].failed_seed is None, not covers_change, self[step].passed_at, step.cores
 
-    def record(self, results: Sequence[Result], commit: str, started: float) -> None:
-        self.marks |= {result.step.name: (commit, started) for result in results if result.verdict == "passed"}
+        return [replace(step, seed=self[step].failed_seed or random.randrange(1, 1 << 31)) for step in sorted(steps, key=rank)]
+
+    def record(self, result: Result) -> None:
+        if result.verdict == "skipped":
+            return
+        self.entries[result.step.name] = Entry(failed_seed=result.step.seed) if result.is_failure else Entry(self.tree, self.started)
         fresh = self.path.with_suffix(".new")
-        fresh.write_text(json.dumps(self.marks))
+        fresh.write_text(json.dumps({name: asdict(entry) for name, entry in self.entries.items()}, indent=1))
         fresh.replace(self.path)

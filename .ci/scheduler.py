@@ -1,37 +1,41 @@
-"""Runs steps side by side, in the order of their importance, within a time limit."""
+"""Runs steps in their order, and side by side while they fit on the cores."""
 
 import contextlib
+import math
 import os
+import re
 import signal
 import subprocess
-import tempfile
 import time
-from collections.abc import Sequence
-from dataclasses import dataclass, field
-from typing import Literal, Protocol
+from collections import deque
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
 
 # The exit code of a step that lacks a tool or a download (EX_UNAVAILABLE).
 UNAVAILABLE = 69
+# The cores of a step that needs the machine for itself.
+ALONE = math.inf
 # How long a step may take to stop its daemons after SIGTERM.
 STOP_SECONDS = 30
-POLL_SECONDS = 0.2
-# A step starts only if it can take this many times its expected duration before the deadline.
-SAFETY_FACTOR = 3
+POLL_SECONDS = 0.1
 
-Verdict = Literal["passed", "failed", "timed out", "incomplete", "left out"]
+Verdict = Literal["passed", "failed", "timed out", "skipped"]
 
 
 @dataclass(frozen=True)
 class Step:
     name: str
-    # A shell command.
+    # A shell command, which finds `seed` in the shell variable of that name.
     command: str
-    # The expected duration on a slow machine with two cores.
-    seconds: int = 0
-    # The cores that it keeps busy. A step that needs the machine for itself has the default.
-    cores: float = float("inf")
-    # Prefixes of the paths whose change moves it to the front.
+    # The cores that it keeps busy.
+    cores: float = ALONE
+    # After this time it is taken to hang.
+    minutes_max: float = 180
+    # Prefixes of the paths whose change moves it to the front of the long run.
     covers: tuple[str, ...] = ()
+    seed: int = 1
 
 
 @dataclass(frozen=True)
@@ -39,95 +43,35 @@ class Result:
     step: Step
     verdict: Verdict
     seconds: float = 0
+    log: Path | None = None
 
     @property
     def is_failure(self) -> bool:
         return self.verdict in ("failed", "timed out")
 
 
-class Job(Protocol):
-    def exit_code(self) -> int | None: ...
-
-    def stop(self) -> None: ...
-
-
-class Machine(Protocol):
-    """What the scheduler needs of the outside. Times are seconds since the start of the run."""
-
-    def now(self) -> float: ...
-
-    def pause(self) -> None: ...
-
-    def start(self, step: Step) -> Job: ...
-
-
 def needs(condition: str, what: str) -> str:
-    """A line of a command that ends its step as incomplete unless the shell condition holds."""
-    return f'{condition} || {{ echo "{what} is not available"; exit {UNAVAILABLE}; }}\n'
+    """A line of a command that skips its step unless the shell condition holds."""
+    return f'{condition} >/dev/null || {{ echo "{what} is not available"; exit {UNAVAILABLE}; }}\n'
 
 
-def by_importance(steps: Sequence[Step], changed: Sequence[str]) -> list[Step]:
-    """The steps that cover a changed path, then the others; each in the given order."""
-    return sorted(steps, key=lambda step: not any(path.startswith(step.covers) for path in changed))
+class Job:
+    """A running step, in a process group of its own."""
 
+    def __init__(self, step: Step, logs: Path | None) -> None:
+        print(f"=== {time.strftime('%T')} {step.name}", flush=True)
+        self.step, self.started = step, time.monotonic()
+        self.log = logs / (re.sub(r"[^\w.]+", "-", step.name)[-200:] + ".log") if logs else None
+        command = ["bash", "-euo", "pipefail", "-c", f"seed={step.seed}\n{step.command}"]
+        with self.log.open("wb") if self.log else contextlib.nullcontext() as output:
+            self.child = subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT, start_new_session=True)
 
-@dataclass
-class Scheduler:
-    machine: Machine
-    cores: float
-    # No step is started that is expected to end later.
-    budget: float = float("inf")
-    # Steps that still run then are stopped, and fail.
-    deadline: float = float("inf")
-    running: list[tuple[Step, Job, float]] = field(default_factory=list)
-    results: list[Result] = field(default_factory=list)
-
-    def run(self, steps: Sequence[Step]) -> list[Result]:
-        waiting = list(steps)
-        try:
-            while waiting or self.running:
-                waiting = [step for step in waiting if not self.dispatch(step)]
-                self.machine.pause()
-                self.collect()
-        finally:
-            for _, job, _ in self.running:
-                job.stop()
-        return self.results
-
-    def dispatch(self, step: Step) -> bool:
-        """Starts the step or leaves it out. Returns false if it has to wait."""
-        now = self.machine.now()
-        if now + step.seconds > self.budget or step.seconds and now + SAFETY_FACTOR * step.seconds > self.deadline:
-            self.results.append(Result(step, "left out"))
-        elif not self.running or sum(other.cores for other, _, _ in self.running) + step.cores <= self.cores:
-            self.running.append((step, self.machine.start(step), now))
-        else:
-            return False
-        return True
-
-    def collect(self) -> None:
-        for entry in list(self.running):
-            step, job, started = entry
-            code, now = job.exit_code(), self.machine.now()
-            if code is None and now < self.deadline:
-                continue
-            job.stop()
-            verdict: Verdict = "timed out" if code is None else "passed" if code == 0 else "incomplete" if code == UNAVAILABLE else "failed"
-            self.results.append(Result(step, verdict, now - started))
-            self.running.remove(entry)
-
-
-class Process:
-    """A step in a process group of its own. If it shares the machine, its output is printed in one piece when it ends."""
-
-    def __init__(self, step: Step) -> None:
-        self.step = step
-        self.output = tempfile.TemporaryFile() if step.cores != float("inf") else None
-        command = ["bash", "-euo", "pipefail", "-c", step.command]
-        self.child = subprocess.Popen(command, stdout=self.output, stderr=subprocess.STDOUT, start_new_session=True)
-
-    def exit_code(self) -> int | None:
-        return self.child.poll()
+    def result(self) -> Result | None:
+        code, seconds = self.child.poll(), time.monotonic() - self.started
+        if code is None and seconds < 60 * self.step.minutes_max:
+            return None
+        verdicts: dict[int | None, Verdict] = {None: "timed out", 0: "passed", UNAVAILABLE: "skipped"}
+        return Result(self.step, verdicts.get(code, "failed"), seconds, self.log)
 
     def stop(self) -> None:
         if self.child.poll() is None:
@@ -137,22 +81,24 @@ class Process:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self.child.pid, signal.SIGKILL)
         self.child.wait()
-        if self.output:
-            self.output.seek(0)
-            print(f"\n--- output of {self.step.name}\n{self.output.read().decode(errors='replace')}", flush=True)
 
 
-@dataclass(frozen=True)
-class Host:
-    # The start of the run, in seconds since 1970.
-    started: float
-
-    def now(self) -> float:
-        return time.time() - self.started
-
-    def pause(self) -> None:
-        time.sleep(POLL_SECONDS)
-
-    def start(self, step: Step) -> Job:
-        print(f"\n=== {step.name} (at {self.now():.0f} s)", flush=True)
-        return Process(step)
+def run(steps: Iterable[Step], on_result: Callable[[Result], None], cores: float = 1, logs: Path | None = None, until: float = math.inf) -> None:
+    """Without `logs`, the steps write to our output. No step starts after the monotonic time `until`."""
+    waiting = deque(steps)
+    running: list[Job] = []
+    try:
+        while waiting or running:
+            if time.monotonic() > until:
+                waiting.clear()
+            while waiting and (not running or sum(job.step.cores for job in running) + waiting[0].cores <= cores):
+                running.append(Job(waiting.popleft(), logs))
+            time.sleep(POLL_SECONDS)
+            for job in list(running):
+                if result := job.result():
+                    job.stop()
+                    running.remove(job)
+                    on_result(result)
+    finally:
+        for job in running:
+            job.stop()

@@ -1,0 +1,109 @@
+"""The long run: every test that pytest collects, and the simulators with new seeds."""
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from gate import pytest
+from scheduler import ALONE, Step, needs
+
+ROOT = Path(__file__).resolve().parents[1]
+
+RAFT = ("crates/raft/",)
+BLOCK_LAYER = ("crates/hdds", "crates/support/ozone-db", *RAFT)
+NAMESPACE = ("crates/om", "crates/ozone-client")
+HDFS = (*NAMESPACE, "crates/gateways/hdfs-gateway", "crates/hadoop/")
+DISKS = ("crates/gateways/nbd", "crates/gateways/block-volume", "crates/ozone/src/disk")
+# What a test covers beside its folder and the harness, by the first prefix that matches its id.
+COVERS = {
+    ("s3/", "ceph/"): ("crates/s3/", *NAMESPACE),
+    ("hdfs", "engines/", "contract/", "faults/test_lease"): HDFS,
+    ("nbd/",): DISKS,
+    ("console/", "faults/test_status"): ("crates/gateways/recon", "crates/commands/cluster-status"),
+    ("deploy/",): ("deploy/", "tools/package", "crates/ozone/", "README.md", "docs/quick-start.md"),
+    ("faults/test_archive", "faults/test_recovery", "faults/test_restore"): (*NAMESPACE, "crates/hdds/scm", "crates/commands/", "docs/recover/"),
+    ("faults/test_erasure", "faults/test_full", "faults/test_frozen", "faults/test_lost", "faults/test_replicas"): BLOCK_LAYER,
+    ("",): ("crates/", "proto/", "golden/"),
+}
+# These judge latencies, use short-lived tokens, listen on fixed ports, or compile.
+NEED_THE_MACHINE = (
+    *("faults/test_silence", "faults/test_degraded", "faults/test_leadership", "s3/test_crowd", "ceph/"),
+    *("interop/test_kerberos", "interop/test_side_by_side", "released/"),
+)
+WITH_JAVA_DAEMONS = ("engines/", "hdfs_comparison/", "interop/test_mixed", "interop/test_swap", "faults/test_snapshots")
+OPTIONS = {
+    ("faults/test_silence", "faults/test_degraded"): " --java",
+    ("hdfs_comparison/test_random_calls.py::test_random_calls_match_hdfs[api",): " --hdfs-calls 20000",
+}
+LAST_RELEASE = "OZONIDE_PREVIOUS=${OZONIDE_PREVIOUS:-$(tools/last-release)}\nexport OZONIDE_PREVIOUS\n"
+PACKAGES = needs("command -v micromamba", "micromamba") + "env -u RUSTC_WORKSPACE_WRAPPER tools/package archive deb\n"
+
+CARGO_TEST = "cargo test --release --locked -p workspace-features"
+OM_SIM, HDDS_SIM = (f'tools/checked "$CARGO_TARGET_DIR/release/{name}" --seed "$seed"' for name in ("om-sim", "hdds-sim"))
+OTHER_STEPS = [
+    Step("seeds/namespace", f"{OM_SIM} --seconds 600", 1, covers=NAMESPACE),
+    Step("seeds/block-volumes", f"{OM_SIM} --seconds 300 --disks", 1, covers=(*DISKS, *NAMESPACE)),
+    Step("seeds/block-layer", f"{HDDS_SIM} --runs 3000", 1, covers=BLOCK_LAYER),
+    Step("seeds/erasure-coding", f"{HDDS_SIM} --runs 1000 --erasure-coded", 1, covers=BLOCK_LAYER),
+    Step("seeds/outages", f"{HDDS_SIM} --runs 300 --outage", 1, covers=BLOCK_LAYER),
+    Step("seeds/raft", f"RAFT_SIM_FIRST=$seed RAFT_SIM_RUNS=5000 {CARGO_TEST} -p ratis-core --lib groups_stay", covers=RAFT),
+    Step("seeds/archive", f"ARCHIVE_SEEDS=$seed..$((seed + 300)) {CARGO_TEST} -p om-archive --lib seeded", covers=NAMESPACE),
+    Step("seeds/om-model", f"OM_MODEL_SEED=$seed OM_MODEL_SECONDS=120 {CARGO_TEST} -p om-core --lib the_namespace_is_what", covers=NAMESPACE),
+    Step("seeds/cross-api", f"MODEL_SEED=$seed MODEL_SECONDS=300 {CARGO_TEST} -p ozone --test model", covers=(*NAMESPACE, "crates/s3/")),
+    Step("fuzz", 'CARGO_TARGET_DIR="$CARGO_TARGET_DIR/fuzz" fuzz/run all 10 -seed="$seed"', covers=("crates/", "fuzz/")),
+    Step("planted-bugs/raft", f"{CARGO_TEST} -p ratis-core --lib planted_bugs_are_found -- --ignored", covers=RAFT),
+    Step("planted-bugs/hdds", f"{CARGO_TEST} -p hdds-sim --features hdds-sim/planted-bugs --test seeds planted_bugs_are_found", covers=BLOCK_LAYER),
+    Step(
+        "separate-daemons",
+        pytest("interop/test_transcripts.py", "interop/test_restarts.py")
+        + " --separate -k 'java-volume or java-bucket or java-key or cluster[java]'",
+        cores=1,
+        covers=("crates/ozone/", "crates/support/ozone-daemon"),
+    ),
+]
+
+
+@dataclass(frozen=True)
+class Test:
+    # The node id below tests/.
+    id: str
+    markers: list[str]
+    fixtures: list[str]
+
+    @property
+    def step_name(self) -> str:
+        """A test with a cluster of its own is a step. The others of its file share their fixtures, and so a step."""
+        return self.id if [name for name in self.fixtures if name.endswith("clusters")] == ["clusters"] else self.id.partition("::")[0]
+
+
+def collect() -> list[Test]:
+    command = ["tests/run", "--collect-only", "-p", "tests.harness.inventory", "tests"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    if done.returncode:
+        sys.exit(f"ci: failed to collect the tests:\n{done.stdout[-5000:]}{done.stderr}")
+    return [Test(**json.loads(line)) for line in done.stdout.splitlines() if line.startswith('{"id"')]
+
+
+def step_of(name: str, tests: list[Test]) -> Step:
+    command = pytest(*(test.id for test in tests)) + "".join(words for prefixes, words in OPTIONS.items() if name.startswith(prefixes))
+    covers = next(paths for prefixes, paths in COVERS.items() if name.startswith(prefixes))
+    step = Step(name, command, ALONE, covers=(*covers, f"tests/{name.partition('/')[0]}/", "tests/harness/"))
+    if name.startswith("rehearsal/") or any("previous" in test.fixtures for test in tests):
+        return replace(step, command=LAST_RELEASE + command)
+    if name.startswith("deploy/test_packages"):
+        return replace(step, command=PACKAGES + command)
+    if name.startswith(NEED_THE_MACHINE):
+        return step
+    # A test on hosts has the default timings, so it mostly waits.
+    mostly_waits = all("hosts" in test.markers for test in tests)
+    return replace(step, cores=2 if name.startswith(WITH_JAVA_DAEMONS) else 0.5 if mostly_waits else 1, minutes_max=60)
+
+
+def steps(tests: Iterable[Test]) -> list[Step]:
+    groups: dict[str, list[Test]] = {}
+    for test in tests:
+        groups.setdefault(test.step_name, []).append(test)
+    return [*OTHER_STEPS, *(step_of(name, group) for name, group in groups.items())]
