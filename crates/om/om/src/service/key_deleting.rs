@@ -10,7 +10,7 @@ use hdds_proto::block::{DeleteKeyBlocksResultProto, KeyBlocks};
 use hdds_proto::recovery::Sender;
 use om_core::deleted_keys::{Deleted, next_rows, purge};
 use om_core::{key, replication};
-use om_proto::{OmRequest, Type};
+use om_proto::{KeyInfo, OmRequest, Type};
 use prost::Message;
 use tokio_util::sync::CancellationToken;
 
@@ -92,7 +92,9 @@ async fn reclaim(
     scm: &ScmBlockClient,
     mut rows: Vec<Deleted>,
 ) -> Result<u64, Stopped> {
-    let keys: Vec<KeyBlocks> = rows.iter().map(key_blocks).collect();
+    let block_bytes = context.settings.rules.agreed.block_bytes;
+    let keys: Vec<KeyBlocks> =
+        rows.iter().map(|row| key_blocks(&row.row, &row.info.key_info, block_bytes)).collect();
     let with_blocks: Vec<KeyBlocks> =
         keys.into_iter().filter(|key| !key.blocks.is_empty()).collect();
     let rejected = delete_blocks(context, scm, with_blocks, ReclaimReason::InDeletedTable).await?;
@@ -166,18 +168,28 @@ fn retain_rejected(
     (!asked.is_empty()).then_some(Stopped::NotTaken { keys: asked.len(), reason })
 }
 
-fn key_blocks(deleted: &Deleted) -> KeyBlocks {
-    let mut request = KeyBlocks { key: deleted.row.clone(), ..KeyBlocks::default() };
-    for key in &deleted.info.key_info {
+/// Lists the blocks of the keys in a row. An uncommitted block still has the `block_bytes` that were allocated, however little was
+/// written. Such blocks come last and get no size, which Java's SCM also takes for unknown.
+fn key_blocks(row: &str, keys: &[KeyInfo], block_bytes: u64) -> KeyBlocks {
+    let mut request = KeyBlocks { key: row.to_owned(), ..KeyBlocks::default() };
+    let mut uncommitted = Vec::new();
+    for key in keys {
         let config = replication::of_stored(key);
         for block in key::blocks(key) {
-            let replicated = config.replicated_size(block.length);
+            if key.object_id == Some(key::RECLAIM_BLOCKS)
+                && block.block_id.block_commit_sequence_id() == 0
+                && block.length == block_bytes
+            {
+                uncommitted.push(block.block_id);
+                continue;
+            }
             request.blocks.push(block.block_id);
             request.size.push(block.length);
-            request.replicated_size.push(replicated);
+            request.replicated_size.push(config.replicated_size(block.length));
             request.size_per_replica.push(per_replica(config, block.length));
         }
     }
+    request.blocks.extend(uncommitted);
     request
 }
 
@@ -194,6 +206,27 @@ mod tests {
     use hdds_proto::block::DeleteScmBlockResult;
 
     use super::*;
+
+    #[test]
+    fn the_blocks_of_an_aborted_write_have_no_size() {
+        const BLOCK_BYTES: u64 = 256 << 20;
+        let key = |object_id, local_id, length| {
+            let mut block = om_proto::KeyLocation { length, ..Default::default() };
+            block.block_id.container_block_id.local_id = local_id;
+            let list =
+                om_proto::KeyLocationList { key_locations: vec![block], ..Default::default() };
+            KeyInfo {
+                object_id: Some(object_id),
+                key_location_list: vec![list],
+                ..Default::default()
+            }
+        };
+        let aborted = key(key::RECLAIM_BLOCKS, 1, BLOCK_BYTES);
+        let (deleted, discarded_part) = (key(7, 2, BLOCK_BYTES), key(key::RECLAIM_BLOCKS, 3, 500));
+        let request = key_blocks("row", &[aborted, deleted, discarded_part], BLOCK_BYTES);
+        let ids: Vec<_> = request.blocks.iter().map(|id| id.container_block_id.local_id).collect();
+        assert_eq!((ids, request.size), (vec![2, 3, 1], vec![BLOCK_BYTES, 500]));
+    }
 
     #[test]
     fn keys_that_scm_does_not_take_are_kept() {
