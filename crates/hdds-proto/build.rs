@@ -47,6 +47,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             ("Node", "fullVolumes"),
             ("Node", "failedLogVolumes"),
             ("NodeReportProto", "repairsCells"),
+            ("NodeReportProto", "thinContainers"),
             ("ReconstructECContainersCommandProto", "otherSources"),
             ("ReconstructECContainersCommandProto", "inPlace"),
             ("ReconstructECContainersCommandProto", "verifyData"),

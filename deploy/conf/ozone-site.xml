@@ -13,8 +13,7 @@
   <property><name>ozone.replication.type</name><value>RATIS</value></property>
   <property><name>hdds.scm.safemode.min.datanode</name><value>1</value></property>
 
-  <!-- For a small disk: each open container reserves its full size. -->
-  <property><name>ozone.scm.container.size</name><value>1GB</value></property>
+  <!-- The disk is shared with the operating system. -->
   <property><name>hdds.datanode.volume.min.free.space</name><value>1GB</value></property>
 
   <!-- The S3 endpoint. Enable authentication (docs/s3/users.md) before you set these to 0.0.0.0. -->

@@ -19,8 +19,6 @@ data:
   OZONE-SITE.XML_hdds.datanode.dir: /data/hdds
   OZONE-SITE.XML_hdds.datanode.use.datanode.hostname: "true"
   OZONE_LOG_DIR: /data/log
-  # For small disks: each open container reserves its full size.
-  OZONE-SITE.XML_ozone.scm.container.size: 1GB
   OZONE-SITE.XML_hdds.datanode.volume.min.free.space: 1GB
   # Each daemon reads only its own. The primordial SCM creates the cluster, and the others join it.
   ENSURE_SCM_INITIALIZED: /data/metadata/scm/current/VERSION

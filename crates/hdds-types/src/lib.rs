@@ -12,6 +12,7 @@ pub mod network;
 pub mod node;
 pub mod pipeline;
 pub mod replication;
+pub mod space;
 
 pub use block::{BlockId, SMALL_BLOCK_BYTES_MAX};
 pub use container::{ContainerEvent, ContainerState, InvalidTransition};

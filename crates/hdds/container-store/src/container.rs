@@ -468,8 +468,7 @@ impl Container {
         StoreError::io(format!("failed to write {}", self.descriptor_path().display()), error)
     }
 
-    /// Accounts for bytes written (positive) or removed, and updates the volume's used and
-    /// committed space.
+    /// Accounts for bytes written (positive) or removed, and updates the volume's usage.
     pub(crate) fn add_bytes(&self, delta: i64) {
         let before = self
             .counters
@@ -481,7 +480,7 @@ impl Container {
         self.volume.space.add_used(delta);
         if self.state() == ReplicaState::Open && delta > 0 {
             let after = before.saturating_add_signed(delta);
-            self.volume.space.add_committed(self.promise(after) - self.promise(before));
+            self.volume.space.add_unfilled(self.unfilled(after) - self.unfilled(before));
         }
     }
 
@@ -490,8 +489,8 @@ impl Container {
         self.add_bytes(bytes.cast_signed() - self.bytes_used().cast_signed());
     }
 
-    /// Returns the bytes that stay reserved for an open container that has used `used` bytes.
-    pub(crate) fn promise(&self, used: u64) -> i64 {
+    /// Returns the bytes that the container lacks to be full once it has `used` bytes.
+    pub(crate) fn unfilled(&self, used: u64) -> i64 {
         i64::try_from(self.bytes_max.saturating_sub(used)).unwrap_or(i64::MAX)
     }
 }
@@ -506,11 +505,10 @@ pub fn descriptor_path(dir: &Path, id: ContainerId) -> PathBuf {
     dir.join(format!("metadata/{id}.container"))
 }
 
-/// Reserves (`sign` 1) or releases (-1) the space that an open replica may still fill on its
-/// volume.
-pub(crate) fn reserve_space(container: &Container, sign: i64) {
+/// Adds an open replica to the usage of its volume (`sign` 1), or removes it (-1).
+pub(crate) fn count_open(container: &Container, sign: i64) {
     if container.state() == ReplicaState::Open {
-        let bytes = container.promise(container.bytes_used());
+        let bytes = container.unfilled(container.bytes_used());
         container.volume().space.add_open(sign, bytes);
     }
 }

@@ -16,13 +16,13 @@ use hdds_types::ContainerId;
 use ozone_db::Durability;
 use ozone_host::{Host, parent};
 
-use crate::container::{Form, Presence, database_path, reserve_space};
+use crate::container::{Form, Presence, count_open, database_path};
 use crate::descriptor::Descriptor;
 use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume, volume,
 };
 
-/// How much smaller the container of an archive is. It then reserves little space, and its garbage is freed sooner.
+/// How much smaller the container of an archive is, so that its garbage is freed sooner.
 const ARCHIVE_SIZE_DIVISOR: u64 = 16;
 
 /// The parameters of a new container.
@@ -74,7 +74,8 @@ impl ContainerStore {
             ));
         }
         let _choosing = self.choosing.lock();
-        let volume = volume::choose(self.volumes(), self.size_of(new)).or_else(|error| {
+        let size = volume::Size::UpTo(self.size_of(new));
+        let volume = volume::choose(self.volumes(), size).or_else(|error| {
             let working = self.volumes().iter().filter(|it| new.is_archive && !it.is_failed());
             working.max_by_key(|volume| volume.free_bytes()).cloned().ok_or(error)
         })?;
@@ -83,7 +84,7 @@ impl ContainerStore {
             return Ok((container.clone(), false));
         }
         let container = Arc::new(self.plan(id, new, volume));
-        reserve_space(&container, 1);
+        count_open(&container, 1);
         containers.insert(id, container.clone());
         Ok((container, true))
     }
@@ -97,7 +98,7 @@ impl ContainerStore {
         if containers.get(&id).is_some_and(is_unused)
             && let Some(container) = containers.remove(&id)
         {
-            reserve_space(&container, -1);
+            count_open(&container, -1);
         }
     }
 
@@ -207,7 +208,7 @@ impl ContainerStore {
 
     fn forget_reservation(&self, container: &Container) {
         self.containers.write().remove(&container.id());
-        reserve_space(container, -1);
+        count_open(container, -1);
         if let Err(error) = self.witness.removed(container.id(), Durability::Logged) {
             tracing::warn!(container = %container.id(), %error, "failed to remove the container from witnessed_container.db");
         }

@@ -125,7 +125,7 @@ impl ContainerStore {
         *container.state.write() = to;
         let volume = container.volume();
         if from == ReplicaState::Open {
-            volume.space.add_open(-1, container.promise(container.bytes_used()));
+            volume.space.add_open(-1, container.unfilled(container.bytes_used()));
         }
         if to.is_closed() {
             volume.open_blocks.close_all(container.id());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use hdds_types::ContainerId;
 
-use crate::container::reserve_space;
+use crate::container::count_open;
 use crate::destroy::is_obsolete;
 use crate::{Container, ContainerStore, ReplicaState};
 
@@ -49,9 +49,9 @@ impl ContainerStore {
             if first_stays {
                 return;
             }
-            reserve_space(other, -1);
+            count_open(other, -1);
         }
-        reserve_space(&container, 1);
+        count_open(&container, 1);
         containers.insert(container.id(), container);
     }
 
@@ -61,7 +61,7 @@ impl ContainerStore {
         let next = self.shadowed.lock().extract_if(.., is_next).next();
         if let Some(container) = next {
             self.containers.write().entry(id).or_insert_with(|| {
-                reserve_space(&container, 1);
+                count_open(&container, 1);
                 container.clone()
             });
             self.changed(&container);
@@ -99,7 +99,7 @@ impl ContainerStore {
         shadowed.retain(|it| !Arc::ptr_eq(it, second));
         shadowed.push(first.clone());
         drop((shadowed, containers));
-        reserve_space(second, 1);
+        count_open(second, 1);
         tracing::warn!(container = %second.id(), dir = %second.dir().display(), "serving the duplicate replica: the first is empty");
         self.changed(second);
     }

@@ -544,8 +544,8 @@ fn of_a_container_on_two_disks_the_closed_one_is_served_and_the_other_left() {
     closed.write(&ozone_host::Host::default(), &descriptor).unwrap();
     let store = node.start();
     assert_eq!(store.get(old.id).unwrap().dir(), second);
-    let committed = store.volumes().iter().map(|volume| volume.usage().unwrap().committed);
-    assert_eq!(committed.sum::<u64>(), 0, "nothing is kept free for the one that is left");
+    let unfilled = store.volumes().iter().map(|volume| volume.usage().unwrap().unfilled);
+    assert_eq!(unfilled.sum::<u64>(), 0, "the one that is left does not count as open");
     assert!(first.join("metadata/1001.container").exists());
 }
 

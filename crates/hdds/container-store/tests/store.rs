@@ -486,20 +486,21 @@ fn finalized_blocks_reject_puts_also_after_a_restart() {
 }
 
 #[test]
-fn open_containers_promise_their_size_until_they_are_filled_or_closed() {
+fn open_containers_reserve_no_space_and_count_as_growing_until_they_are_closed() {
     let node = Node::new();
     let store = node.start();
     write_block(&store, 1, &[7; 1000], 5);
     let container = container(&store);
-    let committed = || container.volume().usage().unwrap().committed;
-    assert_eq!(committed(), (1 << 20) - 1000);
+    assert_eq!(container.volume().report().committed, Some(0));
+    let unfilled = || container.volume().usage().unwrap().unfilled;
+    assert_eq!(unfilled(), (1 << 20) - 1000);
     assert!(!container.is_filled_to(0.9));
     let mut metadata = BTreeMap::new();
     metadata.insert("k".to_owned(), "v".to_owned());
     store.update_metadata(&container, metadata.clone(), false).unwrap();
     assert_eq!(container.descriptor().metadata, metadata);
     store.close_container(&container).unwrap();
-    assert_eq!(committed(), 0);
+    assert_eq!(unfilled(), 0);
     let error = store.update_metadata(&container, metadata, false).unwrap_err();
     assert_eq!(error.code, Code::UnsupportedRequest);
 }

@@ -61,6 +61,7 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     every(node, services, CAPACITY_INTERVAL, |_, services| {
         services.store.volumes().iter().for_each(|volume| volume.manage_inode_reserve());
         services.store.volumes().iter().for_each(|volume| volume.fill_space_reserve());
+        services.dispatcher.leave_full_volumes();
     });
     every(node, services, REMOVAL_RETRY_INTERVAL, |_, services| {
         tokio::runtime::Handle::current().block_on(services.raft.resume_removals());

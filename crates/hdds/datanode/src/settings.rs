@@ -82,9 +82,9 @@ pub struct DatanodeSettings {
     pub recon_interval: Duration,
     /// `hdds.node.report.interval`, 60 s.
     pub node_report_interval: Duration,
-    /// `ozone.scm.datanode.ratis.volume.free-space.min`, 1 GB: with less free space for Raft logs,
+    /// `ozone.scm.datanode.ratis.volume.free-space.min`, if set: with less free space for Raft logs,
     /// SCM creates no pipeline here.
-    pub log_free_bytes_min: u64,
+    pub log_free_bytes_min: Option<u64>,
     /// `hdds.container.report.interval`, 60 min.
     pub container_report_interval: Duration,
     /// `hdds.pipeline.report.interval`, 60 s.
@@ -143,6 +143,7 @@ struct Tuning {
     delete_removed_groups: bool,
 }
 
+const LOG_FREE_MIN: &str = "ozone.scm.datanode.ratis.volume.free-space.min";
 const PACKED: &str = "ozonide.datanode.small.blocks.packed";
 /// Size limit of a pipeline's Raft log in bytes. It is low because the log holds the data of small
 /// blocks.
@@ -207,7 +208,8 @@ impl DatanodeSettings {
             recon_interval: ms("hdds.heartbeat.recon.interval", seconds(60))?,
             node_report_interval: ms("hdds.node.report.interval", seconds(60))?,
             log_free_bytes_min: conf
-                .size("ozone.scm.datanode.ratis.volume.free-space.min", 1 << 30)?,
+                .is_set(LOG_FREE_MIN)
+                .then_some(conf.size(LOG_FREE_MIN, hdds_types::space::LOG_FREE_BYTES)?),
             container_report_interval: ms("hdds.container.report.interval", seconds(3600))?,
             pipeline_report_interval: ms("hdds.pipeline.report.interval", seconds(60))?,
             container_actions_max: conf.integer("hdds.container.action.max.limit", 20)?,

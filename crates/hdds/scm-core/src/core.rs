@@ -99,7 +99,7 @@ pub(crate) struct LeaderState {
     pub(crate) closing: BTreeMap<ContainerId, Millis>,
     /// The containers that are about to be CLOSING, and whose close commands are sent without a
     /// grace period.
-    pub(crate) surplus: FxHashSet<ContainerId>,
+    pub(crate) without_grace: FxHashSet<ContainerId>,
     /// Members of pipelines whose removal is under way.
     pub(crate) removing: FxHashMap<PipelineId, Vec<DatanodeId>>,
     outbox: Vec<ReplicatedCall>,

@@ -61,8 +61,8 @@ pub struct Rules {
     /// (`ozonide.scm.pipeline.degraded.enabled`).
     pub degraded_pipelines: bool,
     /// Free bytes that a metadata volume needs for a pipeline
-    /// (`ozone.scm.datanode.ratis.volume.free-space.min`).
-    pub metadata_free_bytes_min: u64,
+    /// (`ozone.scm.datanode.ratis.volume.free-space.min`); `None` derives them from its size.
+    pub metadata_free_bytes_min: Option<u64>,
     /// The timeout after which a pipeline that has not opened is closed
     /// (`ozone.scm.pipeline.allocated.timeout`).
     pub pipeline_allocated_timeout_ms: Millis,
@@ -172,7 +172,7 @@ impl Default for Rules {
             pipelines_max: 0,
             auto_factor_one: true,
             degraded_pipelines: true,
-            metadata_free_bytes_min: 1 << 30,
+            metadata_free_bytes_min: None,
             pipeline_allocated_timeout_ms: 5 * MINUTE,
             pipeline_destroy_timeout_ms: 66 * SECOND,
             pipelines_in_safe_mode: true,

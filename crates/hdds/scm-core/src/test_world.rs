@@ -278,6 +278,15 @@ impl World {
         id
     }
 
+    /// These datanodes send the same node report.
+    pub fn report_disks(&mut self, numbers: &[u8], report: &NodeReportProto) {
+        for number in numbers {
+            let mut heartbeat = self.heartbeat(*number);
+            heartbeat.node_report = Some(report.clone());
+            self.beat(&heartbeat);
+        }
+    }
+
     pub fn pass(&mut self, ms: Millis) {
         self.now += ms;
     }
@@ -324,6 +333,15 @@ pub fn node_report(remaining: u64) -> NodeReportProto {
         }],
         ..NodeReportProto::default()
     }
+}
+
+/// The report of one of Ozonide's datanodes with the default settings, whose only disk also has the Raft logs.
+pub fn thin_node_report(capacity: u64, remaining: u64) -> NodeReportProto {
+    let mut report = NodeReportProto { thin_containers: Some(true), ..node_report(remaining) };
+    report.storage_report[0].capacity = Some(capacity);
+    report.storage_report[0].free_space_to_spare = Some(capacity / 50);
+    report.metadata_storage_report[0].capacity = Some(capacity);
+    report
 }
 
 pub fn block_request(count: usize) -> BlockRequest {

@@ -393,8 +393,9 @@ fn pipeline_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::Result<()>
     rules.pipelines_max = conf.integer("ozone.scm.ratis.pipeline.limit", rules.pipelines_max)?;
     rules.auto_factor_one =
         conf.boolean("ozone.scm.pipeline.creation.auto.factor.one", rules.auto_factor_one)?;
+    let key = "ozone.scm.datanode.ratis.volume.free-space.min";
     rules.metadata_free_bytes_min =
-        conf.size("ozone.scm.datanode.ratis.volume.free-space.min", rules.metadata_free_bytes_min)?;
+        conf.is_set(key).then_some(conf.size(key, hdds_types::space::LOG_FREE_BYTES)?);
     Ok(())
 }
 

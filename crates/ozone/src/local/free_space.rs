@@ -7,7 +7,7 @@ use ozone_config::Configuration;
 use crate::local::directory::Directory;
 use crate::local::site::MIN_FREE_BYTES;
 
-/// A new cluster needs room for one container, and what datanodes leave free. One that exists is started all the same: its objects can
+/// A new cluster needs room for the Raft log of a pipeline, and what datanodes leave free. One that exists is started all the same: its objects can
 /// be read, and deleted to make room.
 ///
 /// # Errors
@@ -17,12 +17,15 @@ pub fn check(directory: &Directory, conf: &Configuration) -> anyhow::Result<()> 
     let disk = rustix::fs::statvfs(path)
         .with_context(|| format!("failed to get the free space of {}", path.display()))?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    let needed = conf.size("ozone.scm.container.size", 5 << 30)? + MIN_FREE_BYTES;
+    let log_bytes =
+        hdds_types::space::log_free_bytes_min(disk.f_blocks.saturating_mul(disk.f_frsize));
+    let needed =
+        conf.size("ozone.scm.datanode.ratis.volume.free-space.min", log_bytes)? + MIN_FREE_BYTES;
     if free > needed {
         return Ok(());
     }
     let found = format!(
-        "the disk of {} has {} MB free, and a new container needs {} MB",
+        "the disk of {} has {} MB free, and the cluster needs {} MB",
         path.display(),
         free >> 20,
         needed >> 20

@@ -242,8 +242,6 @@ fn common(plan: &mut Plan) -> anyhow::Result<Pairs> {
         ("hdds.datanode.hostname", plan.host.to_string()),
         // Its address is to SCM the one it calls from: 127.0.0.1 for every loopback address.
         ("hdds.datanode.use.datanode.hostname", "true".to_owned()),
-        // Each open container reserves its size on its disk, and all datanodes share one here.
-        ("ozone.scm.container.size", "1GB".to_owned()),
         // The archive would be on the same disk as om.db.
         ("ozonide.om.archive.enabled", "false".to_owned()),
         // A laptop's disk is shared with everything else on it.

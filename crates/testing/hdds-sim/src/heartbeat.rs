@@ -35,6 +35,7 @@ fn node_report(process: &Process) -> NodeReportProto {
         storage_report,
         metadata_storage_report: vec![logs],
         repairs_cells: Some(true),
+        thin_containers: Some(true),
         ..Default::default()
     }
 }

@@ -100,9 +100,10 @@ impl ContainerStore {
         if self.get(id).is_some() || !self.arriving.lock().insert(id) {
             return Err(exists());
         }
-        let volume = volume::choose(self.volumes(), bytes).inspect_err(|_| {
-            self.arriving.lock().remove(&id);
-        })?;
+        let volume =
+            volume::choose(self.volumes(), volume::Size::Known(bytes)).inspect_err(|_| {
+                self.arriving.lock().remove(&id);
+            })?;
         Ok(self.incoming(id, bytes, volume))
     }
 

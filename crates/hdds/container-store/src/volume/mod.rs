@@ -31,7 +31,7 @@ use ozone_host::{File, Host, Kind};
 use ozone_metrics::{Counter, Record, Timer};
 use parking_lot::Mutex;
 
-pub use choose::choose;
+pub use choose::{Size, choose};
 pub(crate) use database::Database;
 pub use format::{FormatError, Version};
 pub(crate) use health::Health;

@@ -3,8 +3,9 @@
 //! ```text
 //!  |<───────────────────── file system ─────────────────────>|
 //!  |<─ used by us ─>|<─ others ─>|<─── available ────>|<─ reserved, not used by others ─>|
-//!                                |<─ committed ─>|          promised to open containers
+//!                                |<─ committed ─>|          promised to imports
 //! ```
+//! An open container reserves nothing, since most never fill up. How much it may still grow only guides the choice of a volume.
 
 use std::io;
 use std::path::Path;
@@ -20,6 +21,9 @@ const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// With fewer spare inodes, small blocks could take them all between two measurements.
 const INODES_PLENTY: u64 = 20_000;
 
+/// The most that entries of a Raft log may take below the hard limit, in bytes.
+const OVERDRAFT_BYTES_MAX: u64 = 1 << 30;
+
 /// The space usage of a volume, in bytes. The names are those of `StorageReportProto`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Usage {
@@ -29,11 +33,13 @@ pub struct Usage {
     pub used: u64,
     /// Free and not reserved; 0 without spare inodes.
     pub available: u64,
-    /// Space set aside for open containers and imports to fill.
+    /// Space set aside for the imports in progress.
     pub committed: u64,
+    /// The bytes that the open containers lack to be full. It can exceed the capacity.
+    pub unfilled: u64,
     /// The number of open containers.
     pub open_containers: u64,
-    /// No container is created that would leave less than this.
+    /// The free space at or below which the volume gets no new blocks.
     pub free_to_spare: u64,
     /// The free space at or below which writes are rejected.
     pub free_hard: u64,
@@ -46,7 +52,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Returns the bytes available for new containers.
+    /// Returns the bytes available for new data.
     pub fn usable(&self) -> u64 {
         self.available.saturating_sub(self.committed).saturating_sub(self.free_to_spare)
     }
@@ -55,6 +61,17 @@ impl Usage {
     /// rejected.
     pub fn is_full(&self) -> bool {
         self.available <= self.free_hard
+    }
+
+    /// Whether even the writes that a pipeline's leader has admitted are rejected, which fails the
+    /// pipeline. Its members fill up together, so the leader must reach its limit well before that.
+    pub fn is_exhausted(&self) -> bool {
+        self.available <= self.free_hard - (self.free_hard / 4).min(OVERDRAFT_BYTES_MAX)
+    }
+
+    /// Whether the volume is down to its minimum of free space, and gets no new blocks.
+    pub fn is_at_minimum(&self) -> bool {
+        self.available <= self.free_to_spare
     }
 }
 
@@ -82,6 +99,7 @@ pub struct Space {
     spare_inodes: AtomicU64,
     used: AtomicU64,
     committed: AtomicI64,
+    unfilled: AtomicI64,
     open_containers: AtomicI64,
 }
 
@@ -95,6 +113,7 @@ impl Space {
             spare_inodes: AtomicU64::new(u64::MAX),
             used: AtomicU64::new(0),
             committed: AtomicI64::new(0),
+            unfilled: AtomicI64::new(0),
             open_containers: AtomicI64::new(0),
         }
     }
@@ -143,6 +162,7 @@ impl Space {
             used,
             available: if self.spare_inodes.load(Ordering::Relaxed) > 0 { available } else { 0 },
             committed: u64::try_from(self.committed.load(Ordering::Relaxed)).unwrap_or(0),
+            unfilled: self.unfilled.load(Ordering::Relaxed).max(0).cast_unsigned(),
             open_containers: self.open_containers.load(Ordering::Relaxed).max(0).cast_unsigned(),
             free_to_spare: self.limits.min_free_bytes.max(part(self.limits.min_free_fraction)),
             free_hard: self.limits.min_free_bytes.max(part(self.limits.min_free_hard_fraction)),
@@ -172,15 +192,20 @@ impl Space {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// Reserves (positive) or releases bytes for an open container or an import.
+    /// Reserves (positive) or releases bytes for an import.
     pub fn add_committed(&self, delta: i64) {
         self.committed.fetch_add(delta, Ordering::Relaxed);
     }
 
-    /// Counts an open container (`sign` is 1) with the bytes promised to it, or one that is no longer open (-1).
-    pub fn add_open(&self, sign: i64, promised: i64) {
+    /// Counts an open container (`sign` is 1) with its unfilled bytes, or one that is no longer open (-1).
+    pub fn add_open(&self, sign: i64, unfilled: i64) {
         self.open_containers.fetch_add(sign, Ordering::Relaxed);
-        self.add_committed(sign * promised);
+        self.add_unfilled(sign * unfilled);
+    }
+
+    /// Records that an open container has grown (negative) or shrunk.
+    pub fn add_unfilled(&self, delta: i64) {
+        self.unfilled.fetch_add(delta, Ordering::Relaxed);
     }
 
     /// Discards the cached measurement, so that the next call queries the file system.
@@ -223,6 +248,24 @@ mod tests {
         let usage = space.derive(Capacity { capacity: 100 * GB, available: GB });
         assert!(usage.is_full());
         assert_eq!(usage.usable(), 0);
+    }
+
+    #[test]
+    fn new_blocks_stop_before_writes_do_and_those_before_the_pipeline_fails() {
+        let space = Space::new(SpaceLimits {
+            min_free_fraction: 0.02,
+            min_free_hard_fraction: 0.015,
+            ..SpaceLimits::default()
+        });
+        space.add_open(1, 20 * GB as i64);
+        let limits_reached = |megabytes: u64| {
+            let usage = space.derive(Capacity { capacity: 10 * GB, available: megabytes << 20 });
+            [usage.is_at_minimum(), usage.is_full(), usage.is_exhausted()]
+        };
+        assert_eq!(limits_reached(210), [false, false, false]);
+        assert_eq!(limits_reached(200), [true, false, false]);
+        assert_eq!(limits_reached(150), [true, true, false]);
+        assert_eq!(limits_reached(110), [true, true, true]);
     }
 
     #[test]

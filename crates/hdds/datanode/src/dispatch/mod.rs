@@ -19,6 +19,7 @@ pub mod replicas;
 pub mod reply;
 pub(crate) mod request;
 mod scans;
+mod space;
 pub mod stream;
 mod tombstones;
 pub mod write;
@@ -225,20 +226,6 @@ impl Dispatcher {
         result
     }
 
-    /// Finds a command's container with [`Self::locate`] and, for a write, checks that its volume
-    /// has free space.
-    ///
-    /// # Errors
-    /// Those of [`Self::locate`]; `DISK_OUT_OF_SPACE`.
-    pub fn admit(&self, kind: Type, request: &Request) -> Result<Arc<Container>, StoreError> {
-        let container = self.locate(kind, request)?;
-        let adds_bytes = matches!(kind, Type::WriteChunk | Type::PutBlock | Type::PutSmallFile);
-        if adds_bytes && container.state() == ReplicaState::Open {
-            self.check_space(&container, request)?;
-        }
-        Ok(container)
-    }
-
     /// Finds a command's container, or reserves it if the command creates one, with the checks in
     /// Java Ozone's order. A write to a nearly full container asks SCM to close it.
     ///
@@ -330,25 +317,6 @@ impl Dispatcher {
         }
         let message = format!("the request is for datanode {asked} but this is {own}");
         Err(StoreError::new(Code::InvalidArgument, message))
-    }
-
-    /// Rejects a write to a full volume and asks SCM to close the container.
-    fn check_space(&self, container: &Container, request: &Request) -> Result<(), StoreError> {
-        let volume = container.volume();
-        if volume.usage().is_none_or(|usage| !usage.is_full())
-            || archive_write(request).is_some_and(|write| volume.admits_archive(write))
-        {
-            return Ok(());
-        }
-        self.ask_for_close(container, Reason::ContainerFull);
-        Err(StoreError::new(
-            Code::DiskOutOfSpace,
-            format!(
-                "Container write failed: volume {} is out of space for container {}",
-                volume.root().display(),
-                container.id()
-            ),
-        ))
     }
 
     fn ask_for_close(&self, container: &Container, reason: Reason) {

@@ -2,11 +2,9 @@
 //! once. The periodic node report would leave a cluster without a pipeline for a minute after space was freed.
 
 use hdds_proto::hdds::{MetadataStorageReportProto, NodeReportProto, StorageReportProto};
+use hdds_types::space;
 
 use crate::stalled_disks::LASTING;
-
-/// Free space beyond this many containers on one volume makes no difference to SCM.
-const CONTAINERS_MAX: u64 = 16;
 
 /// The thresholds that SCM applies to a node report.
 #[derive(Clone, Copy)]
@@ -14,8 +12,8 @@ pub struct Thresholds {
     /// The size of a container in bytes (`ozone.scm.container.size`).
     pub container_bytes: u64,
     /// The free bytes that a Raft log directory needs for a new pipeline
-    /// (`ozone.scm.datanode.ratis.volume.free-space.min`).
-    pub log_free_bytes_min: u64,
+    /// (`ozone.scm.datanode.ratis.volume.free-space.min`), if that is set.
+    pub log_free_bytes_min: Option<u64>,
     /// The write delay, in milliseconds, from which a Raft log directory gets no new pipeline.
     pub log_delay_max_ms: u64,
 }
@@ -23,8 +21,9 @@ pub struct Thresholds {
 /// A node report, reduced to what these thresholds distinguish.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Capacity {
-    /// For each data volume, the new containers that fit; `None` if it has failed or is below its minimum of free space.
-    volumes: Vec<Option<u64>>,
+    /// For each data volume, its usable space in steps and, for Java's SCM, in whole containers; `None` if it has failed or is
+    /// below its minimum of free space.
+    volumes: Vec<Option<[u64; 2]>>,
     /// For each directory of Raft logs, whether it can take a pipeline.
     logs: Vec<bool>,
     /// The number of those directories whose writes have stalled.
@@ -34,19 +33,21 @@ pub struct Capacity {
 impl Capacity {
     /// The capacity that SCM derives from `report`.
     pub fn of(report: &NodeReportProto, thresholds: Thresholds) -> Self {
-        let containers = |volume: &StorageReportProto| {
+        let usable_space = |volume: &StorageReportProto| {
             let free = volume.remaining().saturating_sub(volume.free_space_to_spare());
             let usable = free.saturating_sub(volume.committed());
-            let count = usable.saturating_sub(1) / thresholds.container_bytes.max(1);
-            (!volume.failed() && free > 0).then_some(count.min(CONTAINERS_MAX))
+            let count = |unit: u64| (usable.saturating_sub(1) / unit.max(1)).min(space::STEPS_MAX);
+            let step = space::step_bytes(volume.capacity(), thresholds.container_bytes);
+            (!volume.failed() && free > 0).then(|| [step, thresholds.container_bytes].map(count))
         };
         let takes_pipeline = |log: &MetadataStorageReportProto| {
+            let by_capacity = space::log_free_bytes_min(log.capacity());
             !log.failed()
-                && log.remaining() > thresholds.log_free_bytes_min
+                && log.remaining() > thresholds.log_free_bytes_min.unwrap_or(by_capacity)
                 && log.delay() < thresholds.log_delay_max_ms
         };
         Self {
-            volumes: report.storage_report.iter().map(containers).collect(),
+            volumes: report.storage_report.iter().map(usable_space).collect(),
             logs: report.metadata_storage_report.iter().map(takes_pipeline).collect(),
             stalled_logs: report
                 .metadata_storage_report
@@ -63,6 +64,7 @@ mod tests {
 
     fn capacity(remaining: u64, log_remaining: u64) -> Capacity {
         let volume = StorageReportProto {
+            capacity: Some(10_000),
             remaining: Some(remaining),
             free_space_to_spare: Some(50),
             committed: Some(20),
@@ -75,8 +77,11 @@ mod tests {
             metadata_storage_report: vec![log],
             ..Default::default()
         };
-        let thresholds =
-            Thresholds { container_bytes: 100, log_free_bytes_min: 10, log_delay_max_ms: 1_000 };
+        let thresholds = Thresholds {
+            container_bytes: 100,
+            log_free_bytes_min: Some(10),
+            log_delay_max_ms: 1_000,
+        };
         Capacity::of(&report, thresholds)
     }
 

@@ -283,7 +283,7 @@ impl Endpoint {
             due(&mut schedule.pipelines, settings.pipeline_report_interval, mail.pipelines_due);
         let mut request = to_request(&mail);
         request.datanode_details = reports::details(&self.node, Some(services));
-        // SCM ends its own reservation for a replica that is reported, so it needs the usage that includes it.
+        // Java's SCM ends its own reservation for a replica that is reported, so it needs the usage that includes it.
         let reports_usage = node || containers || !request.incremental_container_report.is_empty();
         request.node_report = reports_usage.then(|| reports::node_report(&self.node, services));
         request.container_report = containers.then(|| reports::container_report(services));

@@ -90,6 +90,7 @@ pub fn node_report(node: &Node, services: &Services) -> NodeReportProto {
         db_storage_report: Vec::new(),
         sent: Some(node.replication.sent()),
         repairs_cells: Some(true),
+        thin_containers: Some(true),
     }
 }
 

@@ -451,7 +451,7 @@ impl StateMachine for ContainerStateMachine {
             let request = self.request(entry.log_data.clone(), None)?;
             let write = dispatch::need(&request.write_chunk, "WriteChunk")?;
             let chunk = write::to_chunk(write, bulk)?;
-            let container = self.dispatcher.admit(Type::WriteChunk, &request)?;
+            let container = self.dispatcher.admit_appended(&request)?;
             let dispatcher = self.dispatcher.clone();
             let volume = container.volume().clone();
             let earlier = self.first_chunks.up_to((request.container_id, chunk.local_id), at.index);

@@ -396,10 +396,7 @@ impl Core {
                 && target.with(change) < source.with(0)
                 && entered + bytes <= run.rules.entering_bytes_max
                 && run.may_involve(target.node, self.nodes.len())
-                && self
-                    .nodes
-                    .at(target.node)
-                    .is_some_and(|node| node.largest_free_bytes() > 2 * bytes)
+                && self.nodes.at(target.node).is_some_and(|node| node.has_space_for_replicas(bytes))
                 && self.stays_spread(container, source.node, target.rack)
         };
         let mut targets = nodes.iter().rev().take(TARGETS_MAX).filter(fits);

@@ -105,6 +105,9 @@ impl Core {
             return Allocation::Rejected(error);
         }
         let is_archive = archive::service_of(&request.owner).is_some();
+        if !is_archive {
+            self.deletion.reclaim.last_allocation = now;
+        }
         while blocks.len() < request.count {
             let found = match is_striped {
                 true => self.writable_ec_container(request, now),

@@ -116,12 +116,14 @@ impl Core {
         let protections = self.ledger.recovery(now).protections;
         let mut bounds: Vec<i64> = protections.iter().map(|it| it.last_local_id).collect();
         bounds.sort_unstable();
-        let mut by_container = BTreeMap::<(ContainerId, usize), DeletedBlocksTransaction>::new();
+        let mut by_container = BTreeMap::<_, DeletedBlocksTransaction>::new();
         for block in blocks {
-            let class = bounds.partition_point(|last| *last < block.local);
+            // A transaction has only totals, so it must not mix blocks of known and of unknown size.
+            let sizes = block.sizes.filter(|_| sized);
+            let class = (bounds.partition_point(|last| *last < block.local), sizes.is_some());
             let transaction = by_container.entry((block.container, class)).or_default();
             transaction.local_id.push(block.local);
-            if let Some((size, replicated, per_replica)) = block.sizes.filter(|_| sized) {
+            if let Some((size, replicated, per_replica)) = sizes {
                 let add = |total: &mut Option<u64>, part: u64| {
                     *total = Some(total.unwrap_or(0).saturating_add(part));
                 };
@@ -282,7 +284,7 @@ impl Core {
             self.send_deletions(node, transactions, now);
         }
         self.finish_transactions(needless);
-        self.close_mostly_deleted(now);
+        self.close_to_reclaim(now);
     }
 
     /// Returns the healthy datanodes whose queues can take another deleteBlocks command.
@@ -322,7 +324,7 @@ impl Core {
         let is_target = |node: &Node| {
             node.takes_work()
                 && container.replica(node.index).is_none()
-                && node.largest_free_bytes() > self.space_needed_for(container.id)
+                && node.has_space_for_replicas(self.space_needed_for(container.id))
         };
         matches!(container.replication, ReplicationConfig::Ratis(_))
             && container.state == ContainerState::Closed

@@ -5,6 +5,8 @@ mod archive;
 mod deletion;
 mod ids;
 mod reclaim;
+#[cfg(test)]
+mod reclaim_tests;
 mod stats;
 mod striped;
 #[cfg(test)]

@@ -161,7 +161,7 @@ fn a_missing_pipeline_is_made_and_waited_for() {
     assert_eq!(world.allocate(1).len(), 1);
 }
 
-fn deletion(world: &mut World, blocks: &[DeletedKeyBlock]) {
+pub(super) fn deletion(world: &mut World, blocks: &[DeletedKeyBlock]) {
     for _ in 0..5 {
         if let Some(call) = world.core.plan_deletion(blocks, world.now) {
             return world.apply(call);
@@ -327,128 +327,9 @@ fn deletions_in_containers_that_are_gone_are_forgotten() {
 }
 
 /// Blocks of one container, of a size each.
-fn blocks_of(id: ContainerId, count: i64, bytes: u64) -> Vec<DeletedKeyBlock> {
+pub(super) fn blocks_of(id: ContainerId, count: i64, bytes: u64) -> Vec<DeletedKeyBlock> {
     let sizes = Some((bytes, 3 * bytes, bytes));
     (0..count).map(|local| DeletedKeyBlock { container: id, local, sizes }).collect()
-}
-
-fn state(world: &World, id: ContainerId) -> hdds_types::ContainerState {
-    world.core.ledger.container(id).unwrap().state
-}
-
-#[test]
-fn an_open_container_closes_once_most_of_what_it_holds_is_deleted() {
-    let mut world = World::ready(3);
-    let id = world.container();
-    // 100 blocks in each copy.
-    for number in 1..=3 {
-        world.report(number, replica(id.0, State::Open, 1, 1_000));
-    }
-    world.pass(world.core.rules.wait_after_safe_mode_ms);
-    for number in 1..=3 {
-        world.beat_plain(number);
-    }
-    deletion(&mut world, &blocks_of(id, 49, 1 << 20));
-    world.core.delete_blocks(world.now);
-    world.settle();
-    assert_eq!(state(&world, id), hdds_types::ContainerState::Open);
-    deletion(&mut world, &blocks_of(id, 1, 1 << 20));
-    world.core.take_notes();
-    world.core.delete_blocks(world.now);
-    world.settle();
-    assert_eq!(state(&world, id), hdds_types::ContainerState::Closing);
-    let notes = world.core.take_notes();
-    assert!(notes[0].contains("50 of its 100 blocks are deleted"), "{notes:?}");
-    // Its datanodes are told, and writers have another container.
-    world.core.delete_blocks(world.now);
-    assert!(kinds(&world.beat_plain(1)).contains(&Type::DeleteBlocksCommand));
-    assert!(world.allocate(10).iter().all(|block| block.container != id));
-}
-
-#[test]
-fn an_open_container_closes_once_most_of_its_bytes_are_deleted() {
-    use hdds_types::ContainerState::{Closing, Open};
-    // Ten large blocks of a hundred are deleted. The last report is from before they were written.
-    for (reported, expected) in [(101 << 20, Closing), (300 << 20, Open), (2 << 20, Open)] {
-        let mut world = World::ready(3);
-        let id = world.container();
-        world.core.ledger.container_mut(id).unwrap().expected_blocks = 100;
-        world.pass(world.core.rules.wait_after_safe_mode_ms);
-        for number in 1..=3 {
-            let mut report = replica(id.0, State::Open, 1, reported);
-            report.key_count = Some(90);
-            world.report(number, report);
-        }
-        deletion(&mut world, &blocks_of(id, 10, 10 << 20));
-        world.core.delete_blocks(world.now);
-        world.settle();
-        assert_eq!(state(&world, id), expected, "{reported} bytes reported");
-    }
-}
-
-fn fill_datanodes(world: &mut World) {
-    for number in 1..=3 {
-        let mut heartbeat = world.heartbeat(number);
-        heartbeat.node_report = Some(crate::test_world::node_report(0));
-        world.beat(&heartbeat);
-    }
-}
-
-#[test]
-fn a_full_cluster_closes_an_open_container_with_few_deleted_blocks() {
-    let mut world = World::ready(3);
-    let id = world.container();
-    world.core.ledger.container_mut(id).unwrap().expected_blocks = 100;
-    world.pass(world.core.rules.wait_after_safe_mode_ms);
-    deletion(&mut world, &blocks_of(id, 10, 1 << 10));
-    fill_datanodes(&mut world);
-    world.core.delete_blocks(world.now);
-    world.settle();
-    assert_eq!(state(&world, id), hdds_types::ContainerState::Closing);
-}
-
-#[test]
-fn blocks_that_were_just_given_out_count_before_they_are_reported() {
-    let mut world = World::ready(3);
-    let blocks = world.allocate(400);
-    let id = blocks[0].container;
-    let of_it = blocks.iter().filter(|block| block.container == id).count() as i64;
-    world.pass(world.core.rules.wait_after_safe_mode_ms);
-    deletion(&mut world, &blocks_of(id, of_it / 3, 10));
-    world.core.delete_blocks(world.now);
-    world.settle();
-    assert_eq!(state(&world, id), hdds_types::ContainerState::Open);
-}
-
-#[test]
-fn only_a_few_containers_close_at_a_time_and_small_ones_seldom() {
-    let mut world = World::ready(3);
-    world.pass(world.core.rules.wait_after_safe_mode_ms);
-    let (mut closed, mut hours) = (Vec::new(), 0);
-    for round in 1..=70 {
-        let blocks = world.allocate(10);
-        let ids: BTreeSet<ContainerId> = blocks.iter().map(|block| block.container).collect();
-        for id in &ids {
-            let count = world.core.ledger.container(*id).unwrap().blocks_max().cast_signed();
-            deletion(&mut world, &blocks_of(*id, count, 10));
-        }
-        world.core.delete_blocks(world.now);
-        world.settle();
-        let now_closed =
-            ids.iter().filter(|id| state(&world, **id) != hdds_types::ContainerState::Open).count();
-        assert!(now_closed <= 4, "{now_closed} in one round");
-        closed.push(now_closed);
-        world.pass(60_000);
-        hours += usize::from(round % 60 == 0);
-    }
-    let total: usize = closed.iter().sum();
-    assert!(total <= 12 * (hours + 1) && total > 12, "{closed:?}");
-    world.core.rules.close_deleted_share = 0.0;
-    let id = world.allocate(1)[0].container;
-    deletion(&mut world, &blocks_of(id, 10_000, 1 << 30));
-    world.core.delete_blocks(world.now);
-    world.settle();
-    assert_eq!(state(&world, id), hdds_types::ContainerState::Open, "switched off");
 }
 
 #[test]

@@ -76,7 +76,7 @@ impl Core {
     }
 
     /// Whether an open container has free space for a block of `size` bytes. A member creates its replica with the first write, and
-    /// rejects that once its disks lack space for a whole container.
+    /// may lack the space for that by now.
     pub(crate) fn takes_block(
         &self,
         pipeline: &Pipeline,
@@ -88,7 +88,7 @@ impl Core {
             && (container.replicas.len() >= pipeline.members.len()
                 || members().all(|node| {
                     container.replica(node.index).is_some()
-                        || node.largest_free_bytes() > self.rules.container_bytes
+                        || node.can_create_container(&self.rules)
                 }))
     }
 
@@ -144,11 +144,8 @@ impl Core {
     /// Whether every member of the pipeline has free space for one more container.
     pub(crate) fn has_space_for_container(&self, pipeline: PipelineId, now: Millis) -> bool {
         let Some(record) = self.ledger.pipeline(pipeline) else { return false };
-        let forget_before = now.saturating_sub(self.rules.pending_container_ms);
         record.members.iter().all(|id| {
-            self.nodes.get(*id).is_some_and(|node| {
-                node.has_space_for_container(self.rules.container_bytes, forget_before)
-            })
+            self.nodes.get(*id).is_some_and(|node| node.has_space_for_container(&self.rules, now))
         })
     }
 

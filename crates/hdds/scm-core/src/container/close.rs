@@ -51,9 +51,9 @@ impl Core {
     }
 
     /// Schedules the close commands of a CLOSING container after a grace period for its writers, or
-    /// at once for a surplus container. A repeated request does not extend the period.
+    /// at once if it gets none. A repeated request does not extend the period.
     pub(crate) fn lease(&mut self, id: ContainerId, now: Millis) {
-        if self.leader.surplus.remove(&id) {
+        if self.leader.without_grace.remove(&id) {
             self.leader.closing.insert(id, now + self.rules.close_resend_ms);
             self.send_close(id, now);
         }
@@ -73,14 +73,14 @@ impl Core {
             pipelines.filter(|it| it.members.len() > 1).map(|it| it.id).collect();
         for pipeline in pipelines {
             let open = self.ledger.open_containers(pipeline);
-            let open = open.filter(|id| !self.leader.surplus.contains(id));
+            let open = open.filter(|id| !self.leader.without_grace.contains(id));
             let mut open: Vec<_> = open.filter_map(|id| self.ledger.container(id)).collect();
             open.sort_by_key(|it| (&it.owner, Reverse(it.used_bytes)));
             let limit = self.open_container_limit(pipeline) as usize;
             let by_owner = open.chunk_by(|one, other| one.owner == other.owner);
             let surplus = by_owner.flat_map(|own| &own[..own.len().saturating_sub(limit)]);
             for id in surplus.map(|it| it.id).collect::<Vec<_>>() {
-                self.leader.surplus.insert(id);
+                self.leader.without_grace.insert(id);
                 self.close_container(id, now);
             }
         }

@@ -42,8 +42,7 @@ pub struct Container {
     pub keys: u64,
     /// Observed: the replicas that datanodes have reported.
     pub replicas: SmallVec<[Replica; 3]>,
-    /// Observed: an upper bound on the container's blocks that includes this leader's allocations,
-    /// since reports lag behind.
+    /// Observed: the container's reported blocks, plus those that this leader has allocated since.
     pub expected_blocks: u64,
 }
 
@@ -164,8 +163,8 @@ impl Container {
             && convert::replication(proto.replication_type, proto.replication_factor, ec).is_some()
     }
 
-    /// Returns the number of blocks that the container holds, or will hold once all allocated
-    /// blocks are written.
+    /// Returns the number of blocks that the container holds, or will hold once the blocks that were
+    /// allocated since its last report are written.
     pub(crate) fn blocks_max(&self) -> u64 {
         let reported = self.replicas.iter().map(|replica| replica.keys).max();
         self.expected_blocks.max(self.keys).max(reported.unwrap_or(0))
@@ -265,6 +264,10 @@ impl Container {
             other.has_extra_blocks |= before.is_none() && other.keys > replica.keys;
         }
         let has_changed = before.is_none_or(|before| before.differs_from(&replica));
+        if replica.used_bytes > 0 {
+            // Many allocated blocks are never written, so they count only until the next report.
+            self.expected_blocks = 0;
+        }
         self.replicas.push(replica);
         self.reported = true;
         self.update_use();

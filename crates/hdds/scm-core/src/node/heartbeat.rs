@@ -148,6 +148,7 @@ impl Core {
         node.repairs_cells = report.repairs_cells();
         let had_disks = node.has_disks_for_pipeline(&self.rules);
         let was_stalled = node.is_stalled();
+        node.has_thin_containers = report.thin_containers();
         node.storage.clone_from(&report.storage_report);
         node.metadata_storage.clone_from(&report.metadata_storage_report);
         let stalled = (node.is_stalled() && !was_stalled).then_some(node.index);

@@ -9,6 +9,7 @@ mod heartbeat;
 mod queue;
 mod recent_blocks;
 mod register;
+mod space;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,7 @@ use hdds_proto::hdds::{DatanodeDetailsProto, MetadataStorageReportProto, Storage
 use hdds_types::{ContainerId, DatanodeId, NodeHealth, OperationalState};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::{Millis, Rules, convert};
+use crate::{Millis, convert};
 
 pub use decommission::{DecommissionProgress, HostFailure, HostName, Task};
 pub use hdds_types::network::DEFAULT_RACK;
@@ -81,6 +82,8 @@ pub struct Node {
     /// Whether the datanode repairs erasure-coded replicas in place, and reconstructs from corrupt
     /// ones. Java datanodes and earlier releases do not.
     pub repairs_cells: bool,
+    /// Whether a container takes only the space that is written. Java datanodes and earlier releases reserve its full size.
+    pub has_thin_containers: bool,
     /// The utilization of the datanode's Raft log writers.
     pub logs: LogWork,
     /// The decaying count of blocks recently allocated on the datanode.
@@ -171,63 +174,6 @@ impl Node {
     /// Returns the number of Raft log volumes that have not failed.
     pub fn healthy_log_volumes(&self) -> usize {
         self.metadata_storage.iter().filter(|volume| volume.failed != Some(true)).count()
-    }
-
-    /// Whether a data volume has more than `bytes` of usable space, and a metadata volume more than
-    /// `metadata_bytes` (`SCMCommonPlacementPolicy.hasEnoughSpace`).
-    pub fn has_space(&self, bytes: u64, metadata_bytes: u64) -> bool {
-        let data = self.storage.iter().any(|volume| usable_bytes(volume) > bytes);
-        let metadata = self.metadata_storage.iter().any(|volume| {
-            volume.failed != Some(true) && volume.remaining.unwrap_or(0) > metadata_bytes
-        });
-        data && metadata
-    }
-
-    /// Whether the datanode's disks allow another pipeline: they have free space, and its Raft logs
-    /// are not too slow.
-    pub fn has_disks_for_pipeline(&self, rules: &Rules) -> bool {
-        self.has_space(rules.container_bytes, rules.metadata_free_bytes_min)
-            && self.log_delay() < rules.log_delay_max_ms
-    }
-
-    /// Whether every data volume has failed or is down to its reserved free space.
-    pub fn is_full(&self) -> bool {
-        let is_full = |volume: &StorageReportProto| {
-            volume.failed() || volume.remaining() <= volume.free_space_to_spare()
-        };
-        !self.storage.is_empty() && self.storage.iter().all(is_full)
-    }
-
-    /// Returns the usable free space of all the datanode's data volumes, in bytes.
-    pub fn usable_bytes(&self) -> u64 {
-        self.storage.iter().map(usable_bytes).sum()
-    }
-
-    /// Returns the largest usable free space on any one of the datanode's data volumes, in bytes.
-    pub fn largest_free_bytes(&self) -> u64 {
-        self.storage.iter().map(usable_bytes).max().unwrap_or(0)
-    }
-
-    /// Returns the used bytes and the total capacity of the datanode's data volumes.
-    pub fn used_and_capacity(&self) -> (u64, u64) {
-        let capacity: u64 = self.storage.iter().filter_map(|volume| volume.capacity).sum();
-        let remaining: u64 = self.storage.iter().filter_map(|volume| volume.remaining).sum();
-        (capacity.saturating_sub(remaining), capacity)
-    }
-
-    /// Returns the utilization of the datanode's data volumes, in thousandths.
-    pub fn fullness(&self) -> u64 {
-        let (used, capacity) = self.used_and_capacity();
-        used.saturating_mul(1000).checked_div(capacity).unwrap_or(1000)
-    }
-
-    /// Whether the datanode has free space for another container of `bytes`, besides its unreported
-    /// containers that were created since `forget_before` (`PendingContainerTracker`).
-    pub fn has_space_for_container(&self, bytes: u64, forget_before: Millis) -> bool {
-        let pending = self.pending.values().filter(|since| **since >= forget_before).count();
-        let volumes = self.storage.iter();
-        let slots: u64 = volumes.map(|volume| usable_bytes(volume) / bytes.max(1)).sum();
-        slots > pending as u64
     }
 
     /// Returns the datanode's network location, which is the path of its rack.
@@ -382,17 +328,6 @@ impl Nodes {
             *place = Some(Box::new(node));
         }
     }
-}
-
-/// Returns a data volume's free bytes minus its committed and reserved space; 0 if the volume has
-/// failed.
-fn usable_bytes(volume: &StorageReportProto) -> u64 {
-    if volume.failed == Some(true) {
-        return 0;
-    }
-    let promised =
-        volume.committed.unwrap_or(0).saturating_add(volume.free_space_to_spare.unwrap_or(0));
-    volume.remaining.unwrap_or(0).saturating_sub(promised)
 }
 
 fn has_address(node: &Node, address: &str) -> bool {

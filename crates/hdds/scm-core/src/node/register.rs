@@ -138,6 +138,7 @@ impl Core {
             metadata_storage: Vec::new(),
             sent: None,
             repairs_cells: false,
+            has_thin_containers: false,
             logs: LogWork::default(),
             recent_blocks: super::RecentBlocks::default(),
             queue: CommandQueue::default(),

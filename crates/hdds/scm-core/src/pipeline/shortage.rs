@@ -78,7 +78,7 @@ impl Core {
             let containers = self.ledger.open_containers(pipeline.id);
             let mut containers = containers.filter_map(|id| self.ledger.container(id));
             containers.any(|it| !it.is_archive() && self.takes_block(pipeline, it, size))
-                || pipeline.is_degraded() && self.has_space_for_container(pipeline.id, now)
+                || self.has_space_for_container(pipeline.id, now)
         });
         (shortage.code == Status::FailedToFindNodesWithSpace && !is_writable)
             .then_some(shortage.message)
@@ -90,8 +90,6 @@ impl Core {
     }
 
     fn why_unavailable(&self, node: &Node, now: Millis) -> Option<Cause> {
-        let (bytes, log_bytes) = (self.rules.container_bytes, self.rules.metadata_free_bytes_min);
-        let forget_before = now.saturating_sub(self.rules.pending_container_ms);
         if node.operational != OperationalState::InService {
             Some(Cause::NotInService)
         } else if node.health == NodeHealth::HealthyReadonly {
@@ -100,8 +98,8 @@ impl Core {
             Some(Cause::StaleOrDead)
         } else if node.healthy_volumes() == 0 || node.healthy_log_volumes() == 0 {
             Some(Cause::FailedVolumes)
-        } else if !node.has_space(bytes, log_bytes)
-            || !node.has_space_for_container(bytes, forget_before)
+        } else if !node.has_space_for_pipeline(&self.rules)
+            || !node.has_space_for_container(&self.rules, now)
         {
             Some(Cause::OutOfSpace)
         } else {

@@ -17,9 +17,6 @@ const THREE: ReplicationConfig = ReplicationConfig::Ratis(ReplicationFactor::Thr
 /// The time from a new pipeline's first report until it counts as stalled. The first member adds
 /// the group to the others, which report at once, so this only has to cover an election.
 const STALLED_AFTER_MS: Millis = 10_000;
-/// The containers for which two datanodes need space to go on without a full third one. Datanodes
-/// that fill up together would gain little, and leave containers that cannot be replicated.
-const SPARE_CONTAINERS_MIN: u64 = 3;
 
 /// The leader's state for substitute pipelines.
 #[derive(Default)]
@@ -214,14 +211,14 @@ impl Core {
         let is_full = |node: &Node| {
             node.takes_work()
                 && node.healthy_volumes() > 0
-                && node.largest_free_bytes() <= self.rules.container_bytes
+                && !node.can_create_container(&self.rules)
         };
-        let spare_bytes = SPARE_CONTAINERS_MIN.saturating_mul(self.rules.container_bytes);
+        // Datanodes that fill up together would gain little, and leave containers that cannot be replicated.
         let mut nodes = members.iter().filter_map(|member| self.nodes.at(*member));
         self.rules.degraded_pipelines
             && (self.nodes.len() > degraded::MEMBERS || self.misses_datanodes(now))
             && (!self.nodes.iter().any(is_full)
-                || nodes.all(|node| node.usable_bytes() > spare_bytes))
+                || nodes.all(|node| node.has_ample_space(&self.rules)))
     }
 
     /// Whether the cluster has had three datanodes, and all that run have had time to register.

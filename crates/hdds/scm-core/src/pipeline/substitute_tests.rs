@@ -4,7 +4,7 @@ use hdds_types::{PipelineState, ReplicationConfig};
 
 use crate::block::Allocation;
 use crate::node::{HostName, Task};
-use crate::test_world::{World, block_request, node_id, node_report};
+use crate::test_world::{World, block_request, node_id, node_report, thin_node_report};
 use crate::{Rules, convert};
 
 const THREE: ReplicationConfig = ReplicationConfig::DEFAULT;
@@ -126,6 +126,30 @@ fn a_full_datanode_is_left_out_unless_the_others_are_nearly_full() {
         }
         run(&mut world, 3, &[1, 2, 3]);
         assert_eq!(world.core.space_shortage(THREE, world.now).is_some(), expected.is_empty());
+        assert_eq!(written_to(&mut world, THREE), expected);
+    }
+}
+
+#[test]
+fn small_disks_take_blocks_without_the_third_datanode_until_they_are_full() {
+    for free_bytes in [9 << 30, 3 << 30, 300 << 20] {
+        let mut world = World::ready(3);
+        world.report_disks(&[1, 2, 3], &thin_node_report(10 << 30, free_bytes));
+        assert_eq!(written_to(&mut world, THREE), [1, 2, 3]);
+        for _ in 0..18 {
+            run(&mut world, 50, &[1, 2]);
+            assert_eq!(written_to(&mut world, THREE), [1, 2], "{free_bytes} bytes are free");
+        }
+    }
+}
+
+#[test]
+fn a_full_small_disk_is_left_out_unless_the_others_are_nearly_full() {
+    for (free_bytes, expected) in [(5 << 30, &[1, 2][..]), (1 << 30, &[])] {
+        let mut world = World::ready(3);
+        world.report_disks(&[1, 2], &thin_node_report(10 << 30, free_bytes));
+        world.report_disks(&[3], &thin_node_report(10 << 30, 200 << 20));
+        run(&mut world, 3, &[1, 2, 3]);
         assert_eq!(written_to(&mut world, THREE), expected);
     }
 }

@@ -732,13 +732,12 @@ impl Core {
         ((time / pace.copy_ms.max(1.0)) as usize).max(1)
     }
 
-    /// Returns the free bytes that a target needs for a replica: for the archive and for its
-    /// unpacked content.
+    /// Returns the size that a target assumes for a replica. One that pulls it is not told the size.
     pub(crate) fn space_needed_for(&self, id: ContainerId) -> u64 {
         let used = self.ledger.container(id).map_or(0, |container| container.used_bytes);
         match self.rules.push_copies {
-            true => used.saturating_mul(2),
-            false => used.max(self.rules.container_bytes).saturating_mul(2),
+            true => used,
+            false => used.max(self.rules.container_bytes),
         }
     }
 
@@ -760,7 +759,7 @@ impl Core {
                 && self.nodes.at(candidate.node).is_some_and(|node| {
                     let coming = self.replication.pending.incoming_bytes(candidate.node);
                     !node.is_unresponsive()
-                        && node.largest_free_bytes() > space_needed.saturating_add(coming)
+                        && node.has_space_for_replicas(space_needed.saturating_add(coming))
                 })
         };
         // The targets of pending replications, even those just scheduled, count for their racks.
