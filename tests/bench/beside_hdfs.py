@@ -194,7 +194,7 @@ def main() -> None:
     options.rows = options.rows or METADATA + DATA
     settings, theirs = dict(options.settings), {}
     # HDFS's DataNodes also send a heartbeat every 3 s.
-    own = {"ozone.scm.container.size": "2GB", "hdds.heartbeat.interval": "3s"}
+    own = {"hdds.heartbeat.interval": "3s"}
     with temporary_clusters(options.ozone) as clusters:
         servers = clusters.start(Ozonide(clusters.binary, clusters.root, own | settings, ["hdfs"], options.oms, not options.standalone))
         ours = measure(servers, options, 0, options.profile)

@@ -23,7 +23,7 @@ from tests.bench.measure import cpu_seconds, freon, number, print_row, resident_
 from tests.harness.clients import JAVA
 
 REST_SECONDS = 30
-SETTINGS = {"ozone.scm.container.size": "1GB", "hdds.heartbeat.interval": "5s"}
+SETTINGS = {"hdds.heartbeat.interval": "5s"}
 
 
 class Row:

@@ -24,7 +24,7 @@ def store(options: argparse.Namespace, *words: object) -> str:
 
 
 def start(options: argparse.Namespace, clusters: Clusters) -> None:
-    settings = {"hdds.scm.safemode.min.datanode": 1, "ozone.scm.container.size": "256MB", "hdds.datanode.volume.min.free.space": "100MB"}
+    settings = {"hdds.scm.safemode.min.datanode": 1, "hdds.datanode.volume.min.free.space": "100MB"}
     cluster, data = Separate(clusters.binary, clusters.root, settings, datanodes=1), clusters.root / "data/dn1"
     disks = [data / f"disk{at}" for at in range(options.disks)]
     cluster.configure("dn1", {"hdds.datanode.dir": ",".join(map(str, disks))})

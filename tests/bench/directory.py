@@ -44,7 +44,7 @@ def timed(source: pathlib.Path, *command: object) -> tuple[float, float]:
 
 
 def measure(ozone: pathlib.Path, binary: pathlib.Path, source: pathlib.Path, scale: float, copy: float) -> None:
-    with running(ozone, {"ozone.scm.container.size": "5GB"}, program=binary) as cluster:
+    with running(ozone, {}, program=binary) as cluster:
         root, url = cluster.root, f"ofs://{cluster.om}/vol/bucket"
         if binary == JAVA:
             rows = {"Java: fs -put": ["fs", "-put", source, f"{url}/a"], "Java: fs -get": ["fs", "-get", f"{url}/a", root / "back"]}

@@ -25,7 +25,6 @@ EC = ("--type", "EC", "--replication", "rs-3-2-1024k")
 REPLICAS = ("--type", "RATIS", "--replication", "THREE")
 KEYS = 24
 SETTINGS = {
-    "ozone.scm.container.size": "2GB",
     "hdds.heartbeat.interval": "5s",
     "hdds.scm.safemode.min.datanode": 5,
 }

@@ -45,6 +45,7 @@ LOADS = {
     "mixed": ([("100B", 16), ("100KB", 32)], [(4, 16), (256, 16)]),
 }
 SETTINGS = {
+    # The balance of the disks shows only after each has filled many containers.
     "ozone.scm.container.size": "128MB",
     "ozone.scm.block.size": f"{64 * STAND_IN}B",
     "hdds.datanode.volume.min.free.space": "100MB",

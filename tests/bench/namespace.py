@@ -92,7 +92,7 @@ def run_row(cluster, row, quick):
 def measure(binary, rows, options):
     minutes, figures = options.minutes, {}
     deadline = time.monotonic() + minutes * 60 if minutes else None
-    settings = {"ozone.scm.container.size": "1GB", "hdds.heartbeat.interval": "5s"}
+    settings = {"hdds.heartbeat.interval": "5s"}
     with running(options.ozone, settings, {"obs": OBS, "fso": FSO}, binary, oms=options.om) as cluster:
         cluster.run("sh", "volume", "create", "many")
         for row in rows:

@@ -50,7 +50,7 @@ class Om:
 
 @contextlib.contextmanager
 def started(binary: pathlib.Path, options: argparse.Namespace) -> Iterator[Om]:
-    settings = {"ozone.scm.container.size": "1GB", "hdds.heartbeat.interval": "5s"} | dict(options.settings)
+    settings = {"hdds.heartbeat.interval": "5s"} | dict(options.settings)
     with running(options.ozone, settings, program=binary) as cluster:
         yield Om(cluster)
 

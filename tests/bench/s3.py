@@ -69,7 +69,6 @@ def main() -> None:
         settings = {
             "ozone.s3g.http-address": address,
             "ozone.s3g.webadmin.http-address": f"{HOST}:{port + 1}",
-            "ozone.scm.container.size": "5GB",
             "ozonide.s3.access.control": "true",
         }
         if server is options.minio:

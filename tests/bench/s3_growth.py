@@ -261,7 +261,7 @@ def main() -> int:
     with temporary_clusters(options.ozone) as clusters:
         port = free_ports(2)
         address = f"{HOST}:{port}"
-        settings = {"ozone.s3g.http-address": address, "ozone.s3g.webadmin.http-address": f"{HOST}:{port + 1}", "ozone.scm.container.size": "5GB"}
+        settings = {"ozone.s3g.http-address": address, "ozone.s3g.webadmin.http-address": f"{HOST}:{port + 1}"}
         cluster = clusters.start(Local(clusters.binary, clusters.root, settings))
         cluster.wait_for("the S3 gateway", lambda: listens(address), *cluster.processes.values())
         server = Server(cluster, address, options.parts)

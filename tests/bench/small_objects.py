@@ -33,7 +33,6 @@ PROMPT = {
     "hdds.scm.block.deleting.service.interval": "1s",
     "hdds.datanode.block.deleting.service.interval": "1s",
     "ozone.scm.close.container.wait.duration": "1s",
-    "ozone.scm.container.size": "5GB",
 }
 
 

@@ -20,7 +20,7 @@ S3_PAGES = 19878
 
 
 class Served(Machines):
-    BASE_SETTINGS = {"hdds.datanode.volume.min.free.space": "256MB", "ozone.scm.container.size": "1GB", "ozonide.nbd.address": "0.0.0.0"}
+    BASE_SETTINGS = {"ozonide.nbd.address": "0.0.0.0"}
 
     def __init__(self, options: Options, network: hosts.Network, settings: dict[str, object]) -> None:
         self.network = network

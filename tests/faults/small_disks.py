@@ -14,9 +14,10 @@ from typing import Any
 from tests.harness import logs, sigv4
 from tests.harness.clusters import Clusters
 from tests.harness.disks import mounted
-from tests.harness.machines import FAST_DELETION, Machines
+from tests.harness.machines import Machines
 from tests.harness.objects import S3_BUCKET, Objects, digest
 from tests.harness.options import Options
+from tests.harness.settings import DEFAULT_NODE_TIMEOUTS, FAST_DELETION
 
 MB = 1 << 20
 MIXED = [10_000, 10_000, 200_000, 200_000]
@@ -25,12 +26,11 @@ CLIENTS = 4
 # A write to a full cluster waits for space. After this time, the client asks `status` why.
 PUT_SECONDS = 4
 SETTINGS: dict[str, object] = {
+    # The disks have about 100 MB, so that they fill up within seconds.
     "ozone.scm.container.size": "8MB",
     "ozone.scm.block.size": "2MB",
-    "ozone.scm.stale.node.interval": "5m",
-    "ozone.scm.dead.node.interval": "10m",
-    "hdds.datanode.volume.min.free.space": "0B",
     "ozone.scm.datanode.ratis.volume.free-space.min": "8MB",
+    **DEFAULT_NODE_TIMEOUTS,
     **FAST_DELETION,
 }
 

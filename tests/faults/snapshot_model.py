@@ -11,9 +11,10 @@ from tests.harness import clients
 from tests.harness.cluster import Separate
 from tests.harness.options import Options
 from tests.harness.ports import listens
+from tests.harness.settings import WITH_JAVA_DAEMONS
 
 SETTINGS = {
-    "hdds.datanode.volume.min.free.space": "256MB",
+    **WITH_JAVA_DAEMONS,
     "ozone.scm.block.size": "16MB",
     "ozone.block.deleting.service.interval": "1s",
     "ozone.directory.deleting.service.interval": "1s",

@@ -13,7 +13,7 @@ from tests.harness.clusters import Clusters
 from tests.harness.deployed import GATEWAY
 from tests.harness.operated import Operated
 from tests.harness.prerequisites import require_programs
-from tests.harness.restorable import SETTINGS
+from tests.harness.settings import FAST_EXPIRY
 
 NBD_PROXY = {f"hadoop.proxyuser.{user}.{what}": "*" for user in ("nbd", "admin") for what in ("users", "hosts")}
 LOAD_SECONDS = 4
@@ -72,7 +72,7 @@ def lose_twice(clusters: Clusters, cluster: Operated, start_gateway: Callable[[]
 def test_the_archive_rebuilds_a_secure_cluster(clusters, note):
     """Under load and failovers, a secure cluster loses all OMs, all SCMs and a datanode, twice. Every write of 2 s before is back."""
     require_programs("qemu-io")
-    cluster = clusters.add(Wide(clusters.options, SETTINGS | BUSY | NBD_PROXY | new_key(clusters.root))).start_with_objects()
+    cluster = clusters.add(Wide(clusters.options, FAST_EXPIRY | BUSY | NBD_PROXY | new_key(clusters.root))).start_with_objects()
     cluster.up(*cluster.datanodes[3:])
     cluster.await_registration(*cluster.datanodes)
     cluster.objects.s3_credentials = [line.split("=", 1)[1] for line in cluster.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]

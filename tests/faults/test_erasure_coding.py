@@ -15,6 +15,7 @@ from tests.harness import clients
 from tests.harness.machines import BUCKET, Machines, machines
 from tests.harness.objects import S3_BUCKET, Objects, digest
 from tests.harness.operated import SECURE
+from tests.harness.settings import WITH_JAVA_DAEMONS
 
 # Around the borders of cells and stripes, and beyond the first PutBlock.
 SIZES = [5, 100_000, CELL, CELL + 1, 3 * CELL - 1, 3 * CELL, 4_294_304, 19 * CELL + 1]
@@ -94,6 +95,7 @@ def test_reconstruction_works_with_tls_and_tokens(clusters, note):
 class Mixed(Machines):
     """The daemons named in `java` are those of Java Ozone."""
 
+    BASE_SETTINGS = Machines.BASE_SETTINGS | WITH_JAVA_DAEMONS
     java: tuple[str, ...] = ()
 
     def program(self, name: str) -> pathlib.Path | str:

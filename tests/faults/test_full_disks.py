@@ -24,7 +24,7 @@ NO_SPACE = "No space left on device"
         pytest.param(SMALL, 4 * MB, 12, (), id="packed"),
         pytest.param(LARGE, 8 * MB, 12, (), id="block-files"),
         pytest.param([3 * MB, 3 * MB - 1000], 4 * MB, 12, EC, id="erasure-coded"),
-        # The small objects are replicated. Their open containers stay nearly empty but reserve their full size, a quarter of the smaller disks.
+        # The small objects are replicated.
         pytest.param([3 * MB, 60_000, 3 * MB - 1000, 700], 4 * MB, 48, EC, id="mixed"),
     ],
 )

@@ -16,10 +16,11 @@ from tests.faults.writers import Writers
 from tests.harness import clients
 from tests.harness.clusters import Clusters
 from tests.harness.disks import mounted
-from tests.harness.machines import BUCKET, FAST_DELETION, Machines, machines
+from tests.harness.machines import BUCKET, Machines, machines
 from tests.harness.objects import HSYNC, HsyncedFile, Objects
 from tests.harness.ports import HOST, free_ports, listens
 from tests.harness.process import run
+from tests.harness.settings import FAST_DELETION
 
 # Between the starts of datanodes that return in turn, the replication manager runs so often.
 PASSES_BETWEEN_RETURNS = 3

@@ -1,9 +1,9 @@
 """For machines in namespaces whose outage must not take the ten minutes of the default timings."""
 
-from tests.harness.machines import SETTINGS
+from tests.harness.settings import FAST_FAILURE_DETECTION
 
 SHORT_TIMEOUTS: dict[str, object] = {
-    **SETTINGS,
+    **FAST_FAILURE_DETECTION,
     "hdds.heartbeat.interval": "2s",
     "ozone.scm.stale.node.interval": "20s",
     "ozone.scm.dead.node.interval": "30s",

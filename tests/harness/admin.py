@@ -55,8 +55,9 @@ class Admin:
         return {row["id"]["id"]: sorted(map(self.name, row["nodes"])) for row in listed if len(row["nodes"]) == 3}
 
     def containers(self) -> dict[int, str]:
-        """The state of each container that is not deleted."""
-        return {row["containerID"]: row["state"] for row in self.query("container", "list", "--all") if row["state"] != "DELETED"}
+        """The state of each container of keys that is not deleted."""
+        rows = self.query("container", "list", "--all")
+        return {row["containerID"]: row["state"] for row in rows if row["state"] != "DELETED" and not row["owner"].endswith("#archive")}
 
     def replicas(self, container: int) -> dict[str, dict[str, Any]]:
         return {self.name(row["datanodeDetails"]): row for row in self.query("container", "info", "--json", container)["replicas"]}

@@ -14,14 +14,13 @@ from tests.harness.clients import JAVA
 from tests.harness.configuration import read_site, write_site
 from tests.harness.ports import HOST, free_ports, listens
 from tests.harness.process import Process, cpu_seconds
+from tests.harness.settings import ONE_MACHINE
 
 DATANODES = 3
 # Service ids of several Ozone Managers, and of several SCMs.
 SERVICE = "ring"
 SCM_SERVICE = "scms"
 SCM_PORTS = ("client", "datanode", "block.client", "security.service", "ratis", "grpc")
-# Each open container reserves this much, on a machine that may have little.
-CONTAINER_SIZE = "512MB"
 START_SECONDS_MAX = 180
 
 
@@ -34,7 +33,7 @@ class Cluster:
     def __init__(self, binary: pathlib.Path | str, root: pathlib.Path, settings: dict[str, Any]) -> None:
         self.binary = str(binary)
         self.root = root
-        self.settings = {"ozone.scm.container.size": CONTAINER_SIZE} | settings
+        self.settings = dict(settings)
         self.processes: dict[str, Process] = {}
         self.admin = Admin(self)
         self.expected_errors: list[str] = []
@@ -224,8 +223,7 @@ class Separate(Cluster):
     def __init__(
         self, binary: pathlib.Path | str, root: pathlib.Path, settings: dict[str, Any], oms: int = 1, scms: int = 1, datanodes: int = DATANODES
     ) -> None:
-        # Most suites count containers, replicas or bytes, so the archive is off unless they set it; `None` leaves it to the cluster.
-        settings = {"ozonide.om.archive.enabled": "false"} | settings
+        # A value of `None` restores the default.
         super().__init__(binary, root, {key: value for key, value in settings.items() if value is not None})
         self.datanodes = [f"dn{i}" for i in range(1, datanodes + 1)]
         self.oms = [f"om{i}" for i in range(1, oms + 1)]
@@ -239,16 +237,7 @@ class Separate(Cluster):
     def write_configuration(self) -> None:
         ports = iter(range(free_ports(40 + 12 * len(self.datanodes)), 65536))
         address = lambda name: f"{self.host(name)}:{next(ports)}"  # noqa: E731
-        common = (
-            {
-                "hdds.scm.safemode.min.datanode": DATANODES,
-                "hdds.datanode.dir.du.reserved.percent": 0,
-                "hdds.heartbeat.interval": "1s",
-                "hdds.scm.wait.time.after.safemode.exit": "1s",
-            }
-            | self.scm_settings(address, ports)
-            | self.settings
-        )
+        common = ONE_MACHINE | self.scm_settings(address, ports) | self.settings
         if len(self.oms) > 1:
             common |= {"ozone.om.service.ids": SERVICE, f"ozone.om.nodes.{SERVICE}": ",".join(self.oms)}
         for name in self.oms:

@@ -1,4 +1,4 @@
-"""The HA cluster of the manual on three machines (`hosts.py`), with default ports and timings.
+"""The HA cluster of the manual on three machines (`hosts.py`), with default ports and no setting changed.
 
 Machine `mN` runs `scmN`, `omN` and `dnN`, which share its metadata directory and find themselves by host name. The S3 gateway has a fourth machine.
 """
@@ -41,7 +41,7 @@ class AdminByHost(Admin):
 
 
 class Deployed(Operated):
-    BASE_SETTINGS = {"hdds.datanode.volume.min.free.space": "256MB"}
+    BASE_SETTINGS = {}
     POLL_SECONDS = 5
 
     def __init__(self, options: Options, network: hosts.Network, settings: dict[str, object] | None) -> None:

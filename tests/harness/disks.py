@@ -85,6 +85,8 @@ class Disks:
                 try:
                     os.posix_fallocate(file.fileno(), taken, step)
                     taken += step
+                    if leave_bytes:
+                        return
                 except OSError:
                     # The daemon, or the file system itself, took some meanwhile.
                     step //= 2

@@ -11,28 +11,15 @@ from tests.harness.disks import Disks, mounted
 from tests.harness.options import Options
 from tests.harness.ports import listens
 from tests.harness.preload import Errors
+from tests.harness.settings import FAST_FAILURE_DETECTION
 
 BUCKET = "/vol1/bucket1"
-SETTINGS = {
-    "hdds.heartbeat.initial-interval": "1s",
-    "ozone.scm.heartbeat.thread.interval": "1s",
-    "ozone.scm.stale.node.interval": "6s",
-    "ozone.scm.dead.node.interval": "12s",
-    "ozone.scm.pipeline.destroy.timeout": "3s",
-    "ozone.scm.pipeline.scrub.interval": "2s",
-    "ozone.scm.pipeline.creation.interval": "2s",
-    "ozone.scm.pipeline.allocated.timeout": "20s",
-    "ozone.scm.close.container.wait.duration": "2s",
-    "hdds.scm.replication.thread.interval": "2s",
-    "hdds.datanode.volume.min.free.space": "256MB",
-}
-FAST_DELETION: dict[str, object] = {f"{daemon}.block.deleting.service.interval": "1s" for daemon in ("ozone", "hdds.scm", "hdds.datanode")}
 
 T = TypeVar("T")
 
 
 class Machines(Separate):
-    BASE_SETTINGS = SETTINGS
+    BASE_SETTINGS = FAST_FAILURE_DETECTION
     POLL_SECONDS = 0.5
 
     def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:

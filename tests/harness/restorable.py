@@ -15,23 +15,9 @@ from tests.harness.machines import BUCKET, Machines
 from tests.harness.operated import COMMAND_SECONDS_MAX
 from tests.harness.options import Options
 from tests.harness.ports import HOST, free_ports
+from tests.harness.settings import FAST_ARCHIVE_CHECKS, FAST_EXPIRY, NO_ARCHIVE
 
-SETTINGS = {
-    "ozone.block.deleting.service.interval": "1s",
-    "ozone.directory.deleting.service.interval": "1s",
-    "hdds.scm.block.deleting.service.interval": "1s",
-    "hdds.datanode.block.deleting.service.interval": "1s",
-    "hdds.container.report.interval": "3s",
-    "hdds.pipeline.report.interval": "3s",
-    "ozonide.om.conversion.grace.period": "1s",
-    "ozonide.s3.lifecycle.day": "2s",
-    # The age from which fsck reclaims a block.
-    "ozone.om.open.key.expire.threshold": "15s",
-    "ozone.scm.container.size": "256MB",
-    "ozone.scm.block.size": "16MB",
-    "ozone.scm.ec.pipeline.minimum": "1",
-}
-ARCHIVE: dict[str, object] = {"ozonide.om.archive.enabled": None, "ozonide.om.archive.check.interval": "2s"}
+ARCHIVE = FAST_ARCHIVE_CHECKS
 # Several rounds of each service on the way from a deleted key to its datanodes.
 DELETION_SECONDS = 6
 THREE, ONE = ("RATIS", "THREE"), ("RATIS", "ONE")
@@ -39,7 +25,7 @@ THREE, ONE = ("RATIS", "THREE"), ("RATIS", "ONE")
 
 class Restorable(Machines):
     def __init__(self, options: Options, datanodes: int, settings: dict[str, object]) -> None:
-        super().__init__(options, datanodes, SETTINGS | settings)
+        super().__init__(options, datanodes, FAST_EXPIRY | settings)
         self.random = random.Random(options.seed)
 
     def put(self, name: str, size: int, replication: tuple[str, str] = THREE) -> bytes:
@@ -166,7 +152,7 @@ class Restorable(Machines):
         self.admin.run("admin", "recovery", "unprotect", "--all")
         self.delete(*self.names())
         if self.status().get("archive"):
-            self.configure("om1", {"ozonide.om.archive.enabled": "false"})
+            self.configure("om1", NO_ARCHIVE)
             self.down("om1")
             self.up("om1")
             self.admin.run("admin", "archive", "delete", "omServiceIdDefault")

@@ -19,6 +19,7 @@ from tests.harness.machines import Machines
 from tests.harness.options import Options
 from tests.harness.ports import HOST, free_ports, listens
 from tests.harness.process import Process, run
+from tests.harness.settings import DEFAULT_NODE_TIMEOUTS, RESERVING_DATANODES
 from tests.harness.traffic import Client, JavaClient, LoadBalancer, S3Client, Worker
 
 PAGE = "operate/upgrade.md"
@@ -30,8 +31,6 @@ UNFINALIZED = "WARNING: 1 problem\n\nWARNING Ozone Manager: the upgrade is not f
 DIGEST_SECONDS = 5
 SMALL_BLOCK_BYTES = 64 << 10
 PATIENCE_SECONDS_MIN = 180
-# The defaults: a datanode that restarts is never stale.
-SETTINGS = {"ozone.scm.stale.node.interval": "5m", "ozone.scm.dead.node.interval": "10m"}
 
 
 def follow(cluster: Machines, heading: str, block: int = 0, daemon: str = "om1", is_finalized: bool = False) -> str:
@@ -65,7 +64,7 @@ class Upgrade(Machines):
     def __init__(self, options: Options, old: pathlib.Path, datanodes: int = 3, settings: dict[str, object] | None = None) -> None:
         clients.require_java()
         options = dataclasses.replace(options, ha=True, patience=max(options.patience, PATIENCE_SECONDS_MIN))
-        super().__init__(options, datanodes, SETTINGS | (settings or {}))
+        super().__init__(options, datanodes, DEFAULT_NODE_TIMEOUTS | RESERVING_DATANODES | (settings or {}))
         self.old, self.new = old, options.binary
         self.expected_status = finalization_status(self.old, self.new)
         self.order = [*self.scms, *self.datanodes, *self.oms, *GATEWAYS]

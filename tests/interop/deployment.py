@@ -8,6 +8,7 @@ import pytest
 from tests.harness import clients
 from tests.harness.cluster import Cluster, Local, Running, Separate
 from tests.harness.clusters import Clusters
+from tests.harness.settings import WITH_JAVA_DAEMONS
 from tests.interop.shell import Shell, connect
 
 # By default, a Java datanode needs 20 GB of free space.
@@ -21,7 +22,7 @@ class Mixed(Separate):
 
     def __init__(self, binary: pathlib.Path, root: pathlib.Path, settings: dict[str, Any], **counts: int) -> None:
         clients.require_java()
-        super().__init__(binary, root, settings, **counts)
+        super().__init__(binary, root, WITH_JAVA_DAEMONS | settings, **counts)
         self.java = {*self.scms, *self.oms, *self.datanodes}
 
     def program(self, name: str) -> pathlib.Path | str:

@@ -33,7 +33,6 @@ SETTINGS: dict[str, object] = {
     "hadoop.security.authentication": "kerberos",
     "ozone.security.http.kerberos.enabled": "true",
     **{f"hadoop.proxyuser.{gateway}.{key}": value for gateway in ("hdfs", NBD) for key, value in (("hosts", "*"), ("users", USER))},
-    "ozonide.om.archive.enabled": None,
     # What takes hours or terabytes by default has to happen many times. Deleted blocks stay until their container is closed.
     "ozone.scm.container.size": "16MB",
     "ozone.scm.block.size": f"{BLOCK_BYTES}B",

@@ -14,6 +14,7 @@ from tests.harness.clusters import Clusters
 from tests.harness.disks import Disks, sync
 from tests.harness.ports import HOST
 from tests.harness.preload import Clock, Errors, preloading
+from tests.harness.settings import NO_ARCHIVE
 from tests.torture.scenario import Scenario
 
 Injector = TypeVar("Injector", Disks, Bridge, Clock, Errors)
@@ -40,7 +41,7 @@ SETTINGS = {
     # A datanode that could not make its part of a pipeline blocks it for this long.
     "ozone.scm.pipeline.allocated.timeout": "20s",
     "ozone.scm.pipeline.scrub.interval": "5s",
-    # The default, 1 GB, is a third of a datanode's disk here.
+    # Java's default, 1 GB, is a third of a datanode's disk here.
     "ozone.scm.datanode.ratis.volume.free-space.min": "64MB",
     "hdds.pipeline.report.interval": "5s",
     "hdds.node.report.interval": "5s",
@@ -96,7 +97,7 @@ class TortureCluster(Separate):
         self.network = self.set_up(clusters, "network", Bridge(self.names)) if "network" in wanted else None
         self.clock = self.set_up(clusters, "clock", Clock(root, self.names)) if "clock" in wanted else None
         self.errors = self.set_up(clusters, "errors", Errors(root, self.names)) if "errors" in wanted else None
-        settings = SETTINGS | (SPARES if self.spares else {}) | settings
+        settings = SETTINGS | (SPARES if self.spares else {}) | (NO_ARCHIVE if self.java else {}) | settings
         super().__init__(clusters.binary, root, settings, scenario.oms, scenario.scms, scenario.datanodes)
         for name in self.java:
             self.configure(name, JAVA_SETTINGS)

@@ -3,8 +3,8 @@
 import random
 import time
 
+from tests.harness.settings import NO_ARCHIVE
 from tests.torture import attribution, ending, faults
-from tests.torture.cluster import ARCHIVE
 
 # A calm between two faults, in seconds.
 CALM = (0.5, 4)
@@ -53,7 +53,7 @@ class Torture:
         if self.conversions and self.good():
             self.check("a last conversion fails for no key", self.conversions.end)
         summary = self.load.finish() if self.good() else self.load.stop()
-        if self.good() and ARCHIVE.keys() <= self.cluster.settings.keys():
+        if self.good() and not NO_ARCHIVE.items() <= self.cluster.settings.items():
             self.check("the archive has every key", lambda: ending.verify_and_delete_archive(self.cluster, self.watch))
         if self.good():
             self.check("every container is closed and whole", lambda: ending.all_close_whole(self.cluster, self.watch))

@@ -77,7 +77,6 @@ impl Host {
             ("hdds.scm.safemode.min.datanode", "1"),
             ("ozone.replication", "ONE"),
             ("ozone.replication.type", "RATIS"),
-            ("ozone.scm.container.size", "512MB"),
             ("hdds.datanode.volume.min.free.space", "1MB"),
             ("hdds.datanode.volume.min.free.space.percent", "0"),
             ("hdds.datanode.volume.min.free.space.hard.limit.percent", "0"),

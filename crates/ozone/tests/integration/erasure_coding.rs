@@ -40,7 +40,6 @@ async fn start(datanodes: u8, settings: &[&str]) -> Cluster {
     let usual = [
         &format!("hdds.scm.safemode.min.datanode={datanodes}"),
         "ozone.scm.block.size=8MB",
-        "ozone.scm.container.size=128MB",
         "ozone.client.read.max.retries=1",
         QUICK_CLOSE,
     ];

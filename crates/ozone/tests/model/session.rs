@@ -62,7 +62,6 @@ impl Testbed {
             &format!("ozonide.om.archive.keys.file={}", master_keys.display()),
             "hdds.scm.safemode.min.datanode=5",
             "ozone.scm.block.size=16MB",
-            "ozone.scm.container.size=256MB",
             "ozonide.s3.access.control=true",
             &format!("ozonide.s3.lifecycle.day={DAY}"),
             &format!("ozonide.s3.encryption.keys.file={}", master_keys.display()),

@@ -1,0 +1,150 @@
+"""Small disks with the default sizes of containers and blocks. Needs root."""
+
+import contextlib
+import http.client
+import random
+import shutil
+import time
+from collections.abc import Callable
+
+import pytest
+
+from tests.faults.small_disks import MB, PUT_SECONDS, SETTINGS, SmallDisks, of_datanodes, small_disks
+from tests.harness.deployed import GATEWAY, MACHINES, Deployed, deployed
+from tests.harness.objects import S3_BUCKET
+from tests.harness.settings import FAST_DELETION, FAST_FAILURE_DETECTION
+from tests.harness.traffic import LoadBalancer, S3Client, Worker
+
+GB = 10**9
+# docs/operate/failures.md allows 3 s for a silent OM or SCM leader and 2 s for a silent datanode. One machine has all three.
+REQUEST_SECONDS_MAX = 5
+# docs/operate/disks.md: the time in which a quiet cluster frees deleted data.
+RECLAIM_SECONDS_MAX = 600
+# What that page lets stay: Raft logs, the archive, and less than a megabyte in each open container.
+OVERHEAD_BYTES_MAX = 400 * MB
+BLOCK_BYTES_LEFT_MAX = 4 * MB
+# The first outage outlasts the stale interval. With the pauses, they take 15 minutes.
+OUTAGE_SECONDS = (390, 135, 135)
+PAUSE_SECONDS = 60
+# Only the intervals of deletions and reports are short.
+DEFAULT_SIZES = dict.fromkeys(SETTINGS | FAST_FAILURE_DETECTION) | FAST_DELETION | {"hdds.node.report.interval": "2s"}
+
+
+def abort_upload(address: str, sent_bytes: int) -> None:
+    """The client goes away in the middle of a PUT."""
+    with contextlib.closing(http.client.HTTPConnection(address, timeout=60)) as connection:
+        headers = {"Authorization": "AWS tester:any", "Content-Length": str(sent_bytes + 8 * MB)}
+        connection.request("PUT", f"{S3_BUCKET}/aborted", bytes(sent_bytes), headers)
+        time.sleep(0.5)
+
+
+def with_large_objects(clusters, disk_bytes: int) -> SmallDisks:
+    cluster = small_disks(clusters, of_datanodes(""), disk_bytes, settings=DEFAULT_SIZES)
+    cluster.serve()
+    assert all(cluster.put(size, cluster.options.patience) for size in [200_000] * 40 + [8 * MB] * 12), cluster.last_error
+    return cluster
+
+
+@pytest.mark.usefixtures("private_namespaces")
+@pytest.mark.parametrize("aborted_uploads", [0, 6])
+def test_deletions_close_their_containers_and_stop_no_write(clusters, aborted_uploads):
+    cluster = with_large_objects(clusters, 25 * GB)
+    large = [name for name, size in cluster.sizes.items() if size > MB]
+    keys = [cluster.admin.run("sh", "key", "info", f"/s3v{S3_BUCKET}/{name}") for name in large]
+    holders = {id for id in cluster.admin.containers() if any(f'"containerID" : {id},' in key for key in keys)}
+    assert holders
+    for _ in range(aborted_uploads):
+        abort_upload(cluster.objects.s3_address, MB)
+    for name in large:
+        assert cluster.request("DELETE", name, b"", cluster.options.patience), cluster.last_error
+        del cluster.sizes[name]
+    cluster.until("the containers close", lambda: "OPEN" not in map(cluster.admin.containers().get, holders), cluster.admin.containers, 40)
+    # The OM's pool has blocks for five seconds.
+    time.sleep(6)
+    assert cluster.put(200_000, 5 * PUT_SECONDS), cluster.describe()
+    assert "out of space" not in cluster.problems()
+    cluster.verify()
+
+
+@pytest.mark.usefixtures("private_namespaces")
+def test_a_disk_takes_writes_until_it_is_full(clusters):
+    cluster = with_large_objects(clusters, 10 * GB)
+    for disk in cluster.disks.points:
+        cluster.disks.fill(disk, 400 * MB)
+    for pipeline in cluster.admin.pipelines("OPEN"):
+        cluster.admin.run("admin", "pipeline", "close", pipeline)
+    cluster.fill([4 * MB], cluster.stored() + 150 * MB)
+    cluster.verify()
+
+
+class LargeObjects(Worker):
+    def size(self) -> int:
+        return 4 * MB if self.random.random() < 0.2 else 200_000
+
+
+def block_bytes(cluster: Deployed, machine: str) -> int:
+    """The size of the block files and packs of keys."""
+    directories = (cluster.disks.points[machine] / "hdds").glob("hdds/*/current/containerDir*/*")
+    rows = cluster.admin.query("container", "list", "--all")
+    of_archive = {str(row["containerID"]) for row in rows if row["owner"].endswith("#archive")}
+    total = 0
+    for directory in directories:
+        with contextlib.suppress(FileNotFoundError):
+            total += sum(file.stat().st_size for file in directory.glob("chunks/*") if directory.name not in of_archive)
+    return total
+
+
+def repeat_for(seconds: float, action: Callable[[], object]) -> None:
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        action()
+        time.sleep(5)
+
+
+@pytest.mark.hosts
+@pytest.mark.parametrize("gigabytes", [10, 25])
+def test_three_small_machines_need_no_setting(clusters, gigabytes, note):
+    """For 15 minutes, clients write, abort and delete, while each machine is away in turn. Then all is deleted, and the space returns."""
+    cluster = deployed(clusters)
+    cluster.mount_disks(clusters, gigabytes * GB)
+    cluster.begin()
+    cluster.add_gateway(secure=False)
+    address, chance, step = cluster.objects.s3_address, random.Random(clusters.options.seed), "at the start"
+
+    def used() -> list[int]:
+        return [shutil.disk_usage(cluster.disks.points[machine]).used for machine in MACHINES]
+
+    def abort() -> None:
+        abort_upload(address, chance.choice([100_000, MB, 9 * MB]))
+
+    empty, balancer = max(used()), LoadBalancer({GATEWAY: address})
+    kinds = {"small": Worker, "large": LargeObjects}
+    workers = [kind(name, S3Client(balancer, name, False), clusters.options.seed, lambda: step) for name, kind in kinds.items()]
+    for worker in workers:
+        clusters.callback(worker.stopped.set)
+        worker.start()
+    repeat_for(PAUSE_SECONDS, abort)
+    for machine, seconds in zip(chance.sample(MACHINES, 3), OUTAGE_SECONDS, strict=True):
+        step = f"while {machine} is away"
+        cluster.switch_off(machine)
+        repeat_for(seconds, abort)
+        step = f"after {machine} has returned"
+        cluster.switch_on(machine)
+        repeat_for(PAUSE_SECONDS, abort)
+    for worker in workers:
+        worker.stopped.set()
+        worker.join()
+        worker.read_all()
+        for name in list(worker.objects):
+            worker.attempt(worker.delete, name)
+        note(worker.summary())
+    assert not [failure for worker in workers for failure in worker.failures]
+
+    def left() -> list[int]:
+        return [block_bytes(cluster, machine) for machine in MACHINES]
+
+    began, before = time.monotonic(), max(used())
+    cluster.until("the blocks are gone", lambda: max(left()) < BLOCK_BYTES_LEFT_MAX, lambda: (left(), cluster.replica_states()), RECLAIM_SECONDS_MAX)
+    note(f"the fullest disk went from {(before - empty) // MB} to {(max(used()) - empty) // MB} MB in {time.monotonic() - began:.0f} s")
+    assert max(used()) - empty < OVERHEAD_BYTES_MAX
+    assert max(worker.slowest[0] for worker in workers) < REQUEST_SECONDS_MAX

@@ -1,0 +1,74 @@
+"""Every size, timer and feature in which the harness departs from what users run, each with its reason.
+
+A changed default can hide a fault, so `test_settings.py` keeps them out of the other modules of the harness. `Deployed` has none of
+them. A suite whose subject needs another value, such as containers that fill up, sets that itself and says why.
+"""
+
+Settings = dict[str, object]
+
+# For daemons that share a machine and its disk.
+ONE_MACHINE: Settings = {
+    # Commands reach datanodes with heartbeats, so every step of a test would wait 30 s.
+    "hdds.heartbeat.interval": "1s",
+    # A new cluster would neither delete nor replicate for five minutes.
+    "hdds.scm.wait.time.after.safemode.exit": "1s",
+}
+
+# For tests in which SCM has to react to a failure.
+FAST_FAILURE_DETECTION: Settings = {
+    # A datanode retries its registration within the stale interval.
+    "hdds.heartbeat.initial-interval": "1s",
+    # A datanode is stale and dead after seconds, instead of five and ten minutes.
+    "ozone.scm.heartbeat.thread.interval": "1s",
+    "ozone.scm.stale.node.interval": "6s",
+    "ozone.scm.dead.node.interval": "12s",
+    # Its pipelines are removed and replaced while it is away.
+    "ozone.scm.pipeline.destroy.timeout": "3s",
+    "ozone.scm.pipeline.scrub.interval": "2s",
+    "ozone.scm.pipeline.creation.interval": "2s",
+    "ozone.scm.pipeline.allocated.timeout": "20s",
+    # Only closed containers are replicated, and writers would get 150 s.
+    "ozone.scm.close.container.wait.duration": "2s",
+    # `container report` shows the last pass of the replication manager.
+    "hdds.scm.replication.thread.interval": "2s",
+}
+
+# The defaults again, for tests in which a datanode that restarts must not become stale.
+DEFAULT_NODE_TIMEOUTS: Settings = {"ozone.scm.stale.node.interval": "5m", "ozone.scm.dead.node.interval": "10m"}
+
+# A restored SCM learns of pipelines from their reports, which come once a minute.
+FAST_PIPELINE_REPORTS: Settings = {"hdds.pipeline.report.interval": "3s"}
+
+# A deleted block passes three services, each of which runs once a minute.
+FAST_DELETION: Settings = {f"{daemon}.block.deleting.service.interval": "1s" for daemon in ("ozone", "hdds.scm", "hdds.datanode")}
+
+# For tests that show that a backup keeps its blocks: whatever could free one does so within seconds.
+FAST_EXPIRY: Settings = {
+    **FAST_DELETION,
+    **FAST_PIPELINE_REPORTS,
+    "ozone.directory.deleting.service.interval": "1s",
+    "ozonide.om.conversion.grace.period": "1s",
+    "ozonide.s3.lifecycle.day": "2s",
+    # This is also the age from which fsck reclaims a block.
+    "ozone.om.open.key.expire.threshold": "15s",
+    # A restored SCM decides about unknown containers whenever they are reported.
+    "hdds.container.report.interval": "3s",
+    # Kept and deleted keys share their erasure-coded container.
+    "ozone.scm.ec.pipeline.minimum": "1",
+}
+
+# The archive is verified, and its garbage freed, within seconds.
+FAST_ARCHIVE_CHECKS: Settings = {"ozonide.om.archive.check.interval": "2s"}
+# A checkpoint would follow only after 64 MB of changes.
+FREQUENT_ARCHIVE_CHECKPOINTS: Settings = {"ozonide.om.archive.log.size": "32KB"}
+# For tests of clusters without one, such as migrated ones. The manual also turns it off before a Java SCM takes over.
+NO_ARCHIVE: Settings = {"ozonide.om.archive.enabled": "false"}
+
+# For Java datanodes and those of earlier releases, on a machine that may have little space.
+RESERVING_DATANODES: Settings = {
+    # They reserve the full size of each open container.
+    "ozone.scm.container.size": "512MB",
+    # Java keeps 20 GB free.
+    "hdds.datanode.volume.min.free.space": "256MB",
+}
+WITH_JAVA_DAEMONS: Settings = RESERVING_DATANODES | NO_ARCHIVE
