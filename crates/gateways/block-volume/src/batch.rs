@@ -34,14 +34,21 @@ impl Change {
     }
 }
 
+struct Buffer {
+    /// On the disk.
+    offset: u64,
+    data: Bytes,
+    /// See [`RecordExtent::age`].
+    age: u64,
+}
+
 #[derive(Default)]
 pub struct Batch {
     pub extents: RangeMap<u64, Content>,
     pub event: Option<Event>,
     /// The bytes of committed data that its clients have overwritten.
     pub overwritten_bytes: u64,
-    /// Each with its offset on the disk.
-    buffers: Vec<(u64, Bytes)>,
+    buffers: Vec<Buffer>,
     bytes: usize,
     requests: usize,
 }
@@ -56,6 +63,11 @@ impl Batch {
     }
 
     pub fn add(&mut self, change: Change) {
+        self.add_with_age(change, 0);
+    }
+
+    /// For data that compaction moves; see [`RecordExtent::age`].
+    pub fn add_with_age(&mut self, change: Change, age: u64) {
         let range = change.range();
         self.requests += 1;
         let Change::Write(offset, data) = change else {
@@ -63,12 +75,12 @@ impl Batch {
         };
         self.extents.insert(range, Content::Data(self.buffers.len()));
         self.bytes += data.len();
-        self.buffers.push((offset, data));
+        self.buffers.push(Buffer { offset, data, age });
     }
 
     /// The bytes of a buffer at a range of the disk.
     pub fn slice(&self, buffer: usize, range: &Range<u64>) -> Bytes {
-        let (offset, data) = &self.buffers[buffer];
+        let Buffer { offset, data, .. } = &self.buffers[buffer];
         data.slice((range.start - offset) as usize..(range.end - offset) as usize)
     }
 
@@ -77,13 +89,18 @@ impl Batch {
         let (mut extents, mut data) = (Vec::<RecordExtent>::new(), Vec::new());
         for (range, content) in self.extents.iter() {
             let (length, is_hole) = (range.end - range.start, *content == Content::Hole);
+            let age = match content {
+                Content::Data(buffer) => self.buffers[*buffer].age,
+                Content::Hole => 0,
+            };
             match extents.last_mut() {
                 Some(last)
-                    if last.is_hole == is_hole && last.offset + last.length == range.start =>
+                    if (last.is_hole, last.age) == (is_hole, age)
+                        && last.offset + last.length == range.start =>
                 {
                     last.length += length;
                 }
-                _ => extents.push(RecordExtent { offset: range.start, length, is_hole }),
+                _ => extents.push(RecordExtent { offset: range.start, length, is_hole, age }),
             }
             if let Content::Data(buffer) = content {
                 data.push(self.slice(*buffer, range));

@@ -2,6 +2,7 @@
 
 mod log;
 mod maintenance;
+mod retention;
 mod retry;
 mod session;
 mod space;

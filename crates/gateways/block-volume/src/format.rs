@@ -10,8 +10,8 @@ use prost::Message;
 
 use crate::error::{DiskError, Result};
 pub use crate::schemas::block_volume::{
-    Attachment, Checkpoint, CheckpointSegment, Control, Event, Header, JournalPosition, Pin,
-    Record, RecordExtent, RecordId,
+    Attachment, Checkpoint, CheckpointSegment, Control, Event, Header, HistoryPoint,
+    JournalPosition, Pin, Record, RecordExtent, RecordId,
 };
 
 const MAGIC: &[u8; 3] = b"OZD";

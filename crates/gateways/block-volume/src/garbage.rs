@@ -15,7 +15,7 @@ use crate::layout::{CHECKPOINTS, Directory, sequence_name};
 use crate::pins::{PinCache, ROLLBACKS};
 use crate::replay;
 
-/// A collection starts again if a pin is added meanwhile.
+/// A collection starts again if a pin is added or deleted meanwhile.
 const ATTEMPTS_MAX: usize = 20;
 
 /// Collects after each checkpoint of one writer. It lists the log only once.
@@ -32,6 +32,8 @@ impl Collector {
         for _ in 0..ATTEMPTS_MAX {
             match self.attempt(directory, checkpoint).await {
                 Err(DiskError::AlreadyExists(_)) => {}
+                // The command that deletes a pin leaves the collection to a writer that is in the middle of one.
+                Ok(()) if self.has_lost_pin(directory, checkpoint).await? => {}
                 collected => return collected,
             }
         }
@@ -39,6 +41,18 @@ impl Collector {
             "failed to collect the garbage of disk {}: its snapshots and clones keep changing",
             directory.name
         )))
+    }
+
+    async fn has_lost_pin(
+        &mut self,
+        directory: &Directory,
+        checkpoint: &Checkpoint,
+    ) -> Result<bool> {
+        let before = BTreeSet::from_iter(self.pins.generations());
+        if !before.is_empty() {
+            self.pins.pinned(directory, checkpoint.next).await?;
+        }
+        Ok(!before.is_subset(&BTreeSet::from_iter(self.pins.generations())))
     }
 
     async fn attempt(&mut self, directory: &Directory, checkpoint: &Checkpoint) -> Result<()> {

@@ -9,12 +9,14 @@ use rangemap::RangeMap;
 
 use self::checkpoint::Capture;
 use crate::error::{DiskError, Result};
-use crate::format::{Attachment, Event, JournalPosition, Record, RecordId};
+use crate::format::{Attachment, Event, HistoryPoint, JournalPosition, Record, RecordId};
 use crate::store::Identity;
 use crate::{DISK_BYTES_MAX, WINDOW};
 
 /// Extents that a scan looks at while it holds the disk's lock.
 pub const SCAN_EXTENTS_MAX: usize = if cfg!(test) { 16 } else { 4_096 };
+/// A diff across more rollbacks, renames and imports than this also has the data that compaction has moved.
+const LINEAGE_MAX: usize = 64;
 
 /// A log key with data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -36,11 +38,24 @@ pub struct Location {
     pub segment: SegmentId,
     /// The position in the key minus the offset on the disk, which stays the same when the extent is split.
     shift: u64,
+    /// See [`crate::format::RecordExtent::age`].
+    age: u64,
 }
 
 impl Location {
-    fn new(segment: SegmentId, offset: u64, position: u64) -> Self {
-        Self { segment, shift: position.wrapping_sub(offset) }
+    fn new(segment: SegmentId, offset: u64, position: u64, age: u64) -> Self {
+        Self { segment, shift: position.wrapping_sub(offset), age }
+    }
+
+    /// Whether both are the same bytes of the same key.
+    pub fn is_same_place(self, other: Self) -> bool {
+        (self.segment, self.shift) == (other.segment, other.shift)
+    }
+
+    /// The `next` of a state since which no client has changed the extent.
+    pub fn unchanged_since(self) -> u64 {
+        let SegmentId { origin, sequence } = self.segment;
+        if origin > 0 { 0 } else { (sequence + 1).saturating_sub(self.age) }
     }
 
     /// The position in the key of an offset in the extent.
@@ -54,13 +69,15 @@ impl Location {
 pub struct Usage {
     pub identity: Identity,
     pub live: u64,
+    /// What snapshots and clones will go on reading. Only compaction fills this in.
+    pub retained: u64,
     /// The size of its record, if that is known. Compaction would write as much again.
     record_bytes: u64,
 }
 
 impl Usage {
     pub fn garbage(&self) -> u64 {
-        self.identity.bytes.saturating_sub(self.live + self.record_bytes)
+        self.identity.bytes.saturating_sub(self.live.max(self.retained) + self.record_bytes)
     }
 }
 
@@ -81,6 +98,10 @@ fn invalid(record: &Record) -> DiskError {
 }
 
 impl Head {
+    fn point(&self) -> HistoryPoint {
+        HistoryPoint { history: self.history, next: self.next }
+    }
+
     /// The next record of a writer, without any effect.
     pub fn next_record(&self, writer: u64) -> Record {
         Record { writer, sequence: self.next, committed: self.next, ..Record::default() }
@@ -121,6 +142,8 @@ pub struct Image {
     pub segments: BTreeMap<SegmentId, Usage>,
     /// The bytes of log keys that have fallen out of use since this value was made.
     pub released_bytes: u64,
+    /// See [`crate::format::Checkpoint::lineage`].
+    lineage: Vec<HistoryPoint>,
     /// The number of the disk's ancestors.
     ancestors: usize,
     /// The checkpoint that is being taken.
@@ -157,6 +180,12 @@ impl Image {
         self.segments.iter().map(|(id, usage)| (*id, usage.identity))
     }
 
+    /// Whether writes and trims have led from `earlier` to this image. After a rollback, that is not so for the states it discarded.
+    pub fn descends_from(&self, earlier: &Head) -> bool {
+        let mut points = self.lineage.iter().copied().chain([self.head.point()]);
+        points.any(|point| point.history == earlier.history && point.next >= earlier.next)
+    }
+
     /// Applies the next log record, which takes the first `record_bytes` of its key.
     pub fn apply(&mut self, record: &Record, record_bytes: u64) -> Result<()> {
         let before = self.head;
@@ -170,7 +199,11 @@ impl Image {
                 return Err(invalid(record));
             }
             (self.extents, self.segments) = (image.extents, image.segments);
+            self.lineage = image.lineage;
+        } else if record.history.is_some() {
+            self.lineage.push(before.point());
         }
+        self.lineage.drain(..self.lineage.len().saturating_sub(LINEAGE_MAX));
         self.cut_from(before.size);
         let (segment, mut live, mut end) = (SegmentId::own(record.sequence), 0, 0);
         for extent in &record.extents {
@@ -179,14 +212,14 @@ impl Image {
             end = range.end;
             self.remove(range.clone());
             if !extent.is_hole {
-                self.extents
-                    .insert(range, Location::new(segment, extent.offset, record_bytes + live));
+                let at = Location::new(segment, extent.offset, record_bytes + live, extent.age);
+                self.extents.insert(range, at);
                 live += extent.length;
             }
         }
         if live > 0 {
             let identity = Identity { writer: Some(record.writer), bytes: record_bytes + live };
-            self.segments.insert(segment, Usage { identity, live, record_bytes });
+            self.segments.insert(segment, Usage { identity, live, retained: 0, record_bytes });
         } else {
             self.released_bytes += record_bytes;
         }

@@ -118,14 +118,34 @@ pub fn keys(directory: &Directory, first: u64) -> BoxStream<'_, Result<String>> 
     listings.try_flatten().boxed()
 }
 
-/// The log keys that each pin holds, by the pin's key and with its generation, so that a map is read only once.
+/// What garbage collection and compaction need of a pin.
+pub struct Hold {
+    generation: u64,
+    /// The first log record that its map lacks.
+    pub next: u64,
+    /// The bytes that it reads of each log key.
+    pub segments: Vec<(SegmentId, u64)>,
+}
+
+impl From<Pinned> for Hold {
+    fn from(Pinned { generation, image, .. }: Pinned) -> Self {
+        Self { generation, next: image.next, segments: image.bytes_by_segment() }
+    }
+}
+
+/// The pins by their keys, so that a map is read only once.
 #[derive(Default)]
-pub struct PinCache(BTreeMap<String, (u64, Arc<[SegmentId]>)>);
+pub struct PinCache(BTreeMap<String, Arc<Hold>>);
 
 impl PinCache {
+    /// The pins that [`Self::pinned`] has last seen.
+    pub fn holds(&self) -> impl Iterator<Item = &Hold> {
+        self.0.values().map(Arc::as_ref)
+    }
+
     /// Those of the pins that [`Self::pinned`] has last seen.
     pub fn generations(&self) -> Vec<u64> {
-        self.0.values().map(|(generation, _)| *generation).collect()
+        self.holds().map(|hold| hold.generation).collect()
     }
 
     /// The log keys that pins hold now, except rollbacks before the record `first`.
@@ -138,15 +158,14 @@ impl PinCache {
         let mut keys = keys(directory, first);
         while let Some(key) = keys.try_next().await? {
             let generation = optional(directory.store.status(&key).await)?.map(|it| it.generation);
-            let entry = match self.0.get(&key).filter(|entry| Some(entry.0) == generation) {
+            let entry = match self.0.get(&key).filter(|entry| Some(entry.generation) == generation)
+            {
                 Some(entry) => Some(entry.clone()),
-                None => read(directory, &key)
-                    .await?
-                    .map(|pin| (pin.generation, pin.image.segment_ids().collect())),
+                None => read(directory, &key).await?.map(|pin| Arc::new(pin.into())),
             };
             current.extend(entry.map(|entry| (key, entry)));
         }
         self.0 = current;
-        Ok(self.0.values().flat_map(|(_, segments)| segments.iter().copied()).collect())
+        Ok(self.holds().flat_map(|hold| &hold.segments).map(|(id, _)| *id).collect())
     }
 }

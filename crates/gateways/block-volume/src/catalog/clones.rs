@@ -49,6 +49,7 @@ pub async fn pins_of(parent: &Directory) -> Result<Vec<ClonePin>> {
 /// The map of a parent as the first checkpoint of its clone.
 pub fn inherited(mut image: Checkpoint) -> Checkpoint {
     image.segments.iter_mut().for_each(|segment| segment.origin = segment.origin.saturating_add(1));
+    (image.extent_ages, image.lineage) = Default::default();
     Checkpoint { next: 0, attachment: 0, fences: Vec::new(), last: None, journaled: None, ..image }
 }
 

@@ -17,7 +17,7 @@ use super::exclusive::{Exclusive, await_unused, without_force};
 use super::{Disks, TRANSFERS_IN_FLIGHT, check_size, read_snapshot};
 use crate::disk::{Disk, OpenOptions};
 use crate::error::{DiskError, Result, optional};
-use crate::image::{Image, intersect};
+use crate::image::{Image, Location, intersect};
 use crate::layout::{Directory, check_name};
 use crate::{reading, replay};
 
@@ -38,8 +38,14 @@ pub struct ChangedExtent {
     pub is_hole: bool,
 }
 
-/// Compaction leaves the keys of a snapshot alone, so an extent with another location has almost always been written.
+/// What clients have written or trimmed. An extent that only compaction has moved is older than the earlier of the two images.
 fn changes(from: &Image, to: &Image) -> Vec<ChangedExtent> {
+    let (is_forward, is_backward) = (to.descends_from(&from.head), from.descends_from(&to.head));
+    let is_unchanged = |old: Location, new: Location| {
+        old.is_same_place(new)
+            || is_forward && new.unchanged_since() <= from.head.next
+            || is_backward && old.unchanged_since() <= to.head.next
+    };
     let mut changed = RangeMap::new();
     for (extent, _) in from.extents.overlapping(0..to.head.size) {
         changed.extend(
@@ -47,17 +53,22 @@ fn changes(from: &Image, to: &Image) -> Vec<ChangedExtent> {
         );
     }
     for (extent, location) in to.extents.iter() {
-        let moved = from
+        let written = from
             .extents
             .overlapping(extent)
-            .filter(|it| it.1 != location)
+            .filter(|(_, old)| !is_unchanged(**old, *location))
             .map(|it| intersect(it.0, extent));
-        changed.extend(moved.chain(from.extents.gaps(extent)).map(|range| (range, false)));
+        changed.extend(written.chain(from.extents.gaps(extent)).map(|range| (range, false)));
     }
     changed
         .into_iter()
         .map(|(it, is_hole)| ChangedExtent { offset: it.start, length: it.end - it.start, is_hole })
         .collect()
+}
+
+/// Their sizes may differ.
+fn has_same_data(one: &Image, other: &Image) -> bool {
+    changes(one, other).is_empty() && changes(other, one).is_empty()
 }
 
 /// One of the two snapshots of a diff.
@@ -261,7 +272,7 @@ impl Disks {
             )));
         }
         let check_start = |current: &Image| match &diff.from {
-            _ if current.extents == start.image.extents => Ok(()),
+            _ if has_same_data(current, &start.image) => Ok(()),
             Some(from) => Err(DiskError::Invalid(format!(
                 "disk {name} has changed since the snapshot {from}, from which the diff starts; see `ozone disk rollback`"
             ))),

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use super::put_checkpoint;
 use crate::control::{self, ControlKey};
 use crate::error::{DiskError, Result};
-use crate::format::{self, Attachment, Checkpoint, Control, Event, Pin, Record};
+use crate::format::{self, Attachment, Checkpoint, Control, Event, HistoryPoint, Pin, Record};
 use crate::garbage::Collector;
 use crate::image::Image;
 use crate::layout::{CHECKPOINTS, Directory, LOG, sequence_name};
@@ -203,7 +203,7 @@ impl<'a> Exclusive<'a> {
     /// Gives the disk an earlier extent map, which may be that of a snapshot.
     pub async fn replace_content(
         self,
-        content: Checkpoint,
+        mut content: Checkpoint,
         snapshot: Option<&mut Pinned>,
     ) -> Result<()> {
         let (directory, sequence) = (self.directory, self.image.head.next);
@@ -212,6 +212,12 @@ impl<'a> Exclusive<'a> {
                 "the log of disk {} is too short; clone the snapshot instead",
                 directory.name
             )));
+        }
+        if snapshot.is_some() {
+            content.lineage.push(HistoryPoint { history: content.history, next: content.next });
+        } else {
+            // A repair may have put together a state that the disk never had.
+            content.lineage.clear();
         }
         let pin = Pin { image: Some(content), ..Pin::default() };
         let put = Put::new(format::encode(&pin), Condition::None).with_reserve();

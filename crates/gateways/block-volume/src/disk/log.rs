@@ -138,6 +138,7 @@ impl Log {
             self.metrics.unjournaled_writes.fetch_add(u64::from(journaled.is_none()), Relaxed);
             state.journaled = journaled.or(state.journaled);
             state.credit = state.credit.saturating_sub(overwritten);
+            state.overwritten_bytes += overwritten;
             state.open.overwritten_bytes += overwritten;
             state.open.add(change);
             self.seal_if_due(state);

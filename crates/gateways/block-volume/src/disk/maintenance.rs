@@ -14,6 +14,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::log::Log;
+use super::retention::Retention;
 use super::space::{Space, Urgency, earned_credit};
 use super::state::State;
 use crate::batch::Change;
@@ -60,7 +61,12 @@ pub async fn run(log: Arc<Log>) -> Result<()> {
 pub async fn finish(log: &Arc<Log>) {
     let mut maintenance = Maintenance::new(log);
     loop {
-        match maintenance.round(Urgency::Closing).await {
+        let worked = if log.lock().is_ok_and(|state| state.quota.is_exceeded) {
+            maintenance.relieve_quota().await
+        } else {
+            maintenance.round(Urgency::Closing).await
+        };
+        match worked {
             Ok(true) => {}
             Ok(false) => return,
             Err(error) => return maintenance.report(&error),
@@ -73,10 +79,9 @@ struct Maintenance<'a> {
     collector: Collector,
     /// Whether the collector knows of the keys that flattening has added.
     is_flat: bool,
-    /// Moving the data of these keys would free nothing.
-    pinned: BTreeSet<SegmentId>,
+    retention: Retention,
     unreadable: BTreeSet<SegmentId>,
-    /// When both sets are renewed.
+    /// When those two are renewed.
     exclusions_expire: Instant,
     /// The image's `next` when nothing was left to do.
     idle_at: Option<u64>,
@@ -85,16 +90,21 @@ struct Maintenance<'a> {
 }
 
 /// Appends those parts of a victim's data that no write has replaced since they were read.
-fn append_live(state: &mut State, victim: SegmentId, offset: u64, data: &Bytes) -> u64 {
+fn append_live(
+    state: &mut State,
+    retention: &Retention,
+    victim: SegmentId,
+    offset: u64,
+    data: &Bytes,
+) -> u64 {
     let range = offset..offset + data.len() as u64;
     let current = reading::locate(state.pending(), &state.image, range).stored;
     let mut moved = 0;
-    for Range { start, end } in
-        current.into_iter().filter(|it| it.at.segment == victim).map(|it| it.range)
-    {
+    for StoredExtent { range, at, .. } in current.into_iter().filter(|it| it.at.segment == victim) {
+        let (Range { start, end }, age) = (range, retention.age(at, state.open_sequence()));
         // A copy, so that the batch does not hold the victim's dead bytes in memory.
         let part = &data[(start - offset) as usize..(end - offset) as usize];
-        state.open.add(Change::Write(start, Bytes::copy_from_slice(part)));
+        state.open.add_with_age(Change::Write(start, Bytes::copy_from_slice(part)), age);
         moved += end - start;
     }
     moved
@@ -106,7 +116,7 @@ impl<'a> Maintenance<'a> {
             log,
             collector: Collector::default(),
             is_flat: false,
-            pinned: BTreeSet::new(),
+            retention: Retention::default(),
             unreadable: BTreeSet::new(),
             exclusions_expire: Instant::now() + EXCLUSIONS_LIFETIME,
             idle_at: None,
@@ -123,13 +133,18 @@ impl<'a> Maintenance<'a> {
 
     fn space(&self) -> Result<Space> {
         let mut space = Space::of(&*self.log.lock()?);
-        space.exclude(&self.pinned);
         space.exclude(&self.unreadable);
+        space.separate_pinned(&self.retention);
         Ok(space)
     }
 
     async fn read_pins(&mut self) -> Result<()> {
-        self.pinned = self.collector.pins.pinned(&self.log.directory, 0).await?;
+        let horizon = self.log.lock().map(|mut state| {
+            state.overwritten_bytes = 0;
+            state.image.head.next
+        })?;
+        self.collector.pins.pinned(&self.log.directory, 0).await?;
+        self.retention = Retention::new(&self.collector.pins, horizon);
         Ok(())
     }
 
@@ -139,7 +154,7 @@ impl<'a> Maintenance<'a> {
             (self.unreadable, self.idle_at) = Default::default();
             self.exclusions_expire = Instant::now() + EXCLUSIONS_LIFETIME;
         }
-        if (is_due || is_urgent) && !self.pinned.is_empty() {
+        if (is_due || is_urgent) && !self.retention.is_empty() {
             self.read_pins().await
         } else {
             Ok(())
@@ -222,7 +237,7 @@ impl<'a> Maintenance<'a> {
     async fn round(&mut self, urgency: Urgency) -> Result<bool> {
         let space = self.space()?;
         if !self.must_collect && !space.is_checkpoint_due(urgency) {
-            if space.victims(urgency).is_empty() {
+            if !space.are_pins_due() && space.victims(urgency).is_empty() {
                 return Ok(false);
             }
             self.read_pins().await?;
@@ -230,7 +245,7 @@ impl<'a> Maintenance<'a> {
             if victims.is_empty() {
                 return Ok(false);
             }
-            self.move_live_data(victims).await?;
+            self.move_live_data(victims, urgency).await?;
             self.log.update(|state| self.log.allow_reserve(state))?;
             self.log.settle().await?;
         }
@@ -266,7 +281,11 @@ impl<'a> Maintenance<'a> {
         }
     }
 
-    async fn move_live_data(&mut self, victims: Vec<(SegmentId, Usage)>) -> Result<()> {
+    async fn move_live_data(
+        &mut self,
+        victims: Vec<(SegmentId, Usage)>,
+        urgency: Urgency,
+    ) -> Result<()> {
         let log = self.log;
         let read = |(victim, (usage, extents))| async move {
             (victim, usage, reading::read_segment(&log.directory, extents).await)
@@ -285,10 +304,17 @@ impl<'a> Maintenance<'a> {
             };
             for (offset, data) in pieces {
                 let mut moved = 0;
-                log.append(|state| moved = append_live(state, victim, offset, &data)).await?;
+                log.append(|state| {
+                    moved = append_live(state, &self.retention, victim, offset, &data)
+                })
+                .await?;
                 log.metrics.compacted_bytes.fetch_add(moved, Relaxed);
             }
             log.update(|state| state.credit = state.credit.saturating_add(earned_credit(&usage)))?;
+            // These victims were not chosen to be worth the reserve.
+            if !urgency.is_shortage() && log.lock()?.quota.is_exceeded {
+                break;
+            }
         }
         Ok(())
     }

@@ -2,9 +2,12 @@
 //!
 //! Compaction begins at [`START_PERCENT`]. At [`LIMIT_PERCENT`], clients may overwrite only half of what it frees. One round adds at
 //! most a sixteenth before its checkpoint returns the space, so the log stays within one and a half times its live data.
+//!
+//! Pinned keys and the others each have their own share, so that a snapshot never pins much garbage in new keys.
 
 use std::collections::BTreeSet;
 
+use super::retention::Retention;
 use super::state::State;
 use crate::batch;
 use crate::image::{SegmentId, Usage};
@@ -37,12 +40,23 @@ pub enum Urgency {
     NamespaceQuota,
 }
 
+impl Urgency {
+    /// Whether the round works in a reserve, and so may only do what frees space at once.
+    pub fn is_shortage(self) -> bool {
+        !matches!(self, Self::Routine | Self::Closing | Self::Throttled)
+    }
+}
+
 /// The space of a disk at one moment, in bytes.
 pub struct Space {
     pub slack: u64,
     /// The log keys that compaction could free.
     candidates: Vec<(SegmentId, Usage)>,
+    /// Those that it could free once their pins are gone.
+    pinned: Vec<(SegmentId, Usage)>,
     live: u64,
+    /// Since the pins were read.
+    overwritten: u64,
     /// In keys that the next checkpoint frees.
     released: u64,
     /// What becomes garbage when the pending batches are committed.
@@ -59,6 +73,8 @@ impl Space {
         Self {
             slack: (state.size / 32).clamp(SLACK_BYTES / 128, SLACK_BYTES),
             candidates: own.map(|(id, usage)| (*id, *usage)).collect(),
+            pinned: Vec::new(),
+            overwritten: state.overwritten_bytes,
             live: image.allocated_bytes(),
             released: image.released_bytes - released_bytes,
             pending: state.pending().map(|batch| batch.overwritten_bytes).sum(),
@@ -71,9 +87,27 @@ impl Space {
         self.candidates.retain(|(id, _)| !segments.contains(id));
     }
 
+    pub fn separate_pinned(&mut self, retention: &Retention) {
+        for (id, mut usage) in std::mem::take(&mut self.candidates) {
+            match retention.retained(id, &usage) {
+                Some(bytes) => {
+                    usage.retained = bytes;
+                    self.pinned.push((id, usage));
+                }
+                None => self.candidates.push((id, usage)),
+            }
+        }
+    }
+
+    /// Whether so much was overwritten that a new or deleted pin would matter.
+    pub fn are_pins_due(&self) -> bool {
+        self.overwritten > self.slack + self.live / ROUND_FRACTION
+    }
+
     /// What clients may still overwrite.
     pub fn credit(&self) -> u64 {
-        let garbage: u64 = self.candidates.iter().map(|(_, usage)| usage.garbage()).sum();
+        let keys = self.candidates.iter().chain(&self.pinned);
+        let garbage: u64 = keys.map(|(_, usage)| usage.garbage()).sum();
         let limit = (self.live / 100 * LIMIT_PERCENT).max(2 * self.slack);
         limit.saturating_sub(garbage + self.released + self.pending)
     }
@@ -90,11 +124,23 @@ impl Space {
     }
 
     /// The log keys to compact in one round, emptiest first.
-    pub fn victims(mut self, urgency: Urgency) -> Vec<(SegmentId, Usage)> {
+    pub fn victims(self, urgency: Urgency) -> Vec<(SegmentId, Usage)> {
+        let victims = self.choose(self.candidates.clone(), urgency);
+        if victims.is_empty() && !urgency.is_shortage() {
+            self.choose(self.pinned.clone(), urgency)
+        } else {
+            victims
+        }
+    }
+
+    fn choose(
+        &self,
+        mut candidates: Vec<(SegmentId, Usage)>,
+        urgency: Urgency,
+    ) -> Vec<(SegmentId, Usage)> {
         let overhead = KEY_OVERHEAD_BYTES.min(self.slack / 16);
         let waste = |usage: &Usage| usage.garbage() + overhead;
-        let (total, live) = self
-            .candidates
+        let (total, live) = candidates
             .iter()
             .fold((0, 0), |(total, live), (_, it)| (total + waste(it), live + it.live));
         let mut excess = total.saturating_sub(live / 100 * GOAL_PERCENT);
@@ -106,25 +152,24 @@ impl Space {
             }
             Urgency::Throttled if excess <= self.slack / 2 => return Vec::new(),
             Urgency::SpaceQuota => {
-                self.candidates
-                    .retain(|(_, it)| it.garbage() * QUOTA_FRACTION >= it.identity.bytes);
+                candidates.retain(|(_, it)| it.garbage() * QUOTA_FRACTION >= it.identity.bytes);
                 excess = u64::MAX;
             }
             Urgency::NamespaceQuota => {
-                self.candidates.retain(|(_, it)| it.live <= batch::BYTES_MAX as u64 / 2);
-                self.candidates.sort_by_key(|(_, it)| it.live);
+                candidates.retain(|(_, it)| it.live <= batch::BYTES_MAX as u64 / 2);
+                candidates.sort_by_key(|(_, it)| it.live);
                 let mut merged = 0;
-                self.candidates.retain(|(_, it)| {
+                candidates.retain(|(_, it)| {
                     merged += it.live;
                     merged <= (self.live / ROUND_FRACTION).max(batch::BYTES_MAX as u64)
                 });
-                return if self.candidates.len() > 1 { self.candidates } else { Vec::new() };
+                return if candidates.len() > 1 { candidates } else { Vec::new() };
             }
             _ => {}
         }
-        self.candidates.sort_by_key(|(_, it)| it.live * 1_000 / (it.live + waste(it)));
+        candidates.sort_by_key(|(_, it)| it.live * 1_000 / (it.live + waste(it)));
         let (mut victims, mut growth, mut freed) = (Vec::new(), 0, 0);
-        for (id, usage) in self.candidates {
+        for (id, usage) in candidates {
             growth += usage.live + earned_credit(&usage);
             // The round writes a key too. One that frees no more than that would be repeated for ever.
             if freed > overhead

@@ -46,6 +46,8 @@ pub struct State {
     pub checkpointed: (u64, u64),
     /// The bytes that clients may overwrite before they have to wait for compaction.
     pub credit: u64,
+    /// The bytes that clients have overwritten since compaction last read the pins.
+    pub overwritten_bytes: u64,
     /// A client has found no credit.
     pub is_throttled: bool,
     pub quota: Quota,

@@ -29,6 +29,19 @@ impl Checkpoint {
     pub fn segment_ids(&self) -> impl Iterator<Item = SegmentId> {
         self.segments.iter().map(CheckpointSegment::id)
     }
+
+    /// The bytes that it reads of each log key. The pin of a restored clone has no extents, and counts as reading whole keys.
+    pub fn bytes_by_segment(&self) -> Vec<(SegmentId, u64)> {
+        let is_whole = self.extent_lengths.is_empty();
+        let start = |it: &CheckpointSegment| (it.id(), if is_whole { it.bytes } else { 0 });
+        let mut sums = Vec::from_iter(self.segments.iter().map(start));
+        for (segment, length) in self.extent_segments.iter().zip(&self.extent_lengths) {
+            if let Some((_, sum)) = sums.get_mut(*segment as usize) {
+                *sum = sum.saturating_add(*length);
+            }
+        }
+        sums
+    }
 }
 
 impl CheckpointSegment {
@@ -55,6 +68,7 @@ impl Capture {
             journaled,
             history,
             fences: image.fences.clone(),
+            lineage: image.lineage.clone(),
             segments: image.identities().map(segment).collect(),
             ..Checkpoint::default()
         };
@@ -76,6 +90,9 @@ impl Capture {
     pub fn into_checkpoint(self) -> Checkpoint {
         let Self { mut checkpoint, mut extents, .. } = self;
         extents.sort_by_key(|(extent, _)| extent.start);
+        if extents.iter().any(|(_, location)| location.age > 0) {
+            checkpoint.extent_ages = extents.iter().map(|(_, location)| location.age).collect();
+        }
         let mut end = 0;
         for (extent, location) in extents {
             let segment = checkpoint.segments.partition_point(|it| it.id() < location.segment);
@@ -124,6 +141,7 @@ impl Image {
         let Checkpoint { size, next, last, journaled, history, .. } = *checkpoint;
         let lists = [extent_lengths, extent_segments, extent_positions];
         if lists.iter().any(|list| list.len() != extent_gaps.len())
+            || ![0, extent_gaps.len()].contains(&checkpoint.extent_ages.len())
             || size > DISK_BYTES_MAX
             || next > SEQUENCE_MAX
         {
@@ -131,8 +149,8 @@ impl Image {
         }
         let attachment = Attachment::try_from(checkpoint.attachment).ok()?;
         let head = Head { size, next, last, attachment, journaled, history };
-        let mut image =
-            Self { head, fences: checkpoint.fences.clone(), ancestors, ..Self::default() };
+        let (fences, lineage) = (checkpoint.fences.clone(), checkpoint.lineage.clone());
+        let mut image = Self { head, fences, lineage, ancestors, ..Self::default() };
         let mut end = 0_u64;
         for (at, gap) in extent_gaps.iter().enumerate() {
             let (length, position) = (extent_lengths[at], extent_positions[at]);
@@ -145,7 +163,8 @@ impl Image {
                 .filter(|_| is_known && identity.bytes <= SEGMENT_BYTES_MAX)?;
             usage.live += length;
             end = range.end;
-            image.extents.insert(range.clone(), Location::new(id, range.start, position));
+            let age = checkpoint.extent_ages.get(at).copied().unwrap_or(0);
+            image.extents.insert(range.clone(), Location::new(id, range.start, position, age));
         }
         Some(image)
     }
@@ -166,8 +185,8 @@ mod tests {
             let mut write = |image: &mut Image, count| {
                 for _ in 0..count {
                     let (offset, length) = (rng.random_range(0..10_000), rng.random_range(1..100));
-                    let extents =
-                        vec![RecordExtent { offset, length, is_hole: rng.random_ratio(1, 5) }];
+                    let (is_hole, age) = (rng.random_ratio(1, 5), rng.random_range(0..3));
+                    let extents = vec![RecordExtent { offset, length, is_hole, age }];
                     image.apply(&Record { extents, ..image.head.next_record(1) }, 30).unwrap();
                 }
             };

@@ -4,6 +4,7 @@ mod disks;
 mod integrity;
 mod memory_store;
 mod model;
+mod rolling;
 mod space;
 
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! Random writes, trims, flushes, snapshots, clones, takeovers, crashes and lost checkpoints, against a model of sectors.
+//! Random writes, trims, flushes, snapshots, diffs, rollbacks, clones, takeovers, crashes and lost checkpoints, against a model of sectors.
 //!
 //! `DISK_MODEL_SEED=N` runs one seed, and `DISK_MODEL_RUNS=N` that many.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -88,6 +88,8 @@ struct Run {
     subjects: Vec<Subject>,
     /// Writers that were paused, and whose disk was taken over meanwhile.
     zombies: Vec<(Arc<Process>, Disk)>,
+    /// The disks that were rolled back or repaired.
+    rewound: BTreeSet<String>,
     version: u32,
 }
 
@@ -136,7 +138,8 @@ impl Run {
         let subject = &mut self.subjects[at];
         match self.rng.random_range(0..100) {
             0 => self.lose_checkpoints(at).await,
-            1..40 => subject.write(self.version, sectors).await.unwrap(),
+            1 => self.roll_back(at).await,
+            2..40 => subject.write(self.version, sectors).await.unwrap(),
             40..44 => subject.write(0, sectors).await.unwrap(),
             44..52 => subject.flush().await.unwrap(),
             // A flush that nothing waits for, so that several batches are in flight.
@@ -200,6 +203,7 @@ impl Run {
         close(&subject.disk).await;
         // Requests of interrupted commands are still in flight.
         sleep(Duration::from_secs(1)).await;
+        self.rewound.insert(subject.name.clone());
         self.bucket.corrupt_checkpoints(&subject.name);
         let options = RepairOptions { zero_missing: true, force: true, ..RepairOptions::default() };
         let repair = self.disks.repair(&subject.name, options).await.unwrap();
@@ -253,7 +257,37 @@ impl Run {
         }
         let found = self.read_snapshot(at, &snapshot).await;
         history.check(&snapshot, &found);
+        for (other, content) in &self.subjects[at].snapshots {
+            self.check_diff(&disk, (other, content), (&snapshot, &found)).await;
+            self.check_diff(&disk, (&snapshot, &found), (other, content)).await;
+        }
         self.subjects[at].snapshots.insert(snapshot, found);
+    }
+
+    /// A diff has every sector that differs. It has no others, unless the disk was rolled back or repaired.
+    async fn check_diff(&self, disk: &str, from: (&str, &Content), to: (&str, &Content)) {
+        let mut listed = vec![false; SECTORS];
+        for extent in self.disks.diff(disk, Some(from.0), to.0).await.unwrap() {
+            listed[extent.offset as usize / SECTOR..][..extent.length as usize / SECTOR].fill(true);
+        }
+        for (at, is_listed) in listed.into_iter().enumerate() {
+            assert!(
+                is_listed == (from.1[at] != to.1[at]) || is_listed && self.rewound.contains(disk),
+                "{disk} from {} to {}: sector {at} is listed: {is_listed}",
+                from.0,
+                to.0
+            );
+        }
+    }
+
+    async fn roll_back(&mut self, at: usize) {
+        let subject = &mut self.subjects[at];
+        let Some((snapshot, content)) = subject.snapshots.first_key_value() else { return };
+        close(&subject.disk).await;
+        self.disks.rollback(&subject.name, snapshot, false).await.unwrap();
+        self.rewound.insert(subject.name.clone());
+        subject.history = History::of(content);
+        subject.replace(open_to_write(&self.bucket, &subject.name).await).await;
     }
 
     async fn delete_snapshot(&mut self, at: usize) {
@@ -301,8 +335,15 @@ async fn run(seed: u64) {
     disks.create("disk", ((SECTORS + 1) * SECTOR) as u64).await.unwrap();
     let first = Subject::open(&bucket, "disk".to_owned(), &History::of(&vec![0; SECTORS])).await;
     let rng = StdRng::seed_from_u64(!seed);
-    let mut run =
-        Run { rng, bucket, disks, subjects: vec![first], zombies: Vec::new(), version: 0 };
+    let mut run = Run {
+        rng,
+        bucket,
+        disks,
+        subjects: vec![first],
+        zombies: Vec::new(),
+        rewound: BTreeSet::new(),
+        version: 0,
+    };
     for _ in 0..STEPS {
         run.step().await;
     }
