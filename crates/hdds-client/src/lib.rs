@@ -23,6 +23,7 @@ pub mod inventory;
 pub mod leader_search;
 pub mod raft_group;
 mod released;
+pub mod reserve;
 mod rpc_transport;
 pub mod scan;
 pub mod scm;

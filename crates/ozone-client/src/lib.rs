@@ -182,6 +182,13 @@ impl OzoneClient {
         client
     }
 
+    /// As [`Self::for_disks`], for writes that lead to free space. They may exceed a quota, and go to full datanodes.
+    #[must_use]
+    pub fn for_disks_with_reserve(&self, reserve: hdds_client::reserve::Reserve) -> Self {
+        let client = self.for_disks(om_proto::disks::DiskRequest::WithReserve);
+        Self { blocks: self.blocks.with_reserve(reserve), ..client }
+    }
+
     /// Returns a client whose newly written keys are owned by `owner`.
     #[must_use]
     pub fn writing_for(&self, owner: &str) -> Self {

@@ -35,6 +35,9 @@ pub enum DiskError {
     /// The bucket's or the volume's quota is exceeded.
     #[error("{0}")]
     QuotaExceeded(String),
+    /// The datanodes are full.
+    #[error("{0}")]
+    OutOfSpace(String),
     /// The user lacks a permission.
     #[error("{0}")]
     Denied(String),
@@ -54,7 +57,12 @@ fn repair_hint(detail: &str) -> &'static str {
 impl DiskError {
     /// Whether the same request may succeed once the cluster has recovered.
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::Store(_) | Self::Unavailable(_))
+        matches!(self, Self::Store(_) | Self::Unavailable(_) | Self::OutOfSpace(_))
+    }
+
+    /// Whether a put may succeed with the reserve.
+    pub(crate) fn is_shortage(&self) -> bool {
+        matches!(self, Self::QuotaExceeded(_) | Self::OutOfSpace(_))
     }
 
     /// The OM has one status for both quotas.

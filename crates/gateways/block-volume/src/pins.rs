@@ -52,7 +52,12 @@ pub async fn create(directory: &Directory, key: &str, pin: Pin) -> Result<Pinned
     let pin = Pin { is_pending: pin.image.is_none(), ..pin };
     let pending = read(directory, key).await?.filter(|it| it.is_pending);
     let condition = pending.map_or(Condition::Absent, |it| Condition::Generation(it.generation));
-    directory.store.put(key, Put::new(format::encode(&pin), condition)).await?;
+    let put = Put::new(format::encode(&pin), condition);
+    match directory.store.put(key, put.clone()).await {
+        // A chain of backups needs its next snapshot before it can delete the last one.
+        Err(DiskError::OutOfSpace(_)) => directory.store.put(key, put.with_reserve()).await?,
+        stored => stored?,
+    }
     let pinned =
         complete(directory, key, Some(&pin.id)).await?.filter(|pinned| pinned.id == pin.id);
     pinned.ok_or_else(|| {

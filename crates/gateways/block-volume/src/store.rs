@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use hdds_client::reserve::Reserve;
 use om_proto::GarbageCondition;
 
 pub use bucket::BucketStore;
@@ -34,25 +35,25 @@ pub struct Put {
     pub condition: Condition,
     /// A few bytes that are kept with its name, so that they take no block.
     pub note: Option<Bytes>,
-    /// It may exceed the bucket's quotas by a reserve.
-    pub uses_reserve: bool,
+    /// It may exceed the bucket's quotas by a reserve, and use so much of the space on full datanodes.
+    pub reserve: Option<Reserve>,
     /// It makes the OM protect the disk whose data are in this `HOME/ID`.
     pub mark: Option<String>,
 }
 
 impl Put {
     pub(crate) fn new(data: Bytes, condition: Condition) -> Self {
-        Self { pieces: vec![data], condition, note: None, uses_reserve: false, mark: None }
+        Self { pieces: vec![data], condition, note: None, reserve: None, mark: None }
     }
 
     /// A log key. Its note is its writer.
     pub(crate) fn log_key(writer: Option<u64>, pieces: Vec<Bytes>) -> Self {
         let note = writer.map(|writer| writer.to_be_bytes().to_vec().into());
-        Self { pieces, condition: Condition::Absent, note, uses_reserve: false, mark: None }
+        Self { pieces, condition: Condition::Absent, note, reserve: None, mark: None }
     }
 
     pub(crate) fn with_reserve(self) -> Self {
-        Self { uses_reserve: true, ..self }
+        Self { reserve: Some(Reserve::Most), ..self }
     }
 
     pub(crate) fn marked(self, path: String) -> Self {

@@ -38,7 +38,7 @@ pub async fn put_record(directory: &Directory, record: &Record) -> Result<Stored
     let frame = format::encode(record);
     let (bytes, put) = (frame.len() as u64, Put::log_key(Some(record.writer), vec![frame]));
     let mut stored = put_log_key(directory, record.id(), put.clone()).await;
-    let is_over_quota = matches!(stored, Err(DiskError::QuotaExceeded(_)));
+    let is_over_quota = stored.as_ref().is_err_and(DiskError::is_shortage);
     if is_over_quota {
         stored = put_log_key(directory, record.id(), put.with_reserve()).await;
     }
@@ -46,7 +46,7 @@ pub async fn put_record(directory: &Directory, record: &Record) -> Result<Stored
 }
 
 /// Fences the predecessors of a writer that has claimed the control key, and extends `replay` to behind the fence. Returns whether
-/// a quota is exceeded. Safe to repeat.
+/// a quota is exceeded, or the datanodes are full. Safe to repeat.
 pub async fn fence(directory: &Directory, writer: u64, replay: &mut Replay) -> Result<bool> {
     directory.upgrade_header().await?;
     for _ in 0..ATTEMPTS_MAX {

@@ -65,6 +65,7 @@ struct Slot {
     open: tokio::sync::Mutex<Option<Arc<Disk>>>,
     users: Mutex<Users>,
     write_order: tokio::sync::Mutex<()>,
+    trim_order: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -106,6 +107,11 @@ impl Attachment {
     /// Held during a write. The lock is fair, so a write that waits is not overtaken on another connection.
     pub fn write_order(&self) -> &tokio::sync::Mutex<()> {
         &self.membership.slot.write_order
+    }
+
+    /// The same for trims. They pass the writes of other connections, which may wait for the space that they free.
+    pub fn trim_order(&self) -> &tokio::sync::Mutex<()> {
+        &self.membership.slot.trim_order
     }
 }
 

@@ -246,12 +246,13 @@ async fn write_unless_closed(
     payload: Bytes,
 ) -> Option<Result<Durability, DiskError>> {
     let mut write = pin!(async {
-        let _turn = attachment.write_order().lock().await;
-        match request.command {
-            Command::Write => attachment.disk.write(request.offset, payload).await,
-            // Space cannot be reserved in a log, so NO_HOLE changes nothing.
-            _ => attachment.disk.zero(request.offset, request.length.into()).await,
+        if request.command == Command::Write {
+            let _turn = attachment.write_order().lock().await;
+            return attachment.disk.write(request.offset, payload).await;
         }
+        let _turn = attachment.trim_order().lock().await;
+        // Space cannot be reserved in a log, so NO_HOLE changes nothing.
+        attachment.disk.zero(request.offset, request.length.into()).await
     });
     loop {
         // Checked before each step of the write, and regularly while it waits.

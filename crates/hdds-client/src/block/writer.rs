@@ -33,6 +33,7 @@ use super::{BlockLocation, Chunk, Exclude, Pipeline};
 use crate::archive::Mark;
 use crate::datanode::command::{BlockCommands, ratis_message};
 use crate::raft_group::{RaftGroup, RaftGroupError, RaftGroupReply};
+use crate::reserve::Reserve;
 use crate::{BlockError, Datanodes, WatchLevel};
 
 /// The first datanode version that accepts a PutBlock inside a WriteChunk
@@ -267,11 +268,13 @@ impl BlockWriter {
         let place = (self.chunks.len() as u64, self.length);
         let mut info = chunk_info(self.commands.block, place, data.len() as u64, checksums);
         info.metadata.extend(self.mark.as_deref().map(Mark::of_chunk));
+        info.metadata.extend(self.datanodes.reserve.map(Reserve::mark));
         info
     }
 
     fn mark_block(&self, block: &mut BlockData) {
         block.metadata.extend(self.mark.iter().flat_map(|mark| mark.of_block()));
+        block.metadata.extend(self.datanodes.reserve.map(Reserve::mark));
     }
 
     fn put_block(&mut self, eof: bool) {

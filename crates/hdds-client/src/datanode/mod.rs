@@ -27,6 +27,7 @@ pub use self::stream::CommandStream;
 pub use self::transport::Transport;
 use crate::block::ChunkLists;
 use crate::raft_group::RaftGroup;
+use crate::reserve::Reserve;
 use crate::{BlockError, BlockSettings, Node, Pipeline};
 
 /// The HTTP/2 flow-control window of a stream, in bytes. A chunk of the default size fits without
@@ -46,6 +47,7 @@ const LOST: &str = "timed out: the datanode does not respond to probes";
 pub struct Datanodes {
     settings: Arc<BlockSettings>,
     inner: Arc<Inner>,
+    pub(crate) reserve: Option<Reserve>,
 }
 
 struct Inner {
@@ -95,7 +97,7 @@ impl Datanodes {
     /// Creates a pool that opens its connections with `dialer`, which adds TLS in a secure cluster.
     pub fn dialled_by(settings: BlockSettings, dialer: Dialer) -> Self {
         let dialer = dialer.with_user_timeout(USER_TIMEOUT);
-        Self { settings: Arc::new(settings), inner: Inner::new(dialer, None) }
+        Self { settings: Arc::new(settings), inner: Inner::new(dialer, None), reserve: None }
     }
 
     /// Returns a pool for a task that can skip a datanode or be repeated, such as a repair. It has its own connections, and shares
@@ -106,6 +108,7 @@ impl Datanodes {
         Self {
             settings: self.settings.clone(),
             inner: Inner::new(parent.dialer.clone(), Some(parent)),
+            reserve: self.reserve,
         }
     }
 
@@ -119,7 +122,13 @@ impl Datanodes {
     /// Returns a handle with shared connections and other settings.
     #[must_use]
     pub fn with_settings(&self, settings: BlockSettings) -> Self {
-        Self { settings: Arc::new(settings), inner: Arc::clone(&self.inner) }
+        Self { settings: Arc::new(settings), ..self.clone() }
+    }
+
+    /// Returns a handle with shared connections whose replicated blocks may be written to full volumes.
+    #[must_use]
+    pub fn with_reserve(&self, reserve: Reserve) -> Self {
+        Self { reserve: Some(reserve), ..self.clone() }
     }
 
     pub(crate) fn chunk_lists(&self) -> &ChunkLists {

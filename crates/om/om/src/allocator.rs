@@ -1,8 +1,11 @@
 //! Block allocation on the leader: the pool, blocks reserved for small keys, and the sessions that write.
 
+use hdds_client::reserve::is_out_of_space;
 use hdds_client::scm::{ScmBlockClient, ScmError};
+use hdds_types::ReplicationConfig;
 use om_core::OmError;
 use om_core::command::BlocksWanted;
+use om_proto::disks::DiskRequest;
 use om_proto::{KeyLocation, OmRequest, Status};
 
 use crate::abort::Writers;
@@ -51,8 +54,21 @@ impl BlockAllocator {
         let key = request.create_key_request.as_ref().map(|create| &create.key_args);
         let file = request.create_file_request.as_ref().map(|create| &create.key_args);
         let key_bytes = key.or(file).map_or(0, |args| args.data_size());
-        self.pool.take_next(wanted, session, key_bytes).await.map_err(allocation_error)
+        match self.pool.take_next(wanted, session, key_bytes).await {
+            Err(error)
+                if may_use_reserve(request, wanted) && is_out_of_space(&error.to_string()) =>
+            {
+                Box::pin(self.pool.take_from_reserve(wanted)).await.map_err(allocation_error)
+            }
+            taken => taken.map_err(allocation_error),
+        }
     }
+}
+
+/// Whether a block volume writes these blocks in order to free space.
+fn may_use_reserve(request: &OmRequest, wanted: &BlocksWanted) -> bool {
+    DiskRequest::of(&request.client_id) == Some(DiskRequest::WithReserve)
+        && matches!(wanted.replication, ReplicationConfig::Ratis(_))
 }
 
 /// Returns the location of a reserved block if the request needs exactly one block of its

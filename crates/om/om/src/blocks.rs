@@ -144,11 +144,24 @@ impl BlockPool {
             blocks.iter().for_each(|block| outstanding.handed_out(block, writer, Instant::now()));
             blocks
         };
+        Ok(self.locations(blocks))
+    }
+
+    /// Takes blocks on datanodes that may be full; see [`hdds_client::reserve`].
+    pub(crate) async fn take_from_reserve(
+        &self,
+        wanted: &BlocksWanted,
+    ) -> Result<(Vec<KeyLocation>, Pipelines), ScmError> {
+        let (sizeless, exclude) = (Self { block_bytes: 0, ..self.clone() }, wanted.exclude.clone());
+        Ok(self.locations(sizeless.ask(wanted.replication, wanted.count, Some(exclude)).await?))
+    }
+
+    fn locations(&self, blocks: Vec<Allocated>) -> (Vec<KeyLocation>, Pipelines) {
         let locations = blocks.iter().filter_map(|block| self.location(block)).collect();
         let pipelines = blocks
             .into_iter()
             .filter_map(|block| Some((block.container_block_id?.container_id, block.pipeline?)));
-        Ok((locations, pipelines.collect()))
+        (locations, pipelines.collect())
     }
 
     /// Like [`Self::take`], for a client, and with the pipelines apart. A further request without a failure means that the client

@@ -362,6 +362,11 @@ impl OmClient {
                 Err(ClientError::Om(error)) if error.status == Status::ScmInSafeMode => error,
                 other => return other,
             };
+            // A block volume frees space instead of waiting for it.
+            if self.disk_request.is_some() && hdds_client::reserve::is_out_of_space(&error.message)
+            {
+                return Err(error.into());
+            }
             let (reason, timeout) = if error.message.contains("SafeModePrecheck") {
                 ("SCM is in safe mode: not enough datanodes have reported yet", ALLOCATION_TIMEOUT)
             } else {

@@ -91,18 +91,18 @@ pub async fn await_unused(directory: &Directory, force: bool) -> Result<()> {
 }
 
 /// Ends the disk's attachment and makes its server stop. Returns the id of the new writer.
-async fn claim(directory: &Directory, force: bool, token: Option<Token>) -> Result<u64> {
-    let (writer, token) = (format::random_number(), token.map(|it| it.0));
+async fn claim(directory: &Directory, force: bool, is_attach: bool) -> Result<u64> {
+    let writer = format::random_number();
     let claim = |key: ControlKey| {
         key.check_exists(directory)?;
         if !force && key.control.writer != writer {
             let is_in_use = key.control.is_in_use || key.control.expects_client;
             check_unused(&directory.name, &Control { is_in_use, ..key.control })?;
         }
-        let requires_token = key.control.requires_token || token.is_some();
+        let requires_token = key.control.requires_token || is_attach;
         Ok(Control {
             writer,
-            token,
+            token: None,
             requires_token,
             is_in_use: false,
             expects_client: false,
@@ -131,23 +131,24 @@ async fn stored_fences(directory: &Directory) -> Result<Vec<u64>> {
 pub struct Exclusive<'a> {
     directory: &'a Directory,
     writer: u64,
+    token: Option<Token>,
     /// Without extents if the log is corrupt.
     pub image: Image,
 }
 
 impl<'a> Exclusive<'a> {
-    /// Takes a disk that is unused, or any if `force` is set. Its attachment is replaced by `token`.
+    /// Takes a disk that is unused, or any if `force` is set. Its attachment is ended. `token` becomes valid with [`Self::close`].
     pub async fn take(directory: &'a Directory, force: bool, token: Option<Token>) -> Result<Self> {
         await_unused(directory, force).await?;
         let mut replay = Replay::load(directory, &control::read(directory).await?.control).await?;
-        let writer = claim(directory, force, token).await?;
+        let writer = claim(directory, force, token.is_some()).await?;
         takeover::fence(directory, writer, &mut replay).await?;
-        Ok(Self { directory, writer, image: replay.into_image()? })
+        Ok(Self { directory, writer, token, image: replay.into_image()? })
     }
 
     /// Takes a disk whose log cannot be replayed, for [`Self::replace_content`]. The fence goes behind all its keys.
     pub async fn take_corrupt(directory: &'a Directory) -> Result<Self> {
-        let writer = claim(directory, true, None).await?;
+        let writer = claim(directory, true, false).await?;
         directory.upgrade_header().await?;
         loop {
             let mut next = control::read(directory).await?.of_writer(writer)?.log_end;
@@ -180,7 +181,7 @@ impl<'a> Exclusive<'a> {
                 Err(DiskError::Fenced) => sleep(CLOSE_PAUSE).await,
                 stored => {
                     image.apply(&fence, stored?.bytes)?;
-                    return Ok(Self { directory, writer, image });
+                    return Ok(Self { directory, writer, token: None, image });
                 }
             }
         }
@@ -192,7 +193,12 @@ impl<'a> Exclusive<'a> {
 
     /// Ends without a change.
     pub async fn close(self) -> Result<()> {
-        takeover::put_record(self.directory, &self.last_record()).await.map(drop)
+        takeover::put_record(self.directory, &self.last_record()).await?;
+        // This comes last, so that a command that fails or is interrupted leaves no token that nobody knows.
+        let Some(Token(token)) = self.token else { return Ok(()) };
+        let attach =
+            |key: ControlKey| Ok(Control { token: Some(token), ..key.of_writer(self.writer)? });
+        control::update(self.directory, attach).await.map(drop)
     }
 
     /// Sets the size, and ends all sessions of the disk.

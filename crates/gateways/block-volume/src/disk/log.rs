@@ -16,13 +16,13 @@ use tokio_util::sync::CancellationToken;
 use super::retry::Retry;
 use super::state::{Progress, Role, State};
 use super::{DiskMetrics, Durability};
-use crate::batch::Change;
+use crate::batch::{self, Change};
 use crate::error::{DiskError, Result};
 use crate::format::{self, RecordId};
 use crate::layout::Directory;
 use crate::store::Put;
 use crate::takeover::put_log_key;
-use crate::{control, replay};
+use crate::{WINDOW, control, replay};
 
 /// Writes that no flush asks for are stored after this time.
 const SEAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,6 +30,8 @@ const SEAL_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVALS: u32 = 30;
 /// Less than it takes to stop, restore and start an OM.
 const CONFIRMATION_LIFETIME: Duration = Duration::from_millis(100);
+/// What the window holds. A trim takes these writes into the reserve, so a client gets this only once in a shortage.
+const GRACE_BYTES: u64 = WINDOW * batch::BYTES_MAX as u64;
 
 pub struct Log {
     pub directory: Directory,
@@ -125,15 +127,20 @@ impl Log {
             let mut overwritten = 0;
             match change.as_ref()? {
                 Change::Trim(_) => self.allow_reserve(state),
-                _ if state.quota.is_exceeded => return self.await_space(state, rounds),
+                _ if state.quota.is_exceeded && state.quota.grace_bytes == 0 => {
+                    return self.await_space(state, rounds);
+                }
                 write => overwritten = state.image.allocated_in(&write.range()),
             }
-            if overwritten > 0 && state.credit == 0 {
+            if overwritten > 0 && state.credit == 0 && !state.quota.is_exceeded {
                 state.is_throttled = true;
                 self.pressure.notify_one();
                 return None;
             }
             let change = change.take_if(|_| !state.open.is_full())?;
+            if let Change::Write(_, data) = &change {
+                state.quota.grace_bytes = state.quota.grace_bytes.saturating_sub(data.len() as u64);
+            }
             let journaled = state.journal.as_mut().and_then(|journal| journal.append(&change).ok());
             self.metrics.unjournaled_writes.fetch_add(u64::from(journaled.is_none()), Relaxed);
             state.journaled = journaled.or(state.journaled);
@@ -253,8 +260,10 @@ impl Log {
             self.metrics.batch_failures.fetch_add(1, Relaxed);
             let progress = match error {
                 DiskError::Fenced | DiskError::Corrupt(_) => return Err(error),
-                DiskError::QuotaExceeded(_) if !put.uses_reserve => {
-                    put.uses_reserve = self.await_quota(sequence, error).await?;
+                _ if error.is_shortage() && put.reserve.is_none() => {
+                    if self.await_quota(sequence, error).await? {
+                        put = put.with_reserve();
+                    }
                     continue;
                 }
                 DiskError::QuotaExceeded(_) | DiskError::Denied(_) => {
@@ -277,6 +286,8 @@ impl Log {
     async fn await_quota(&self, sequence: u64, error: DiskError) -> Result<bool> {
         self.update(|state| {
             if !std::mem::replace(&mut state.quota.is_exceeded, true) {
+                let is_outage = matches!(error, DiskError::OutOfSpace(_));
+                state.quota.grace_bytes = if is_outage { GRACE_BYTES } else { 0 };
                 self.pressure.notify_one();
             }
             let progress = if sequence < state.quota.reserve_end {

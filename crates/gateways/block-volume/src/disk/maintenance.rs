@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use hdds_client::reserve::Reserve;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -45,6 +46,11 @@ pub async fn run(log: Arc<Log>) -> Result<()> {
         let pause = match worked {
             Ok(true) => continue,
             Ok(false) | Err(DiskError::QuotaExceeded(_)) => INTERVAL,
+            Err(DiskError::OutOfSpace(_)) => {
+                // The clients that wait would end the pause at once.
+                sleep(INTERVAL).await;
+                INTERVAL
+            }
             Err(error) => {
                 maintenance.report(&error);
                 // Clients must not wait for a compaction that fails.
@@ -68,7 +74,7 @@ pub async fn finish(log: &Arc<Log>) {
         };
         match worked {
             Ok(true) => {}
-            Ok(false) => return,
+            Ok(false) | Err(DiskError::OutOfSpace(_)) => return,
             Err(error) => return maintenance.report(&error),
         }
     }
@@ -87,6 +93,10 @@ struct Maintenance<'a> {
     idle_at: Option<u64>,
     /// A checkpoint may be stored whose garbage is not collected.
     must_collect: bool,
+    /// The last probe has found the datanodes full.
+    is_out_of_space: bool,
+    /// Until then, their reserve counts as too low for compaction.
+    reserve_low_until: Instant,
 }
 
 /// Appends those parts of a victim's data that no write has replaced since they were read.
@@ -121,6 +131,8 @@ impl<'a> Maintenance<'a> {
             exclusions_expire: Instant::now() + EXCLUSIONS_LIFETIME,
             idle_at: None,
             must_collect: false,
+            is_out_of_space: false,
+            reserve_low_until: Instant::now(),
         }
     }
 
@@ -198,12 +210,14 @@ impl<'a> Maintenance<'a> {
         })?;
         let rejection = match self.probe_quota().await {
             Ok(()) => {
+                self.is_out_of_space = false;
                 self.log.update(|state| {
                     (state.quota.is_exceeded, state.quota.rejection) =
                         (state.over_quota().is_some(), None)
                 })?;
                 return Ok(true);
             }
+            Err(error @ DiskError::OutOfSpace(_)) => return self.relieve_datanodes(error).await,
             Err(error) if error.is_transient() => return Err(error),
             Err(error) => error,
         };
@@ -225,11 +239,37 @@ impl<'a> Maintenance<'a> {
         worked
     }
 
+    /// Frees space on full datanodes. Fails with `shortage` if there is nothing to free.
+    async fn relieve_datanodes(&mut self, shortage: DiskError) -> Result<bool> {
+        if !std::mem::replace(&mut self.is_out_of_space, true) {
+            tracing::warn!(disk = self.log.directory.name, error = %shortage, "the datanodes are full; writes wait");
+        }
+        self.renew_exclusions(false).await?;
+        if self.round(Urgency::OutOfSpace).await? { Ok(true) } else { Err(shortage) }
+    }
+
     /// Fails unless the pending batches and one more key fit.
     async fn probe_quota(&self) -> Result<()> {
-        let (store, key) = (&self.log.directory.store, self.log.directory.key(PROBE));
         self.log.settle().await?;
-        store.put(&key, Put::new(Bytes::from_static(b"\n"), Condition::None)).await?;
+        self.probe(None).await
+    }
+
+    /// Whether full datanodes have enough left for compaction. A batch that they rejected would hold up all later trims.
+    async fn has_ample_reserve(&mut self) -> bool {
+        if Instant::now() < self.reserve_low_until {
+            return false;
+        }
+        let is_ample = self.probe(Some(Reserve::Half)).await.is_ok();
+        if !is_ample {
+            self.reserve_low_until = Instant::now() + EXCLUSIONS_LIFETIME;
+        }
+        is_ample
+    }
+
+    async fn probe(&self, reserve: Option<Reserve>) -> Result<()> {
+        let (store, key) = (&self.log.directory.store, self.log.directory.key(PROBE));
+        let put = Put { reserve, ..Put::new(Bytes::from_static(b"\n"), Condition::None) };
+        store.put(&key, put).await?;
         store.delete(vec![key]).await
     }
 
@@ -242,7 +282,9 @@ impl<'a> Maintenance<'a> {
             }
             self.read_pins().await?;
             let victims = self.space()?.victims(urgency);
-            if victims.is_empty() {
+            if victims.is_empty()
+                || urgency == Urgency::OutOfSpace && !self.has_ample_reserve().await
+            {
                 return Ok(false);
             }
             self.move_live_data(victims, urgency).await?;

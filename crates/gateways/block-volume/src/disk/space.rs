@@ -19,6 +19,10 @@ const LIMIT_PERCENT: u64 = 40;
 const ROUND_FRACTION: u64 = 16;
 /// With a full quota, a key is compacted if this fraction of it is garbage.
 const QUOTA_FRACTION: u64 = 8;
+/// What one round may write to full datanodes.
+const OUT_OF_SPACE_ROUND_BYTES: u64 = 16 << 20;
+/// About twice what an extent takes in a checkpoint.
+const EXTENT_COST_BYTES: u64 = 32;
 /// Garbage that is not worth any work. It is less on disks below 128 MB.
 const SLACK_BYTES: u64 = 4 << 20;
 /// What a key counts for beside its bytes, so that the small keys of frequent flushes are merged.
@@ -38,6 +42,8 @@ pub enum Urgency {
     Throttled,
     SpaceQuota,
     NamespaceQuota,
+    /// The datanodes are full. They free deleted keys only later, so rounds are small, and must be worth their checkpoint.
+    OutOfSpace,
 }
 
 impl Urgency {
@@ -116,6 +122,7 @@ impl Space {
         let released_max = match urgency {
             Urgency::Routine => self.slack + self.live / ROUND_FRACTION,
             Urgency::Closing => self.slack,
+            Urgency::OutOfSpace => self.extents * EXTENT_COST_BYTES,
             _ => 0,
         };
         let records_min = (RECORDS_MIN * self.slack / SLACK_BYTES).max(3 * crate::WINDOW);
@@ -144,6 +151,7 @@ impl Space {
             .iter()
             .fold((0, 0), |(total, live), (_, it)| (total + waste(it), live + it.live));
         let mut excess = total.saturating_sub(live / 100 * GOAL_PERCENT);
+        let mut growth_max = self.slack.max(self.live / ROUND_FRACTION);
         match urgency {
             Urgency::Routine | Urgency::Closing
                 if total <= live / 100 * START_PERCENT + self.slack =>
@@ -154,6 +162,14 @@ impl Space {
             Urgency::SpaceQuota => {
                 candidates.retain(|(_, it)| it.garbage() * QUOTA_FRACTION >= it.identity.bytes);
                 excess = u64::MAX;
+            }
+            Urgency::OutOfSpace => {
+                candidates.retain(|(_, it)| it.garbage() > it.live / 2);
+                let garbage: u64 = candidates.iter().map(|(_, it)| it.garbage()).sum();
+                if garbage <= self.extents * EXTENT_COST_BYTES {
+                    return Vec::new();
+                }
+                (excess, growth_max) = (u64::MAX, growth_max.min(OUT_OF_SPACE_ROUND_BYTES));
             }
             Urgency::NamespaceQuota => {
                 candidates.retain(|(_, it)| it.live <= batch::BYTES_MAX as u64 / 2);
@@ -172,9 +188,7 @@ impl Space {
         for (id, usage) in candidates {
             growth += usage.live + earned_credit(&usage);
             // The round writes a key too. One that frees no more than that would be repeated for ever.
-            if freed > overhead
-                && (freed >= excess || growth > self.slack.max(self.live / ROUND_FRACTION))
-            {
+            if freed > overhead && (freed >= excess || growth > growth_max) {
                 break;
             }
             freed += waste(&usage);

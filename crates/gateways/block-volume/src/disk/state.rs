@@ -59,9 +59,12 @@ pub struct State {
 }
 
 /// After a quota has rejected a batch, writes wait while maintenance frees space. They fail if a whole round finds none.
+/// Full datanodes count as a quota too, except that writes go on waiting, as in any other outage.
 #[derive(Default)]
 pub struct Quota {
     pub is_exceeded: bool,
+    /// The bytes that are still accepted on full datanodes, since a write that waits holds up the reads and trims of its connection.
+    pub grace_bytes: u64,
     /// The batches before this sequence number may use the reserve, because something that frees space is queued behind them.
     pub reserve_end: u64,
     /// The rounds that have begun.

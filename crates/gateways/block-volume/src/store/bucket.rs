@@ -8,7 +8,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use hdds_client::BlockError;
+use hdds_client::reserve::is_out_of_space;
 use hdds_proto::datanode::Result as Code;
+use hdds_types::ReplicationConfig;
 use om_proto::disks::{self, DiskRequest};
 use om_proto::{BucketLayoutProto, GarbageCondition, Status};
 use ozone_client::key::listing::Query;
@@ -57,6 +59,15 @@ fn is_lost(error: &BlockError) -> bool {
     }
 }
 
+/// Whether SCM or a datanode has rejected a block for lack of space.
+fn is_full(error: &ClientError) -> bool {
+    match error {
+        ClientError::Om(error) => is_out_of_space(&error.message),
+        ClientError::Block(BlockError::Refused { code, .. }) => *code == Code::DiskOutOfSpace,
+        _ => false,
+    }
+}
+
 fn read_error(key: &str, error: ClientError) -> DiskError {
     let message = || format!("failed to read key {key}: {error}");
     match &error {
@@ -98,6 +109,7 @@ fn error_of(key: &str, error: ClientError) -> DiskError {
         Some(Status::PermissionDenied | Status::AccessDenied) => {
             DiskError::Denied(error.to_string())
         }
+        _ if is_full(&error) => DiskError::OutOfSpace(error.to_string()),
         _ => DiskError::Store(error.to_string()),
     }
 }
@@ -186,6 +198,47 @@ impl BucketStore {
         Ok(Arc::new(LogKey { key, identity, looked_up: Instant::now() }))
     }
 
+    async fn put_as(
+        &self,
+        key: &str,
+        put: Put,
+        replication: Option<ReplicationConfig>,
+    ) -> Result<()> {
+        let Bucket { volume, name, .. } = &self.bucket;
+        let Put { pieces, condition, note, reserve, mark } = put;
+        let mut metadata =
+            BTreeMap::from_iter(note.map(|note| (NOTE.to_owned(), hex::encode(note))));
+        if let Some(home) = mark {
+            metadata.extend([
+                (disks::MARK.to_owned(), disks::mark(volume, name)),
+                (disks::HOME.to_owned(), home),
+            ]);
+        }
+        let with_reserve = reserve.map(|it| self.client.for_disks_with_reserve(it));
+        let client = with_reserve.as_ref().unwrap_or(&self.client);
+        let size = pieces.iter().map(|piece| piece.len() as u64).sum();
+        let on_key = match condition {
+            Condition::None => key::Condition::None,
+            Condition::Absent => key::Condition::Absent,
+            Condition::Generation(generation) => key::Condition::Generation(generation),
+        };
+        let put = async {
+            let (new, tags) =
+                (NewKey { size, replication, metadata, ..NewKey::default() }, BTreeMap::new());
+            let mut writer = client.create_key_if(volume, name, key, new, tags, on_key).await?;
+            for piece in pieces {
+                writer.write(piece).await?;
+            }
+            writer.close().await
+        };
+        Box::pin(put).await.map_err(|error| match (error_of(key, error), condition) {
+            (DiskError::NotFound(key), Condition::Generation(_)) => DiskError::AlreadyExists(key),
+            // The open key has expired.
+            (error @ DiskError::NotFound(_), _) => DiskError::Store(error.to_string()),
+            (error, _) => error,
+        })
+    }
+
     async fn delete_if(&self, keys: &[String], condition: Option<GarbageCondition>) -> Result<()> {
         let Bucket { volume, name, .. } = &self.bucket;
         for batch in keys.chunks(DELETE_BATCH) {
@@ -222,38 +275,14 @@ fn unsuitable(properties: &BTreeMap<String, String>) -> Option<&'static str> {
 #[async_trait]
 impl Store for BucketStore {
     async fn put(&self, key: &str, put: Put) -> Result<()> {
-        let Bucket { volume, name, .. } = &self.bucket;
-        let Put { pieces, condition, note, uses_reserve, mark } = put;
-        let mut metadata =
-            BTreeMap::from_iter(note.map(|note| (NOTE.to_owned(), hex::encode(note))));
-        if let Some(home) = mark {
-            metadata.extend([
-                (disks::MARK.to_owned(), disks::mark(volume, name)),
-                (disks::HOME.to_owned(), home),
-            ]);
-        }
-        let with_reserve = uses_reserve.then(|| self.client.for_disks(DiskRequest::WithReserve));
-        let client = with_reserve.as_ref().unwrap_or(&self.client);
-        let size = pieces.iter().map(|piece| piece.len() as u64).sum();
-        let on_key = match condition {
-            Condition::None => key::Condition::None,
-            Condition::Absent => key::Condition::Absent,
-            Condition::Generation(generation) => key::Condition::Generation(generation),
-        };
-        let put = async {
-            let (new, tags) = (NewKey { size, metadata, ..NewKey::default() }, BTreeMap::new());
-            let mut writer = client.create_key_if(volume, name, key, new, tags, on_key).await?;
-            for piece in pieces {
-                writer.write(piece).await?;
+        let again = put.reserve.map(|_| put.clone());
+        match (self.put_as(key, put, None).await, again) {
+            // The bucket may have erasure coding, and only replicated blocks get the reserve.
+            (Err(DiskError::OutOfSpace(_)), Some(put)) => {
+                self.put_as(key, put, Some(ReplicationConfig::DEFAULT)).await
             }
-            writer.close().await
-        };
-        Box::pin(put).await.map_err(|error| match (error_of(key, error), condition) {
-            (DiskError::NotFound(key), Condition::Generation(_)) => DiskError::AlreadyExists(key),
-            // The open key has expired.
-            (error @ DiskError::NotFound(_), _) => DiskError::Store(error.to_string()),
-            (error, _) => error,
-        })
+            (stored, _) => stored,
+        }
     }
 
     async fn get(&self, key: &str) -> Result<Object> {

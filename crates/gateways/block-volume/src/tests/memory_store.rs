@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use hdds_client::reserve::Reserve;
 use om_proto::GarbageCondition;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -16,6 +17,8 @@ use tokio::sync::watch;
 
 use crate::error::{DiskError, Result};
 use crate::store::{Condition, Identity, KeyStatus, Listing, Object, Put, Store};
+
+pub const RESERVE_BYTES: u64 = 128 << 20;
 
 #[derive(Clone)]
 pub struct Key {
@@ -28,6 +31,8 @@ pub struct Keys {
     pub objects: BTreeMap<String, Key>,
     /// In bytes and in names. The reserve has no limit.
     pub quota: Option<(u64, usize)>,
+    /// The datanodes are full, and have so many bytes of their [`RESERVE_BYTES`] left.
+    pub reserve_left: Option<u64>,
     pub peak_bytes: u64,
     /// Puts of keys whose name contains this text never return.
     pub black_hole: Option<String>,
@@ -99,7 +104,7 @@ impl Keys {
             Bytes::from(put.pieces.concat()),
         );
         let (bytes_max, names_max) =
-            self.quota.filter(|_| !put.uses_reserve).unwrap_or((u64::MAX, usize::MAX));
+            self.quota.filter(|_| put.reserve.is_none()).unwrap_or((u64::MAX, usize::MAX));
         let bytes = self.bytes() + data.len() as u64;
         match put.condition {
             Condition::Absent if current.is_some() => Err(DiskError::AlreadyExists(key)),
@@ -109,6 +114,7 @@ impl Keys {
                 Err(DiskError::QuotaExceeded("namespace quota".to_owned()))
             }
             _ => {
+                self.take_reserve(put.reserve, data.len() as u64)?;
                 (self.generation, self.peak_bytes) =
                     (self.generation + 1, self.peak_bytes.max(bytes));
                 self.objects.insert(
@@ -125,6 +131,20 @@ impl Keys {
                 Ok(())
             }
         }
+    }
+
+    fn take_reserve(&mut self, reserve: Option<Reserve>, bytes: u64) -> Result<()> {
+        let Some(left) = self.reserve_left.as_mut().filter(|_| bytes > 0) else { return Ok(()) };
+        let floor = match reserve {
+            Some(Reserve::Most) => 0,
+            Some(_) => RESERVE_BYTES / 2,
+            None => RESERVE_BYTES,
+        };
+        if *left < floor + bytes {
+            return Err(DiskError::OutOfSpace("out of space".to_owned()));
+        }
+        *left -= bytes;
+        Ok(())
     }
 
     fn object(&self, key: &str) -> Result<&Key> {

@@ -1,4 +1,4 @@
-//! Random writes, trims, flushes, snapshots, diffs, rollbacks, clones, takeovers, crashes and lost checkpoints, against a model of sectors.
+//! Random writes, trims, flushes, snapshots, diffs, rollbacks, clones, takeovers, crashes, full datanodes and lost checkpoints, against a model of sectors.
 //!
 //! `DISK_MODEL_SEED=N` runs one seed, and `DISK_MODEL_RUNS=N` that many.
 
@@ -11,6 +11,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::{sleep, timeout};
 
+use super::memory_store::RESERVE_BYTES;
 use super::*;
 use crate::{RepairOptions, SECTOR_BYTES};
 
@@ -139,7 +140,8 @@ impl Run {
         match self.rng.random_range(0..100) {
             0 => self.lose_checkpoints(at).await,
             1 => self.roll_back(at).await,
-            2..40 => subject.write(self.version, sectors).await.unwrap(),
+            2 => self.fill_datanodes(at, sectors).await,
+            3..40 => subject.write(self.version, sectors).await.unwrap(),
             40..44 => subject.write(0, sectors).await.unwrap(),
             44..52 => subject.flush().await.unwrap(),
             // A flush that nothing waits for, so that several batches are in flight.
@@ -278,6 +280,21 @@ impl Run {
                 to.0
             );
         }
+    }
+
+    /// Pending writes, a trim and a takeover go into the reserve.
+    async fn fill_datanodes(&mut self, at: usize, sectors: Range<usize>) {
+        let (subject, left) =
+            (&mut self.subjects[at], RESERVE_BYTES >> self.rng.random_range(0..2));
+        self.bucket.keys.lock().reserve_left = Some(left);
+        sleep(Duration::from_millis(self.rng.random_range(0..3_000))).await;
+        subject.write(0, sectors).await.unwrap();
+        subject.flush().await.unwrap();
+        if self.rng.random() {
+            subject.replace(open_to_write(&self.bucket, &subject.name).await).await;
+        }
+        sleep(Duration::from_millis(self.rng.random_range(0..3_000))).await;
+        self.bucket.keys.lock().reserve_left = None;
     }
 
     async fn roll_back(&mut self, at: usize) {

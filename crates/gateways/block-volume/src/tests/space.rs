@@ -1,9 +1,15 @@
-//! Compaction and quotas.
+//! Compaction, quotas and full datanodes.
+
+use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tokio::time::{sleep, timeout};
 
+use super::memory_store::RESERVE_BYTES;
 use super::*;
+
+const MINUTE: Duration = Duration::from_secs(60);
 
 async fn full_disk() -> (Arc<Bucket>, Disks, Disk) {
     let (bucket, disks) = with_disk().await;
@@ -78,4 +84,50 @@ async fn a_disk_is_read_trimmed_shrunk_and_deleted_with_a_full_quota() {
     assert!(bucket.bytes() < 2 * BLOCK, "{:?}", bucket.find(""));
     disks.delete(&name("vm"), false).await.unwrap();
     assert_eq!(bucket.find(""), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_full_datanodes_a_trim_frees_space_and_a_flush_waits_for_it() {
+    // Half of the trimmed data share their keys with live ones, which are moved only while the reserve is ample.
+    for (left, stored) in [(RESERVE_BYTES, SIZE / 4), (SIZE / 16, SIZE / 2)] {
+        let (bucket, _, disk) = full_disk().await;
+        bucket.keys.lock().reserve_left = Some(left);
+        disk.write(SIZE - BLOCK, block(2)).await.unwrap();
+        timeout(MINUTE, disk.flush()).await.unwrap_err();
+        disk.zero(0, SIZE / 2).await.unwrap();
+        for offset in (0..SIZE).step_by(64 << 10) {
+            disk.zero(offset, 32 << 10).await.unwrap();
+        }
+        timeout(MINUTE, disk.flush()).await.unwrap().unwrap();
+        sleep(MINUTE).await;
+        assert!((stored..stored + 4 * BLOCK).contains(&bucket.bytes()), "{}", bucket.bytes());
+
+        disk.write(0, block(3)).await.unwrap();
+        timeout(MINUTE, disk.flush()).await.unwrap_err();
+        bucket.keys.lock().reserve_left = None;
+        disk.flush().await.unwrap();
+        let (_, reader) = open(&bucket, "vm").await;
+        assert_eq!(read_block(&reader, 0).await, Ok(block(3)));
+        assert_eq!(read_block(&reader, SIZE / BLOCK - 1).await, Ok(block(2)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_between_trims_do_not_use_up_the_reserve() {
+    let (bucket, _, disk) = full_disk().await;
+    bucket.keys.lock().reserve_left = Some(RESERVE_BYTES);
+    while timeout(MINUTE, disk.write(0, vec![2; 1 << 20].into())).await.is_ok() {
+        disk.zero(SIZE - BLOCK, BLOCK).await.unwrap();
+        disk.flush().await.unwrap();
+        assert!(bucket.keys.lock().reserve_left > Some(RESERVE_BYTES / 2));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attach_that_fails_leaves_the_disk_detached() {
+    let (bucket, disks) = with_disk().await;
+    bucket.keys.lock().reserve_left = Some(0);
+    assert!(matches!(disks.attach("vm", false).await, Err(DiskError::OutOfSpace(_))));
+    bucket.keys.lock().reserve_left = Some(BLOCK);
+    disks.attach("vm", false).await.unwrap();
 }

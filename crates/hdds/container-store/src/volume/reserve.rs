@@ -16,6 +16,8 @@ use crate::destroy;
 const RESERVE_BYTES: u64 = 16 << 20;
 /// Its size once the disk is 90% full, unless that is over 0.25% of the disk: space for a large checksum tree and a flush.
 const LARGE_RESERVE_BYTES: u64 = 256 << 20;
+/// A write needs space for so many of its size, since others may be admitted before it shows in the free space.
+const CONCURRENT_WRITES: u64 = 4;
 
 fn small_bytes(fs: Capacity) -> u64 {
     RESERVE_BYTES.min(fs.capacity / 100)
@@ -43,6 +45,15 @@ impl Volume {
         }
         self.make_room();
         self.host.capacity(&self.root).is_ok_and(|fs| fs.available > small_bytes(fs) / 2)
+    }
+
+    /// Whether this volume, which is full, has space for a write by which a block volume frees space. It leaves some to the
+    /// archive, which must record the deletions that follow. Blocks.
+    pub fn admits_reclaiming(&self, bytes: u64) -> bool {
+        self.make_room();
+        let needed = bytes.saturating_mul(CONCURRENT_WRITES);
+        let capacity = self.host.capacity(&self.root);
+        capacity.is_ok_and(|fs| fs.available.saturating_sub(needed) > small_bytes(fs) / 4 * 3)
     }
 
     /// Creates the reserve if there is space for it. Blocks.

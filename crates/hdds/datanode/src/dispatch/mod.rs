@@ -31,9 +31,10 @@ use container_store::{
     ArchiveWrite, Code, Container, ContainerStore, NewContainer, ReplicaState, StoreError, planted,
 };
 use hadoop_rpc::trace;
+use hdds_client::reserve::Reserve;
 use hdds_proto::datanode::{
-    ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response, Type,
-    container_data_proto::State,
+    ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response, KeyValue,
+    Type, container_data_proto::State,
 };
 use hdds_proto::hdds::container_action::Reason;
 use hdds_types::ContainerId;
@@ -283,7 +284,15 @@ impl Dispatcher {
                     self.check_datanode(request)?;
                     check_is_first_write(kind, request)?;
                 }
-                self.store.reserve(id, &new)?.0
+                match self.store.reserve(id, &new) {
+                    // On a full volume, a block volume gets a container like that of an archive.
+                    Err(error)
+                        if error.code == Code::DiskOutOfSpace && reserve_of(request).is_some() =>
+                    {
+                        self.store.reserve(id, &NewContainer { is_archive: true, ..new })?.0
+                    }
+                    reserved => reserved?.0,
+                }
             }
         };
         // Another request may have reserved the container with another state or replica index.
@@ -355,16 +364,24 @@ impl Dispatcher {
     }
 }
 
-/// The kind of a write that is marked as part of an OM's archive.
-pub fn archive_write(request: &Request) -> Option<ArchiveWrite> {
+/// The metadata of the chunk and the block in a write.
+fn marks(request: &Request) -> impl Iterator<Item = &KeyValue> {
     let write = request.write_chunk.as_deref();
     let chunk = write.and_then(|write| write.chunk_data.as_ref()).map(|chunk| &chunk.metadata);
     let small = request.put_small_file.as_deref().map(|small| &small.block);
     let commits =
         [write.and_then(|write| write.block.as_ref()), request.put_block.as_deref(), small];
     let blocks = commits.into_iter().flatten().map(|put| &put.block_data.metadata);
-    let mark =
-        chunk.into_iter().chain(blocks).flatten().find(|it| it.key == archive::SERVICE_KEY)?;
+    chunk.into_iter().chain(blocks).flatten()
+}
+
+fn reserve_of(request: &Request) -> Option<Reserve> {
+    marks(request).find_map(Reserve::of_mark)
+}
+
+/// The kind of a write that is marked as part of an OM's archive.
+pub fn archive_write(request: &Request) -> Option<ArchiveWrite> {
+    let mark = marks(request).find(|it| it.key == archive::SERVICE_KEY)?;
     // A PutBlock adds no data.
     let is_urgent = request.put_block.is_some() || mark.value() == archive::URGENT;
     Some(if is_urgent { ArchiveWrite::Urgent } else { ArchiveWrite::Bulk })

@@ -6,11 +6,30 @@
 
 use std::sync::Arc;
 
-use container_store::{Code, Container, ReplicaState, StoreError, Usage, Volume};
+use container_store::{ArchiveWrite, Code, Container, ReplicaState, StoreError, Usage, Volume};
+use hdds_client::reserve::Reserve;
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
 use hdds_proto::hdds::container_action::Reason;
 
-use super::{Dispatcher, archive_write};
+use super::{Dispatcher, archive_write, reserve_of};
+
+/// When a write is checked.
+#[derive(Clone, Copy)]
+enum Stage {
+    Admission,
+    /// A rejection now fails the pipeline, so the limits are lower.
+    Append,
+}
+
+/// Whether a full volume takes a write by which a block volume frees space.
+fn admits_reserve(volume: &Volume, request: &Request, reserve: Reserve, stage: Stage) -> bool {
+    let chunk = request.write_chunk.as_deref().and_then(|write| write.chunk_data.as_ref());
+    match (stage, reserve) {
+        (Stage::Append, _) => volume.admits_reclaiming(0),
+        (_, Reserve::Most) => volume.admits_reclaiming(chunk.map_or(0, |chunk| chunk.len)),
+        _ => volume.admits_archive(ArchiveWrite::Bulk),
+    }
+}
 
 impl Dispatcher {
     /// Finds a command's container with [`Self::locate`] and, for a write, checks that its volume
@@ -21,7 +40,7 @@ impl Dispatcher {
     pub fn admit(&self, kind: Type, request: &Request) -> Result<Arc<Container>, StoreError> {
         let container = self.locate(kind, request)?;
         if matches!(kind, Type::WriteChunk | Type::PutBlock | Type::PutSmallFile) {
-            self.check_space(&container, request, Usage::is_full)?;
+            self.check_space(&container, request, Stage::Admission)?;
         }
         Ok(container)
     }
@@ -29,7 +48,7 @@ impl Dispatcher {
     /// As [`Self::admit`], for a chunk whose entry is being appended to the Raft log.
     pub(crate) fn admit_appended(&self, request: &Request) -> Result<Arc<Container>, StoreError> {
         let container = self.locate(Type::WriteChunk, request)?;
-        self.check_space(&container, request, Usage::is_exhausted)?;
+        self.check_space(&container, request, Stage::Append)?;
         Ok(container)
     }
 
@@ -48,12 +67,12 @@ impl Dispatcher {
         }
     }
 
-    /// Asks SCM to close an open container on a full volume, and rejects the write if `is_rejected`.
+    /// Asks SCM to close an open container on a full volume, and rejects the write at the limit of its stage.
     fn check_space(
         &self,
         container: &Container,
         request: &Request,
-        is_rejected: fn(&Usage) -> bool,
+        stage: Stage,
     ) -> Result<(), StoreError> {
         let volume = container.volume();
         let Some(usage) = volume.usage().filter(Usage::is_full) else { return Ok(()) };
@@ -62,8 +81,14 @@ impl Dispatcher {
         {
             return Ok(());
         }
-        self.ask_for_close(container, Reason::ContainerFull);
-        if !is_rejected(&usage) {
+        let is_admitted = if let Some(reserve) = reserve_of(request) {
+            // The container stays open, or SCM would create one for each retry.
+            admits_reserve(volume, request, reserve, stage)
+        } else {
+            self.ask_for_close(container, Reason::ContainerFull);
+            matches!(stage, Stage::Append) && !usage.is_exhausted()
+        };
+        if is_admitted {
             return Ok(());
         }
         Err(StoreError::new(

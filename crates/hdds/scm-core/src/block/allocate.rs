@@ -34,7 +34,7 @@ pub(super) struct Drawbacks {
 /// A request to allocate blocks.
 #[derive(Clone, Debug)]
 pub struct BlockRequest {
-    /// The free space that each block needs, in bytes.
+    /// The free space that each block needs, in bytes. With 0, a replicated block may go to full datanodes.
     pub size: u64,
     /// The number of blocks to allocate.
     pub count: usize,
@@ -111,7 +111,9 @@ impl Core {
         while blocks.len() < request.count {
             let found = match is_striped {
                 true => self.writable_ec_container(request, now),
-                false if is_archive => self.writable_archive_container(request, now),
+                false if is_archive || request.size == 0 => {
+                    self.writable_archive_container(request, now)
+                }
                 false => self.writable_container(request, now),
             };
             let container = match found {

@@ -1,0 +1,73 @@
+"""Disks return their space: with a rolling snapshot, and on full datanodes."""
+
+import random
+from collections.abc import Callable
+
+import pytest
+
+from tests.harness import logs, nbd
+from tests.harness.clusters import Clusters
+from tests.harness.machines import BUCKET
+from tests.harness.nbd import BLOCK, DISK, MB, attempt, run, served, wait_until
+
+
+def test_a_rolling_snapshot_takes_at_most_twice_the_data(clusters: Clusters, seed: int, note: Callable[[str], None]) -> None:
+    """For 200 rounds, a disk that keeps its last snapshot stays within twice its data, and its chain of diffs restores it."""
+    it, dice, size = served(clusters), random.Random(seed), 16 * MB
+    backup, diff, content, peak = f"{BUCKET}/backup", it.work / "diff", bytearray(size), 0
+    it.disk("create", DISK, "--size", "16MB")
+    client = it.connect(DISK)
+    for day in range(201):
+        writes = [(0, 2 * MB if day else size), *((dice.randrange(0, size, BLOCK), BLOCK) for _ in range(16))]
+        for offset, length in writes:
+            content[offset : offset + length] = data = dice.randbytes(length)
+            assert client.write(offset, data) == 0, f"a write failed on day {day}"
+        assert client.request(nbd.FLUSH)[0] == 0, f"the flush failed on day {day}"
+        it.disk("snapshot", DISK, day)
+        it.disk("export-diff", f"{DISK}@{day}", *(("--from", day - 1) if day else ()), diff)
+        assert diff.stat().st_size < sum(length for _, length in writes) + BLOCK, f"the diff of day {day} has unchanged data"
+        it.disk("import-diff", diff, backup)
+        diff.unlink()
+        for disk in (DISK, backup) if day else ():
+            it.disk("delete", f"{disk}@{day - 1}")
+        peak = max(peak, it.info(DISK)["storedBytes"])
+        assert peak <= 2 * size, f"{peak // MB} MB are stored on day {day}"
+    assert it.connect(backup).request(nbd.READ, 0, size) == (0, content), "the backup differs"
+    assert it.info(backup)["storedBytes"] <= 2 * size, "the backup is not compacted"
+    note(f"at most {peak / size:.2f} times the data")
+
+
+@pytest.mark.parametrize(("free_mb", "replication"), [(100, None), (0, None), (100, "rs-3-2-1024k")])
+def test_a_disk_is_read_and_trimmed_on_full_datanodes(clusters: Clusters, free_mb: int, replication: str | None) -> None:
+    """On full datanodes, a trim frees keys, a restarted server recovers its journal, and disks are attached. Writes wait for space."""
+    it, other = served(clusters, datanodes=5 if replication else 3, on_images=True), f"{BUCKET}/other"
+    cluster = it.daemons
+    cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
+    if replication:
+        run(*it.ozone, "sh", "bucket", "set-replication-config", "--type", "EC", "--replication", replication, BUCKET)
+    for disk in (DISK, other):
+        it.disk("create", disk, "--size", "32MB")
+    export = it.attach(DISK)
+    client = it.connect(export)
+    client.socket.settimeout(cluster.options.patience)
+    assert client.write(0, b"a" * (32 * MB), nbd.FUA) == 0, "the first write"
+    for datanode in cluster.datanodes:
+        cluster.disks.fill(datanode, free_mb * MB)
+    wait_until("the datanodes are full", lambda: "out of space" in attempt(*it.ozone, "admin", "status").stdout)
+
+    assert client.write(30 * MB, b"b" * (256 << 10)) == 0, "the journal takes no write"
+    assert client.request(nbd.TRIM, 0, 16 * MB)[0] == client.request(nbd.FLUSH)[0] == 0, "the trim failed"
+    wait_until("the trimmed keys are deleted", lambda: it.info(DISK)["storedBytes"] < 17 * MB)
+    assert client.write(31 * MB, b"c") == 0, "the journal takes no write"
+    it.restart()
+    client = it.connect(export)
+    assert [client.request(nbd.READ, at * MB, 1)[1] for at in (0, 20, 30, 31)] == [b"\0", b"a", b"b", b"c"], "wrong data after the restart"
+    it.attach(other)
+    it.disk("snapshot", DISK, "full")
+
+    client.send(nbd.WRITE, 0, 1, b"d", nbd.FUA)
+    assert it.connect(export).request(nbd.TRIM, 16 * MB, MB, flags=nbd.FUA)[0] == 0, "a waiting write holds up a trim"
+    for datanode in cluster.datanodes:
+        cluster.disks.empty(datanode)
+    assert client.reply() == 0 and client.request(nbd.READ, 0, 1) == (0, b"d"), "the write does not go on"
+    run(*it.ozone, "admin", "fsck")
