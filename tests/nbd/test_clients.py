@@ -156,3 +156,24 @@ def test_qemu_img_maps_a_sparse_disk(clusters: Clusters) -> None:
     run("fio", "--name=sparse", "--ioengine=nbd", f"--uri={it.uri(DISK)}", "--rw=write:4k", "--bs=4k", "--iodepth=32", "--io_size=64M")
     runs = json.loads(run("timeout", 60, "qemu-img", "map", "--output=json", "-f", "raw", it.uri(DISK)))
     assert [(row["length"], row["data"]) for row in runs] == [(BLOCK, True), (BLOCK, False)] * 16_384, f"a wrong map: {runs[:4]}"
+
+
+def test_an_idle_client_keeps_its_token_through_a_power_cut(clusters: Clusters) -> None:
+    """The token of a client that was idle when its machine lost power stays valid."""
+    it = served(clusters)
+    it.disk("create", DISK, "--size", "64MB")
+    export = it.attach(DISK)
+    client = it.connect(export)
+    assert client.write(0, b"a") == 0, "the write"
+    time.sleep(20)
+    it.restart(loses_journals=True)
+    assert it.connect(export).request(nbd.READ, 0, 1) == (0, b"a"), "the write is lost"
+
+
+def test_a_removed_directory_of_journals_comes_back(clusters: Clusters) -> None:
+    """A disk gets a journal although the directory was removed under the server."""
+    it = served(clusters)
+    it.disk("create", DISK, "--size", "64MB")
+    next(it.journals.iterdir()).rmdir()
+    client = it.connect(DISK)
+    assert client.write(0, b"a") == 0 and list(it.journals.glob("*/*.journal")), "the disk has no journal"

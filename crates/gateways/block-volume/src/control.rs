@@ -110,6 +110,25 @@ pub async fn update(
     }
 }
 
+impl Control {
+    /// Whether a journal may have acknowledged writes that the log lacks.
+    pub fn needs_journal(&self) -> bool {
+        self.journal.is_some() && !self.is_journal_idle
+    }
+}
+
+/// Withdraws the claim of a server that has stored all that it has acknowledged. If it is alive, it renews the claim with its next poll.
+pub async fn withdraw_claim(directory: &Directory, token: Token) -> Result<Control> {
+    let withdraw = |key: ControlKey| {
+        key.check_token(&directory.name, token)?;
+        Ok(Control {
+            is_in_use: key.control.is_in_use && key.control.needs_journal(),
+            ..key.control
+        })
+    };
+    update(directory, withdraw).await
+}
+
 impl ControlKey {
     /// Fails if the key is gone, which is how the deletion of a disk begins.
     pub fn check_exists(&self, directory: &Directory) -> Result<()> {

@@ -28,7 +28,7 @@ use crate::layout::{Directory, header_key};
 use crate::pins::Pinned;
 use crate::reading;
 
-pub(crate) use session::POLL_INTERVAL;
+pub(crate) use session::{CLAIM_TIMEOUT, POLL_INTERVAL};
 
 /// A large write is split at multiples of this, so that no sector is in two batches.
 const PIECE_BYTES: u64 = journal::ENTRY_DATA_BYTES_MAX;

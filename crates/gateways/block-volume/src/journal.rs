@@ -6,9 +6,9 @@
 //! It is never synced, and is worthless after a reboot, which its label reveals. An entry counts once the bounds include it. Positions
 //! only grow, and each log record names the position up to which it has the journal, so that no entry is applied twice.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind, IoSlice};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut};
@@ -64,6 +64,17 @@ fn checksum(position: u64, fields: &[u8], data: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     [&position.to_be_bytes()[..], fields, data].into_iter().for_each(|part| hasher.update(part));
     hasher.finalize()
+}
+
+/// Creates a directory again that was removed. Below `/dev/shm`, another user may have taken its parent's name meanwhile.
+fn restore_directory(directory: &Path) -> io::Result<()> {
+    let Some(parent) = directory.parent().filter(|_| !directory.exists()) else { return Ok(()) };
+    let create = |path| DirBuilder::new().recursive(true).mode(0o700).create(path);
+    create(parent)?;
+    if ![0, rustix::process::geteuid().as_raw()].contains(&fs::symlink_metadata(parent)?.uid()) {
+        return Err(io::Error::other(format!("{} belongs to another user", parent.display())));
+    }
+    create(directory)
 }
 
 impl JournalFile {
@@ -124,7 +135,8 @@ impl JournalFile {
             locked => locked?,
         }
         let opened = read_head(&file).and_then(|(label, bounds)| {
-            let journal = Journal { file, path: self.path.clone(), id: label.id, bounds };
+            let journal =
+                Journal { file, path: self.path.clone(), id: label.id, bounds, is_removed: false };
             if label.boot_id != fs::read_to_string(BOOT_ID)? {
                 journal.remove();
                 return Ok(None);
@@ -157,8 +169,10 @@ impl JournalFile {
         page.resize(BOUNDS_AT as usize, 0);
         page.put(format::encode(&bounds));
         page.resize(RING_AT as usize, 0);
+        self.path.parent().map_or(Ok(()), restore_directory)?;
         let file = File::options().write(true).create_new(true).mode(0o600).open(&self.path)?;
-        let journal = Journal { file, path: self.path.clone(), id: label.id, bounds };
+        let journal =
+            Journal { file, path: self.path.clone(), id: label.id, bounds, is_removed: false };
         match journal
             .file
             .try_lock()
@@ -180,6 +194,7 @@ pub struct Journal {
     file: File,
     path: PathBuf,
     bounds: Bounds,
+    is_removed: bool,
 }
 
 impl Journal {
@@ -195,6 +210,9 @@ impl Journal {
 
     /// Returns the position behind the new entry.
     pub fn append(&mut self, change: &Change) -> io::Result<JournalPosition> {
+        if self.is_removed {
+            return Err(ErrorKind::NotFound.into());
+        }
         let (range, position) = (change.range(), self.bounds.end);
         let data = if let Change::Write(_, data) = change { &data[..] } else { &[] };
         let end = position + (ENTRY_HEAD_BYTES + data.len()) as u64;
@@ -268,9 +286,20 @@ impl Journal {
         self.set_bounds(Bounds { origin, start, end, log_end: head.next, history: head.history })
     }
 
+    /// Whether the log has all its entries.
+    pub fn is_empty(&self) -> bool {
+        self.bounds.start == self.bounds.end
+    }
+
+    /// Whether its file has lost its name. No later process could find it, so it takes no more entries.
+    pub fn detect_removal(&mut self) -> bool {
+        self.is_removed |= self.file.metadata().is_ok_and(|file| file.nlink() == 0);
+        self.is_removed
+    }
+
     /// Returns the memory of an empty ring.
     pub fn shrink(&self) {
-        if self.bounds.start == self.bounds.end
+        if self.is_empty()
             && let Err(error) = self.file.set_len(RING_AT)
         {
             tracing::warn!(path = ?self.path, %error, "failed to shrink a journal");

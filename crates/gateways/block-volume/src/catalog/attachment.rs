@@ -6,25 +6,10 @@ use super::Disks;
 use super::exclusive::{Exclusive, await_release};
 use crate::Token;
 use crate::control::{self, ControlKey};
-use crate::disk::POLL_INTERVAL;
+use crate::disk::CLAIM_TIMEOUT;
 use crate::error::{DiskError, Result};
 use crate::format::{self, Control};
 use crate::layout::Directory;
-
-/// Withdraws the claim of a server without a journal, which has stored all that it has acknowledged. If it is alive, it renews the claim.
-async fn test_claim(directory: &Directory, token: Token) -> Result<()> {
-    let withdraw = |key: ControlKey| {
-        key.check_token(&directory.name, token)?;
-        Ok(Control {
-            is_in_use: key.control.is_in_use && key.control.journal.is_some(),
-            ..key.control
-        })
-    };
-    if !control::update(directory, withdraw).await?.is_in_use {
-        sleep(5 * POLL_INTERVAL).await;
-    }
-    Ok(())
-}
 
 impl Disks {
     /// Returns a token, without which the disk can never be written again. A disk that is attached or in use needs `force`.
@@ -44,8 +29,8 @@ impl Disks {
         control::read(&directory).await?.check_token(name, token)?;
         // The check that counts is the one below.
         let is_claimed = await_release(&directory).await.is_err();
-        if is_claimed {
-            test_claim(&directory, token).await?;
+        if is_claimed && !control::withdraw_claim(&directory, token).await?.is_in_use {
+            sleep(CLAIM_TIMEOUT).await;
         }
         let detach = |key: ControlKey| {
             key.check_token(name, token)?;

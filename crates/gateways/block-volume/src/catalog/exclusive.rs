@@ -107,6 +107,7 @@ async fn claim(directory: &Directory, force: bool, is_attach: bool) -> Result<u6
             is_in_use: false,
             expects_client: false,
             journal: None,
+            is_journal_idle: false,
             ..key.control
         })
     };

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::retry::Retry;
-use super::state::{Progress, Role, State};
+use super::state::{JournalUse, Progress, Role, State};
 use super::{DiskMetrics, Durability};
 use crate::batch::{self, Change};
 use crate::error::{DiskError, Result};
@@ -39,6 +39,8 @@ pub struct Log {
     pub metrics: Arc<DiskMetrics>,
     /// Notified when a client waits for maintenance.
     pub pressure: Notify,
+    /// Notified when a write finds the journal suspended.
+    pub journal_demand: Notify,
     state: Mutex<State>,
     /// Notified when something has changed that a request may wait for.
     changed: Notify,
@@ -49,8 +51,17 @@ pub struct Log {
 impl Log {
     pub fn new(directory: Directory, state: State, metrics: Arc<DiskMetrics>) -> Arc<Self> {
         let (writer, state) = (format::random_number(), Mutex::new(state));
-        let (pressure, changed, tasks) = Default::default();
-        Arc::new(Self { directory, writer, metrics, pressure, state, changed, tasks })
+        let (pressure, journal_demand, changed, tasks) = Default::default();
+        Arc::new(Self {
+            directory,
+            writer,
+            metrics,
+            pressure,
+            journal_demand,
+            state,
+            changed,
+            tasks,
+        })
     }
 
     /// The state, unless the disk has failed.
@@ -141,7 +152,13 @@ impl Log {
             if let Change::Write(_, data) = &change {
                 state.quota.grace_bytes = state.quota.grace_bytes.saturating_sub(data.len() as u64);
             }
-            let journaled = state.journal.as_mut().and_then(|journal| journal.append(&change).ok());
+            state.last_write = Some(Instant::now());
+            if state.journal_use == JournalUse::Suspended {
+                self.journal_demand.notify_one();
+            }
+            let journal =
+                state.journal.as_mut().filter(|_| state.journal_use == JournalUse::Active);
+            let journaled = journal.and_then(|journal| journal.append(&change).ok());
             self.metrics.unjournaled_writes.fetch_add(u64::from(journaled.is_none()), Relaxed);
             state.journaled = journaled.or(state.journaled);
             state.credit = state.credit.saturating_sub(overwritten);

@@ -5,18 +5,18 @@
 //!    └─► the control key names a journal that is here ─► claim, fence, replay ─┘
 //! ```
 //! While the control key names a journal, a client with the token is served only together with that journal: nothing else proves
-//! that none of its acknowledged writes is lost.
+//! that none of its acknowledged writes is lost. An idle writer gives that proof in advance, by marking its journal as idle.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Mutex, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::log::Log;
 use super::retry::through_outages;
-use super::state::{Role, State};
+use super::state::{JournalUse, Role, State};
 use super::{OpenOptions, maintenance};
 use crate::batch::Change;
 use crate::control::{self, ControlKey};
@@ -30,10 +30,14 @@ use crate::takeover;
 
 /// How often a session checks that it may go on.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A server that has not renewed a withdrawn claim after this time counts as dead.
+pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
+/// A journal is suspended after this time without a write. The write that follows waits for the cluster.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client exits without waiting until its server has stored its writes, so the next one waits for that: briefly if it has a plain
 /// name and may be a reader, and longer if it would be rejected.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
-const HANDOVER_TIMEOUT_WITH_TOKEN: Duration = Duration::from_secs(5);
+const HANDOVER_TIMEOUT_WITH_TOKEN: Duration = CLAIM_TIMEOUT;
 const HANDOVER_PAUSE: Duration = Duration::from_millis(25);
 
 pub struct Session {
@@ -57,6 +61,13 @@ fn journal_elsewhere(disk: &str) -> DiskError {
     ))
 }
 
+/// Removes the idle journal of a dead server from the control key, unless that has changed.
+async fn forget_journal(directory: &Directory, seen: Control) -> Result<()> {
+    let forgotten = Control { journal: None, is_journal_idle: false, ..seen };
+    let forget = |key: ControlKey| Ok(if key.control == seen { forgotten } else { key.control });
+    control::update(directory, forget).await.map(drop)
+}
+
 impl OpenOptions {
     fn may_write(&self, control: &Control) -> bool {
         control.token == self.token.map(|it| it.0)
@@ -65,12 +76,25 @@ impl OpenOptions {
 
     /// The control key, once it names no journal other than `own` or the wait has timed out.
     async fn await_handover(&self, directory: &Directory, own: Option<u64>) -> Result<ControlKey> {
-        let deadline =
+        let (mut is_withdrawn, mut is_renewed) = (false, false);
+        let mut deadline =
             Instant::now() + self.token.map_or(HANDOVER_TIMEOUT, |_| HANDOVER_TIMEOUT_WITH_TOKEN);
         loop {
             let key = control::read(directory).await?;
             if key.control.journal.or(own) == own || !self.may_write(&key.control) {
                 return Ok(key);
+            }
+            if let Some(token) = self.token.filter(|_| key.control.is_journal_idle) {
+                if !std::mem::replace(&mut is_withdrawn, true) {
+                    control::withdraw_claim(directory, token).await?;
+                    deadline = Instant::now() + CLAIM_TIMEOUT;
+                } else if key.control.is_in_use {
+                    // Its server is alive, even if another client withdraws the claim again.
+                    is_renewed = true;
+                } else if !is_renewed && Instant::now() >= deadline {
+                    forget_journal(directory, key.control).await?;
+                    continue;
+                }
             }
             if Instant::now() >= deadline {
                 return self.token.map_or(Ok(key), |_| Err(journal_elsewhere(&directory.name)));
@@ -139,7 +163,9 @@ impl Session {
     pub async fn recover(self: &Arc<Self>, mut entries: Vec<(u64, Change)>) -> Result<()> {
         self.become_writer().await?;
         let journal = {
-            let state = self.log.lock()?;
+            let mut state = self.log.lock()?;
+            // This frees the entries that the dead process has stored without noting it.
+            state.commit()?;
             let Some(journal) = &state.journal else { return Ok(()) };
             // Only now, behind the fence: a put of the dead process may have taken effect meanwhile.
             entries
@@ -166,11 +192,13 @@ impl Session {
 
     pub async fn watch(self: Arc<Self>) {
         loop {
-            sleep(POLL_INTERVAL).await;
+            let _ = timeout(POLL_INTERVAL, self.log.journal_demand.notified()).await;
             if let Err(error) = self.refresh(false).await {
                 tracing::debug!(%error, "failed to check the control key of a disk");
             } else if let Err(error) = self.retry_journal().await {
                 tracing::debug!(%error, "failed to start the journal of a disk");
+            } else if let Err(error) = self.suspend_or_resume_journal().await {
+                tracing::debug!(%error, "failed to suspend or resume the journal of a disk");
             }
         }
     }
@@ -296,6 +324,7 @@ impl Session {
                 is_in_use: true,
                 expects_client: false,
                 journal,
+                is_journal_idle: false,
                 ..control
             }),
         };
@@ -325,11 +354,14 @@ impl Session {
         Ok(state.journal.as_ref().map(|journal| journal.id))
     }
 
-    /// Gives a writer the journal that it could not create before. The control key must name that before it takes a write.
+    /// Gives a writer the journal that it could not create before, or whose file was removed. The control key must name that before it takes a write.
     async fn retry_journal(&self) -> Result<()> {
         let _turn = self.turn.lock().await;
-        let is_missing =
-            self.log.lock().map(|it| it.role == Role::Writer && it.journal.is_none())?;
+        let is_missing = self.log.lock().map(|mut state| {
+            // Until the log has all of a removed journal, the control key must show that it is needed.
+            state.journal.take_if(|journal| journal.detect_removal() && journal.is_empty());
+            state.role == Role::Writer && state.journal.is_none()
+        })?;
         let Some(file) = self.options.journal.as_ref().filter(|_| is_missing) else {
             return Ok(());
         };
@@ -345,6 +377,36 @@ impl Session {
             return Err(error);
         }
         self.log.update(|state| state.journal = Some(journal))
+    }
+
+    /// Records in the control key whether the journal is idle, so that the token of an idle client outlives the journal.
+    async fn suspend_or_resume_journal(&self) -> Result<()> {
+        let _turn = self.turn.lock().await;
+        let (journal, is_journal_idle) = {
+            let mut state = self.log.lock()?;
+            if state.role != Role::Writer || self.options.token.is_none() {
+                return Ok(());
+            }
+            let Some(journal) = state.journal.as_ref().map(|it| it.id) else { return Ok(()) };
+            let is_quiet =
+                state.last_write.get_or_insert_with(Instant::now).elapsed() >= IDLE_TIMEOUT;
+            let is_empty = state.journal.as_ref().is_some_and(Journal::is_empty);
+            state.journal_use = match state.journal_use {
+                JournalUse::Active if is_quiet && is_empty => JournalUse::Suspending,
+                JournalUse::Suspended if !is_quiet => JournalUse::Resuming,
+                JournalUse::Active | JournalUse::Suspended => return Ok(()),
+                unfinished => unfinished,
+            };
+            (Some(journal), state.journal_use == JournalUse::Suspending)
+        };
+        let record = |key: ControlKey| {
+            let own = key.of_writer(self.log.writer)?;
+            Ok(Control { journal, is_journal_idle, is_in_use: true, ..own })
+        };
+        self.update_control(record).await?;
+        self.log.lock()?.journal_use =
+            if is_journal_idle { JournalUse::Suspended } else { JournalUse::Active };
+        Ok(())
     }
 
     /// Stores all writes, and records that the disk has no client. Returns whether the session was its writer.
@@ -367,6 +429,7 @@ impl Session {
                 is_in_use: false,
                 expects_client: may_return && !it.requires_token,
                 journal: None,
+                is_journal_idle: false,
                 log_end: next.max(it.log_end),
                 ..it
             }))

@@ -26,6 +26,19 @@ pub enum Role {
     Released,
 }
 
+/// Whether the journal takes writes. While it does not, they wait for the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub enum JournalUse {
+    #[default]
+    Active,
+    /// The control key may say that it is idle. Only a confirmed update rules out that an earlier attempt takes effect later.
+    Suspending,
+    /// The control key says that it is idle.
+    Suspended,
+    /// The control key may no longer say so.
+    Resuming,
+}
+
 #[derive(Default)]
 pub struct State {
     pub role: Role,
@@ -40,6 +53,9 @@ pub struct State {
     /// The open batch is to be sealed as soon as the window has space.
     pub must_seal: bool,
     pub journal: Option<Journal>,
+    pub journal_use: JournalUse,
+    /// When a client last wrote or trimmed.
+    pub last_write: Option<Instant>,
     /// How much of the journal the batches have.
     pub journaled: Option<JournalPosition>,
     /// The image's `next` and `released_bytes` at the last checkpoint.

@@ -232,11 +232,12 @@ async fn a_disk_without_a_journal_is_detached_only_once_its_server_is_dead() {
 async fn a_journal_that_could_not_be_created_is_retried() {
     let ((bucket, _), root) = (with_disk().await, tempfile::tempdir().unwrap());
     let directory = root.path().join("late");
+    std::fs::write(&directory, "in the way").unwrap();
     let journal = Some(JournalFile::new(&directory, "id", JournalOwner::default()));
     let options = OpenOptions { journal, ..OpenOptions::default() };
     let disk = try_open(&bucket, "vm", options.clone()).await.unwrap();
     assert_eq!(disk.write(0, block(1)).await, Ok(Durability::NeedsFlush));
-    std::fs::create_dir(directory).unwrap();
+    std::fs::remove_file(directory).unwrap();
     sleep(Duration::from_secs(5)).await;
     assert_eq!(disk.write(0, block(2)).await, Ok(Durability::Journaled));
     drop(disk);
@@ -249,4 +250,53 @@ async fn a_header_that_may_not_be_read_does_not_fail_the_listing() {
     disks.create("own", SIZE).await.unwrap();
     bucket.keys.lock().denied = Some(".disks/vm/header".to_owned());
     assert_eq!(disks.list().await.unwrap(), ["own", "vm"]);
+}
+
+/// How a server with its journals in this directory opens the disk.
+fn served_from(directory: &std::path::Path, token: crate::Token) -> OpenOptions {
+    let journal = Some(JournalFile::new(directory, "id", JournalOwner::default()));
+    OpenOptions { journal, token: Some(token), ..OpenOptions::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_directory_of_journals_is_created_again_also_for_an_open_disk() {
+    let ((bucket, disks), root) = (with_disk().await, tempfile::tempdir().unwrap());
+    let options = served_from(&root.path().join("a/b"), disks.attach("vm", false).await.unwrap());
+    let disk = try_open(&bucket, "vm", options.clone()).await.unwrap();
+    assert_eq!(disk.write(0, block(1)).await, Ok(Durability::Journaled));
+    std::fs::remove_dir_all(root.path().join("a")).unwrap();
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(disk.write(0, block(2)).await, Ok(Durability::Journaled));
+    drop(disk);
+    assert_eq!(read_block(&try_open(&bucket, "vm", options).await.unwrap(), 0).await, Ok(block(2)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_token_outlives_the_machine_only_if_its_client_was_idle() {
+    let ((bucket, disks), root) = (with_disk().await, tempfile::tempdir().unwrap());
+    let token = disks.attach("vm", false).await.unwrap();
+    let boot = |name| try_open(&bucket, "vm", served_from(&root.path().join(name), token));
+    let idle = || sleep(Duration::from_secs(15));
+    let disk = boot("first").await.unwrap();
+    write_flushed(&disk, 0, 1).await;
+    idle().await;
+    assert!(message(boot("rival").await).contains("in use through another server"));
+    drop(disk);
+
+    let disk = boot("second").await.unwrap();
+    assert_eq!(read_block(&disk, 0).await, Ok(block(1)));
+    write_flushed(&disk, 0, 2).await;
+    idle().await;
+    assert_eq!(disk.write(0, block(3)).await, Ok(Durability::NeedsFlush));
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(disk.write(0, block(4)).await, Ok(Durability::Journaled));
+    drop(disk);
+    assert!(message(boot("third").await).contains("writes were lost"));
+    assert!(message(disks.detach("vm", token).await).contains("is in use"));
+
+    let disk = boot("second").await.unwrap();
+    assert_eq!(read_block(&disk, 0).await, Ok(block(4)));
+    idle().await;
+    drop(disk);
+    disks.detach("vm", token).await.unwrap();
 }

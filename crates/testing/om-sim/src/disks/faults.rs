@@ -57,6 +57,13 @@ impl Run {
         }
         self.clear_quota().await?;
         self.write().await?;
+        // The journal of an idle guest is suspended, and its next writes resume it.
+        if self.rng.below(2) == 0 {
+            sleep(Duration::from_secs(9) + self.millis(4_000)).await;
+            for _ in 0..self.rng.below(4) {
+                self.write().await?;
+            }
+        }
         let (moves, other) = (self.rng.below(2) == 0, Arc::clone(&self.servers[self.rng.below(2)]));
         let guest = &mut self.subjects[0].guest;
         // The old server may not notice that the connection is gone.
