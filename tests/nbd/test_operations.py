@@ -2,6 +2,7 @@
 
 import json
 import random
+import signal
 
 from tests.harness import nbd
 from tests.harness.clusters import Clusters
@@ -50,6 +51,35 @@ def test_resize_diff_rollback_clone_and_rename_keep_the_data(clusters: Clusters,
     for path in (DISK, f"{DISK}@new"):
         compare(monday, it.uri(path))
     run(*it.ozone, "admin", "fsck")
+
+
+def test_an_interrupted_export_can_be_repeated(clusters: Clusters) -> None:
+    """A diff gets its name only when it is complete, and replaces no file."""
+    it, directory = served(clusters), clusters.root / "diffs"
+    directory.mkdir()
+    it.disk("create", DISK, "--size", "64MB")
+    it.io(DISK, "write -P 1 0 8M")
+    it.disk("snapshot", DISK, "monday")
+    export = (*it.ozone, "disk", "export-diff", f"{DISK}@monday", directory / "full")
+    # The kernel kills the command when the file reaches this size.
+    assert attempt("prlimit", f"--fsize={MB}", "--core=0", *export).returncode == -signal.SIGXFSZ, "the export was not interrupted"
+    assert not (directory / "full").exists(), "an incomplete diff has the final name"
+    run(*export)
+    fails("File exists", *export)
+    assert [file.name for file in directory.iterdir()] == ["full"], "a temporary file is left"
+
+
+def test_a_truncated_full_diff_leaves_no_disk(clusters: Clusters) -> None:
+    """A failed import removes the disk that it has created."""
+    it = served(clusters)
+    diff, backup = it.work / "full", f"{BUCKET}/backup"
+    it.disk("create", DISK, "--size", "64MB")
+    it.io(DISK, "write -P 1 0 8M")
+    it.disk("snapshot", DISK, "monday")
+    it.disk("export-diff", f"{DISK}@monday", diff)
+    diff.write_bytes(diff.read_bytes()[: 6 * MB])
+    fails("truncated", *it.ozone, "disk", "import-diff", diff, backup)
+    fails("not found", *it.ozone, "disk", "info", backup)
 
 
 def test_a_disk_stays_usable_at_its_quota(clusters: Clusters) -> None:

@@ -2,6 +2,7 @@
 
 mod args;
 mod diff;
+mod partial_file;
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! `ozone disk diff`, `export-diff` and `import-diff`.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufReader, BufWriter};
 use std::path::Path;
 
@@ -9,6 +9,7 @@ use ozone_cli::{Failure, Session};
 use serde_json::json;
 
 use super::args::DiffArgs;
+use super::partial_file::PartialFile;
 use super::{failure, locate, locate_disk, snapshot_name};
 
 fn is_standard_stream(file: &Path) -> bool {
@@ -57,12 +58,12 @@ pub async fn export(session: &Session, args: &DiffArgs, path: &Path) -> Result<(
             .map_err(failure);
     }
     let failed = |error| Failure::new(format!("failed to write {}: {error}", path.display()));
-    let file = File::create_new(path).map_err(failed)?;
-    let exported =
-        disks.export_diff(&name, from, &to, &mut BufWriter::new(&file)).await.map_err(failure);
-    exported
-        .and_then(|()| file.sync_all().map_err(failed))
-        .inspect_err(|_| drop(fs::remove_file(path)))
+    let output = PartialFile::create(path).map_err(failed)?;
+    disks
+        .export_diff(&name, from, &to, &mut BufWriter::new(&output.file))
+        .await
+        .map_err(failure)?;
+    output.finish().map_err(failed)
 }
 
 pub async fn import(session: &Session, path: &Path, disk: &str) -> Result<(), Failure> {

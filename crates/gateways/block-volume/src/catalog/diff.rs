@@ -249,14 +249,28 @@ impl Disks {
     }
 
     /// Applies an exported diff to an unused disk that equals the snapshot it starts from, and takes the snapshot it leads to. A diff
-    /// without a start needs an empty disk, or creates one. It blocks while it reads `input`.
+    /// without a start needs an empty disk, or creates one, which it removes again if it fails. It blocks while it reads `input`.
     pub async fn import_diff(&self, name: &str, input: &mut dyn Read) -> Result<()> {
-        let mut diff = DiffReader::new(input)?;
+        let diff = DiffReader::new(input)?;
         let size = diff.size.ok_or_else(|| malformed("it lacks the size of the disk"))?;
         check_size(size)?;
-        if diff.from.is_none() && optional(Directory::find(&self.store, name).await)?.is_none() {
+        let is_new =
+            diff.from.is_none() && optional(Directory::find(&self.store, name).await)?.is_none();
+        if is_new {
             self.create(name, size).await?;
         }
+        let applied = self.apply_diff(name, size, diff).await;
+        // Without force, since a client may have taken the disk meanwhile.
+        if is_new
+            && applied.is_err()
+            && let Err(error) = Box::pin(self.delete(&name.parse()?, false)).await
+        {
+            tracing::warn!(disk = name, %error, "failed to remove an incomplete import");
+        }
+        applied
+    }
+
+    async fn apply_diff(&self, name: &str, size: u64, mut diff: DiffReader<'_>) -> Result<()> {
         let directory = Directory::find(&self.store, name).await?;
         if let Some(to) = &diff.to
             && optional(read_snapshot(&directory, to).await)?.is_some()
@@ -289,6 +303,13 @@ impl Disks {
             Disk::open(directory, OpenOptions { is_command: true, ..OpenOptions::default() })
                 .await?;
         let applied = diff.apply_to(&disk).await;
+        // The disk was empty, and has no snapshot to roll back to.
+        if applied.is_err()
+            && diff.from.is_none()
+            && let Err(error) = disk.zero(0, size).await
+        {
+            tracing::warn!(disk = name, %error, "failed to discard an incomplete import");
+        }
         applied.and(disk.close(&CancellationToken::new(), false).await)?;
         match &diff.to {
             Some(to) => self.take_snapshot(name, to, diff.ids.clone().map(|(_, to)| to)).await,

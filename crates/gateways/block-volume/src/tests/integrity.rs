@@ -187,6 +187,11 @@ async fn a_diff_has_only_the_changes_and_is_rejected_if_it_is_cut_or_meets_anoth
     let (mut full, mut changes) = (Vec::new(), Vec::new());
     disks.export_diff("vm", None, "a", &mut full).await.unwrap();
     disks.export_diff("vm", Some("a"), "b", &mut changes).await.unwrap();
+    let cut = &full[..full.len() - 1];
+    assert!(message(disks.import_diff("copy", &mut &*cut).await).contains("truncated"));
+    assert_eq!(bucket.find("copy"), []);
+    disks.create("copy", SIZE).await.unwrap();
+    assert!(message(disks.import_diff("copy", &mut &*cut).await).contains("truncated"));
     disks.import_diff("copy", &mut &full[..]).await.unwrap();
     assert!(
         message(disks.import_diff("copy", &mut &changes[..changes.len() - 1]).await)
