@@ -291,7 +291,11 @@ impl Watcher {
     }
 
     fn pool(&self) -> Option<Datanodes> {
-        Some(Datanodes { settings: self.settings.clone(), inner: self.pool.upgrade()? })
+        Some(Datanodes {
+            reserve: None,
+            settings: self.settings.clone(),
+            inner: self.pool.upgrade()?,
+        })
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> Option<T> {

@@ -17,7 +17,7 @@ pub struct PartialFile {
 }
 
 fn check_absent(path: &Path) -> io::Result<()> {
-    if path.symlink_metadata().is_ok() { Err(nix::errno::Errno::EEXIST.into()) } else { Ok(()) }
+    if path.symlink_metadata().is_ok() { Err(rustix::io::Errno::EXIST.into()) } else { Ok(()) }
 }
 
 fn lock(file: &File) -> io::Result<()> {

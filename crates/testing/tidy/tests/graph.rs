@@ -333,7 +333,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // build and test only
     ("test-kms", &["hadoop-kms"]),
     ("test-support", &["invariant"]),
-    ("block-volume", &["hdds-client", "hdds-proto", "om-proto", "ozone-client", "proto-build"]),
+    (
+        "block-volume",
+        &["hdds-client", "hdds-proto", "hdds-types", "om-proto", "ozone-client", "proto-build"],
+    ),
     (
         "hdfs-gateway",
         &[
