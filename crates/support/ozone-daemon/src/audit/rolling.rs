@@ -1,6 +1,7 @@
 //! A log file that is rotated and compressed daily and at a size limit. Rotated files are deleted
 //! after 30 days. Names and limits follow Ozone's `log4j2` settings.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -13,8 +14,9 @@ use flate2::write::GzEncoder;
 
 /// The size at which the log file is rotated, in bytes.
 const FILE_BYTES_MAX: u64 = 64 << 20;
-/// How long rotated log files are retained.
-const KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
+/// For how many days rotated log files are retained.
+const KEPT_DAYS: usize = 30;
+const KEPT: Duration = Duration::from_secs(KEPT_DAYS as u64 * 24 * 3600);
 
 /// The file that is written now.
 pub(super) struct RollingFile {
@@ -89,18 +91,24 @@ fn compress(path: &Path) -> io::Result<()> {
     std::fs::remove_file(path)
 }
 
+/// Removes the old files, except those of the last [`KEPT_DAYS`] days that have any. A clock that jumps ahead makes all files look old.
 fn remove_old(path: &Path) -> io::Result<()> {
     let Some(directory) = path.parent() else { return Ok(()) };
     let prefix = prefix(path);
+    let day_in = |name: &str| {
+        let dated = name.strip_prefix(&prefix)?.strip_suffix(".log.gz")?;
+        NaiveDate::parse_and_remainder(dated, "%Y-%m-%d").ok().map(|(day, _)| day)
+    };
+    let mut by_day = BTreeMap::<NaiveDate, Vec<PathBuf>>::new();
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
-        let name = entry.file_name();
-        let is_ours = name
-            .to_str()
-            .is_some_and(|name| name.starts_with(&prefix) && name.ends_with(".log.gz"));
-        let age = entry.metadata()?.modified()?.elapsed().unwrap_or_default();
-        if is_ours && age > KEPT {
-            std::fs::remove_file(entry.path())?;
+        if let Some(day) = entry.file_name().to_str().and_then(day_in) {
+            by_day.entry(day).or_default().push(entry.path());
+        }
+    }
+    for file in by_day.values().rev().skip(KEPT_DAYS).flatten() {
+        if file.metadata()?.modified()?.elapsed().unwrap_or_default() > KEPT {
+            std::fs::remove_file(file)?;
         }
     }
     Ok(())
@@ -134,5 +142,16 @@ mod tests {
         let mut text = String::new();
         flate2::read::GzDecoder::new(File::open(old).unwrap()).read_to_string(&mut text).unwrap();
         assert_eq!(text, "one\ntwo\n");
+    }
+
+    #[test]
+    fn the_last_thirty_days_are_kept_however_old_the_clock_makes_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = |day: u32| dir.path().join(format!("om-audit-h-2020-01-{day:02}-1.log.gz"));
+        for day in 1..=31 {
+            File::create(file(day)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        }
+        remove_old(&dir.path().join("om-audit-h.log")).unwrap();
+        assert_eq!((1..=31).filter(|day| !file(*day).exists()).collect::<Vec<_>>(), [1]);
     }
 }
