@@ -35,7 +35,8 @@ impl SecretKeys {
     pub fn add(&self, key: SecretKey, now_ms: u64) -> Arc<SecretKey> {
         let key = Arc::new(key);
         let mut known = self.0.write();
-        known.all.retain(|_, old| !old.is_expired(now_ms));
+        // This machine's clock may be ahead, so a key must also have expired by SCM's time.
+        known.all.retain(|_, old| !old.is_expired(now_ms.min(key.created_ms)));
         known.all.insert(key.id, key.clone());
         let rank = |key: &SecretKey| (!is_in_future(key.created_ms, now_ms), key.created_ms);
         if known.current.as_ref().is_none_or(|current| rank(current) < rank(&key)) {
@@ -75,5 +76,14 @@ mod tests {
         assert_eq!(keys.current().unwrap().id, second.id);
         keys.add(make(110), 110);
         assert!(keys.get(first.id).is_none() && keys.get(asked_late.id).is_some());
+    }
+
+    #[test]
+    fn a_clock_that_is_ahead_drops_no_key() {
+        let keys = SecretKeys::default();
+        let make = |now| SecretKey::generate("HmacSHA256", now, 100).unwrap();
+        let first = keys.add(make(0), 0);
+        keys.add(make(50), 1_000_000);
+        assert!(keys.get(first.id).is_some());
     }
 }
