@@ -74,11 +74,13 @@ pub(crate) fn begin(tx: &mut Transaction<'_, '_>, bucket: &Bucket) -> Result<Buc
 /// broken.
 fn in_chain_order(mut snapshots: Vec<SnapshotInfo>) -> Vec<SnapshotInfo> {
     snapshots.sort_by_key(SnapshotInfo::creation_time);
+    // The next one is usually the first, which a deque removes without moving the others.
+    let mut snapshots = std::collections::VecDeque::from(snapshots);
     let mut ordered: Vec<SnapshotInfo> = Vec::with_capacity(snapshots.len());
     while !snapshots.is_empty() {
         let last = ordered.last().and_then(|last| last.snapshot_id);
         let next = snapshots.iter().position(|it| it.path_previous_snapshot_id == last);
-        ordered.push(snapshots.remove(next.unwrap_or(0)));
+        ordered.extend(snapshots.remove(next.unwrap_or(0)));
     }
     ordered
 }
