@@ -223,6 +223,48 @@ pub fn suffixed(key: &str, service: &str, node: &str) -> String {
     format!("{key}.{service}.{node}")
 }
 
+/// The settings that have the HTTP and HTTPS addresses of one kind of daemon.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct HttpAddressKeys {
+    keys: [&'static str; 2],
+    /// The default port of HTTP. That of HTTPS is the next.
+    port: u16,
+}
+
+/// The HTTP addresses of Ozone Managers.
+pub const OM_HTTP: HttpAddressKeys =
+    HttpAddressKeys { keys: ["ozone.om.http-address", "ozone.om.https-address"], port: 9874 };
+/// The HTTP addresses of SCMs.
+pub const SCM_HTTP: HttpAddressKeys =
+    HttpAddressKeys { keys: ["ozone.scm.http-address", "ozone.scm.https-address"], port: 9876 };
+
+impl HttpAddressKeys {
+    /// Returns the address of the member that serves RPC on `rpc_host`. `ids` are its service id and node id.
+    ///
+    /// # Errors
+    /// A setting is malformed.
+    pub fn address(
+        self,
+        conf: &Configuration,
+        rpc_host: &str,
+        ids: Option<(&str, &str)>,
+        is_https: bool,
+    ) -> Result<HostPort, ConfigError> {
+        let (key, port) = (self.keys[usize::from(is_https)], self.port + u16::from(is_https));
+        let own = ids.map(|(service, node)| conf.get(&suffixed(key, service, node)));
+        let own = own.transpose()?.flatten().and_then(|text| HostPort::parse(&text, port));
+        let common = conf.get(key)?.and_then(|text| HostPort::parse(&text, port));
+        Ok(match own {
+            Some(own) if own.host != "0.0.0.0" => own,
+            own => HostPort {
+                host: rpc_host.to_owned(),
+                port: own.or(common).map_or(port, |it| it.port),
+            },
+        })
+    }
+}
+
 /// The SCM service in use: `ozone.scm.default.service.id`, else the only one of
 /// `ozone.scm.service.ids`; `None` without HA keys.
 ///

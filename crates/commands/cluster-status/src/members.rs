@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use futures_util::future::{join, join_all, join3, try_join};
 use hadoop_rpc::client::{CallError, ClientSettings, RpcClient};
-use hdds_client::addresses::{self, HostPort, ScmPort};
+use hdds_client::addresses::{self, HostPort, HttpAddressKeys, OM_HTTP, SCM_HTTP, ScmPort};
 use hdds_proto::container::{self, ScmContainerLocationRequest};
 use hdds_proto::hdds::GetScmInfoRequestProto;
 use om_proto::gateways::{self, Gateway, Gateways};
@@ -19,13 +19,11 @@ use serde::Serialize;
 use crate::findings::Findings;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(10);
 const OM_PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProtocol";
+const OM_ADMIN_PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol";
 const CLIENT_VERSION: u32 = 3;
 const SCM_RATIS_PORT: (&str, u16) = ("ozone.scm.ratis.port", 9894);
-/// The keys of HTTP and HTTPS, and the default port of the first.
-type HttpKeys = ([&'static str; 2], u16);
-const OM_HTTP: HttpKeys = (["ozone.om.http-address", "ozone.om.https-address"], 9874);
-const SCM_HTTP: HttpKeys = (["ozone.scm.http-address", "ozone.scm.https-address"], 9876);
 
 /// How a member responded.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -209,6 +207,39 @@ impl<'a> Prober<'a> {
         Ok(())
     }
 
+    /// Tells each Ozone Manager and SCM that its machine's clock is right, and returns the outcomes.
+    ///
+    /// # Errors
+    /// The configuration is malformed.
+    pub async fn accept_clocks(
+        &self,
+        om_service: Option<&str>,
+    ) -> anyhow::Result<Vec<(Member, anyhow::Result<()>)>> {
+        let (oms, scms) = try_join(self.ozone_managers(om_service), self.scms()).await?;
+        let oms = oms.into_iter().map(|om| (om, OM_ADMIN_PROTOCOL));
+        let scms = scms.into_iter().map(|scm| (scm, hdds_client::scm::location::PROTOCOL));
+        let calls = oms.chain(scms).map(|(member, protocol)| async move {
+            let outcome = self.accept_clock(&member, protocol).await;
+            (member, outcome)
+        });
+        Ok(join_all(calls).await)
+    }
+
+    async fn accept_clock(&self, member: &Member, protocol: &'static str) -> anyhow::Result<()> {
+        let (address, id) = (member.rpc.resolve().await?, self.rpc.next_call());
+        let call =
+            self.rpc.call(address, protocol, cluster_clock::ACCEPT_METHOD, id, Vec::new().into());
+        match tokio::time::timeout(ACCEPT_TIMEOUT, call).await.context("timed out")? {
+            Ok(_) => Ok(()),
+            // Java Ozone and earlier releases always follow their clocks.
+            Err(CallError::Remote { class, .. }) if class.ends_with("RpcNoSuchMethodException") => {
+                Ok(())
+            }
+            Err(CallError::Remote { message, .. }) => bail!(message),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     async fn call_gateways(
         &self,
         om: &Member,
@@ -228,21 +259,11 @@ impl<'a> Prober<'a> {
         &self,
         id: &str,
         rpc: HostPort,
-        (keys, port): HttpKeys,
+        keys: HttpAddressKeys,
         suffix: Option<(&str, &str)>,
     ) -> anyhow::Result<Member> {
         let is_secure = Policy::read(self.conf)? == Policy::Https;
-        let (key, port) = (keys[usize::from(is_secure)], port + u16::from(is_secure));
-        let own =
-            suffix.map(|(service, node)| self.conf.get(&addresses::suffixed(key, service, node)));
-        let own = own.transpose()?.flatten().and_then(|text| HostPort::parse(&text, port));
-        let common = self.conf.get(key)?.and_then(|text| HostPort::parse(&text, port));
-        let http = match own {
-            Some(own) if own.host != "0.0.0.0" => own,
-            own => {
-                HostPort { host: rpc.host.clone(), port: own.or(common).map_or(port, |it| it.port) }
-            }
-        };
+        let http = keys.address(self.conf, &rpc.host, suffix, is_secure)?;
         let (id, http) = (id.to_owned(), http.to_string());
         Ok(Member {
             id,

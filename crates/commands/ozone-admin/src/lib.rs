@@ -7,6 +7,7 @@ mod archive;
 mod backup;
 pub mod balancer;
 mod cert;
+mod clock;
 pub mod container;
 pub mod datanode;
 mod decommission;
@@ -69,6 +70,8 @@ pub enum AdminCommand {
     Archive(archive::ArchiveArgs),
     /// Show and release the hold after a restore; list and drop the protections of backups
     Recovery(recovery::RecoveryArgs),
+    /// Resume expiry after a jump of the clock
+    Clock(clock::ClockArgs),
     /// Ozone Managers: roles, leadership, upgrades, open files
     Om(om::OmAdminArgs),
     /// Storage Container Managers: roles, leadership, upgrades, key rotation
@@ -133,6 +136,7 @@ pub fn run(global: &GlobalArgs, command: AdminCommand) -> Result<(), Failure> {
         AdminCommand::Backup(args) => backup::run(&session, &args),
         AdminCommand::Archive(args) => archive::run(&session, &args),
         AdminCommand::Recovery(args) => recovery::run(&session, &args),
+        AdminCommand::Clock(args) => clock::run(&session, &args),
         AdminCommand::Om(args) => om::run(&session, args.command),
         AdminCommand::Scm(args) => scm::run(&session, args.command),
         AdminCommand::SafeMode(args) => safe_mode::run(&session, args.command),

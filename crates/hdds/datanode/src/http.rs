@@ -27,7 +27,7 @@ pub fn serve(ports: Ports, node: &Arc<Node>, conf: &Configuration) -> HttpServer
         outbox.report_pipelines_now();
         std::future::ready(())
     });
-    let open = Router::new().route(HEARTBEAT_PROMPT_PATH, prompt);
+    let open = Router::new().route(HEARTBEAT_PROMPT_PATH, prompt).merge(cluster_clock::routes());
     let own = crate::diagnosis::routes(node.clone());
     HttpServer::serve_with_open(ports, &node.settings.http, daemon, own, open)
 }

@@ -81,6 +81,9 @@ pub enum Callers {
 /// The callers allowed to call `listPendingDeletions` on port 9860.
 pub const PENDING_DELETIONS: Callers = Callers::Administrators;
 
+/// The callers allowed to call `acceptClock` on port 9860.
+pub const ACCEPT_CLOCK: Callers = Callers::Administrators;
+
 /// The callers allowed to call `locateArchives` on port 9860.
 pub const ARCHIVES: Callers = Callers::AdministratorsOr(&[Daemon::OzoneManager]);
 

@@ -1,21 +1,33 @@
-//! The clocks of this SCM.
+//! The clocks of this SCM, and the daemons that it compares the time of day with.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::collections::HashSet;
+use std::time::Instant;
 
-use scm_core::Millis;
+use cluster_clock::{ClusterClock, Peer};
+use hdds_types::NodeHealth;
+use ozone_http::PageClient;
+use scm_core::{Core, Ledger, Millis};
 
-/// A monotonic clock that starts at wall time. Timeouts use it, so that setting the system clock
-/// does not make datanodes stale. Stored records and responses use wall time.
-#[derive(Clone, Copy, Debug)]
+use crate::prompts::http_address;
+use crate::settings::ScmSettings;
+
+/// The file beside `scm.db` that has the last cluster time.
+pub const FILE: &str = "scm-clock";
+/// The number of datanodes whose clocks are read.
+const DATANODES_MAX: usize = 7;
+
+/// A monotonic clock that starts at the cluster time. Timeouts use it, so that setting the system clock
+/// does not make datanodes stale. Stored records and responses use the cluster time.
+#[derive(Clone, Debug)]
 pub struct Clock {
+    pub cluster: ClusterClock,
     started_ms: Millis,
     started: Instant,
 }
 
 impl Clock {
-    /// Creates a clock that starts at the current wall time.
-    pub fn start() -> Self {
-        Self { started_ms: wall_now(), started: Instant::now() }
+    pub fn start(cluster: ClusterClock) -> Self {
+        Self { started_ms: cluster.now().latest_ms(), started: Instant::now(), cluster }
     }
 
     /// Returns the monotonic time in milliseconds.
@@ -23,14 +35,26 @@ impl Clock {
         self.started_ms + self.started.elapsed().as_millis() as Millis
     }
 
-    /// Returns how far the wall clock is ahead of [`Self::now`], in milliseconds.
-    pub fn wall_ahead_ms(&self) -> i64 {
-        wall_now().cast_signed() - self.now().cast_signed()
+    /// Tells the ledger how to convert [`Self::now`] to the cluster time.
+    pub fn set_wall(&self, ledger: &mut Ledger) {
+        let wall = self.cluster.now();
+        ledger.wall_ahead_ms = wall.latest_ms().wrapping_sub(self.now()).cast_signed();
+        ledger.wall_doubt_ms = wall.doubt_ms();
     }
 }
 
-/// Milliseconds since the epoch by the system's clock.
-pub fn wall_now() -> Millis {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    since_epoch.as_millis() as Millis
+pub fn other_scms(settings: &ScmSettings, pages: &PageClient) -> Vec<Peer> {
+    let others = settings.members.iter().filter(|it| it.node.node != settings.own.node.node);
+    let addresses = others.map(|it| if pages.is_secure() { &it.https } else { &it.http });
+    addresses.map(|address| Peer::Direct(address.to_string())).collect()
+}
+
+/// Some healthy datanodes, on as many hosts as possible.
+pub fn datanodes(core: &Core, pages: &PageClient) -> Vec<Peer> {
+    let mut hosts = HashSet::new();
+    let healthy = core.nodes.iter().filter(|node| node.health == NodeHealth::Healthy);
+    let (first, further): (Vec<_>, Vec<_>) =
+        healthy.map(|node| &node.details).partition(|it| hosts.insert(it.ip_address.as_str()));
+    let addresses = first.into_iter().chain(further).filter_map(|it| http_address(pages, it));
+    addresses.take(DATANODES_MAX).map(Peer::Direct).collect()
 }

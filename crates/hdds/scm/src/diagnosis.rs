@@ -11,7 +11,6 @@ use ozone_transport::Credentials;
 use scm_core::replication::Health;
 use scm_core::{Core, Millis};
 
-use crate::clock::wall_now;
 use crate::http::About;
 
 /// Returns the route of `/health/diagnosis`. `disks` are the directories of the database and the
@@ -26,8 +25,10 @@ pub fn routes(
     diagnosis::routes(move || {
         let (readiness, raft, checks) = (readiness(), about.raft.clone(), checks.to_vec());
         let mut findings = about.shared.with(|core, now| findings(core, now));
-        let invalid =
-            tls.as_ref().and_then(|tls| certificate::why_invalid(&tls.own_chain(), wall_now()));
+        findings.extend(about.shared.clock().finding());
+        let invalid = tls
+            .as_ref()
+            .and_then(|tls| certificate::why_invalid(&tls.own_chain(), ozone_daemon::now_ms()));
         findings.extend(invalid.map(|why| Finding::new(Kind::CertificateInvalid, "").because(why)));
         let cluster_id = about.shared.read(|core| core.identity.cluster_id.clone());
         async move {

@@ -79,7 +79,7 @@ impl About {
             directory,
             suspension: settings.suspension.clone(),
             ratis_directory: settings.ratis_directory.clone(),
-            started_ms: crate::clock::wall_now(),
+            started_ms: settings.clock.now().latest_ms(),
             shared: Arc::clone(shared),
             raft: raft.clone(),
             group,
@@ -138,7 +138,14 @@ pub async fn start(
         .merge(rivals::page(move || crate::ha::agreement::as_leader(&raft, group)))
         .merge(checkpoint::routes(checkpoints));
     let routes = ozone_http::cluster::only_for(&cluster_id, routes.merge(diagnosis));
-    HttpServer::start(&settings.http, daemon, routes).await
+    let ports = ozone_http::Ports::open(&settings.http).await?;
+    Ok(HttpServer::serve_with_open(
+        ports,
+        &settings.http,
+        daemon,
+        routes,
+        settings.clock.relaying_routes(),
+    ))
 }
 
 fn readiness(about: About, machine: Arc<Machine>) -> Probe {

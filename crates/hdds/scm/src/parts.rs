@@ -44,7 +44,7 @@ use crate::security::{self, Security};
 use crate::settings::ScmSettings;
 use crate::shared::drive;
 use crate::state::{Proposals, State};
-use crate::{http, reconfig, services, storage};
+use crate::{clock, http, reconfig, services, storage};
 
 const LOCATION: &str = "org.apache.hadoop.hdds.scm.protocol.StorageContainerLocationProtocol";
 const DATANODE: &str = "org.apache.hadoop.ozone.protocol.StorageContainerDatanodeProtocol";
@@ -234,6 +234,14 @@ impl<'a> Parts<'a> {
         http::start(settings, about, sources, self.conf).await
     }
 
+    fn compare_clocks(&self, pages: PageClient) {
+        let (scms, shared) = (clock::other_scms(self.settings, &pages), self.state.shared.clone());
+        let comparing = self.settings.clock.clone().run(pages.clone(), move || {
+            [scms.clone(), shared.read(|core| clock::datanodes(core, &pages))].concat()
+        });
+        self.tasks.spawn(self.stop_services.clone().run_until_cancelled_owned(comparing));
+    }
+
     /// Starts the background services.
     pub fn run(&self) -> anyhow::Result<()> {
         let (conf, settings, tasks, stop) =
@@ -244,6 +252,7 @@ impl<'a> Parts<'a> {
         tasks.spawn(self.service.ha.clone().give_way_without_disk(machine.clone(), stop.clone()));
         let login = settings.http.guard.is_some().then(|| Login::shared(conf)).transpose()?;
         let page_client = PageClient::read(conf, login)?.of_cluster(&identity.cluster_id);
+        self.compare_clocks(page_client.clone());
         let prompts = crate::prompts::send(shared.clone(), page_client.anonymous());
         tasks.spawn(stop.clone().run_until_cancelled_owned(prompts));
         let (own, members) = (settings.own.clone(), settings.members.clone());

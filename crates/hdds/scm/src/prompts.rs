@@ -30,11 +30,15 @@ pub async fn send(shared: Arc<Shared>, pages: PageClient) {
     }
 }
 
-async fn prompt(pages: &PageClient, datanode: Arc<DatanodeDetailsProto>) {
-    let is_port = |name: &str| name.eq_ignore_ascii_case(pages.scheme());
-    let Some(port) = datanode.ports.iter().find(|port| is_port(&port.name)) else { return };
+/// The address at which `pages` reaches a datanode, if it has such a port.
+pub fn http_address(pages: &PageClient, datanode: &DatanodeDetailsProto) -> Option<String> {
+    let port = datanode.ports.iter().find(|port| port.name.eq_ignore_ascii_case(pages.scheme()))?;
     // Certificates name the host.
-    let address = format!("{}:{}", datanode.host_name, port.value);
+    Some(format!("{}:{}", datanode.host_name, port.value))
+}
+
+async fn prompt(pages: &PageClient, datanode: Arc<DatanodeDetailsProto>) {
+    let Some(address) = http_address(pages, &datanode) else { return };
     let sent = pages.get(&address, HEARTBEAT_PROMPT_PATH, RESPONSE_BYTES_MAX);
     let result = tokio::time::timeout(TIMEOUT, sent).await;
     if !matches!(result, Ok(Ok(_))) {

@@ -16,7 +16,6 @@ use scm_core::ledger::load::local_id_start;
 use scm_core::node::LAYOUT_VERSION;
 use scm_core::{Ledger, ReplicatedCall, tables};
 
-use crate::clock::wall_now;
 use crate::ha::{Member, change};
 use crate::settings::ScmSettings;
 use crate::storage::{self, DB_DIRS, Initialized};
@@ -143,8 +142,10 @@ fn has_containers(
     }
     let unreadable = "failed to read scm.db; to rebuild it, move the directories whose names begin with `scm` aside";
     let store = database::open(path).context(unreadable)?;
-    let mut is_found =
-        Ledger::load(&*store, wall_now()).context(unreadable)?.first_container().is_some();
+    let mut is_found = Ledger::load(&*store, ozone_daemon::now_ms())
+        .context(unreadable)?
+        .first_container()
+        .is_some();
     let (group, applied) =
         (storage::raft_group(&version.cluster_id)?, tables::transaction_info(&*store)?);
     multiraft::look_behind(
@@ -255,7 +256,7 @@ fn replay(
     group: GroupId,
     version: &Initialized,
 ) -> anyhow::Result<()> {
-    let (now, mut batch, mut outcome) = (wall_now(), Batch::default(), Ok(()));
+    let (now, mut batch, mut outcome) = (ozone_daemon::now_ms(), Batch::default(), Ok(()));
     let mut ledger = Ledger::load(store, now)?;
     ledger.set_layout_version(version.layout_version);
     let mut last = tables::transaction_info(store)?;
@@ -281,7 +282,7 @@ fn replay(
 /// Skips the ids and Raft terms that the lost history may have used. Datanodes ignore commands from
 /// a lower term than they have seen.
 fn skip_lost_history(store: &dyn Store) -> anyhow::Result<TermIndex> {
-    let (now, mut batch) = (wall_now(), Batch::default());
+    let (now, mut batch) = (ozone_daemon::now_ms(), Batch::default());
     let (term, index) =
         tables::transaction_info(store)?.context("scm.db has no transaction info")?;
     let mut ledger = Ledger::load(store, now)?;

@@ -25,7 +25,6 @@ use scm_core::Identity;
 use tokio_util::sync::CancellationToken;
 
 use crate::authorization::Principals;
-use crate::clock::wall_now;
 use crate::rpc::Service;
 use crate::settings::ScmSettings;
 pub use root_origin::RootOrigin;
@@ -145,7 +144,8 @@ impl Security {
     pub fn container_token(&self, secrets: &Secrets, id: ContainerId) -> TokenProto {
         let key = secrets.known().current().filter(|_| self.settings.container_tokens);
         let Some(key) = key else { return TokenProto::default() };
-        let until = wall_now() + self.settings.token_life.as_millis() as u64;
+        let until =
+            self.signers.own.clock.now().latest_ms() + self.settings.token_life.as_millis() as u64;
         token::for_container(&key, &self.principal, id, until)
     }
 
@@ -219,7 +219,8 @@ async fn turn(service: &Service, security: &Security, missing: &Mutex<bool>) -> 
 
 /// Generates a new secret key if rotation is due or `anyway` is set. Returns whether it did.
 pub async fn rotate(service: &Service, security: &Security, anyway: bool) -> anyhow::Result<bool> {
-    let now = wall_now();
+    let time = service.shared.clock().now();
+    let now = time.latest_ms();
     let settings = &security.settings;
     let known = service.secrets.known().all();
     let newest = known.first().map(|key| key.created_ms);
@@ -229,7 +230,7 @@ pub async fn rotate(service: &Service, security: &Security, anyway: bool) -> any
     let life = settings.secret_life.as_millis() as u64;
     let new = SecretKey::generate(&settings.secret_algorithm, now, life)?;
     let mut keys = vec![new.to_proto()];
-    for key in known.iter().filter(|key| !key.is_expired(now)) {
+    for key in known.iter().filter(|key| !key.is_expired(time.earliest_ms())) {
         // SCMs sign with the key created last, so backdate older keys from a clock that was ahead.
         let mut kept = SecretKey::clone(key);
         kept.created_ms = kept.created_ms.min(now.saturating_sub(1));

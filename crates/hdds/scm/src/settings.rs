@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use cluster_clock::ClusterClock;
 use hdds_client::BlockSettings;
 use hdds_client::addresses::{self, HostPort, SCM_LONE_SERVICE, ScmNode, ScmPort};
 use hdds_types::network::Schema;
@@ -32,6 +33,8 @@ const HTTP_PORT: u16 = 9876;
 pub struct ScmSettings {
     /// `ozonide.ha.suspend.on.divergence`, and whether that has happened.
     pub suspension: Suspension,
+    /// The time of day. Every component reads it here, and not from this machine.
+    pub clock: ClusterClock,
     /// The host name under which this SCM is reached.
     pub host: String,
     /// The configured addresses of this SCM.
@@ -124,6 +127,7 @@ impl ScmSettings {
             )?,
             host,
             suspension: Suspension::read(conf)?,
+            clock: ClusterClock::default(),
             http: http(conf, &node)?,
             ratis: SocketAddr::new(client_bind, own.ratis.port),
             grpc: SocketAddr::new(client_bind, own.grpc.port),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_clock::ClusterClock;
 use parking_lot::Mutex;
 use scm_core::log::Answer;
 use scm_core::{Core, Millis, ReplicatedCall};
@@ -51,7 +52,7 @@ impl Shared {
     pub fn with<R>(&self, act: impl FnOnce(&mut Core, Millis) -> R) -> R {
         let now = self.clock.now();
         let mut core = self.core.lock();
-        core.ledger.wall_ahead_ms = self.clock.wall_ahead_ms();
+        self.clock.set_wall(&mut core.ledger);
         let was_safe = core.safe_mode.is_active();
         let result = act(&mut core, now);
         let left_safe_mode = was_safe && !core.safe_mode.is_active();
@@ -77,6 +78,11 @@ impl Shared {
         }
         self.changed.send_if_modified(|seen| std::mem::replace(seen, mark) != mark);
         result
+    }
+
+    /// The source of the time of day.
+    pub fn clock(&self) -> &ClusterClock {
+        &self.clock.cluster
     }
 
     /// Applies a committed call. Only the state machine does this.

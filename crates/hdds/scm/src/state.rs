@@ -13,7 +13,7 @@ use scm_core::ledger::load::local_id_start;
 use scm_core::{Core, Identity, Ledger, Millis, ReplicatedCall, tables};
 use tokio::sync::mpsc;
 
-use crate::clock::Clock;
+use crate::clock::{self, Clock};
 use crate::machine::Machine;
 use crate::security::{RootOrigin, Secrets};
 use crate::settings::ScmSettings;
@@ -47,14 +47,17 @@ impl State {
         let (base, version) = storage::require(conf)?;
         let identity = Identity { cluster_id: version.cluster_id, scm_id: version.scm_id };
         let group = storage::raft_group(&identity.cluster_id)?;
-        let clock = Clock::start();
+        let pages = ozone_http::PageClient::read(conf, None)?;
+        let others = clock::other_scms(settings, &pages);
+        settings.clock.start(base.join(clock::FILE), &pages, &others).await;
+        let clock = Clock::start(settings.clock.clone());
 
         let opening = Opening {
             database: ScmSettings::database(&base),
             ratis: settings.ratis_directory.clone(),
             group,
             layout: version.layout_version,
-            clock,
+            clock: clock.clone(),
         };
         diverged::check(&base, "scm")?;
         ozone_daemon::removed::check(&base, "scm")?;

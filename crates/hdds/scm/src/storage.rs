@@ -13,7 +13,6 @@ use ozone_daemon::{directories, properties};
 use scm_core::node::LAYOUT_VERSION;
 use uuid::Uuid;
 
-use crate::clock::wall_now;
 use crate::restore;
 use crate::settings::{ScmSettings, raft_directory};
 
@@ -157,7 +156,7 @@ fn create(base: &Path, cluster_id: String, first: Option<String>) -> anyhow::Res
         (NODE_TYPE, "SCM".to_owned()),
         (CLUSTER_ID, created.cluster_id.clone()),
         (SCM_ID, scm_id),
-        ("cTime", wall_now().to_string()),
+        ("cTime", ozone_daemon::now_ms().to_string()),
         (LAYOUT, LAYOUT_VERSION.to_string()),
         (SCM_HA, "true".to_owned()),
         (FIRST_SCM, first_scm),
@@ -291,7 +290,7 @@ fn read_whole(
     let id = pairs.get(SCM_ID).cloned().unwrap_or_default();
     for (key, value) in [
         (NODE_TYPE, "SCM".to_owned()),
-        ("cTime", wall_now().to_string()),
+        ("cTime", ozone_daemon::now_ms().to_string()),
         (LAYOUT, LAYOUT_VERSION.to_string()),
         (SCM_HA, "true".to_owned()),
         (FIRST_SCM, id),

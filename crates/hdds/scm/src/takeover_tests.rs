@@ -187,7 +187,7 @@ impl Store for Fragile {
 
 /// A machine over tables that fail with these words when the flag is set.
 fn fragile(says: &'static str) -> (Machine, Arc<AtomicBool>) {
-    let clock = Clock::start();
+    let clock = Clock::start(cluster_clock::ClusterClock::default());
     let identity = Identity { cluster_id: "CID-1".to_owned(), scm_id: "1".to_owned() };
     let core = Core::new(identity, Rules::default(), Ledger::default(), 1, clock.now());
     let (shared, _calls) = Shared::new(core, clock);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use cluster_clock::ACCEPT_METHOD as ACCEPT_CLOCK;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
 use om_proto::recovery::{self, EpochRequest, EpochResponse};
 use om_proto::{
@@ -79,12 +80,13 @@ impl Protocol for OmAdminProtocol {
             fsck::METHOD,
             recovery::METHOD,
             archive::METHOD,
+            ACCEPT_CLOCK,
         ]
     }
 
     fn placement(&self, method: &str, _: &Bytes) -> Placement {
         match method {
-            fsck::METHOD | recovery::METHOD | archive::METHOD => Placement::Task,
+            fsck::METHOD | recovery::METHOD | archive::METHOD | ACCEPT_CLOCK => Placement::Task,
             _ => Placement::Connection,
         }
     }
@@ -114,6 +116,12 @@ impl Protocol for OmAdminProtocol {
                 self.access.check_known_admin(&context, "manage the archive").map_err(denied)?;
                 self.context.raft.check_leader()?;
                 encode(&self.context.archive.serve(parse(request)?).await)
+            }
+            ACCEPT_CLOCK => {
+                self.access.check_known_admin(&context, "accept the clock").map_err(denied)?;
+                let accepted = self.context.settings.clock.accept().await;
+                accepted.map_err(|error| RpcError::io(format!("{error:#}")))?;
+                Bytes::new()
             }
             "compactDB" => {
                 let CompactRequest { column_family } = parse(request)?;

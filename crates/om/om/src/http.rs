@@ -47,11 +47,12 @@ pub(crate) fn serve(
         readiness: health::with_disks(readiness(service), disks(service)),
     };
     let settings = service.settings.http_server.clone();
-    HttpServer::serve(
+    HttpServer::serve_with_open(
         ports,
         &settings,
         daemon,
         ozone_http::cluster::only_for(&service.cluster_id, own_routes(service)),
+        cluster_clock::routes(),
     )
 }
 
@@ -68,12 +69,14 @@ fn diagnosis(service: &Service) -> Router {
     let (scm, scm_blocks) = (service.scm.clone(), service.scm_blocks.clone());
     let (cluster_id, access) = (service.cluster_id.clone(), service.access.clone());
     let (member, archive) = (service.raft.clone(), service.archive.clone());
+    let clock = service.settings.clock.clone();
     diagnosis::routes(move || {
         let mut findings = metrics.conversions.findings();
         if member.accepts_writes() {
             findings.extend_from_slice(&metrics.overdue_schedules.lock());
         }
         findings.extend(history.finding());
+        findings.extend(clock.finding());
         let mismatches = [scm.cluster_mismatches(), scm_blocks.cluster_mismatches()].concat();
         if !mismatches.is_empty() {
             // Only a call to SCM clears a cluster id mismatch, and an idle OM makes none.

@@ -20,6 +20,7 @@ mod archive;
 mod audit;
 mod balance;
 mod blocks;
+mod clock;
 mod cluster;
 mod compaction;
 mod current;

@@ -172,7 +172,7 @@ impl Opened<'_> {
         let secure = |security: Arc<Security>| -> anyhow::Result<Secured> {
             let (secrets, names) = (security.secrets.known().clone(), NameRules::read(conf)?);
             let tables = self.storage.installer.tables.clone();
-            let tokens = Arc::new(Tokens::new(tables, secrets, names, &self.settings.service));
+            let tokens = Arc::new(Tokens::new(tables, secrets, names, &self.settings));
             Ok(Secured { security, tokens })
         };
         Ok(Arc::new(AccessControl {

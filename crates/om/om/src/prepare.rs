@@ -75,6 +75,7 @@ impl Preparer {
             self.access.groups.resolve(&create.volume_info.owner_name).await;
         }
         self.access.groups.resolve(user).await;
+        self.settings.clock.catch_up().await;
         let caller = self.access.sender(request, user, principal);
         if operation.inode_action().is_some() || request.recover_lease_request.is_some() {
             self.tables.current.get().renewals.lead(self.raft.term(), caller.now);

@@ -7,6 +7,7 @@ mod delegation;
 use std::time::Duration;
 
 use anyhow::Context;
+use cluster_clock::ClusterClock;
 use hadoop_auth::NameRules;
 use hadoop_rpc::sasl::Rule;
 use hdds_client::scm::ScmBlockClient;
@@ -63,6 +64,7 @@ pub(crate) struct Security {
     pub life_max: Duration,
     /// `ozone.manager.delegation.remover.scan.interval`, 1 hour.
     pub removal_interval: Duration,
+    clock: ClusterClock,
     holder: Holder,
     serial: String,
 }
@@ -128,6 +130,7 @@ impl Security {
                 Unit::Milliseconds,
             )?,
             life_max: days("ozone.manager.delegation.token.max-lifetime", 7)?,
+            clock: settings.clock.clone(),
             holder,
             serial: now,
         }))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hadoop_auth::Login;
 use hadoop_rpc::sasl::TokenPasswords;
@@ -37,7 +38,7 @@ use crate::service::{
 use crate::settings::Settings;
 use crate::state_machine::OmStateMachine;
 use crate::storage::{self, Storage};
-use crate::{cluster, encryption, http, init, reconfig, users};
+use crate::{clock, cluster, encryption, http, init, reconfig, users};
 
 /// How long a shutdown waits for the background services to finish their round.
 const SERVICES_STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -116,10 +117,12 @@ impl Om {
         cluster::check_scms(conf, cluster_id).await?;
         storage::recover(&settings)?;
         let address = settings.rpc.resolve().await.context("ozone.om.address")?;
+        let pages = member_client(conf, &settings)?.of_cluster(cluster_id);
+        let peers = clock::peers(conf, &settings, &pages)?;
+        settings.clock.start(settings.directory.join(clock::FILE), &pages, &peers).await;
         let http_ports = Ports::open(&settings.http_server).await?;
         let security = Security::open(conf, &settings, &version).await?.map(Arc::new);
         let tls = security.as_deref().and_then(Security::tls).cloned();
-        let pages = member_client(conf, &settings)?.of_cluster(cluster_id);
         let storage = Storage::open(&settings, &version, pages.clone())?;
         let history =
             History::new(conf, settings.clone(), storage.installer.tables.clone(), cluster_id);
@@ -172,6 +175,7 @@ impl Om {
         let locations = service.locations.clone().watch(datanodes.clone(), pool, stop.clone());
         let mut background = spawn_leader_services(&service, scm_blocks, datanodes, stop);
         background.push(tokio::spawn(locations));
+        background.push(spawn_clock(conf, settings, pages, stop)?);
         background.extend(spawn_member_services(&service, stop));
         match start {
             Start::Member => {}
@@ -414,6 +418,18 @@ fn spawn_leader_services(
         tasks.push(tokio::spawn(token_removal::run(context(), interval, stop())));
     }
     tasks
+}
+
+/// Starts to compare this machine's clock with those of the other daemons.
+fn spawn_clock(
+    conf: &Configuration,
+    settings: &Settings,
+    pages: &PageClient,
+    stop: &CancellationToken,
+) -> anyhow::Result<JoinHandle<()>> {
+    let peers = clock::peers(conf, settings, pages)?;
+    let comparing = settings.clock.clone().run(pages.clone(), move || peers.clone());
+    Ok(tokio::spawn(stop.clone().run_until_cancelled_owned(comparing).map(|_| ())))
 }
 
 /// Starts the services that work on every member.

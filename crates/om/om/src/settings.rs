@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use cluster_clock::ClusterClock;
 use hadoop_auth::{NameRules, ServicePrincipal};
 use hdds_client::addresses::{self, HostPort, suffixed};
 use hdds_client::security::Service as Daemon;
@@ -43,6 +44,8 @@ pub struct Settings {
     pub grpc: Option<GrpcSettings>,
     /// `ozonide.ha.suspend.on.divergence`, and whether that has happened.
     pub suspension: Suspension,
+    /// The time of day. Every component reads it here, and not from this machine.
+    pub clock: ClusterClock,
     /// The mapping from users to groups.
     pub groups: Arc<Groups>,
     /// `ozone.om.http-address[.<service>.<node>]`, default port 9874.
@@ -171,6 +174,7 @@ impl Settings {
             database_cache_bytes: database_cache_bytes(conf)?,
             grpc: GrpcSettings::read(conf, own)?,
             suspension: Suspension::read(conf)?,
+            clock: ClusterClock::default(),
             groups: Arc::new(Groups::read(conf)?),
             http,
             http_server: HttpSettings::read(

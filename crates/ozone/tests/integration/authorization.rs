@@ -111,6 +111,7 @@ fn calls() -> Vec<RpcCase> {
     }
     let pending = scm::location::PENDING_DELETIONS;
     add("9860", pending, location, pending, Vec::new());
+    add("9860", "acceptClock", location, "acceptClock", Vec::new());
     add("9860", hdds_proto::archive::METHOD, location, hdds_proto::archive::METHOD, Vec::new());
     add("9860", recovery::METHOD, location, recovery::METHOD, Vec::new());
     for (name, command) in [

@@ -1,4 +1,5 @@
 //! The wall clock. Code that runs in the simulation reads it through `ozone_host::Host` instead.
+//! Whatever deletes, unlocks or dates stored data reads `cluster_clock::ClusterClock`, because this clock may be wrong.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -99,6 +99,7 @@ impl Servers {
             rules: &self.rules,
             groups: &NoGroups,
             now,
+            doubt_ms: 0,
             unique_id: now << 16,
             random: random_bytes,
         }

@@ -17,6 +17,50 @@ const PARTIAL_VIEWS: [&str; 8] = [
     "crates/om/om/src/takeover/position.rs",
 ];
 
+/// The daemons that store data, and their files that may read the machine's clock: see `docs/reference/clocks.md`.
+const MACHINE_CLOCK_READERS: [(&str, &[&str]); 5] = [
+    (
+        "om/om",
+        &[
+            // These initialize or repair a database, or mark an archive as disabled.
+            "archive/fetch.rs",
+            "archive/mod.rs",
+            "init.rs",
+            "recovery.rs",
+            "storage.rs",
+            // These make ids, metrics and reports.
+            "http.rs",
+            "ids.rs",
+            "quota_repair.rs",
+            "service/deleting_metrics.rs",
+            "snapshots/diff_jobs.rs",
+        ],
+    ),
+    ("om/om-archive", &[]),
+    ("hdds/scm", &["diagnosis.rs", "recovery.rs", "storage.rs"]),
+    (
+        "hdds/datanode",
+        &[
+            "diagnosis.rs",
+            "heartbeat/commands.rs",
+            "layout.rs",
+            "node.rs",
+            "scanner/scan.rs",
+            "security.rs",
+        ],
+    ),
+    (
+        "hdds/container-store",
+        &[
+            "inventory.rs",
+            "scanner/scan.rs",
+            "scanner/tree.rs",
+            "volume/format.rs",
+            "volume/mod.rs",
+        ],
+    ),
+];
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").canonicalize().expect("the repository")
 }
@@ -32,6 +76,40 @@ fn sources(directory: &Path, found: &mut Vec<PathBuf>) {
             found.push(path);
         }
     }
+}
+
+fn reads_machine_clock(line: &str) -> bool {
+    let calls = [
+        "SystemTime::now",
+        "Utc::now",
+        "Local::now",
+        "UNIX_EPOCH.elapsed",
+        "wall_millis(",
+        "::now_ms",
+    ];
+    calls.iter().any(|call| line.contains(call))
+        || line.match_indices("now_ms()").any(|(at, _)| !line[..at].ends_with('.'))
+}
+
+#[test]
+fn only_known_files_of_the_daemons_read_the_machines_clock() {
+    let mut unknown = Vec::new();
+    for (name, allowed) in MACHINE_CLOCK_READERS {
+        let (directory, mut files) = (root().join("crates").join(name).join("src"), Vec::new());
+        sources(&directory, &mut files);
+        unknown.extend(files.into_iter().filter(|path| {
+            let relative = path.strip_prefix(&directory).expect("below it").to_string_lossy();
+            let text = fs::read_to_string(path).expect("UTF-8");
+            let mut code = text.lines().take_while(|line| *line != "mod tests {");
+            !relative.contains("tests")
+                && !allowed.contains(&&*relative)
+                && code.any(reads_machine_clock)
+        }));
+    }
+    assert!(
+        unknown.is_empty(),
+        "use `ClusterClock` or `Instant`; list a file only if a wrong clock can destroy nothing there: {unknown:#?}"
+    );
 }
 
 #[test]

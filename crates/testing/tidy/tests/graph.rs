@@ -31,6 +31,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-transport",
         ],
     ),
+    ("cluster-clock", &["ozone-daemon", "ozone-http"]),
     ("chunk-checksum", &["hdds-proto"]),
     ("bulk-buffers", &[]),
     ("hash-lanes", &[]),
@@ -77,6 +78,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "scm",
         &[
+            "cluster-clock",
             "hadoop-groups",
             "ozone-reconfig",
             "hadoop-auth",
@@ -135,6 +137,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "datanode",
         &[
+            "cluster-clock",
             "invariant",
             "erasure-code",
             "hadoop-groups",
@@ -198,6 +201,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "om",
         &[
+            "cluster-clock",
             "om-archive",
             "hadoop-groups",
             "ozone-reconfig",
@@ -299,6 +303,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster-status",
         &[
+            "cluster-clock",
             "hadoop-auth",
             "hadoop-rpc",
             "hdds-client",

@@ -110,12 +110,12 @@ impl<'a> Daemons<'a> {
             let direction = if clock > median { "ahead of" } else { "behind" };
             let found = daemon.warning(
                 &format!("clock skew: {skew} s {direction} the other daemons"),
-                "nothing; tokens, leases and commands may expire too early or too late",
+                "data expire by the time of the majority; that machine may reject tokens, signatures and commands",
                 "synchronize the clock of that machine with NTP",
             );
             Some(found.lasting(daemon.findings.diagnosis.seconds_since_clock_jump))
         });
-        skewed.collect()
+        skewed.chain(self.0.iter().flat_map(of_time)).collect()
     }
 }
 
@@ -198,6 +198,18 @@ fn of_identity(daemon: &Daemon<'_>) -> Vec<Problem> {
             .lasting(Some(it.for_seconds))
     });
     certificates.chain(scms).collect()
+}
+
+fn of_time(daemon: &Daemon<'_>) -> Vec<Problem> {
+    let problem = |it: &Finding| {
+        let found = daemon.warning(
+            &format!("expiry is suspended: {}", it.error),
+            "requests are served; lifecycle rules and snapshot schedules wait, and nothing is unlocked or freed early",
+            "correct the clock; if it is right, run `ozone admin clock accept`",
+        );
+        found.lasting(Some(it.for_seconds))
+    };
+    daemon.findings.of(Kind::TimeInDoubt).map(problem).collect()
 }
 
 fn of_conversions(daemon: &Daemon<'_>) -> Vec<Problem> {

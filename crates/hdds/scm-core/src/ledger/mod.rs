@@ -110,6 +110,8 @@ pub struct Ledger {
     /// How far the wall clock is ahead of the monotonic clock that `now` comes from. Stored records
     /// use wall time.
     pub wall_ahead_ms: i64,
+    /// How much earlier than [`Self::wall`] the time of day may be, while the clocks leave a doubt.
+    pub wall_doubt_ms: u64,
     /// The containers deleted or suppressed since safe mode last drained this list; `None` outside
     /// safe mode.
     pub(crate) deleted_now: Option<Vec<ContainerId>>,
@@ -184,6 +186,11 @@ impl Ledger {
     /// Converts the monotonic time `now` to wall-clock time.
     pub fn wall(&self, now: Millis) -> Millis {
         now.saturating_add_signed(self.wall_ahead_ms)
+    }
+
+    /// The time of day that has certainly come at the monotonic time `now`. Whatever frees data goes by it.
+    pub fn earliest_wall(&self, now: Millis) -> Millis {
+        self.wall(now).saturating_sub(self.wall_doubt_ms)
     }
 
     /// Containers from `start` on, in order of their ids.

@@ -347,7 +347,7 @@ impl Core {
         let until = node.operational_expiry.max(0).cast_unsigned().saturating_mul(1000);
         match node.operational {
             OperationalState::EnteringMaintenance | OperationalState::InMaintenance
-                if until > 0 && self.ledger.wall(now) >= until =>
+                if until > 0 && self.ledger.earliest_wall(now) >= until =>
             {
                 true
             }

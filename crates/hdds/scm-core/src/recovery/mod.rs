@@ -73,7 +73,7 @@ impl Ledger {
         let mut state = State::decode(stored).unwrap_or_else(on_hold);
         let own = self.setting(OWN_HOLD);
         state.holds.extend(own.map(|bytes| Hold::decode(&**bytes).unwrap_or_default()));
-        state.protections.retain(|protection| self.wall(now) < protection.until_ms);
+        state.protections.retain(|protection| self.earliest_wall(now) < protection.until_ms);
         state
     }
 }

@@ -15,6 +15,8 @@ use crate::{Core, Millis, ScmError};
 /// A window is covered by about this many protections, so blocks stay for this fraction of it longer than they must.
 const PROTECTIONS_PER_WINDOW: u64 = 24;
 const WINDOW_STEP_MIN_MS: u64 = 2_000;
+/// The cluster times of two leaders differ by less.
+const SKEW_MS_MAX: u64 = 60_000;
 
 fn longest_window(state: &State) -> u64 {
     state.services.iter().map(|service| service.window_ms).max().unwrap_or(0)
@@ -58,7 +60,15 @@ impl Core {
     /// The command that must precede a deletion, so that its blocks stay for the longest window of an archive.
     pub fn window_renewal(&self, now: Millis) -> Option<Command> {
         let state = self.ledger.recovery(now);
-        self.uncovered_window(&state, now).map(|_| Command::Retain(Retain::default()))
+        let is_due = self.uncovered_window(&state, now).is_some()
+            || state.protections.iter().any(|it| self.is_postdated(it, now));
+        is_due.then(|| Command::Retain(Retain::default()))
+    }
+
+    /// Whether a clock that was ahead has dated the protection of a window. It would keep all deleted blocks until that date.
+    fn is_postdated(&self, protection: &Protection, now: Millis) -> bool {
+        protection.is_window
+            && protection.since_ms > self.ledger.wall(now).saturating_add(SKEW_MS_MAX)
     }
 
     fn uncovered_window(&self, state: &State, now: Millis) -> Option<u64> {
@@ -75,6 +85,12 @@ impl Core {
         retain: &Retain,
         now: Millis,
     ) -> Result<(), ScmError> {
+        let shortest_ms = longest_window(state);
+        for it in state.protections.iter_mut().filter(|it| self.is_postdated(it, now)) {
+            let duration_ms = it.until_ms.saturating_sub(it.since_ms).max(shortest_ms);
+            it.since_ms = self.ledger.wall(now);
+            it.until_ms = it.since_ms.saturating_add(duration_ms);
+        }
         if let Some(service) = &retain.service {
             let before = longest_window(state);
             service_mut(state, service)?.window_ms = retain.window_ms;

@@ -451,6 +451,21 @@ fn a_window_keeps_each_deleted_block_for_its_length_and_little_longer() {
 }
 
 #[test]
+fn a_doubtful_jump_of_the_clock_neither_ends_a_window_nor_prolongs_it_after_the_correction() {
+    let mut world = World::ready(3);
+    world.command(Command::Retain(Retain { service: Some("om".to_owned()), window_ms: DAY_MS }));
+    let mut days_kept = |jump_ms: u64| {
+        let ledger = &mut world.core.ledger;
+        (ledger.wall_ahead_ms, ledger.wall_doubt_ms) = (jump_ms.cast_signed(), jump_ms);
+        let renewal = world.core.window_renewal(world.now).unwrap();
+        let protections = world.command(renewal).state.protections;
+        protections.iter().map(|it| (it.until_ms - world.now) / DAY_MS).collect::<Vec<_>>()
+    };
+    assert_eq!(days_kept(365 * DAY_MS), [1, 366]);
+    assert_eq!(days_kept(0), [1, 1]);
+}
+
+#[test]
 fn a_longer_window_extends_what_is_kept_and_a_shorter_one_begins_at_once() {
     let mut world = World::ready(3);
     let mut days_kept = |days: u64| {

@@ -1,9 +1,11 @@
-//! The methods on port 9860 that Java Ozone lacks: the transactions of the deleted block log, recovery, and the location of archives.
+//! The methods on port 9860 that Java Ozone lacks: the transactions of the deleted block log, recovery, the location of archives,
+//! and the acceptance of a clock jump.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use cluster_clock::ACCEPT_METHOD as ACCEPT_CLOCK;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
 use hdds_client::addresses::ScmPort;
 use hdds_client::scm::location::{METHOD, PENDING_DELETIONS};
@@ -32,12 +34,12 @@ impl Protocol for WithOwnMethods {
     }
 
     fn methods(&self) -> &'static [&'static str] {
-        &[METHOD, PENDING_DELETIONS, RECOVERY, archive::METHOD]
+        &[METHOD, PENDING_DELETIONS, RECOVERY, archive::METHOD, ACCEPT_CLOCK]
     }
 
     fn placement(&self, method: &str, request: &Bytes) -> Placement {
         match method {
-            PENDING_DELETIONS | RECOVERY | archive::METHOD => Placement::Task,
+            PENDING_DELETIONS | RECOVERY | archive::METHOD | ACCEPT_CLOCK => Placement::Task,
             _ => self.0.placement(method, request),
         }
     }
@@ -62,6 +64,11 @@ impl Protocol for WithOwnMethods {
                 .with(|core, now| core.locate_archives(start, now))
                 .encode_to_vec()
                 .into());
+        }
+        if method == ACCEPT_CLOCK {
+            service.authorize(authorization::ACCEPT_CLOCK, &context).await?;
+            let accepted = service.shared.clock().accept().await;
+            return accepted.map(|()| Bytes::new()).map_err(|it| RpcError::io(format!("{it:#}")));
         }
         if method != PENDING_DELETIONS {
             return location.call(context, method, request).await;

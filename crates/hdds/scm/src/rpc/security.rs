@@ -271,7 +271,7 @@ impl CertificateProtocol {
 
     /// Removes the expired certificates on every SCM, and returns them in PEM. One that cannot be parsed stays.
     async fn remove_expired(&self) -> Result<Vec<String>, RpcError> {
-        let now = std::time::UNIX_EPOCH.elapsed().map_or(0, |now| now.as_secs().cast_signed());
+        let now = (self.service.shared.clock().now().earliest_ms() / 1000).cast_signed();
         let end = |pem: &str| Some(about(from_pem(pem).ok()?.first()?).ok()?.ends);
         self.flush().await?;
         let mut expired = BTreeMap::new();

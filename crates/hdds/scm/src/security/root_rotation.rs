@@ -18,7 +18,6 @@ use tokio::time::timeout;
 
 use super::Security;
 use super::signers::{Signers, serial};
-use crate::clock::wall_now;
 use crate::rpc::Service;
 
 const ENABLED: &str = "hdds.x509.ca.rotation.enabled";
@@ -54,6 +53,11 @@ pub(super) async fn run(service: &Service, security: &Arc<Security>) {
 }
 
 impl Rotation<'_> {
+    /// A doubt must not delay a rotation: an early one is harmless, because the old root stays trusted until it has certainly expired.
+    fn now_ms(&self) -> u64 {
+        self.service.shared.clock().now().latest_ms()
+    }
+
     async fn step(&mut self) -> anyhow::Result<()> {
         let (signers, times) = (&self.security.signers, self.security.settings.root_rotation());
         if !signers.own.others.is_empty() {
@@ -63,19 +67,19 @@ impl Rotation<'_> {
             }
         }
         let ends = first_end(signers.keys().own.chain());
-        if !times.is_due(ends, wall_now()) {
+        if !times.is_due(ends, self.now_ms()) {
             self.announced = None;
             return Ok(());
         }
-        let days = ends.saturating_sub(wall_now()) / DAY_MS;
+        let days = ends.saturating_sub(self.now_ms()) / DAY_MS;
         ensure!(
             self.security.rotates_root,
             "the certificates expire in {days} days, and TLS will then fail in the whole cluster: set {ENABLED} to true"
         );
         let new_ends =
-            wall_now().saturating_add(self.security.settings.authority_life.as_millis() as u64);
+            self.now_ms().saturating_add(self.security.settings.authority_life.as_millis() as u64);
         ensure!(
-            !times.is_due(new_ends, wall_now()),
+            !times.is_due(new_ends, self.now_ms()),
             "hdds.x509.max.duration has to be more than twice hdds.x509.renew.grace.duration"
         );
         if self.service.shared.read(|core| core.leader_term.is_some()) {
@@ -103,7 +107,7 @@ impl Rotation<'_> {
         if !times.may_sign(
             Announcement { at, trusting: members - lacking.len(), members },
             ends,
-            wall_now(),
+            self.now_ms(),
         ) {
             ensure!(
                 lacking.is_empty(),
@@ -130,7 +134,7 @@ impl Rotation<'_> {
             signers.trust(root.chain())?;
             Ok(root)
         });
-        self.announced = Some((Arc::new(made.await?), wall_now()));
+        self.announced = Some((Arc::new(made.await?), self.now_ms()));
         tracing::info!(serial, "published a new root CA certificate");
         Ok(())
     }
@@ -141,7 +145,7 @@ impl Rotation<'_> {
             || own
                 .settings
                 .root_rotation()
-                .is_due(first_end(&own.leader.signers().await?), wall_now())
+                .is_due(first_end(&own.leader.signers().await?), self.now_ms())
         {
             return Ok(());
         }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use cluster_clock::ClusterClock;
 use hdds_client::addresses::ScmPort;
 use hdds_client::security::{ScmSecurityClient, SecuritySettings, Service as Daemon};
 use hdds_proto::hdds::ScmNodeDetailsProto;
@@ -25,7 +26,6 @@ use parking_lot::RwLock;
 use scm_core::Identity;
 
 use super::{PAUSE, RootOrigin, folder};
-use crate::clock::wall_now;
 use crate::settings::ScmSettings;
 
 /// The `VERSION` key that holds the serial number of this SCM's certificate.
@@ -59,6 +59,7 @@ pub struct Keys {
 pub(super) struct Own {
     pub settings: SecuritySettings,
     pub details: ScmNodeDetailsProto,
+    pub clock: ClusterClock,
     /// The other SCMs, each with its address.
     pub others: Vec<(String, ScmSecurityClient)>,
     /// A client that fails over to the current SCM leader.
@@ -114,10 +115,11 @@ impl Signers {
         let keys = self.keys();
         let in_use = keys.own.chain().last();
         let newest = if announced { u64::MAX } else { in_use.map_or(0, serial) };
+        let now = self.own.clock.now().earliest_ms();
         let mut roots = self.roots.read().clone();
         roots.retain(|root| {
             Some(root) == in_use
-                || (serial(root) <= newest && first_end(std::slice::from_ref(root)) > wall_now())
+                || (serial(root) <= newest && first_end(std::slice::from_ref(root)) > now)
         });
         roots
     }
@@ -206,6 +208,7 @@ impl Own {
         Ok(Self {
             settings,
             details,
+            clock: scm.clock.clone(),
             others,
             leader: ScmSecurityClient::from_conf(conf, Daemon::Scm)?,
             folder: folder(conf)?,

@@ -40,6 +40,11 @@ pub trait Member: Send + Sync {
 
     /// Its place in the service.
     fn role(&self) -> Role;
+
+    /// The time that has certainly come, in milliseconds since 1970, if it may be earlier than the recorder's clock shows.
+    fn earliest_ms(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A member's place in its service.

@@ -355,7 +355,8 @@ impl<'a> Upkeep<'a> {
         if !archiver.policy.window.is_zero() && !catalog.listing.unlisted.is_empty() {
             return Ok(());
         }
-        let cutoff_ms = archiver.now_ms().saturating_sub(archiver.window_ms());
+        let now_ms = archiver.member.earliest_ms().unwrap_or_else(|| archiver.now_ms());
+        let cutoff_ms = now_ms.saturating_sub(archiver.window_ms());
         let mut collector =
             Collector { catalog, cursor, role, cutoff_ms, further: BTreeSet::new() };
         for chain in catalog.chains() {

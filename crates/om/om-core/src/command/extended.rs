@@ -23,7 +23,7 @@ pub(super) fn prepare(
         Extended::ChangeInode(body) => {
             inode::prepare(body, &mut carrier.create_file_request, ns, caller)?
         }
-        Extended::CancelToken(body) => inode::tokens::prepare(body, caller.now)?,
+        Extended::CancelToken(body) => inode::tokens::prepare(body, caller.earliest())?,
         Extended::ChangeIdentity(body) => identity::prepare(body, ns, caller)?,
         Extended::Usage(_)
         | Extended::ContainerKeys(_)

@@ -61,6 +61,7 @@ struct Om {
     rules: Rules,
     index: u64,
     now: u64,
+    doubt_ms: u64,
     blocks: i64,
     /// Entries, where a test wants crashes.
     log: Option<Vec<(u64, OmRequest)>>,
@@ -85,6 +86,7 @@ impl Om {
             rules: Rules { preallocated_blocks_max: 64, ..Rules::default() },
             index: 0,
             now: 1000,
+            doubt_ms: 0,
             blocks: 0,
             log: None,
         }
@@ -111,6 +113,7 @@ impl Om {
             rules: &self.rules,
             groups: &OnlyRoot,
             now: self.now,
+            doubt_ms: self.doubt_ms,
             unique_id,
             random: || [7; 32],
         }

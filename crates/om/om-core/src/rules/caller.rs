@@ -20,8 +20,10 @@ pub struct Caller<'a> {
     pub rules: &'a Rules,
     /// The group lookup of this host.
     pub groups: &'a dyn Groups,
-    /// The leader's time, in milliseconds since 1970.
+    /// The cluster time with which the request is dated, in milliseconds since 1970.
     pub now: u64,
+    /// How much earlier than `now` the time may be, while the clocks leave a doubt.
+    pub doubt_ms: u64,
     /// `UniqueId.next()`: becomes the client id of an open key.
     pub unique_id: u64,
     /// Draws random bytes, for ids and secrets that the leader puts into the request.
@@ -29,6 +31,11 @@ pub struct Caller<'a> {
 }
 
 impl Caller<'_> {
+    /// The time that has certainly come. Locks end by it.
+    pub(crate) fn earliest(&self) -> u64 {
+        self.now.saturating_sub(self.doubt_ms)
+    }
+
     /// The ACL entries that the caller and their primary group get on an object that the caller
     /// creates.
     pub(crate) fn acls(&self) -> impl Iterator<Item = OzoneAclInfo> {

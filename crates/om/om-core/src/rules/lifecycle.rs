@@ -51,7 +51,7 @@ pub struct Page {
 }
 
 /// A bucket that has lifecycle rules.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LifecycleBucket {
     /// The name of the volume.
     pub volume: String,

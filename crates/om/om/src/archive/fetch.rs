@@ -235,7 +235,7 @@ async fn connect(
         renewal = Some(AbortOnDropHandle::new(tokio::spawn(
             secrets.clone().run(CancellationToken::new()),
         )));
-        tokens = Some(Arc::new(ArchiveTokens::new(secrets, &security)) as _);
+        tokens = Some(Arc::new(ArchiveTokens::new(secrets, &security, Default::default())) as _);
     }
     let access = HddsSettings {
         service: settings.service.clone(),

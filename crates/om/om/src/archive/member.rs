@@ -12,7 +12,6 @@ use ozone_db::{Batch, DbError, Edit};
 use ozone_db_rocks::RocksStore;
 
 use crate::history::History;
-use crate::ids::now_ms;
 use crate::raft_handle::RaftHandle;
 use crate::settings::Settings;
 use crate::tables::Tables;
@@ -32,11 +31,12 @@ pub(crate) struct Recording {
 impl Recording {
     /// `None` if the archive is disabled.
     pub fn of(settings: &Settings) -> Option<Self> {
+        let clock = settings.clock.clone();
         settings.archive.is_enabled.then(|| Self {
             recorder: Arc::new(Recorder::new(
                 Schema { is_archived, index_of },
                 QUEUE_BYTES_MAX,
-                Arc::new(now_ms),
+                Arc::new(move || clock.now().latest_ms()),
             )),
             service: settings.service.clone(),
             node: settings.node.clone(),
@@ -106,6 +106,10 @@ impl om_archive::Member for OwnMember {
             layout_version: version.layout,
             guard: Box::new(copy),
         })
+    }
+
+    fn earliest_ms(&self) -> Option<u64> {
+        Some(self.settings.clock.now().earliest_ms())
     }
 
     fn role(&self) -> Role {

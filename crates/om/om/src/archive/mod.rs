@@ -61,8 +61,9 @@ impl Archive {
         scm: ScmClient,
     ) -> anyhow::Result<Self> {
         let (settings, history) = (&opened.settings, opened.history.clone());
-        let tokens =
-            opened.security.as_ref().map(|it| ArchiveTokens::new(it.secrets.clone(), &it.settings));
+        let tokens = opened.security.as_ref().map(|it| {
+            ArchiveTokens::new(it.secrets.clone(), &it.settings, opened.settings.clock.clone())
+        });
         let blocks = Hdds::new(HddsSettings {
             service: settings.service.clone(),
             replication: settings.archive.replication,

@@ -42,13 +42,15 @@ impl AccessControl {
     }
 
     pub fn caller<'a>(&'a self, user: &'a str) -> Caller<'a> {
+        let now = self.settings.clock.now();
         Caller {
             user,
             principal: user,
             policies_evaluated: false,
             rules: self.settings.current_rules(),
             groups: &*self.groups,
-            now: crate::ids::now_ms(),
+            now: now.latest_ms(),
+            doubt_ms: now.doubt_ms(),
             unique_id: self.ids.next(),
             random: crate::ids::random_bytes,
         }

@@ -8,7 +8,6 @@ use om_proto::{KeyLocation, OmResponse, Type};
 use prost::Message;
 
 use super::Security;
-use crate::ids::now_ms;
 
 impl Security {
     /// Adds read and write tokens for `owner` to `blocks`.
@@ -19,7 +18,7 @@ impl Security {
     /// Issues an encoded container token for this OM's own use, if container tokens are enabled.
     pub fn container_token(&self, owner: &str, container: ContainerId) -> Option<String> {
         let key = self.secrets.known().current().filter(|_| self.settings.container_tokens)?;
-        let expires = now_ms() + self.settings.token_life.as_millis() as u64;
+        let expires = self.clock.now().latest_ms() + self.settings.token_life.as_millis() as u64;
         Some(token::encode(&token::for_container(&key, owner, container, expires)))
     }
 
@@ -38,7 +37,7 @@ impl Security {
             );
             return;
         };
-        let expires = now_ms() + self.settings.token_life.as_millis() as u64;
+        let expires = self.clock.now().latest_ms() + self.settings.token_life.as_millis() as u64;
         for block in blocks {
             let id = &block.block_id.container_block_id;
             let id = BlockId {

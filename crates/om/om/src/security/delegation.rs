@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
+use cluster_clock::ClusterClock;
 use hadoop_auth::NameRules;
 use hadoop_rpc::sasl::{InvalidToken, TokenOwner, TokenPasswords};
 use hadoop_rpc::server::CallContext;
@@ -23,7 +24,7 @@ use uuid::Uuid;
 
 use super::Security;
 use crate::current::CurrentTables;
-use crate::ids::now_ms;
+use crate::settings::Settings;
 
 /// The Hadoop token kind of OM delegation tokens.
 const KIND: &str = "OzoneToken";
@@ -38,6 +39,7 @@ pub(crate) struct Tokens {
     /// The OM's RPC address as `host:port`, which tokens carry as their service.
     address: OnceLock<String>,
     service: String,
+    clock: ClusterClock,
     /// The last sequence number issued, or 0 before the token table has been scanned.
     last: AtomicU32,
 }
@@ -61,10 +63,11 @@ impl Tokens {
         tables: CurrentTables,
         secrets: SecretKeys,
         names: NameRules,
-        service: &str,
+        settings: &Settings,
     ) -> Self {
-        let (address, service, last) = (OnceLock::new(), service.to_owned(), AtomicU32::new(0));
-        Self { tables, secrets, names, address, service, last }
+        let (address, service, last) =
+            (OnceLock::new(), settings.service.clone(), AtomicU32::new(0));
+        Self { tables, secrets, names, address, service, clock: settings.clock.clone(), last }
     }
 
     /// The short name of an access id, which is a principal.
@@ -88,7 +91,7 @@ impl Tokens {
         let Some(renew_by) = renew_by else {
             return Err(format!("token ({}) can't be found in cache", describe(token)));
         };
-        let now = now_ms();
+        let now = self.clock.now().latest_ms();
         if renew_by < now {
             return Err(format!(
                 "token ({}) is expired, current time: {now} expected renewal time: {renew_by}",
@@ -202,7 +205,7 @@ impl Security {
         let key = self.secrets.known().current().ok_or_else(|| {
             OmError::new(Status::TokenErrorOther, "There is no secret key yet; try again")
         })?;
-        let now = now_ms();
+        let now = self.clock.now().latest_ms();
         // Java's renewers are short names.
         let renewer = tokens.names.short(renewer).unwrap_or_else(|_| renewer.to_owned());
         #[expect(deprecated, reason = "Java still writes the service")]
@@ -236,7 +239,7 @@ impl Security {
         token: &TokenProto,
     ) -> Result<u64, String> {
         let known = read(&token.identifier)?;
-        let now = now_ms();
+        let now = self.clock.now().latest_ms();
         if known.max_date() < now {
             return Err(format!("{} tried to renew an expired token", context.user));
         }

@@ -8,6 +8,7 @@ mod copy;
 mod metrics;
 mod turn;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,8 +24,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::lifecycle::look_interval;
+use super::reconcile::reconcile;
 use super::{Context, Stopped};
-use crate::ids::now_ms;
 pub(crate) use converter::Converter;
 use converter::{Conversion, Failed, KEYS_MAX};
 pub(crate) use metrics::ConversionMetrics;
@@ -50,7 +51,7 @@ const ON_HOLD: &str =
 pub async fn run(converter: Converter, changed: Arc<Notify>, stop: CancellationToken) {
     let converter = Arc::new(converter);
     let context = &converter.context;
-    let mut tasks: Vec<(Work, AbortOnDropHandle<()>)> = Vec::new();
+    let mut tasks = HashMap::new();
     let mut looked: Option<(u64, Instant)> = None;
     // The term in which all jobs were marked as on hold.
     let mut marked = None;
@@ -59,7 +60,7 @@ pub async fn run(converter: Converter, changed: Arc<Notify>, stop: CancellationT
         let (term, interval) = (context.raft.term(), look_interval(context.settings.lifecycle_day));
         let is_supported = || context.tables.look(|ns| ns.has_object_model());
         if !context.may_work() || !is_supported() {
-            (tasks, looked) = (Vec::new(), None);
+            (tasks, looked) = (HashMap::new(), None);
             if !context.raft.accepts_writes()
                 || !context.history.awaits_release()
                 || !is_supported()
@@ -77,9 +78,8 @@ pub async fn run(converter: Converter, changed: Arc<Notify>, stop: CancellationT
         marked = None;
         if woken.is_ok() || looked.is_none_or(|(then, at)| then != term || at.elapsed() >= interval)
         {
-            match converter.scan(conversion::work).await {
-                Ok(wanted) => reconcile(&mut tasks, wanted, &converter),
-                Err(error) => tracing::warn!(%error, "failed to list conversion jobs; will retry"),
+            if let Err(error) = update_tasks(&mut tasks, &converter).await {
+                tracing::warn!(%error, "failed to list conversion jobs; will retry");
             }
             looked = Some((term, Instant::now()));
         }
@@ -93,6 +93,7 @@ async fn mark_all_on_hold(converter: &Converter) -> Result<(), Stopped> {
     for work in converter.scan(conversion::work).await? {
         if let Work::Job(job, _) = work {
             set_on_hold(&converter.context, &job, true).await?;
+            tokio::task::yield_now().await;
         }
     }
     Ok(())
@@ -109,18 +110,19 @@ async fn set_on_hold(context: &Context, job: &Selection, is_on_hold: bool) -> Re
     context.raft.must_write(report.into_request()).await
 }
 
-fn reconcile(
-    tasks: &mut Vec<(Work, AbortOnDropHandle<()>)>,
-    wanted: Vec<Work>,
+/// Ends the tasks whose work is gone, and starts one for all other work that has none.
+async fn update_tasks(
+    tasks: &mut HashMap<Work, AbortOnDropHandle<()>>,
     converter: &Arc<Converter>,
-) {
-    tasks.retain(|(work, task)| wanted.contains(work) && !task.is_finished());
-    for work in wanted {
-        if tasks.iter().all(|(running, _)| *running != work) {
-            let task = tokio::spawn(perform(converter.clone(), work.clone()));
-            tasks.push((work, AbortOnDropHandle::new(task)));
-        }
+) -> Result<(), Stopped> {
+    let wanted = converter.scan(conversion::work).await?;
+    tasks.retain(|_, task| !task.is_finished());
+    for work in reconcile(tasks, wanted).await? {
+        let task = tokio::spawn(perform(converter.clone(), work.clone()));
+        tasks.insert(work, AbortOnDropHandle::new(task));
+        tokio::task::yield_now().await;
     }
+    Ok(())
 }
 
 /// Runs one conversion job or one bucket's transitions. After an error the task ends and is
@@ -162,7 +164,8 @@ impl Task<'_> {
             let remaining = self.count(job).await?;
             let is_last = remaining.keys == 0 || pass == PASSES_MAX;
             let error = self.error.lock().take().filter(|_| is_last && remaining.keys > 0);
-            let report = Step::report(job, Some(remaining), is_last.then(now_ms), error);
+            let finished = is_last.then(|| self.converter.context.now().latest_ms());
+            let report = Step::report(job, Some(remaining), finished, error);
             self.converter.context.raft.must_write(report.into_request()).await?;
             if is_last {
                 let (volume, bucket, not_converted) = (&job.volume, &job.bucket, remaining.keys);
@@ -209,13 +212,14 @@ impl Task<'_> {
         let day_ms = u64::try_from(day.as_millis()).unwrap_or(u64::MAX).max(1);
         let rules = Rules::read(&governed.rules, day_ms);
         let rules = Arc::new(rules.map_err(|error| Stopped::Rejected(error.to_string()))?);
+        let now = || self.converter.context.now().earliest_ms();
         loop {
-            let (today, mut next) = (now_ms() / day_ms, None);
+            let (today, mut next) = (now() / day_ms, None);
             loop {
-                let (governed, rules) = (governed.clone(), rules.clone());
+                let (governed, rules, now) = (governed.clone(), rules.clone(), now());
                 let page = self
                     .converter
-                    .scan(move |ns| lifecycle::page(ns, &governed, &rules, now_ms(), next));
+                    .scan(move |ns| lifecycle::page(ns, &governed, &rules, now, next));
                 let page = page.await?;
                 self.convert_all(page.transitions).await;
                 next = page.next;
@@ -223,7 +227,7 @@ impl Task<'_> {
                     break;
                 }
             }
-            while now_ms() / day_ms == today {
+            while now() / day_ms == today {
                 tokio::time::sleep(look_interval(day)).await;
             }
         }

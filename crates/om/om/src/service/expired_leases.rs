@@ -12,7 +12,6 @@ use om_proto::{OmRequest, Type};
 use tokio_util::sync::CancellationToken;
 
 use super::{Context, Stopped};
-use crate::ids::now_ms;
 use crate::synced_lengths::{CONCURRENT_FILES, SyncedLengths};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -35,8 +34,9 @@ pub async fn close_abandoned(
     stop: CancellationToken,
 ) {
     let round = async || {
-        let (tables, now) = (context.tables.current.get(), now_ms());
-        tables.renewals.lead(context.raft.term(), now);
+        let (tables, now) = (context.tables.current.get(), context.now());
+        tables.renewals.lead(context.raft.term(), now.latest_ms());
+        let now = now.earliest_ms();
         if !tables.renewals.is_search_due(now) {
             return Ok(0);
         }

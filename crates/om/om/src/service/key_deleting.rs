@@ -17,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 use super::deleting_metrics::KeyRound;
 use super::{Context, Stopped};
 use crate::history::Announced;
-use crate::ids::now_ms;
 
 /// The maximum number of keys per SCM request and log entry. Concurrent writes wait while the entry
 /// is applied.
@@ -64,10 +63,10 @@ async fn round(
     {
         let begun = Instant::now();
         let limit = left.min(KEYS_PER_REQUEST_MAX);
-        let grace = context.settings.conversion_grace_period;
+        let (now, grace) = (context.now().earliest_ms(), context.settings.conversion_grace_period);
         let found = context
             .tables
-            .plan(move |ns| next_rows(ns, &from, limit, now_ms(), grace, backup_index))
+            .plan(move |ns| next_rows(ns, &from, limit, now, grace, backup_index))
             .await?;
         next = found.next;
         whole.retained += found.passed as u64;

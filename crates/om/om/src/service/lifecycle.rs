@@ -12,8 +12,8 @@ use om_proto::{DeleteVersionsRequest, ExpiredVersion, OmRequest, Type};
 use s3_lifecycle::Rules;
 use tokio_util::sync::CancellationToken;
 
+use super::reconcile::reconcile;
 use super::{Context, Stopped};
-use crate::ids::now_ms;
 
 /// How many times per day the service checks for a new day or changed rules.
 const LOOKS_A_DAY: u32 = 1440;
@@ -29,48 +29,55 @@ pub(super) fn look_interval(day: Duration) -> Duration {
 /// Applies lifecycle rules on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, stop: CancellationToken) {
     let day = context.settings.lifecycle_day;
-    let mut done: HashMap<(String, String), (u64, String)> = HashMap::new();
-    let mut term = 0;
+    let mut scanned = Scanned::default();
     while context.next_round(look_interval(day), &stop).await {
-        let found = context.tables.plan(|ns| Ok(lifecycle::buckets(ns))).await;
-        let buckets = match found {
-            Ok(Ok(buckets)) => buckets,
-            Ok(Err(failure)) => {
-                tracing::warn!(error = %failure.into_error(), "failed to apply lifecycle rules; will retry");
-                continue;
+        match stop.run_until_cancelled(scan_due(&context, &mut scanned)).await {
+            None | Some(Ok(()) | Err(Stopped::TimeInDoubt)) => {}
+            Some(Err(error)) => {
+                tracing::warn!(%error, "failed to apply lifecycle rules; will retry")
             }
-            Err(error) => {
-                tracing::warn!(%error, "failed to apply lifecycle rules; will retry");
-                continue;
-            }
-        };
-        let now_leads = context.raft.term();
-        if std::mem::replace(&mut term, now_leads) != now_leads {
-            done.clear();
-        }
-        let day = u64::try_from(day.as_millis()).unwrap_or(u64::MAX).max(1);
-        let today = now_ms() / day;
-        let names = |governed: &LifecycleBucket| (governed.volume.clone(), governed.bucket.clone());
-        let governed: Vec<_> = buckets.iter().map(names).collect();
-        done.retain(|name, _| governed.contains(name));
-        for bucket in buckets {
-            let mark = (today, bucket.rules.clone());
-            if done.get(&names(&bucket)) == Some(&mark) || stop.is_cancelled() {
-                continue;
-            }
-            match round(&context, &bucket, day).await {
-                Ok(0) => {}
-                Ok(count) => {
-                    tracing::info!(bucket = %bucket.bucket, count, "lifecycle rules expired objects");
-                }
-                Err(error) => {
-                    tracing::warn!(bucket = %bucket.bucket, %error, "failed to apply lifecycle rules; will retry");
-                    continue;
-                }
-            }
-            done.insert(names(&bucket), mark);
         }
     }
+}
+
+/// The buckets that were scanned in one term and on one day, with the rules that they had.
+#[derive(Default)]
+struct Scanned {
+    term_and_day: (u64, u64),
+    buckets: HashMap<LifecycleBucket, ()>,
+}
+
+/// The same time expires an object and dates its delete marker, so it must be neither late nor early.
+fn certain_time(context: &Context) -> Result<u64, Stopped> {
+    context.now().certain_ms().ok_or(Stopped::TimeInDoubt)
+}
+
+async fn scan_due(context: &Context, scanned: &mut Scanned) -> Result<(), Stopped> {
+    let day = u64::try_from(context.settings.lifecycle_day.as_millis()).unwrap_or(u64::MAX).max(1);
+    let term_and_day = (context.raft.term(), certain_time(context)? / day);
+    if scanned.term_and_day != term_and_day {
+        *scanned = Scanned { term_and_day, buckets: HashMap::new() };
+    }
+    let governed = context.tables.plan(|ns| Ok(lifecycle::buckets(ns))).await??;
+    for bucket in reconcile(&mut scanned.buckets, governed).await? {
+        match round(context, &bucket, day).await {
+            Ok(0) => {}
+            Ok(count) => {
+                tracing::info!(bucket = %bucket.bucket, count, "lifecycle rules expired objects");
+            }
+            // The other buckets would fail too.
+            Err(error) if matches!(error, Stopped::TimeInDoubt) || !context.may_work() => {
+                return Err(error);
+            }
+            Err(error) => {
+                tracing::warn!(bucket = %bucket.bucket, %error, "failed to apply lifecycle rules; will retry");
+                tokio::task::yield_now().await;
+                continue;
+            }
+        }
+        scanned.buckets.insert(bucket, ());
+    }
+    Ok(())
 }
 
 async fn round(context: &Context, governed: &LifecycleBucket, day: u64) -> Result<usize, Stopped> {
@@ -81,9 +88,9 @@ async fn round(context: &Context, governed: &LifecycleBucket, day: u64) -> Resul
     let condition = governed.condition();
     let (mut count, mut next) = (0, None);
     loop {
-        let (rules, governed) = (rules.clone(), governed.clone());
+        let (rules, governed, now) = (rules.clone(), governed.clone(), certain_time(context)?);
         let look = move |ns: &om_core::Namespace<'_>| {
-            Ok(lifecycle::page(ns, &governed, &rules, now_ms(), next))
+            Ok(lifecycle::page(ns, &governed, &rules, now, next))
         };
         let page = context.tables.plan(look).await?;
         let page = page.map_err(|failure| Stopped::Rejected(failure.into_error().to_string()))?;

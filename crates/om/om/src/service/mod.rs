@@ -8,6 +8,7 @@ pub mod expired_leases;
 pub mod key_deleting;
 pub mod lifecycle;
 pub mod open_key_cleanup;
+mod reconcile;
 pub mod reserved_block_cleanup;
 pub(crate) mod snapshots;
 pub mod token_removal;
@@ -45,6 +46,8 @@ pub(crate) enum Stopped {
     NotTaken { keys: usize, reason: &'static str },
     #[error("the deletions are not in the archive yet; see `ozone admin status`")]
     NotArchived,
+    #[error("the time of day is in doubt; see `ozone admin status`")]
+    TimeInDoubt,
     #[error("a background task failed: {0}")]
     Task(#[from] tokio::task::JoinError),
 }
@@ -74,6 +77,11 @@ pub(crate) struct Context {
 const CLIENT_VERSION: u32 = 3;
 
 impl Context {
+    /// The cluster time.
+    fn now(&self) -> cluster_clock::Now {
+        self.settings.clock.now()
+    }
+
     /// A write as a client of the OM's own user would send it. A rejection by apply is in the response.
     async fn write_as_self(
         &self,

@@ -9,7 +9,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::expired_leases;
 use super::{Context, Stopped};
-use crate::ids::now_ms;
 use crate::synced_lengths::SyncedLengths;
 
 /// Cleans up expired open keys and leases on the leader, until `stop` is cancelled.
@@ -65,5 +64,5 @@ async fn round(context: &Context, lengths: &SyncedLengths) -> Result<usize, Stop
 /// Returns the expiry cutoff for `age` (ms since 1970) and the maximum number of keys per round.
 fn limits(context: &Context, age: Duration) -> (u64, usize) {
     let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-    (now_ms().saturating_sub(age), context.settings.open_key_cleanup_limit)
+    (context.now().earliest_ms().saturating_sub(age), context.settings.open_key_cleanup_limit)
 }

@@ -18,7 +18,6 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::{Context, Stopped};
-use crate::ids::now_ms;
 use crate::prepare::Preparer;
 
 /// Rows of one log entry at most: writers wait while it is applied.
@@ -73,10 +72,11 @@ async fn next_round(
 }
 
 /// The buckets that have snapshots in Ozonide's format, if all members can apply entries about those.
-fn buckets(context: &Context) -> Result<Vec<BucketState>, Stopped> {
-    Ok(context.tables.look(|ns| {
+async fn buckets(context: &Context) -> Result<Vec<BucketState>, Stopped> {
+    let listed = context.tables.plan(|ns| {
         if ns.has_level(FeatureLevel::SNAPSHOTS) { snapshots::buckets(ns) } else { Ok(Vec::new()) }
-    })?)
+    });
+    listed.await
 }
 
 /// Looks up the bucket of `state`. Returns `None` if it is deleted and only rows of its deleted
@@ -97,7 +97,7 @@ pub(crate) async fn purge(context: Context, signals: Arc<Signals>, stop: Cancell
     let may_work = || context.raft.accepts_writes() && !context.history.is_read_only;
     while next_round(may_work, &signals.purge, timeout, &stop).await {
         timeout = context.settings.snapshot_deleting_interval;
-        let mut plans = match buckets(&context) {
+        let mut plans = match buckets(&context).await {
             Ok(buckets) => buckets.into_iter().map(|state| Plan { state, work: None }).collect(),
             Err(error) => {
                 tracing::warn!(%error, "failed to list the buckets with snapshots");
@@ -189,13 +189,17 @@ pub(crate) async fn follow_schedules(
     stop: CancellationToken,
 ) {
     let mut timeout = Duration::ZERO;
-    while next_round(|| context.may_work(), &signals.schedules, timeout, &stop).await {
+    // A snapshot that a wrong clock makes due would displace an older one.
+    let may_work = || context.may_work() && context.now().certain_ms().is_some();
+    while next_round(may_work, &signals.schedules, timeout, &stop).await {
         let scheduled = context.tables.plan(schedule::buckets).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to read the snapshot schedules");
             Vec::new()
         });
-        let (begun, mut overdue) = (now_ms(), Vec::new());
+        let (begun, mut overdue) = (context.now().latest_ms(), Vec::new());
         for bucket in &scheduled {
+            // A bucket with nothing due awaits nothing.
+            tokio::task::yield_now().await;
             if let Err(error) = follow(&context, &preparer, &signals, bucket).await {
                 let (volume, bucket) = (&bucket.volume, &bucket.bucket);
                 tracing::warn!(%error, volume, bucket, "failed to follow a snapshot schedule; will retry");
@@ -207,7 +211,7 @@ pub(crate) async fn follow_schedules(
         *context.metrics.overdue_schedules.lock() = overdue;
         let next =
             scheduled.iter().map(|bucket| bucket.next_interval(begun)).min().unwrap_or(u64::MAX);
-        timeout = Duration::from_millis(next.saturating_sub(now_ms()))
+        timeout = Duration::from_millis(next.saturating_sub(context.now().latest_ms()))
             .min(context.settings.snapshot_deleting_interval);
     }
 }
@@ -227,12 +231,13 @@ async fn follow(
             Err(Stopped::Rejected(reply.message.unwrap_or_default()))
         }
     };
-    let created = match context.tables.look(|ns| bucket.creation(ns, now_ms()))? {
+    let Some(now) = context.now().certain_ms() else { return Ok(()) };
+    let created = match context.tables.look(|ns| bucket.creation(ns, now))? {
         Some(request) => write(request).await,
         None => Ok(()),
     };
     // Delete old snapshots even if the creation failed, since the snapshot limit may be the cause.
-    for request in context.tables.look(|ns| bucket.deletions(ns, now_ms()))? {
+    for request in context.tables.look(|ns| bucket.deletions(ns, now))? {
         write(request).await?;
     }
     created
@@ -257,7 +262,7 @@ async fn sizes_round(
     known: &mut HashMap<Vec<u8>, Basis>,
 ) -> Result<(), Stopped> {
     let mut before = std::mem::take(known);
-    for state in buckets(context)?.into_iter().filter(|state| !state.is_migrating) {
+    for state in buckets(context).await?.into_iter().filter(|state| !state.is_migrating) {
         let Some(bucket) = context.tables.look(|ns| bucket_of(ns, &state))? else { continue };
         let listed = bucket.clone();
         let mut all = context.tables.plan(move |ns| snapshots::of_bucket(ns, &listed)).await?;

@@ -11,7 +11,6 @@ use ozone_db::{DbError, Range};
 use tokio_util::sync::CancellationToken;
 
 use super::{Context, Stopped};
-use crate::ids::now_ms;
 
 /// The maximum number of expired tokens removed per round.
 const LIMIT: usize = 10_000;
@@ -30,8 +29,8 @@ pub async fn run(context: Context, interval: Duration, stop: CancellationToken) 
 }
 
 async fn round(context: &Context) -> Result<usize, Stopped> {
-    let tables = context.tables.current.get();
-    let expired = tokio::task::spawn_blocking(move || expired(&tables, now_ms())).await??;
+    let (tables, now) = (context.tables.current.get(), context.now().earliest_ms());
+    let expired = tokio::task::spawn_blocking(move || expired(&tables, now)).await??;
     let count = expired.len();
     for identifier in expired {
         let token = TokenProto {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use chrono::{Local, NaiveDateTime, TimeZone};
 use om_core::trash::{self, Root, Step, Times};
+use om_core::{Failure, Namespace};
 use om_proto::{OmRequest, Status};
 use ozone_config::Configuration;
 use tokio_util::sync::CancellationToken;
 
 use super::{Context, Stopped};
-use crate::ids::now_ms;
 use crate::prepare::Preparer;
 
 const MINUTE_MS: f64 = 60_000.0;
@@ -18,7 +18,7 @@ const MINUTE_MS: f64 = 60_000.0;
 const CHECKPOINT: &str = "%y%m%d%H%M%S";
 /// Older names of checkpoints, without seconds.
 const OLD_CHECKPOINT: &str = "%y%m%d%H%M";
-/// The number of buckets processed before the task yields.
+/// The number of buckets that one scan lists.
 const BUCKETS_PER_PAGE: usize = 1_000;
 
 /// The schedule of the trash emptier.
@@ -76,7 +76,7 @@ pub async fn run(context: Context, preparer: Arc<Preparer>, stop: CancellationTo
         "trash emptier started"
     );
     loop {
-        let wait = Duration::from_millis(schedule.wait_ms(now_ms()));
+        let wait = Duration::from_millis(schedule.wait_ms(context.now().latest_ms()));
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
             () = stop.cancelled() => return,
@@ -101,14 +101,15 @@ async fn turn(
     let mut next = Some(Vec::new());
     while let Some(start) = next.take() {
         let (buckets, further) =
-            context.tables.look(|ns| trash::buckets(ns, &start, BUCKETS_PER_PAGE))?;
+            scan(context, move |ns| trash::buckets(ns, &start, BUCKETS_PER_PAGE)).await?;
         next = further;
         for (volume, bucket) in buckets {
             if stop.is_cancelled() {
                 return Ok(());
             }
             context.metrics.trash.list_status.add(1);
-            match context.tables.look(|ns| trash::roots(ns, &volume, &bucket)) {
+            let names = (volume.clone(), bucket.clone());
+            match scan(context, move |ns| trash::roots(ns, &names.0, &names.1)).await {
                 Ok(roots) => {
                     for root in roots {
                         context.metrics.trash.roots_enqueued.add(1);
@@ -119,25 +120,32 @@ async fn turn(
                 Err(error) => tracing::warn!(volume, bucket, %error, "failed to list trash roots"),
             }
         }
-        tokio::task::yield_now().await;
     }
     Ok(())
+}
+
+/// Users decide how long the listings of a trash are, so these run on a blocking thread.
+async fn scan<T: Send + 'static>(
+    context: &Context,
+    list: impl FnOnce(&Namespace<'_>) -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Stopped> {
+    Ok(context.tables.plan(|ns| Ok(list(ns))).await??)
 }
 
 /// Empties one user's trash in one bucket. Failures are logged and retried in the next run.
 async fn empty(context: &Context, preparer: &Preparer, schedule: Schedule, root: &Root) {
     let metrics = &context.metrics.trash;
     metrics.roots_processed.add(1);
-    let planned = {
-        let now = now_ms();
+    let (now, listed) = (context.now(), root.clone());
+    let planned = scan(context, move |ns| {
         let times = Times {
-            oldest_ms: now.saturating_sub(schedule.deletion_ms),
+            oldest_ms: now.earliest_ms().saturating_sub(schedule.deletion_ms),
             time_of: &time_of,
-            checkpoint: &name_of(now),
+            checkpoint: &name_of(now.latest_ms()),
         };
-        context.tables.look(|ns| trash::steps(ns, root, times))
-    };
-    let (steps, unknown) = match planned {
+        trash::steps(ns, &listed, times)
+    });
+    let (steps, unknown) = match planned.await {
         Ok(planned) => planned,
         Err(error) => {
             metrics.fails.add(1);
@@ -148,6 +156,7 @@ async fn empty(context: &Context, preparer: &Preparer, schedule: Schedule, root:
     for name in unknown {
         metrics.fails.add(1);
         tracing::warn!("Unexpected item in trash: {root:?} {name}. Ignoring.");
+        tokio::task::yield_now().await;
     }
     for step in steps {
         let all = match &step {
@@ -172,7 +181,8 @@ async fn carry_out(
     step: &Step,
 ) -> Result<(), Stopped> {
     loop {
-        let next = context.tables.look(|ns| trash::next_request(ns, root, step))?;
+        let (root, step) = (root.clone(), step.clone());
+        let next = scan(context, move |ns| trash::next_request(ns, &root, &step)).await?;
         let Some(request) = next else { return Ok(()) };
         count(context, &request);
         let reply = context.write_as_self(preparer, request).await?;
@@ -204,7 +214,7 @@ fn count(context: &Context, request: &OmRequest) {
 fn name_of(now_ms: u64) -> String {
     let time =
         i64::try_from(now_ms).ok().and_then(|now| Local.timestamp_millis_opt(now).earliest());
-    time.unwrap_or_else(Local::now).format(CHECKPOINT).to_string()
+    time.unwrap_or_default().format(CHECKPOINT).to_string()
 }
 
 /// The time that a checkpoint is named after, in milliseconds since 1970.

@@ -6,7 +6,6 @@ use om_proto::{OmRequest, Type};
 use tokio_util::sync::CancellationToken;
 
 use super::{Context, Stopped};
-use crate::ids::now_ms;
 
 /// Aborts expired multipart uploads periodically on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, stop: CancellationToken) {
@@ -24,7 +23,8 @@ pub async fn run(context: Context, stop: CancellationToken) {
 async fn round(context: &Context) -> Result<usize, Stopped> {
     let settings = &context.settings;
     let age = u64::try_from(settings.upload_expiry.as_millis()).unwrap_or(u64::MAX);
-    let (before, limit) = (now_ms().saturating_sub(age), settings.upload_cleanup_parts_limit);
+    let (before, limit) =
+        (context.now().earliest_ms().saturating_sub(age), settings.upload_cleanup_parts_limit);
     let plan = context.tables.plan(move |ns| deletion::expired_uploads(ns, before, limit)).await?;
     let Some(plan) = plan else { return Ok(0) };
     let metrics = &context.metrics.uploads;

@@ -68,6 +68,8 @@ pub enum Kind {
     NoSpace,
     /// The daemon's certificate has expired, or is not valid yet.
     CertificateInvalid,
+    /// An OM or SCM cannot tell the time of day, and has suspended expiry.
+    TimeInDoubt,
     /// Datanodes report containers that SCM does not know, and keys may refer to them. The error is their number.
     UnknownContainers,
     /// Datanodes report containers that SCM does not know, and no key refers to them.

@@ -65,6 +65,7 @@ impl Om {
             rules: &self.rules,
             groups: &OnlyRoot,
             now: 1_700_000_000_000,
+            doubt_ms: 0,
             unique_id,
             random: || [7; 32],
         }

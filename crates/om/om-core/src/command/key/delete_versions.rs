@@ -43,7 +43,8 @@ impl Write for DeleteVersionsRequest {
         let (volume, name) = bucket.names();
         volume.clone_into(&mut self.volume_name);
         name.clone_into(&mut self.bucket_name);
-        self.now = Some(caller.now);
+        // This request creates no delete markers, so its time only decides which locks have ended.
+        self.now = Some(caller.earliest());
         // Only the leader's lifecycle service may set expired versions.
         self.expired.clear();
         self.bypass_governance = Some(may_bypass(self.bypass_governance, &bucket, caller));

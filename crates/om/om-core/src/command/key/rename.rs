@@ -5,12 +5,12 @@ use om_proto::{KeyArgs, KeyInfo, RenameKeyRequest, RenameKeyResponse, Status};
 use crate::FeatureLevel;
 use crate::command::{BlocksWanted, Caller, Transaction, Write};
 use crate::error::{Failure, OmError};
-use crate::namespace::layout::{Bucket, Leaf, key_as_folder};
+use crate::namespace::layout::{Bucket, Leaf, Versioning, key_as_folder};
 use crate::namespace::{At, Namespace, status};
 use crate::rows::{names, tables};
 use crate::rules::key_table::{move_entry, move_key};
-use crate::rules::lease;
 use crate::rules::snapshots::checkpoints;
+use crate::rules::{lease, versions};
 
 impl Write for RenameKeyRequest {
     fn prepare(
@@ -44,6 +44,13 @@ impl Write for RenameKeyRequest {
             }
         } else if caller.rules.hsync {
             lease::check_renamable(ns, &bucket, from)?;
+        }
+        // Apply checks the lock by the date of the request, which may be too late.
+        if caller.doubt_ms > 0
+            && bucket.versioning != Versioning::Off
+            && let Some(key) = ns.get(&tables::KEY, &bucket.flat_row(from))?
+        {
+            versions::check_unlocked(&key, false, caller.earliest())?;
         }
         Ok(None)
     }

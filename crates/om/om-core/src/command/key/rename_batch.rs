@@ -37,7 +37,7 @@ impl Write for RenameKeysRequest {
         // does not know the time.
         for pair in args.rename_keys_map.iter().filter(|_| bucket.versioning != Versioning::Off) {
             if let Some(key) = ns.get(&tables::KEY, &bucket.flat_row(&pair.from_key_name))? {
-                versions::check_unlocked(&key, false, caller.now)?;
+                versions::check_unlocked(&key, false, caller.earliest())?;
             }
         }
         let (volume, name) = bucket.names();

@@ -35,6 +35,10 @@ impl Write for SetKeyPropertiesRequest {
         }
         let wanted = self.key_args.version_id.as_deref().unwrap_or_default();
         if let Some(mut key) = versions::find(ns, &bucket, &self.key_args.key_name, wanted)? {
+            // Apply checks the lock by the date of the request, which may be too late.
+            if caller.doubt_ms > 0 {
+                self.check_locks(&key, &bucket, caller.earliest())?;
+            }
             self.change(&mut key);
             limits::check_key_metadata(&key.metadata)?;
         }
@@ -54,7 +58,7 @@ impl Write for SetKeyPropertiesRequest {
         let Some(mut key) = found.filter(|key| !versions::is_marker(key)) else {
             return Err(super::not_found(&args.key_name));
         };
-        self.check_locks(&key, &bucket)?;
+        self.check_locks(&key, &bucket, args.modification_time())?;
         if is_replacement {
             replacement::renew(args, tx.ns, &bucket, &mut key)?;
             replacement::check_acl(args, tx.ns, &bucket, tx.user, &key)?;
@@ -79,7 +83,7 @@ type Given<'a> = Option<Option<&'a str>>;
 trait Changes {
     fn given(&self, name: &str) -> Given<'_>;
     fn change(&self, key: &mut KeyInfo);
-    fn check_locks(&self, key: &KeyInfo, bucket: &Bucket) -> Result<(), OmError>;
+    fn check_locks(&self, key: &KeyInfo, bucket: &Bucket, now: u64) -> Result<(), OmError>;
 }
 
 impl Changes for SetKeyPropertiesRequest {
@@ -97,7 +101,7 @@ impl Changes for SetKeyPropertiesRequest {
         }
     }
 
-    fn check_locks(&self, key: &KeyInfo, bucket: &Bucket) -> Result<(), OmError> {
+    fn check_locks(&self, key: &KeyInfo, bucket: &Bucket, now: u64) -> Result<(), OmError> {
         if Lock::PROPERTIES.iter().all(|name| self.given(name).is_none()) {
             return Ok(());
         }
@@ -106,7 +110,6 @@ impl Changes for SetKeyPropertiesRequest {
             return Err(OmError::new(Status::InvalidRequest, message));
         }
         let new = Lock::read(|name| self.given(name).unwrap_or_else(|| key::metadata(key, name)));
-        let now = self.key_args.modification_time.unwrap_or(0);
         versions::check_retention_kept(key, &new, self.bypass_governance.unwrap_or(false), now)
     }
 }

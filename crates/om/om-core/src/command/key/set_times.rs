@@ -24,7 +24,7 @@ impl Write for SetTimesRequest {
             && bucket.versioning != Versioning::Off
             && let Leaf::File(key) = bucket.walk(ns, &self.key_args.key_name, false)?.leaf
         {
-            versions::check_unlocked(&key, false, caller.now)?;
+            versions::check_unlocked(&key, false, caller.earliest())?;
         }
         Ok(None)
     }

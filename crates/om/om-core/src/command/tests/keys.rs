@@ -338,6 +338,7 @@ fn replaying_the_same_entries_over_a_flushed_store_changes_nothing() {
         rules: Rules::default(),
         index: flushed.index,
         now: 0,
+        doubt_ms: 0,
         blocks: 0,
         log: None,
     };

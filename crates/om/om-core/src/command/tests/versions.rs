@@ -217,6 +217,24 @@ fn set_properties(key: &str, pairs: &[(&str, Option<&str>)]) -> OmRequest {
 }
 
 #[test]
+fn a_retention_binds_until_its_end_has_certainly_come() {
+    use super::object_model::{rename_batch, set_times};
+    const YEAR: u64 = 365 * 86_400_000;
+    let mut om = with_versions();
+    om.ok(set_bucket(&[(OBJECT_LOCK, "Enabled COMPLIANCE 90 Days")]));
+    let id = put(&mut om, "a", 10);
+    (om.now, om.doubt_ms) = (om.now + YEAR, YEAR);
+    let unlock = set_properties("a", &[(LOCK_MODE, None), (LOCK_UNTIL, None)]);
+    for request in [unlock, rename_key("a", "b"), rename_batch("a", "b"), set_times("a", 5)] {
+        assert_eq!(om.rejected(request).0, Status::PermissionDenied);
+    }
+    let denied = Some(Status::PermissionDenied.into());
+    assert_eq!(removed(&mut om, &[("a", &id)], true)[0].refusal, denied);
+    om.doubt_ms = 0;
+    assert_eq!(removed(&mut om, &[("a", &id)], false)[0].refusal, None);
+}
+
+#[test]
 fn a_retention_is_not_weakened_by_a_property_that_is_given_twice() {
     let mut om = with_versions();
     om.ok(set_bucket(&[(OBJECT_LOCK, "Enabled COMPLIANCE 1 Days")]));

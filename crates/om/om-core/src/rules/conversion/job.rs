@@ -17,7 +17,7 @@ use crate::rows::{replication, tables};
 use crate::rules::lifecycle::{self, LifecycleBucket};
 
 /// A reason to convert keys of a bucket.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Work {
     /// An unfinished conversion job, with its bandwidth limit in bytes per second.
     Job(Selection, u64),

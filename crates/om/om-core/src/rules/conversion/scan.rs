@@ -15,7 +15,7 @@ use crate::rows::tables::{self, Table};
 const ROWS_MAX: usize = if cfg!(test) { 3 } else { 2000 };
 
 /// Selects the keys that a conversion job covers.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Selection {
     /// The volume of the bucket.
     pub volume: String,

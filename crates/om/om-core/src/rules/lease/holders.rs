@@ -61,8 +61,13 @@ pub(crate) fn may_take_over(
     open: &KeyInfo,
     caller: &Caller<'_>,
 ) -> Result<bool, DbError> {
-    Ok(key::metadata(open, mark::LEASE_RECOVERY).is_some()
-        || last_renewal(ns, open)?.saturating_add(caller.rules.lease_soft_limit_ms) <= caller.now)
+    if key::metadata(open, mark::LEASE_RECOVERY).is_some() {
+        return Ok(true);
+    }
+    // A jump of the clock must neither end a lease from before it, nor prolong one from after it.
+    let renewed = last_renewal(ns, open)?;
+    let now = if renewed > caller.earliest() { caller.now } else { caller.earliest() };
+    Ok(renewed.saturating_add(caller.rules.lease_soft_limit_ms) <= now)
 }
 
 /// Whether a gateway writes the file as this client. It checks quotas by reporting lengths before it acknowledges data.

@@ -18,7 +18,6 @@ use super::copy::Copy;
 use super::turn::{JobPace, Turn};
 use crate::blocks::BlockPool;
 use crate::directory_quotas::{Admission, DirectoryQuotas};
-use crate::ids::now_ms;
 use crate::locations::Locations;
 use crate::parts::Service;
 use crate::security::AccessControl;
@@ -158,7 +157,8 @@ impl Converter {
         let blocks = Copy::new(self, conversion, &key, slot.number, turn).run().await?;
         let admitted = self.admit(&key, conversion.target).await;
         let _admissions = admitted.map_err(|error| Failed::Key(error.to_string()))?;
-        let swap = Step::swap(&key, (slot.number, now_ms()), blocks, conversion.job);
+        let swap =
+            Step::swap(&key, (slot.number, self.context.now().latest_ms()), blocks, conversion.job);
         let reply =
             self.context.raft.write_own(swap.into_request()).await.map_err(Stopped::from)?;
         match reply.status() {

@@ -13,7 +13,6 @@ use om_proto::{KeyInfo, KeyLocation};
 
 use super::converter::{Conversion, Converter, Failed};
 use super::turn::Turn;
-use crate::ids::now_ms;
 use crate::users::process_user;
 
 /// Blocks in a row that may fail without any data being acknowledged.
@@ -131,7 +130,8 @@ impl<'a> Copy<'a> {
         pool.release(&blocks);
         access.let_write(&process_user(), &mut blocks);
         let block = blocks.pop().ok_or_else(|| failed("SCM returned none"))?;
-        let step = Step::allocate(self.key, (self.slot, now_ms()), target, block.clone());
+        let step =
+            Step::allocate(self.key, (self.slot, context.now().latest_ms()), target, block.clone());
         context.raft.must_write(step.into_request()).await?;
         Ok(block)
     }

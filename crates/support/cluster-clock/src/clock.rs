@@ -1,0 +1,217 @@
+//! A daemon's handle to the cluster time, and the task that keeps it current.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use chrono::{DateTime, SecondsFormat};
+use ozone_http::PageClient;
+use ozone_http::axum::Router;
+use ozone_http::diagnosis::{Finding, Kind};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout};
+
+use crate::Now;
+use crate::machine::{self, Local, Offset};
+use crate::poll::{self, Peer};
+use crate::record::Record;
+use crate::vote::{Basis, Estimate, Outcome, Sample};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The interval during [`STARTUP`], while the other daemons may still be starting too.
+const STARTUP_INTERVAL: Duration = Duration::from_secs(1);
+const STARTUP: Duration = Duration::from_secs(30);
+
+/// The cluster time as one OM or SCM knows it. Clones share the state.
+#[derive(Clone, Debug)]
+pub struct ClusterClock(Arc<State>);
+
+#[derive(Debug)]
+struct State {
+    estimate: RwLock<Estimate>,
+    /// The samples of the last vote.
+    samples: Mutex<Vec<Sample>>,
+    file: tokio::sync::Mutex<Option<File>>,
+    vote_wanted: Notify,
+    voted: Notify,
+}
+
+#[derive(Debug)]
+struct File {
+    path: PathBuf,
+    written: Option<Record>,
+}
+
+impl Default for ClusterClock {
+    /// Starts at this machine's time.
+    fn default() -> Self {
+        let local = Local::read();
+        Self(Arc::new(State {
+            estimate: RwLock::new(Estimate::new(local.wall, Basis::Local, local)),
+            samples: Mutex::default(),
+            file: Default::default(),
+            vote_wanted: Notify::new(),
+            voted: Notify::new(),
+        }))
+    }
+}
+
+impl ClusterClock {
+    /// Reads the time. A jump of this machine's clock does not show before the other machines were asked.
+    pub fn now(&self) -> Now {
+        let (estimate, local) = (self.estimate(), Local::read());
+        if estimate.is_outdated(local) {
+            self.0.vote_wanted.notify_one();
+        }
+        estimate.now(local)
+    }
+
+    /// Waits for a vote, for 2 s at most, if this machine's clock has just jumped. The jump is right if a virtual machine was paused, and
+    /// a write that is dated without it would expire early.
+    pub async fn catch_up(&self) {
+        let voted = self.0.voted.notified();
+        if self.estimate().is_outdated(Local::read()) {
+            self.0.vote_wanted.notify_one();
+            // Boxed, because this future is part of every write.
+            let _ = Box::pin(timeout(2 * poll::TIMEOUT, voted)).await;
+        }
+    }
+
+    fn estimate(&self) -> Estimate {
+        *self.0.estimate.read()
+    }
+
+    /// Continues from the time in the file at `path`, and holds the first vote. It takes 1 s if a peer is silent.
+    pub async fn start(&self, path: PathBuf, client: &PageClient, peers: &[Peer]) {
+        let source = path.clone();
+        let record = spawn_blocking(move || Record::read(&source)).await;
+        match record.unwrap_or_else(|error| Err(error.into())) {
+            Ok(None) => {}
+            Ok(Some(record)) => {
+                *self.0.estimate.write() = record.resume(machine::id(), Local::read());
+            }
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "failed to read the last cluster time; starting from the current clocks");
+            }
+        }
+        *self.0.file.lock().await = Some(File { path, written: None });
+        self.vote(client, peers).await;
+    }
+
+    /// Compares the clocks, and saves the time, for as long as it is polled.
+    pub async fn run(self, client: PageClient, peers: impl Fn() -> Vec<Peer>) {
+        let (started, mut logged, mut is_saved) = (Instant::now(), Outcome::Agreed, true);
+        loop {
+            let estimate = self.estimate();
+            if std::mem::replace(&mut logged, estimate.outcome) != estimate.outcome {
+                log(&estimate);
+            }
+            let saved = self.save().await;
+            if std::mem::replace(&mut is_saved, saved.is_ok())
+                && let Err(error) = saved
+            {
+                tracing::warn!("failed to save the cluster time; will retry: {error:#}");
+            }
+            let interval = if started.elapsed() < STARTUP { STARTUP_INTERVAL } else { INTERVAL };
+            let _ = timeout(interval, self.0.vote_wanted.notified()).await;
+            let peers = peers();
+            self.vote(&client, &peers).await;
+        }
+    }
+
+    async fn vote(&self, client: &PageClient, peers: &[Peer]) {
+        let samples = Box::pin(poll::samples(&client.anonymous(), peers)).await;
+        self.0.samples.lock().clone_from(&samples);
+        self.0.estimate.write().vote(Local::read(), machine::id(), &samples);
+        self.0.voted.notify_waiters();
+    }
+
+    async fn save(&self) -> anyhow::Result<()> {
+        let mut file = self.0.file.lock().await;
+        let Some(File { path, written }) = &mut *file else { return Ok(()) };
+        let record = Record::new(&self.estimate(), machine::id(), machine::uptime_ms());
+        if written.as_ref().is_none_or(|old| record.supersedes(old)) {
+            let target = path.clone();
+            let done = spawn_blocking(move || record.write(&target).map(|()| record)).await?;
+            *written = Some(done.with_context(|| format!("failed to write {}", path.display()))?);
+        }
+        Ok(())
+    }
+
+    /// Ends a doubt in favor of this machine's clock, on an administrator's word. It does nothing if there is no doubt.
+    ///
+    /// # Errors
+    /// Another machine contradicts the clock, or the time cannot be saved.
+    pub async fn accept(&self) -> anyhow::Result<()> {
+        self.catch_up().await;
+        {
+            let mut estimate = self.0.estimate.write();
+            match estimate.outcome {
+                Outcome::Agreed | Outcome::Outvoted => {}
+                Outcome::Disputed => bail!("{}; synchronize them with NTP", describe(&estimate)),
+                Outcome::Probation | Outcome::Jumped => {
+                    tracing::warn!("an administrator has accepted that {}", describe(&estimate));
+                    estimate.accept();
+                }
+            }
+        }
+        self.save().await
+    }
+
+    /// Returns the finding for a doubt that only an administrator can end.
+    pub fn finding(&self) -> Option<Finding> {
+        let estimate = self.estimate();
+        matches!(estimate.outcome, Outcome::Jumped | Outcome::Disputed)
+            .then(|| Finding::new(Kind::TimeInDoubt, "").because(describe(&estimate)))
+    }
+
+    /// As [`crate::routes`], for a daemon that others use as a [`Peer::Relay`].
+    pub fn relaying_routes(&self) -> Router {
+        let clock = self.clone();
+        poll::relaying_routes(move || {
+            // The other daemons on this machine have jumped too, which their samples do not show yet.
+            let is_outdated = clock.estimate().is_outdated(Local::read());
+            let mut samples = clock.0.samples.lock().clone();
+            samples
+                .retain(|it| poll::may_relay(it) && !(is_outdated && it.machine == machine::id()));
+            samples
+        })
+    }
+}
+
+fn describe(estimate: &Estimate) -> String {
+    let local = Local::read();
+    let text = |time_ms: u64| {
+        let time = i64::try_from(time_ms).ok().and_then(DateTime::from_timestamp_millis);
+        time.unwrap_or(DateTime::<chrono::Utc>::MAX_UTC).to_rfc3339_opts(SecondsFormat::Secs, true)
+    };
+    if estimate.outcome == Outcome::Disputed {
+        let now = estimate.now(local);
+        let (earliest, latest) = (text(now.earliest_ms()), text(now.latest_ms()));
+        return format!("the clocks of the machines disagree, between {earliest} and {latest}");
+    }
+    let shown = |clock: Offset| text(clock.at(local.uptime_ms));
+    format!("the clock shows {} instead of {}", shown(local.wall), shown(estimate.reference))
+}
+
+fn log(estimate: &Estimate) {
+    let cause = describe(estimate);
+    match estimate.outcome {
+        Outcome::Agreed => tracing::info!("this machine's clock agrees with the cluster time"),
+        Outcome::Outvoted => {
+            tracing::warn!("clock skew: {cause}; using the time of the other machines");
+        }
+        Outcome::Probation => tracing::info!(
+            "expiry is suspended for 10 minutes, or until another machine confirms the time: {cause}"
+        ),
+        Outcome::Jumped => tracing::warn!(
+            "expiry is suspended after a clock jump: {cause}. Correct the clock, or run `ozone admin clock accept` if it is right"
+        ),
+        Outcome::Disputed => {
+            tracing::warn!("expiry is suspended: {cause}. Synchronize them with NTP");
+        }
+    }
+}

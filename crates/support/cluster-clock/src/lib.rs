@@ -1,0 +1,50 @@
+//! The cluster time: the time of day by which OMs and SCMs date, expire and unlock things.
+//!
+//! ```text
+//!  machine   this machine's clock and uptime ─┐
+//!  poll      the clocks of other daemons ─────┼─► vote ─► ClusterClock::now ─► Now { earliest, latest }
+//!  record    the time before the restart ─────┘
+//! ```
+//! The time is an interval, which is a single point unless the clocks leave a doubt. Something new is dated by the interval's end, and
+//! something old is judged by its start, so a doubt can only delay an expiry. `docs/reference/clocks.md` lists the uses.
+
+mod clock;
+mod machine;
+mod poll;
+mod record;
+mod vote;
+
+pub use clock::ClusterClock;
+pub use poll::{Peer, routes};
+
+/// The RPC method of OMs and SCMs that calls [`ClusterClock::accept`]. Its request and response are empty.
+pub const ACCEPT_METHOD: &str = "acceptClock";
+
+/// A reading of the cluster time. All values are in milliseconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Now {
+    earliest_ms: u64,
+    latest_ms: u64,
+}
+
+impl Now {
+    /// The time that has certainly come. Use it to delete or unlock something.
+    pub fn earliest_ms(self) -> u64 {
+        self.earliest_ms
+    }
+
+    /// The time that may have come. Use it to date something, and to reject expired credentials.
+    pub fn latest_ms(self) -> u64 {
+        self.latest_ms
+    }
+
+    /// The time, unless it is in doubt. Use it for work that both deletes and dates.
+    pub fn certain_ms(self) -> Option<u64> {
+        (self.earliest_ms == self.latest_ms).then_some(self.latest_ms)
+    }
+
+    /// The length of the interval.
+    pub fn doubt_ms(self) -> u64 {
+        self.latest_ms.saturating_sub(self.earliest_ms)
+    }
+}

@@ -1,0 +1,189 @@
+//! Decides the time from the clocks of several machines. This module reads no clock and does no I/O.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Now;
+use crate::machine::{Local, Offset};
+
+/// The largest jump that counts as an ordinary correction.
+const CORRECTION_MS_MAX: u64 = 3_600_000;
+/// The longest time for which a machine is assumed to have been switched off.
+const DOWNTIME_MS_MAX: u64 = 30 * 86_400_000;
+/// How long such a jump must last if no other machine confirms it. NTP can undo it meanwhile.
+const PROBATION_MS: u64 = 600_000;
+
+/// The clock of one daemon.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Sample {
+    pub machine: String,
+    pub clock: Offset,
+}
+
+/// What supports the reference time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub enum Basis {
+    /// Only this machine's clock has shown it.
+    Local,
+    /// It continues from before a reboot, so it lacks the time that the machine was off.
+    Rebooted,
+    /// A majority has confirmed it since the boot.
+    Majority,
+}
+
+/// How the last vote ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// This machine's clock is right.
+    Agreed,
+    /// The time is known, and this machine's clock is wrong.
+    Outvoted,
+    /// This machine's clock has made a plausible jump, which is accepted if it lasts.
+    Probation,
+    /// This machine's clock has jumped, and no other machine confirms or contradicts it.
+    Jumped,
+    /// The machines disagree, and nothing shows which is right.
+    Disputed,
+}
+
+/// What a daemon knows about the time.
+#[derive(Clone, Copy, Debug)]
+pub struct Estimate {
+    /// The last time that was not in doubt, continued by the uptime.
+    pub reference: Offset,
+    pub basis: Basis,
+    pub outcome: Outcome,
+    earliest: Offset,
+    latest: Offset,
+    /// This machine's clock at the last vote.
+    wall: Offset,
+    /// The uptime since which that clock has not jumped.
+    steady_since_ms: u64,
+}
+
+impl Estimate {
+    /// The estimate of a daemon that has not heard from another yet.
+    pub fn new(reference: Offset, basis: Basis, local: Local) -> Self {
+        let mut estimate = Self {
+            reference,
+            basis,
+            outcome: Outcome::Agreed,
+            earliest: reference,
+            latest: reference,
+            wall: local.wall,
+            steady_since_ms: local.uptime_ms,
+        };
+        estimate.vote(local, "", &[]);
+        estimate
+    }
+
+    /// A jump of this machine's clock has no effect on the result until the next vote.
+    pub fn now(&self, local: Local) -> Now {
+        let read = |bound: Offset| {
+            if bound.agrees(local.wall) { local.wall } else { bound }.at(local.uptime_ms)
+        };
+        Now { earliest_ms: read(self.earliest), latest_ms: read(self.latest) }
+    }
+
+    /// Whether this machine's clock has jumped since the last vote.
+    pub fn is_outdated(&self, local: Local) -> bool {
+        !self.wall.agrees(local.wall)
+    }
+
+    /// Updates the estimate from the daemons that have responded.
+    pub fn vote(&mut self, local: Local, own_machine: &str, others: &[Sample]) {
+        if self.is_outdated(local) {
+            self.steady_since_ms = local.uptime_ms;
+        }
+        self.wall = local.wall;
+        let has_lasted = local.uptime_ms.saturating_sub(self.steady_since_ms) >= PROBATION_MS;
+        let votes = self.one_vote_per_machine(own_machine, others);
+        let (leading, count) = self.most_common(&votes);
+        let for_reference = count_agreeing(&votes, self.reference);
+        let breaks_tie = self.basis == Basis::Majority && for_reference > 0;
+
+        if count >= 2 && 2 * count > votes.len() {
+            if self.may_follow(leading) {
+                self.basis = Basis::Majority;
+                self.settle(leading);
+            } else {
+                self.doubt(Outcome::Disputed, &[leading]);
+            }
+        } else if for_reference == votes.len() || breaks_tie {
+            if has_lasted && self.basis == Basis::Rebooted {
+                self.basis = Basis::Local;
+            }
+            self.settle(self.reference);
+        } else if count_agreeing(&votes, self.wall) < votes.len() {
+            self.doubt(Outcome::Disputed, &votes);
+        } else if self.wall.distance_ms(self.reference) > CORRECTION_MS_MAX
+            && !self.is_downtime(self.wall)
+        {
+            self.doubt(Outcome::Jumped, &votes);
+        } else if has_lasted {
+            self.accept();
+        } else {
+            self.doubt(Outcome::Probation, &votes);
+        }
+    }
+
+    /// Takes this machine's clock, as the last vote saw it, for the right one.
+    pub fn accept(&mut self) {
+        self.basis = Basis::Local;
+        self.settle(self.wall);
+    }
+
+    fn one_vote_per_machine(&self, own_machine: &str, others: &[Sample]) -> Vec<Offset> {
+        let mut machines = BTreeMap::from([(own_machine, vec![self.wall])]);
+        for sample in others {
+            machines.entry(&sample.machine).or_default().push(sample.clock);
+        }
+        machines.values().map(|clocks| self.most_common(clocks).0).collect()
+    }
+
+    /// The clock that most agree with, and their number. Of several, it is the one closest to the reference.
+    fn most_common(&self, clocks: &[Offset]) -> (Offset, usize) {
+        let counted = clocks.iter().map(|clock| (*clock, count_agreeing(clocks, *clock)));
+        let rank = |(clock, count): &(Offset, usize)| {
+            (*count, std::cmp::Reverse(clock.distance_ms(self.reference)))
+        };
+        counted.max_by_key(rank).unwrap_or((self.reference, 0))
+    }
+
+    /// Responses are not authenticated, so they cannot replace an established time without support from this machine.
+    fn may_follow(&self, majority: Offset) -> bool {
+        self.basis == Basis::Local
+            || majority.agrees(self.reference)
+            || majority.distance_ms(self.wall) <= CORRECTION_MS_MAX
+            || self.is_downtime(majority)
+    }
+
+    fn is_downtime(&self, clock: Offset) -> bool {
+        self.basis == Basis::Rebooted
+            && clock > self.reference
+            && clock.distance_ms(self.reference) <= DOWNTIME_MS_MAX
+    }
+
+    fn settle(&mut self, time: Offset) {
+        (self.reference, self.outcome) = match time.agrees(self.wall) {
+            true => (self.wall, Outcome::Agreed),
+            false => (time, Outcome::Outvoted),
+        };
+        (self.earliest, self.latest) = (self.reference, self.reference);
+    }
+
+    fn doubt(&mut self, outcome: Outcome, clocks: &[Offset]) {
+        self.outcome = outcome;
+        self.earliest = clocks.iter().copied().fold(self.reference, Offset::min);
+        self.latest = clocks.iter().copied().fold(self.reference, Offset::max);
+    }
+}
+
+fn count_agreeing(clocks: &[Offset], clock: Offset) -> usize {
+    clocks.iter().filter(|other| other.agrees(clock)).count()
+}

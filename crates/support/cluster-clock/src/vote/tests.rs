@@ -1,0 +1,138 @@
+use super::*;
+
+const MINUTE: i64 = 60_000;
+const WEEK: i64 = 7 * 86_400_000;
+const YEAR: i64 = 365 * 86_400_000;
+const RIGHT: i64 = 57 * YEAR;
+
+/// A daemon on the machine `a`. All times are errors: distances from the right time.
+#[derive(Clone, Copy, Debug)]
+struct Daemon {
+    estimate: Estimate,
+    local: Local,
+}
+
+impl Daemon {
+    fn start(reference: i64, basis: Basis, wall: i64) -> Self {
+        let local = Local { uptime_ms: 0, wall: Offset(RIGHT + wall) };
+        Self { estimate: Estimate::new(Offset(RIGHT + reference), basis, local), local }
+    }
+
+    fn bounds(&self) -> (i64, i64) {
+        let now = self.estimate.now(self.local);
+        let error = |time| Offset::new(time, self.local.uptime_ms).0 - RIGHT;
+        (error(now.earliest_ms()), error(now.latest_ms()))
+    }
+
+    fn vote(&mut self, wall: i64, others: &[(&str, i64)]) -> (i64, i64) {
+        let sample = |(machine, error): &(&str, i64)| Sample {
+            machine: (*machine).to_owned(),
+            clock: Offset(RIGHT + error),
+        };
+        self.local.wall = Offset(RIGHT + wall);
+        self.estimate.vote(self.local, "a", &others.iter().map(sample).collect::<Vec<_>>());
+        self.bounds()
+    }
+
+    fn wait(&mut self, ms: i64) {
+        self.local.uptime_ms += ms.cast_unsigned();
+    }
+}
+
+#[test]
+fn a_jump_has_no_effect_before_the_next_vote() {
+    let mut daemon = Daemon::start(0, Basis::Local, 0);
+    daemon.local.wall = Offset(RIGHT + YEAR);
+    assert_eq!(daemon.bounds(), (0, 0));
+}
+
+#[test]
+fn two_machines_outvote_one_with_more_daemons_also_after_a_reboot_or_a_first_start() {
+    for wrong in [YEAR, -YEAR, MINUTE] {
+        for (reference, basis) in
+            [(0, Basis::Majority), (-WEEK, Basis::Rebooted), (wrong, Basis::Local)]
+        {
+            let mut daemon = Daemon::start(reference, basis, wrong);
+            let others = [("a", wrong), ("a", wrong), ("b", 0), ("c", 0)];
+            assert_eq!(daemon.vote(wrong, &others), (0, 0), "{daemon:?}");
+            assert_eq!(daemon.estimate.outcome, Outcome::Outvoted);
+        }
+    }
+}
+
+#[test]
+fn of_two_machines_the_one_that_has_not_jumped_is_right() {
+    let mut daemon = Daemon::start(0, Basis::Local, 0);
+    assert_eq!(daemon.vote(0, &[("b", YEAR)]), (0, YEAR), "they have never agreed");
+    daemon.vote(0, &[("b", 0)]);
+    assert_eq!(daemon.vote(YEAR, &[("b", 0)]), (0, 0));
+    assert_eq!(daemon.vote(0, &[("b", -YEAR)]), (0, 0));
+}
+
+#[test]
+fn the_jump_of_a_lone_machine_stays_in_doubt_until_it_is_undone_or_accepted() {
+    for jump in [YEAR, -YEAR, WEEK] {
+        let mut daemon = Daemon::start(0, Basis::Local, 0);
+        daemon.vote(jump, &[("a", jump)]);
+        daemon.wait(2 * YEAR);
+        assert_eq!(daemon.vote(jump, &[("a", jump)]), (jump.min(0), jump.max(0)));
+        assert_eq!(daemon.estimate.outcome, Outcome::Jumped);
+        assert_eq!({ daemon }.vote(0, &[]), (0, 0));
+        daemon.estimate.accept();
+        assert_eq!(daemon.vote(jump, &[]), (jump, jump));
+    }
+}
+
+#[test]
+fn a_laptop_that_was_off_for_a_week_goes_on_after_ten_minutes() {
+    // Without a hardware clock, it boots with the time of its shutdown.
+    for wall_at_boot in [0, -WEEK] {
+        let mut daemon = Daemon::start(-WEEK, Basis::Rebooted, wall_at_boot);
+        assert_eq!(daemon.vote(0, &[]), (-WEEK, 0));
+        assert_eq!(daemon.estimate.outcome, Outcome::Probation);
+        daemon.wait(10 * MINUTE);
+        assert_eq!(daemon.vote(0, &[]), (0, 0));
+    }
+}
+
+#[test]
+fn a_reboot_does_not_explain_a_year() {
+    let mut daemon = Daemon::start(-MINUTE, Basis::Rebooted, YEAR);
+    daemon.wait(WEEK);
+    assert_eq!(daemon.vote(YEAR, &[]), (-MINUTE, YEAR));
+}
+
+#[test]
+fn other_machines_move_an_established_time_only_together_with_this_one() {
+    let mut daemon = Daemon::start(0, Basis::Majority, 0);
+    assert_eq!(daemon.vote(0, &[("b", YEAR), ("c", YEAR)]), (0, YEAR));
+    assert_eq!(daemon.vote(YEAR, &[("b", YEAR), ("c", YEAR)]), (YEAR, YEAR));
+}
+
+#[test]
+fn a_clock_that_has_drifted_follows_the_majority() {
+    let mut daemon = Daemon::start(MINUTE, Basis::Majority, MINUTE);
+    assert_eq!(daemon.vote(MINUTE, &[("b", 0), ("c", 0)]), (0, 0));
+}
+
+#[test]
+fn the_right_time_stays_within_the_bounds_in_every_short_history_with_one_wrong_clock() {
+    fn explore(before: Daemon, steps: u32) {
+        for (faulty, wrong) in (0..3).flat_map(|at| [(at, YEAR), (at, -YEAR)]) {
+            let error = |machine| if machine == faulty { wrong } else { 0 };
+            let others = [("b", error(1)), ("c", error(2))];
+            for reachable in [0..0, 0..1, 1..2, 0..2] {
+                let mut daemon = before;
+                daemon.wait(WEEK);
+                let (earliest, latest) = daemon.vote(error(0), &others[reachable]);
+                assert!(earliest <= 0 && 0 <= latest, "{before:?} became {daemon:?}");
+                if steps > 1 {
+                    explore(daemon, steps - 1);
+                }
+            }
+        }
+    }
+    for basis in [Basis::Local, Basis::Rebooted, Basis::Majority] {
+        explore(Daemon::start(0, basis, 0), 3);
+    }
+}

@@ -1,0 +1,74 @@
+"""One wrong clock deletes, unlocks and frees nothing early, neither at once nor after its correction. Needs root and gcc."""
+
+import time
+
+from tests.faults.clocked import COMPARISON_SECONDS, DAY, YEAR, Clocked, Perishables, clocked
+from tests.harness.clusters import Clusters
+
+DATE_ERROR_SECONDS_MAX = 60
+
+
+def endure(cluster: Clocked, data: Perishables, machine: str, error_seconds: int) -> None:
+    """The cluster goes on by the right time, during the fault and after it."""
+    print(f"the clock of {machine} is off by {error_seconds} s")
+    cluster.clock.jump(machine, error_seconds)
+    compared = time.monotonic() + COMPARISON_SECONDS
+    ahead = data.add()
+    time.sleep(max(0, compared - time.monotonic()))
+    data.await_expiry()
+    data.verify()
+    cluster.clock.jump(machine, 0)
+    data.await_expiry()
+    data.verify()
+    assert abs(ahead) < DATE_ERROR_SECONDS_MAX, "an object was dated by the wrong clock"
+
+
+def test_each_kind_of_daemon_is_outvoted(clusters: Clusters) -> None:
+    names = [f"{kind}{number}" for kind in ("om", "scm", "dn") for number in (1, 2, 3)]
+    cluster, data = clocked(clusters, {name: [name] for name in [*names, "s3g"]})
+    for error_seconds in (YEAR, -YEAR):
+        endure(cluster, data, cluster.leader("ozoneManagers"), error_seconds)
+        endure(cluster, data, cluster.leader("scms"), error_seconds)
+        endure(cluster, data, "dn1", error_seconds)
+        endure(cluster, data, "s3g", error_seconds)
+
+
+def test_datanodes_outvote_the_machine_of_the_only_om_and_scm(clusters: Clusters) -> None:
+    """Also after a reboot with the wrong clock, and while one of the three machines is off."""
+    cluster, data = clocked(clusters, {"a": ["om1", "scm1", "dn1", "s3g"], "b": ["dn2"], "c": ["dn3"]})
+    endure(cluster, data, "a", -YEAR)
+    cluster.restart("a", YEAR, reboots=True)
+    cluster.await_suspended(0)
+    endure(cluster, data, "a", YEAR)
+    cluster.down("dn3")
+    endure(cluster, data, "a", YEAR)
+    cluster.start_missing()
+
+
+def test_a_lone_machine_suspends_expiry_until_its_clock_is_corrected_or_accepted(clusters: Clusters) -> None:
+    cluster, data = clocked(clusters, {"a": ["om1", "scm1", "dn1", "dn2", "dn3", "s3g"]})
+
+    def verify_suspension() -> None:
+        time.sleep(COMPARISON_SECONDS)
+        data.verify()
+        cluster.await_suspended(2)
+
+    for error_seconds in (YEAR, -YEAR):
+        cluster.clock.jump("a", error_seconds)
+        assert data.add() > max(0, error_seconds) - DATE_ERROR_SECONDS_MAX, "an object was dated by the earlier time"
+        verify_suspension()
+        cluster.clock.jump("a", 0)
+        cluster.await_suspended(0)
+        data.await_expiry()
+        data.verify()
+    assert all("ozone admin clock accept" in cluster.log(name) for name in cluster.managers)
+
+    for error_seconds, reboots in ((7 * DAY, False), (2 * YEAR, True)):
+        cluster.restart("a", error_seconds, reboots)
+        verify_suspension()
+
+    cluster.admin.run("admin", "clock", "accept")
+    cluster.await_suspended(0)
+    cluster.until("objects and uploads expire", lambda: not data.keys("/logs") and not data.keys("/logs?uploads"))
+    data.s3("DELETE", f"/vault/record?versionId={data.versions[-1]}", expected=204)
+    assert "Protection" not in cluster.admin.run("admin", "recovery", "status")
