@@ -35,6 +35,7 @@ describe("the console", () => {
     await tile.getByText("Up to date").waitFor();
     await tile.getByText(/^[1-9].*B of the namespace on the datanodes$/).waitFor();
     await tile.getByText(/^Restores up to 2 h/).waitFor();
+    await tile.getByText(/^Oldest state: \d/).waitFor();
     await inspect(page, "overview-archive");
   });
 

@@ -123,6 +123,47 @@ def test_a_restored_om_may_start_after_the_window(clusters):
     cluster.until("a restore is rejected", lambda: "was disabled" in failure_of(cluster, "om1", *restore, "--dry-run"))
 
 
+def test_changes_of_the_key_file_keep_the_window(clusters):
+    """The key file is added, replaced by a wrong one, and repaired. Status says what can be restored, and the deleted key comes back."""
+    cluster = restorable(clusters, settings=ARCHIVE | WINDOW)
+    await_complete(cluster)
+    keys = {"key": cluster.put("key", 300_000)}
+    restore = ("repair", "restore", "--from-datanodes", "--om", "--at")
+    unencrypted = moment()
+    cluster.delete(*keys)
+
+    def restart_with(key_file: dict[str, object]) -> None:
+        cluster.configure("om1", key_file)
+        cluster.down("om1")
+        cluster.up("om1")
+        cluster.until("there is a new checkpoint", lambda: cluster.om_metric("archive_metrics_checkpoints"))
+        cluster.let_deletions_run()
+
+    restart_with(right := new_key(cluster.root))
+    cluster.offline("om1", *restore, unencrypted, "--dry-run")
+    cluster.await_clean_status()
+    (oldest,) = re.findall(r"restores back to (.* UTC)", cluster.admin.run("admin", "status"))
+    cluster.offline("om1", *restore, oldest, "--dry-run")
+    cluster.put("later", 1_000)
+    encrypted = moment()
+    cluster.delete("later")
+
+    (other := cluster.root / "other").mkdir()
+    restart_with(new_key(other))
+    assert any("cannot be read" in found["message"] for found in cluster.status()["problems"]), cluster.status()
+    assert "another key of the same name" in failure_of(cluster, "om1", *restore, encrypted, "--dry-run")
+    with (cluster.root / "archive.keys").open("a") as file:
+        file.write((other / "archive.keys").read_text().replace("key1 =", "wrong ="))
+    restart_with(right)
+    cluster.await_clean_status()
+    assert f"restores back to {oldest}" in cluster.admin.run("admin", "status")
+    cluster.offline("om1", *restore, encrypted, "--dry-run")
+    cluster.down("om1")
+    cluster.offline("om1", *restore, unencrypted)
+    cluster.up("om1")
+    cluster.verify(keys)
+
+
 def test_a_rebuild_rejects_wrong_input_and_can_be_repeated(clusters):
     """A rebuild names a wrong cluster id, absent datanodes and a wrong key; killed at any moment, it can be repeated."""
     cluster = restorable(clusters, settings=ARCHIVE | new_key(clusters.root))

@@ -3,7 +3,7 @@
 import { chart } from "./chart.js";
 import { condition, racks } from "./datanodes.js";
 import { html } from "./dom.js";
-import { bytes, counted, duration, number } from "./format.js";
+import { bytes, counted, date, duration, number } from "./format.js";
 import { get } from "./server.js";
 import { badge, card, datanodesOf, empty, here, meter, otherBytes, prose, state, switcher, table, tile, toneOf } from "./widgets.js";
 
@@ -149,12 +149,14 @@ function tiles({ storage, keys: count, forecast, archive }) {
 
 /** @param {NonNullable<Cluster["archive"]>} archive */
 function archiveTile(archive) {
+  const oldest = archive.oldestRestorableSeconds;
   const lag = archive.lagSeconds < 2 ? "Up to date" : `${duration(archive.lagSeconds)} behind`;
   return tile(
     "Archive",
     archive.restorable ? lag : "Incomplete",
     `${bytes(archive.bytes)} of the namespace on the datanodes`,
     archive.windowSeconds > 0 && `Restores up to ${duration(archive.windowSeconds)} back`,
+    oldest !== null && `Oldest state: ${date(oldest * 1000)}`,
     archive.suspended && badge("warning", "Suspended"),
   );
 }

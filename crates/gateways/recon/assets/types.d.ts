@@ -42,7 +42,14 @@ interface Cluster {
   status: "OK" | "WARNING" | "CRITICAL";
   problems: Problem[];
   notDiagnosed: number;
-  archive: { restorable: boolean; suspended: boolean; lagSeconds: number; windowSeconds: number; bytes: number } | null;
+  archive: {
+    restorable: boolean;
+    suspended: boolean;
+    lagSeconds: number;
+    windowSeconds: number;
+    oldestRestorableSeconds: number | null;
+    bytes: number;
+  } | null;
   ozoneManagers: Member[];
   scms: Member[];
   gateways: { kind: string; host: string; address: string; state: string }[];

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, ensure};
 
 use crate::blocks::{Listing, Stored};
-use crate::format::{Base, BlockRef, Extent, Label, LogLabel};
+use crate::format::{Base, BlockRef, Extent, Label, LogLabel, Point};
 use crate::seal::Keys;
 
 pub struct Block {
@@ -13,6 +13,8 @@ pub struct Block {
     pub stored: Stored,
     /// Why the block must not be used. Its label is then only a claim.
     pub defect: Option<String>,
+    /// Whether new blocks get the same key.
+    pub has_current_key: bool,
 }
 
 impl Block {
@@ -27,6 +29,10 @@ pub struct Catalog {
     pub unknown: Vec<BlockRef>,
     /// The rest of the listing.
     pub listing: Listing,
+    has_keys: bool,
+    /// The epoch and the state up to which a holder of a key confirms that the archive had none. Anybody can forge an
+    /// unencrypted block, so a reader that has a key uses none without this.
+    pub unencrypted_until: Option<(u64, Point)>,
 }
 
 /// A log block, as far as it belongs to a chain.
@@ -49,18 +55,35 @@ impl Catalog {
     pub fn new(mut listing: Listing, service: &str, keys: &Keys) -> Self {
         let (mut blocks, mut unknown) = (BTreeMap::new(), Vec::new());
         for (id, stored) in std::mem::take(&mut listing.blocks) {
-            let Some((label, cipher)) = keys.open(&stored.label) else {
+            let Some((label, unsealed)) = keys.open(&stored.label) else {
                 unknown.push(id);
                 continue;
             };
             let is_misplaced = label.block != id || label.writer.service != service;
-            let defect = cipher.err().map(|error| error.to_string());
+            let has_current_key = unsealed.as_ref().is_ok_and(|it| it.has_current_key);
+            let defect = unsealed.err().map(|error| error.to_string());
             let defect = defect
                 .or(is_misplaced
                     .then(|| "it is forged: its label is that of another block".to_owned()));
-            blocks.insert(id, Block { label: Label { block: id, ..label }, stored, defect });
+            let label = Label { block: id, ..label };
+            blocks.insert(id, Block { label, stored, defect, has_current_key });
         }
-        Self { blocks, unknown, listing }
+        let has_keys = keys.current().is_some();
+        let mut catalog = Self { blocks, unknown, listing, has_keys, unencrypted_until: None };
+        catalog.unencrypted_until = (catalog.links())
+            .filter_map(|it| Some((it.label.writer.epoch, it.log.unencrypted_until?)))
+            .max_by_key(|(epoch, until)| (*epoch, until.index, until.time_ms));
+        catalog
+    }
+
+    /// Whether a block has no key, although the reader has one.
+    pub fn lacks_key(&self, label: &Label) -> bool {
+        self.has_keys && label.key.is_none()
+    }
+
+    /// Whether all of `extents` are in usable blocks.
+    pub fn has_all<'e>(&self, extents: impl IntoIterator<Item = &'e Extent>) -> bool {
+        extents.into_iter().all(|it| self.find(*it).is_ok())
     }
 
     /// The usable block that has all of `extent`.
@@ -69,9 +92,19 @@ impl Catalog {
         if let Some(defect) = &block.defect {
             anyhow::bail!("{id} was rejected: {defect}");
         }
+        ensure!(
+            !self.lacks_key(&block.label) || self.unencrypted_until.is_some(),
+            "{id} was rejected: it is not encrypted, although {} is set",
+            Keys::SETTING
+        );
         let found = block.extent().bytes;
         ensure!(found >= bytes, "{id} has only {found} of {bytes} bytes");
         Ok(block)
+    }
+
+    /// The labels of the blocks that cannot be used, each with the reason.
+    pub fn rejected(&self) -> impl Iterator<Item = (&Label, anyhow::Error)> {
+        self.blocks.values().filter_map(|it| Some((&it.label, self.find(it.extent()).err()?)))
     }
 
     /// The usable log blocks.

@@ -11,7 +11,8 @@
 //! * A chain has the batches of one database, without a gap. Members never share a block, so a failover needs no hand-over.
 //! * Blocks refer to each other by id, and ids never recur. A member that continues from an old state forks its chain.
 //! * No write to `om.db` waits for a datanode. Only the freeing of blocks waits: [`Archiver::await_archived`].
-//! * A member frees blocks of the archive only after it has found its own chain complete.
+//! * A member frees blocks of the archive only after it has found its own chain complete. What it cannot read stays until
+//!   that chain alone covers the window.
 //!
 //! Start reading at `format.rs`, then [`Archiver`] and [`Reader`].
 
@@ -20,6 +21,7 @@ mod catalog;
 mod format;
 mod hdds;
 mod read;
+mod recovery_points;
 pub mod rows;
 mod seal;
 #[cfg(test)]
@@ -37,6 +39,7 @@ pub use read::{Fetched, Progress, Reader, StreamSummary, Target, Wanted};
 pub use seal::Keys;
 pub use write::{
     Archiver, Checkpoint, Identity, Member, Opened, Policy, Recorder, Role, Schema, Status,
+    UnreadableBlocks,
 };
 
 /// Formats milliseconds since 1970 for an operator.

@@ -37,37 +37,49 @@ impl Keys {
     pub(crate) fn seal(&self, label: Label) -> anyhow::Result<(String, Cipher)> {
         let (key, salt) = (self.current().cloned(), rand::random::<[u8; 16]>().to_vec());
         let mut encoded = Label { format: FORMAT, key, salt, ..label }.encode_to_vec();
-        let mut cipher = self.cipher(self.current(), &encoded)?;
+        let mut cipher = Cipher::derive(self.current_master()?, &encoded)?;
         encoded.extend_from_slice(&cipher.seal(&[])?[LENGTH_BYTES..]);
         Ok((STANDARD.encode(encoded), cipher))
     }
 
-    /// Parses a label of this format. It is authentic only if there is a cipher.
-    pub(crate) fn open(&self, text: &str) -> Option<(Label, anyhow::Result<Cipher>)> {
+    /// Parses a label of this format. It is intact only if it was unsealed, and authentic only if it also names a key.
+    pub(crate) fn open(&self, text: &str) -> Option<(Label, anyhow::Result<Unsealed>)> {
         let mut encoded = STANDARD.decode(text).ok()?;
         let tag = encoded.split_off(encoded.len().checked_sub(MAX_TAG_LEN)?);
         let label = Label::decode(&*encoded).ok().filter(|label| label.format == FORMAT)?;
-        let cipher = self.cipher(label.key.as_ref(), &encoded).and_then(|mut cipher| {
-            let opened = cipher.open_one(tag[..].into());
-            opened
-                .context("its label is forged, or was written with another key of the same name")?;
-            Ok(cipher)
-        });
-        Some((label, cipher))
+        let unsealed = self.unseal(label.key.as_ref(), &encoded, &tag);
+        Some((label, unsealed))
     }
 
-    fn cipher(&self, name: Option<&String>, label: &[u8]) -> anyhow::Result<Cipher> {
-        let master = match (&self.0, name) {
-            (None, None) => &PUBLIC_KEY,
-            (Some(_), None) => bail!("it is not encrypted, although {} is set", Self::SETTING),
-            (keys, Some(name)) => (keys.as_ref().and_then(|it| it.keys.get(name)))
-                .with_context(|| format!("its key {name:?} is not in {}", Self::SETTING))?,
+    /// Tries every key, because two that had the same name can only be in one file if one of them is renamed.
+    fn unseal(&self, name: Option<&String>, label: &[u8], tag: &[u8]) -> anyhow::Result<Unsealed> {
+        let masters = match name {
+            Some(_) => self.0.iter().flat_map(|file| file.keys.values()).collect(),
+            None => vec![&PUBLIC_KEY],
         };
-        let (secret, info) = (Salt::new(HKDF_SHA256, b"ozonide archive").extract(master), [label]);
-        let key =
-            secret.expand(&info, &AES_256_GCM).map_err(|_| anyhow!("failed to derive a key"))?;
-        Ok(Cipher { key: Box::new(LessSafeKey::new(key.into())), records: 0 })
+        for master in masters {
+            let mut cipher = Cipher::derive(master, label)?;
+            if cipher.open_one(tag.into()).is_some() {
+                return Ok(Unsealed { cipher, has_current_key: master == self.current_master()? });
+            }
+        }
+        match name.filter(|name| self.0.as_ref().is_none_or(|it| !it.keys.contains_key(*name))) {
+            Some(name) => bail!("its key {name:?} is not in {}", Self::SETTING),
+            None => bail!("its label is forged, or was written with another key of the same name"),
+        }
     }
+
+    fn current_master(&self) -> anyhow::Result<&[u8; 32]> {
+        let Some(file) = &self.0 else { return Ok(&PUBLIC_KEY) };
+        file.keys.get(&file.usual).with_context(|| format!("{} has no key", Self::SETTING))
+    }
+}
+
+/// Access to a block whose label is intact.
+pub(crate) struct Unsealed {
+    pub cipher: Cipher,
+    /// Whether new blocks get the same master key.
+    pub has_current_key: bool,
 }
 
 /// Encrypts or decrypts the records of one block, in order.
@@ -77,6 +89,13 @@ pub(crate) struct Cipher {
 }
 
 impl Cipher {
+    fn derive(master: &[u8; 32], label: &[u8]) -> anyhow::Result<Self> {
+        let (secret, info) = (Salt::new(HKDF_SHA256, b"ozonide archive").extract(master), [label]);
+        let key =
+            secret.expand(&info, &AES_256_GCM).map_err(|_| anyhow!("failed to derive a key"))?;
+        Ok(Self { key: Box::new(LessSafeKey::new(key.into())), records: 0 })
+    }
+
     fn next_nonce(&mut self) -> Nonce {
         let mut nonce = [0; NONCE_LEN];
         nonce[..8].copy_from_slice(&self.records.to_le_bytes());

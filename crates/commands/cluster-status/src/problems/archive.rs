@@ -26,7 +26,19 @@ pub(super) fn of(members: &[Member]) -> Vec<Problem> {
             }),
         }
     };
-    members.iter().filter_map(of_member).collect()
+    members.iter().flat_map(|member| [of_member(member), unreadable(member)]).flatten().collect()
+}
+
+fn unreadable(member: &Member) -> Option<Problem> {
+    let state = member.findings.diagnosis.archive.as_ref()?;
+    let (count, cause) = (state.unreadable_blocks, state.unreadable_cause.as_ref()?);
+    Some(problem(
+        Severity::Warning,
+        &format!("archive of {}", member.id),
+        &format!("{count} of its blocks cannot be read: {cause}"),
+        "their states cannot be restored; they are kept for the window, and at least for a day",
+        "if a key is missing, add it under any name as the last line of ozonide.om.archive.keys.file, and restart the Ozone Manager",
+    ))
 }
 
 fn of_state(subject: &str, state: &ArchiveState, leads: bool) -> Option<Problem> {

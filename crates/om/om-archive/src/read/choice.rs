@@ -78,6 +78,15 @@ impl Candidate<'_> {
         self.next_ms.is_some()
     }
 
+    /// Whether the state is unencrypted, but not from before the archive got its key.
+    fn needs_key(&self, catalog: &Catalog, until_ms: u64) -> bool {
+        let is_earlier = |(epoch, until): (u64, Point)| {
+            until_ms <= until.time_ms
+                || (self.writer().epoch, self.end.index) <= (epoch, until.index)
+        };
+        catalog.lacks_key(self.last.label) && !catalog.unencrypted_until.is_some_and(is_earlier)
+    }
+
     pub(super) fn name(&self) -> String {
         let Identity { node, epoch, .. } = self.writer();
         format!("stream {:016x} of {node} in epoch {epoch}", self.last.log.stream)
@@ -119,10 +128,8 @@ impl Reader {
             if streams.iter().any(|known| known.stream == it.last.log.stream) {
                 continue;
             }
-            let is_present = |base: &&Base| {
-                it.chain.since(base).is_ok()
-                    && base.manifest.iter().all(|it| catalog.find(*it).is_ok())
-            };
+            let is_present =
+                |base: &&Base| it.chain.since(base).is_ok() && catalog.has_all(&base.manifest);
             let own = catalog.blocks.values().filter(|block| block.label.writer == *it.writer());
             streams.push(StreamSummary {
                 stream: it.last.log.stream,
@@ -175,7 +182,8 @@ impl Reader {
         }
         candidates.sort_by_cached_key(|it| {
             let is_enabled = catalog.disabled_ms(it.last.log.stream).is_none();
-            std::cmp::Reverse((it.writer().epoch, it.end.index, is_enabled))
+            let is_authentic = !catalog.lacks_key(it.last.label);
+            std::cmp::Reverse((it.writer().epoch, it.end.index, is_enabled, is_authentic))
         });
         candidates
     }
@@ -192,6 +200,11 @@ impl Reader {
             bail!("{error:#}");
         }
         ensure!(!catalog.has_diverged(last.log.stream), "its member had diverged from the others");
+        ensure!(
+            !candidate.needs_key(catalog, until_ms),
+            "{} was rejected: it is not encrypted, although the archive had a key by then",
+            last.extent.block
+        );
         let mut first_error = None;
         for base in chain.bases() {
             if base.until.position > end.position || base.until.time_ms > until_ms {
@@ -250,15 +263,19 @@ impl Reader {
         }
         let causes =
             passed.iter().take(NAMED_MAX).map(|(it, error)| format!("{}: {error:#}", it.name()));
+        let causes = causes.chain(catalog.rejected().take(1).map(|(_, error)| error.to_string()));
         bail!("the archive is incomplete: {}", causes.collect::<Vec<_>>().join("; "))
     }
 
     fn why_nothing(&self, catalog: &Catalog, wanted: &Wanted) -> String {
         let oldest = catalog.links().map(|it| it.log.start.time_ms).min();
-        let rejected = catalog.blocks.values().find_map(|it| catalog.find(it.extent()).err());
+        let rejected = catalog.rejected().next().map(|(_, error)| error);
         let others =
             Vec::from_iter(catalog.listing.other_services.iter().map(String::as_str)).join(", ");
         match (oldest, rejected, catalog.unknown.first()) {
+            (Some(oldest), Some(error), _) if oldest > wanted.until_ms() => {
+                format!("the archive has no state before {} that can be read; {error}", utc(oldest))
+            }
             (Some(oldest), ..) if oldest > wanted.until_ms() => {
                 format!(
                     "the archive has no state before {}; see ozonide.om.archive.window",

@@ -27,6 +27,15 @@ impl Plan<'_> {
         self.doubts.extend(disabled(catalog, chosen));
         self.doubts.extend(ahead_of_leader(candidates, chosen, wanted));
         self.doubts.extend(begun_anew(candidates, chosen));
+        self.warnings.extend(self.unauthenticated(catalog));
+    }
+
+    fn unauthenticated(&self, catalog: &Catalog) -> Option<String> {
+        let log = self.log.iter().map(|link| &link.extent);
+        let mut needed = self.manifest.pieces().chain(&self.base.manifest).chain(log);
+        let lacks_key =
+            needed.any(|it| catalog.find(*it).is_ok_and(|it| catalog.lacks_key(&it.label)));
+        lacks_key.then(|| "the state has blocks from before the archive got its key, which are not authenticated".to_owned())
     }
 
     /// Notes the chains that were passed over.
@@ -44,10 +53,7 @@ impl Plan<'_> {
     /// Notes the blocks that cannot be used. One that claims to continue the chosen state may have later changes.
     fn weigh_rejected(&mut self, catalog: &Catalog, chosen: &Candidate<'_>, wanted: &Wanted) {
         let (mut doubts, mut warnings) = (Vec::new(), Vec::new());
-        for block in catalog.blocks.values() {
-            let (Err(error), label) = (catalog.find(block.extent()), &block.label) else {
-                continue;
-            };
+        for (label, error) in catalog.rejected() {
             let is_later = label.log.as_ref().is_some_and(|log| {
                 (label.writer.epoch, log.start.index) >= (self.writer.epoch, self.end.index)
                     && label.time_ms >= chosen.last.label.time_ms

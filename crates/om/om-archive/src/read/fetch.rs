@@ -129,9 +129,7 @@ impl Reader {
                 let expected = self.log(catalog, newest).await.ok()?.datanodes.len();
                 listing.datanodes.len() + wanted.absent_max < expected
             }
-            None => {
-                catalog.unknown.is_empty() && catalog.blocks.values().all(|it| it.defect.is_none())
-            }
+            None => catalog.unknown.is_empty() && catalog.rejected().next().is_none(),
         };
         (is_early || !listing.unlisted.is_empty()).then(|| {
             format!(

@@ -45,7 +45,7 @@ impl Reader {
 
     async fn records(&self, catalog: &Catalog, extent: Extent) -> anyhow::Result<Vec<Bytes>> {
         let stored = &catalog.find(extent)?.stored;
-        let cipher = self.keys.open(&stored.label).context("a label is corrupt")?.1?;
+        let cipher = self.keys.open(&stored.label).context("a label is corrupt")?.1?.cipher;
         let records = match self.blocks.read(stored, extent.bytes).await {
             Ok(data) => tokio::task::spawn_blocking(move || cipher.open(data)).await?,
             Err(error) => Err(error),

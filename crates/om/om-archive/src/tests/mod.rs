@@ -2,6 +2,7 @@
 
 mod cluster;
 mod format;
+mod key_changes;
 mod seeded;
 mod service;
 
@@ -255,6 +256,7 @@ async fn a_block_with_an_unknown_label_is_never_freed() {
     let queued = service.cluster.lock().queued.clone();
     assert!(!queued.is_empty() && !queued.contains(&id));
     assert!(rejection(&service, Wanted::default()).await.contains("newer release"));
+    assert!(om.archiver.status().unreadable.unwrap().cause.contains("newer release"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -379,4 +381,51 @@ async fn a_follower_whose_clock_is_slow_does_not_silently_move_a_point_in_time()
         .split_once("--stream ")
         .map(|(_, rest)| u64::from_str_radix(&rest[..16], 16).unwrap());
     assert_eq!(service.rebuild(Wanted { stream, ..at }).await.unwrap().end.index, 480, "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_former_members_log_that_cannot_be_read_is_kept_since_it_may_reach_further() {
+    let (service, former) = archived(Duration::ZERO).await;
+    former.kill().await;
+    let head = block_ids(&service).pop().unwrap();
+    let flip = || service.cluster.lock().blocks.get_mut(&head).unwrap().1[7] ^= 1;
+    flip();
+    let om = service.start("om2", 0, 470);
+    om.disk.lock().role.is_current_leader = true;
+    sleep(SETTLED).await;
+    assert!(!service.cluster.lock().queued.contains(&head));
+    assert!(om.archiver.status().unreadable.unwrap().cause.contains("corrupt"));
+    flip();
+    sleep(SETTLED).await;
+    service.cluster.run_deletions(1.0);
+    assert_eq!(reached(&service).await, 480);
+    assert!(om.archiver.status().unreadable.is_none());
+}
+
+/// The oldest time that a member offers, which a restore must accept.
+async fn oldest_ms(service: &Service, om: &Om) -> u64 {
+    let at_ms = om.archiver.status().oldest_ms;
+    service.rebuild(Wanted { at_ms, ..Wanted::default() }).await.unwrap();
+    at_ms.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_oldest_restorable_time_follows_what_is_stored_and_not_the_setting() {
+    let (mut service, mut om) = archived(Duration::from_secs(60)).await;
+    let first_checkpoint_ms = oldest_ms(&service, &om).await;
+    rejection(&service, Wanted { at_ms: Some(first_checkpoint_ms - 1), ..forced() }).await;
+
+    advance(&om, 1_500).await;
+    service.cluster.run_deletions(1.0);
+    assert_eq!(service.now_ms() - 60_000, oldest_ms(&service, &om).await);
+
+    service.policy.window = Duration::from_secs(3_600);
+    service.restart(&mut om, |_| ()).await;
+    sleep(SETTLED).await;
+    assert_eq!(service.now_ms() - 60_000, oldest_ms(&service, &om).await);
+
+    let dropped_ms = service.now_ms();
+    om.disk.lock().role.notes.window_dropped_ms = dropped_ms;
+    advance(&om, 1_520).await;
+    assert_eq!(oldest_ms(&service, &om).await, dropped_ms);
 }

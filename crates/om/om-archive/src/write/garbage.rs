@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 
 use super::Role;
 use super::journal::Cursor;
+use super::unreadable::Unreadable;
 use crate::catalog::{Block, Catalog, Chain};
-use crate::format::{Base, BlockRef, Extent, Identity};
+use crate::format::{Base, BlockRef, Extent};
 
 /// What a member keeps of its own chains.
 #[derive(Default)]
@@ -18,6 +19,8 @@ pub(super) struct Retained<'a> {
     pub bases: Vec<&'a Base>,
     /// Whether a checkpoint is as old as the window.
     covers_window: bool,
+    /// Whether the present chain has such a checkpoint, so that no time within the window needs any other.
+    is_gapless: bool,
 }
 
 /// A member whose chain was found complete.
@@ -28,20 +31,16 @@ pub(super) struct Collector<'a> {
     pub role: &'a Role,
     /// The beginning of the window.
     pub cutoff_ms: u64,
-    /// The heads that reach a higher log index than the cursor, among those that this member [may free](Self::may_free).
+    /// The heads that may reach a higher log index than the cursor, among those that this member is in charge of.
     pub further: BTreeSet<BlockRef>,
+    pub unreadable: &'a Unreadable,
 }
 
 impl<'a> Collector<'a> {
-    pub fn may_free(&self, writer: &Identity) -> bool {
-        let is_member =
-            writer.epoch == self.cursor.writer.epoch && self.role.members.contains(&writer.node);
-        *writer == self.cursor.writer || self.role.is_current_leader && !is_member
-    }
-
     pub fn retained(&self, own: &Chain<'a>) -> Retained<'a> {
         let mut retained = Retained::default();
         self.retain(own, &mut retained);
+        retained.is_gapless = retained.covers_window;
         for chain in self.catalog.chains() {
             let head = chain.head();
             if head.label.writer == self.cursor.writer
@@ -59,7 +58,7 @@ impl<'a> Collector<'a> {
         for base in chain.bases() {
             let Ok(since) = chain.since(base) else { break };
             retained.bases.push(base);
-            if base.until.time_ms <= self.cutoff_ms {
+            if base.until.time_ms <= self.cutoff_ms && self.catalog.has_all(&base.manifest) {
                 (links, retained.covers_window) = (since, true);
                 break;
             }
@@ -69,9 +68,15 @@ impl<'a> Collector<'a> {
 
     pub fn garbage(&self, retained: &Retained<'_>) -> Vec<Extent> {
         let blocks = || self.catalog.blocks.values();
+        let is_spared = |block: &Block| {
+            self.unreadable.is_in_grace_period(block.label.block)
+                || self.unreadable.contains(block.label.block) && !retained.is_gapless
+        };
         // Another writer's blocks go together.
         let is_needed = |it: &&Block| {
-            it.label.time_ms > self.cutoff_ms || self.further.contains(&it.label.block)
+            it.label.time_ms > self.cutoff_ms
+                || self.further.contains(&it.label.block)
+                || is_spared(it)
         };
         let needed: BTreeSet<_> = blocks()
             .filter(is_needed)
@@ -80,10 +85,12 @@ impl<'a> Collector<'a> {
         let is_garbage = |block: &&Block| {
             let writer = &block.label.writer;
             let is_obsolete = match *writer == self.cursor.writer {
-                true => !retained.blocks.contains(&block.label.block),
+                true => !retained.blocks.contains(&block.label.block) && !is_spared(block),
                 false => retained.covers_window && !needed.contains(&(writer.epoch, &writer.node)),
             };
-            is_obsolete && self.may_free(writer) && !self.is_pinned(block)
+            is_obsolete
+                && self.role.is_in_charge(&self.cursor.writer, writer)
+                && !self.is_pinned(block)
         };
         blocks().filter(is_garbage).map(Block::extent).collect()
     }

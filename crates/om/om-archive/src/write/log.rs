@@ -6,7 +6,7 @@ use prost::Message;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::journal::Cursor;
-use super::{Archiver, retry_pause};
+use super::{Archiver, Shared, retry_pause};
 use crate::blocks::NewBlock;
 use crate::format::{Base, Entry, Extent, Label, LogLabel};
 use crate::seal::Cipher;
@@ -106,6 +106,8 @@ impl LogWriter<'_> {
             base: tail.log.base.clone(),
             former_base: cursor.former_base.filter(|_| tail.log.base.is_none()),
             log_bytes,
+            is_encrypted: archiver.reader.keys.current().is_some(),
+            unencrypted_until: tail.log.unencrypted_until,
             ..cursor
         });
         archiver.shared.send_modify(|shared| shared.written_bytes += bytes);
@@ -137,7 +139,7 @@ impl LogWriter<'_> {
 }
 
 fn log_label(archiver: &Archiver, cursor: &Cursor) -> LogLabel {
-    let role = &archiver.shared.borrow().role;
+    let Shared { role, unencrypted_until, .. } = &*archiver.shared.borrow();
     LogLabel {
         stream: cursor.stream,
         start: cursor.archived,
@@ -145,6 +147,7 @@ fn log_label(archiver: &Archiver, cursor: &Cursor) -> LogLabel {
         window_ms: archiver.window_ms(),
         is_current: role.is_current_leader,
         notes: role.notes,
+        unencrypted_until: *unencrypted_until,
         ..LogLabel::default()
     }
 }

@@ -4,17 +4,22 @@
 //! |---|---|
 //! | `recorder`, `journal` | the frames that are not archived yet |
 //! | `log` | appends them |
-//! | `upkeep` | checks the chain, and decides when to take a checkpoint and to free blocks |
+//! | `upkeep`, `manifests` | checks the chain, and decides when to take a checkpoint and to free blocks |
 //! | `checkpoint` | uploads one |
 //! | `garbage` | which blocks are no longer needed |
+//! | `unreadable` | the blocks that are kept because they cannot be read |
+//! | `first_key` | vouches for the blocks from before the archive got a key |
 //! | `disabled` | marks the end of a stream |
 
 mod checkpoint;
 mod disabled;
+mod first_key;
 mod garbage;
 mod journal;
 mod log;
+mod manifests;
 mod recorder;
+mod unreadable;
 mod upkeep;
 
 use std::path::PathBuf;
@@ -24,11 +29,13 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 pub use recorder::{Opened, Recorder, Schema};
+pub use unreadable::UnreadableBlocks;
 
 use crate::blocks::NewBlock;
 pub use crate::format::Identity;
-use crate::format::{Base, Label, Notes};
+use crate::format::{Base, Label, Notes, Point};
 use crate::read::Reader;
+use crate::recovery_points::RecoveryPoints;
 
 /// The Ozone Manager whose database is archived.
 pub trait Member: Send + Sync {
@@ -58,6 +65,18 @@ pub struct Role {
     pub members: Vec<String>,
     /// For the labels of its log.
     pub notes: Notes,
+}
+
+impl Role {
+    /// Whether `writer` is a present member, in the epoch of `own`.
+    fn is_member(&self, own: &Identity, writer: &Identity) -> bool {
+        writer == own || writer.epoch == own.epoch && self.members.contains(&writer.node)
+    }
+
+    /// Whether `own` frees the blocks of `writer`, and reports those that it cannot read.
+    fn is_in_charge(&self, own: &Identity, writer: &Identity) -> bool {
+        writer == own || self.is_current_leader && !self.is_member(own, writer)
+    }
 }
 
 /// Files that do not change while this value lives.
@@ -101,6 +120,10 @@ pub struct Status {
     pub is_restorable: bool,
     /// The age of the oldest change that it cannot restore.
     pub lag: Duration,
+    /// The oldest time that the service's archive can restore, in milliseconds since 1970; `None` without a window.
+    pub oldest_ms: Option<u64>,
+    /// What it could not read at the last check.
+    pub unreadable: Option<UnreadableBlocks>,
     /// The size of its blocks on one replica, at the last check.
     pub bytes: u64,
     /// What it has written since the start.
@@ -126,6 +149,10 @@ struct Shared {
     rolls: u64,
     /// The log is written only once SCM has named these.
     datanodes: Vec<String>,
+    /// For the labels of the log.
+    unencrypted_until: Option<Point>,
+    recovery_points: RecoveryPoints,
+    unreadable: Option<UnreadableBlocks>,
     role: Role,
     is_dormant: bool,
     is_suspended: bool,
@@ -211,11 +238,14 @@ impl Archiver {
             .into_iter()
             .chain(shared.unsound_since_ms)
             .min();
+        let now_ms = self.now_ms();
+        let kept_ms =
+            now_ms.saturating_sub(self.window_ms()).max(shared.role.notes.window_dropped_ms);
         Status {
+            oldest_ms: shared.recovery_points.oldest_ms(kept_ms, now_ms),
+            unreadable: shared.unreadable.clone(),
             is_restorable: shared.sound_stream == Some(cursor.stream),
-            lag: Duration::from_millis(
-                since_ms.map_or(0, |since| self.now_ms().saturating_sub(since)),
-            ),
+            lag: Duration::from_millis(since_ms.map_or(0, |since| now_ms.saturating_sub(since))),
             bytes: shared.bytes,
             written_bytes: shared.written_bytes,
             checkpoints: shared.checkpoints,

@@ -90,12 +90,15 @@ impl Queue {
     }
 
     fn begin_stream(&mut self, index: u64, time_ms: u64) {
-        let Cursor { writer, base, former_base, .. } = std::mem::take(self).cursor;
+        let Cursor { writer, base, former_base, is_encrypted, unencrypted_until, .. } =
+            std::mem::take(self).cursor;
         self.cursor = Cursor {
             writer,
             stream: rand::random(),
             archived: Point { position: 0, index, time_ms },
             former_base: base.or(former_base),
+            is_encrypted,
+            unencrypted_until,
             ..Cursor::default()
         };
     }

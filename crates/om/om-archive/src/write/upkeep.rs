@@ -1,21 +1,23 @@
 //! Checks a member's chain against what the datanodes have, frees its garbage, and takes checkpoints, one after the other.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use super::checkpoint::{self, Uploaded};
+use super::first_key::FirstKey;
 use super::garbage::Collector;
 use super::journal::Cursor;
+use super::manifests::Manifests;
+use super::unreadable::Unreadable;
 use super::{Archiver, Role};
 use crate::blocks::Unsupported;
-use crate::catalog::{Catalog, Chain};
-use crate::format::{Base, BlockRef, Extent, Label, Manifest};
+use crate::catalog::{Block, Catalog, Chain};
+use crate::format::{Base, BlockRef, Extent};
+use crate::recovery_points::RecoveryPoints;
 
 const TICK: Duration = Duration::from_millis(500);
 /// Listings take at most this fraction of the time.
@@ -29,8 +31,11 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 struct Upkeep<'a> {
     archiver: &'a Archiver,
-    /// Without their inline files, by their pieces.
-    manifests: BTreeMap<Vec<Extent>, Arc<Manifest>>,
+    manifests: Manifests<'a>,
+    /// The last log index of each other chain of this epoch that the member is in charge of, or why it was not read.
+    heads: BTreeMap<Extent, Result<u64, String>>,
+    unreadable: Unreadable,
+    first_key: FirstKey,
     uploaded: Uploaded,
     deleted: BTreeMap<BlockRef, Instant>,
     incomplete_since: Option<Instant>,
@@ -85,12 +90,16 @@ async fn observe(archiver: &Archiver) {
 
 impl<'a> Upkeep<'a> {
     fn new(archiver: &'a Archiver) -> Self {
-        let Cursor { base, former_base, .. } = archiver.recorder.cursor();
-        let (manifests, uploaded, deleted, listing) = Default::default();
-        let inherited = base.or(former_base);
+        let cursor = archiver.recorder.cursor();
+        let first_key = FirstKey::new(&cursor);
+        let (heads, unreadable, uploaded, deleted, listing) = Default::default();
+        let inherited = cursor.base.or(cursor.former_base);
         Self {
             archiver,
-            manifests,
+            manifests: Manifests::new(&archiver.reader),
+            heads,
+            unreadable,
+            first_key,
             uploaded,
             deleted,
             incomplete_since: None,
@@ -150,7 +159,7 @@ impl<'a> Upkeep<'a> {
     /// Returns whether the next round is due at once.
     async fn round(&mut self, cursor: &Cursor, role: &Role) -> anyhow::Result<bool> {
         let (archiver, began) = (self.archiver, Instant::now());
-        let catalog = archiver.reader.catalog().await.inspect_err(|error| {
+        let mut catalog = archiver.reader.catalog().await.inspect_err(|error| {
             if error.is::<Unsupported>() && archiver.policy.optional_below.is_some() {
                 archiver.suspend();
             }
@@ -159,6 +168,7 @@ impl<'a> Upkeep<'a> {
         if self.stays_dormant(&catalog, cursor).await? {
             return Ok(false);
         }
+        self.first_key.confirm(&mut catalog, cursor, archiver.now_ms());
         self.take_note(&catalog, cursor);
         if catalog.has_diverged(cursor.stream) {
             self.interrupt("its stream is marked as diverged").await?;
@@ -169,6 +179,9 @@ impl<'a> Upkeep<'a> {
             shared.sound_stream = checked.is_ok().then_some(cursor.stream);
             shared.unsound_since_ms.take_if(|_| checked.is_ok());
         });
+        self.read_heads(&catalog, cursor, role).await;
+        self.note_unreadable(&catalog, cursor, role);
+        self.note_recovery_points(&catalog, cursor, role).await;
         match checked {
             Ok(chain) => {
                 (self.incomplete_since, self.inherited) = (None, None);
@@ -237,7 +250,7 @@ impl<'a> Upkeep<'a> {
     }
 
     fn take_note(&mut self, catalog: &Catalog, cursor: &Cursor) {
-        self.manifests.retain(|pieces, _| pieces.iter().all(|it| catalog.find(*it).is_ok()));
+        self.manifests.forget_missing(catalog);
         self.deleted.retain(|_, since| since.elapsed() < DELETION_TIMEOUT);
         let own = catalog.blocks.values().filter(|block| block.label.writer == cursor.writer);
         // A new label shows a reader that this epoch has outlived the start of a later one, even if it is idle.
@@ -246,11 +259,88 @@ impl<'a> Upkeep<'a> {
         let has_rival = std::mem::replace(&mut self.rival_ms, rival_ms) < rival_ms;
         self.archiver.tell_log(|shared| {
             shared.bytes = own.map(|block| block.extent().bytes).sum();
-            shared.rolls += u64::from(has_rival);
+            let until = self.first_key.unencrypted_until;
+            let has_changed = std::mem::replace(&mut shared.unencrypted_until, until) != until;
+            shared.rolls += u64::from(has_rival || has_changed);
             if !catalog.listing.datanodes.is_empty() {
                 shared.datanodes = catalog.listing.datanodes.iter().cloned().collect();
             }
         });
+    }
+
+    async fn read_heads(&mut self, catalog: &Catalog, cursor: &Cursor, role: &Role) {
+        let mut known = std::mem::take(&mut self.heads);
+        for chain in catalog.chains() {
+            let head = chain.head();
+            if head.label.writer.epoch != cursor.writer.epoch
+                || !role.is_in_charge(&cursor.writer, &head.label.writer)
+                || self.deleted.contains_key(&head.extent.block)
+                || cursor.tail.is_some_and(|tail| tail.block == head.extent.block)
+            {
+                continue;
+            }
+            let index = match known.remove(&head.extent) {
+                Some(Ok(index)) => Ok(index),
+                _ => (self.archiver.reader.log(catalog, head).await)
+                    .map(|log| log.frames.last().map_or(head.log.start, |frame| frame.end).index)
+                    .map_err(|error| format!("{error:#}")),
+            };
+            self.heads.insert(head.extent, index);
+        }
+    }
+
+    fn note_unreadable(&mut self, catalog: &Catalog, cursor: &Cursor, role: &Role) {
+        let rejected = (catalog.rejected())
+            .filter(|(label, _)| role.is_in_charge(&cursor.writer, &label.writer))
+            .map(|(label, error)| (label.block, error.to_string()));
+        let unknown = (catalog.unknown.iter().filter(|_| role.is_current_leader))
+            .map(|id| (*id, format!("{id} is forged or of a newer release")));
+        let corrupt =
+            self.heads.iter().filter_map(|(head, it)| Some((head.block, it.clone().err()?)));
+        let all = rejected.chain(unknown).chain(corrupt);
+        let finding =
+            self.unreadable.update(all.filter(|(id, _)| !self.deleted.contains_key(id)).collect());
+        self.archiver.shared.send_modify(|shared| shared.unreadable = finding);
+    }
+
+    async fn note_recovery_points(&mut self, catalog: &Catalog, cursor: &Cursor, role: &Role) {
+        if self.archiver.policy.window.is_zero() {
+            return;
+        }
+        let mut complete = Vec::new();
+        for chain in catalog.chains() {
+            if let Some(base) = self.oldest_checkpoint(catalog, &chain).await {
+                complete.push((chain, base));
+            }
+        }
+        let points =
+            RecoveryPoints::new(catalog, &complete, |it| role.is_member(&cursor.writer, it));
+        self.archiver.shared.send_modify(|shared| shared.recovery_points = points);
+    }
+
+    /// The oldest checkpoint from which a chain can be restored without force.
+    async fn oldest_checkpoint<'c>(
+        &mut self,
+        catalog: &Catalog,
+        chain: &Chain<'c>,
+    ) -> Option<&'c Base> {
+        let head = chain.head();
+        if catalog.has_diverged(head.log.stream)
+            || catalog.disabled_ms(head.log.stream).is_some()
+            || self.unreadable.contains(head.extent.block)
+        {
+            return None;
+        }
+        for base in chain.bases().into_iter().rev() {
+            if chain.since(base).is_ok()
+                && base.manifest.iter().all(|it| !self.deleted.contains_key(&it.block))
+                && let Ok(manifest) = self.manifests.get(catalog, base).await
+                && catalog.has_all(manifest.pieces())
+            {
+                return Some(base);
+            }
+        }
+        None
     }
 
     /// The member's chain, if all blocks that a restore needs are there.
@@ -267,7 +357,8 @@ impl<'a> Upkeep<'a> {
         );
         let chain = catalog.chain(tail)?;
         chain.since(base)?;
-        self.manifest(catalog, base)
+        self.manifests
+            .get(catalog, base)
             .await?
             .pieces()
             .try_for_each(|it| catalog.find(*it).map(drop))?;
@@ -283,27 +374,17 @@ impl<'a> Upkeep<'a> {
                 .any(|other| other.until.time_ms > base.until.time_ms)
     }
 
-    async fn manifest(&mut self, catalog: &Catalog, base: &Base) -> anyhow::Result<Arc<Manifest>> {
-        if let Some(known) = self.manifests.get(&base.manifest) {
-            return Ok(known.clone());
-        }
-        let mut manifest = self.archiver.reader.manifest(catalog, base).await?;
-        manifest.files.iter_mut().for_each(|file| file.inline = Bytes::new());
-        Ok(self.manifests.entry(base.manifest.clone()).or_insert(Arc::new(manifest)).clone())
-    }
-
     fn is_reusable(&self, catalog: &Catalog, piece: Extent) -> bool {
-        let (key, replicas) = (self.archiver.reader.keys.current(), self.archiver.policy.replicas);
-        let is_current = |label: &Label| label.key.as_ref() == key && label.replicas >= replicas;
-        !self.deleted.contains_key(&piece.block)
-            && catalog.find(piece).is_ok_and(|it| is_current(&it.label))
+        let replicas = self.archiver.policy.replicas;
+        let is_current = |it: &Block| it.has_current_key && it.label.replicas >= replicas;
+        !self.deleted.contains_key(&piece.block) && catalog.find(piece).is_ok_and(is_current)
     }
 
     async fn take_checkpoint(&mut self, catalog: &Catalog, cursor: &Cursor) -> anyhow::Result<()> {
         let (archiver, mut uploaded) = (self.archiver, std::mem::take(&mut self.uploaded));
         if let Some(last) = cursor.base.as_ref().or(cursor.former_base.as_ref())
             && !self.is_superseded(catalog, cursor, last)
-            && let Ok(manifest) = self.manifest(catalog, last).await
+            && let Ok(manifest) = self.manifests.get(catalog, last).await
         {
             for file in manifest.files.iter().filter(|file| !file.fingerprint.is_empty()) {
                 uploaded.entry(file.fingerprint.clone()).or_insert_with(|| file.pieces.clone());
@@ -357,26 +438,17 @@ impl<'a> Upkeep<'a> {
         }
         let now_ms = archiver.member.earliest_ms().unwrap_or_else(|| archiver.now_ms());
         let cutoff_ms = now_ms.saturating_sub(archiver.window_ms());
-        let mut collector =
-            Collector { catalog, cursor, role, cutoff_ms, further: BTreeSet::new() };
-        for chain in catalog.chains() {
-            let head = chain.head();
-            if head.label.writer.epoch == cursor.writer.epoch
-                && collector.may_free(&head.label.writer)
-                && !self.deleted.contains_key(&head.extent.block)
-                && head.extent.block != own.head().extent.block
-            {
-                let log = archiver.reader.log(catalog, head).await.unwrap_or_default();
-                let end = log.frames.last().map_or(head.log.start, |frame| frame.end);
-                collector
-                    .further
-                    .extend((end.index > cursor.archived.index).then_some(head.extent.block));
-            }
-        }
+        let is_further = |(head, index): &(&Extent, &Result<u64, String>)| match index {
+            Ok(index) => *index > cursor.archived.index,
+            Err(_) => self.unreadable.is_in_grace_period(head.block),
+        };
+        let further = self.heads.iter().filter(is_further).map(|(head, _)| head.block).collect();
+        let collector =
+            Collector { catalog, cursor, role, cutoff_ms, further, unreadable: &self.unreadable };
         let mut retained = collector.retained(own);
         for base in &retained.bases {
-            if base.manifest.iter().all(|it| catalog.find(*it).is_ok()) {
-                let manifest = self.manifest(catalog, base).await?;
+            if catalog.has_all(&base.manifest) {
+                let manifest = self.manifests.get(catalog, base).await?;
                 retained.blocks.extend(manifest.pieces().chain(&base.manifest).map(|it| it.block));
             }
         }

@@ -118,6 +118,11 @@ impl Archive {
         (state.lag_seconds, state.bytes, state.error) =
             (status.lag.as_secs(), status.bytes, status.error);
         state.window_seconds = self.member.settings.archive.policy.window.as_secs();
+        state.oldest_restorable_seconds = status.oldest_ms.map(|ms| ms.div_ceil(1_000));
+        if let Some(unreadable) = status.unreadable {
+            (state.unreadable_blocks, state.unreadable_cause) =
+                (unreadable.count, Some(unreadable.cause));
+        }
         Some(state)
     }
 
@@ -130,6 +135,7 @@ impl Archive {
             .gauge("Suspended", u64::from(status.is_suspended))
             .gauge("LagSeconds", status.lag.as_secs_f64())
             .gauge("StoredBytes", status.bytes)
+            .gauge("UnreadableBlocks", status.unreadable.map_or(0, |it| it.count))
             .counter("WrittenBytes", status.written_bytes)
             .counter("Checkpoints", status.checkpoints);
     }

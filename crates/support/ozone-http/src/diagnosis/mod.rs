@@ -152,8 +152,14 @@ pub struct ArchiveState {
     pub suspended: bool,
     /// The age of the oldest change that it lacks.
     pub lag_seconds: u64,
-    /// How far back a state can be restored.
+    /// `ozonide.om.archive.window`.
     pub window_seconds: u64,
+    /// The oldest time that the stored blocks can restore, in seconds since 1970; `None` without a window.
+    pub oldest_restorable_seconds: Option<u64>,
+    /// The number of blocks that it keeps but cannot read.
+    pub unreadable_blocks: u64,
+    /// Why the first of them cannot be read.
+    pub unreadable_cause: Option<String>,
     /// Its size on one replica.
     pub bytes: u64,
     /// The current failure.
