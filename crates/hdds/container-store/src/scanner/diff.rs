@@ -10,7 +10,7 @@ use crate::{Container, ContainerStore, StoreError};
 pub enum Missing {
     /// The whole block is missing.
     Block,
-    /// The chunks at these offsets are missing or corrupt.
+    /// The chunks at these offsets are missing, short or corrupt.
     Chunks(Vec<i64>),
     /// The peer has deleted the block; the value is the checksum that its tree keeps for it.
     Removal(i64),
@@ -56,16 +56,18 @@ impl BlockDiff {
     /// Whether `own` lacks a chunk that is corrupt in `other`.
     pub fn is_unrepairable(own: &ContainerMerkleTree, other: &ContainerMerkleTree) -> bool {
         let blocks = &own.block_merkle_tree;
-        let is_here = |local_id: i64, offset| {
+        let is_here = |local_id: i64, chunk: &ChunkMerkleTree| {
             let found = blocks.binary_search_by_key(&local_id, BlockMerkleTree::block_id);
-            let is_sound = |it: &ChunkMerkleTree| it.offset == offset && it.checksum_matches();
+            let is_sound = |it: &ChunkMerkleTree| {
+                it.offset == chunk.offset && it.length >= chunk.length && it.checksum_matches()
+            };
             found.is_ok_and(|at| {
                 blocks[at].deleted() || blocks[at].chunk_merkle_tree.iter().any(is_sound)
             })
         };
         other.block_merkle_tree.iter().filter(|block| !block.deleted()).any(|block| {
             let mut corrupt = block.chunk_merkle_tree.iter().filter(|it| !it.checksum_matches());
-            corrupt.any(|chunk| !is_here(block.block_id(), chunk.offset))
+            corrupt.any(|chunk| !is_here(block.block_id(), chunk))
         })
     }
 }
@@ -101,7 +103,8 @@ impl ContainerStore {
     }
 }
 
-/// Returns the chunks that are intact in `other` but missing or corrupt in `own`.
+/// Returns the chunks that are intact in `other` but missing, shorter or corrupt in `own`. The last chunk of an open block
+/// grows with each sync, so a replica that missed one has only its beginning.
 fn chunks(own: &BlockMerkleTree, other: &BlockMerkleTree) -> Option<Missing> {
     if own.data_checksum == other.data_checksum {
         return None;
@@ -110,7 +113,10 @@ fn chunks(own: &BlockMerkleTree, other: &BlockMerkleTree) -> Option<Missing> {
         own.chunk_merkle_tree.iter().find(|mine| mine.offset == chunk.offset)
     };
     let is_lacking = |chunk: &&ChunkMerkleTree| {
-        chunk.checksum_matches() && same(chunk).is_none_or(|mine| !mine.checksum_matches())
+        let is_worse = |mine: &ChunkMerkleTree| {
+            mine.length < chunk.length || mine.length == chunk.length && !mine.checksum_matches()
+        };
+        chunk.checksum_matches() && same(chunk).is_none_or(is_worse)
     };
     let offsets: Vec<i64> =
         other.chunk_merkle_tree.iter().filter(is_lacking).map(|chunk| chunk.offset()).collect();
@@ -152,6 +158,18 @@ mod tests {
             [BlockDiff { local_id: 4, missing: Missing::Block }]
         );
         assert!(BlockDiff::between(&other, &other).is_empty());
+    }
+
+    #[test]
+    fn a_chunk_that_has_grown_replaces_its_beginning_and_never_the_reverse() {
+        let grown = |is_sound| {
+            tree(&[(1, &[ChunkMerkleTree { length: Some(15), ..chunk(0, 2, is_sound) }])]).finish()
+        };
+        let short = tree(&[(1, &[chunk(0, 1, true)])]).finish();
+        let first = BlockDiff { local_id: 1, missing: Missing::Chunks(vec![0]) };
+        assert_eq!(BlockDiff::between(&short, &grown(true)), [first]);
+        assert!(BlockDiff::between(&grown(false), &short).is_empty());
+        assert!(BlockDiff::is_unrepairable(&short, &grown(false)));
     }
 
     #[test]
