@@ -63,6 +63,24 @@ async fn what_is_written_is_read_back_whole_and_in_parts() {
 }
 
 #[tokio::test]
+async fn appends_take_one_request_each_and_their_chunk_list_grows_only_with_their_bytes() {
+    let data = text(2 * CHUNK + 5_000);
+    for (piggyback, record_bytes) in [(true, 1_000), (false, 9_000), (true, 2 * CHUNK)] {
+        let cluster = FakeCluster::with(1, |settings| settings.piggyback = piggyback).await;
+        let mut writer = BlockWriter::new(&cluster.datanodes, &cluster.location(MB)).unwrap();
+        for record in data.chunks(record_bytes) {
+            let length = writer.append(record).await.unwrap().length;
+            assert_eq!(writer.chunk_count(), (length as usize).div_ceil(CHUNK));
+            let found = read(&cluster.datanodes, &cluster, 0, u64::MAX).await.unwrap();
+            assert!(found == data[..length as usize], "wrong bytes at length {length}");
+        }
+        let requests = data.len().div_ceil(record_bytes) * if piggyback { 1 } else { 2 };
+        // A record that crosses the end of a chunk takes one more.
+        assert!(cluster.raft_group.received() <= requests + 2);
+    }
+}
+
+#[tokio::test]
 async fn a_stripe_takes_bulk_memory_only_once_much_of_it_has_arrived() {
     let cluster = FakeCluster::start(5).await;
     let ec = Ec { codec: EcCodec::Rs, data: 3, parity: 2, chunk_bytes: 1 << 20 };

@@ -53,6 +53,8 @@ pub struct BlockWriter {
     datanodes: Datanodes,
     capacity: u64,
     chunks: Vec<ChunkInfo>,
+    /// The data of the last chunk while [`Self::append`] can extend it, for its checksums.
+    growing_chunk: Vec<u8>,
     length: u64,
     /// The block length, in bytes, that the last PutBlock sent covers.
     flushed: u64,
@@ -69,6 +71,13 @@ pub struct BlockWriter {
     failed: Vec<String>,
     error: Option<BlockError>,
     mark: Option<Box<Mark>>,
+}
+
+/// Whether a PutBlock ends its block.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Commit {
+    Interim,
+    Last,
 }
 
 struct InFlight {
@@ -113,6 +122,7 @@ impl BlockWriter {
             capacity: location.length,
             pipeline,
             chunks: Vec::new(),
+            growing_chunk: Vec::new(),
             length: 0,
             flushed: 0,
             acknowledged: 0,
@@ -166,23 +176,62 @@ impl BlockWriter {
         self.unsent.push(data);
         self.wait_for_capacity(more).await?;
         let data = self.unsent.pop().unwrap_or_default();
-        let info = self.describe(&data);
-        self.length += data.len() as u64;
+        let info = self.describe(self.length, &data);
         self.chunks.push(info.clone());
-        let piggyback = last && self.can_piggyback();
-        let commit = piggyback.then(|| {
-            let mut block_data = self.commands.block_data(self.chunks.clone());
-            self.mark_block(&mut block_data);
-            PutBlockRequestProto { block_data, eof: Some(true) }
-        });
-        let header = self.commands.write_chunk(info, commit);
-        let (length, message) = (data.len(), data.into_message(&header));
-        self.kept.push_back(message.slice(message.len() - length..));
-        self.queue(message, Type::WriteChunk, piggyback);
-        if !piggyback && self.length - self.flushed >= self.datanodes.settings().flush_bytes {
+        self.growing_chunk.clear();
+        self.send_chunk(info, data, last.then_some(Commit::Last));
+        if self.flushed < self.length
+            && self.length - self.flushed >= self.datanodes.settings().flush_bytes
+        {
             self.put_block(false);
         }
         Ok(())
+    }
+
+    /// Writes `data` and commits all of it at once, like [`Self::sync`]. It extends the chunk of the previous call until that is
+    /// full, so that the chunk list grows with the block's length and not with the number of calls. That takes a container with
+    /// one file for each block, which is the only kind that Ozonide creates.
+    ///
+    /// # Errors
+    /// The block failed; see [`Self::abandon`].
+    pub async fn append(&mut self, mut data: &[u8]) -> Result<Written, BlockError> {
+        if let Err(error) = self.check() {
+            self.unsent.push(Chunk::from(data));
+            return Err(error);
+        }
+        let chunk_bytes = self.datanodes.settings().chunk_bytes.max(1);
+        while !data.is_empty() {
+            let (piece, rest) =
+                data.split_at(data.len().min(chunk_bytes - self.growing_chunk.len()));
+            let shorter = self.chunks.pop_if(|_| !self.growing_chunk.is_empty());
+            let info = self.describe(self.length, piece);
+            self.growing_chunk.extend_from_slice(piece);
+            self.chunks.push(match shorter {
+                Some(shorter) => self.describe(shorter.offset, &self.growing_chunk),
+                None => info.clone(),
+            });
+            if self.growing_chunk.len() == chunk_bytes {
+                self.growing_chunk.clear();
+            }
+            self.send_chunk(info, Chunk::from(piece), rest.is_empty().then_some(Commit::Interim));
+            data = rest;
+        }
+        self.sync().await
+    }
+
+    /// Sends a WriteChunk, which carries `commit` if all datanodes can take that.
+    fn send_chunk(&mut self, info: ChunkInfo, data: Chunk, commit: Option<Commit>) {
+        self.length += data.len() as u64;
+        let commit = commit.filter(|_| self.can_piggyback()).map(|commit| {
+            let mut block_data = self.commands.block_data(self.chunks.clone());
+            self.mark_block(&mut block_data);
+            PutBlockRequestProto { block_data, eof: Some(commit == Commit::Last) }
+        });
+        let commits = commit.is_some();
+        let header = self.commands.write_chunk(info, commit);
+        let (length, message) = (data.len(), data.into_message(&header));
+        self.kept.push_back(message.slice(message.len() - length..));
+        self.queue(message, Type::WriteChunk, commits);
     }
 
     /// Commits what is written, waits for all answers and for the replicas.
@@ -261,11 +310,11 @@ impl BlockWriter {
             && self.pipeline.nodes.iter().all(|node| node.version >= VERSION_PIGGYBACK)
     }
 
-    fn describe(&self, data: &[u8]) -> ChunkInfo {
+    fn describe(&self, offset: u64, data: &[u8]) -> ChunkInfo {
         let (algorithm, bytes) =
             (self.datanodes.settings().checksum, self.datanodes.settings().bytes_per_checksum);
         let checksums = chunk_checksum::compute(algorithm, bytes, data);
-        let place = (self.chunks.len() as u64, self.length);
+        let place = (self.chunks.len() as u64, offset);
         let mut info = chunk_info(self.commands.block, place, data.len() as u64, checksums);
         info.metadata.extend(self.mark.as_deref().map(Mark::of_chunk));
         info.metadata.extend(self.datanodes.reserve.map(Reserve::mark));
