@@ -1,25 +1,33 @@
-"""What the archive costs the Ozone Manager, and how a rebuild grows with the namespace.
+"""What the archive costs, and how a rebuild grows with the namespace.
 
+  tests/bench/run archive quiet [--rate 2] [--seconds 120] [--rounds 2]
   tests/bench/run archive cpu [--pairs 5] [--rounds 2]
   tests/bench/run archive rebuild [--keys 1000000 10000000]
 
-For `cpu`, two clusters run side by side. Equal OMs differ by several percent, so the figures are medians of several pairs.
+For `quiet`, two clusters with default timers run side by side, one with the archive. Each has three OMs, SCMs and datanodes, and an
+S3 gateway. They get PUTs of 1 KB, and are then idle. Disk writes are `write_bytes` of /proc, so TMPDIR must be on a disk.
+For `cpu`, two clusters are under full load. Equal OMs differ by several percent, so the figures are medians of several pairs.
 For `rebuild`, most keys are rows that `cargo bench -p benches --bench fill_bucket` writes while the OM is down.
 """
 
 import contextlib
 import os
 import pathlib
+import re
 import statistics
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
 
 from tests.bench.arguments import Parser
 from tests.bench.cluster import temporary_clusters
-from tests.bench.measure import cpu_clock, fill_bucket
+from tests.bench.measure import cpu_clock, fill_bucket, print_row
+from tests.harness.archives import await_complete
+from tests.harness.configuration import read_site, write_site
+from tests.harness.operated import Operated
 from tests.harness.restorable import Restorable, restorable
 
 CREATE = ("ommg", "--operation", "CREATE_KEY", "--threads", 64)
@@ -27,6 +35,71 @@ LOADS = {"Empty keys": (*CREATE, "-n", 30_000), "Keys of 1 KB": (*CREATE, "--siz
 KEYS_PER_COMMAND = 100_000
 # The share of the keys that a rebuild replays from the log.
 LOG_SHARE = 0.05
+# The prefixes of the daemons' names.
+DAEMONS = {"Datanodes": "dn", "OMs": "om", "SCMs": "scm", "S3 gateway": "s3g", "All": ""}
+# The harness shortens these timers.
+TIMERS = ("hdds.heartbeat.interval", "hdds.scm.wait.time.after.safemode.exit")
+# After so long, followers have appended what they had collected.
+SETTLING_SECONDS = 20
+
+
+class Usage(NamedTuple):
+    written_mb: float
+    cpu_seconds: float
+
+
+class Quiet(Operated):
+    BASE_SETTINGS = {}
+
+    def write_configuration(self) -> None:
+        super().write_configuration()
+        for conf in (self.root / "conf").iterdir():
+            write_site(conf, {key: value for key, value in read_site(conf).items() if key not in TIMERS})
+
+    def usage(self, prefix: str) -> Usage:
+        """Of the daemons whose names begin with `prefix`, since their start."""
+        pids = [daemon.child.pid for name, daemon in self.processes.items() if name.startswith(prefix)]
+        written = (re.findall(r"\bwrite_bytes: (\d+)", pathlib.Path(f"/proc/{pid}/io").read_text())[0] for pid in pids)
+        return Usage(sum(map(int, written)) / 1e6, sum(map(cpu_clock, pids)))
+
+    def start_with_gateway(self) -> None:
+        self.begin()
+        self.objects.start_gateway()
+
+    def usage_under_load(self, rate: float, seconds: float) -> dict[str, Usage]:
+        """What each kind of daemon uses during `seconds` with `rate` PUTs a second."""
+        before, began = {kind: self.usage(prefix) for kind, prefix in DAEMONS.items()}, time.monotonic()
+        for number in range(int(rate * seconds)):
+            time.sleep(max(0, began + number / rate - time.monotonic()))
+            self.objects.put_s3(1_000)
+        time.sleep(max(0, began + seconds - time.monotonic()))
+        return {kind: Usage(*(now - then for now, then in zip(self.usage(DAEMONS[kind]), old, strict=True))) for kind, old in before.items()}
+
+
+def compared(without: float, archived: float) -> list[str]:
+    return [f"{without:.2f}", f"{archived:.2f}", f"{archived / without:.2f}" if without else "–"]
+
+
+def quiet(binary: pathlib.Path, rate: float, seconds: float, rounds: int) -> None:
+    with contextlib.ExitStack() as cleanup, ThreadPoolExecutor() as threads:
+        pair: list[Quiet] = []
+        for enabled in ("false", "true"):
+            clusters = cleanup.enter_context(temporary_clusters(binary, patience=300, seed=0))
+            pair.append(clusters.add(Quiet(clusters.options, {"ozonide.om.archive.enabled": enabled})))
+        list(threads.map(Quiet.start_with_gateway, pair))
+        await_complete(pair[1])
+
+        def load(puts_per_second: float, duration: float) -> list[dict[str, Usage]]:
+            return list(threads.map(lambda cluster: cluster.usage_under_load(puts_per_second, duration), pair))
+
+        print("| PUTs/s | Daemons | Writes without (MB) | With (MB) | Ratio | CPU without (s) | With (s) | Ratio |\n|--:|---|" + "--:|" * 6)
+        for puts_per_second, count in ((rate, rounds), (0, 1)):
+            load(puts_per_second, SETTLING_SECONDS)
+            for _ in range(count):
+                without, archived = load(puts_per_second, seconds)
+                for kind in DAEMONS:
+                    writes, cpu_time = map(compared, without[kind], archived[kind])
+                    print_row(f"{puts_per_second:g}", kind, *writes, *cpu_time)
 
 
 @contextlib.contextmanager
@@ -104,14 +177,18 @@ def rebuild(binary: pathlib.Path, counts: list[int], filler: pathlib.Path | None
 
 def main() -> None:
     parser = Parser(__doc__)
-    parser.add_argument("what", choices=("cpu", "rebuild"))
+    parser.add_argument("what", choices=("quiet", "cpu", "rebuild"))
+    parser.add_argument("--rate", type=float, default=2, help="PUTs a second (default: %(default)s)")
+    parser.add_argument("--seconds", type=float, default=120, help="of each round (default: %(default)s)")
     parser.add_argument("--pairs", type=int, default=5)
     parser.add_argument("--rounds", type=int, default=2)
     parser.add_argument("--log-size", default="64MB", help="2MB gives each pair a checkpoint (default: %(default)s)")
     parser.add_argument("--keys", type=int, nargs="+", default=[1_000_000, 10_000_000])
     parser.add_fill_bucket()
     options = parser.parse_args()
-    if options.what == "cpu":
+    if options.what == "quiet":
+        quiet(options.ozone, options.rate, options.seconds, options.rounds)
+    elif options.what == "cpu":
         cpu(options.ozone, options.pairs, options.rounds, options.log_size)
     else:
         rebuild(options.ozone, options.keys, options.fill_bucket)

@@ -1,6 +1,9 @@
 """A cluster under load loses all OMs and SCMs, and is rebuilt with the commands of docs/recover/archive.md."""
 
+import re
+import signal
 import time
+import urllib.request
 from collections.abc import Callable
 
 import pytest
@@ -8,11 +11,12 @@ import pytest
 from tests.faults.archive_load import Features, Writer
 from tests.faults.realms import kerberized
 from tests.harness import manual
-from tests.harness.archives import BUSY, PAGE, await_complete, new_key
+from tests.harness.archives import BUSY, LOSS_SECONDS, PAGE, await_complete, new_key
 from tests.harness.clusters import Clusters
 from tests.harness.deployed import GATEWAY
 from tests.harness.operated import Operated
 from tests.harness.prerequisites import require_programs
+from tests.harness.restorable import ARCHIVE
 from tests.harness.settings import FAST_EXPIRY
 
 NBD_PROXY = {f"hadoop.proxyuser.{user}.{what}": "*" for user in ("nbd", "admin") for what in ("users", "hosts")}
@@ -78,6 +82,38 @@ def test_the_archive_rebuilds_a_secure_cluster(clusters, note):
     cluster.objects.s3_credentials = [line.split("=", 1)[1] for line in cluster.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]
     cluster.objects.start_gateway()
     note(lose_twice(clusters, cluster, cluster.objects.start_gateway, cluster.datanodes.remove))
+
+
+def test_followers_leave_changes_to_the_leader_until_it_fails(clusters):
+    """Followers append rarely. The leader freezes with a write that it has not archived, and 2 s later all OMs are lost."""
+    cluster = clusters.add(Operated(clusters.options, ARCHIVE | new_key(clusters.root))).start_with_objects()
+    cluster.objects.s3_credentials = [line.split("=", 1)[1] for line in cluster.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]
+    cluster.objects.start_gateway()
+    await_complete(cluster)
+    leader = cluster.leader("ozoneManagers")
+    before = {name: appends(cluster, name) for name in cluster.oms}
+    for _ in range(40):
+        time.sleep(0.5)
+        cluster.objects.put_s3(1_000)
+    counts = {name: appends(cluster, name) - before[name] for name in cluster.oms}
+    assert sum(counts.values()) < 2 * counts[leader], f"{leader} leads, and the appends are {counts}"
+    cluster.objects.put_s3(1_000)
+    cluster.processes[leader].child.send_signal(signal.SIGSTOP)
+    time.sleep(LOSS_SECONDS)
+    cluster.wipe(*cluster.oms)
+    cluster.crash(GATEWAY)
+    cluster.on("om1", "repair", "restore", "--from-datanodes", "--om")
+    cluster.up("om1")
+    cluster.await_ready("om1")
+    cluster.objects.start_gateway()
+    cluster.replace("om2", "om3")
+    cluster.release()
+    cluster.verify()
+
+
+def appends(cluster: Operated, om: str) -> int:
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{cluster.http_address(om)}/prom", timeout=10) as page:
+        return int(re.findall(r"^archive_metrics_appends\S* (\d+)", page.read().decode(), re.MULTILINE)[0])
 
 
 @pytest.mark.hosts

@@ -31,7 +31,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an append waits for the third replica.
 const LAST_REPLICA_WAIT: Duration = Duration::from_millis(200);
 /// How long an allocation waits for SCM if there is a spare block, and how long any other call does.
-const SPARE_AFTER: Duration = Duration::from_millis(700);
+const SPARE_AFTER: Duration = Duration::from_millis(600);
 const SCM_TIMEOUT: Duration = Duration::from_secs(15);
 /// For how long a container or pipeline is avoided after a failed append.
 const EXCLUSION: Duration = Duration::from_secs(120);
@@ -94,8 +94,7 @@ impl Hdds {
         let mut tuned = settings.datanodes.settings().clone();
         // Checksums are part of every listing, so there is one for each chunk.
         (tuned.bytes_per_checksum, tuned.verify_checksum) = (CHUNK_BYTES as u32, true);
-        // Only the end of an append is committed.
-        (tuned.flush_bytes, tuned.unacknowledged_bytes_max) = (u64::MAX, u64::MAX);
+        (tuned.chunk_bytes, tuned.piggyback) = (CHUNK_BYTES, true);
         (tuned.watch, tuned.watch_all_wait) = (WatchLevel::Majority, LAST_REPLICA_WAIT);
         tuned.stall_timeout = STALL_TIMEOUT;
         settings.datanodes = settings.datanodes.for_task().with_settings(tuned);
@@ -362,10 +361,7 @@ impl NewBlock for OpenBlock {
         };
         writer.set_token(location.token.clone());
         let appending = async {
-            for chunk in data.chunks(CHUNK_BYTES) {
-                writer.write(data.slice_ref(chunk), false).await?;
-            }
-            let written = writer.sync().await?;
+            let written = writer.append(&data).await?;
             (location.block, location.length) = (written.block, written.length);
             // A majority has then applied the commit too, so that a listing finds it.
             sync_block(datanodes, &location).await

@@ -10,6 +10,7 @@
 //! Invariants
 //! * A chain has the batches of one database, without a gap. Members never share a block, so a failover needs no hand-over.
 //! * Blocks refer to each other by id, and ids never recur. A member that continues from an old state forks its chain.
+//! * A change is in the chain of one member within 2 s; the others may collect theirs for longer.
 //! * No write to `om.db` waits for a datanode. Only the freeing of blocks waits: [`Archiver::await_archived`].
 //! * A member frees blocks of the archive only after it has found its own chain complete. What it cannot read stays until
 //!   that chain alone covers the window.

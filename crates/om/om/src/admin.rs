@@ -15,6 +15,7 @@ use om_proto::{
 };
 use prost::Message;
 
+use crate::archive::{ARCHIVED_INDEX, Archive};
 use crate::compaction::Compactions;
 use crate::ha::change::Membership;
 use crate::reference_scan::ReferenceScans;
@@ -140,17 +141,24 @@ impl Protocol for OmAdminProtocol {
     }
 }
 
-/// The RPC handler for [`INTER_SERVICE`], through which a new OM asks to join the Raft group.
-pub struct OmInterServiceProtocol(pub(crate) Arc<Membership>);
+/// The RPC handler for [`INTER_SERVICE`], through which a new OM asks to join the Raft group, and a follower how far the
+/// leader has archived.
+pub struct OmInterServiceProtocol {
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) archive: Arc<Archive>,
+}
 
 #[async_trait]
 impl Protocol for OmInterServiceProtocol {
     fn methods(&self) -> &'static [&'static str] {
-        &["bootstrap"]
+        &["bootstrap", ARCHIVED_INDEX]
     }
 
-    async fn call(&self, _: CallContext, _: &str, request: Bytes) -> Result<Bytes, RpcError> {
-        Ok(encode(&self.0.add_member(parse(request)?).await?))
+    async fn call(&self, _: CallContext, method: &str, request: Bytes) -> Result<Bytes, RpcError> {
+        Ok(match method {
+            ARCHIVED_INDEX => encode(&self.archive.archived_index()),
+            _ => encode(&self.membership.add_member(parse(request)?).await?),
+        })
     }
 }
 

@@ -94,7 +94,7 @@ impl Service {
         scm.expect_cluster(opened.cluster_id);
         let (entries_max, ttl) = (settings.location_cache_entries, settings.location_cache_ttl);
         let locations = Arc::new(Locations::new(scm.clone(), entries_max, ttl));
-        let archive = Arc::new(Archive::new(conf, opened, tables.clone(), scm.clone())?);
+        let archive = Arc::new(Archive::new(conf, opened, membership.clone(), scm.clone())?);
         Ok(Self {
             preparer: Arc::new(Preparer {
                 settings: settings.clone(),

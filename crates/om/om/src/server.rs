@@ -357,10 +357,14 @@ fn protocols(
         cluster_id: service.cluster_id.clone(),
         scans: ReferenceScans::new(service.context(), service.access.clone()),
     };
+    let members = OmInterServiceProtocol {
+        membership: service.membership.clone(),
+        archive: service.archive.clone(),
+    };
     vec![
         (rpc::PROTOCOL, Arc::new(OzoneManagerProtocol(service.clone()))),
         (admin::ADMIN, Arc::new(administrators)),
-        (admin::INTER_SERVICE, Arc::new(OmInterServiceProtocol(service.membership.clone()))),
+        (admin::INTER_SERVICE, Arc::new(members)),
         (admin::RECONFIGURE, Arc::new(reconfig)),
     ]
 }

@@ -15,6 +15,15 @@ use rand::{Rng, SeedableRng};
 
 use crate::{BlockRef, Blocks, Extent, Listing, NewBlock, Stored};
 
+/// The calls of the block layer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Calls {
+    pub allocations: usize,
+    pub appends: usize,
+    pub listings: usize,
+    pub reads: usize,
+}
+
 pub struct State {
     /// With their labels.
     pub blocks: BTreeMap<BlockRef, (String, Vec<u8>)>,
@@ -24,6 +33,7 @@ pub struct State {
     /// The probability that an append fails before it is stored, and that it fails afterwards.
     pub failures: f64,
     pub written_bytes: usize,
+    pub calls: Calls,
     last_id: u64,
     rng: StdRng,
 }
@@ -40,6 +50,7 @@ impl Cluster {
             is_scm_down: false,
             failures: 0.0,
             written_bytes: 0,
+            calls: Calls::default(),
             last_id: 0,
             rng: StdRng::seed_from_u64(seed),
         })))
@@ -95,12 +106,14 @@ impl Blocks for Cluster {
     async fn create(&self, _: bool) -> anyhow::Result<Box<dyn NewBlock>> {
         self.call_scm().await?;
         let mut state = self.lock();
+        state.calls.allocations += 1;
         state.last_id += 1;
         Ok(Box::new(Open(self.clone(), BlockRef { container: 1, local: state.last_id })))
     }
 
     async fn list(&self) -> anyhow::Result<Listing> {
         self.call_scm().await?;
+        self.lock().calls.listings += 1;
         let blocks =
             self.lock().blocks.iter().map(|(id, block)| (*id, stored(*id, block))).collect();
         self.transit().await;
@@ -108,6 +121,7 @@ impl Blocks for Cluster {
     }
 
     async fn read(&self, block: &Stored, bytes: u64) -> anyhow::Result<Bytes> {
+        self.lock().calls.reads += 1;
         let (id, state) =
             (BlockRef { container: 1, local: block.location.block.local.0 }, self.lock());
         let data = state.blocks.get(&id).and_then(|(_, data)| data.get(..bytes as usize));
@@ -133,6 +147,7 @@ impl NewBlock for Open {
         self.0.call_datanodes().await?;
         let appended = {
             let mut state = self.0.lock();
+            state.calls.appends += 1;
             state.written_bytes += data.len();
             let block =
                 state.blocks.entry(self.1).or_insert_with(|| (label.to_owned(), Vec::new()));

@@ -13,13 +13,19 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// A member at index 440, and the time at which it was at 420.
 async fn archived_with(names: &[&str], window: Duration) -> (Service, Om, Wanted) {
     let mut service = Service::new(0, window);
-    (service.keys, service.policy.check_interval) = (keys(names), HOUR / 6);
+    service.keys = keys(names);
     let om = service.start("om1", 0, 400);
     sleep(SETTLED).await;
     advance(&om, 420).await;
     let earlier = Wanted { at_ms: Some(service.now_ms() - 1), ..Wanted::default() };
     advance(&om, 440).await;
     (service, om, earlier)
+}
+
+/// Lets much time pass, without the checks in between.
+async fn skip(duration: Duration) {
+    tokio::time::advance(duration).await;
+    sleep(SETTLED).await;
 }
 
 async fn restart_with(service: &mut Service, om: &mut Om, names: &[&str]) {
@@ -46,6 +52,7 @@ async fn no_sequence_of_key_files_erases_the_window() {
                 assert_eq!(Some(oldest_ms(&service, &om).await), oldest);
                 assert_eq!(reached(&service).await, 460);
             }
+            om.kill().await;
         }
     }
 }
@@ -70,10 +77,10 @@ async fn unreadable_blocks_stay_for_the_window_and_at_least_a_day() {
         service.cluster.run_deletions(1.0);
         let old = block_ids(&service);
         restart_with(&mut service, &mut om, &["b"]).await;
-        sleep(kept - HOUR).await;
+        skip(kept - HOUR).await;
         service.cluster.run_deletions(1.0);
         assert!(block_ids(&service).starts_with(&old));
-        sleep(2 * HOUR).await;
+        skip(2 * HOUR).await;
         assert!(om.archiver.status().unreadable.is_none());
         service.cluster.run_deletions(1.0);
         assert!(block_ids(&service).iter().all(|id| !old.contains(id)));
@@ -88,7 +95,7 @@ async fn unencrypted_blocks_restore_with_a_warning_and_go_with_the_window() {
     assert!(om.archiver.status().unreadable.is_none());
     assert!(service.rebuild(earlier).await.unwrap().warnings[0].contains("not authenticated"));
     assert_eq!(service.rebuild(Wanted::default()).await.unwrap().warnings, [""; 0]);
-    sleep(2 * HOUR).await;
+    skip(2 * HOUR).await;
     service.cluster.run_deletions(1.0);
     assert!(block_ids(&service).iter().all(|id| !unencrypted.contains(id)));
 }

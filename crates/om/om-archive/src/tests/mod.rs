@@ -1,6 +1,7 @@
 //! The archive's behaviours, over blocks in memory and in virtual time.
 
 mod cluster;
+mod cost;
 mod format;
 mod key_changes;
 mod seeded;

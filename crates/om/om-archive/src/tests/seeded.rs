@@ -27,10 +27,9 @@ struct Run {
 
 impl Run {
     fn assign_roles(&self) {
-        for (at, (_, om)) in self.oms.iter().enumerate() {
-            let role = &mut om.disk.lock().role;
-            role.members = self.oms.iter().map(|(name, _)| name.clone()).collect();
-            role.is_current_leader = at == self.leader;
+        for (_, om) in &self.oms {
+            om.disk.lock().role.members = self.oms.iter().map(|(name, _)| name.clone()).collect();
+            om.follow(&self.oms[self.leader].1);
         }
     }
 

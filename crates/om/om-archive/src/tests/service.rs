@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use async_trait::async_trait;
 use ozone_daemon::master_keys::MasterKeys;
 use ozone_db::{Batch, DbError, Durability, Edit, MemoryStore, Range, Store, WriteObserver};
 use parking_lot::Mutex;
@@ -71,6 +72,9 @@ pub struct Disk {
     pub index: u64,
     pub sequence: u64,
     pub role: Role,
+    /// The leader that it follows. One that was dropped never responds.
+    pub leader: Option<Weak<Archiver>>,
+    pub requests_to_leader: usize,
 }
 
 impl Disk {
@@ -79,6 +83,7 @@ impl Disk {
     }
 }
 
+#[async_trait]
 impl Member for Mutex<Disk> {
     fn checkpoint(&self) -> anyhow::Result<Checkpoint> {
         let (disk, mut files) = (self.lock(), Vec::new());
@@ -105,6 +110,19 @@ impl Member for Mutex<Disk> {
 
     fn role(&self) -> Role {
         self.lock().role.clone()
+    }
+
+    fn is_follower(&self) -> bool {
+        self.lock().leader.is_some()
+    }
+
+    async fn archived_by_leader(&self) -> Option<u64> {
+        self.lock().requests_to_leader += 1;
+        let leader = self.lock().leader.as_ref()?.upgrade();
+        match leader {
+            Some(leader) => leader.restorable_index(),
+            None => std::future::pending().await,
+        }
     }
 }
 
@@ -137,6 +155,13 @@ impl Om {
         };
         self.recorder.observe(&batch, &write).unwrap_err();
         journal.into_inner()
+    }
+
+    /// Makes it a follower of `leader`, or the leader if that is itself.
+    pub fn follow(&self, leader: &Self) {
+        let (mut disk, leads) = (self.disk.lock(), self.writer == leader.writer);
+        disk.role.is_current_leader = leads;
+        disk.leader = (!leads).then(|| Arc::downgrade(&leader.archiver));
     }
 
     pub async fn kill(&self) {
@@ -186,7 +211,14 @@ impl Service {
     /// A member with a new database at `index`.
     pub fn start(&self, node: &str, epoch: u64, index: u64) -> Om {
         let role = Role { is_ready: true, ..Role::default() };
-        let disk = Arc::new(Mutex::new(Disk { directory: directory(), index, sequence: 0, role }));
+        let disk = Arc::new(Mutex::new(Disk {
+            directory: directory(),
+            index,
+            sequence: 0,
+            role,
+            leader: None,
+            requests_to_leader: 0,
+        }));
         self.open(Identity { service: "om".to_owned(), node: node.to_owned(), epoch }, disk)
     }
 

@@ -3,22 +3,18 @@
 use std::time::Duration;
 
 use prost::Message;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::journal::Cursor;
-use super::{Archiver, Shared, retry_pause};
+use super::{Archiver, Shared, retry_pause, schedule};
 use crate::blocks::NewBlock;
 use crate::format::{Base, Entry, Extent, Label, LogLabel};
 use crate::seal::Cipher;
 
-/// The time between two appends, unless a deletion waits.
-const INTERVAL: Duration = Duration::from_millis(500);
 /// An append ends with the frame that reaches this size.
 const APPEND_BYTES: usize = 2 << 20;
-/// The appends to one block. Each commit lists all earlier ones.
-const APPENDS_MAX: usize = 512;
 /// While a block is open, the log waits so long for the next one, and tries again after the pause.
-const ROLL_TIMEOUT: Duration = Duration::from_secs(1);
+const ROLL_TIMEOUT: Duration = Duration::from_millis(750);
 const ROLL_PAUSE: Duration = Duration::from_secs(5);
 
 struct Tail {
@@ -27,7 +23,6 @@ struct Tail {
     log: LogLabel,
     cipher: Cipher,
     bytes: u64,
-    appends: usize,
 }
 
 struct LogWriter<'a> {
@@ -37,30 +32,43 @@ struct LogWriter<'a> {
     rolls: u64,
     /// As in the last append. A reader waits for them.
     datanodes: Vec<String>,
+    /// Whether the label of the open block is outdated.
+    needs_label: bool,
     next_roll: Instant,
+    /// When the last append began.
+    appended: Instant,
 }
 
 enum Step {
-    Idle,
+    NotReady,
     CaughtUp,
     Behind,
 }
 
 pub(super) async fn run(archiver: &Archiver) {
-    let (datanodes, next_roll) = (Vec::new(), Instant::now());
-    let mut writer = LogWriter { archiver, tail: None, rolls: 0, datanodes, next_roll };
+    let mut writer = LogWriter {
+        archiver,
+        tail: None,
+        rolls: 0,
+        datanodes: Vec::new(),
+        needs_label: false,
+        next_roll: Instant::now(),
+        appended: Instant::now(),
+    };
     let mut failures = 0;
     loop {
-        let began = Instant::now();
         let step = writer.step().await;
         let error = step.as_ref().err().map(|error| format!("{error:#}"));
         failures = if error.is_some() { failures + 1 } else { 0 };
         archiver.shared.send_modify(|shared| shared.log_error = error);
         match step {
-            Ok(Step::Idle) => archiver.recorder.work.notified().await,
-            Ok(Step::CaughtUp) => {
-                drop(timeout_at(began + INTERVAL, archiver.hurry.notified()).await)
-            }
+            Ok(Step::NotReady) => archiver.hurry.notified().await,
+            Ok(Step::CaughtUp) => tokio::select! {
+                biased;
+                () = archiver.hurry.notified() => {}
+                () = sleep_until(writer.next_roll), if writer.needs_label => {}
+                () = schedule::until_due(archiver, writer.appended) => {}
+            },
             Ok(Step::Behind) => {}
             Err(error) => {
                 tracing::debug!(failures, "failed to append to the archive: {error:#}");
@@ -72,7 +80,7 @@ pub(super) async fn run(archiver: &Archiver) {
 
 impl LogWriter<'_> {
     async fn step(&mut self) -> anyhow::Result<Step> {
-        let archiver = self.archiver;
+        let (archiver, began) = (self.archiver, Instant::now());
         // The frames come first, so that none that follows a request for a new block gets into the old one.
         let (cursor, frames) = archiver.recorder.waiting(APPEND_BYTES);
         let end = frames.last().map_or(cursor.archived, |frame| frame.end);
@@ -85,13 +93,16 @@ impl LogWriter<'_> {
         });
         let base = uploaded.map(|(_, base)| base).or_else(|| cursor.base.clone());
         self.tail.take_if(|tail| tail.log.stream != cursor.stream);
-        let needs_label = base != cursor.base || rolls != self.rolls;
+        self.needs_label = base != cursor.base || rolls != self.rolls;
         let has_news = !frames.is_empty() || self.datanodes != datanodes;
-        if datanodes.is_empty() || !needs_label && !has_news {
-            return Ok(Step::Idle);
+        if datanodes.is_empty() {
+            return Ok(Step::NotReady);
         }
-        let mut tail = self.next_tail(&cursor, base, needs_label).await?;
-        let is_new = tail.appends == 0;
+        if !self.needs_label && !has_news {
+            return Ok(Step::CaughtUp);
+        }
+        let mut tail = self.next_tail(&cursor, base).await?;
+        let is_new = tail.bytes == 0;
         if !is_new && !has_news {
             self.tail = Some(tail);
             return Ok(Step::CaughtUp);
@@ -110,25 +121,24 @@ impl LogWriter<'_> {
             unencrypted_until: tail.log.unencrypted_until,
             ..cursor
         });
-        archiver.shared.send_modify(|shared| shared.written_bytes += bytes);
-        self.rolls = if is_new { rolls } else { self.rolls };
-        (self.tail, self.datanodes) = (Some(tail), datanodes);
+        archiver.shared.send_modify(|shared| {
+            shared.written_bytes += bytes;
+            shared.appends += 1;
+        });
+        if is_new {
+            (self.rolls, self.needs_label) = (rolls, false);
+        }
+        (self.tail, self.datanodes, self.appended) = (Some(tail), datanodes, began);
         Ok(if bytes < APPEND_BYTES as u64 { Step::CaughtUp } else { Step::Behind })
     }
 
     /// The block to append to. While SCM is down, that stays the open one.
-    async fn next_tail(
-        &mut self,
-        cursor: &Cursor,
-        base: Option<Base>,
-        needs_label: bool,
-    ) -> anyhow::Result<Tail> {
+    async fn next_tail(&mut self, cursor: &Cursor, base: Option<Base>) -> anyhow::Result<Tail> {
         let archiver = self.archiver;
         let begin = Tail::begin(archiver, cursor, LogLabel { base, ..log_label(archiver, cursor) });
         let Some(open) = self.tail.take() else { return begin.await };
-        let is_full =
-            open.appends >= APPENDS_MAX || open.bytes >= archiver.policy.block_bytes as u64;
-        if (needs_label || is_full) && self.next_roll <= Instant::now() {
+        let is_full = open.bytes >= archiver.policy.block_bytes as u64;
+        if (self.needs_label || is_full) && self.next_roll <= Instant::now() {
             match timeout(ROLL_TIMEOUT, begin).await {
                 Ok(Ok(next)) => return Ok(next),
                 _ => self.next_roll = Instant::now() + ROLL_PAUSE,
@@ -163,7 +173,7 @@ impl Tail {
         let block = archiver.reader.blocks.create(true).await?;
         let label = Label { log: Some(log.clone()), ..archiver.new_label(&*block, &cursor.writer) };
         let (label, cipher) = archiver.reader.keys.seal(label)?;
-        Ok(Self { block, label, log, cipher, bytes: 0, appends: 0 })
+        Ok(Self { block, label, log, cipher, bytes: 0 })
     }
 
     /// Returns the size of the record.
@@ -171,7 +181,7 @@ impl Tail {
         let record = self.cipher.seal(&entry.encode_to_vec())?;
         let bytes = record.len() as u64;
         self.block.append(&self.label, record).await?;
-        (self.bytes, self.appends) = (self.bytes + bytes, self.appends + 1);
+        self.bytes += bytes;
         Ok(bytes)
     }
 }

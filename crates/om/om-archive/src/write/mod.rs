@@ -3,6 +3,7 @@
 //! | file | job |
 //! |---|---|
 //! | `recorder`, `journal` | the frames that are not archived yet |
+//! | `schedule` | when they are due |
 //! | `log` | appends them |
 //! | `upkeep`, `manifests` | checks the chain, and decides when to take a checkpoint and to free blocks |
 //! | `checkpoint` | uploads one |
@@ -19,6 +20,7 @@ mod journal;
 mod log;
 mod manifests;
 mod recorder;
+mod schedule;
 mod unreadable;
 mod upkeep;
 
@@ -26,6 +28,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use tokio::sync::{Notify, watch};
 
 pub use recorder::{Opened, Recorder, Schema};
@@ -38,6 +41,7 @@ use crate::read::Reader;
 use crate::recovery_points::RecoveryPoints;
 
 /// The Ozone Manager whose database is archived.
+#[async_trait]
 pub trait Member: Send + Sync {
     /// Makes and verifies a checkpoint. Blocks on the disk.
     ///
@@ -52,6 +56,12 @@ pub trait Member: Send + Sync {
     fn earliest_ms(&self) -> Option<u64> {
         None
     }
+
+    /// Whether it knows another member as the leader.
+    fn is_follower(&self) -> bool;
+
+    /// Asks the leader for its [`Archiver::restorable_index`]; `None` also if the request fails.
+    async fn archived_by_leader(&self) -> Option<u64>;
 }
 
 /// A member's place in its service.
@@ -128,6 +138,8 @@ pub struct Status {
     pub bytes: u64,
     /// What it has written since the start.
     pub written_bytes: u64,
+    /// The appends to its log since the start.
+    pub appends: u64,
     /// The checkpoints since the start.
     pub checkpoints: u64,
     /// Whether blocks of keys are freed without waiting for it.
@@ -158,6 +170,7 @@ struct Shared {
     is_suspended: bool,
     bytes: u64,
     written_bytes: u64,
+    appends: u64,
     checkpoints: u64,
     log_error: Option<String>,
     upkeep_error: Option<String>,
@@ -213,6 +226,12 @@ impl Archiver {
         drop(self.shared.subscribe().wait_for(is_archived).await);
     }
 
+    /// The log index up to which this member's chain can be restored, if it was found complete. Does no I/O.
+    pub fn restorable_index(&self) -> Option<u64> {
+        let (shared, cursor) = (self.shared.borrow(), self.recorder.cursor());
+        (shared.sound_stream == Some(cursor.stream)).then_some(cursor.archived.index)
+    }
+
     /// Lifts the wait for the archive until it has caught up. Returns false if it already has.
     pub fn suspend(&self) -> bool {
         let status = self.status();
@@ -248,6 +267,7 @@ impl Archiver {
             lag: Duration::from_millis(since_ms.map_or(0, |since| now_ms.saturating_sub(since))),
             bytes: shared.bytes,
             written_bytes: shared.written_bytes,
+            appends: shared.appends,
             checkpoints: shared.checkpoints,
             is_dormant: shared.is_dormant,
             is_suspended: shared.is_suspended,
@@ -273,11 +293,16 @@ impl Archiver {
         }
     }
 
-    /// Changes what the log writer is to write, and wakes it.
+    /// Changes what the log writer is to write, and wakes it if that is news.
     fn tell_log(&self, change: impl FnOnce(&mut Shared)) {
-        self.shared.send_modify(change);
-        self.recorder.work.notify_one();
-        self.hurry.notify_one();
+        let input = |it: &Shared| (it.rolls, it.uploaded.clone(), it.datanodes.clone());
+        self.shared.send_modify(|shared| {
+            let before = input(shared);
+            change(shared);
+            if input(shared) != before {
+                self.hurry.notify_one();
+            }
+        });
     }
 }
 

@@ -9,6 +9,7 @@ use ozone_db::{Batch, DbError, WriteObserver};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::journal::{Cursor, Journal, Record};
 use crate::format::{Frame, Identity, Point};
@@ -67,6 +68,8 @@ struct Disk {
 struct Queue {
     cursor: Cursor,
     frames: VecDeque<Frame>,
+    /// When each of them was recorded. Its own time follows the wall clock, which may jump.
+    recorded: VecDeque<Instant>,
     bytes: usize,
 }
 
@@ -78,6 +81,7 @@ impl Queue {
     fn push(&mut self, frame: Frame) {
         self.bytes += frame.encoded_len();
         self.frames.push_back(frame);
+        self.recorded.push_back(Instant::now());
     }
 
     fn advance(&mut self, cursor: Cursor) {
@@ -85,6 +89,7 @@ impl Queue {
             self.frames.pop_front_if(|it| it.end.position <= cursor.archived.position)
         {
             self.bytes -= frame.encoded_len();
+            self.recorded.pop_front();
         }
         self.cursor = cursor;
     }
@@ -221,6 +226,16 @@ impl Recorder {
             fits
         });
         (queue.cursor.clone(), frames.cloned().collect())
+    }
+
+    pub(super) fn waiting_bytes(&self) -> usize {
+        self.queue.lock().bytes
+    }
+
+    /// When the first waiting frame beyond a log index was recorded.
+    pub(super) fn first_recorded_after(&self, index: Option<u64>) -> Option<Instant> {
+        let queue = self.queue.lock();
+        queue.recorded.get(queue.frames.partition_point(|it| Some(it.end.index) <= index)).copied()
     }
 
     /// Drops the frames up to `cursor`, unless its stream has ended meanwhile.

@@ -137,6 +137,7 @@ impl Archive {
             .gauge("StoredBytes", status.bytes)
             .gauge("UnreadableBlocks", status.unreadable.map_or(0, |it| it.count))
             .counter("WrittenBytes", status.written_bytes)
+            .counter("Appends", status.appends)
             .counter("Checkpoints", status.checkpoints);
     }
 }

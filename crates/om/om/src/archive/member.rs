@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
+use async_trait::async_trait;
 use hdds_proto::recovery::Cause;
 use om_archive::{Checkpoint, Identity, Notes, Opened, Recorder, Role, Schema};
 use om_core::{Applied, FeatureLevel, epoch, tables, usage};
 use ozone_db::{Batch, DbError, Edit};
 use ozone_db_rocks::RocksStore;
 
+use super::leader::LeaderClient;
 use crate::history::History;
 use crate::raft_handle::RaftHandle;
 use crate::settings::Settings;
@@ -85,8 +87,10 @@ pub(super) struct OwnMember {
     pub tables: Arc<Tables>,
     pub history: Arc<History>,
     pub upgrade: Arc<Upgrade>,
+    pub leader: LeaderClient,
 }
 
+#[async_trait]
 impl om_archive::Member for OwnMember {
     fn checkpoint(&self) -> anyhow::Result<Checkpoint> {
         let version = init::read_version(&self.settings)?.context("the VERSION file is missing")?;
@@ -126,6 +130,14 @@ impl om_archive::Member for OwnMember {
             held_level: (level < FeatureLevel::CURRENT).then(|| level.number()),
         };
         Role { is_ready, is_current_leader, members: raft.peer_ids(), notes }
+    }
+
+    fn is_follower(&self) -> bool {
+        self.leader.leader().is_some()
+    }
+
+    async fn archived_by_leader(&self) -> Option<u64> {
+        self.leader.archived_index().await
     }
 }
 

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `settings` | what the operator sets |
 //! | `member` | what is archived of this OM |
+//! | `leader` | how a follower learns what the leader has archived |
 //! | `tokens` | access to the blocks in a secure cluster |
 //! | `admin` | the requests of administrators, and what `status` and the metrics show |
 //! | `fetch` | the archive as a stopped OM's commands read it |
 
 mod admin;
 pub(crate) mod fetch;
+mod leader;
 mod member;
 mod settings;
 mod tokens;
@@ -25,14 +27,16 @@ use prost::Message;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use leader::ARCHIVED_INDEX;
 pub(crate) use member::Recording;
 pub(crate) use settings::{ArchiveSettings, DEFAULT_MARK, archives_by_default};
 
 use crate::database;
+use crate::ha::change::Membership;
 use crate::ids::now_ms;
 use crate::parts::Opened;
 use crate::service::Stopped;
-use crate::tables::Tables;
+use leader::LeaderClient;
 use member::OwnMember;
 use tokens::ArchiveTokens;
 
@@ -57,7 +61,7 @@ impl Archive {
     pub fn new(
         conf: &Configuration,
         opened: &Opened<'_>,
-        tables: Arc<Tables>,
+        membership: Arc<Membership>,
         scm: ScmClient,
     ) -> anyhow::Result<Self> {
         let (settings, history) = (&opened.settings, opened.history.clone());
@@ -86,7 +90,8 @@ impl Archive {
             raft: opened.raft.clone(),
             history: opened.history.clone(),
             upgrade: opened.storage.installer.upgrade.clone(),
-            tables,
+            tables: membership.tables.clone(),
+            leader: LeaderClient::new(membership)?,
         });
         let recording =
             opened.storage.installer.recording.as_ref().filter(|_| !opened.history.is_read_only);
@@ -151,6 +156,11 @@ impl Archive {
     /// `None` if this OM does not archive.
     fn status(&self) -> Option<Status> {
         self.archiver.as_ref().map(Archiver::status).filter(|status| !status.is_dormant)
+    }
+
+    /// The response to [`ARCHIVED_INDEX`].
+    pub fn archived_index(&self) -> u64 {
+        self.archiver.as_ref().and_then(Archiver::restorable_index).unwrap_or(0)
     }
 
     pub fn is_enabled(&self) -> bool {
