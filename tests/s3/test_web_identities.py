@@ -29,10 +29,10 @@ def openssl(*words, given=b""):
 
 
 class Provider(http.server.ThreadingHTTPServer):
-    def __init__(self, directory):
-        super().__init__(("127.0.0.1", 0), Handler)
+    def __init__(self, directory, host="127.0.0.1", port=0, path="realm"):
+        super().__init__(("127.0.0.1", port), Handler)
         self.directory, self.published, self.is_down = directory, ["first"], False
-        self.name = f"127.0.0.1:{self.server_port}/realm"
+        self.name = f"{host}:{self.server_port}/{path}"
         self.issuer = f"http://{self.name}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
