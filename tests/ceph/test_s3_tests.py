@@ -14,7 +14,7 @@ from tests.harness import hosts
 from tests.harness.clusters import Clusters
 from tests.harness.prerequisites import TARGET, Unavailable, virtual_environment
 from tests.s3.gateway import ACCESS_CONTROL, ENCRYPTED_SECRETS, MASTER_KEYS, S3Cluster, write_keys
-from tests.s3.test_web_identities import Provider
+from tests.s3.provider import Provider
 
 HERE = pathlib.Path(__file__).parent
 # The public scores of Apache Ozone count these, unless they skip.
