@@ -15,8 +15,6 @@ class Released(LocalWithGateways):
     def __init__(self, clusters: Clusters, data_format: int) -> None:
         super().__init__(clusters.binary, clusters.root, {})
         self.master_keys = self.data_directory / "master-keys"
-        # The releases ran without the settings of the harness.
-        self.settings = {}
         if data_format >= 2:
             self.settings |= {"ozonide.s3.access.control": "true", "ozone.om.multitenancy.enabled": "true"}
             self.settings |= {"ozonide.s3.encryption.keys.file": self.master_keys}
