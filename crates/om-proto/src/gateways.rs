@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::schemas::gateways::Logged;
-pub use crate::schemas::gateways::{Gateway, Gateways, Kind, Member};
+pub use crate::schemas::gateways::{Gateway, Gateways, Kind, Member, Release};
 
 /// The RPC method that takes a [`Gateway`], and returns [`Gateways`] with the members. Every Ozone Manager serves these methods, whatever its role.
 pub const HEARTBEAT: &str = "gatewayHeartbeat";

@@ -53,6 +53,8 @@ use ozone_cli::{GlobalArgs, signals};
 /// Runs one command line; the first argument is the name of the program.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     memory::keep_while_busy();
+    #[cfg(feature = "daemons")]
+    version::release().declare();
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     match cli::parse(arguments.iter().cloned()) {
         #[cfg(feature = "daemons")]

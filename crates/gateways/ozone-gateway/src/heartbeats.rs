@@ -42,6 +42,12 @@ impl Heartbeats {
         let unsupported = if is_routed_to { HEARTBEAT_INTERVAL } else { UNSUPPORTED_INTERVAL };
         let mut gateway = Gateway::new(kind, ozone_daemon::host_name(), address);
         gateway.advertisement = advertisement;
+        if let Some(running) = ozone_daemon::release::Release::running() {
+            let release = gateway.release.get_or_insert_default();
+            (release.version, release.commit) = (running.version.clone(), running.commit.clone());
+            (release.data_format, release.feature_level) =
+                (running.data_format, running.feature_level);
+        }
         let task =
             AbortOnDropHandle::new(tokio::spawn(run_all(om.clone(), gateway.clone(), unsupported)));
         Self { om: om.clone(), gateway, task }

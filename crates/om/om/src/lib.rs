@@ -76,6 +76,7 @@ mod write_metrics;
 
 pub use ha::empty::choose_start;
 pub use init::{Initialized, init};
+pub use om_core::FeatureLevel;
 pub use server::{Om, Start};
 pub use settings::Settings;
 pub use upgrade::cancel_prepare;

@@ -12,6 +12,7 @@
 //!   it.
 //! - [`diverged`]: keeps a member whose database has diverged from starting.
 //! - [`recovery`]: the steps of `ozone repair restore`, `recover` and `reset`.
+//! - [`release`]: the version and commit that this process runs.
 //! - [`permissions`]: restricts directories to their owner.
 //! - [`properties`]: Java properties text, the format of `VERSION` and `raft-meta` files.
 
@@ -34,6 +35,7 @@ pub mod permissions;
 pub mod properties;
 pub mod racks;
 pub mod recovery;
+pub mod release;
 pub mod removed;
 pub mod stop;
 pub mod topology_schema;

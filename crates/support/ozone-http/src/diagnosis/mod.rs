@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub use checks::Check;
 pub use monitor::{Observation, routes};
+pub use ozone_daemon::release::Release;
 
 use crate::PageClient;
 
@@ -137,6 +138,9 @@ pub struct Diagnosis {
     /// Only from an OM that archives its database.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveState>,
+    /// What the daemon runs. Earlier releases do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<Release>,
     /// Empty for a healthy daemon.
     pub findings: Vec<Finding>,
 }

@@ -170,6 +170,7 @@ impl History {
             seconds_since_clock_jump,
             cluster_id: None,
             archive: None,
+            release: super::Release::running().cloned(),
             findings,
         }
     }
