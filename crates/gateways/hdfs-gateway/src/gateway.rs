@@ -194,6 +194,7 @@ async fn serve_rpc(
     let rpc = async {
         let resolved = tokio::net::lookup_host(address.0).await?.next();
         let resolved = resolved.context("the host has no address")?;
+        ozone_transport::follow_host(address.0, resolved.ip());
         anyhow::Ok(RpcServer::start(resolved, limits, vec![(namenode::PROTOCOL, protocol)]).await?)
     };
     rpc.await.with_context(|| cannot_listen(address))

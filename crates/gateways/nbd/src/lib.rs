@@ -70,6 +70,7 @@ impl NbdServer {
             format!("failed to listen on {} ({})", settings.address, settings::ADDRESS)
         })?;
         let address = listener.local_addr()?;
+        ozone_transport::follow_host(&settings.address, address.ip());
         if tls.is_none() && !address.ip().is_loopback() {
             tracing::warn!(
                 "NBD clients are not authenticated: any client that reaches port {} can read and write every disk; set {}",
@@ -133,6 +134,7 @@ fn prepare_socket(stream: &TcpStream) -> io::Result<HangupProbe> {
 
 impl Service {
     async fn accept(self: Arc<Self>, listener: TcpListener, connections_max: usize) {
+        let mut listener = ozone_transport::Listener::new(listener);
         loop {
             match listener.accept().await {
                 Ok((_, address)) if self.metrics.connections.get() as usize >= connections_max => {

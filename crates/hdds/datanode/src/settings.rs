@@ -362,6 +362,7 @@ fn bind_address(conf: &Configuration) -> anyhow::Result<IpAddr> {
     let accepted = "an address of this machine or a name of one, e.g. 127.0.0.1";
     found
         .map(|address| address.ip())
+        .inspect(|ip| ozone_transport::follow_host(&host, *ip))
         .ok_or_else(|| conf.malformed(BIND_HOST, &host, accepted).into())
 }
 

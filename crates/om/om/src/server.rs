@@ -117,6 +117,7 @@ impl Om {
         cluster::check_scms(conf, cluster_id).await?;
         storage::recover(&settings)?;
         let address = settings.rpc.resolve().await.context("ozone.om.address")?;
+        ozone_transport::follow_host(&settings.rpc.host, address.ip());
         let pages = member_client(conf, &settings)?.of_cluster(cluster_id);
         let peers = clock::peers(conf, &settings, &pages)?;
         settings.clock.start(settings.directory.join(clock::FILE), &pages, &peers).await;

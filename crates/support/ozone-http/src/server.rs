@@ -188,6 +188,7 @@ struct ServerState {
 
 impl ServerState {
     async fn accept(self, listener: TcpListener, tls: Option<Arc<ServerConfig>>) {
+        let mut listener = ozone_transport::Listener::new(listener);
         loop {
             let Ok(slot) = Arc::clone(&self.slots).acquire_owned().await else { return };
             let accepted = tokio::select! {

@@ -158,6 +158,7 @@ impl BindAddress {
         let Self { address, key } = self;
         let found = lookup_host(address).await.ok().and_then(|mut found| found.next());
         let found = found.with_context(|| format!("{key}: failed to resolve {address}"))?;
+        ozone_transport::follow_host(address, found.ip());
         TcpListener::bind(found)
             .await
             .with_context(|| format!("failed to listen on {found} ({key}); is the port in use?"))

@@ -15,6 +15,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
+use crate::Listener;
 use crate::pieces::{InPieces, buffered};
 use crate::yielding::Yielding;
 
@@ -33,7 +34,7 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 /// Returns the stream of connections to `listener`. Failed accepts are retried, because an error
 /// would stop the server from accepting until the process restarts.
 pub fn connections(listener: TcpListener) -> impl Stream<Item = io::Result<TcpStream>> + Send {
-    stream::unfold((listener, 0_u32), |(listener, mut failures)| async move {
+    stream::unfold((Listener::new(listener), 0_u32), |(mut listener, mut failures)| async move {
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {

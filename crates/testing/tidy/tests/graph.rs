@@ -47,7 +47,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("ozone-transport", &[]),
     (
         "hadoop-rpc",
-        &["hadoop-groups", "hadoop-auth", "proto-build", "ozone-config", "ozone-metrics"],
+        &[
+            "hadoop-groups",
+            "hadoop-auth",
+            "proto-build",
+            "ozone-config",
+            "ozone-metrics",
+            "ozone-transport",
+        ],
     ),
     ("ratis-proto", &["proto-build"]),
     ("ratis-core", &["invariant", "ratis-proto"]),
@@ -345,6 +352,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "hdfs-gateway",
         &[
+            "ozone-transport",
             "ozone-gateway",
             "hadoop-auth",
             "hadoop-rpc",
@@ -362,6 +370,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "nbd",
         &[
+            "ozone-transport",
             "ozone-gateway",
             "block-volume",
             "hadoop-auth",

@@ -65,6 +65,7 @@ pub async fn accept(
     stop: CancellationToken,
 ) {
     let slots = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
+    let mut listener = ozone_transport::Listener::new(listener);
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
         let (stream, client) = match accepted {
             Ok(accepted) => accepted,

@@ -111,7 +111,8 @@ impl Lines {
     pub fn sweep(&self, settings: &ServerSettings) {
         let now = self.now.fetch_add(1, Relaxed) + 1;
         let open = self.open.lock();
-        let many = open.len() > settings.idle_threshold;
+        // Under a low limit on open files, idle connections would keep new ones waiting for ever.
+        let many = open.len() > settings.idle_threshold.min(ozone_transport::connections_max() / 4);
         for line in open.values() {
             let idle = now.saturating_sub(line.moved.load(Relaxed));
             let past = |limit: Duration| SWEEP_PERIOD * idle > limit;

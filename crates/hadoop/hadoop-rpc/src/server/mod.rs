@@ -308,12 +308,12 @@ impl Drop for RpcServer {
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
-    SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?; // accepted sockets inherit it
     socket.bind(address)?;
     socket.listen(LISTEN_BACKLOG)
 }
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>, reactors: Arc<Reactors>) {
+    let mut listener = ozone_transport::Listener::new(listener);
     loop {
         match listener.accept().await {
             Ok((stream, remote)) => admit(&shared, &reactors, stream, remote),
@@ -325,6 +325,12 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, reactors: Arc<Reacto
     }
 }
 
+/// A failure is harmless: the connection works without these options.
+fn set_options(stream: &TcpStream) {
+    let _ = stream.set_nodelay(true);
+    let _ = SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE);
+}
+
 fn admit(shared: &Arc<Shared>, reactors: &Reactors, stream: TcpStream, remote: SocketAddr) {
     let max = shared.settings.connections_max;
     if shared.lines.count() >= max {
@@ -332,7 +338,7 @@ fn admit(shared: &Arc<Shared>, reactors: &Reactors, stream: TcpStream, remote: S
         debug!(%remote, max, "rejected an RPC connection: too many connections");
         return;
     }
-    let _ = stream.set_nodelay(true);
+    set_options(&stream);
     let (id, line) = shared.lines.open();
     let task = shared.clone();
     let Some(reactor) = reactors.next() else {
@@ -374,6 +380,7 @@ mod tests {
         let listener = bind(([127, 0, 0, 1], 0).into()).unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (accepted, _) = listener.accept().await.unwrap();
+        set_options(&accepted);
         let socket = SockRef::from(&accepted);
         assert!(socket.keepalive().unwrap());
         assert_eq!(socket.tcp_keepalive_time().unwrap(), Duration::from_secs(60));

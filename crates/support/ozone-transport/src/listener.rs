@@ -1,0 +1,130 @@
+//! The listening socket of every daemon's ports. It follows the machine's address, and leaves file descriptors for the disks.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsRawFd;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures_util::future::BoxFuture;
+use rustix::process::{Resource, getrlimit};
+use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::time::sleep;
+
+/// How often the host name of a port is resolved again.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
+/// How often a waiting connection looks for a free file descriptor.
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(50);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The names from which bind addresses were resolved. They describe the machine, so the daemons of a process share them.
+static HOSTS: Mutex<BTreeMap<IpAddr, String>> = Mutex::new(BTreeMap::new());
+
+/// Declares that the bind address `ip` was resolved from `host`, which may end with a port. Listeners at `ip` then follow that
+/// name to other addresses of this machine. A port on loopback never does, since it may lack authentication.
+pub fn follow_host(host: &str, ip: IpAddr) {
+    let is_literal = host.parse::<IpAddr>().is_ok() || host.starts_with('[');
+    let name = host.split(':').next().unwrap_or(host);
+    if !is_literal && name.parse::<IpAddr>().is_err() && !ip.is_loopback() && !ip.is_unspecified() {
+        HOSTS.lock().unwrap_or_else(PoisonError::into_inner).insert(ip, name.to_owned());
+    }
+}
+
+/// The file descriptors that accepted connections may use: three quarters of the process's limit. A Raft log or a database that
+/// cannot open its next file would stop the daemon.
+pub fn connections_max() -> usize {
+    let limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
+    limit.unwrap_or(usize::MAX) / 4 * 3
+}
+
+/// Accepts the connections of one port.
+pub struct Listener {
+    /// This socket stays open, because the machine may keep its address or get it back.
+    first: TcpListener,
+    /// The socket at the latest other address of the host name.
+    moved: Option<TcpListener>,
+    host: Option<String>,
+    next_move: BoxFuture<'static, TcpListener>,
+    /// A connection whose descriptor is a reserved one. Further ones wait in the kernel.
+    waiting: Option<(std::net::TcpStream, SocketAddr)>,
+    warned: Option<Instant>,
+}
+
+impl Listener {
+    /// Takes over a bound socket; see [`follow_host`].
+    pub fn new(first: TcpListener) -> Self {
+        let hosts = HOSTS.lock().unwrap_or_else(PoisonError::into_inner);
+        let host = first.local_addr().ok().and_then(|address| hosts.get(&address.ip()).cloned());
+        let next_move = next_move(host.clone(), &first);
+        Self { first, moved: None, host, next_move, waiting: None, warned: None }
+    }
+
+    /// Returns the next connection, once it fits into [`connections_max`]. It is cancel safe.
+    ///
+    /// # Errors
+    /// As [`TcpListener::accept`].
+    pub async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+        loop {
+            if let Some((stream, remote)) = &self.waiting {
+                if let Some(copy) = stream.try_clone().ok().filter(is_unreserved) {
+                    let remote = *remote;
+                    self.waiting = None;
+                    return Ok((TcpStream::from_std(copy)?, remote));
+                }
+                sleep(SHORTAGE_PAUSE).await;
+                continue;
+            }
+            let (stream, remote) = self.accept_anywhere().await?;
+            if is_unreserved(&stream) {
+                return Ok((stream, remote));
+            }
+            if self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                self.warned = Some(Instant::now());
+                tracing::warn!(%remote, "too many open files, so new connections wait; raise ulimit -n or LimitNOFILE");
+            }
+            self.waiting = Some((stream.into_std()?, remote));
+        }
+    }
+
+    async fn accept_anywhere(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+        loop {
+            let moved = self.moved.as_ref();
+            let socket = tokio::select! {
+                accepted = self.first.accept() => return accepted,
+                Some(accepted) = async move { Some(moved?.accept().await) } => return accepted,
+                socket = &mut self.next_move => socket,
+            };
+            self.next_move = next_move(self.host.clone(), &socket);
+            self.moved = Some(socket);
+        }
+    }
+}
+
+/// The kernel assigns the lowest free descriptor, so a high one means that all below it are in use, by whatever part of the process.
+fn is_unreserved(socket: &impl AsRawFd) -> bool {
+    usize::try_from(socket.as_raw_fd()).is_ok_and(|descriptor| descriptor < connections_max())
+}
+
+/// Completes with a new socket once `host` has left the address of `current` for another one of this machine.
+fn next_move(host: Option<String>, current: &TcpListener) -> BoxFuture<'static, TcpListener> {
+    let (Some(host), Ok(old)) = (host, current.local_addr()) else { return Box::pin(pending()) };
+    Box::pin(async move {
+        loop {
+            sleep(RESOLVE_INTERVAL).await;
+            let Ok(found) = lookup_host((host.as_str(), old.port())).await else { continue };
+            let found: Vec<SocketAddr> = found.filter(|it| it.is_ipv4() == old.is_ipv4()).collect();
+            if found.contains(&old) {
+                continue;
+            }
+            for new in found {
+                // This fails until the machine has the address, and for that of the first socket.
+                if let Ok(socket) = TcpListener::bind(new).await {
+                    tracing::info!(host, %old, %new, "the address of this machine has changed; listening on the new one");
+                    return socket;
+                }
+            }
+        }
+    })
+}
