@@ -189,13 +189,14 @@ pub async fn follow_authority(
     stop: CancellationToken,
 ) {
     let mut retry = VALIDITY_CHECK_INTERVAL;
-    // Renew for a changed host name only once per start. Otherwise an SCM that omits the name would
-    // cause endless renewals.
-    let mut must_renew = !names_host(&holder, &serial);
+    // A new name or address causes a renewal only if the previous renewal has brought all names.
+    // Otherwise an SCM that omits one would cause endless renewals.
+    let (mut must_renew, mut scm_signs_names) = (false, true);
     // The first check runs immediately, because the root may have been rotated while this daemon
     // was down.
     loop {
         let Some(roots) = stop.run_until_cancelled(holder.scm.roots()).await else { return };
+        must_renew |= scm_signs_names && !names_host(&holder, &serial);
         let is_checked = roots.as_ref().is_ok_and(|roots| !roots.is_empty());
         match roots {
             Ok(roots) => {
@@ -215,7 +216,7 @@ pub async fn follow_authority(
         let Some(kept) = stop.run_until_cancelled(kept).await else { return };
         match kept {
             Ok(now) if now != serial => {
-                must_renew = false;
+                (must_renew, scm_signs_names) = (false, names_host(&holder, &now));
                 changed(&now);
                 serial = now;
             }

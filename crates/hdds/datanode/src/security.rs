@@ -54,7 +54,7 @@ pub struct Security {
     /// The authentication and service ACLs of the RPC port for operators.
     pub server_security: Option<Arc<ServerSecurity>>,
     pub admins: Administrators,
-    /// Notified when an SCM was restarted or replaced.
+    /// Notified when an SCM was restarted or replaced, or has seen a new address of this datanode.
     pub scm_changed: tokio::sync::Notify,
     scm: ScmSecurityClient,
     store: Store,
