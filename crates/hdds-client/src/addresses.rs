@@ -204,7 +204,7 @@ impl ScmNode {
         };
         address.clone().ok_or_else(|| AddressError::Missing {
             key: port.keys().0.to_owned(),
-            hint: "set ozone.scm.names to the SCM host, or set this key if this endpoint is on another host",
+            hint: "name the cluster's configuration directory with --config DIR or OZONE_CONF_DIR; there, set ozone.scm.names to the SCM host, or set this key if this endpoint is on another host",
         })
     }
 }

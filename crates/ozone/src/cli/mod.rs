@@ -151,9 +151,16 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitC
     Ok(Cli { arguments, ..cli })
 }
 
-/// The "Usage: …" line of the command that the arguments name.
+/// The "Usage: …" line of the command that the arguments name, with its parameters.
 pub(crate) fn usage(arguments: &[OsString]) -> String {
-    deepest(arguments).render_usage().to_string()
+    let mut command = deepest(arguments);
+    command.render_usage().to_string() + &parameters(&command)
+}
+
+/// A line for each positional parameter, since Java's names, such as `<value>`, do not say what to write.
+fn parameters(command: &clap::Command) -> String {
+    let line = |parameter: &clap::Arg| Some(format!("\n  {parameter}  {}", parameter.get_help()?));
+    command.get_positionals().filter(|it| !it.is_hide_set()).filter_map(line).collect()
 }
 
 fn usage_error(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
@@ -174,7 +181,9 @@ fn usage_error(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
         stderr_line!("Did you mean {hint}?");
     }
     match error.get(ContextKind::Usage) {
-        Some(ContextValue::StyledStr(usage)) => stderr_line!("{usage}"),
+        Some(ContextValue::StyledStr(usage)) => {
+            stderr_line!("{usage}{}", parameters(&deepest(arguments)))
+        }
         _ => {
             let mut command = deepest(arguments);
             stderr_line!("{}", command.render_help());

@@ -73,9 +73,9 @@ pub struct RunArgs {
     /// Whether to create a cluster
     #[arg(long, value_enum, default_value_t, num_args = 0..=1, default_missing_value = "always")]
     pub format: Format,
-    /// Number of datanodes
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=50))]
-    pub datanodes: u16,
+    /// Number of datanodes [default: all that the cluster has, or 3]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=50))]
+    pub datanodes: Option<u16>,
     /// Number of Ozone Managers; 3 tolerate one failure [default: as in the previous run, or 1]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9), value_name = "COUNT")]
     pub om: Option<u16>,

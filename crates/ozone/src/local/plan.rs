@@ -101,6 +101,9 @@ impl Plan {
         let kept = properties::read(&directory.ports_file())?.unwrap_or_default();
         let scms = Count::of_scms(directory.path(), args.scm)?;
         let oms = Count::of_oms(directory.path(), args.om)?;
+        // The ports of all datanodes are recorded before the first one starts, unlike their folders.
+        let number = |name: &String| name.strip_prefix("dn")?.split_once('.')?.0.parse().ok();
+        let datanodes = args.datanodes.or(kept.keys().filter_map(number).max()).unwrap_or(3);
         let ports = kept.into_iter().filter_map(|(name, port)| Some((name, port.parse().ok()?)));
         let asked = [
             ("scm.client", (args.scm_port, "--scm-port")),
@@ -108,7 +111,7 @@ impl Plan {
         ];
         Ok(Self {
             host,
-            datanodes: args.datanodes,
+            datanodes,
             scms,
             oms,
             directory,

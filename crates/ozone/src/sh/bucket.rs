@@ -69,7 +69,7 @@ pub enum BucketCommand {
 /// The only parameter of most commands.
 #[derive(Args, Debug)]
 pub struct AddressArg {
-    /// Address, e.g. /vol/bucket or o3://om-service/vol/bucket
+    /// Address of the bucket: /VOLUME/BUCKET or o3://SERVICE/VOLUME/BUCKET
     #[arg(value_name = "value")]
     pub address: String,
 }

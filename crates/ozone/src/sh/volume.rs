@@ -51,7 +51,7 @@ pub enum VolumeCommand {
 /// The only parameter of most commands.
 #[derive(Args, Debug)]
 pub struct AddressArg {
-    /// Address, e.g. /vol or o3://om-service/vol
+    /// Address of the volume: /VOLUME or o3://SERVICE/VOLUME
     #[arg(value_name = "value")]
     pub address: String,
 }

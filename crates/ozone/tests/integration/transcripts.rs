@@ -107,6 +107,24 @@ fn wrong_command_lines_get_the_recorded_first_line_and_exit_code() {
 }
 
 #[test]
+fn a_usage_error_explains_the_parameters_below_the_usage() {
+    for words in ["sh key put", "sh key put notes.txt /vol/bucket/key"] {
+        let error = Outcome::of(&mut command(Path::new("."), words)).err;
+        let (_, usage) = error.split_once("\nUsage: ").expect(&error);
+        assert!(usage.contains("/VOLUME/BUCKET/KEY"), "{error}");
+    }
+}
+
+#[test]
+fn a_command_without_a_configuration_says_how_to_name_one() {
+    let empty = tempfile::tempdir().unwrap();
+    for words in ["admin status", "admin datanode list", "admin om roles", "sh volume list"] {
+        let error = Outcome::of(&mut command(empty.path(), &format!("--config . {words}"))).err;
+        assert!(error.contains("OZONE_CONF_DIR"), "{words}: {error}");
+    }
+}
+
+#[test]
 fn every_recorded_json_is_printed_again_to_the_byte() {
     let mut checked = 0;
     for case in exchanges() {

@@ -63,7 +63,7 @@ pub enum KeyCommand {
 /// The only parameter of many commands.
 #[derive(Args, Debug)]
 pub struct AddressArg {
-    /// Address, e.g. /vol/bucket/key or o3://om-service/vol/bucket/key
+    /// Address of the key: /VOLUME/BUCKET/KEY or o3://SERVICE/VOLUME/BUCKET/KEY
     #[arg(value_name = "value")]
     pub address: String,
 }
