@@ -57,7 +57,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     .generate()?;
     proto_build::Schemas {
-        names: &["archive_locations", "recovery", "scm_log"],
+        names: &["archive_locations", "claims", "recovery", "scm_log"],
         elsewhere: &[(".hadoop.hdds", "crate::hdds")],
         shared_bytes: &["scm_log"],
         eq: &[

@@ -18,6 +18,10 @@ mod messages {
     include!(concat!(env!("OUT_DIR"), "/messages.rs"));
 }
 
+/// Messages with which a datanode asks an SCM whether it may use its id. They are only for daemons.
+#[doc(hidden)]
+pub use schemas::claims;
+
 pub use messages::hadoop::common;
 pub use messages::hadoop::hdds;
 pub use messages::hadoop::hdds::{block, container, datanode, scm, security};

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use hadoop_rpc::client::{CallError, ClientSettings, RpcClient};
 use hadoop_rpc::sasl::ClientSecurity;
+use hdds_proto::claims::{Claim, Verdict};
 use hdds_proto::hdds::{
     ScmDatanodeRequest, ScmDatanodeResponse, ScmHeartbeatRequestProto, ScmHeartbeatResponseProto,
     ScmRegisterRequestProto, ScmRegisteredResponseProto, ScmVersionRequestProto,
@@ -94,6 +95,15 @@ impl ScmDatanodeClient {
         Ok(*response.ok_or_else(|| missing("getVersionResponse"))?)
     }
 
+    /// Asks whether this process may use its datanode id. SCM takes a client and its clones for one process.
+    #[doc(hidden)]
+    pub async fn claim(&self, claim: &Claim) -> Result<Verdict, ScmError> {
+        let mut request = envelope(Type::GetVersion);
+        request.get_version_request = Some(Box::default());
+        let response = self.call([request.encode_to_vec(), claim.encode_to_vec()].concat()).await?;
+        Verdict::decode(response).map_err(|error| ScmError::Malformed(error.to_string()))
+    }
+
     /// Registers the datanode and sends its initial reports. The caller must check `error_code` in
     /// the response.
     ///
@@ -143,19 +153,22 @@ impl ScmDatanodeClient {
         Ok((*response.ok_or_else(|| missing("sendHeartbeatResponse"))?, om_services))
     }
 
-    async fn send(&self, request: &ScmDatanodeRequest) -> Result<ScmDatanodeResponse, ScmError> {
+    async fn call(&self, request: Vec<u8>) -> Result<Bytes, ScmError> {
         let unavailable = |last: String| ScmError::Unavailable { tries: 1, last };
         let address = self.address.resolve().await;
         let address = address.map_err(|error| unavailable(format!("{}: {error}", self.address)))?;
-        let bytes = Bytes::from(request.encode_to_vec());
         let id = self.rpc.next_call();
-        let bytes = match self.rpc.call(address, self.protocol, METHOD, id, bytes).await {
-            Ok(bytes) => bytes,
+        match self.rpc.call(address, self.protocol, METHOD, id, request.into()).await {
+            Ok(bytes) => Ok(bytes),
             Err(CallError::Remote { class, message, .. }) => {
-                return Err(ScmError::Remote { class, message });
+                Err(ScmError::Remote { class, message })
             }
-            Err(other) => return Err(unavailable(other.to_string())),
-        };
+            Err(other) => Err(unavailable(other.to_string())),
+        }
+    }
+
+    async fn send(&self, request: &ScmDatanodeRequest) -> Result<ScmDatanodeResponse, ScmError> {
+        let bytes = self.call(request.encode_to_vec()).await?;
         let response = ScmDatanodeResponse::decode(bytes)
             .map_err(|error| ScmError::Malformed(error.to_string()))?;
         if response.status != i32::from(Status::Ok) {

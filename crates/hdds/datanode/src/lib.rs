@@ -143,6 +143,9 @@ impl Datanode {
             security.run(&node);
         }
         node.tasks.spawn(executor.run(node.clone(), node.stop.clone()));
+        let scms = clients.iter().filter(|(.., passive)| !passive).map(|(scm, ..)| scm.clone());
+        let claims = heartbeat::claims::run(node.clone(), scms.collect());
+        node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(claims));
         for ((client, interval, passive), mailbox) in
             clients.into_iter().zip(node.outbox.mailboxes())
         {
@@ -173,7 +176,7 @@ impl Datanode {
     /// flushes the volumes.
     ///
     /// # Errors
-    /// I/O failed, or all volumes had failed.
+    /// I/O failed, all volumes had failed, or SCM had rejected the serving datanode as a duplicate.
     pub fn shutdown(self) -> BoxFuture<'static, anyhow::Result<()>> {
         Box::pin(self.close())
     }
@@ -195,9 +198,13 @@ impl Datanode {
                 return Ok(());
             }
         }
-        let closed = self.node.close_services().await;
+        let closed = self.node.clone().close_services().await;
         anyhow::ensure!(has_disk, background::NO_DISK_LEFT);
-        closed
+        let was_ousted = self.node.claim.is_duplicate() && self.node.services().is_some();
+        match self.node.claim.rejection().filter(|_| was_ousted) {
+            Some(reason) => closed.and(Err(anyhow::anyhow!(reason))),
+            None => closed,
+        }
     }
 }
 

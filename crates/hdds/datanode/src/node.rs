@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::disk_balancer::DiskBalancer;
+use crate::heartbeat::claims::IdClaim;
 use crate::heartbeat::{Commands, Leadership, OmServices, Outbox};
 use crate::identity::Identity;
 use crate::metrics::HeartbeatMetrics;
@@ -46,6 +47,8 @@ pub struct Node {
     pub settings: Arc<DatanodeSettings>,
     /// The datanode's UUID, addresses and operational state, as in `datanode.id`.
     pub identity: Mutex<Identity>,
+    /// Whether this process may use the UUID.
+    pub(crate) claim: IdClaim,
     /// The topology position that SCM assigned at registration.
     pub network: Mutex<Network>,
     /// The listening address of the gRPC container service (port 9859).
@@ -119,6 +122,7 @@ impl Node {
             om_services: OmServices::new(&settings.metadata),
             settings: Arc::new(settings),
             identity: Mutex::new(identity),
+            claim: IdClaim::default(),
             network: Mutex::default(),
             address: listener
                 .local_addr()

@@ -8,7 +8,11 @@ use crate::node::Node;
 /// # Errors
 /// The reason why the datanode is not ready.
 pub fn of(node: &Node) -> Result<String, String> {
-    let services = node.services().ok_or("waiting for SCM or for a usable volume")?;
+    let services = node.services().ok_or_else(|| {
+        node.claim
+            .rejection()
+            .unwrap_or_else(|| "waiting for SCM or for a usable volume".to_owned())
+    })?;
     let reports = services.store.storage_reports();
     let (all, working) = (reports.len(), reports.iter().filter(|volume| !volume.failed()).count());
     if working == 0 {

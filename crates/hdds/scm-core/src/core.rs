@@ -67,6 +67,8 @@ pub struct Core {
     pub(crate) last_registration: Millis,
     /// The total bytes that datanodes report having sent for container replication.
     pub(crate) bytes_sent: u64,
+    /// Which process may use each datanode id.
+    pub(crate) owners: crate::node::Owners,
     /// The replicas of dead datanodes that have yet to be removed from SCM's records.
     pub(crate) burials: Vec<(NodeIndex, Vec<ContainerId>)>,
     /// When this SCM became the leader, or else when it started.
@@ -169,6 +171,7 @@ impl Core {
             tuning: Tuning::default(),
             last_registration: now,
             bytes_sent: 0,
+            owners: Default::default(),
             burials: Vec::new(),
             leads_since: now,
             adoption: Adoption::default(),

@@ -24,6 +24,8 @@ pub struct Rules {
     /// The time without a heartbeat after which a datanode gets no new work; derived from
     /// `hdds.heartbeat.interval`.
     pub silent_after_ms: Millis,
+    /// Whether clients and peers dial the host names of datanodes (`hdds.datanode.use.datanode.hostname`).
+    pub datanodes_by_name: bool,
     /// The time without a heartbeat after which a datanode is stale
     /// (`ozone.scm.stale.node.interval`).
     pub stale_after_ms: Millis,
@@ -157,6 +159,7 @@ impl Default for Rules {
             network: Default::default(),
             balancing: Balancing::default(),
             silent_after_ms: 45 * SECOND,
+            datanodes_by_name: false,
             stale_after_ms: 5 * MINUTE,
             dead_after_ms: 10 * MINUTE,
             command_queue_max: 100_000,

@@ -256,6 +256,7 @@ fn node_and_container_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::
     // With frequent heartbeats, a short pause under load must not count as silence.
     let pause_ms = (rules.stale_after_ms / 2).min(10_000);
     rules.silent_after_ms = heartbeat_ms.saturating_add(heartbeat_ms / 2).max(pause_ms);
+    rules.datanodes_by_name = conf.boolean("hdds.datanode.use.datanode.hostname", false)?;
     rules.degraded_pipelines =
         conf.boolean("ozonide.scm.pipeline.degraded.enabled", rules.degraded_pipelines)?;
     millis(conf, "ozone.scm.close.container.wait.duration", &mut rules.close_wait_ms)?;
@@ -568,7 +569,9 @@ fn address_of(host: &str) -> anyhow::Result<IpAddr> {
     }
     let found: Vec<IpAddr> = (host, 0).to_socket_addrs()?.map(|address| address.ip()).collect();
     let first = found.iter().find(|address| address.is_ipv4()).or(found.first());
-    first.copied().context("failed to resolve the host name")
+    let address = *first.context("failed to resolve the host name")?;
+    ozone_transport::follow_host(host, address);
+    Ok(address)
 }
 
 fn listener(

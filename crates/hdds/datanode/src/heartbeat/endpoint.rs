@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use hdds_client::scm::ScmDatanodeClient;
+use hdds_client::scm::{ScmDatanodeClient, ScmError};
 use hdds_proto::hdds::{
     CommandStatusReportsProto, ContainerActionsProto, ExtendedDatanodeDetailsProto,
     IncrementalContainerReportProto, PipelineActionsProto, ScmCommandProto,
@@ -12,6 +12,7 @@ use hdds_proto::hdds::{
     scm_registered_response_proto::ErrorCode,
 };
 use hdds_types::node::{CLUSTER_LAYOUT, PACKS_SMALL_BLOCKS};
+use ozone_daemon::release::Release;
 use rand::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -103,6 +104,13 @@ impl Endpoint {
             if outcome.is_ok() && !self.passive && matches!(state, State::Heartbeat(_)) {
                 self.node.heartbeats.reached_scm();
             }
+            if let Err(error) = &outcome
+                && let Some(ScmError::Remote { .. }) = error.downcast_ref::<ScmError>()
+                && !self.passive
+            {
+                // SCM may have given the id to another process.
+                self.node.claim.repeat();
+            }
             self.log(&outcome);
             if outcome.is_ok() && moved_on {
                 continue;
@@ -183,6 +191,9 @@ impl Endpoint {
         let cluster = value("clusterID").context("the version response of SCM has no clusterID")?;
         let scm_id = value("scmUuid").context("the version response of SCM has no scmUuid")?;
         let layout = value(CLUSTER_LAYOUT).and_then(|text| text.parse().ok());
+        if self.node.services().is_none() {
+            self.node.claim.granted().await;
+        }
         let services = self.node.start_services(&cluster, layout).await?;
         // Pin the cluster before any heartbeat, since another cluster's SCM could have a higher
         // term.
@@ -215,7 +226,7 @@ impl Endpoint {
                 datanode_details: reports::details(&self.node, Some(services)),
                 version: Some(env!("CARGO_PKG_VERSION").to_owned()),
                 setup_time: Some(self.node.started_ms),
-                revision: Some(String::new()),
+                revision: Some(Release::running().map(|it| it.commit.clone()).unwrap_or_default()),
                 build_date: Some(String::new()),
             },
             node_report: reports::node_report(&self.node, services),

@@ -10,6 +10,7 @@
 //! are built when they are sent.
 
 pub mod capacity;
+pub(crate) mod claims;
 pub mod commands;
 pub mod endpoint;
 mod leadership;

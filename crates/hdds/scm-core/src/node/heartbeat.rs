@@ -34,6 +34,11 @@ impl Core {
         if !self.touch(id, request, now) {
             return false;
         }
+        // The datanode may have registered its new address while no SCM was the leader.
+        let moved = self.nodes.get(id).filter(|node| node.has_moved);
+        if let Some(details) = moved.map(|node| node.details.clone()) {
+            self.close_pipelines_with_old_address(id, &details, now);
+        }
         if let Some(report) = &request.node_report {
             self.take_node_report(id, report, now);
         }
@@ -65,14 +70,23 @@ impl Core {
     /// Dequeues the commands for a datanode's heartbeat response. An unregistered datanode gets a
     /// reregister command.
     pub fn take_commands(&mut self, id: DatanodeId) -> HeartbeatAnswer {
-        let term = self.leader_term.filter(|_| !self.rules.is_provisional).map(u64::cast_signed);
+        let term = self.announced_term();
         let limit = self.rules.commands_per_heartbeat_max;
         let Some(node) = self.nodes.get_mut(id) else {
-            let mut queue = super::CommandQueue::default();
-            queue.push(Command::Reregister, 0, 0, 1);
-            return HeartbeatAnswer { commands: queue.take(1, term), term, unknown: true };
+            return self.request_registration();
         };
         HeartbeatAnswer { commands: node.queue.take(limit, term), term, unknown: false }
+    }
+
+    /// Returns the response to a heartbeat that is ignored until its datanode has registered.
+    pub fn request_registration(&self) -> HeartbeatAnswer {
+        let (mut queue, term) = (super::CommandQueue::default(), self.announced_term());
+        queue.push(Command::Reregister, 0, 0, 1);
+        HeartbeatAnswer { commands: queue.take(1, term), term, unknown: true }
+    }
+
+    fn announced_term(&self) -> Option<i64> {
+        self.leader_term.filter(|_| !self.rules.is_provisional).map(u64::cast_signed)
     }
 
     /// Whether a pipeline is about to be created for the datanode. Its heartbeat response may then

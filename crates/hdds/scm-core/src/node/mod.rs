@@ -6,6 +6,7 @@ mod decommission;
 mod forecast;
 mod health;
 mod heartbeat;
+mod ownership;
 mod queue;
 mod recent_blocks;
 mod register;
@@ -25,6 +26,8 @@ use crate::{Millis, convert};
 pub use decommission::{DecommissionProgress, HostFailure, HostName, Task};
 pub use hdds_types::network::DEFAULT_RACK;
 pub use heartbeat::HeartbeatAnswer;
+pub(crate) use ownership::Owners;
+pub use ownership::{Admission, Caller, Duplicate, Machine, Probe};
 pub use queue::{Command, CommandQueue};
 pub use recent_blocks::RecentBlocks;
 pub use register::Registration;
@@ -52,6 +55,8 @@ pub struct Node {
     pub id: DatanodeId,
     /// Addresses and ports as registered; network name and location filled in.
     pub details: Arc<DatanodeDetailsProto>,
+    /// Whether the datanode has registered with this SCM at more than one address.
+    pub(crate) has_moved: bool,
     /// The datanode's health, derived from its heartbeats.
     pub health: NodeHealth,
     /// The operational state that SCM has set for the datanode, such as IN_SERVICE.

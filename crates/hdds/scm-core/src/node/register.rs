@@ -102,6 +102,8 @@ impl Core {
             // The queued force-close commands were decided for the replicas that the datanode had
             // before.
             node.queue.drop_forced_closes();
+            node.has_moved |= (&node.details.ip_address, &node.details.host_name)
+                != (&details.ip_address, &details.host_name);
             node.details = details;
             node.rack = rack;
             node.persisted = reported;
@@ -124,6 +126,7 @@ impl Core {
             index,
             id,
             details,
+            has_moved: false,
             health,
             operational: reported,
             operational_expiry: expiry,

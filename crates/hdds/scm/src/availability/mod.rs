@@ -1,6 +1,7 @@
 //! What clients can read and write now, for `ozone admin status`, the console and alerts.
 //!
-//! A datanode stays HEALTHY for minutes after it has stopped, so every SCM probes the datanodes. No decision of SCM depends on this.
+//! A datanode stays HEALTHY for minutes after it has stopped, so every SCM probes the datanodes. SCM itself only
+//! learns from this whose ports it can reach.
 
 mod probes;
 
@@ -16,7 +17,7 @@ use hdds_types::{
 use ozone_config::{Configuration, Unit};
 use ozone_metrics::Registry;
 use scm_core::ledger::Container;
-use scm_core::node::Node;
+use scm_core::node::{Duplicate, Node};
 use scm_core::{Core, Millis};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -97,6 +98,11 @@ async fn watch(scm: Weak<Shared>, overdue_ms: Millis) {
         let mut probes = stream::iter(probes).buffer_unordered(PROBES_AT_ONCE);
         while let Some((id, responds, at)) = probes.next().await {
             histories.entry(id).or_default().note_probe(responds, at);
+            if responds == Some(true)
+                && let Some(shared) = scm.upgrade()
+            {
+                shared.with(|core, _| core.note_reachable(id));
+            }
         }
     }
 }
@@ -209,9 +215,19 @@ impl Availability {
         configs
     }
 
-    pub fn bean(&self) -> Value {
+    pub fn bean(&self, duplicates: &[Duplicate]) -> Value {
+        let duplicates = duplicates.iter().map(|duplicate| {
+            json!({
+                "id": duplicate.id.to_string(),
+                "host": duplicate.owner.host,
+                "owner": duplicate.owner.to_string(),
+                "rejected": duplicate.rejected.to_string(),
+                "forSeconds": duplicate.for_ms / 1_000,
+            })
+        });
         json!({
             "name": BEAN,
+            "duplicateDatanodes": Vec::from_iter(duplicates),
             "unreachableDatanodes": Vec::from_iter(self.unreachable.iter().map(ToString::to_string)),
             "unreadableContainers": self.unreadable.len(),
             "hasMoreUnreadable": self.unreadable.len() >= UNREADABLE_MAX,

@@ -25,7 +25,8 @@ impl LocationProtocol {
         }
         if query == availability::BEAN {
             let found = self.0.shared.availability.lock().clone();
-            return Ok(json!({ "beans": [found.bean()] }).to_string());
+            let duplicates = self.0.shared.with(|core, now| core.duplicate_datanodes(now));
+            return Ok(json!({ "beans": [found.bean(&duplicates)] }).to_string());
         }
         let pages = self.0.pages.lock().clone();
         let pages = pages.ok_or_else(|| permanent_error("SCM is still starting"))?;

@@ -5,8 +5,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
+use hdds_proto::claims::{Claim, Stage, Verdict};
 use hdds_proto::hdds::{
-    ContainerReportsProto, KeyValue, ScmDatanodeRequest, ScmDatanodeResponse,
+    ContainerReportsProto, DatanodeDetailsProto, KeyValue, ScmDatanodeRequest, ScmDatanodeResponse,
     ScmHeartbeatRequestProto, ScmHeartbeatResponseProto, ScmRegisterRequestProto,
     ScmRegisteredResponseProto, ScmVersionResponseProto, Status, Type,
 };
@@ -14,9 +15,10 @@ use hdds_types::node::{CLUSTER_LAYOUT, PACKS_SMALL_BLOCKS};
 use hdds_types::{ContainerId, DatanodeId};
 use prost::Message;
 use scm_core::container::{REPLICAS_PER_STEP, named_containers};
+use scm_core::node::{HeartbeatAnswer, Machine};
 use scm_core::{Core, convert};
 
-use super::{Service, decode, need, permanent_error};
+use super::{Service, admission, decode, need, permanent_error};
 
 /// The software version in the `GetVersion` response.
 const SOFTWARE_VERSION: u32 = 1;
@@ -44,9 +46,9 @@ impl Protocol for DatanodeProtocol {
         &self,
         context: CallContext,
         _method: &str,
-        request: Bytes,
+        bytes: Bytes,
     ) -> Result<Bytes, RpcError> {
-        let request: ScmDatanodeRequest = decode(request)?;
+        let request: ScmDatanodeRequest = decode(bytes.clone())?;
         let kind = super::command_type(request.cmd_type)?;
         self.0.authorize(crate::authorization::datanodes(kind), &context).await?;
         let _call = self.0.calls.datanode.begin(request.cmd_type);
@@ -57,19 +59,28 @@ impl Protocol for DatanodeProtocol {
             status: Status::Ok.into(),
             ..ScmDatanodeResponse::default()
         };
+        let mut verdict = Verdict::default();
         match Type::try_from(request.cmd_type) {
             Ok(Type::GetVersion) => {
                 response.get_version_response = Some(Box::new(self.version()));
+                let claim: Claim = decode(bytes)?;
+                if let Some(details) = &claim.datanode {
+                    let caller = admission::caller(&context, details, claim.stage())?;
+                    verdict = admission::verdict(&self.0.shared, &caller).await;
+                }
             }
             Ok(Type::Register) => {
                 let register = need(request.register_request)?;
+                let details = &register.extended_datanode_details.datanode_details;
+                let peer = self.require_owner(&context, details).await?.ip;
                 self.0.shared.with(|core, _| core.remember_om_services(request.om_services));
-                let peer = context.remote.ip().to_canonical().to_string();
                 response.register_response = Some(Box::new(self.register(&register, &peer).await?));
             }
             Ok(Type::SendHeartbeat) => {
                 let heartbeat = need(request.send_heartbeat_request)?;
-                response.send_heartbeat_response = Some(Box::new(self.heartbeat(heartbeat).await?));
+                let sender = self.require_owner(&context, &heartbeat.datanode_details).await?;
+                response.send_heartbeat_response =
+                    Some(Box::new(self.heartbeat(heartbeat, &sender).await?));
                 response.om_services = self.0.shared.read(Core::om_services);
             }
             Err(_) => {
@@ -77,11 +88,22 @@ impl Protocol for DatanodeProtocol {
                 return Err(permanent_error(text));
             }
         }
-        Ok(response.encode_to_vec().into())
+        let mut encoded = response.encode_to_vec();
+        encoded.extend(verdict.encode_to_vec());
+        Ok(encoded.into())
     }
 }
 
 impl DatanodeProtocol {
+    async fn require_owner(
+        &self,
+        context: &CallContext,
+        details: &DatanodeDetailsProto,
+    ) -> Result<Machine, RpcError> {
+        let caller = admission::caller(context, details, Stage::Serving)?;
+        admission::require_owner(&self.0.shared, caller).await
+    }
+
     fn version(&self) -> ScmVersionResponseProto {
         let read =
             |core: &Core| (core.identity.clone(), core.began_here(), core.ledger.layout_version());
@@ -135,8 +157,20 @@ impl DatanodeProtocol {
     async fn heartbeat(
         &self,
         request: ScmHeartbeatRequestProto,
+        sender: &Machine,
     ) -> Result<ScmHeartbeatResponseProto, RpcError> {
         let id = convert::datanode_id(&request.datanode_details).ok_or_else(no_datanode)?;
+        let respond = |answer: HeartbeatAnswer| ScmHeartbeatResponseProto {
+            datanode_uuid: id.to_string(),
+            commands: answer.commands,
+            term: answer.term,
+        };
+        let registered = self.0.shared.read(|core| core.nodes.details(id).cloned());
+        let registered = registered.map(|details| Machine::new(&details, &details.ip_address));
+        if let Some(old) = registered.filter(|old| !old.has_address_of(sender)) {
+            tracing::info!(datanode = %id, %old, new = %sender, "the address of a datanode has changed");
+            return Ok(respond(self.0.shared.read(Core::request_registration)));
+        }
         if let Some(report) = &request.container_report {
             self.take_full_report(id, report);
         }
@@ -155,11 +189,7 @@ impl DatanodeProtocol {
                 }
             }
         }
-        Ok(ScmHeartbeatResponseProto {
-            datanode_uuid: id.to_string(),
-            commands: answer.commands,
-            term: answer.term,
-        })
+        Ok(respond(answer))
     }
 
     fn take_full_report(&self, id: DatanodeId, report: &ContainerReportsProto) {
@@ -187,6 +217,6 @@ impl DatanodeProtocol {
     }
 }
 
-fn no_datanode() -> RpcError {
+pub(super) fn no_datanode() -> RpcError {
     permanent_error("the request has no datanode id")
 }

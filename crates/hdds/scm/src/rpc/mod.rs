@@ -2,6 +2,7 @@
 //! request names a command type.
 
 mod admin;
+mod admission;
 pub mod audit;
 mod balancer;
 mod block;

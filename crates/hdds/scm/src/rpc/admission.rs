@@ -1,0 +1,86 @@
+//! Checks that a call on port 9861 comes from the process that owns its datanode id.
+
+use std::time::Duration;
+
+use hadoop_rpc::server::{CallContext, RpcError};
+use hdds_proto::claims::{Outcome, Stage, Verdict};
+use hdds_proto::hdds::DatanodeDetailsProto;
+use ozone_daemon::limits;
+use scm_core::convert;
+use scm_core::node::{Admission, Caller, Machine, Probe};
+use tokio::net::TcpStream;
+
+use super::datanode::no_datanode;
+use crate::shared::Shared;
+
+/// A datanode whose old address has vanished waits this long. It allows for one lost SYN, which Linux repeats after a second.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1_300);
+
+/// Identifies the sender of a call.
+pub(super) fn caller(
+    context: &CallContext,
+    details: &DatanodeDetailsProto,
+    stage: Stage,
+) -> Result<Caller, RpcError> {
+    Ok(Caller {
+        id: convert::datanode_id(details).ok_or_else(no_datanode)?,
+        process: context.client_id,
+        call: (context.call_id, context.retry_count),
+        machine: Machine::new(details, &context.remote.ip().to_canonical().to_string()),
+        stage,
+    })
+}
+
+/// Answers a claim.
+pub(super) async fn verdict(shared: &Shared, caller: &Caller) -> Verdict {
+    let (outcome, owner) = match decide(shared, caller).await {
+        Ok(_) => (Outcome::Granted, String::new()),
+        Err((outcome, owner)) => (outcome, owner.to_string()),
+    };
+    Verdict {
+        outcome: outcome.into(),
+        owner,
+        is_leader: shared.read(|core| core.leader_term.is_some()),
+    }
+}
+
+/// Returns the caller's machine, with the address at which others reach it.
+///
+/// # Errors
+/// Another process owns the id. A Java datanode logs an `IOException` and retries, whereas it would take the error code of a
+/// registration for a wrong layout version.
+pub(super) async fn require_owner(shared: &Shared, caller: Caller) -> Result<Machine, RpcError> {
+    let decision = decide(shared, &caller).await;
+    let Caller { id, machine, .. } = caller;
+    match decision {
+        Ok(ip) => Ok(Machine { ip, ..machine }),
+        Err((_, owner)) => Err(RpcError::io(format!(
+            "rejected {machine}: the datanode id {id} is in use by {owner}"
+        ))),
+    }
+}
+
+async fn decide(shared: &Shared, caller: &Caller) -> Result<String, (Outcome, Machine)> {
+    let mut probe = None;
+    loop {
+        match shared.with(|core, now| core.admit_caller(caller, probe.as_ref(), now)) {
+            Admission::Granted(ip) => return Ok(ip),
+            Admission::Rejected(outcome, owner) => return Err((outcome, owner)),
+            // The owner has changed during the probe. The caller tries again.
+            Admission::NeedsProbe(owner) if probe.is_some() => return Err((Outcome::InUse, owner)),
+            Admission::NeedsProbe(machine) => {
+                probe = Some(Probe { is_open: is_open(&machine).await, machine });
+            }
+        }
+    }
+}
+
+/// The port of a process that is frozen, or still opens its volumes, is open too: that process will go on.
+async fn is_open(machine: &Machine) -> bool {
+    let connect = TcpStream::connect((machine.ip.as_str(), machine.port));
+    match tokio::time::timeout(PROBE_TIMEOUT, connect).await {
+        Ok(Ok(_)) => true,
+        Ok(Err(error)) => limits::is_shortage(&error),
+        Err(_) => false,
+    }
+}
