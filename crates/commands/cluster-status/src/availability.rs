@@ -21,6 +21,26 @@ pub struct Availability {
     pub unreadable_samples: Vec<u64>,
     /// The replication configs without a pipeline that can commit.
     pub unwritable_replications: Vec<String>,
+    /// The running datanodes that SCM rejects because another has their id.
+    #[serde(default)]
+    pub duplicate_datanodes: Vec<DuplicateDatanode>,
+}
+
+/// Two machines with one datanode id.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DuplicateDatanode {
+    /// The UUID of both.
+    pub id: String,
+    /// The host name of the one that serves.
+    pub host: String,
+    /// The host name and address of the one that serves.
+    pub owner: String,
+    /// The host name and address of the other.
+    pub rejected: String,
+    /// For how long SCM has rejected it.
+    pub for_seconds: u64,
 }
 
 impl Availability {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use om_proto::gateways::{self, Kind};
 use om_proto::hdfs_peers::Unverified;
+use ozone_http::diagnosis::Release;
 use prost::Message;
 use serde::Serialize;
 use tokio::net::TcpStream;
@@ -71,6 +72,8 @@ pub struct Gateway {
     pub error: Option<String>,
     #[serde(skip)]
     pub(crate) command: &'static str,
+    #[serde(skip)]
+    pub(crate) release: Option<Release>,
 }
 
 impl Gateway {
@@ -89,7 +92,20 @@ impl Gateway {
         };
         let (host, address) = (reported.host.clone(), reported.address.clone());
         let seconds_since_heartbeat = reported.silence_ms / 1_000;
-        Some(Self { kind, host, address, state, seconds_since_heartbeat, error: None, command })
+        // Whatever listens at the address of a stopped gateway is another program.
+        let release = reported.release.as_ref().filter(|_| reported.is_running());
+        let release = release
+            .map(|it| Release::new(&it.version, &it.commit, it.data_format, it.feature_level));
+        Some(Self {
+            kind,
+            host,
+            address,
+            state,
+            seconds_since_heartbeat,
+            error: None,
+            command,
+            release,
+        })
     }
 
     async fn probe(&mut self) {

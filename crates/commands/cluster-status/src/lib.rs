@@ -14,6 +14,7 @@ mod gateways;
 mod members;
 mod problems;
 mod recovery;
+mod releases;
 mod storage;
 mod text;
 
@@ -22,11 +23,12 @@ use ozone_config::Configuration;
 use ozone_http::diagnosis::ArchiveState;
 use serde::Serialize;
 
-pub use availability::Availability;
+pub use availability::{Availability, DuplicateDatanode};
 pub use gateways::{Gateway, GatewayState};
 pub use members::{Member, Members, Prober, Role};
 pub use problems::{Problem, Severity};
 pub use recovery::{Recovery, hold_causes};
+pub use releases::ReleaseInUse;
 pub use storage::{Datanode, Storage};
 
 /// What was observed, and what follows from it.
@@ -49,6 +51,8 @@ pub struct Report {
     pub gateways: Vec<Gateway>,
     /// Running daemons whose HTTP port returned no diagnosis.
     pub not_diagnosed: Vec<String>,
+    /// What the running daemons run.
+    pub releases: Vec<ReleaseInUse>,
 }
 
 /// Examines the cluster, with the Ozone Managers of `om_service` or the only ones, as `user`.
@@ -86,7 +90,8 @@ pub async fn report(
     let status = problems.first().map_or(Severity::Ok, |worst| worst.severity);
     let not_diagnosed = problems::Daemons::new(&members, datanodes).not_diagnosed();
     let archive = archive_of(&members.ozone_managers);
-    Ok(Report { status, problems, members, storage, archive, gateways, not_diagnosed })
+    let releases = releases::of(&members, datanodes, &gateways);
+    Ok(Report { status, problems, members, storage, archive, gateways, not_diagnosed, releases })
 }
 
 fn archive_of(members: &[Member]) -> Option<ArchiveState> {

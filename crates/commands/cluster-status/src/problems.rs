@@ -2,6 +2,7 @@
 
 mod archive;
 mod daemons;
+mod membership;
 mod recovery;
 mod service;
 #[cfg(test)]
@@ -111,6 +112,7 @@ pub(crate) fn of(members: &Members, storage: Option<&anyhow::Result<Storage>>) -
             problems.extend(datanodes.flat_map(of_empty_volumes));
             problems.extend(service::of_availability(storage));
             problems.extend(of_writes(storage, &scm));
+            problems.extend(membership::of(storage, &scm));
             problems.extend(storage.datanodes.iter().flat_map(of_datanode));
             problems.extend(of_containers(storage, &scm));
             problems.extend(recovery::of_rivals(members, storage));
@@ -255,12 +257,6 @@ fn of_writes(storage: &Storage, scm: &Findings) -> Vec<Problem> {
             "writes wait until enough datanodes have reported",
             "start the missing datanodes. If they or their containers are permanently lost: `ozone admin safemode exit`",
         ).lasting(seconds));
-        problems.extend(storage.unregistered_datanodes.iter().map(|(id, host)| {
-            let (subject, message) =
-                (datanode_subject(host, id), "has not registered since SCM started");
-            problem(Severity::Warning, &subject, message, "SCM waits for it", START_DATANODE)
-                .lasting(seconds)
-        }));
     } else if let Some(full) = scm.of(Kind::NoSpace).find(|it| it.object == copies.to_string()) {
         problems.push(out_of_space(&format!("replication factor {copies}"), full));
     } else if storage.open_pipelines.contains_key(&2) {

@@ -102,16 +102,20 @@ fn http_address(node: &DatanodeDetailsProto, scheme: &str, by_name: bool) -> Opt
     Some(HostPort { host: host.clone(), port: port.value.try_into().ok()? })
 }
 
+fn endpoint(node: &DatanodeDetailsProto) -> (String, Option<u32>) {
+    let ratis = node.ports.iter().find(|port| port.name == "RATIS");
+    (node.host_name.clone(), ratis.map(|port| port.value))
+}
+
 /// Leaves out dead datanodes whose ports another one has taken over, as after the loss of a disk: nothing can bring them
 /// back, and what they held shows in the health of the containers.
 fn without_replaced(nodes: Vec<Node>) -> impl Iterator<Item = Node> {
     let is_dead = |node: &Node| node.node_states().next().is_none_or(|it| it == NodeState::Dead);
-    let endpoint = |node: &Node| {
-        let ratis = node.node_id.ports.iter().find(|port| port.name == "RATIS");
-        (node.node_id.host_name.clone(), ratis.map(|port| port.value))
-    };
-    let in_use: BTreeSet<_> = nodes.iter().filter(|node| !is_dead(node)).map(endpoint).collect();
-    nodes.into_iter().filter(move |node| !is_dead(node) || !in_use.contains(&endpoint(node)))
+    let in_use: BTreeSet<_> =
+        nodes.iter().filter(|node| !is_dead(node)).map(|node| endpoint(&node.node_id)).collect();
+    nodes
+        .into_iter()
+        .filter(move |node| !is_dead(node) || !in_use.contains(&endpoint(&node.node_id)))
 }
 
 /// The block layer.
@@ -126,6 +130,12 @@ pub struct Storage {
     /// Those of them whose HTTP port is known. One without a usable volume runs, but does not register.
     #[serde(skip)]
     pub(crate) unregistered: Vec<Datanode>,
+    /// The ids of the open pipelines of each unregistered datanode, unless another has taken over its ports.
+    #[serde(skip)]
+    pub(crate) pipelines_of_absent: BTreeMap<String, Vec<String>>,
+    /// The members of each open RATIS/THREE pipeline.
+    #[serde(skip)]
+    pub(crate) replicated_pipelines: Vec<Vec<String>>,
     /// Of all their volumes.
     pub capacity_bytes: u64,
     /// By containers.
@@ -194,9 +204,19 @@ impl Storage {
             usage.info.iter().map(|node| of(node).max(0).cast_unsigned()).sum()
         };
         let (mut open_pipelines, mut unregistered_datanodes) = (BTreeMap::new(), BTreeMap::new());
+        let in_use: BTreeSet<_> = nodes.iter().map(|node| endpoint(&node.node_id)).collect();
+        let mut pipelines_of_absent = BTreeMap::<String, Vec<String>>::new();
+        let mut replicated_pipelines = Vec::new();
         for open in pipelines.iter().filter(|it| it.state() == PipelineState::PipelineOpen) {
             *open_pipelines.entry(open.members.len()).or_default() += 1;
             let members = open.members.iter();
+            for absent in members.clone().filter(|it| !in_use.contains(&endpoint(it))) {
+                let id = hdds_proto::convert::pipeline_id(&open.id).map(|id| id.to_string());
+                pipelines_of_absent.entry(absent.uuid().to_owned()).or_default().extend(id);
+            }
+            if open.members.len() == 3 && open.ec_replication_config.is_none() {
+                replicated_pipelines.push(members.clone().map(|it| it.uuid().to_owned()).collect());
+            }
             unregistered_datanodes
                 .extend(members.map(|it| (it.uuid().to_owned(), it.host_name.clone())));
         }
@@ -229,6 +249,8 @@ impl Storage {
             datanodes: without_replaced(nodes).map(datanode).collect(),
             unregistered_datanodes,
             unregistered,
+            pipelines_of_absent,
+            replicated_pipelines,
             capacity_bytes: sum(|node| node.capacity()),
             used_bytes: sum(|node| node.used()),
             remaining_bytes: sum(|node| node.remaining()),

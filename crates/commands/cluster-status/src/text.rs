@@ -6,10 +6,12 @@ use std::fmt::{self, Display, Formatter};
 use chrono::DateTime;
 use indicatif::HumanBytes;
 
-use crate::{Member, Recovery, Report, Storage};
+use crate::{Member, Recovery, ReleaseInUse, Report, Storage};
 
 /// JSON has all of them.
 const PROBLEMS_MAX: usize = 10;
+/// The daemons that are named for one release. JSON has all of them.
+const NAMES_MAX: usize = 12;
 
 impl Display for Report {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -71,7 +73,22 @@ impl Display for Report {
         if !gateways.is_empty() {
             write!(f, "\nGateways        {}", counts(&gateways))?;
         }
-        Ok(())
+        match &self.releases[..] {
+            [ReleaseInUse { release: Some(release), .. }] => {
+                write!(f, "\nRelease         {release}")
+            }
+            [_] => Ok(()),
+            several => several.iter().try_for_each(|it| write!(f, "\nRelease         {it}")),
+        }
+    }
+}
+
+impl Display for ReleaseInUse {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let release = self.release.as_ref().map_or("not reported".to_owned(), ToString::to_string);
+        let (named, others) = self.daemons.split_at(self.daemons.len().min(NAMES_MAX));
+        write!(f, "{release}: {}", named.join(", "))?;
+        if others.is_empty() { Ok(()) } else { write!(f, " and {} more", others.len()) }
     }
 }
 

@@ -137,6 +137,26 @@ fn the_leader_reports_a_follower_that_is_cut_off_and_dates_one_that_is_down() {
 }
 
 #[test]
+fn a_datanode_that_only_scm_hears_leaves_new_blocks_with_two_replicas() {
+    let (members, mut storage) = cluster();
+    storage.replicated_pipelines = vec![["a", "b", "c"].map(str::to_owned).into()];
+    assert!(lines(&members, &storage).is_empty());
+    add(&mut storage.datanodes[0].findings, Kind::Unreachable, "b", 9);
+    assert!(lines(&members, &storage)[1].starts_with("writes: degraded: 1 of 1 pipelines"));
+}
+
+#[test]
+fn an_unregistered_datanode_is_named_after_safe_mode_unless_it_was_replaced() {
+    let (members, mut storage) = cluster();
+    storage.unregistered_datanodes.insert("d".to_owned(), "host".to_owned());
+    assert!(lines(&members, &storage).is_empty());
+    storage.pipelines_of_absent.insert("d".to_owned(), vec!["p".to_owned()]);
+    let [problem] = &of(&members, Some(&Ok(storage)))[..] else { panic!() };
+    assert_eq!(problem.subject, "datanode host (d)");
+    assert!(problem.advice.ends_with("`ozone admin pipeline close p`"));
+}
+
+#[test]
 fn a_datanode_in_maintenance_need_not_be_reachable() {
     let (members, mut storage) = cluster();
     add(&mut storage.datanodes[0].findings, Kind::Unreachable, "b", 9);

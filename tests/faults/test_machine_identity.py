@@ -1,0 +1,161 @@
+"""Machines that are cloned, change their address or stay away, with default timings. Needs root."""
+
+import json
+import shutil
+import subprocess
+import time
+from collections.abc import Callable
+
+import pytest
+
+from tests.faults.local_run import LocalRun
+from tests.harness import hosts
+from tests.harness.clusters import Clusters
+from tests.harness.configuration import read_site, write_site
+from tests.harness.deployed import Deployed, deployed, machine_of
+from tests.harness.operated import SIZES
+from tests.harness.ports import listens
+
+pytestmark = pytest.mark.hosts
+
+ORIGINAL, CLONE = "dn3", "dn4"
+RAFT_PORT = 9856
+# Two heartbeats and a margin.
+SECONDS_MAX = 90
+
+
+def cloned(clusters: Clusters) -> Deployed:
+    """A cluster whose third datanode is stopped, with a copy of its directories on a fourth machine."""
+    cluster = deployed(clusters).start_with_objects(secure=False)
+    cluster.down(ORIGINAL)
+    copy = cluster.metadata(CLONE).parent
+    shutil.copytree(cluster.data(ORIGINAL), copy, ignore=shutil.ignore_patterns("om*", "scm*"))
+    own = {"ozone.metadata.dirs": cluster.metadata(CLONE), "hdds.datanode.dir": copy / "hdds"}
+    write_site(cluster.root / "conf" / CLONE, read_site(cluster.root / "conf" / ORIGINAL) | own)
+    return cluster
+
+
+def runs_raft(cluster: Deployed, name: str) -> bool:
+    return listens(f"{cluster.host(name)}:{RAFT_PORT}")
+
+
+def await_both_named(cluster: Deployed) -> None:
+    words = ("duplicate id", cluster.host(ORIGINAL), cluster.host(CLONE))
+
+    def names_both() -> bool:
+        return any(all(word in problem for word in words) for problem in cluster.problems())
+
+    cluster.until("status names both hosts", names_both, cluster.problems, SECONDS_MAX)
+
+
+def await_final_rejection(cluster: Deployed, name: str) -> None:
+    cluster.until(f"{name} is rejected", lambda: "as a duplicate" in cluster.readiness(name)["reason"], seconds=SECONDS_MAX)
+
+
+def test_a_clone_stays_out_through_restarts_of_its_original_and_of_the_scms(clusters: Clusters, note: Callable[[str], None]) -> None:
+    cluster = cloned(clusters)
+    pipelines = cluster.admin.pipelines("OPEN").keys()
+    cluster.up(ORIGINAL)
+    cluster.await_ready(ORIGINAL)
+    cluster.up(CLONE)
+    await_both_named(cluster)
+    await_final_rejection(cluster, CLONE)
+    cluster.objects.put(SIZES)
+    cluster.restart(ORIGINAL, *cluster.scms)
+    cluster.await_registration(*cluster.datanodes)
+    await_both_named(cluster)
+    assert not runs_raft(cluster, CLONE)
+    assert pipelines <= cluster.admin.pipelines("OPEN").keys()
+    cluster.down(CLONE)
+    note(cluster.verify())
+
+
+def test_one_of_two_twins_that_start_together_is_rejected(clusters: Clusters, note: Callable[[str], None]) -> None:
+    cluster = cloned(clusters)
+    cluster.up(CLONE, ORIGINAL)
+    await_both_named(cluster)
+    [rejected] = [name for name in (ORIGINAL, CLONE) if not runs_raft(cluster, name)]
+    await_final_rejection(cluster, rejected)
+    cluster.objects.put(SIZES)
+    note(f"{rejected} is rejected; {cluster.objects.verify()}")
+
+
+def test_a_datanode_exits_if_its_clone_took_over_while_it_was_cut_off(clusters: Clusters, note: Callable[[str], None]) -> None:
+    cluster = cloned(clusters)
+    cluster.expect_errors("rejected this one as a duplicate")
+    cluster.up(ORIGINAL)
+    cluster.await_ready(ORIGINAL)
+    cluster.network.set_connected(machine_of(ORIGINAL), False)
+    cluster.up(CLONE)
+    cluster.await_registration(CLONE)
+    cluster.network.set_connected(machine_of(ORIGINAL), True)
+    assert cluster.processes[ORIGINAL].child.wait(2 * SECONDS_MAX) != 0
+    cluster.up(ORIGINAL)
+    await_final_rejection(cluster, ORIGINAL)
+    await_both_named(cluster)
+    assert not runs_raft(cluster, ORIGINAL)
+    cluster.objects.put(SIZES)
+    note(cluster.objects.verify())
+
+
+@pytest.mark.parametrize("binds_names", [False, True], ids=["defaults", "secure-and-bound-to-names"])
+def test_a_running_machine_gets_another_address(clusters: Clusters, note: Callable[[str], None], binds_names: bool) -> None:
+    """It is the machine of the SCM leader, so the datanode moves during a failover."""
+    cluster = deployed(clusters)
+    bind_keys = ["ozonide.datanode.bind.host", "ozone.scm.http-bind-host", *(f"ozone.scm.{port}.bind.host" for port in ("client", "datanode"))]
+    for name in cluster.scms + cluster.datanodes if binds_names else []:
+        cluster.configure(name, dict.fromkeys(bind_keys, cluster.host(name)))
+    cluster.start_with_objects(secure=binds_names)
+    leader, before = cluster.leader("scms"), cluster.admin.pipelines().keys()
+    address, began = cluster.network.change_address(machine_of(leader)), time.monotonic()
+
+    def is_replaced() -> bool:
+        now_open = cluster.admin.pipelines("OPEN").keys()
+        return bool(now_open) and not now_open & before
+
+    cluster.until("SCM has the address", lambda: cluster.admin.datanodes()[f"dn{leader[-1]}"]["ipAddress"] == address, seconds=SECONDS_MAX)
+    cluster.until("the pipelines are replaced", is_replaced, cluster.admin.pipelines, SECONDS_MAX)
+    seconds, containers = time.monotonic() - began, cluster.admin.containers().keys()
+
+    def has_third_replica() -> bool:
+        cluster.objects.put(SIZES)
+        return any(len(cluster.admin.replicas(id)) == 3 for id in cluster.admin.containers().keys() - containers)
+
+    cluster.until("new blocks get three replicas", has_third_replica, seconds=SECONDS_MAX)
+    note(f"new pipelines after {seconds:.0f} s; {cluster.verify()}")
+
+
+def test_a_local_cluster_keeps_its_datanodes_and_status_names_absent_ones(clusters: Clusters) -> None:
+    clusters.enter_context(hosts.private_namespaces(clusters.root))
+    cluster = clusters.add(LocalRun(clusters.binary, clusters.root, {}))
+
+    def status(*options: str) -> str:
+        return cluster.admin.attempt("admin", "status", *options).stdout
+
+    cluster.start("--datanodes", 5)
+    cluster.wait_for("every datanode has a pipeline", lambda: "5 open with factor 1" in status(), interval=1)
+    cluster.down("local")
+    cluster.start("--datanodes", 4)
+    cluster.wait_for("four datanodes register", lambda: "4 HEALTHY" in status(), interval=1)
+    assert status().count("has not registered") == 1, status()
+    cluster.down("local")
+    cluster.start()
+    cluster.wait_for("five datanodes register", lambda: "5 HEALTHY" in status(), interval=1)
+    assert "has not registered" not in status()
+
+
+def test_status_shows_the_release_of_each_daemon(clusters: Clusters) -> None:
+    clusters.enter_context(hosts.private_namespaces(clusters.root))
+    cluster = clusters.add(LocalRun(clusters.binary, clusters.root, {}))
+    lines = subprocess.check_output([cluster.binary, "version"], text=True).splitlines()
+    printed = dict(line.rsplit(" ", 1) for line in lines)
+    numbers = {"dataFormat": int(printed["Data format"]), "featureLevel": int(printed["Feature level"])}
+    release = {"version": printed["Ozonide"], "commit": printed["Commit"]} | numbers
+    cluster.start()
+
+    def kinds() -> set[str]:
+        groups = json.loads(cluster.admin.attempt("admin", "status", "--json").stdout)["releases"]
+        return {name.split()[0] for group in groups if group["release"] == release for name in group["daemons"]}
+
+    cluster.wait_for("all kinds of daemons report it", lambda: kinds() >= {"OM", "SCM", "datanode", "S3"}, interval=1)
+    assert f"commit {printed['Commit']}, data format" in cluster.admin.attempt("admin", "status").stdout
