@@ -232,10 +232,10 @@ async fn a_disk_without_a_journal_is_detached_only_once_its_server_is_dead() {
 async fn a_journal_that_could_not_be_created_is_retried() {
     let ((bucket, _), root) = (with_disk().await, tempfile::tempdir().unwrap());
     let directory = root.path().join("late");
-    std::fs::write(&directory, "in the way").unwrap();
     let journal = Some(JournalFile::new(&directory, "id", JournalOwner::default()));
     let options = OpenOptions { journal, ..OpenOptions::default() };
     let disk = try_open(&bucket, "vm", options.clone()).await.unwrap();
+    std::fs::write(&directory, "in the way").unwrap();
     assert_eq!(disk.write(0, block(1)).await, Ok(Durability::NeedsFlush));
     std::fs::remove_file(directory).unwrap();
     sleep(Duration::from_secs(5)).await;

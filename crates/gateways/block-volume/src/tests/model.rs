@@ -89,8 +89,9 @@ struct Run {
     subjects: Vec<Subject>,
     /// Writers that were paused, and whose disk was taken over meanwhile.
     zombies: Vec<(Arc<Process>, Disk)>,
-    /// The disks that were rolled back or repaired.
-    rewound: BTreeSet<String>,
+    /// The names of the disks that were ever rolled back.
+    rolled_back: BTreeSet<String>,
+    repaired: BTreeSet<String>,
     version: u32,
 }
 
@@ -199,13 +200,13 @@ impl Run {
         self.zombies.extend((kind >= 2).then_some(old));
     }
 
-    /// A repair finds every written sector again. Unless it is exact, holes may have older data.
+    /// A repair finds every written sector again. Unless it is exact, holes may have older data, and a rollback may be undone.
     async fn lose_checkpoints(&mut self, at: usize) {
         let subject = &mut self.subjects[at];
         close(&subject.disk).await;
         // Requests of interrupted commands are still in flight.
         sleep(Duration::from_secs(1)).await;
-        self.rewound.insert(subject.name.clone());
+        self.repaired.insert(subject.name.clone());
         self.bucket.corrupt_checkpoints(&subject.name);
         let options = RepairOptions { zero_missing: true, force: true, ..RepairOptions::default() };
         let repair = self.disks.repair(&subject.name, options).await.unwrap();
@@ -213,7 +214,8 @@ impl Run {
         let (opened, mut expected) =
             (open_to_write(&self.bucket, &subject.name).await, subject.history.latest());
         for (expected, found) in expected.iter_mut().zip(read(&opened.1, 0..SECTORS).await) {
-            if *expected == 0 && repair.is_approximate && found != POISON {
+            let is_uncertain = *expected == 0 || self.rolled_back.contains(&subject.name);
+            if is_uncertain && repair.is_approximate && found != POISON {
                 *expected = found;
             }
         }
@@ -268,13 +270,14 @@ impl Run {
 
     /// A diff has every sector that differs. It has no others, unless the disk was rolled back or repaired.
     async fn check_diff(&self, disk: &str, from: (&str, &Content), to: (&str, &Content)) {
+        let is_rewound = self.rolled_back.contains(disk) || self.repaired.contains(disk);
         let mut listed = vec![false; SECTORS];
         for extent in self.disks.diff(disk, Some(from.0), to.0).await.unwrap() {
             listed[extent.offset as usize / SECTOR..][..extent.length as usize / SECTOR].fill(true);
         }
         for (at, is_listed) in listed.into_iter().enumerate() {
             assert!(
-                is_listed == (from.1[at] != to.1[at]) || is_listed && self.rewound.contains(disk),
+                is_listed == (from.1[at] != to.1[at]) || is_listed && is_rewound,
                 "{disk} from {} to {}: sector {at} is listed: {is_listed}",
                 from.0,
                 to.0
@@ -302,7 +305,7 @@ impl Run {
         let Some((snapshot, content)) = subject.snapshots.first_key_value() else { return };
         close(&subject.disk).await;
         self.disks.rollback(&subject.name, snapshot, false).await.unwrap();
-        self.rewound.insert(subject.name.clone());
+        self.rolled_back.insert(subject.name.clone());
         subject.history = History::of(content);
         subject.replace(open_to_write(&self.bucket, &subject.name).await).await;
     }
@@ -358,7 +361,8 @@ async fn run(seed: u64) {
         disks,
         subjects: vec![first],
         zombies: Vec::new(),
-        rewound: BTreeSet::new(),
+        rolled_back: BTreeSet::new(),
+        repaired: BTreeSet::new(),
         version: 0,
     };
     for _ in 0..STEPS {
