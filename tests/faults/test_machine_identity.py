@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.faults.local_run import LocalRun
-from tests.harness import hosts
+from tests.harness import clients, hosts
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import Deployed, deployed, machine_of
@@ -24,9 +24,9 @@ RAFT_PORT = 9856
 SECONDS_MAX = 90
 
 
-def cloned(clusters: Clusters) -> Deployed:
-    """A cluster whose third datanode is stopped, with a copy of its directories on a fourth machine."""
-    cluster = deployed(clusters).start_with_objects(secure=False)
+def cloned(cluster: Deployed) -> Deployed:
+    """Starts a cluster, stops its third datanode, and copies its directories to a fourth machine."""
+    cluster.start_with_objects(secure=False)
     cluster.down(ORIGINAL)
     copy = cluster.metadata(CLONE).parent
     shutil.copytree(cluster.data(ORIGINAL), copy, ignore=shutil.ignore_patterns("om*", "scm*"))
@@ -53,7 +53,7 @@ def await_final_rejection(cluster: Deployed, name: str) -> None:
 
 
 def test_a_clone_stays_out_through_restarts_of_its_original_and_of_the_scms(clusters: Clusters, note: Callable[[str], None]) -> None:
-    cluster = cloned(clusters)
+    cluster = cloned(deployed(clusters))
     pipelines = cluster.admin.pipelines("OPEN").keys()
     cluster.up(ORIGINAL)
     cluster.await_ready(ORIGINAL)
@@ -71,7 +71,7 @@ def test_a_clone_stays_out_through_restarts_of_its_original_and_of_the_scms(clus
 
 
 def test_one_of_two_twins_that_start_together_is_rejected(clusters: Clusters, note: Callable[[str], None]) -> None:
-    cluster = cloned(clusters)
+    cluster = cloned(deployed(clusters))
     cluster.up(CLONE, ORIGINAL)
     await_both_named(cluster)
     [rejected] = [name for name in (ORIGINAL, CLONE) if not runs_raft(cluster, name)]
@@ -81,7 +81,7 @@ def test_one_of_two_twins_that_start_together_is_rejected(clusters: Clusters, no
 
 
 def test_a_datanode_exits_if_its_clone_took_over_while_it_was_cut_off(clusters: Clusters, note: Callable[[str], None]) -> None:
-    cluster = cloned(clusters)
+    cluster = cloned(deployed(clusters))
     cluster.expect_errors("rejected this one as a duplicate")
     cluster.up(ORIGINAL)
     cluster.await_ready(ORIGINAL)
@@ -96,6 +96,21 @@ def test_a_datanode_exits_if_its_clone_took_over_while_it_was_cut_off(clusters: 
     assert not runs_raft(cluster, ORIGINAL)
     cluster.objects.put(SIZES)
     note(cluster.objects.verify())
+
+
+def test_a_java_datanode_keeps_its_id_and_is_followed_to_another_address(clusters: Clusters, monkeypatch: pytest.MonkeyPatch) -> None:
+    clients.require_java()
+    cluster = deployed(clusters)
+    monkeypatch.setattr(cluster, "program", lambda name: clients.JAVA if name in (ORIGINAL, CLONE) else cluster.binary)
+    cloned(cluster).up(ORIGINAL)
+    cluster.until("the original runs", lambda: runs_raft(cluster, ORIGINAL))
+    cluster.up(CLONE)
+    cluster.await_problem("duplicate id", cluster.host(ORIGINAL), cluster.host(CLONE))
+    cluster.crash(CLONE)
+    address = cluster.network.change_address(machine_of(ORIGINAL))
+    cluster.until("SCM has the address", lambda: cluster.admin.datanodes()[ORIGINAL]["ipAddress"] == address)
+    cluster.objects.put(SIZES)
+    cluster.objects.verify()
 
 
 @pytest.mark.parametrize("binds_names", [False, True], ids=["defaults", "secure-and-bound-to-names"])
