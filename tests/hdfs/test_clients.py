@@ -100,3 +100,9 @@ def test_the_go_client_writes_renames_lists_and_reads(cluster: Gateways, go_clie
     cluster.admin.run("sh", "key", "get", "vol1/fso/go/file", key)
     assert hdfs("ls", "/vol1/fso/go").split() == ["file"]
     assert filecmp.cmp(sent, received, shallow=False) and filecmp.cmp(sent, key, shallow=False)
+
+
+@pytest.mark.usefixtures("go_client")
+def test_the_go_client_reaches_the_end_of_every_file_with_small_reads(cluster: Gateways) -> None:
+    command = ["go", "run", ".", cluster.hdfs.split("/")[-1], getpass.getuser(), "/vol1/fso"]
+    subprocess.run(command, cwd=HERE / "go", env=os.environ | {"CGO_ENABLED": "0"}, timeout=SECONDS_MAX, check=True)

@@ -18,11 +18,22 @@ use crate::proto::{
     BlockGrant, BlockHeader, Checksum, ChecksumBlock, Empty, OperationReply, ReadBlock,
 };
 
-/// Bytes for each checksum. The server chooses, and larger chunks than HDFS's 512 are cheaper for both sides. A datanode
-/// reads as much for one stored checksum.
-const CHUNK_BYTES: usize = 16 << 10;
+/// Bytes for each checksum, where they can exceed HDFS's 512. That is cheaper for both sides, and a datanode reads as much for one
+/// stored checksum.
+const LARGE_CHUNK_BYTES: usize = 16 << 10;
+/// How the name of Hadoop's own client begins, which works with chunks of any size.
+const JAVA_CLIENT: &str = "DFSClient_";
 const PACKET_BYTES: usize = 256 << 10;
 const COMPOSITE_CRC: i32 = 2;
+
+/// The protocol lets the server choose, but some clients work only with HDFS's default. The Go client reconnects without end if it
+/// has to skip more than 8 KB of a block's last chunk.
+fn chunk_bytes_for(client: &str) -> usize {
+    match client.starts_with(JAVA_CLIENT) {
+        true => LARGE_CHUNK_BYTES,
+        false => checksum::CHUNK_BYTES as usize,
+    }
+}
 
 /// Reads a range of a block, and keeps the locations that it has to look up for the next request.
 struct BlockReader<'a> {
@@ -87,6 +98,7 @@ impl<'a> BlockReader<'a> {
 /// Cuts a stream into packets. All but the last must end at a chunk boundary.
 struct Sender<'a> {
     socket: &'a mut Socket,
+    chunk_bytes: usize,
     sequence: i64,
     offset: u64,
     partial_chunk: BytesMut,
@@ -95,24 +107,25 @@ struct Sender<'a> {
 impl Sender<'_> {
     async fn packet(&mut self, data: Bytes) -> io::Result<()> {
         let length = data.len() as u64;
-        let mut packet = Packet::encode(self.sequence, self.offset, CHUNK_BYTES, data);
+        let mut packet = Packet::encode(self.sequence, self.offset, self.chunk_bytes, data);
         (self.sequence, self.offset) = (self.sequence + 1, self.offset + length);
         within(STALL_TIMEOUT, self.socket.write_all_buf(&mut packet)).await
     }
 
     async fn send(&mut self, mut data: Bytes) -> io::Result<()> {
+        let chunk_bytes = self.chunk_bytes;
         while !data.is_empty() {
-            if self.partial_chunk.is_empty() && data.len() >= CHUNK_BYTES {
+            if self.partial_chunk.is_empty() && data.len() >= chunk_bytes {
                 self.packet(
-                    data.split_to(data.len().min(PACKET_BYTES) / CHUNK_BYTES * CHUNK_BYTES),
+                    data.split_to(data.len().min(PACKET_BYTES) / chunk_bytes * chunk_bytes),
                 )
                 .await?;
                 continue;
             }
             self.partial_chunk.extend_from_slice(
-                &data.split_to(data.len().min(CHUNK_BYTES - self.partial_chunk.len())),
+                &data.split_to(data.len().min(chunk_bytes - self.partial_chunk.len())),
             );
-            if self.partial_chunk.len() == CHUNK_BYTES {
+            if self.partial_chunk.len() == chunk_bytes {
                 let chunk = self.partial_chunk.split().freeze();
                 self.packet(chunk).await?;
             }
@@ -134,7 +147,8 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: ReadBlock) -> 
         Ok(grant) => grant,
         Err(error) => return Err(reject(socket, error).await),
     };
-    let first_offset = request.offset - request.offset % CHUNK_BYTES as u64;
+    let chunk_bytes = chunk_bytes_for(request.header.client());
+    let first_offset = request.offset - request.offset % chunk_bytes as u64;
     let opened = async {
         let end = request.offset.checked_add(request.length).filter(|end| *end <= grant.length());
         let end = end.ok_or_else(|| {
@@ -150,13 +164,18 @@ pub async fn block(shared: &Shared, socket: &mut Socket, request: ReadBlock) -> 
         Err(error) => return Err(reject(socket, error).await),
     };
     let read_info = Some(ReadInfo {
-        checksum: Checksum { kind: CRC32C, chunk_bytes: CHUNK_BYTES as u32 },
+        checksum: Checksum { kind: CRC32C, chunk_bytes: chunk_bytes as u32 },
         first_offset,
     });
     wire::send(socket, &OperationReply { status: SUCCESS, read_info, ..OperationReply::default() })
         .await?;
-    let mut sender =
-        Sender { socket, sequence: 0, offset: first_offset, partial_chunk: BytesMut::new() };
+    let mut sender = Sender {
+        socket,
+        chunk_bytes,
+        sequence: 0,
+        offset: first_offset,
+        partial_chunk: BytesMut::new(),
+    };
     while let Some(data) = piece {
         shared.bytes_read.add(data.len() as u64);
         sender.send(data).await?;

@@ -12,6 +12,8 @@ use crate::fake_cluster::{ADDRESS, BLOCK_BYTES, FakeCluster, Place};
 use crate::namespace::Path;
 use crate::proto::{BlockHeader, ChecksumBlock, ClientHeader, Empty, LocatedBlock, ReadBlock};
 
+const JAVA_CLIENT: &str = "DFSClient_NONMAPREDUCE_1_1";
+
 fn path(name: &str) -> Path {
     Path { text: format!("/vol/buck/{name}"), is_raw: false }
 }
@@ -37,8 +39,11 @@ pub(super) async fn read_block(
 ) -> (Vec<u8>, io::Result<()>) {
     let (mut client, mut socket) = connect();
     wire::send(&mut client, &Empty {}).await.unwrap();
-    let (header, offset, length) =
-        (ClientHeader { base: block.clone() }, range.start as u64, range.len() as u64);
+    let (header, offset, length) = (
+        ClientHeader { base: block.clone(), client: Some(JAVA_CLIENT.to_owned()) },
+        range.start as u64,
+        range.len() as u64,
+    );
     let outcome =
         Box::pin(read::block(gateway, &mut socket, ReadBlock { header, offset, length })).await;
     drop(socket);
@@ -77,6 +82,23 @@ async fn expect(gateway: &Shared, block: &BlockHeader, data: &[u8]) {
     let (found, outcome) = read_block(gateway, block, 0..data.len()).await;
     outcome.unwrap();
     assert!(found == data);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_hadoops_client_gets_larger_chunks_than_from_hdfs() {
+    let gateway = cluster_with(1500).0.gateway(Place::Alone);
+    let block = open(&gateway, "f").await.remove(0);
+    for (name, expected) in [(JAVA_CLIENT, (16 << 10, 0)), ("go-hdfs-1", (512, 1024))] {
+        let (mut client, mut socket) = connect();
+        wire::send(&mut client, &Empty {}).await.unwrap();
+        let header = ClientHeader { base: block.clone(), client: Some(name.to_owned()) };
+        let request = ReadBlock { header, offset: 1492, length: 8 };
+        Box::pin(read::block(&gateway, &mut socket, request)).await.unwrap();
+        let reply: OperationReply = wire::receive(&mut client).await.unwrap();
+        let info = reply.read_info.unwrap();
+        assert_eq!((info.checksum.chunk_bytes, info.first_offset), expected);
+        assert!(Packet::read(&mut client).await.unwrap().is_intact(&info.checksum));
+    }
 }
 
 #[tokio::test(start_paused = true)]
