@@ -6,10 +6,12 @@ import re
 
 import pytest
 
+from tests.harness import tls
 from tests.harness.clusters import Clusters
 from tests.harness.prerequisites import REPOSITORY
 from tests.s3.errors import assert_denied
 from tests.s3.gateway import ACCESS_CONTROL, ENCRYPTED_SECRETS, FSO, S3Cluster, unique
+from tests.s3.principals import trusting
 
 pytestmark = pytest.mark.s3_cluster(ACCESS_CONTROL | ENCRYPTED_SECRETS)
 
@@ -97,3 +99,43 @@ def test_what_an_existing_bucket_cannot_have_is_a_mistake(cluster: S3Cluster, ex
     cluster.ozone("sh", "bucket", "create", "--layout", "FILE_SYSTEM_OPTIMIZED", f"/s3v/{example.reports}")
     assert "cannot have versioning" in example.apply(example.text).stderr
     assert example.alice not in cluster.ozone("admin", "user", "list")
+
+
+def test_a_key_keeps_its_limits_until_the_file_lifts_them(cluster: S3Cluster, example: Example) -> None:
+    def rotate(**more: str) -> str:
+        return example.apply(json.dumps({"users": {example.alice: {"keys": {example.nightly: {"secret": "another-one"} | more}}}})).stdout
+
+    def keys() -> str:
+        return cluster.ozone("admin", "access-key", "list", "-u", example.alice, "--json")
+
+    example.apply(example.text.replace("expires:", "description: Uploads\n        expires:"))
+    before, update = keys(), f"update access key {example.nightly} of user {example.alice}"
+    assert [rotate(), rotate()] == [f"{update}\n", "Nothing to change\n"]
+    assert keys() == before
+    job = example.s3(example.nightly, "another-one")
+    job.put_object(Bucket=example.reports, Key="a")
+    assert_denied(job.get_object, Bucket=example.reports, Key="a")
+    assert rotate(expires="2041-01-01") == f"{update}, and postpone its expiry to 2041-01-01T00:00:00Z\n"
+    assert rotate(expires="never", policy="none") == f"{update}, and remove its expiry, and remove its policy\n"
+    cluster.client(example.nightly, "another-one", "iam").create_access_key()
+
+
+def test_a_role_keeps_what_the_file_omits(cluster: S3Cluster, example: Example) -> None:
+    name = unique("role")
+    for fields in ({"trust": trusting("ann"), "session-duration": "2h", "description": "Audits", "tags": {"a": "b"}}, {"trust": trusting("bob")}):
+        example.apply(json.dumps({"roles": {name: fields}}))
+    expected = {"trustPolicy": json.loads(trusting("bob")), "sessionDurationSeconds": 7200, "description": "Audits", "tags": {"a": "b"}}
+    assert expected.items() <= json.loads(cluster.ozone("admin", "role", "show", name)).items()
+
+
+def test_a_provider_keeps_what_the_file_omits(example: Example, directory: pathlib.Path) -> None:
+    def apply(fields: dict[str, object]) -> str:
+        done = example.apply(json.dumps({"providers": {url: {"audiences": "storage"} | fields}}))
+        return done.stdout + done.stderr
+
+    url, keys = "http://id.invalid", {"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "A" * 43}]}
+    assert "must begin with https://" in apply({})
+    assert apply({"allow-http": True, "jwks": keys, "ca": {"file": str(tls.server_certificate(directory)[1])}}) == f"create provider {url}\n"
+    assert apply({"allow-http": True}) == apply({}) == "Nothing to change\n"
+    assert apply({"audiences": "console"}) == f"update provider {url}\n"
+    assert apply({"jwks": "none", "ca": "none"}) == f"update provider {url}, and remove its jwks, and remove its ca\n"

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use om_proto::identity::{
-    self, AccessKey, Action, Provider, Role, Signer, Signing, Subject, provider_name, signer,
+    self, AccessKey, Action, Entry, RoleChange, Signer, Signing, Subject, provider_name, signer,
 };
 use om_proto::s3::{VERSIONING, VERSIONS_ON};
 use om_proto::{BucketLayoutProto, Status};
@@ -13,6 +13,7 @@ use ozone_client::{ClientError, OzoneClient, QUOTA_RESET};
 use ozone_config::Configuration;
 use s3_authz::{POLICY, PUBLIC_ACCESS_BLOCK};
 
+use super::updates::{self, KeyUpdate, ProviderUpdate};
 use super::{Bucket, Manifest, ManifestError, Place, Policies, User};
 use crate::Identities;
 
@@ -68,6 +69,11 @@ fn changed<'a>(
     stored: &Policies,
     place: &Place,
 ) -> Result<Vec<(&'a String, &'a String)>, ManifestError> {
+    check_size(wanted, stored, place)?;
+    Ok(wanted.iter().filter(|(name, text)| stored.get(*name) != Some(text)).collect())
+}
+
+fn check_size(wanted: &Policies, stored: &Policies, place: &Place) -> Planned {
     let kept = stored.iter().filter(|(name, _)| !wanted.contains_key(*name));
     if kept.chain(wanted).map(|(name, text)| name.len() + text.len()).sum::<usize>()
         > POLICY_BYTES_MAX
@@ -75,7 +81,7 @@ fn changed<'a>(
         return Err(place
             .mistake(format!("the policies must not exceed {POLICY_BYTES_MAX} bytes together")));
     }
-    Ok(wanted.iter().filter(|(name, text)| stored.get(*name) != Some(text)).collect())
+    Ok(())
 }
 
 impl Manifest {
@@ -237,20 +243,17 @@ impl<'a> Plan<'a> {
             );
         }
         if let Some(secret) = secret.clone() {
-            self.key(
-                place,
-                &AccessKey { id: name.clone(), user: name.clone(), secret, ..AccessKey::default() },
-            )
-            .await?;
+            let key = KeyUpdate { id: name.clone(), secret, ..KeyUpdate::default() };
+            self.key(place, name, &key).await?;
         }
         for (place, key) in keys {
-            self.key(place, key).await?;
+            self.key(place, name, key).await?;
         }
         Ok(())
     }
 
-    async fn key(&mut self, place: &Place, key: &AccessKey) -> Planned {
-        let AccessKey { id, user, .. } = key;
+    async fn key(&mut self, place: &Place, user: &str, key: &KeyUpdate) -> Planned {
+        let id = &key.id;
         let stored = found(Identities(self.client).key(id).await, place)?;
         let holder = stored
             .as_ref()
@@ -259,28 +262,25 @@ impl<'a> Plan<'a> {
         if let Some(holder) = holder.filter(|holder| *holder != user) {
             return Err(place.mistake(format!("the access key {id} belongs to {holder}")));
         }
-        let is_same = match &stored {
-            Some(it)
-                if (it.expires, &it.policy, &it.description)
-                    == (key.expires, &key.policy, &key.description) =>
-            {
-                self.has_secret(place, key).await?
+        let new = || AccessKey { id: id.clone(), user: user.to_owned(), ..AccessKey::default() };
+        let wanted = key.applied_to(stored.clone().unwrap_or_else(new));
+        let description = match &stored {
+            None => format!("create access key {id} of user {user}"),
+            Some(stored) if *stored == wanted && self.has_secret(place, key).await? => {
+                return Ok(());
             }
-            _ => false,
+            Some(stored) => {
+                let lifted = updates::lifted_from_key(stored, &wanted);
+                format!("update access key {id} of user {user}{lifted}")
+            }
         };
-        if !is_same {
-            let verb = if stored.is_some() { "update" } else { "create" };
-            self.add(
-                place,
-                format!("{verb} access key {id} of user {user}"),
-                Step::Identity(Action::CreateKey(key.clone())),
-            );
-        }
+        let wanted = AccessKey { secret: key.secret.clone(), ..wanted };
+        self.add(place, description, Step::Identity(Action::CreateKey(wanted)));
         Ok(())
     }
 
     /// A key that is disabled, expired or encrypted with a lost master key signs nothing, so its secret is always stored again.
-    async fn has_secret(&self, place: &Place, key: &AccessKey) -> Result<bool, ManifestError> {
+    async fn has_secret(&self, place: &Place, key: &KeyUpdate) -> Result<bool, ManifestError> {
         let signers = vec![Signer { kind: Some(signer::Kind::Key(key.id.clone())) }];
         let signing = Signing { signers, text: Some(PROBE.to_owned()), ..Signing::default() };
         let signed = match Identities(self.client).query(Subject::Signing(signing)).await {
@@ -290,51 +290,39 @@ impl<'a> Plan<'a> {
         Ok(signed.is_some_and(|it| it.signature == s3_signature::sign_v2(&key.secret, PROBE)))
     }
 
-    async fn provider(&mut self, place: &Place, provider: &Provider) -> Planned {
-        let stored =
-            found(Identities(self.client).provider(provider_name(&provider.url)).await, place)?;
-        let mut wanted = provider.clone();
-        if let Some(stored) = &stored {
-            let added = provider.client_ids.iter().filter(|id| !stored.client_ids.contains(id));
-            wanted.client_ids = stored.client_ids.iter().chain(added).cloned().collect();
-            (wanted.created, wanted.thumbprints) = (stored.created, stored.thumbprints.clone());
-        }
-        if stored.as_ref() != Some(&wanted) {
-            let verb = if stored.is_some() { "update" } else { "create" };
-            self.add(
-                place,
-                format!("{verb} provider {}", provider.url),
-                Step::Identity(Action::CreateProvider(wanted)),
-            );
-        }
+    async fn provider(&mut self, place: &Place, provider: &ProviderUpdate) -> Planned {
+        let url = &provider.url;
+        let stored = found(Identities(self.client).provider(provider_name(url)).await, place)?;
+        let wanted = provider.applied_to(stored.clone().unwrap_or_default());
+        identity::check_provider_url(url, wanted.allows_http)
+            .map_err(|error| place.mistake(error))?;
+        let description = match &stored {
+            None => format!("create provider {url}"),
+            Some(stored) if *stored == wanted => return Ok(()),
+            Some(stored) => {
+                format!("update provider {url}{}", updates::lifted_from_provider(stored, &wanted))
+            }
+        };
+        self.add(place, description, Step::Identity(Action::CreateProvider(wanted)));
         Ok(())
     }
 
-    async fn role(&mut self, place: &Place, role: &Role) -> Planned {
+    async fn role(&mut self, place: &Place, role: &RoleChange) -> Planned {
         let stored = found(Identities(self.client).role(&role.name).await, place)?.flatten();
         if let Some(other) = stored.as_ref().filter(|it| it.name != role.name) {
             return Err(place.mistake(format!("the role exists as {}", other.name)));
         }
-        let policies = |role: &Role| {
-            role.policies.iter().map(|it| (it.name.clone(), it.value.clone())).collect::<Policies>()
+        let by_name = |policies: &[Entry]| {
+            policies.iter().map(|it| (it.name.clone(), it.value.clone())).collect::<Policies>()
         };
-        let has_policies =
-            changed(&policies(role), &stored.as_ref().map(policies).unwrap_or_default(), place)?
-                .is_empty();
-        let is_same = stored.as_ref().is_some_and(|it| {
-            (&it.trust_policy, it.session_seconds_max, &it.description)
-                == (&role.trust_policy, role.session_seconds_max, &role.description)
-                && has_policies
-                && role.tags.iter().all(|tag| it.tags.contains(tag))
-        });
-        if !is_same {
-            let verb = if stored.is_some() { "update" } else { "create" };
-            self.add(
-                place,
-                format!("{verb} role {}", role.name),
-                Step::Identity(Action::CreateRole(role.clone())),
-            );
-        }
+        let stored_policies = stored.as_ref().map(|it| by_name(&it.policies)).unwrap_or_default();
+        check_size(&by_name(&role.policies), &stored_policies, place)?;
+        let (verb, action) = match &stored {
+            None => ("create", Action::CreateRole(updates::new_role(role.clone()))),
+            Some(stored) if updates::is_role_as_stated(stored, role) => return Ok(()),
+            Some(_) => ("update", Action::UpdateRole(role.clone())),
+        };
+        self.add(place, format!("{verb} role {}", role.name), Step::Identity(action));
         Ok(())
     }
 

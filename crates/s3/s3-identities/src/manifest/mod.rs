@@ -8,17 +8,19 @@ mod environment;
 mod parse;
 #[cfg(test)]
 mod tests;
+mod updates;
 mod yaml;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use om_proto::identity::{AccessKey, Provider, Role};
+use om_proto::identity::RoleChange;
 use ozone_client::ClientError;
 
 pub use apply::Plan;
 pub use environment::Environment;
+use updates::{KeyUpdate, ProviderUpdate};
 
 /// A file and a line, or a variable.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,7 +63,7 @@ struct User {
     name: String,
     /// Of the key with the user's name.
     secret: Option<String>,
-    keys: Vec<(Place, AccessKey)>,
+    keys: Vec<(Place, KeyUpdate)>,
     groups: Vec<String>,
     policies: Policies,
 }
@@ -82,8 +84,8 @@ struct Bucket {
 pub struct Manifest {
     users: Vec<(Place, User)>,
     groups: Vec<(Place, (String, Policies))>,
-    providers: Vec<(Place, Provider)>,
-    roles: Vec<(Place, Role)>,
+    providers: Vec<(Place, ProviderUpdate)>,
+    roles: Vec<(Place, RoleChange)>,
     buckets: Vec<(Place, Bucket)>,
 }
 

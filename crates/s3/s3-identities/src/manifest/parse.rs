@@ -2,11 +2,9 @@
 
 use std::path::Path;
 
-use om_proto::identity::{
-    self, AccessKey, Entry, LIMITING_POLICY_BYTES_MAX, Provider, ROLE_SESSION_SECONDS, Role,
-    TAGS_MAX,
-};
+use om_proto::identity::{self, Entry, LIMITING_POLICY_BYTES_MAX, RoleChange, TAGS_MAX};
 
+use super::updates::{KeyUpdate, ProviderUpdate, Removable};
 use super::yaml::{Content, Node};
 use super::{Bucket, Manifest, ManifestError, Place, Policies, User, read_text};
 use crate::times;
@@ -71,17 +69,33 @@ fn list(node: Option<&Node>, check: fn(&str) -> Result<(), String>) -> Parsed<Ve
     node.map(Node::items).unwrap_or_default().iter().map(|item| checked(item, check)).collect()
 }
 
-fn description(node: Option<&Node>) -> Parsed<String> {
-    Ok(node.map(|it| checked(it, identity::check_description)).transpose()?.unwrap_or_default())
+fn description(node: Option<&Node>) -> Parsed<Option<String>> {
+    node.map(|it| checked(it, identity::check_description)).transpose()
 }
 
-fn flag(node: Option<&Node>) -> Parsed<bool> {
+/// Only `word` removes the value. An empty field does not, since a template with an unset variable leaves one.
+fn removable<T>(
+    node: Option<&Node>,
+    word: &str,
+    parse: impl FnOnce(&Node) -> Parsed<T>,
+) -> Parsed<Removable<T>> {
+    let Some(node) = node else { return Ok(Removable::Omitted) };
+    match &node.content {
+        Content::Null => {
+            Err(node.place.mistake(format!("expected a value, or {word} to remove it")))
+        }
+        Content::Text(text) if text == word => Ok(Removable::Removed),
+        _ => parse(node).map(Removable::Set),
+    }
+}
+
+fn flag(node: Option<&Node>) -> Parsed<Option<bool>> {
     let parse = |text: &str| match &*text.to_ascii_lowercase() {
         "true" | "yes" | "on" | "enabled" => Ok(true),
         "false" | "no" | "off" => Ok(false),
         _ => Err(format!("expected true or false, got {text}")),
     };
-    node.map_or(Ok(false), |node| node.parsed(parse))
+    node.map(|node| node.parsed(parse)).transpose()
 }
 
 fn required<'a>(field: Option<&'a Node>, name: &str, parent: &Node) -> Parsed<&'a Node> {
@@ -148,16 +162,16 @@ impl Sources<'_> {
             secret: secret.map(|node| self.secret(node)).transpose()?,
             groups: list(groups, identity::check_group_name)?,
             policies: self.policies(policies, s3_policy::validate_user_policy)?,
-            keys: each(keys, check_user_name, |id, node| self.key(name, id, node))?,
+            keys: each(keys, check_user_name, |id, node| self.key(id, node))?,
         })
     }
 
-    fn key(&self, user: &str, id: &str, node: &Node) -> Parsed<AccessKey> {
+    fn key(&self, id: &str, node: &Node) -> Parsed<KeyUpdate> {
         let [secret, expires, policy, about] =
             node.fields(["secret", "expires", "policy", "description"])?;
         let instant = |text: &str| {
             times::instant(text).ok_or_else(|| {
-                format!("expires must be such as 2030-01-31 or 2030-01-31T12:00:00Z, got {text}")
+                format!("expires must be never, or such as 2030-01-31 or 2030-01-31T12:00:00Z, got {text}")
             })
         };
         let validate = |text: &str| match text.len() > LIMITING_POLICY_BYTES_MAX {
@@ -166,23 +180,22 @@ impl Sources<'_> {
             )),
             false => s3_policy::validate_user_policy(text),
         };
-        Ok(AccessKey {
+        Ok(KeyUpdate {
             id: id.to_owned(),
-            user: user.to_owned(),
             secret: self.secret(required(secret, "secret", node)?)?,
-            expires: expires.map(|node| node.parsed(instant)).transpose()?,
-            policy: policy.map(|node| self.value(node, validate)).transpose()?,
+            expires: removable(expires, "never", |node| node.parsed(instant))?,
+            policy: removable(policy, "none", |node| self.value(node, validate))?,
             description: description(about)?,
-            ..AccessKey::default()
         })
     }
 
-    fn provider(&self, url: &str, node: &Node) -> Parsed<Provider> {
+    fn provider(&self, url: &str, node: &Node) -> Parsed<ProviderUpdate> {
         let [audiences, keys, certificates, allows_http] =
             node.fields(["audiences", "jwks", "ca", "allow-http"])?;
         let (allows_http, client_ids) =
             (flag(allows_http)?, list(audiences, identity::check_client_id)?);
-        identity::check_provider_url(url, allows_http)
+        // The plan checks the URL again, when it knows whether the stored provider allows HTTP.
+        identity::check_provider_url(url, allows_http.unwrap_or(true))
             .map_err(|error| node.place.mistake(error))?;
         if client_ids.is_empty() {
             return Err(node.place.mistake("the field audiences is required"));
@@ -195,17 +208,16 @@ impl Sources<'_> {
                 .map(|_| text.to_owned())
                 .map_err(|error| format!("{error:#}"))
         };
-        Ok(Provider {
+        Ok(ProviderUpdate {
             url: url.to_owned(),
-            client_ids,
-            keys: keys.map(|node| self.value(node, check_keys)).transpose()?,
-            certificates: certificates.map(|node| self.value(node, check_ca)).transpose()?,
+            audiences: client_ids,
+            keys: removable(keys, "none", |node| self.value(node, check_keys))?,
+            certificates: removable(certificates, "none", |node| self.value(node, check_ca))?,
             allows_http,
-            ..Provider::default()
         })
     }
 
-    fn role(&self, name: &str, node: &Node) -> Parsed<Role> {
+    fn role(&self, name: &str, node: &Node) -> Parsed<RoleChange> {
         let [trust, policies, duration, tags, about] =
             node.fields(["trust", "policies", "session-duration", "tags", "description"])?;
         let tags = each(
@@ -221,17 +233,18 @@ impl Sources<'_> {
             return Err(place.mistake(format!("a role can have at most {TAGS_MAX} tags")));
         }
         let policies = self.policies(policies, s3_policy::validate_role_policy)?;
-        Ok(Role {
+        Ok(RoleChange {
             name: name.to_owned(),
-            trust_policy: self
-                .value(required(trust, "trust", node)?, s3_policy::validate_trust_policy)?,
+            trust_policy: Some(
+                self.value(required(trust, "trust", node)?, s3_policy::validate_trust_policy)?,
+            ),
             policies: policies.into_iter().map(|(name, value)| Entry { name, value }).collect(),
-            session_seconds_max: duration.map_or(Ok(*ROLE_SESSION_SECONDS.start()), |node| {
-                node.parsed(times::session_seconds)
-            })?,
+            session_seconds_max: duration
+                .map(|node| node.parsed(times::session_seconds))
+                .transpose()?,
             tags: tags.into_iter().map(|(_, tag)| tag).collect(),
             description: description(about)?,
-            ..Role::default()
+            ..RoleChange::default()
         })
     }
 
@@ -249,7 +262,7 @@ impl Sources<'_> {
             name: name.to_owned(),
             owner: owner.map(|node| checked(node, identity::check_user_name)).transpose()?,
             is_only_created: false,
-            is_versioned: flag(versioning)?,
+            is_versioned: flag(versioning)? == Some(true),
             quota_bytes: quota.map(|node| node.parsed(bytes)).transpose()?,
             policy: policy
                 .map(|node| self.value(node, |text| s3_policy::validate_bucket_policy(text, name)))

@@ -39,8 +39,8 @@ fn scalars_stay_texts_and_references_are_resolved() {
     );
     let key = &alice.keys[0].1;
     assert_eq!(
-        (&*key.secret, key.policy.as_ref()),
-        ("from the environment", alice.policies.get("reads"))
+        (&*key.secret, &key.policy),
+        ("from the environment", &updates::Removable::Set(alice.policies["reads"].clone()))
     );
     assert_eq!((bucket.is_versioned, bucket.quota_bytes), (true, Some(10 << 30)));
 }
@@ -57,7 +57,7 @@ fn a_file_from_windows_gives_the_same_manifest() {
     {
         std::fs::write(&file, bytes).unwrap();
         let (found, clean) = (Manifest::read(file.path()).unwrap(), read(TEAM).unwrap());
-        assert_eq!(found.users[0].1.keys[0].1, clean.users[0].1.keys[0].1);
+        assert!(found.users[0].1.keys[0].1 == clean.users[0].1.keys[0].1);
         assert!(found.buckets[0].1 == clean.buckets[0].1);
     }
 }
@@ -73,6 +73,7 @@ fn a_mistake_names_its_line_and_no_secret() {
         ("NIGHTLY", "UNSET", 10, "UNSET: the variable is not set"),
         ("s3:GetObject", "s3:GetObjekt", 6, "invalid action"),
         ("2030-01-31", "90d", 10, "expires must be"),
+        ("*reads}", "null}", 10, "none to remove it"),
         ("  bob:", "  alice:", 11, "alice appears twice"),
         ("  bob:", "  Zoë:", 11, "ASCII"),
         ("  bob:", "\u{a0}\u{a0}bob:", 11, "plain spaces"),
