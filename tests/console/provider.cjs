@@ -18,12 +18,13 @@ async function provider() {
   const { publicKey, privateKey } = crypto.generateKeyPairSync("ed25519");
   const refreshTokens = new Set();
   const state = {
-    reset: () => Object.assign(state, { groups: ["staff", "operators"], omitsIdToken: false, onRefresh: async () => {} }),
+    reset: () => Object.assign(state, { groups: ["staff", "operators"], claims: {}, omitsIdToken: false, onRefresh: async () => {} }),
   };
 
   function idToken(nonce) {
     const exp = Math.ceil(Date.now() / 1000) + ID_TOKEN_SECONDS;
-    const signed = `${encoded({ alg: "EdDSA" })}.${encoded({ iss: state.issuer, aud: "storage", sub: "ann", exp, nonce, groups: state.groups })}`;
+    const claims = { iss: state.issuer, aud: "storage", sub: "ann", exp, nonce, groups: state.groups, ...state.claims };
+    const signed = `${encoded({ alg: "EdDSA" })}.${encoded(claims)}`;
     return `${signed}.${crypto.sign(null, Buffer.from(signed), privateKey).toString("base64url")}`;
   }
 

@@ -66,6 +66,13 @@ describe("single sign-on", () => {
     return status;
   }
 
+  test("an ID token for another audience, or of another client, is rejected", async () => {
+    for (const claims of [{ aud: "other", azp: "storage" }, { azp: "other" }]) {
+      idp.claims = claims;
+      await assert.rejects(logIn(), /authorized party/);
+    }
+  });
+
   test("a user who leaves the administrators' group loses their pages, and with the role's group the login", async () => {
     const status = await logIn();
     idp.groups = ["staff"];

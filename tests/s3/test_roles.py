@@ -31,6 +31,30 @@ def test_a_made_up_role_yields_the_callers_permissions_until_a_role_is_defined(c
     assert_denied(assume, cluster, key, arn, Policy=reads)
 
 
+@pytest.mark.parametrize("form", ["arn:minio:iam:::role/{}", "arn:aws-us-gov:iam::123456789012:role/{}", "arn:aws:iam:us-east-1::role/{}\n"])
+def test_a_role_is_found_in_any_partition(cluster: S3Cluster, bucket: Bucket, user: str, user_key: Credentials, form: str) -> None:
+    role, _ = add_role(cluster, trusting(user), allow("s3:GetObject"))
+    s3 = cluster.client_of(assume(cluster, user_key, form.format(role), Policy=policy(allow("s3:*"))))
+    s3.get_object(Bucket=bucket, Key="open/a")
+    assert_denied(s3.put_object, Bucket=bucket, Key="open/b")
+
+
+def test_a_malformed_arn_of_a_role_does_not_yield_the_callers_permissions(cluster: S3Cluster, user: str, user_key: Credentials) -> None:
+    role, arn = add_role(cluster, trusting(user))
+    sts = cluster.client(user, service="sts", parameter_validation=False)
+    assert_denied(sts.assume_role, RoleArn="", RoleSessionName="test")
+    for wrong in (role, f"{arn}/", f"{arn}/job", f'"{arn}"', arn.upper(), arn.replace("/", "%2F"), f"arn:aws:sts:::assumed-role/{role}/job"):
+        assert_denied(sts.assume_role, RoleArn=wrong, RoleSessionName="test", Policy=policy(allow("s3:*")))
+
+
+def test_a_header_outside_ascii_does_not_pass_a_deny(cluster: S3Cluster, bucket: Bucket, user: str, user_key: Credentials) -> None:
+    no_crawlers = deny("s3:GetObject", Condition={"StringLike": {"aws:UserAgent": "crawler*"}})
+    s3 = cluster.client_of(assume(cluster, user_key, add_role(cluster, trusting(user), allow("s3:GetObject"), no_crawlers)[1]))
+    s3.get_object(Bucket=bucket, Key="open/a")
+    s3.meta.events.register("before-send", lambda request, **_: request.headers.update({"User-Agent": "crawler é"}))
+    assert_denied(s3.get_object, Bucket=bucket, Key="open/a")
+
+
 def test_a_session_has_the_permissions_of_the_role_and_not_of_its_caller(
     cluster: S3Cluster, bucket: Bucket, user: str, user_key: Credentials
 ) -> None:

@@ -97,3 +97,29 @@ def test_sessions_end_with_their_provider(cluster: S3Cluster, provider: Provider
 
 def test_a_trust_policy_must_not_admit_every_token(cluster: S3Cluster, federation: Federation) -> None:
     assert "admits every token" in cluster.attempt("admin", "role", "add", unique("role"), "--trust", "-", given=federation.trust()).stderr
+
+
+def test_a_trust_policy_must_name_a_customer_of_a_shared_provider(cluster: S3Cluster, federation: Federation) -> None:
+    for name in ("token.actions.githubusercontent.com", "agent.buildkite.com", "app.terraform.io"):
+        condition = {"StringEquals": {f"{name}:aud": "storage", f"{name}:ref": "refs/heads/main"}}
+        trust = federation.trust(Principal={"Federated": f"arn:aws:iam:::oidc-provider/{name}"}, Condition=condition)
+        assert "other customers" in cluster.attempt("admin", "role", "add", unique("role"), "--trust", "-", given=trust).stderr
+
+
+@pytest.mark.parametrize(
+    ("key", "expected"), [("aud", {"plain", "own client"}), ("app_id", {"plain", "own client"}), ("oaud", {"plain", "stranger"})]
+)
+def test_the_audience_that_a_foreign_client_chose_is_only_oaud(
+    cluster: S3Cluster, provider: Provider, federation: Federation, key: str, expected: set[str]
+) -> None:
+    _, federation.arn = add_role(cluster, federation.trust(Condition={"StringEquals": {f"{provider.name}:{key}": "storage"}}))
+    for name, claims in {"plain": {}, "own client": {"azp": "storage", "aud": "account"}, "stranger": {"azp": "2002"}}.items():
+        if name in expected:
+            federation.exchange(provider.token(**claims))
+        else:
+            assert_denied(federation.exchange, provider.token(**claims))
+
+
+def test_a_token_with_unreadable_tags_is_rejected(provider: Provider, federation: Federation) -> None:
+    for tags in ('{"principal_tags": {"kind": ["guest"]}}', {"principal_tags": ["kind"]}):
+        assert_fails("InvalidIdentityToken", federation.exchange, provider.token(**{"https://aws.amazon.com/tags": tags}))

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use om_proto::identity::{Action, Role, RoleChange};
-use ozone_cli::Session;
 use ozone_cli::failure::Failure;
+use ozone_cli::{Session, stderr_line};
 use s3_identities::{Identities, times};
 use s3_policy::{roles, validate_trust_policy};
 use serde_json::{Map, Value, json};
@@ -78,6 +78,16 @@ fn view(role: &Role) -> Value {
     })
 }
 
+/// An earlier release may have stored a trust policy that is invalid now.
+fn warn_if_invalid(role: &Role) {
+    if let Err(mistake) = validate_trust_policy(&role.trust_policy) {
+        stderr_line!(
+            "Warning: a statement in the trust policy of role {} is ignored: {mistake}",
+            role.name
+        );
+    }
+}
+
 pub async fn existing(identities: Identities<'_>, name: &str) -> Result<Role, Failure> {
     identities.role(name).await?.ok_or_else(|| Failure::new(format!("Role {name} does not exist")))
 }
@@ -89,6 +99,7 @@ pub fn run(session: &Session, args: RoleArgs) -> Result<(), Failure> {
     match args.command {
         Command::List { json } => {
             let all = session.block_on(async { Ok(identities.roles().await?) })?;
+            all.iter().for_each(warn_if_invalid);
             if json {
                 return session.print_json(&all.iter().map(view).collect());
             }
@@ -101,7 +112,9 @@ pub fn run(session: &Session, args: RoleArgs) -> Result<(), Failure> {
             })
         }
         Command::Show { role } => {
-            session.print_json(&view(&session.block_on(existing(identities, &role))?))
+            let role = session.block_on(existing(identities, &role))?;
+            warn_if_invalid(&role);
+            session.print_json(&view(&role))
         }
         Command::Add { role: name, trust, options } => {
             let (arn, trust_policy) =

@@ -82,12 +82,15 @@ impl Claims {
         all
     }
 
-    /// Whom the token is for: `aud`, and the authorized party `azp`.
+    /// Whom the token is for: `aud`. At some providers, whoever requests a token chooses it.
     pub fn audiences(&self) -> Vec<String> {
-        let mut all: Vec<_> =
-            ["azp", "aud"].iter().filter_map(|name| self.get(name)).flat_map(texts_of).collect();
-        all.dedup();
-        all
+        self.get("aud").map(texts_of).unwrap_or_default()
+    }
+
+    /// The client that the token was issued to: the authorized party `azp`, or else the audiences. It is empty if `azp` is malformed.
+    pub fn clients(&self) -> Vec<String> {
+        let party = self.get("azp").filter(|it| !it.is_null() && *it != "");
+        party.map_or_else(|| self.audiences(), texts_of)
     }
 }
 
@@ -155,7 +158,7 @@ impl Issuer {
         &self.endpoint
     }
 
-    /// Verifies the signature, the issuer and the times of a token, and that it is for one of the `audiences`, if there are any.
+    /// Verifies the signature, the issuer and the times of a token, and that it is for or was issued to one of the `audiences`, if there are any.
     ///
     /// # Errors
     /// See [`TokenError`].
@@ -173,10 +176,30 @@ impl Issuer {
                 self.endpoint.issuer()
             )));
         }
-        let given = claims.audiences();
+        let mut given = [claims.clients(), claims.audiences()].concat();
+        given.dedup();
         if !audiences.is_empty() && !given.iter().any(|it| audiences.contains(it)) {
             return Err(TokenError::Invalid(format!(
                 "the audience of the token is {given:?}, which is no client id of the provider"
+            )));
+        }
+        Ok(claims)
+    }
+
+    /// Verifies the ID token of a login, which must be both for the client and issued to it (OpenID Connect Core 3.1.3.7).
+    ///
+    /// # Errors
+    /// See [`TokenError`].
+    pub async fn verify_id_token(
+        &self,
+        token: &str,
+        client_id: &str,
+    ) -> Result<Claims, TokenError> {
+        let claims = self.verify(token, &[]).await?;
+        let (audiences, clients) = (claims.audiences(), claims.clients());
+        if clients != [client_id] || !audiences.iter().any(|it| it == client_id) {
+            return Err(TokenError::Invalid(format!(
+                "the audience and the authorized party of the ID token must be {client_id}, got {audiences:?} and {clients:?}"
             )));
         }
         Ok(claims)

@@ -37,9 +37,27 @@ fn token(key: u8) -> String {
     token_as(key, key, &json!({}))
 }
 
+fn issuer() -> Issuer {
+    Issuer::new(Endpoint::new(ISSUER, None).unwrap(), Some(&key_set(&[1]))).unwrap()
+}
+
 async fn verify(token: &str) -> Result<Claims, TokenError> {
-    let issuer = Issuer::new(Endpoint::new(ISSUER, None).unwrap(), Some(&key_set(&[1]))).unwrap();
-    issuer.verify(token, &["ozonide".to_owned()]).await
+    issuer().verify(token, &["ozonide".to_owned()]).await
+}
+
+#[tokio::test]
+async fn an_id_token_must_be_for_its_client_and_issued_to_it() {
+    for (claims, is_valid) in [
+        (json!({"aud": "console"}), true),
+        (json!({"aud": ["other", "console"], "azp": "console"}), true),
+        (json!({"aud": "other", "azp": "console"}), false),
+        (json!({"aud": "console", "azp": "other"}), false),
+        (json!({"aud": "console", "azp": {}}), false),
+        (json!({"aud": ["other", "console"]}), false),
+    ] {
+        let verified = issuer().verify_id_token(&token_as(1, 1, &claims), "console").await;
+        assert_eq!(verified.is_ok(), is_valid, "{claims}");
+    }
 }
 
 #[tokio::test]

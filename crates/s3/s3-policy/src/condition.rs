@@ -244,6 +244,12 @@ impl Condition {
         !holds_without && self.kind != Kind::Null && !self.values.iter().any(is_any)
     }
 
+    /// Whether the condition holds only if the key has a value that matches one of `values`.
+    pub fn requires_match(&self) -> bool {
+        let compares_names = matches!(self.kind, Kind::Text { .. } | Kind::Like | Kind::Number);
+        compares_names && self.wanted == EQUAL && self.requires_value()
+    }
+
     /// Whether the condition holds only for fixed users or networks, which makes a statement with
     /// the principal `*` non-public.
     pub fn restricts_callers(&self) -> bool {

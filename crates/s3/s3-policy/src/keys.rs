@@ -63,10 +63,10 @@ pub(crate) const OBJECT_OR_BUCKET_TAG: &str = "s3:resourcetag/";
 const BUCKET_TAG: &str = "s3:buckettag/";
 const RESOURCE_TAG: &str = "aws:resourcetag/";
 /// Stands for the provider of the session in the key of a claim.
-pub(crate) const ANY_ISSUER: &str = "jwt";
+const ANY_ISSUER: &str = "jwt";
 /// The claims of a token that its session keeps. A trust policy can use all.
-pub const SESSION_CLAIMS: [&str; 6] =
-    ["aud", "azp", "email", "groups", "preferred_username", "sub"];
+pub const SESSION_CLAIMS: [&str; 7] =
+    ["aud", "azp", "email", "groups", "oaud", "preferred_username", "sub"];
 /// The key under which the context of a role's request has its [`crate::roles::session_principal`]. No policy can name it.
 pub const ROLE_SESSION: &str = "ozonide:session";
 
@@ -88,6 +88,12 @@ pub(crate) fn claim_in(key: &str) -> Option<(&str, &str)> {
     let is_issuer =
         issuer == ANY_ISSUER || issuer.contains(['.', '/', ':']) || SESSION_CLAIMS.contains(&claim);
     (is_issuer && !is_own && !issuer.contains("://")).then_some((issuer, claim))
+}
+
+/// The claim that a key stands for in a token of `provider`.
+pub(crate) fn claim_of<'a>(provider: &str, key: &'a str) -> Option<&'a str> {
+    let (issuer, claim) = claim_in(key)?;
+    (issuer == ANY_ISSUER || issuer.eq_ignore_ascii_case(provider)).then_some(claim)
 }
 
 /// The two condition keys of a claim in a token of `provider`.

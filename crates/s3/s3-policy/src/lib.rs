@@ -18,6 +18,7 @@ mod principal;
 #[cfg(test)]
 mod role_tests;
 pub mod roles;
+mod shared_providers;
 mod statement;
 #[cfg(test)]
 mod tests;

@@ -35,7 +35,7 @@ fn reads(resource: &str) -> Policy {
     Policy::read(&validate_role_policy(&text).unwrap(), true).unwrap()
 }
 
-fn federated(provider: &str, condition: &Value) -> String {
+pub(crate) fn federated(provider: &str, condition: &Value) -> String {
     let principal = json!({"Federated": format!("{}{provider}", roles::PROVIDER_ARN)});
     policy(
         &json!({"Effect": "Allow", "Principal": principal, "Action": ASSUME_ROLE_WITH_WEB_IDENTITY, "Condition": condition}),
@@ -180,5 +180,15 @@ fn an_action_for_another_kind_of_principal_is_rejected() {
     {
         let text = policy(&json!({"Effect": "Allow", "Principal": principal, "Action": action}));
         assert!(validate_trust_policy(&text).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn a_request_names_a_role_in_any_partition() {
+    for arn in ["arn:minio:iam:::role/reader", "arn:aws-us-gov:iam:west:1:role/team/reader\n"] {
+        assert_eq!(roles::requested_in(arn), Some("reader"));
+    }
+    for text in ["reader", "arn:aws:iam:::user/reader", "arn:aws:iam:::role/", ""] {
+        assert_eq!(roles::requested_in(text), None);
     }
 }

@@ -33,9 +33,13 @@ fn resource(arn: &str) -> Option<&str> {
     Some(rest.split_once(':')?.1)
 }
 
-/// The role that an ARN names.
-pub fn name_in(arn: &str) -> Option<&str> {
-    resource(arn)?.strip_prefix("role/")?.rsplit('/').next().filter(|name| !name.is_empty())
+fn role_of(resource: &str) -> Option<&str> {
+    resource.strip_prefix("role/")?.rsplit('/').next().filter(|name| !name.is_empty())
+}
+
+/// The role that a client asks for. Unlike an ARN in a policy, its ARN can have any partition and region.
+pub fn requested_in(arn: &str) -> Option<&str> {
+    role_of(arn.trim().strip_prefix("arn:")?.splitn(5, ':').nth(4)?)
 }
 
 /// The provider that an ARN names: its issuer without the scheme.
@@ -45,7 +49,7 @@ pub fn provider_in(arn: &str) -> Option<&str> {
 
 /// The [`principal`] or [`session_principal`] that an ARN names.
 pub(crate) fn principal_in(arn: &str) -> Option<String> {
-    name_in(arn).map(principal).or_else(|| {
+    role_of(resource(arn)?).map(principal).or_else(|| {
         let (role, session) = resource(arn)?.strip_prefix("assumed-role/")?.split_once('/')?;
         (!role.is_empty() && !session.is_empty()).then(|| session_principal(role, session))
     })

@@ -5,6 +5,7 @@ use serde_json::Value;
 use crate::dialect::Dialect;
 use crate::policy::{parse_json, statements_of};
 use crate::principal::{self, Principals};
+use crate::shared_providers::SharedProvider;
 use crate::statement::{Statement, strings};
 use crate::{AccessRequest, Context, Verdict, roles};
 
@@ -82,12 +83,20 @@ impl TrustPolicy {
     }
 
     /// Evaluates one of the three actions. `*` and the account stand for users and roles; a provider must be named.
+    ///
+    /// An Allow that names no customer of a shared provider admits none of its tokens. Earlier releases have stored such statements.
     pub fn evaluate(&self, applicant: Applicant<'_>, action: &str, context: &Context) -> Verdict {
         let name = match applicant {
             Applicant::Principal { name, .. } => name.to_owned(),
             Applicant::Federated(provider) => format!("{}{provider}", roles::PROVIDER_ARN),
         };
         let question = AccessRequest { action, resource: "*", caller: Some(&name), context };
+        let shared = match applicant {
+            Applicant::Federated(provider) if action != TAG_SESSION => {
+                SharedProvider::named(provider)
+            }
+            _ => None,
+        };
         let applies = |statement: &&Statement| {
             let is_named = match (&statement.principals, applicant) {
                 (Principals::Wildcard, Applicant::Federated(_)) => !statement.allows,
@@ -99,7 +108,9 @@ impl TrustPolicy {
                 }
                 (principals, _) => principals.include(&question),
             };
-            is_named && statement.matches_action(&question)
+            let admits_strangers = statement.allows
+                && shared.as_ref().is_some_and(|it| !it.is_customer_named_by(statement));
+            is_named && !admits_strangers && statement.matches_action(&question)
         };
         let verdicts = self.statements.iter().filter(applies).map(Statement::verdict);
         verdicts.fold(Verdict::Silent, Verdict::and)

@@ -133,7 +133,7 @@ impl Provider {
             scopes: scopes.join(" "),
             roles: roles
                 .iter()
-                .map(|role| s3_policy::roles::name_in(role).unwrap_or(role).to_owned())
+                .map(|role| s3_policy::roles::requested_in(role).unwrap_or(role).to_owned())
                 .collect(),
             session_seconds,
             groups_claim: conf.string("ozonide.recon.oidc.groups.claim", "groups")?,
@@ -202,7 +202,7 @@ impl Provider {
         let tokens: Tokens = serde_json::from_slice(response.body()).with_context(|| {
             format!("the provider returned {} without an ID token", response.status())
         })?;
-        match self.issuer.verify(&tokens.id_token, std::slice::from_ref(&self.client_id)).await {
+        match self.issuer.verify_id_token(&tokens.id_token, &self.client_id).await {
             Ok(claims) => Ok((tokens, claims)),
             Err(error @ TokenError::Unreachable(_)) => Err(Failure::unavailable(error.to_string())),
             Err(error) => Err(rejected(error.to_string())),

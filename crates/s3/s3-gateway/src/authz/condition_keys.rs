@@ -49,7 +49,8 @@ pub fn context_of(
     let mut add =
         |name: String, value: &str| context.entry(name).or_default().push(value.to_owned());
     for (name, value) in headers {
-        let Ok(value) = value.to_str() else { continue };
+        // A byte outside ASCII must not hide a header from a Deny.
+        let value = &*String::from_utf8_lossy(value.as_bytes());
         match name.as_str() {
             "referer" => add("aws:referer".to_owned(), value),
             "user-agent" => add("aws:useragent".to_owned(), value),
@@ -73,8 +74,8 @@ pub fn context_of(
     }
     add("aws:securetransport".to_owned(), if request.is_secure { "true" } else { "false" });
     request.credential.iter().for_each(|credential| credential.describe(&mut context));
-    let tags = headers.get("x-amz-tagging").and_then(|tags| tags.to_str().ok());
-    set_request_tags(&mut context, tags_of(tags).unwrap_or_default());
+    let tags = headers.get("x-amz-tagging").map(|tags| String::from_utf8_lossy(tags.as_bytes()));
+    set_request_tags(&mut context, tags_of(tags.as_deref()).unwrap_or_default());
     context
 }
 

@@ -112,16 +112,24 @@ impl Parameters {
     }
 
     /// The values of `NAME.member.1`, `NAME.member.2` and so on, with the suffix.
-    pub(super) fn list(&self, name: &str, suffix: &str) -> Vec<String> {
-        (1..)
-            .map_while(|n| self.raw(&format!("{name}.member.{n}{suffix}")))
-            .map(str::to_owned)
-            .collect()
+    ///
+    /// A member in another form is an error, because a shorter list of audiences or tags can mean more permissions.
+    pub(super) fn list(&self, name: &str, suffix: &str) -> S3Result<Vec<String>> {
+        let members = (1..).map_while(|n| self.raw(&format!("{name}.member.{n}{suffix}")));
+        let members: Vec<_> = members.map(str::to_owned).collect();
+        let prefix = format!("{name}.");
+        let given = self.0.keys().filter(|key| key.starts_with(&prefix) && key.ends_with(suffix));
+        if given.count() > members.len() || self.get(name).is_some() {
+            return Err(invalid(format!(
+                "{name} must be numbered from {name}.member.1{suffix}, without gaps"
+            )));
+        }
+        Ok(members)
     }
 
     pub(super) fn tags(&self) -> S3Result<Vec<Entry>> {
         let mut tags: Vec<Entry> = Vec::new();
-        for (n, name) in self.list("Tags", ".Key").into_iter().enumerate() {
+        for (n, name) in self.list("Tags", ".Key")?.into_iter().enumerate() {
             let value = self.raw(&format!("Tags.member.{}.Value", n + 1)).unwrap_or_default();
             identity::check_tag(&name, value).map_err(invalid)?;
             if n == TAGS_MAX || tags.iter().any(|tag| tag.name.eq_ignore_ascii_case(&name)) {
@@ -186,6 +194,17 @@ mod tests {
         assert!(!asked("POST", "/?delete", "application/x-www-form-urlencoded"));
         assert!(!asked("POST", "/", "multipart/form-data; boundary=x"));
         assert!(!asked("GET", "/b?Action=AssumeRole", ""));
+    }
+
+    #[test]
+    fn a_misnumbered_list_is_not_taken_for_a_shorter_one() {
+        let length = |form: &str| {
+            let parameters =
+                Parameters(form_urlencoded::parse(form.as_bytes()).into_owned().collect());
+            parameters.list("L", "").ok().map(|members| members.len())
+        };
+        assert_eq!(["L=", "L.member.1=a&L.member.2=b"].map(length), [Some(0), Some(2)]);
+        assert_eq!(["L=a", "L.member.0=a", "L.member.1=a&L.member.3=b"].map(length), [None; 3]);
     }
 
     #[test]

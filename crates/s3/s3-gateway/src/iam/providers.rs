@@ -29,8 +29,8 @@ pub(super) async fn answer(call: &Call<'_>) -> Answer {
         "CreateOpenIDConnectProvider" => {
             let (url, client_ids, thumbprints) = (
                 parameters.required("Url")?,
-                parameters.list("ClientIDList", ""),
-                parameters.list("ThumbprintList", ""),
+                parameters.list("ClientIDList", "")?,
+                parameters.list("ThumbprintList", "")?,
             );
             let (arn, provider) = (
                 arn(provider_name(url)),

@@ -137,7 +137,7 @@ async fn update(call: &Call<'_>) -> Answer {
             change.removed_policies.push(parameters.required("PolicyName")?.to_owned())
         }
         "TagRole" => change.tags = parameters.tags()?,
-        "UntagRole" => change.removed_tags = parameters.list("TagKeys", ""),
+        "UntagRole" => change.removed_tags = parameters.list("TagKeys", "")?,
         _ => return Ok(None),
     }
     let (role, client) = authorized(call).await?;

@@ -1,9 +1,10 @@
 //! `AssumeRole`, `GetSessionToken` and `GetCallerIdentity`, and what a web identity shares with them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
 use om_proto::identity::{self, LIMITING_POLICY_BYTES_MAX, Response, Role, Subject};
+use percent_encoding::percent_decode_str;
 use s3_identities::{is_unsupported, times};
 use s3_policy::trust::{ASSUME_ROLE, Applicant, TAG_SESSION, TrustPolicy};
 use s3_policy::{AccessRequest, Context, Verdict, roles};
@@ -23,6 +24,10 @@ const SECONDS_DEFAULT: i64 = 3600;
 const TOKEN_BYTES_MAX: usize = 12 << 10;
 /// The most roles that can assume one another in a row.
 const CHAIN_MAX: usize = 3;
+/// The words of an ARN that hint at a role only at its end.
+const ARN_SYNTAX: [&str; 5] = ["arn", "aws", "minio", "iam", "role"];
+/// Each other word of a made-up ARN takes a request to the OM.
+const ARN_WORDS_MAX: usize = 16;
 
 /// A user with the key of their own name counts as an account, as clients of earlier releases have seen it.
 pub(super) fn caller_identity(request: &RequestContext) -> S3Result<String> {
@@ -112,23 +117,13 @@ async fn issue(keys: &Keys, session: &Session) -> S3Result<(String, Option<Strin
 }
 
 pub(super) async fn answer(call: &Call<'_>) -> S3Result<String> {
-    let Some(arn) = call.parameters.get("RoleArn").filter(|_| call.action() == "AssumeRole") else {
+    let Some(arn) = call.parameters.raw("RoleArn").filter(|_| call.action() == "AssumeRole") else {
         return own_session(call, "*").await;
     };
-    let found = match call
-        .own()
-        .query(Subject::Role(roles::name_in(arn).unwrap_or_default().to_owned()))
-        .await
-    {
-        Err(error) if is_unsupported(&error) => Response::default(),
-        found => found.map_err(failed)?,
-    };
-    // Catalogs that were set up for MinIO send a made-up ARN, and a policy that says what they mean.
-    let is_made_up =
-        !found.had_roles || !found.is_role_deleted && call.parameters.get("Policy").is_some();
+    let found = find_role(call, roles::requested_in(arn).unwrap_or_default()).await?;
     match found.roles.first() {
         Some(role) if !call.is_of_tenant => assume(call, role).await,
-        None if is_made_up => {
+        None if !found.had_roles || !found.is_role_deleted && is_made_up(call, arn).await? => {
             let name = call.parameters.get("RoleSessionName").unwrap_or_default();
             let assumed = text("Arn", &format!("{arn}/{name}"))
                 + &text("AssumedRoleId", &format!("{}:{name}", call.credential.user));
@@ -136,6 +131,33 @@ pub(super) async fn answer(call: &Call<'_>) -> S3Result<String> {
         }
         _ => Err(not_trusted(&call.user, arn)),
     }
+}
+
+async fn find_role(call: &Call<'_>, name: &str) -> S3Result<Response> {
+    match call.own().query(Subject::Role(name.to_owned())).await {
+        Err(error) if is_unsupported(&error) => Ok(Response::default()),
+        found => found.map_err(failed),
+    }
+}
+
+/// Catalogs that were set up for MinIO send a made-up ARN, and a policy that says what they mean. An ARN that mentions a present or
+/// former role is a malformed request for that role instead, and must not yield the caller's own permissions.
+async fn is_made_up(call: &Call<'_>, arn: &str) -> S3Result<bool> {
+    let arn = percent_decode_str(arn).decode_utf8_lossy();
+    let words = arn.split(|it: char| !it.is_ascii_alphanumeric() && !"+=._-".contains(it));
+    let mut words = words.filter(|it| !it.is_empty());
+    let last = words.next_back();
+    let words: BTreeSet<_> = words.filter(|it| !ARN_SYNTAX.contains(it)).chain(last).collect();
+    if call.parameters.get("Policy").is_none() || words.len() > ARN_WORDS_MAX {
+        return Ok(false);
+    }
+    for word in words {
+        let found = find_role(call, word).await?;
+        if found.is_role_deleted || !found.roles.is_empty() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// The same for an absent role, so that no client learns which exist.
@@ -174,7 +196,7 @@ async fn assume(call: &Call<'_>, role: &Role) -> S3Result<String> {
     }
     let mut tags: BTreeMap<_, _> =
         call.parameters.tags()?.into_iter().map(|tag| (tag.name, vec![tag.value])).collect();
-    let mut transitive = call.parameters.list("TransitiveTagKeys", "");
+    let mut transitive = call.parameters.list("TransitiveTagKeys", "")?;
     let has = |tags: &BTreeMap<String, _>, name: &str| {
         tags.keys().any(|it| it.eq_ignore_ascii_case(name))
     };
@@ -278,7 +300,16 @@ impl Assumption<'_> {
             _ if action == TAG_SESSION => Err(denied(format!(
                 "the session has tags, but the trust policy does not allow {TAG_SESSION}"
             ))),
-            _ => Err(not_trusted(&self.origin, self.parameters.get("RoleArn").unwrap_or_default())),
+            _ => {
+                if let Err(mistake) = s3_policy::validate_trust_policy(&self.role.trust_policy) {
+                    tracing::warn!(
+                        role = self.role.name,
+                        mistake,
+                        "denied a session of a role whose trust policy is invalid"
+                    );
+                }
+                Err(not_trusted(&self.origin, self.parameters.get("RoleArn").unwrap_or_default()))
+            }
         }
     }
 

@@ -60,6 +60,15 @@ fn transitive_keys(claims: &Claims) -> Vec<String> {
 }
 
 fn tags_of(claims: &Claims) -> Result<BTreeMap<String, Vec<String>>, String> {
+    // A session without its tags would pass the Deny statements on them.
+    let is_readable = |claim: &serde_json::Value| {
+        claim.is_null()
+            || claim.is_object()
+                && (claim["principal_tags"].is_object() || claim["principal_tags"].is_null())
+    };
+    if !nested_tags(claims).iter().all(is_readable) {
+        return Err(format!("the claim {TAGS} and its principal_tags must be JSON objects"));
+    }
     let nested =
         nested_tags(claims).iter().filter_map(|it| it.get("principal_tags")?.as_object()).flatten();
     let flat = claims
@@ -78,6 +87,16 @@ fn tags_of(claims: &Claims) -> Result<BTreeMap<String, Vec<String>>, String> {
         values.iter().try_for_each(|value| identity::check_tag(name, value))
     })?;
     Ok(tags)
+}
+
+/// As at AWS, the key `aud` is the client that got the token, and only `oaud` is the audience, which that client may have chosen.
+/// Policies from Ceph test the audience as `app_id`, so that key has it too, unless the client is a foreign one.
+fn audience_keys(claims: &Claims, provider: &Provider) -> [(String, Vec<String>); 3] {
+    let (clients, audiences, own) = (claims.clients(), claims.audiences(), &provider.client_ids);
+    let is_own = own.is_empty() || clients.iter().any(|client| own.contains(client));
+    let applications = clients.iter().chain(audiences.iter().filter(|_| is_own)).cloned().collect();
+    [("aud", clients), ("oaud", audiences), ("app_id", applications)]
+        .map(|(key, values)| (key.to_owned(), values))
 }
 
 impl Issuers {
@@ -133,7 +152,7 @@ impl Issuers {
         let (name, subject) = (provider_name(&provider.url), verified.text("sub"));
         let origin = format!("{name}:{subject}");
         let role =
-            identities.role(roles::name_in(arn).unwrap_or_default()).await.map_err(failed)?;
+            identities.role(roles::requested_in(arn).unwrap_or_default()).await.map_err(failed)?;
         let role = &role.ok_or_else(|| not_trusted(&origin, arn))?;
 
         let mut claims = verified.texts();
@@ -144,10 +163,7 @@ impl Issuers {
                 || !exact.contains(&claim.to_lowercase())
                     && !SESSION_CLAIMS.contains(&&*claim.to_lowercase())
         });
-        let audiences = verified.audiences();
-        claims
-            .insert("oaud".to_owned(), verified.get("aud").map(oidc::texts_of).unwrap_or_default());
-        claims.extend(["aud", "app_id"].map(|claim| (claim.to_owned(), audiences.clone())));
+        claims.extend(audience_keys(&verified, &provider));
         let mut context =
             context_of(&http::HeaderMap::new(), &http::Uri::default(), None, &parts.extensions);
         context.extend(
@@ -173,10 +189,10 @@ impl Issuers {
         assumption.actions(ASSUME_ROLE_WITH_WEB_IDENTITY).try_for_each(|action| {
             assumption.check_trust(Applicant::Federated(name), action, &context)
         })?;
-        let audience = audiences.first().map_or("", String::as_str);
+        let audience = verified.clients().into_iter().next().unwrap_or_default();
         Ok(assumption.issue(None).await?
             + &text("SubjectFromWebIdentityToken", subject)
-            + &text("Audience", audience)
+            + &text("Audience", &audience)
             + &text("Provider", &provider.url))
     }
 }

@@ -6,14 +6,13 @@ use super::{conditions, duplicates};
 use crate::condition::Condition;
 use crate::keys::{self, Place};
 use crate::policy::{parse_json, statements_of};
+use crate::shared_providers::SharedProvider;
 use crate::statement::Statement;
 use crate::trust::{self, ASSUME_ROLE, ASSUME_ROLE_WITH_WEB_IDENTITY, TAG_SESSION, TrustPolicy};
 use crate::{fits, principal, roles};
 
 /// Accepted for policies that were written for AWS; no request has it.
 const SET_SOURCE_IDENTITY: &str = "sts:SetSourceIdentity";
-/// Anybody can get a token of these providers for any audience.
-const SHARED_PROVIDERS: [&str; 2] = ["token.actions.githubusercontent.com", "gitlab.com"];
 
 /// Validates a trust policy, and returns the text to store.
 ///
@@ -50,9 +49,9 @@ fn statement(statement: &Statement, json: &Value) -> Result<(), String> {
                 value.source()
             ));
         }
-        if let Some((issuer, _)) = keys::claim_in(&condition.key)
+        if keys::claim_in(&condition.key).is_some()
             && statement.allows
-            && !providers.iter().any(|provider| is_of(issuer, provider))
+            && !providers.iter().any(|provider| keys::claim_of(provider, &condition.key).is_some())
         {
             return Err(format!(
                 "{} is a claim of no Federated principal of the statement",
@@ -60,28 +59,40 @@ fn statement(statement: &Statement, json: &Value) -> Result<(), String> {
             ));
         }
     }
-    let is_open =
-        |provider: &&String| !statement.conditions.iter().any(|it| restricts(it, provider));
-    match providers.iter().find(is_open).filter(|_| statement.allows) {
-        Some(provider) => Err(format!(
+    let mut admitted = providers.iter().filter(|_| statement.allows);
+    admitted.try_for_each(|provider| check_restricted(statement, provider))
+}
+
+fn check_restricted(statement: &Statement, provider: &str) -> Result<(), String> {
+    match SharedProvider::named(provider) {
+        Some(shared) if shared.is_customer_named_by(statement) => Ok(()),
+        Some(shared) if has_action(statement, ASSUME_ROLE_WITH_WEB_IDENTITY) => {
+            Err(shared.mistake())
+        }
+        _ if statement.conditions.iter().any(|it| restricts(it, provider)) => Ok(()),
+        _ => Err(format!(
             "the statement admits every token of {provider}; add a condition such as StringEquals on {provider}:sub"
         )),
-        None => Ok(()),
     }
+}
+
+fn matches(pattern: &str, action: &str) -> bool {
+    fits(pattern, &action.to_ascii_lowercase())
+}
+
+fn has_action(Statement { actions, .. }: &Statement, action: &str) -> bool {
+    actions.patterns.iter().any(|it| matches(it.source(), action)) != actions.all_but
 }
 
 fn actions(statement: &Statement, has_providers: bool, has_others: bool) -> Result<(), String> {
     let patterns = &statement.actions.patterns;
-    let matches = |pattern: &str, action: &str| fits(pattern, &action.to_ascii_lowercase());
     let known = [ASSUME_ROLE, ASSUME_ROLE_WITH_WEB_IDENTITY, TAG_SESSION, SET_SOURCE_IDENTITY];
     if let Some(other) =
         patterns.iter().find(|it| !known.iter().any(|known| matches(it.source(), known)))
     {
         return Err(format!("Policy has invalid action: {}", other.source()));
     }
-    let has = |action| {
-        patterns.iter().any(|it| matches(it.source(), action)) != statement.actions.all_but
-    };
+    let has = |action| has_action(statement, action);
     let is_for_all = !statement.allows && statement.principals == principal::Principals::Wildcard;
     let applies = has(ASSUME_ROLE) && has_others
         || has(ASSUME_ROLE_WITH_WEB_IDENTITY) && (has_providers || is_for_all)
@@ -96,17 +107,10 @@ fn actions(statement: &Statement, has_providers: bool, has_others: bool) -> Resu
     ))
 }
 
-fn is_of(issuer: &str, provider: &str) -> bool {
-    issuer == keys::ANY_ISSUER || issuer.eq_ignore_ascii_case(provider)
-}
-
 /// Whether the condition excludes some tokens of the provider by what the provider has signed.
 fn restricts(condition: &Condition, provider: &str) -> bool {
-    let is_signed = match keys::claim_in(&condition.key) {
-        Some((_, "aud" | "oaud" | "app_id" | "azp")) if SHARED_PROVIDERS.contains(&provider) => {
-            false
-        }
-        Some((issuer, claim)) => is_of(issuer, provider) && claim != "iss",
+    let is_signed = match keys::claim_of(provider, &condition.key) {
+        Some(claim) => claim != "iss",
         None => condition.key.starts_with(keys::SESSION_TAG) || condition.key == keys::TAG_KEYS,
     };
     is_signed && condition.requires_value()
