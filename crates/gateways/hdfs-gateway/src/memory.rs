@@ -5,10 +5,10 @@ use std::time::Duration;
 use ozone_client::key::{KeyReader, KeyWriter};
 use ozone_client::{ClientError, OzoneClient};
 use ozone_config::Configuration;
-use ozone_gateway::{Download, MemoryBudget, Upload};
+use ozone_gateway::{BudgetSetting, Download, MemoryBudget, Upload};
 use ozone_metrics::Records;
 
-const KEY: &str = "ozonide.hdfs.memory.max";
+const SETTING: BudgetSetting = BudgetSetting::HDFS;
 /// HDFS clients do not retry a throttled write, and time out after 60 s.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(50);
 
@@ -20,12 +20,10 @@ pub struct Memory {
 
 impl Memory {
     pub fn new(conf: &Configuration, client: OzoneClient) -> anyhow::Result<Self> {
-        let bytes = conf.size(KEY, 4 << 30)?;
-        anyhow::ensure!(
-            bytes >= 64 << 20,
-            conf.malformed(KEY, &format!("{bytes}B"), "64MB or more")
-        );
-        Ok(Self { budget: MemoryBudget::new(bytes, KEY, ADMISSION_TIMEOUT), client })
+        Ok(Self {
+            budget: MemoryBudget::new(SETTING.read(conf)?, SETTING.key, ADMISSION_TIMEOUT),
+            client,
+        })
     }
 
     pub fn upload(&self, writer: KeyWriter) -> Upload {

@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use anyhow::ensure;
 use hadoop_auth::{LOGIN_KEYTAB, LOGIN_PRINCIPAL, Method};
 use ozone_config::Configuration;
+use ozone_gateway::BudgetSetting;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
 pub const ADDRESS: &str = "ozonide.nbd.address";
 pub const TLS_DIRECTORY: &str = "ozonide.nbd.tls.dir";
-pub const MEMORY: &str = "ozonide.nbd.memory.max";
+pub const MEMORY: &str = BudgetSetting::NBD.key;
+/// The budget in simulations, which must not depend on the machine.
 pub const MEMORY_BYTES: u64 = 1 << 30;
 pub const JOURNAL_DIRECTORY: &str = "ozonide.nbd.journal.dir";
 const PRINCIPAL: &str = "ozonide.nbd.kerberos.principal";
@@ -53,7 +55,7 @@ impl Settings {
             address: if has_port { address } else { format!("{address}:{PORT}") },
             tls_directory,
             connections_max: conf.integer("ozonide.nbd.connections.max", 1_024)?,
-            memory_bytes: conf.size(MEMORY, MEMORY_BYTES)?,
+            memory_bytes: BudgetSetting::NBD.read(conf)?,
             journal_directory: conf.string(JOURNAL_DIRECTORY, "")?,
             http: HttpSettings::read(conf, &keys)?,
         })

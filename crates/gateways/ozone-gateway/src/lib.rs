@@ -1,4 +1,4 @@
-//! What the S3, HDFS and NBD gateways share.
+//! What the S3, HDFS and NBD gateways and the console share.
 //!
 //! ```text
 //!  client ─► Upload ───► KeyWriter        each holds a Share of one MemoryBudget, which grows while its
@@ -10,10 +10,12 @@
 mod budget;
 mod download;
 mod heartbeats;
+mod sizing;
 mod upload;
 
 pub use budget::{MemoryBudget, Share};
 pub use download::Download;
 pub use heartbeats::Heartbeats;
 pub use om_proto::gateways::Kind;
+pub use sizing::{BudgetSetting, process_budget_bytes};
 pub use upload::{CHECK_INTERVAL, Sink, Upload};

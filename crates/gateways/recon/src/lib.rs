@@ -47,6 +47,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use ozone_config::Configuration;
+use ozone_gateway::MemoryBudget;
 use ozone_http::axum::Router;
 use ozone_http::axum::middleware::{from_fn_with_state, map_response};
 use ozone_http::health::{self, Readiness};
@@ -93,6 +94,7 @@ impl Console {
         let cluster = Arc::new(Cluster::new(settings::logged_in(conf, &host)?)?);
         let logins = Arc::new(Logins::new(conf, &http, &host, Arc::clone(&cluster))?);
         let access = Arc::new(Access::new(conf, &http, Arc::clone(&logins))?);
+        let budget = downloads::budget(conf)?;
         let scoped = |scope: Scope, pages: Router<Arc<Cluster>>| {
             api::add_routes(Router::new().nest("/console", pages), scope)
                 .with_state(Arc::clone(&cluster))
@@ -110,13 +112,13 @@ impl Console {
             .merge(scoped(Scope::Own, keys::own_routes()))
             .merge(login::routes(Arc::clone(&access)))
             .merge(quota::volume_route(Arc::clone(&access), Arc::clone(&cluster)))
-            .merge(downloads::routes(Arc::clone(&access), Arc::clone(&cluster)))
+            .merge(downloads::routes(Arc::clone(&access), Arc::clone(&cluster), budget.clone()))
             .merge(objects::routes(logins))
             .route_layer(from_fn_with_state(Arc::clone(&access), access::check_host))
             .merge(assets::routes())
             .layer(map_response(reply::protect))
             .fallback_service(
-                daemon(conf, &host)
+                daemon(conf, &host, budget)
                     .router(&http, Router::new())
                     .layer(from_fn_with_state(access, access::check_instrumentation)),
             );
@@ -145,7 +147,9 @@ impl Console {
 }
 
 /// The endpoints that every daemon has. The console is ready without the cluster, because it is needed most when that is down.
-fn daemon(conf: &Configuration, host: &str) -> Daemon {
+fn daemon(conf: &Configuration, host: &str, budget: MemoryBudget) -> Daemon {
+    let registry = ozone_http::registry("Recon", host);
+    registry.register(move |records| budget.collect("data", records));
     let bean = Bean {
         name: "Hadoop:service=Recon,name=ReconInfo,component=ServerRuntime".to_owned(),
         modeler: "Recon",
@@ -154,7 +158,7 @@ fn daemon(conf: &Configuration, host: &str) -> Daemon {
     Daemon {
         title: "Console",
         conf: Arc::new(conf.clone()),
-        registry: ozone_http::registry("Recon", host),
+        registry,
         beans: Arc::new(move || vec![bean.clone()]),
         readiness: health::probe(|| Readiness::from(Ok("serving".to_owned()))),
     }

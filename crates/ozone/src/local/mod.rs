@@ -6,6 +6,7 @@
 //! ```
 //! The daemons are those of `ozone scm|om|datanode`: real RPC, real Raft, real disks.
 
+mod budgets;
 pub mod cluster;
 mod control;
 mod directory;

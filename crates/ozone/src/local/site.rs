@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use anyhow::Context;
 use ozone_config::Configuration;
 
+use crate::local::budgets;
 use crate::local::listeners::{self, Pairs, SERVICE, port_of};
 use crate::local::plan::{Plan, cannot_write, folder};
 use crate::local::secure::Secure;
@@ -141,7 +142,9 @@ pub fn prepare(
     let hdfs = (!is_secure).then(|| of_hdfs(plan)).transpose()?.map(daemon);
     let has_kerberos = hadoop_auth::method(&client)? == hadoop_auth::Method::Kerberos;
     let console = (!has_kerberos).then(|| of_console(plan, secure)).transpose()?.map(daemon);
-    Ok(Sites { scms, oms, datanodes, gateway, nbd, hdfs, console, client })
+    let mut sites = Sites { scms, oms, datanodes, gateway, nbd, hdfs, console, client };
+    budgets::divide(&mut sites)?;
+    Ok(sites)
 }
 
 fn of_console(

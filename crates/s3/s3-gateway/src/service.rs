@@ -49,10 +49,8 @@ impl Service {
         metrics: Arc<Metrics>,
         webhooks: Webhooks,
     ) -> Self {
-        let (buckets, budgets) = (
-            KnownBuckets::new(&settings.volume),
-            Budgets::new(settings.data_bytes, settings.document_bytes),
-        );
+        let (buckets, budgets) =
+            (KnownBuckets::new(&settings.volume), Budgets::new(settings.memory_bytes));
         let (settings, key_provider, webhooks) =
             (settings.into(), key_provider.into(), webhooks.into());
         let md5_lanes = Lanes::default();

@@ -5,14 +5,10 @@ use hdds_types::ReplicationConfig;
 use om_proto::BucketLayoutProto;
 use ozone_client::replication::of_file_systems;
 use ozone_config::Configuration;
+use ozone_gateway::BudgetSetting;
 use ozone_http::{AuthKeys, HttpKeys, HttpSettings};
 
-use crate::http::memory_budget;
 use crate::http::rate_limit;
-
-/// The smallest allowed memory limit in bytes. An eighth of it is for buffered bodies, and must
-/// hold the largest XML document.
-const MEMORY_BYTES_MIN: u64 = 64 << 20;
 
 /// The gateway's settings, mostly from the keys `ozone.s3g.*` and `ozonide.s3.*`.
 pub struct Settings {
@@ -48,10 +44,8 @@ pub struct Settings {
     pub defaults_to_ec: bool,
     /// Whether the OM enforces Ozone's ACLs.
     pub ozone_acls: bool,
-    /// The memory budget for object data in bytes: seven eighths of `ozonide.s3.memory.max`,
-    /// default 4 GB. The remaining eighth is `document_bytes`, for buffered request bodies.
-    pub data_bytes: u64,
-    pub document_bytes: u64,
+    /// The memory budget for object data and buffered request bodies: `ozonide.s3.memory.max`.
+    pub memory_bytes: u64,
     /// The allowed requests per second from one IP address: `ozonide.s3.requests.per.second`,
     /// default 0 (unlimited).
     pub rate: u64,
@@ -96,15 +90,8 @@ impl Settings {
             })?,
         };
         let access_control = conf.boolean("ozonide.s3.access.control", false)?;
-        let memory = conf.size(memory_budget::KEY, 4 << 30)?;
-        if memory < MEMORY_BYTES_MIN {
-            return Err(conf
-                .malformed(memory_budget::KEY, &format!("{memory}B"), "64MB or more")
-                .into());
-        }
         Ok(Self {
-            data_bytes: memory - memory / 8,
-            document_bytes: memory / 8,
+            memory_bytes: BudgetSetting::S3.read(conf)?,
             rate: conf.integer(rate_limit::KEY, 0)?,
             http: HttpSettings::read(conf, &keys)?,
             pages: HttpSettings::read(conf, &pages)?,

@@ -251,7 +251,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("s3-import", &["s3-signature", "ozone-config", "ozone-http"]),
     (
         "ozone-gateway",
-        &["hdds-client", "hdds-types", "om-proto", "ozone-client", "ozone-daemon", "ozone-metrics"],
+        &[
+            "hdds-client",
+            "hdds-types",
+            "om-proto",
+            "ozone-client",
+            "ozone-config",
+            "ozone-daemon",
+            "ozone-metrics",
+        ],
     ),
     (
         "s3-gateway",
@@ -324,6 +332,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "recon",
         &[
+            "ozone-gateway",
             "oidc",
             "s3-identities",
             "s3-policy",
@@ -529,6 +538,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone",
         &[
+            "ozone-gateway",
             "s3-identities",
             "invariant",
             "block-volume",

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow, ensure};
 use futures_util::StreamExt;
+use ozone_gateway::Share;
 use ozone_http::axum::body::Bytes;
 use ozone_http::axum::http::header;
 use ozone_http::axum::response::IntoResponse;
@@ -51,6 +52,7 @@ pub struct Plan {
     /// The length of the archive.
     pub bytes: u64,
     _turn: Turn,
+    _memory: Share,
 }
 
 /// What the zip writer has produced and the browser has yet to get.
@@ -152,10 +154,15 @@ impl Archive {
     /// Lists the objects. A plan holds one of `turns` for as long as it takes memory.
     pub async fn plan(&self, source: &Source, turns: &Turns) -> Result<Plan, Failure> {
         let _turn = turns.take(&source.user)?;
-        let objects = source.list(&self.selection).await?;
+        let (objects, _memory) = source.list(&self.selection).await?;
         let plan = tokio::task::spawn_blocking(move || {
             let entries = entries_of(objects);
-            anyhow::Ok(Plan { bytes: write_blank(&entries, Counter(0))?.0, entries, _turn })
+            anyhow::Ok(Plan {
+                bytes: write_blank(&entries, Counter(0))?.0,
+                entries,
+                _turn,
+                _memory,
+            })
         });
         Ok(plan.await.context("failed to plan the archive")??)
     }

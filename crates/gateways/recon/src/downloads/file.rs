@@ -4,6 +4,7 @@ use futures_util::stream;
 use om_proto::object::OF_ENCRYPTED;
 use ozone_client::key::Key;
 use ozone_client::{ClientError, OzoneClient};
+use ozone_gateway::{Download, Share};
 use ozone_http::axum::body::Body;
 use ozone_http::axum::http::{HeaderMap, StatusCode, header};
 use ozone_http::axum::response::IntoResponse;
@@ -36,7 +37,7 @@ pub async fn describe(client: &OzoneClient, path: &str) -> Result<Value, Failure
 }
 
 /// The key, or the range that `request` names unless the key has changed.
-pub async fn read(client: &OzoneClient, path: &str, request: &HeaderMap) -> Reply {
+pub async fn read(client: &OzoneClient, path: &str, request: &HeaderMap, share: Share) -> Reply {
     let key = find(client, path).await?;
     let size = key.summary.data_size;
     let etag = format!("\"{}-{}-{size}\"", key.generation, key.summary.modification_time);
@@ -52,9 +53,10 @@ pub async fn read(client: &OzoneClient, path: &str, request: &HeaderMap) -> Repl
     let range = part.clone().unwrap_or(0..size);
     let length = range.end - range.start;
     let reader = ask(client.read(key, range.start, length)).await?;
-    let chunks = stream::try_unfold(Box::new(reader), |mut reader| async move {
-        let chunk = Box::pin(reader.next()).await?;
-        Ok::<_, ClientError>(chunk.map(|chunk| (chunk, reader)))
+    let download = Download::new(reader, share, &client.settings().blocks).await?;
+    let chunks = stream::try_unfold(download, |mut download| async move {
+        let chunk = Box::pin(download.next()).await?;
+        Ok::<_, ClientError>(chunk.map(|chunk| (download.attach(chunk), download)))
     });
     let status = if part.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
     let last = range.end.saturating_sub(1);

@@ -10,7 +10,10 @@ mod selection;
 mod turns;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use ozone_config::{ConfigError, Configuration};
+use ozone_gateway::{BudgetSetting, MemoryBudget};
 use ozone_http::axum::Router;
 use ozone_http::axum::body::{Body, Bytes};
 use ozone_http::axum::extract::{DefaultBodyLimit, Path, State};
@@ -32,6 +35,8 @@ use crate::relay;
 use crate::reply::{self, Failure, Reply, parameter, required};
 use crate::sessions::{self, LOGIN_LIFETIME, Sessions};
 
+/// How long a download waits for memory. A browser does not retry it.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(20);
 const SELECTION_BYTES_MAX: usize = 128 << 10;
 /// A browser's PDF viewer does not load in a sandbox. It runs in an origin of its own, and only the console may frame it.
 const PDF_POLICY: &str = "default-src 'none'; frame-ancestors 'self'";
@@ -54,9 +59,16 @@ struct Downloads {
     cluster: Arc<Cluster>,
     tickets: Sessions<Arc<Ticket>>,
     archives: Turns,
+    budget: MemoryBudget,
 }
 
-pub fn routes(access: Arc<Access>, cluster: Arc<Cluster>) -> Router {
+/// The memory for files that the console reads itself, and for the listings of archives. Objects of S3 only pass through.
+pub fn budget(conf: &Configuration) -> Result<MemoryBudget, ConfigError> {
+    let setting = BudgetSetting::CONSOLE;
+    Ok(MemoryBudget::new(setting.read(conf)?, setting.key, ADMISSION_TIMEOUT))
+}
+
+pub fn routes(access: Arc<Access>, cluster: Arc<Cluster>, budget: MemoryBudget) -> Router {
     let (tickets, archives) = (Sessions::new(LOGIN_LIFETIME), Turns::default());
     Router::new()
         .route("/console/s3/download", post(ticket_to_object))
@@ -65,7 +77,7 @@ pub fn routes(access: Arc<Access>, cluster: Arc<Cluster>) -> Router {
         .route("/console/s3/download/{ticket}", get(download))
         .route("/console/s3/archive/{ticket}", get(progress).delete(cancel))
         .layer(DefaultBodyLimit::max(SELECTION_BYTES_MAX))
-        .with_state(Arc::new(Downloads { access, cluster, tickets, archives }))
+        .with_state(Arc::new(Downloads { access, cluster, tickets, archives, budget }))
 }
 
 fn expired() -> Failure {
@@ -88,6 +100,7 @@ impl Downloads {
             gateway: self.access.logins.gateway(request).clone(),
             credentials,
             user: self.user(request),
+            budget: self.budget.clone(),
         })
     }
 
@@ -151,7 +164,8 @@ async fn download(
         Content::File(path, visitor) => {
             let admitted = this.access.admit(Scope::Delegated, &request).await.ok();
             admitted.filter(|(now, _)| now.0 == visitor.0).ok_or_else(expired)?;
-            (file::read(&this.cluster.manager.of(visitor)?, path, &request.headers).await?, path)
+            let client = this.cluster.manager.of(visitor)?;
+            (file::read(&client, path, &request.headers, this.budget.share()).await?, path)
         }
         Content::Archive(archive) => {
             let response = Arc::clone(archive).send(source.await?, &this.archives).await?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use chrono::DateTime;
+use ozone_gateway::{BudgetSetting, MemoryBudget, Share};
 use ozone_http::axum::body::{Body, to_bytes};
 use ozone_http::axum::http::{HeaderMap, Method, StatusCode};
 use ozone_http::axum::response::Response;
@@ -19,6 +20,11 @@ use crate::reply::{Failure, Reply};
 const OBJECTS_MAX: usize = 100_000;
 const NAME_BYTES_MAX: usize = 16 << 20;
 const PAGE_BYTES_MAX: usize = 8 << 20;
+/// An estimate of what an archive holds for each object: the copies of its name, and its entries in the plan and the directory.
+const NAME_COPIES: usize = 4;
+const ENTRY_BYTES: usize = 300;
+/// Listings leave the rest of the budget to downloads of files.
+const BUDGET_PERCENT_MAX: u64 = 75;
 
 /// Names in one folder of a bucket, relative to that folder.
 #[derive(Deserialize)]
@@ -41,6 +47,7 @@ pub struct Source {
     pub gateway: Gateway,
     pub credentials: Arc<Credentials>,
     pub user: String,
+    pub budget: MemoryBudget,
 }
 
 struct Page {
@@ -49,10 +56,13 @@ struct Page {
 }
 
 impl Source {
-    /// The selected objects by their names in the folder.
-    pub async fn list(&self, selection: &Selection) -> Result<BTreeMap<String, Object>, Failure> {
+    /// The selected objects by their names in the folder, and the memory for their archive.
+    pub async fn list(
+        &self,
+        selection: &Selection,
+    ) -> Result<(BTreeMap<String, Object>, Share), Failure> {
         let Selection { bucket, folder, keys, prefixes } = selection;
-        let (mut found, mut name_bytes) = (BTreeMap::new(), 0);
+        let (mut found, mut name_bytes, mut share) = (BTreeMap::new(), 0, self.budget.share());
         for name in keys {
             let key = format!("{folder}{name}");
             let page = self.page(bucket, &key, "1", None).await?;
@@ -78,13 +88,20 @@ impl Source {
                         NAME_BYTES_MAX >> 20
                     )));
                 }
+                let bytes = name_bytes * NAME_COPIES + found.len() * ENTRY_BYTES;
+                if !share.try_grow(bytes as u64, BUDGET_PERCENT_MAX) {
+                    return Err(Failure::unavailable(format!(
+                        "the console has reached its memory limit ({}); select less, or retry later",
+                        BudgetSetting::CONSOLE.key
+                    )));
+                }
                 token = page.next;
                 if token.is_none() {
                     break;
                 }
             }
         }
-        Ok(found)
+        Ok((found, share))
     }
 
     async fn page(

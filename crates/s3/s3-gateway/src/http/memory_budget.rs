@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use ozone_gateway::MemoryBudget;
+use ozone_gateway::{BudgetSetting, MemoryBudget};
 use ozone_metrics::Records;
 
-/// The configuration key of the gateway's memory limit.
-pub const KEY: &str = "ozonide.s3.memory.max";
+/// The budget for documents holds the largest one.
+const DOCUMENTS_BYTES_MIN: u64 = 8 << 20;
 /// How long a new transfer waits for memory before it is throttled with `SlowDown`, which SDKs retry later.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -19,9 +19,13 @@ pub struct Budgets {
 }
 
 impl Budgets {
-    pub fn new(data_bytes: u64, document_bytes: u64) -> Self {
-        let budget = |bytes| MemoryBudget::new(bytes, KEY, ADMISSION_TIMEOUT);
-        Self { data: budget(data_bytes), documents: budget(document_bytes) }
+    pub fn new(total_bytes: u64) -> Self {
+        let document_bytes = (total_bytes / 8).max(DOCUMENTS_BYTES_MIN);
+        let budget = |bytes| MemoryBudget::new(bytes, BudgetSetting::S3.key, ADMISSION_TIMEOUT);
+        Self {
+            data: budget(total_bytes.saturating_sub(document_bytes)),
+            documents: budget(document_bytes),
+        }
     }
 
     pub fn collect(&self, records: &mut Records) {
