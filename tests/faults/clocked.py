@@ -14,16 +14,16 @@ import uuid
 from typing import Any
 
 from tests.harness.clusters import Clusters
-from tests.harness.machines import BUCKET, FAST_DELETION, Machines
+from tests.harness.machines import BUCKET, Machines
 from tests.harness.objects import Objects
 from tests.harness.preload import Clock, preloading
 from tests.harness.prerequisites import Unavailable
+from tests.harness.settings import FAST_DELETION
 
 DAY = 86_400
 YEAR = 365 * DAY
 # The services run often, so that each sees a short fault. Nothing expires within an hour.
 SETTINGS = FAST_DELETION | {
-    "ozonide.om.archive.enabled": "true",
     "ozonide.s3.lifecycle.day": "1h",
     "ozone.om.open.key.cleanup.service.interval": "1s",
     "ozone.om.open.mpu.cleanup.service.interval": "1s",
