@@ -29,6 +29,7 @@ from tests.harness.archives import await_complete
 from tests.harness.configuration import read_site, write_site
 from tests.harness.operated import Operated
 from tests.harness.restorable import Restorable, restorable
+from tests.harness.settings import ONE_MACHINE
 
 CREATE = ("ommg", "--operation", "CREATE_KEY", "--threads", 64)
 LOADS = {"Empty keys": (*CREATE, "-n", 30_000), "Keys of 1 KB": (*CREATE, "--size", "1KB", "-n", 6_000)}
@@ -37,8 +38,6 @@ KEYS_PER_COMMAND = 100_000
 LOG_SHARE = 0.05
 # The prefixes of the daemons' names.
 DAEMONS = {"Datanodes": "dn", "OMs": "om", "SCMs": "scm", "S3 gateway": "s3g", "All": ""}
-# The harness shortens these timers.
-TIMERS = ("hdds.heartbeat.interval", "hdds.scm.wait.time.after.safemode.exit")
 # After so long, followers have appended what they had collected.
 SETTLING_SECONDS = 20
 
@@ -49,12 +48,14 @@ class Usage(NamedTuple):
 
 
 class Quiet(Operated):
+    """Has none of the shortened timers of the harness."""
+
     BASE_SETTINGS = {}
 
     def write_configuration(self) -> None:
         super().write_configuration()
         for conf in (self.root / "conf").iterdir():
-            write_site(conf, {key: value for key, value in read_site(conf).items() if key not in TIMERS})
+            write_site(conf, {key: value for key, value in read_site(conf).items() if key not in ONE_MACHINE})
 
     def usage(self, prefix: str) -> Usage:
         """Of the daemons whose names begin with `prefix`, since their start."""
