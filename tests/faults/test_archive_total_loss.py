@@ -21,6 +21,7 @@ from tests.harness.settings import FAST_EXPIRY
 
 NBD_PROXY = {f"hadoop.proxyuser.{user}.{what}": "*" for user in ("nbd", "admin") for what in ("users", "hosts")}
 LOAD_SECONDS = 4
+METRICS_TOKEN = "scraper"
 
 
 class Wide(Operated):
@@ -86,7 +87,8 @@ def test_the_archive_rebuilds_a_secure_cluster(clusters, note):
 
 def test_followers_leave_changes_to_the_leader_until_it_fails(clusters):
     """Followers append rarely. The leader freezes with a write that it has not archived, and 2 s later all OMs are lost."""
-    cluster = clusters.add(Operated(clusters.options, ARCHIVE | new_key(clusters.root))).start_with_objects()
+    settings = ARCHIVE | new_key(clusters.root) | {"hdds.prometheus.endpoint.token": METRICS_TOKEN}
+    cluster = clusters.add(Operated(clusters.options, settings)).start_with_objects()
     cluster.objects.s3_credentials = [line.split("=", 1)[1] for line in cluster.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]
     cluster.objects.start_gateway()
     await_complete(cluster)
@@ -112,7 +114,8 @@ def test_followers_leave_changes_to_the_leader_until_it_fails(clusters):
 
 
 def appends(cluster: Operated, om: str) -> int:
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{cluster.http_address(om)}/prom", timeout=10) as page:
+    request = urllib.request.Request(f"http://{cluster.http_address(om)}/prom", headers={"Authorization": f"Bearer {METRICS_TOKEN}"})
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=10) as page:
         return int(re.findall(r"^archive_metrics_appends\S* (\d+)", page.read().decode(), re.MULTILINE)[0])
 
 
