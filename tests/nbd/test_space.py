@@ -1,6 +1,7 @@
 """Disks return their space: with a rolling snapshot, and on full datanodes."""
 
 import random
+import select
 from collections.abc import Callable
 
 import pytest
@@ -9,6 +10,7 @@ from tests.harness import logs, nbd
 from tests.harness.clusters import Clusters
 from tests.harness.machines import BUCKET
 from tests.harness.nbd import BLOCK, DISK, MB, attempt, run, served, wait_until
+from tests.harness.settings import FAST_DELETION
 
 
 def test_a_rolling_snapshot_takes_at_most_twice_the_data(clusters: Clusters, seed: int, note: Callable[[str], None]) -> None:
@@ -71,3 +73,24 @@ def test_a_disk_is_read_and_trimmed_on_full_datanodes(clusters: Clusters, free_m
         cluster.disks.empty(datanode)
     assert client.reply() == 0 and client.request(nbd.READ, 0, 1) == (0, b"d"), "the write does not go on"
     run(*it.ozone, "admin", "fsck")
+
+
+def test_a_guest_that_has_filled_the_datanodes_goes_on_after_a_trim(clusters: Clusters, note: Callable[[str], None]) -> None:
+    """The trim alone returns enough space on the datanodes for the writes that wait."""
+    it = served(clusters, FAST_DELETION, on_images=True)
+    cluster, piece = it.daemons, b"a" * (4 * MB)
+    cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
+    it.disk("create", DISK, "--size", "1GB")
+    client = it.connect(DISK)
+    assert client.write(0, b"a" * (32 * MB), nbd.FUA) == 0, "the first write"
+    for datanode in cluster.datanodes:
+        cluster.disks.fill(datanode, 450 * MB)
+    for offset in range(32 * MB, 1024 * MB, len(piece)):
+        client.send(nbd.WRITE, offset, len(piece), piece)
+        if not select.select([client.socket], [], [], 10)[0] and "out of space" in attempt(*it.ozone, "admin", "status").stdout:
+            break
+        assert client.reply() == 0, "a write failed instead of waiting"
+    assert it.connect(DISK).request(nbd.TRIM, 0, offset, flags=nbd.FUA)[0] == 0, "the trim failed"
+    assert client.reply() == client.write(0, piece, nbd.FUA) == 0, "the writes do not go on"
+    assert client.request(nbd.READ, offset, len(piece)) == (0, piece), "the write that waited is lost"
+    note(f"full after {offset // MB} MB")

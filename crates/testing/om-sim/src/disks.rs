@@ -217,7 +217,7 @@ impl Run {
         }
         one_of! {
             90 write(), 6 trim(), 25 request(Request::Flush), 8 verify(), 4 inspect(), 6 pause(),
-            8 kill_server(), 2 restart_server(), 2 lose_journal(), 2 attach(true), 3 wake_fenced(), 3 outage(), 2 abandon_connection(),
+            8 kill_server(), 2 restart_server(), 2 lose_journal(), 2 attach(true), 3 wake_fenced(), 3 outage(), 2 fill_datanodes(), 2 abandon_connection(),
             4 snapshot(), 2 delete_snapshot(), 2 clone_disk(), 2 flatten(), 2 rollback(), 1 rename(), 1 grow(), 1 back_up(), 1 delete(), 4 undelete(),
             2 copy_disk(), 2 copy_header(),
             3 set_quota(), 3 set_directory_quota(), 2 change_permission(), 2 snapshot_bucket(), 2 restore_bucket(), 1 expire(), 3 mistake(), 4 background(), 1 restore_om(), 1 check(),

@@ -172,6 +172,7 @@ impl Servers {
             demand.check(&self.ns(), Amount::default())?;
         }
         if let Some(wanted) = wanted {
+            self.outages.check_space(&request.client_id)?;
             let blocks = (0..wanted.count).map(|_| self.allocate(wanted.replication));
             command::provide(request, blocks.collect());
         }

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use om_core::Failure;
+use om_proto::Status;
+use om_proto::disks::DiskRequest;
 use scm_core::rng::Rng;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -15,6 +18,20 @@ pub struct Outages {
     pub om_down_until: Option<Instant>,
     /// Reads fail until then.
     pub datanodes_down_until: Option<Instant>,
+    /// Until then, only the reserve of the datanodes takes blocks.
+    pub datanodes_full_until: Option<Instant>,
+}
+
+impl Outages {
+    /// Rejects an allocation on full datanodes, as the OM does.
+    pub(super) fn check_space(&self, client_id: &str) -> Result<(), Failure> {
+        let is_full = self.datanodes_full_until.is_some_and(|end| end > Instant::now());
+        if is_full && DiskRequest::of(client_id) != Some(DiskRequest::WithReserve) {
+            let message = "FAILED_TO_FIND_NODES_WITH_SPACE: 3 out of space";
+            return Err(Failure::new(Status::ScmInSafeMode, message));
+        }
+        Ok(())
+    }
 }
 
 impl Cluster {

@@ -113,6 +113,27 @@ impl Run {
         Ok(())
     }
 
+    /// The guest reads, trims and flushes its earlier writes without waiting for space. A later write waits.
+    pub(super) async fn fill_datanodes(&mut self) -> Result<()> {
+        self.write().await?;
+        let end = Instant::now() + Duration::from_secs(40);
+        self.world.cluster.lock().outages.datanodes_full_until = Some(end);
+        self.pause().await?;
+        match self.rng.below(4) {
+            0 => self.subject().guest.server.restart(Ending::Kill).await?,
+            1 => self.subject().guest.server.restart(Ending::Shutdown).await?,
+            2 => self.attach(true).await?,
+            _ => {}
+        }
+        self.trim().await?;
+        self.request(Request::Flush).await?;
+        self.verify().await?;
+        ensure!(Instant::now() < end, "the guest has waited for space");
+        self.write().await?;
+        tokio::time::sleep_until(end).await;
+        Ok(())
+    }
+
     /// Writes wait on a second connection. The guest closes that, repeats them in another order, and writes on.
     pub(super) async fn abandon_connection(&mut self) -> Result<()> {
         self.verify().await?;
