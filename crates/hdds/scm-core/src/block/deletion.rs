@@ -6,7 +6,7 @@
 //! still has the blocks. Datanodes delete independently: one that is in maintenance gets the
 //! transaction when it returns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hdds_proto::hdds::command_status::Status as CommandState;
 use hdds_proto::hdds::scm_command_proto::Type;
@@ -50,9 +50,11 @@ pub struct Deletion {
     /// The datanodes that have acknowledged each deletion transaction.
     acknowledged: FxHashMap<i64, SmallVec<[DatanodeId; 3]>>,
     /// The transactions in `acknowledged`, by container.
-    by_container: FxHashMap<ContainerId, SmallVec<[i64; 2]>>,
+    by_container: BTreeSet<(ContainerId, i64)>,
+    /// The container of each transaction in `acknowledged`.
+    containers: FxHashMap<i64, ContainerId>,
     /// When each transaction was last sent to each datanode.
-    sent: FxHashMap<(i64, DatanodeId), Millis>,
+    sent: FxHashMap<i64, SmallVec<[(DatanodeId, Millis); 3]>>,
     /// The finished transactions whose removal is proposed but not applied yet.
     finished: FxHashSet<i64>,
     /// The id of the transaction after which the next deletion round continues; 0 starts from the
@@ -68,28 +70,34 @@ pub struct Deletion {
 
 impl Deletion {
     pub(crate) fn forget_node(&mut self, node: DatanodeId) {
-        self.sent.retain(|(_, sent_to), _| *sent_to != node);
+        self.sent.values_mut().for_each(|sent| sent.retain(|(sent_to, _)| *sent_to != node));
+    }
+
+    /// Forgets that a transaction was sent to a datanode. Returns false if it was not.
+    fn forget_sent(&mut self, id: i64, node: DatanodeId) -> bool {
+        let Some(sent) = self.sent.get_mut(&id) else { return false };
+        let at = sent.iter().position(|(sent_to, _)| *sent_to == node);
+        at.map(|at| sent.swap_remove(at)).is_some()
     }
 
     /// Discards a datanode's acknowledgements for a container. They applied to the replica that it
     /// had; a later replica may still have the blocks.
     pub(crate) fn forget_replica(&mut self, container: ContainerId, node: DatanodeId) {
-        for id in self.by_container.get(&container).into_iter().flatten() {
+        for (_, id) in self.by_container.range((container, i64::MIN)..=(container, i64::MAX)) {
             self.acknowledged.entry(*id).and_modify(|nodes| nodes.retain(|it| *it != node));
         }
     }
 
+    /// Any heartbeat can finish some transactions, so this must not look at the others.
     pub(crate) fn forget(&mut self, ids: &[i64]) {
-        let gone: FxHashSet<i64> = ids.iter().copied().collect();
-        for id in &gone {
+        for id in ids {
             self.acknowledged.remove(id);
             self.finished.remove(id);
+            self.sent.remove(id);
+            if let Some(container) = self.containers.remove(id) {
+                self.by_container.remove(&(container, *id));
+            }
         }
-        self.sent.retain(|(id, _), _| !gone.contains(id));
-        self.by_container.retain(|_, ids| {
-            ids.retain(|id| !gone.contains(id));
-            !ids.is_empty()
-        });
     }
 
     pub(crate) fn reset(&mut self) {
@@ -356,14 +364,15 @@ impl Core {
         let command =
             DeleteBlocksCommandProto { deleted_blocks_transactions: transactions, cmd_id: 0 };
         if self.send(node, Command::DeleteBlocks(Box::new(command))) {
+            let mut is_repeat = false;
+            for id in &ids {
+                is_repeat |= self.deletion.forget_sent(*id, node);
+                self.deletion.sent.entry(*id).or_default().push((node, now));
+            }
             let stats = self.deletion.stats.datanodes.entry(node).or_default();
             stats.commands_sent += 1;
             stats.transactions_sent += ids.len() as u64;
             stats.blocks_sent += blocks as u64;
-            let mut is_repeat = false;
-            for id in ids {
-                is_repeat |= self.deletion.sent.insert((id, node), now).is_some();
-            }
             stats.commands_timed_out += u64::from(is_repeat);
         }
     }
@@ -405,7 +414,7 @@ impl Core {
             stats.transactions_succeeded += succeeded as u64;
             stats.transactions_failed += (ack.results.len() - succeeded) as u64;
             for result in &ack.results {
-                self.deletion.sent.remove(&(result.tx_id, node));
+                self.deletion.forget_sent(result.tx_id, node);
                 if result.success && self.acknowledge(result.tx_id, node) {
                     done.push(result.tx_id);
                 }
@@ -425,7 +434,8 @@ impl Core {
             return false;
         }
         let acknowledged = self.deletion.acknowledged.entry(id).or_insert_with(|| {
-            self.deletion.by_container.entry(container.id).or_default().push(id);
+            self.deletion.by_container.insert((container.id, id));
+            self.deletion.containers.insert(id, container.id);
             SmallVec::new()
         });
         if !acknowledged.contains(&node) {
@@ -486,9 +496,8 @@ fn needs_sending(
     rules: &crate::Rules,
 ) -> bool {
     let acknowledged = deletion.acknowledged.get(&id).is_some_and(|nodes| nodes.contains(&node));
-    let under_way = deletion
-        .sent
-        .get(&(id, node))
-        .is_some_and(|sent| now.saturating_sub(*sent) < rules.deletion_timeout_ms);
+    let mut sent = deletion.sent.get(&id).into_iter().flatten();
+    let under_way =
+        sent.any(|(to, at)| *to == node && now.saturating_sub(*at) < rules.deletion_timeout_ms);
     !acknowledged && !under_way
 }
