@@ -53,7 +53,7 @@ impl Service {
             (KnownBuckets::new(&settings.volume), Budgets::new(settings.memory_bytes));
         let (settings, key_provider, webhooks) =
             (settings.into(), key_provider.into(), webhooks.into());
-        let md5_lanes = Lanes::default();
+        let md5_lanes = Lanes::with_backlog(budgets.hash_backlog_bytes);
         Self {
             client,
             settings,

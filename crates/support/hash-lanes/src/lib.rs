@@ -76,6 +76,13 @@ impl<S: State> Lanes<S> {
         Self { empty, streams }
     }
 
+    /// Lanes whose streams divide a backlog of at most `total_bytes`, if that is less than the default. Each can still queue a piece.
+    pub fn with_backlog(total_bytes: u64) -> Self {
+        let lanes = Self::default();
+        lanes.streams.lock().limit_backlog(total_bytes);
+        lanes
+    }
+
     /// A new stream, to be used within a Tokio runtime.
     pub fn hasher(&self) -> Hasher<S> {
         Hasher { lanes: self.clone(), inline: self.empty.clone(), id: None }

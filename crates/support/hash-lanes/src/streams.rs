@@ -11,7 +11,7 @@ use crate::round::Lane;
 /// The backlog of one stream is full at its share of the total, within these bounds, in bytes.
 const BACKLOG_BYTES_MIN: usize = 128 << 10;
 pub(crate) const BACKLOG_BYTES_MAX: usize = 4 << 20;
-const TOTAL_BACKLOG_BYTES: usize = 64 << 20;
+const TOTAL_BACKLOG_BYTES_MAX: usize = 64 << 20;
 /// A piece may hold on to much more memory than its length.
 const BACKLOG_PIECES_MAX: usize = 64;
 
@@ -34,12 +34,18 @@ pub(crate) struct Streams<S> {
     lanes: usize,
     workers: usize,
     workers_max: usize,
+    total_backlog_bytes: usize,
 }
 
 impl<S: Clone> Streams<S> {
     pub fn new(lanes: usize, workers_max: usize) -> Self {
         let (all, ready) = Default::default();
-        Self { all, ready, next_id: 0, lanes, workers: 0, workers_max }
+        let total_backlog_bytes = TOTAL_BACKLOG_BYTES_MAX;
+        Self { all, ready, next_id: 0, lanes, workers: 0, workers_max, total_backlog_bytes }
+    }
+
+    pub fn limit_backlog(&mut self, total_bytes: u64) {
+        self.total_backlog_bytes = total_bytes.min(TOTAL_BACKLOG_BYTES_MAX as u64) as usize;
     }
 
     pub fn insert(&mut self, state: S) -> Id {
@@ -65,7 +71,7 @@ impl<S: Clone> Streams<S> {
     }
 
     pub fn has_capacity(&self, id: Id) -> bool {
-        let share = TOTAL_BACKLOG_BYTES / self.all.len().max(1);
+        let share = self.total_backlog_bytes / self.all.len().max(1);
         self.all.get(&id).is_none_or(|stream| {
             stream.backlog_bytes < share.clamp(BACKLOG_BYTES_MIN, BACKLOG_BYTES_MAX)
                 && stream.backlog.len() < BACKLOG_PIECES_MAX

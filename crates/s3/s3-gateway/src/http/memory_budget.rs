@@ -16,6 +16,8 @@ pub struct Budgets {
     pub data: MemoryBudget,
     /// For buffered XML and JSON bodies and form fields, which need no authentication.
     pub documents: MemoryBudget,
+    /// The data that can wait for each hash function, in addition to the budgets.
+    pub hash_backlog_bytes: u64,
 }
 
 impl Budgets {
@@ -25,6 +27,7 @@ impl Budgets {
         Self {
             data: budget(total_bytes.saturating_sub(document_bytes)),
             documents: budget(document_bytes),
+            hash_backlog_bytes: total_bytes / 16,
         }
     }
 

@@ -77,7 +77,7 @@ impl Server {
         let keys = settings.signatures.then(|| Keys::new(client.clone()));
         Ok(Self {
             rate: Rate::new(settings.rate),
-            sha256_lanes: Lanes::default(),
+            sha256_lanes: Lanes::with_backlog(service.budgets.hash_backlog_bytes),
             adapter: Adapter::new(service.clone())?,
             usual: service,
             tenants: Tenants::default(),
