@@ -186,7 +186,7 @@ impl LocalCluster {
         } else if let Some(member) = self.datanodes.iter().find(|member| member.name == name) {
             let mut running = member.running.lock().await;
             match (running.take(), on) {
-                (None, true) => *running = Some(Datanode::start(&member.conf).await?),
+                (None, true) => *running = Some(start_serving(&member.conf).await?),
                 (Some(datanode), false) => datanode.shutdown().await?,
                 (same, _) => *running = same,
             }
@@ -337,4 +337,17 @@ async fn start_scms(confs: Vec<Configuration>, before: usize) -> anyhow::Result<
             running: Mutex::new(Some(scm)),
         })
         .collect())
+}
+
+/// Starts a datanode and waits until it serves, which it does once an SCM has admitted it. The wait is short, since all SCMs may be stopped.
+async fn start_serving(conf: &Configuration) -> anyhow::Result<Datanode> {
+    const WAIT_MAX: Duration = Duration::from_secs(10);
+    let datanode = Datanode::start(conf).await?;
+    let serving = async {
+        while datanode.node().services().is_none() {
+            tokio::time::sleep(READY_POLL).await;
+        }
+    };
+    let _ = tokio::time::timeout(WAIT_MAX, serving).await;
+    Ok(datanode)
 }
