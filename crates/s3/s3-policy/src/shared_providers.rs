@@ -1,6 +1,6 @@
 //! The OpenID Connect providers that sign the tokens of all their customers as one issuer.
 //!
-//! Anybody can become a customer there, and choose most claims. So only a condition that names the customer keeps strangers out. The
+//! Anybody can become a customer there, and choose most claims. So only a condition that names the customer keeps unknown users out. The
 //! table has the providers of "Identity-provider controls for shared OIDC providers" in AWS's IAM guide, and Google.
 
 #[cfg(test)]

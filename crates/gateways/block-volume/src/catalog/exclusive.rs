@@ -195,7 +195,7 @@ impl<'a> Exclusive<'a> {
     /// Ends without a change.
     pub async fn close(self) -> Result<()> {
         takeover::put_record(self.directory, &self.last_record()).await?;
-        // This comes last, so that a command that fails or is interrupted leaves no token that nobody knows.
+        // This comes last, so that a command that fails or is interrupted leaves no token that was never printed.
         let Some(Token(token)) = self.token else { return Ok(()) };
         let attach =
             |key: ControlKey| Ok(Control { token: Some(token), ..key.of_writer(self.writer)? });

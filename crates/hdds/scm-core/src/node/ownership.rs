@@ -1,7 +1,7 @@
 //! Decides which process may use a datanode's id, and at which address.
 //!
 //! Raft assumes one log and one vote for each id, but a cloned machine has the id too. A call that differs from those of the
-//! id's owner has one of four causes. A probe of the owner's port tells them apart, or else its heartbeats do.
+//! id's owner has one of four causes. A probe of the owner's port distinguishes them, or else its heartbeats do.
 //!
 //! ```text
 //!                                 the owner's port is open            it is closed
@@ -61,7 +61,7 @@ impl fmt::Display for Machine {
     }
 }
 
-/// The RPC client id, which Java's datanodes and ours draw anew at each start.
+/// The RPC client id, which Java's datanodes and ours generate at each start.
 type Process = [u8; 16];
 
 /// The sender of a claim, registration or heartbeat.
@@ -226,7 +226,7 @@ impl Ownership {
     fn follow(&mut self, caller: &Caller, evidence: &Evidence<'_>) -> Option<()> {
         let owner = &mut self.owner;
         if owner.machine.ip != caller.machine.ip {
-            // Each connection may get another address from NAT, and nobody dials those.
+            // Each connection may get another address from NAT, and no client connects to those.
             let may_be_translated = evidence.rules.datanodes_by_name && !owner.was_reachable;
             if may_be_translated || evidence.is_open? {
                 return Some(());
