@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use compile_once::compile_once;
 use futures_util::{StreamExt, stream};
 pub use hdds_proto::archive::Container;
 use hdds_proto::archive::{METHOD, Request, Response};
@@ -132,6 +133,7 @@ pub struct Contents {
 
 impl Contents {
     /// Lists a container on `nodes`. A container of keys is recognized by its first block, and counts as empty.
+    #[compile_once]
     pub async fn list(
         datanodes: &Datanodes,
         container: u64,

@@ -222,8 +222,8 @@ impl OzoneClient {
             get_acl_request: Some(Box::new(body)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        Ok(response.get_acl_response.map(|found| *found).unwrap_or_default())
+        let mut response = self.om.submit(request).await?;
+        Ok(response.get_acl_response.take().map(|found| *found).unwrap_or_default())
     }
 
     /// Adds an ACL entry to an object. Returns `false` if the entry already existed.
@@ -237,8 +237,8 @@ impl OzoneClient {
             add_acl_request: Some(Box::new(add)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        Ok(response.add_acl_response.is_some_and(|answer| answer.response))
+        let mut response = self.om.submit(request).await?;
+        Ok(response.add_acl_response.take().is_some_and(|answer| answer.response))
     }
 
     /// Removes the permissions of an ACL entry from an object. Returns `false` if the entry did not
@@ -254,8 +254,8 @@ impl OzoneClient {
             remove_acl_request: Some(Box::new(remove)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        Ok(response.remove_acl_response.is_some_and(|answer| answer.response))
+        let mut response = self.om.submit(request).await?;
+        Ok(response.remove_acl_response.take().is_some_and(|answer| answer.response))
     }
 
     /// Replaces all ACL entries of an object.

@@ -103,7 +103,7 @@ impl OzoneClient {
             txn_apply_check_interval_seconds: Some(check_interval),
         };
         let request = request!(Prepare, prepare_request, PrepareRequest { args });
-        let answer = self.om.submit(request).await?.prepare_response;
+        let answer = self.om.submit(request).await?.prepare_response.take();
         Ok(answer.ok_or(ClientError::Malformed("prepareResponse"))?.txn_id)
     }
 
@@ -115,7 +115,7 @@ impl OzoneClient {
     pub async fn preparation(&self, index: u64) -> Result<Preparation, ClientError> {
         let body = PrepareStatusRequest { txn_id: index };
         let request = request!(PrepareStatus, prepare_status_request, body);
-        let answer = self.om.submit(request).await?.prepare_status_response;
+        let answer = self.om.submit(request).await?.prepare_status_response.take();
         let answer = answer.ok_or(ClientError::Malformed("prepareStatusResponse"))?;
         Ok(Preparation {
             status: answer.status().as_str_name(),
@@ -142,7 +142,7 @@ impl OzoneClient {
     ) -> Result<UpgradeFinalizationStatus, ClientError> {
         let body = FinalizeUpgradeRequest { upgrade_client_id: upgrade_client_id.to_owned() };
         let request = request!(FinalizeUpgrade, finalize_upgrade_request, body);
-        let answer = self.om.submit(request).await?.finalize_upgrade_response;
+        let answer = self.om.submit(request).await?.finalize_upgrade_response.take();
         Ok(answer.ok_or(ClientError::Malformed("finalizeUpgradeResponse"))?.status)
     }
 
@@ -163,7 +163,7 @@ impl OzoneClient {
             readonly: Some(readonly),
         };
         let request = request!(FinalizeUpgradeProgress, finalize_upgrade_progress_request, body);
-        let answer = self.om.submit(request).await?.finalize_upgrade_progress_response;
+        let answer = self.om.submit(request).await?.finalize_upgrade_progress_response.take();
         Ok(answer.ok_or(ClientError::Malformed("finalizeUpgradeProgressResponse"))?.status)
     }
 
@@ -173,7 +173,7 @@ impl OzoneClient {
     /// See [`ClientError`].
     pub async fn om_roles(&self) -> Result<Vec<OmRole>, ClientError> {
         let request = request!(ServiceList, service_list_request, ServiceListRequest {});
-        let answer = self.om.submit(request).await?.service_list_response;
+        let answer = self.om.submit(request).await?.service_list_response.take();
         let services = answer.ok_or(ClientError::Malformed("serviceListResponse"))?.service_info;
         let members = services.into_iter().filter(|service| service.node_type == NODE_TYPE_OM);
         Ok(members
@@ -192,7 +192,7 @@ impl OzoneClient {
     pub async fn refetch_secret_key(&self) -> Result<String, ClientError> {
         let request =
             request!(RefetchSecretKey, refetch_secret_key_request, RefetchSecretKeyRequest {});
-        let answer = self.om.submit(request).await?.refetch_secret_key_response;
+        let answer = self.om.submit(request).await?.refetch_secret_key_response.take();
         let id = answer.and_then(|answer| answer.id);
         let id = id.as_ref().map(|id| convert::uuid(id).to_string());
         id.ok_or(ClientError::Malformed("refetchSecretKeyResponse"))
@@ -256,7 +256,7 @@ impl OzoneClient {
     /// See [`ClientError`].
     pub async fn om_version(&self) -> Result<i32, ClientError> {
         let request = request!(ServiceList, service_list_request, ServiceListRequest {});
-        let answer = self.om.submit(request).await?.service_list_response;
+        let answer = self.om.submit(request).await?.service_list_response.take();
         let services = answer.map(|answer| answer.service_info).unwrap_or_default();
         let members = services.iter().filter(|service| service.node_type == NODE_TYPE_OM);
         Ok(members.map(|service| service.om_version()).min().unwrap_or(i32::MAX))
@@ -278,7 +278,7 @@ impl OzoneClient {
             token: Some(start.to_owned()),
         };
         let request = request!(ListOpenFiles, list_open_files_request, body);
-        let answer = self.om.submit(request).await?.list_open_files_response;
+        let answer = self.om.submit(request).await?.list_open_files_response.take();
         let answer = *answer.ok_or(ClientError::Malformed("listOpenFilesResponse"))?;
         let next = answer.has_more().then(|| answer.continuation_token().to_owned());
         let total = answer.total_open_key_count();
@@ -305,7 +305,7 @@ impl OzoneClient {
     pub async fn quota_repair_status(&self) -> Result<String, ClientError> {
         let body = GetQuotaRepairStatusRequest {};
         let request = request!(GetQuotaRepairStatus, get_quota_repair_status_request, body);
-        let answer = self.om.submit(request).await?.get_quota_repair_status_response;
+        let answer = self.om.submit(request).await?.get_quota_repair_status_response.take();
         let answer = answer.ok_or(ClientError::Malformed("getQuotaRepairStatusResponse"))?;
         Ok(answer.status.unwrap_or_default())
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use compile_once::compile_once;
 use hdds_proto::convert;
 use hdds_proto::hdds::{KeyValue, StorageTypeProto};
 use hdds_types::ReplicationConfig;
@@ -188,6 +189,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn bucket(&self, volume: &str, name: &str) -> Result<Bucket, ClientError> {
         names::check_volume(volume)?;
         names::check_bucket(name)?;
@@ -198,9 +200,10 @@ impl OzoneClient {
             info_bucket_request: Some(Box::new(info)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
+        let mut response = self.om.submit(request).await?;
         response
             .info_bucket_response
+            .take()
             .and_then(|found| found.bucket_info)
             .map(Bucket::from_wire)
             .ok_or(ClientError::Malformed("bucketInfo"))
@@ -210,6 +213,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn list_buckets(
         &self,
         volume: &str,
@@ -230,8 +234,8 @@ impl OzoneClient {
             list_buckets_request: Some(Box::new(list)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let found = response.list_buckets_response.map(|found| found.bucket_info);
+        let mut response = self.om.submit(request).await?;
+        let found = response.list_buckets_response.take().map(|found| found.bucket_info);
         Ok(found.unwrap_or_default().into_iter().map(Bucket::from_wire).collect())
     }
 
@@ -325,8 +329,12 @@ impl OzoneClient {
             set_bucket_property_request: Some(Box::new(set)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        Ok(response.set_bucket_property_response.and_then(|set| set.response).unwrap_or_default())
+        let mut response = self.om.submit(request).await?;
+        Ok(response
+            .set_bucket_property_response
+            .take()
+            .and_then(|set| set.response)
+            .unwrap_or_default())
     }
 
     /// Deletes an empty bucket.

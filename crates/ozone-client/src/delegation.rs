@@ -52,7 +52,7 @@ impl OzoneClient {
             get_delegation_token_request: Some(Box::new(asked)),
             ..OmRequest::default()
         };
-        let answer = self.om().submit(request).await?.get_delegation_token_response;
+        let answer = self.om().submit(request).await?.get_delegation_token_response.take();
         let token = answer.and_then(|answer| answer.response).and_then(|response| response.token);
         Ok(token.map(|token| Token {
             identifier: token.identifier.into(),
@@ -86,7 +86,7 @@ impl OzoneClient {
             renew_delegation_token_request: Some(Box::new(asked)),
             ..OmRequest::default()
         };
-        let answer = self.om().submit(request).await?.renew_delegation_token_response;
+        let answer = self.om().submit(request).await?.renew_delegation_token_response.take();
         let response = answer.and_then(|answer| answer.response);
         Ok(response.map(|response| response.new_expiry_time).unwrap_or_default())
     }

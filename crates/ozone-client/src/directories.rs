@@ -54,8 +54,8 @@ impl OzoneClient {
             info_bucket_request: Some(Box::new(info)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let info = response.info_bucket_response.and_then(|found| found.bucket_info);
+        let mut response = self.om.submit(request).await?;
+        let info = response.info_bucket_response.take().and_then(|found| found.bucket_info);
         info.and_then(|info| info.object_id).ok_or(ClientError::Malformed("the id of the bucket"))
     }
 
@@ -78,12 +78,13 @@ impl OzoneClient {
             })),
             ..Default::default()
         };
-        let response = match self.om.submit_page(self.settings.list_page, request).await {
+        let mut response = match self.om.submit_page(self.settings.list_page, request).await {
             // The directory was deleted during the walk.
             Err(error) if error.status() == Some(Status::FileNotFound) => return Ok(Vec::new()),
             other => other?,
         };
-        let statuses = response.list_status_response.map(|page| page.statuses).unwrap_or_default();
+        let statuses =
+            response.list_status_response.take().map(|page| page.statuses).unwrap_or_default();
         let child = |status: om_proto::OzoneFileStatusProto| {
             let is_directory = status.is_directory.unwrap_or_default();
             let info = status.key_info?;

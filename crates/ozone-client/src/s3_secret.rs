@@ -107,7 +107,7 @@ impl OzoneClient {
             sign_for_s3_request: Some(Box::new(sign)),
             ..Default::default()
         };
-        let answer = self.om.submit(request).await?.sign_for_s3_response;
+        let answer = self.om.submit(request).await?.sign_for_s3_response.take();
         let answer = answer.ok_or(ClientError::Malformed("signForS3Response"))?;
         let user = Identity::from_wire(access_id.to_owned(), answer.policies);
         Ok((
@@ -179,7 +179,7 @@ impl OzoneClient {
             list_s3_users_request: Some(Box::new(list)),
             ..Default::default()
         };
-        let answer = self.om.submit(request).await?.list_s3_users_response;
+        let answer = self.om.submit(request).await?.list_s3_users_response.take();
         let users = answer.ok_or(ClientError::Malformed("listS3UsersResponse"))?.users;
         Ok(users
             .into_iter()
@@ -283,7 +283,7 @@ impl OzoneClient {
             get_s3_secret_request: Some(Box::new(get)),
             ..Default::default()
         };
-        let answer = self.om.submit(request).await?.get_s3_secret_response;
+        let answer = self.om.submit(request).await?.get_s3_secret_response.take();
         let found = answer.ok_or(ClientError::Malformed("getS3SecretResponse"))?.s3_secret;
         Ok(S3Secret { access_id: found.kerberos_id, secret: found.aws_secret })
     }
@@ -306,7 +306,7 @@ impl OzoneClient {
             set_s3_secret_request: Some(Box::new(set)),
             ..Default::default()
         };
-        let answer = self.om.submit(request).await?.set_s3_secret_response;
+        let answer = self.om.submit(request).await?.set_s3_secret_response.take();
         let set = answer.ok_or(ClientError::Malformed("setS3SecretResponse"))?;
         Ok(S3Secret {
             access_id: set.access_id.unwrap_or_default(),

@@ -5,6 +5,7 @@ mod restore;
 
 use std::collections::BTreeMap;
 
+use compile_once::compile_once;
 use om_proto::snapshot::SCHEDULE_PROPERTY;
 use om_proto::{
     CreateSnapshotRequest, DeleteSnapshotRequest, ListSnapshotRequest, OmRequest,
@@ -104,14 +105,16 @@ impl OzoneClient {
             (some(volume), some(bucket), name.and_then(some));
         let body =
             CreateSnapshotRequest { volume_name, bucket_name, snapshot_name, ..Default::default() };
-        let response = self
+        let mut response = self
             .om
             .submit(OmRequest {
                 create_snapshot_request: Some(Box::new(body)),
                 ..request(Type::CreateSnapshot)
             })
             .await?;
-        Snapshot::from_wire(response.create_snapshot_response.and_then(|it| it.snapshot_info))
+        Snapshot::from_wire(
+            response.create_snapshot_response.take().and_then(|it| it.snapshot_info),
+        )
     }
 
     /// Deletes a snapshot. Its space is reclaimed in the background.
@@ -170,6 +173,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn snapshot(
         &self,
         volume: &str,
@@ -181,7 +185,7 @@ impl OzoneClient {
             bucket_name: some(bucket),
             snapshot_name: some(name),
         };
-        let response = self
+        let mut response = self
             .om
             .submit(OmRequest {
                 snapshot_info_request: Some(Box::new(body)),
@@ -189,7 +193,7 @@ impl OzoneClient {
             })
             .await?;
         let is_size_outdated = response.message() == om_proto::snapshot::SIZE_OUTDATED;
-        let info = response.snapshot_info_response.and_then(|it| it.snapshot_info);
+        let info = response.snapshot_info_response.take().and_then(|it| it.snapshot_info);
         Ok(Snapshot { is_size_outdated, ..Snapshot::from_wire(info)? })
     }
 
@@ -198,6 +202,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn list_snapshots(
         &self,
         volume: &str,
@@ -219,14 +224,14 @@ impl OzoneClient {
                         .min(self.settings.list_page),
                 ),
             };
-            let response = self
+            let mut response = self
                 .om
                 .submit(OmRequest {
                     list_snapshot_request: Some(Box::new(body)),
                     ..request(Type::ListSnapshot)
                 })
                 .await?;
-            let page = response.list_snapshot_response.unwrap_or_default();
+            let page = response.list_snapshot_response.take().unwrap_or_default();
             for info in page.snapshot_info {
                 found.push(Snapshot::from_wire(Some(info))?);
             }

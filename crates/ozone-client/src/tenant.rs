@@ -1,5 +1,6 @@
 //! The multi-tenancy requests behind `ozone tenant`.
 
+use compile_once::compile_once;
 use om_proto::{
     CreateTenantRequest, DeleteTenantRequest, DeleteTenantResponse, ExtendedUserAccessIdInfo,
     ListTenantRequest, OmRequest, TenantAssignAdminRequest, TenantAssignUserAccessIdRequest,
@@ -43,8 +44,9 @@ impl OzoneClient {
     ///
     /// # Errors
     /// `INVALID_TOKEN` for a wrong signature, or see [`ClientError`].
+    #[compile_once]
     pub async fn s3_context(&self) -> Result<S3Context, ClientError> {
-        let answer = self
+        let mut answer = self
             .om
             .submit(request!(
                 GetS3VolumeContext,
@@ -54,6 +56,7 @@ impl OzoneClient {
             .await?;
         let found = answer
             .get_s3_volume_context_response
+            .take()
             .ok_or(ClientError::Malformed("getS3VolumeContextResponse"))?;
         Ok(S3Context {
             is_tenant_admin: found.tenant_admin(),
@@ -83,8 +86,9 @@ impl OzoneClient {
     /// `TENANT_NOT_EMPTY`, or see [`ClientError`].
     pub async fn delete_tenant(&self, tenant: &str) -> Result<DeleteTenantResponse, ClientError> {
         let delete = DeleteTenantRequest { tenant_id: Some(tenant.to_owned()) };
-        let answer = self.om.submit(request!(DeleteTenant, delete_tenant_request, delete)).await?;
-        Ok(*answer.delete_tenant_response.unwrap_or_default())
+        let mut answer =
+            self.om.submit(request!(DeleteTenant, delete_tenant_request, delete)).await?;
+        Ok(*answer.delete_tenant_response.take().unwrap_or_default())
     }
 
     /// Lists all tenants of the cluster.
@@ -92,9 +96,9 @@ impl OzoneClient {
     /// # Errors
     /// See [`ClientError`].
     pub async fn tenants(&self) -> Result<Vec<TenantState>, ClientError> {
-        let answer =
+        let mut answer =
             self.om.submit(request!(ListTenant, list_tenant_request, ListTenantRequest {})).await?;
-        Ok(answer.list_tenant_response.unwrap_or_default().tenant_state)
+        Ok(answer.list_tenant_response.take().unwrap_or_default().tenant_state)
     }
 
     /// The users of a tenant whose names begin with `prefix`.
@@ -107,9 +111,9 @@ impl OzoneClient {
         prefix: Option<String>,
     ) -> Result<Vec<UserAccessIdInfo>, ClientError> {
         let list = TenantListUserRequest { tenant_id: Some(tenant.to_owned()), prefix };
-        let answer =
+        let mut answer =
             self.om.submit(request!(TenantListUser, tenant_list_user_request, list)).await?;
-        Ok(answer.tenant_list_user_response.unwrap_or_default().user_access_id_info)
+        Ok(answer.tenant_list_user_response.take().unwrap_or_default().user_access_id_info)
     }
 
     /// Returns a user's access ids in all tenants. Any user may call this.
@@ -121,9 +125,9 @@ impl OzoneClient {
         user: &str,
     ) -> Result<Vec<ExtendedUserAccessIdInfo>, ClientError> {
         let get = TenantGetUserInfoRequest { user_principal: Some(user.to_owned()) };
-        let answer =
+        let mut answer =
             self.om.submit(request!(TenantGetUserInfo, tenant_get_user_info_request, get)).await?;
-        Ok(answer.tenant_get_user_info_response.unwrap_or_default().access_id_info)
+        Ok(answer.tenant_get_user_info_response.take().unwrap_or_default().access_id_info)
     }
 
     /// Assigns a user to a tenant and returns the new S3 secret. The access id must be
@@ -142,7 +146,7 @@ impl OzoneClient {
             tenant_id: Some(tenant.to_owned()),
             access_id: access_id.or_else(|| Some(format!("{tenant}{DELIMITER}{user}"))),
         };
-        let answer = self
+        let mut answer = self
             .om
             .submit(request!(
                 TenantAssignUserAccessId,
@@ -152,6 +156,7 @@ impl OzoneClient {
             .await?;
         let found = answer
             .tenant_assign_user_access_id_response
+            .take()
             .and_then(|found| found.s3_secret)
             .ok_or(ClientError::Malformed("s3Secret"))?;
         Ok(S3Secret { access_id: found.kerberos_id, secret: found.aws_secret })

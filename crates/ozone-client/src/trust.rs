@@ -27,8 +27,8 @@ impl Trust for OmTrust {
                 service_list_request: Some(Box::new(ServiceListRequest {})),
                 ..OmRequest::default()
             };
-            let answer = self.0.submit(request).await.map_err(io::Error::other)?;
-            let list = answer.service_list_response.unwrap_or_default();
+            let mut answer = self.0.submit(request).await.map_err(io::Error::other)?;
+            let list = answer.service_list_response.take().unwrap_or_default();
             // Older Ozone Managers return a single CA certificate in a separate field.
             let one = list.ca_certificate.filter(|_| list.ca_certs.is_empty());
             let mut roots = Vec::new();

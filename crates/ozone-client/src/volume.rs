@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use compile_once::compile_once;
 use om_proto::list_volume_request::Scope;
 use om_proto::{
     CreateVolumeRequest, DeleteVolumeRequest, InfoVolumeRequest, ListVolumeRequest, OmRequest,
@@ -118,6 +119,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn volume(&self, name: &str) -> Result<Volume, ClientError> {
         names::check_volume(name)?;
         let request = OmRequest {
@@ -125,9 +127,10 @@ impl OzoneClient {
             info_volume_request: Some(Box::new(InfoVolumeRequest { volume_name: name.to_owned() })),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
+        let mut response = self.om.submit(request).await?;
         response
             .info_volume_response
+            .take()
             .and_then(|found| found.volume_info)
             .map(Volume::from_wire)
             .ok_or(ClientError::Malformed("volumeInfo"))
@@ -137,6 +140,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn list_volumes(
         &self,
         scope: &VolumeScope,
@@ -160,8 +164,8 @@ impl OzoneClient {
             list_volume_request: Some(Box::new(list)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let found = response.list_volume_response.map(|found| found.volume_info);
+        let mut response = self.om.submit(request).await?;
+        let found = response.list_volume_response.take().map(|found| found.volume_info);
         Ok(found.unwrap_or_default().into_iter().map(Volume::from_wire).collect())
     }
 
@@ -206,8 +210,12 @@ impl OzoneClient {
             set_volume_property_request: Some(Box::new(set)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        Ok(response.set_volume_property_response.and_then(|set| set.response).unwrap_or_default())
+        let mut response = self.om.submit(request).await?;
+        Ok(response
+            .set_volume_property_response
+            .take()
+            .and_then(|set| set.response)
+            .unwrap_or_default())
     }
 
     /// Deletes an empty volume.

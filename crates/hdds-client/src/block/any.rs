@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use hdds_proto::datanode::ChunkInfo;
 use hdds_types::ReplicationConfig;
 
@@ -81,6 +82,7 @@ impl Writer {
     ///
     /// # Errors
     /// The block failed; see [`Self::abandon`].
+    #[compile_once]
     pub async fn write(&mut self, data: Bytes) -> Result<(), BlockError> {
         match self {
             Self::Replicated(writer) => writer.write(data, false).await,
@@ -92,6 +94,7 @@ impl Writer {
     ///
     /// # Errors
     /// The block failed; see [`Self::abandon`].
+    #[compile_once]
     pub async fn flush(&mut self) -> Result<(), BlockError> {
         match self {
             Self::Replicated(writer) => writer.sync().await.map(drop),
@@ -103,6 +106,7 @@ impl Writer {
     ///
     /// # Errors
     /// The block failed; see [`Self::abandon`].
+    #[compile_once]
     pub async fn finish(&mut self) -> Result<Written, BlockError> {
         match self {
             Self::Replicated(writer) => writer.finish().await,
@@ -155,6 +159,7 @@ impl Reader {
     ///
     /// # Errors
     /// The block has no readable replica.
+    #[compile_once]
     pub async fn open(
         datanodes: &Datanodes,
         location: &BlockLocation,
@@ -182,6 +187,7 @@ impl Reader {
     ///
     /// # Errors
     /// Too few replicas are readable.
+    #[compile_once]
     pub async fn next(&mut self) -> Result<Option<Bytes>, BlockError> {
         match self {
             Self::Replicated(reader) => reader.next().await,
@@ -195,6 +201,7 @@ impl Reader {
 ///
 /// # Errors
 /// Too few replicas are readable.
+#[compile_once]
 pub async fn checksumming_like(
     datanodes: &Datanodes,
     location: &BlockLocation,
@@ -220,6 +227,7 @@ pub async fn checksumming_like(
 ///
 /// # Errors
 /// Too few replicas are readable.
+#[compile_once]
 pub async fn data_chunks(
     datanodes: &Datanodes,
     location: &BlockLocation,

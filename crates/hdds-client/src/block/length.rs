@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use compile_once::compile_once;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hdds_proto::datanode::{BlockData, Result as Code};
@@ -58,6 +59,7 @@ pub enum Replicas {
 ///
 /// # Errors
 /// A replica that is needed does not answer.
+#[compile_once]
 pub async fn longest_replica(
     datanodes: &Datanodes,
     location: &BlockLocation,

@@ -13,6 +13,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use hdds_proto::datanode::ChunkInfo;
 use tokio::task::JoinError;
 use tokio_util::task::AbortOnDropHandle;
@@ -51,6 +52,7 @@ impl BlockReader {
     ///
     /// # Errors
     /// No replica answers.
+    #[compile_once]
     pub async fn open(
         datanodes: &Datanodes,
         location: &BlockLocation,
@@ -93,6 +95,7 @@ impl BlockReader {
     ///
     /// # Errors
     /// The next chunk is unreadable or corrupt on every replica.
+    #[compile_once]
     pub async fn next(&mut self) -> Result<Option<Bytes>, BlockError> {
         if !self.at_hand.is_empty() {
             let length =
@@ -129,6 +132,7 @@ pub(super) fn task_failed(error: JoinError) -> BlockError {
 ///
 /// # Errors
 /// No replica answers.
+#[compile_once]
 pub async fn block_chunks(
     datanodes: &Datanodes,
     location: &BlockLocation,

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hdds_proto::datanode::{
@@ -171,6 +172,7 @@ impl BlockWriter {
     ///
     /// # Errors
     /// See [`Self::write`].
+    #[compile_once]
     pub async fn write_chunk(&mut self, data: Chunk, last: bool) -> Result<(), BlockError> {
         let more = data.len() as u64;
         self.unsent.push(data);
@@ -194,6 +196,7 @@ impl BlockWriter {
     ///
     /// # Errors
     /// The block failed; see [`Self::abandon`].
+    #[compile_once]
     pub async fn append(&mut self, mut data: &[u8]) -> Result<Written, BlockError> {
         if let Err(error) = self.check() {
             self.unsent.push(Chunk::from(data));
@@ -238,6 +241,7 @@ impl BlockWriter {
     ///
     /// # Errors
     /// The block failed; see [`Self::abandon`].
+    #[compile_once]
     pub async fn finish(&mut self) -> Result<Written, BlockError> {
         self.check()?;
         // As in Ozone, the last PutBlock carries eof even if nothing follows the one before it.
@@ -254,6 +258,7 @@ impl BlockWriter {
     ///
     /// # Errors
     /// The block failed; see [`Self::abandon`].
+    #[compile_once]
     pub async fn sync(&mut self) -> Result<Written, BlockError> {
         self.check()?;
         if self.flushed < self.length {

@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use compile_once::compile_once;
 use futures_util::future::BoxFuture;
 use hdds_proto::datanode::{
     ContainerCommandRequestProto, ContainerCommandResponseProto, Result as Code,
@@ -175,6 +176,7 @@ impl Datanodes {
     ///
     /// # Errors
     /// [`BlockError::Unreachable`].
+    #[compile_once]
     pub async fn exchange(
         &self,
         node: &Node,
@@ -238,6 +240,7 @@ impl Datanodes {
     ///
     /// # Errors
     /// [`BlockError::Unreachable`] or [`BlockError::Refused`].
+    #[compile_once]
     pub async fn send(
         &self,
         node: &Node,

@@ -1,6 +1,7 @@
 //! `StorageContainerLocationProtocol`, port 9860: containers, pipelines, nodes, safe mode.
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use hadoop_rpc::trace;
 use hdds_proto::container::*;
 use hdds_proto::convert::{pipeline_id_proto, uuid_proto};
@@ -184,7 +185,7 @@ impl ScmClient {
     pub async fn get_scm_info(&self) -> Result<GetScmInfoResponseProto, ScmError> {
         let mut message = envelope(Type::GetScmInfo);
         message.get_scm_info_request = Some(Box::new(GetScmInfoRequestProto::default()));
-        let answer = self.send(&message).await?.get_scm_info_response;
+        let answer = self.send(&message).await?.get_scm_info_response.take();
         Ok(*answer.ok_or_else(|| missing("getScmInfoResponse"))?)
     }
 
@@ -200,8 +201,8 @@ impl ScmClient {
         let mut request = envelope(Type::GetScmInfo);
         request.get_scm_info_request = Some(Box::default());
         self.channel.expect_cluster(cluster_id, request.encode_to_vec(), |response| {
-            let response = ScmContainerLocationResponse::decode(response).ok()?;
-            Some(response.get_scm_info_response?.cluster_id)
+            let mut response = ScmContainerLocationResponse::decode(response).ok()?;
+            Some(response.get_scm_info_response.take()?.cluster_id)
         });
     }
 
@@ -218,7 +219,7 @@ impl ScmClient {
         let mut message = envelope(Type::GetContainer);
         let request = GetContainerRequestProto { container_id: signed(id), trace_id: None };
         message.get_container_request = Some(Box::new(request));
-        let answer = self.send(&message).await?.get_container_response;
+        let answer = self.send(&message).await?.get_container_response.take();
         Ok(answer.ok_or_else(|| missing("getContainerResponse"))?.container_info)
     }
 
@@ -234,7 +235,7 @@ impl ScmClient {
         let request =
             GetContainerWithPipelineRequestProto { container_id: signed(id), trace_id: None };
         message.get_container_with_pipeline_request = Some(Box::new(request));
-        let answer = self.send(&message).await?.get_container_with_pipeline_response;
+        let answer = self.send(&message).await?.get_container_with_pipeline_response.take();
         Ok(answer
             .ok_or_else(|| missing("getContainerWithPipelineResponse"))?
             .container_with_pipeline)
@@ -254,7 +255,7 @@ impl ScmClient {
                 container_i_ds: ids.into_iter().map(signed).collect(),
                 trace_id: None,
             }));
-        let answer = self.send(&message).await?.get_container_with_pipeline_batch_response;
+        let answer = self.send(&message).await?.get_container_with_pipeline_batch_response.take();
         Ok(answer
             .ok_or_else(|| missing("getContainerWithPipelineBatchResponse"))?
             .container_with_pipelines)
@@ -275,7 +276,7 @@ impl ScmClient {
                 trace_id: None,
             }));
         let answer =
-            self.send(&message).await?.get_exist_container_with_pipelines_in_batch_response;
+            self.send(&message).await?.get_exist_container_with_pipelines_in_batch_response.take();
         Ok(answer
             .ok_or_else(|| missing("getExistContainerWithPipelinesInBatchResponse"))?
             .container_with_pipelines)
@@ -292,7 +293,7 @@ impl ScmClient {
         let mut message = envelope(Type::GetContainerReplicas);
         let request = GetContainerReplicasRequestProto { container_id: signed(id), trace_id: None };
         message.get_container_replicas_request = Some(Box::new(request));
-        let answer = self.send(&message).await?.get_container_replicas_response;
+        let answer = self.send(&message).await?.get_container_replicas_response.take();
         Ok(answer.ok_or_else(|| missing("getContainerReplicasResponse"))?.container_replica)
     }
 
@@ -317,7 +318,7 @@ impl ScmClient {
             ec_replication_config: filter.ec.clone(),
             suppressed: filter.suppressed,
         }));
-        let answer = self.send(&message).await?.scm_list_container_response;
+        let answer = self.send(&message).await?.scm_list_container_response.take();
         let answer = answer.ok_or_else(|| missing("scmListContainerResponse"))?;
         let total = answer.container_count.and_then(|count| u64::try_from(count).ok());
         Ok((answer.containers, total))
@@ -331,7 +332,7 @@ impl ScmClient {
         let mut message = envelope(Type::GetContainerCount);
         message.get_container_count_request =
             Some(Box::new(GetContainerCountRequestProto { state: state.map(Into::into) }));
-        let answer = self.send(&message).await?.get_container_count_response;
+        let answer = self.send(&message).await?.get_container_count_response.take();
         let count = answer.ok_or_else(|| missing("getContainerCountResponse"))?.container_count;
         u64::try_from(count).map_err(|_| missing("containerCount"))
     }
@@ -349,7 +350,7 @@ impl ScmClient {
         let request =
             ScmCloseContainerRequestProto { container_id: signed(id), ..Default::default() };
         message.scm_close_container_request = Some(Box::new(request));
-        let answer = self.send(&message).await?.scm_close_container_response;
+        let answer = self.send(&message).await?.scm_close_container_response.take();
         let status = answer.ok_or_else(|| missing("scmCloseContainerResponse"))?.status;
         Ok(status.and_then(|status| Status::try_from(status).ok()).unwrap_or(Status::Ok))
     }
@@ -382,7 +383,7 @@ impl ScmClient {
             trace_id: None,
             op_state: operational.map(Into::into),
         }));
-        let answer = self.send(&message).await?.node_query_response;
+        let answer = self.send(&message).await?.node_query_response.take();
         Ok(answer.ok_or_else(|| missing("nodeQueryResponse"))?.datanodes)
     }
 
@@ -394,7 +395,7 @@ impl ScmClient {
         let mut message = envelope(Type::SingleNodeQuery);
         message.single_node_query_request =
             Some(Box::new(SingleNodeQueryRequestProto { uuid: uuid_proto(id.0) }));
-        let answer = self.send(&message).await?.single_node_query_response;
+        let answer = self.send(&message).await?.single_node_query_response.take();
         Ok(answer.ok_or_else(|| missing("singleNodeQueryResponse"))?.datanode)
     }
 
@@ -405,7 +406,7 @@ impl ScmClient {
     pub async fn list_pipelines(&self) -> Result<Vec<Pipeline>, ScmError> {
         let mut message = envelope(Type::ListPipelines);
         message.list_pipeline_request = Some(Box::new(ListPipelineRequestProto { trace_id: None }));
-        let answer = self.send(&message).await?.list_pipeline_response;
+        let answer = self.send(&message).await?.list_pipeline_response.take();
         Ok(answer.ok_or_else(|| missing("listPipelineResponse"))?.pipelines)
     }
 
@@ -418,7 +419,7 @@ impl ScmClient {
         let request =
             GetPipelineRequestProto { pipeline_id: pipeline_id_proto(id), trace_id: None };
         message.get_pipeline_request = Some(Box::new(request));
-        let answer = self.send(&message).await?.get_pipeline_response;
+        let answer = self.send(&message).await?.get_pipeline_response.take();
         Ok(answer.ok_or_else(|| missing("getPipelineResponse"))?.pipeline)
     }
 
@@ -441,7 +442,7 @@ impl ScmClient {
     pub async fn in_safe_mode(&self) -> Result<bool, ScmError> {
         let mut message = envelope(Type::InSafeMode);
         message.in_safe_mode_request = Some(Box::new(InSafeModeRequestProto { trace_id: None }));
-        let answer = self.send(&message).await?.in_safe_mode_response;
+        let answer = self.send(&message).await?.in_safe_mode_response.take();
         Ok(answer.ok_or_else(|| missing("inSafeModeResponse"))?.in_safe_mode)
     }
 
@@ -453,7 +454,7 @@ impl ScmClient {
         let mut message = envelope(Type::GetSafeModeRuleStatuses);
         message.get_safe_mode_rule_statuses_request =
             Some(Box::new(GetSafeModeRuleStatusesRequestProto {}));
-        let answer = self.send(&message).await?.get_safe_mode_rule_statuses_response;
+        let answer = self.send(&message).await?.get_safe_mode_rule_statuses_response.take();
         Ok(answer
             .ok_or_else(|| missing("getSafeModeRuleStatusesResponse"))?
             .safe_mode_rule_statuses_proto)
@@ -467,7 +468,7 @@ impl ScmClient {
         let mut message = envelope(Type::ForceExitSafeMode);
         message.force_exit_safe_mode_request =
             Some(Box::new(ForceExitSafeModeRequestProto { trace_id: None }));
-        let answer = self.send(&message).await?.force_exit_safe_mode_response;
+        let answer = self.send(&message).await?.force_exit_safe_mode_response.take();
         Ok(answer.ok_or_else(|| missing("forceExitSafeModeResponse"))?.exited_safe_mode)
     }
 
@@ -537,7 +538,7 @@ impl ScmClient {
         let mut message = envelope(Type::GetReplicationManagerStatus);
         message.seplication_manager_status_request =
             Some(Box::new(ReplicationManagerStatusRequestProto { trace_id: None }));
-        let answer = self.send(&message).await?.replication_manager_status_response;
+        let answer = self.send(&message).await?.replication_manager_status_response.take();
         Ok(answer.ok_or_else(|| missing("replicationManagerStatusResponse"))?.is_running)
     }
 
@@ -582,6 +583,7 @@ impl ScmClient {
     ///
     /// # Errors
     /// See [`ScmError`].
+    #[compile_once]
     pub async fn send(
         &self,
         request: &ScmContainerLocationRequest,

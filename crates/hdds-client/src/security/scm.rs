@@ -1,6 +1,7 @@
 //! The client of SCM's security port (9961), which serves certificates and secret keys.
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use hadoop_auth::AuthError;
 use hdds_proto::hdds::{
     DatanodeDetailsProto, NodeType, OzoneManagerDetailsProto, ScmNodeDetailsProto,
@@ -106,6 +107,7 @@ impl ScmSecurityClient {
         Ok(Self { certificates: channel(CERTIFICATES)?, secrets: channel(secrets)? })
     }
 
+    #[compile_once]
     async fn certificate(
         &self,
         request: ScmSecurityRequest,

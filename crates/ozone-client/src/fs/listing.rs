@@ -1,5 +1,6 @@
 //! Paged directory listings, and content summaries of directory trees.
 
+use compile_once::compile_once;
 use om_proto::{BucketLayoutProto, KeyArgs, ListStatusRequest, OmRequest, Status, Type};
 
 use super::trash::TRASH;
@@ -142,6 +143,7 @@ impl OzoneFileSystem {
         Ok(Page { entries: entries.collect(), next: None })
     }
 
+    #[compile_once]
     async fn files_page(
         &self,
         volume: &str,
@@ -174,20 +176,20 @@ impl OzoneFileSystem {
             ..Default::default()
         };
         let answer = self.client.om().submit_page(self.settings.listing_page, request).await;
-        let response = answer.map_err(|error| {
+        let mut response = answer.map_err(|error| {
             let error = FsError::from(error);
             if error.status() == Some(Status::FileNotFound) {
                 return FsError::NotFound(error.to_string());
             }
             error
         })?;
-        let statuses = response.list_status_light_response.unwrap_or_default().statuses;
+        let statuses = response.list_status_light_response.take().unwrap_or_default().statuses;
         let mut entries = Vec::with_capacity(statuses.len());
         let mut next = None;
         let light = statuses
             .into_iter()
             .map(|it| (it.is_directory(), it.block_size(), None, it.basic_key_info));
-        let full = response.list_status_response.unwrap_or_default().statuses.into_iter();
+        let full = response.list_status_response.take().unwrap_or_default().statuses.into_iter();
         let full = full.map(|it| {
             (
                 it.is_directory(),

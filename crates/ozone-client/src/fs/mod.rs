@@ -313,9 +313,10 @@ impl OzoneFileSystem {
             get_file_status_request: Some(Box::new(GetFileStatusRequest { key_args: args })),
             ..Default::default()
         };
-        let response = self.client.om().submit(request).await?;
+        let mut response = self.client.om().submit(request).await?;
         response
             .get_file_status_response
+            .take()
             .map(|found| found.status)
             .ok_or(ClientError::Malformed("the status of the file"))
     }

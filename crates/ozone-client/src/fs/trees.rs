@@ -3,6 +3,7 @@
 //! A bucket of layout FILE_SYSTEM_OPTIMIZED does either in one request. In one of layout LEGACY a
 //! directory is its keys, one after the other: an interrupted operation is left half done.
 
+use compile_once::compile_once;
 use om_proto::{BucketLayoutProto, Status};
 
 use super::{FileStatus, FsError, OzoneFileSystem, ResolvedPath};
@@ -14,6 +15,7 @@ impl OzoneFileSystem {
     ///
     /// # Errors
     /// See [`FsError`].
+    #[compile_once]
     pub async fn rename(&self, from: &str, to: &str) -> Result<bool, FsError> {
         if from == to {
             return Ok(true);
@@ -159,6 +161,7 @@ impl OzoneFileSystem {
     ///
     /// # Errors
     /// [`FsError::NotEmpty`] for a directory with entries unless `recursive`, or see [`FsError`].
+    #[compile_once]
     pub async fn delete(&self, path: &str, recursive: bool) -> Result<bool, FsError> {
         let resolved = self.resolve_path(path)?;
         let ResolvedPath::Key { volume, bucket, key, .. } = resolved else {

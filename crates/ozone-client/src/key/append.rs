@@ -22,7 +22,7 @@ impl OzoneClient {
         names::check_volume(volume)?;
         names::check_bucket(bucket)?;
         let request = Extended::Append(Append::new(volume, bucket, path)).into_request();
-        let response = self.om.submit(request).await?.create_file_response;
+        let response = self.om.submit(request).await?.create_file_response.take();
         let opened = response.ok_or(ClientError::Malformed("the appended file"))?;
         let args = KeyArgs {
             is_multipart_key: Some(false),

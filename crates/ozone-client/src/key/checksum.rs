@@ -2,6 +2,7 @@
 //! (`ReplicatedFileChecksumHelper`).
 
 use chunk_checksum::Algorithm;
+use compile_once::compile_once;
 use hdds_client::BlockLocation;
 use hdds_client::block::any::{Reader, data_chunks};
 use hdds_proto::datanode::ChunkInfo;
@@ -103,6 +104,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// The key was written without CRCs, or see [`ClientError`].
+    #[compile_once]
     pub async fn key_checksum(
         &self,
         volume: &str,

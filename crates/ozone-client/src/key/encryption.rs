@@ -140,8 +140,8 @@ impl OzoneClient {
             service_list_request: Some(Box::new(ServiceListRequest {})),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let services = response.service_list_response.map(|list| list.service_info);
+        let mut response = self.om.submit(request).await?;
+        let services = response.service_list_response.take().map(|list| list.service_info);
         let reported =
             services.unwrap_or_default().into_iter().find_map(|info| info.server_defaults);
         Ok(reported.and_then(|defaults| defaults.key_provider_uri))

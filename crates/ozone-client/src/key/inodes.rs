@@ -1,5 +1,6 @@
 //! The calls of a NameNode ([`om_proto::inode`]), for Ozonide's own gateways and commands. They are no stable interface.
 
+use compile_once::compile_once;
 use hdds_types::ReplicationConfig;
 use om_proto::extended::{Extended, read_result};
 use om_proto::inode::{
@@ -119,6 +120,7 @@ impl OzoneClient {
     }
 
     /// Creates a file with this replication config, or appends to one.
+    #[compile_once]
     pub async fn open_inode(
         &self,
         mut change: Change,
@@ -135,12 +137,12 @@ impl OzoneClient {
         };
         lease.into_iter().for_each(|it| it.nonce = nonce);
         file.iter_mut().for_each(|it| put_replication(&mut it.key_args, replication));
-        let response = self.submit_change(&change, file, origin).await?;
+        let mut response = self.submit_change(&change, file, origin).await?;
         let mut reply = result(&response)?;
         let (entry, opened) = reply
             .entries
             .pop()
-            .zip(response.create_file_response)
+            .zip(response.create_file_response.take())
             .ok_or(ClientError::Malformed("the opened file"))?;
         let key = if !entry.is_open {
             Some(
@@ -169,6 +171,7 @@ impl OzoneClient {
     }
 
     /// Continues a file that another gateway was writing for the same client, behind all that has reached the datanodes.
+    #[compile_once]
     pub async fn resume_inode(
         &self,
         last_seen: &Location,
@@ -181,7 +184,7 @@ impl OzoneClient {
             &last_seen.path,
             Action::Resume(resume),
         );
-        let response = loop {
+        let mut response = loop {
             match self.submit_change(&change, None, None).await {
                 Err(error)
                     if error.status() == Some(Status::FileNotFound)
@@ -194,7 +197,7 @@ impl OzoneClient {
         };
         let mut reply = result(&response)?;
         let halves =
-            response.recover_lease_response.and_then(|it| it.key_info.zip(it.open_key_info));
+            response.recover_lease_response.take().and_then(|it| it.key_info.zip(it.open_key_info));
         let (mut entry, (mut visible, open)) =
             reply.entries.pop().zip(halves).ok_or(ClientError::Malformed("the resumed file"))?;
         let key_locations = self.written_blocks(&visible, &open).await?;

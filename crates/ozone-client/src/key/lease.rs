@@ -5,6 +5,7 @@
 //!  RecoverLease ─► the writer is locked out ─► its last block takes nothing more ─► CommitKey with its real length
 //! ```
 
+use compile_once::compile_once;
 use hdds_client::{BlockError, BlockLength, Replicas, finalize_in_pipeline, longest_replica};
 use hdds_proto::hdds::PipelineState;
 use om_proto::extended::LAST_BLOCK_CLOSED;
@@ -29,6 +30,7 @@ impl Key {
 impl OzoneClient {
     /// Looks up a key or one of its versions. The size of an hsynced key is extended to all synced
     /// data.
+    #[compile_once]
     pub(super) async fn key_info(
         &self,
         volume: &str,
@@ -79,6 +81,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn recover_lease(
         &self,
         volume: &str,
@@ -99,7 +102,10 @@ impl OzoneClient {
         };
         let reply = match self.om.submit(request).await {
             Err(error) if error.status() == Some(Status::KeyAlreadyClosed) => return Ok(false),
-            reply => reply?.recover_lease_response.ok_or(ClientError::Malformed("recoverLease"))?,
+            reply => reply?
+                .recover_lease_response
+                .take()
+                .ok_or(ClientError::Malformed("recoverLease"))?,
         };
         let visible = reply.key_info.ok_or(ClientError::Malformed("keyInfo"))?;
         let open = reply.open_key_info.ok_or(ClientError::Malformed("openKeyInfo"))?;

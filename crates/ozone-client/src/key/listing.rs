@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use compile_once::compile_once;
 use hdds_types::ReplicationConfig;
 use om_proto::listing::{ResponseExtension, RowExtension, common_prefix, set_delimiter};
 use om_proto::{BucketLayoutProto, ListKeysRequest, OmRequest, OmResponse, Status, Type, snapshot};
@@ -234,6 +235,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn object_listing(
         &self,
         bucket: &Bucket,

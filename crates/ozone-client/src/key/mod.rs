@@ -27,6 +27,7 @@ mod writer;
 
 use std::collections::BTreeMap;
 
+use compile_once::compile_once;
 use hdds_client::BlockLocation;
 use hdds_proto::convert;
 use hdds_types::ReplicationConfig;
@@ -237,6 +238,7 @@ impl OzoneClient {
         self.stored_key_info(volume, bucket, key, None, refresh).await.map(Key::from_wire)
     }
 
+    #[compile_once]
     async fn stored_key_info(
         &self,
         volume: &str,
@@ -263,9 +265,10 @@ impl OzoneClient {
             get_key_info_request: Some(Box::new(get)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
+        let mut response = self.om.submit(request).await?;
         let mut info = response
             .get_key_info_response
+            .take()
             .and_then(|found| found.key_info)
             .ok_or(ClientError::Malformed("keyInfo"))?;
         for pair in
@@ -281,6 +284,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn list_keys(
         &self,
         bucket: &Bucket,
@@ -305,9 +309,9 @@ impl OzoneClient {
         let start = start.filter(|start| !start.is_empty());
         let mut from = start.map(str::to_owned);
         loop {
-            let response =
+            let mut response =
                 self.om.submit_page(count_max, |count| request(from.clone(), count)).await?;
-            let found = response.list_keys_light_response.unwrap_or_default();
+            let found = response.list_keys_light_response.take().unwrap_or_default();
             // If the server omits the truncation flag, assume that more keys may follow.
             let truncated = found.is_truncated.unwrap_or(true);
             let rows = found.basic_key_info.len();
@@ -372,8 +376,9 @@ impl OzoneClient {
             })),
             ..Default::default()
         };
-        let response = self.om.submit_page(rows, request).await?;
-        let statuses = response.list_status_light_response.map(|r| r.statuses).unwrap_or_default();
+        let mut response = self.om.submit_page(rows, request).await?;
+        let statuses =
+            response.list_status_light_response.take().map(|r| r.statuses).unwrap_or_default();
         Ok(statuses.into_iter().filter_map(|status| child(bucket, status)).collect())
     }
 
@@ -442,6 +447,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// ATOMIC_WRITE_CONFLICT if the condition does not hold, or as [`Self::delete_keys`].
+    #[compile_once]
     pub async fn delete_keys_if(
         &self,
         volume: &str,
@@ -460,12 +466,12 @@ impl OzoneClient {
             })),
             ..Default::default()
         };
-        let response = self.om.exchange(request).await?;
+        let mut response = self.om.exchange(request).await?;
         if response.status == i32::from(Status::Ok) {
             return Ok(());
         }
         let status = Status::try_from(response.status).unwrap_or(Status::InternalError);
-        let answer = response.delete_keys_response.map(|body| *body).unwrap_or_default();
+        let answer = response.delete_keys_response.take().map(|body| *body).unwrap_or_default();
         let errors = answer.errors;
         if errors.is_empty() && status == Status::PartialDelete {
             let left = answer.un_deleted_keys.map(|left| left.keys).unwrap_or_default();
@@ -517,6 +523,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// `FILE_NOT_FOUND`, or see [`ClientError`].
+    #[compile_once]
     pub async fn is_directory(
         &self,
         volume: &str,
@@ -529,9 +536,10 @@ impl OzoneClient {
             get_file_status_request: Some(Box::new(get)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
+        let mut response = self.om.submit(request).await?;
         Ok(response
             .get_file_status_response
+            .take()
             .is_some_and(|found| found.status.is_directory.unwrap_or_default()))
     }
 

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use hdds_client::block::any::Writer;
 use hdds_client::block::sync_block;
 use hdds_client::{BlockError, BlockLocation, Chunk, Exclude, ExcludeList};
@@ -87,6 +88,7 @@ enum Secret {
 impl OzoneClient {
     /// Opens a key with the `CreateKey` arguments `create`. `args` is reused in all later requests
     /// for the key.
+    #[compile_once]
     pub(super) async fn open_key(
         &self,
         args: KeyArgs,
@@ -102,8 +104,9 @@ impl OzoneClient {
             })),
             ..Default::default()
         };
-        let response = self.om.submit_patiently(request).await?;
-        let created = response.create_key_response.ok_or(ClientError::Malformed("createKey"))?;
+        let mut response = self.om.submit_patiently(request).await?;
+        let created =
+            response.create_key_response.take().ok_or(ClientError::Malformed("createKey"))?;
         let version = created.open_version.unwrap_or_default();
         let opened = self.opened(args, metadata, created.key_info, created.id, version, gdpr);
         let upload_properties = crate::volume::metadata(created.upload_properties);
@@ -111,6 +114,7 @@ impl OzoneClient {
     }
 
     /// Opens a file for writing with a `CreateFile` request.
+    #[compile_once]
     pub(super) async fn open_file(
         &self,
         args: KeyArgs,
@@ -122,8 +126,9 @@ impl OzoneClient {
             create_file_request: Some(Box::new(create)),
             ..Default::default()
         };
-        let response = self.om.submit_patiently(request).await?;
-        let created = response.create_file_response.ok_or(ClientError::Malformed("createFile"))?;
+        let mut response = self.om.submit_patiently(request).await?;
+        let created =
+            response.create_file_response.take().ok_or(ClientError::Malformed("createFile"))?;
         let version = created.open_version.unwrap_or_default();
         self.opened(args, metadata, created.key_info, created.id, version, None).await
     }
@@ -322,6 +327,7 @@ impl OpenKey {
     }
 
     /// Writes what is left and commits; returns the version id, if the bucket has versioning.
+    #[compile_once]
     pub async fn close(&mut self) -> Result<Option<String>, ClientError> {
         if let Secret::Gdpr(encryptor) = &mut self.secret {
             let last = encryptor.finish();
@@ -351,6 +357,7 @@ impl OpenKey {
 
     /// Writes the buffered data and finishes the current block. Does nothing for a GDPR key, whose
     /// padding is written only on close.
+    #[compile_once]
     pub async fn finish_blocks(&mut self) -> Result<(), ClientError> {
         match self.secret {
             Secret::Gdpr(_) => Ok(()),
@@ -365,6 +372,7 @@ impl OpenKey {
         }
     }
 
+    #[compile_once]
     pub async fn flush(&mut self) -> Result<(), ClientError> {
         while let Some(block) = &mut self.current
             && let Err(error) = block.flush().await
@@ -405,6 +413,7 @@ impl OpenKey {
     /// Makes all written data durable. The OM is updated only if there is a new block, because
     /// readers get the last block's length from its datanodes, or if it was restored and may have lost
     /// the key or one of its blocks.
+    #[compile_once]
     pub async fn hsync(&mut self) -> Result<(), ClientError> {
         let is_part = self.args.multipart_number.is_some();
         if is_part || self.is_striped() || matches!(self.secret, Secret::Gdpr(_)) {
@@ -576,12 +585,13 @@ impl OpenKey {
             allocate_block_request: Some(Box::new(allocate)),
             ..Default::default()
         };
-        let response = match self.exclude.has_lagging() {
+        let mut response = match self.exclude.has_lagging() {
             true => self.client.om.submit(request).await?,
             false => self.client.om.submit_patiently(request).await?,
         };
         response
             .allocate_block_response
+            .take()
             .and_then(|found| found.key_location)
             .map(|found| location(&found))
             .ok_or(ClientError::Malformed("keyLocation"))

@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use futures_util::future::BoxFuture;
 use hdds_client::block::any::Reader;
 use hdds_client::{BlockError, BlockLocation, Node};
@@ -63,6 +64,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn read_key(
         &self,
         volume: &str,
@@ -193,6 +195,7 @@ impl KeyReader {
     ///
     /// # Errors
     /// A block cannot be read from any replica, or is shorter than the key says.
+    #[compile_once]
     pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
         if let Some(piece) = self.fetched.take() {
             return Ok(Some(piece));

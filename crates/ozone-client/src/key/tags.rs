@@ -28,8 +28,8 @@ impl OzoneClient {
             get_object_tagging_request: Some(Box::new(get)),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let tags = response.get_object_tagging_response.map(|found| found.tags);
+        let mut response = self.om.submit(request).await?;
+        let tags = response.get_object_tagging_response.take().map(|found| found.tags);
         Ok(crate::volume::metadata(tags.unwrap_or_default()))
     }
 

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use compile_once::compile_once;
 use om_proto::listing::set_delimiter;
 use om_proto::snapshot;
 use om_proto::{CreateDirectoryRequest, KeyArgs, ListStatusRequest, OmRequest, Status, Type};
@@ -302,6 +303,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// See [`ClientError`].
+    #[compile_once]
     pub async fn has_children(
         &self,
         volume: &str,

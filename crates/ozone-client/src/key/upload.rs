@@ -109,8 +109,8 @@ impl OzoneClient {
             })),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let begun = response.initiate_multi_part_upload_response;
+        let mut response = self.om.submit(request).await?;
+        let begun = response.initiate_multi_part_upload_response.take();
         begun
             .map(|begun| begun.multipart_upload_id)
             .ok_or(ClientError::Malformed("the upload's id"))
@@ -179,8 +179,8 @@ impl OzoneClient {
             })),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let done = response.complete_multi_part_upload_response.unwrap_or_default();
+        let mut response = self.om.submit(request).await?;
+        let done = response.complete_multi_part_upload_response.take().unwrap_or_default();
         let etag = done.hash.ok_or(ClientError::Malformed("the ETag of the upload"))?;
         Ok((etag, done.version_id))
     }
@@ -236,8 +236,8 @@ impl OzoneClient {
             })),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let found = response.list_multipart_upload_parts_response.unwrap_or_default();
+        let mut response = self.om.submit(request).await?;
+        let found = response.list_multipart_upload_parts_response.take().unwrap_or_default();
         let parts = found.parts_list.into_iter().map(|part| UploadedPart {
             number: part.part_number,
             size: part.size,
@@ -298,8 +298,8 @@ impl OzoneClient {
             })),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let found = response.list_multipart_uploads_response.unwrap_or_default();
+        let mut response = self.om.submit(request).await?;
+        let found = response.list_multipart_uploads_response.take().unwrap_or_default();
         let uploads = found.uploads_list.into_iter().map(|upload| {
             let ec = upload.ec_replication_config.as_ref();
             let replication = convert::replication(upload.r#type, upload.factor, ec);

@@ -138,8 +138,8 @@ impl OzoneClient {
             set_delimiter(&mut request, query.delimiter);
             request
         };
-        let response = self.om.submit_page(query.count_max, request).await?;
-        let found = response.list_versions_response.unwrap_or_default();
+        let mut response = self.om.submit_page(query.count_max, request).await?;
+        let found = response.list_versions_response.take().unwrap_or_default();
         let versions = found.versions.into_iter().map(Version::from_wire);
         Ok((versions.collect(), found.is_truncated.unwrap_or_default()))
     }
@@ -168,8 +168,9 @@ impl OzoneClient {
             })),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let deleted = response.delete_versions_response.unwrap_or_default().deleted.into_iter();
+        let mut response = self.om.submit(request).await?;
+        let deleted =
+            response.delete_versions_response.take().unwrap_or_default().deleted.into_iter();
         let outcomes = deleted.map(|deleted| match deleted.refusal {
             None => Ok(deleted.is_marker.unwrap_or_default()),
             Some(status) => {
@@ -242,8 +243,8 @@ impl OzoneClient {
             delete_key_request: Some(Box::new(DeleteKeyRequest { key_args: args })),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let marker = response.delete_key_response.and_then(|deleted| deleted.marker);
+        let mut response = self.om.submit(request).await?;
+        let marker = response.delete_key_response.take().and_then(|deleted| deleted.marker);
         Ok(marker.map(|marker| marker.version_id))
     }
 
@@ -258,8 +259,8 @@ impl OzoneClient {
         bucket: &str,
         keys: Vec<String>,
     ) -> Result<BTreeMap<String, String>, ClientError> {
-        let response = self.om.submit(batch_request(volume, bucket, keys)).await?;
-        let markers = response.delete_keys_response.map(|deleted| deleted.markers);
+        let mut response = self.om.submit(batch_request(volume, bucket, keys)).await?;
+        let markers = response.delete_keys_response.take().map(|deleted| deleted.markers);
         let markers = markers.unwrap_or_default().into_iter();
         Ok(markers.map(|marker| (marker.key, marker.version_id)).collect())
     }
@@ -274,11 +275,11 @@ impl OzoneClient {
         bucket: &str,
         keys: Vec<String>,
     ) -> Result<DeletedBatch, ClientError> {
-        let response = self.om.exchange(batch_request(volume, bucket, keys)).await?;
+        let mut response = self.om.exchange(batch_request(volume, bucket, keys)).await?;
         if ![Status::Ok, Status::PartialDelete].map(i32::from).contains(&response.status) {
             return Err(status_error(response.status, response.message));
         }
-        let deleted = *response.delete_keys_response.unwrap_or_default();
+        let deleted = *response.delete_keys_response.take().unwrap_or_default();
         let mut failed = BTreeSet::from_iter(deleted.un_deleted_keys.unwrap_or_default().keys);
         for error in &deleted.errors {
             if error.error_code() == Status::KeyNotFound.as_str_name() {
@@ -319,8 +320,9 @@ impl OzoneClient {
             })),
             ..Default::default()
         };
-        let response = self.om.submit(request).await?;
-        let changed = response.set_key_properties_response.and_then(|changed| changed.version_id);
+        let mut response = self.om.submit(request).await?;
+        let changed =
+            response.set_key_properties_response.take().and_then(|changed| changed.version_id);
         changed.ok_or(ClientError::Malformed("the version that was changed"))
     }
 

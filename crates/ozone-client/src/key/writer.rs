@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use futures_util::future::BoxFuture;
 use hdds_client::block::any::checksumming_like;
 use hdds_types::ReplicationConfig;
@@ -99,6 +100,7 @@ impl OzoneClient {
     /// # Errors
     /// `KEY_ALREADY_EXISTS`, `KEY_NOT_FOUND`, `ETAG_MISMATCH`, at its end `ATOMIC_WRITE_CONFLICT`,
     /// or see [`ClientError`].
+    #[compile_once]
     pub async fn create_key_if(
         &self,
         volume: &str,
@@ -189,6 +191,7 @@ impl OzoneClient {
     ///
     /// # Errors
     /// `FILE_ALREADY_EXISTS`, `DIRECTORY_NOT_FOUND`, or see [`ClientError`].
+    #[compile_once]
     pub async fn create_file(
         &self,
         volume: &str,
@@ -314,6 +317,7 @@ impl KeyWriter {
     ///
     /// # Errors
     /// Data could not be written although other blocks were tried.
+    #[compile_once]
     pub async fn write(&mut self, data: Bytes) -> Result<(), ClientError> {
         if let State::Small(key) = &mut self.0
             && key.try_append(&data)
@@ -433,6 +437,7 @@ impl KeyWriter {
     ///
     /// # Errors
     /// See [`Self::close`].
+    #[compile_once]
     pub async fn close_version(self) -> Result<Option<String>, ClientError> {
         self.finish().await
     }

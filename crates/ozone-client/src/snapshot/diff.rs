@@ -100,11 +100,15 @@ impl OzoneClient {
         pair: SnapshotPair<'_>,
     ) -> Result<String, ClientError> {
         let submit_snapshot_diff_request = body!(SubmitSnapshotDiffRequest, pair);
-        let response = self
+        let mut response = self
             .om
             .submit(OmRequest { submit_snapshot_diff_request, ..request(Type::SubmitSnapshotDiff) })
             .await?;
-        Ok(response.submit_snapshot_diff_response.and_then(|it| it.response).unwrap_or_default())
+        Ok(response
+            .submit_snapshot_diff_response
+            .take()
+            .and_then(|it| it.response)
+            .unwrap_or_default())
     }
 
     /// Returns a page of a submitted diff job's report: the first page, or the one that `token`
@@ -119,12 +123,13 @@ impl OzoneClient {
         page_size: u32,
     ) -> Result<DiffPage, ClientError> {
         let snapshot_diff_request = body!(SnapshotDiffRequest, pair, token: token.and_then(some), page_size: Some(page_size));
-        let response = self
+        let mut response = self
             .om
             .submit(OmRequest { snapshot_diff_request, ..request(Type::SnapshotDiff) })
             .await?;
         let response = *response
             .snapshot_diff_response
+            .take()
             .ok_or(ClientError::Malformed("snapshotDiffResponse"))?;
         let (status, wait) = (
             response.job_status(),
@@ -155,11 +160,15 @@ impl OzoneClient {
         pair: SnapshotPair<'_>,
     ) -> Result<String, ClientError> {
         let cancel_snapshot_diff_request = body!(CancelSnapshotDiffRequest, pair);
-        let response = self
+        let mut response = self
             .om
             .submit(OmRequest { cancel_snapshot_diff_request, ..request(Type::CancelSnapshotDiff) })
             .await?;
-        Ok(response.cancel_snapshot_diff_response.and_then(|it| it.reason).unwrap_or_default())
+        Ok(response
+            .cancel_snapshot_diff_response
+            .take()
+            .and_then(|it| it.reason)
+            .unwrap_or_default())
     }
 
     /// Lists the snapshot diff jobs of a bucket, optionally only those with the named status.
@@ -183,14 +192,14 @@ impl OzoneClient {
                 max_list_result: Some(self.settings.list_page),
             };
             let list_snapshot_diff_job_request = Some(Box::new(body));
-            let response = self
+            let mut response = self
                 .om
                 .submit(OmRequest {
                     list_snapshot_diff_job_request,
                     ..request(Type::ListSnapshotDiffJobs)
                 })
                 .await?;
-            let page = response.list_snapshot_diff_job_response.unwrap_or_default();
+            let page = response.list_snapshot_diff_job_response.take().unwrap_or_default();
             jobs.extend(page.snapshot_diff_job.into_iter().map(|job| DiffJob {
                 status: job.status(),
                 volume: job.volume.unwrap_or_default(),

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use compile_once::compile_once;
 use futures_util::future::BoxFuture;
 use ozone_transport::{Addressee, Dialer, Peers};
 use parking_lot::{Mutex, RwLock};
@@ -448,6 +449,7 @@ impl Engine {
         tokio::spawn(self.create(id, peers)).await.map_err(|_| RaftError::AlreadyClosed(id))?
     }
 
+    #[compile_once]
     async fn create(
         self: Arc<Self>,
         id: GroupId,

@@ -4,6 +4,7 @@
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use hdds_proto::datanode::{ChecksumData, ChunkInfo};
 
 use super::{BlockGroup, failure};
@@ -57,6 +58,7 @@ impl BlockGroup {
     ///
     /// # Errors
     /// Too few replicas are readable, or a cell does not match.
+    #[compile_once]
     pub async fn reconstruct(
         &self,
         stripe: u64,

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use compile_once::compile_once;
 use erasure_code::{Coder, Layout};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -182,6 +183,7 @@ impl BlockGroup {
     }
 
     /// The bytes of these slices of a stripe.
+    #[compile_once]
     pub(super) async fn read_stripe(
         &self,
         stripe: u64,
