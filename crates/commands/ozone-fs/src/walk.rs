@@ -19,8 +19,20 @@ use super::shell::{Item, Shell};
 /// The result of one step of a command.
 pub type Outcome = Result<(), CommandError>;
 
+/// Lets the default methods of [`Command`] share one compiled walk.
+pub trait AsCommand {
+    /// The command as a trait object.
+    fn as_command(&mut self) -> &mut dyn Command;
+}
+
+impl<C: Command> AsCommand for C {
+    fn as_command(&mut self) -> &mut dyn Command {
+        self
+    }
+}
+
 /// One command of the shell.
-pub trait Command {
+pub trait Command: AsCommand {
     /// Parses and removes the options from `arguments`, leaving the paths.
     ///
     /// # Errors
@@ -34,12 +46,12 @@ pub trait Command {
 
     /// Processes the items of all expanded arguments.
     fn arguments(&mut self, shell: &mut Shell, items: Vec<Item>) -> Outcome {
-        arguments(self, shell, items)
+        arguments(self.as_command(), shell, items)
     }
 
     /// Processes an argument whose path exists.
     fn path_argument(&mut self, shell: &mut Shell, item: &Item) -> Outcome {
-        path_argument(self, shell, item)
+        path_argument(self.as_command(), shell, item)
     }
 
     /// Handles an argument whose path does not exist. By default this is an error.
@@ -118,11 +130,7 @@ pub fn expand(shell: &mut Shell, argument: &str) -> Result<Vec<Item>, CommandErr
 }
 
 /// Processes the items in sequence, reporting non-fatal errors and continuing.
-pub fn arguments<C: Command + ?Sized>(
-    command: &mut C,
-    shell: &mut Shell,
-    items: Vec<Item>,
-) -> Outcome {
+pub fn arguments(command: &mut dyn Command, shell: &mut Shell, items: Vec<Item>) -> Outcome {
     for item in &items {
         let done = if item.exists() {
             command.path_argument(shell, item)
@@ -135,11 +143,7 @@ pub fn arguments<C: Command + ?Sized>(
 }
 
 /// Processes one existing argument, and the tree below it if the command is recursive.
-pub fn path_argument<C: Command + ?Sized>(
-    command: &mut C,
-    shell: &mut Shell,
-    item: &Item,
-) -> Outcome {
+pub fn path_argument(command: &mut dyn Command, shell: &mut Shell, item: &Item) -> Outcome {
     shell.depth = 0;
     let mut items = Vec::from([item.clone()]);
     command.arrange(shell, None, &mut items)?;
@@ -148,7 +152,7 @@ pub fn path_argument<C: Command + ?Sized>(
 
 /// Processes the entries of a directory, but not the directory itself, and recurses if the command
 /// is recursive.
-pub fn descend<C: Command + ?Sized>(command: &mut C, shell: &mut Shell, item: &Item) -> Outcome {
+pub fn descend(command: &mut dyn Command, shell: &mut Shell, item: &Item) -> Outcome {
     command.enter(shell, item)?;
     shell.depth += 1;
     let level = Level { is_first: true, ..Level::of_directory(item.clone()) };
@@ -204,9 +208,9 @@ impl Level {
     }
 
     /// Loads and arranges the next batch of entries. Returns `false` if none are left.
-    fn advance<C: Command + ?Sized>(
+    fn advance(
         &mut self,
-        command: &mut C,
+        command: &mut dyn Command,
         shell: &mut Shell,
     ) -> Result<bool, CommandError> {
         let Some(directory) = &self.directory else { return Ok(false) };
@@ -249,7 +253,7 @@ impl Walk {
         self.above.contains(&id) || self.levels.iter().any(|above| above.id == Some(id))
     }
 
-    fn run<C: Command + ?Sized>(mut self, command: &mut C, shell: &mut Shell) -> Outcome {
+    fn run(mut self, command: &mut dyn Command, shell: &mut Shell) -> Outcome {
         while let Some(level) = self.levels.last_mut() {
             let done = match level.items.next() {
                 Some(item) => self.one(command, shell, item),
@@ -266,12 +270,7 @@ impl Walk {
 
     /// Processes one path. If the command descends into it, pushes it so that its entries come
     /// next.
-    fn one<C: Command + ?Sized>(
-        &mut self,
-        command: &mut C,
-        shell: &mut Shell,
-        item: Item,
-    ) -> Outcome {
+    fn one(&mut self, command: &mut dyn Command, shell: &mut Shell, item: Item) -> Outcome {
         command.path(shell, &item)?;
         if !command.is_recursive() || !item.is_directory() {
             return command.after(shell, &item);
@@ -290,12 +289,7 @@ impl Walk {
     }
 
     /// Pops the current directory and runs the command's `leave` and `after` steps for it.
-    fn up<C: Command + ?Sized>(
-        &mut self,
-        command: &mut C,
-        shell: &mut Shell,
-        listed: Outcome,
-    ) -> Outcome {
+    fn up(&mut self, command: &mut dyn Command, shell: &mut Shell, listed: Outcome) -> Outcome {
         let Some(level) = self.levels.pop() else { return listed };
         let Some(directory) = level.directory else { return listed };
         shell.depth -= 1;

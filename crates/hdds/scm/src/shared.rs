@@ -55,6 +55,12 @@ impl Shared {
         self.clock.set_wall(&mut core.ledger);
         let was_safe = core.safe_mode.is_active();
         let result = act(&mut core, now);
+        self.publish(core, now, was_safe);
+        result
+    }
+
+    /// Passes on what a step of the core has produced, and releases the lock.
+    fn publish(&self, mut core: parking_lot::MutexGuard<'_, Core>, now: Millis, was_safe: bool) {
         let left_safe_mode = was_safe && !core.safe_mode.is_active();
         let calls = core.take_calls(now);
         let (notes, errors) = (core.take_notes(), core.take_errors());
@@ -77,7 +83,6 @@ impl Shared {
             tracing::info!("left safe mode");
         }
         self.changed.send_if_modified(|seen| std::mem::replace(seen, mark) != mark);
-        result
     }
 
     /// The source of the time of day.
