@@ -72,11 +72,18 @@ def test_imported_replicas_are_packed_once_packing_is_enabled(clusters, note):
     decommission(cluster, *old)
     cluster.down(*old)
     objects.verify()
+    of_keys = cluster.admin.containers()
+
+    def block_files() -> list[pathlib.Path]:
+        """The archive's blocks grow, and keep their files."""
+        return [file for name in new for id in of_keys for file in (cluster.root / "data" / name).glob(f"hdds/hdds/*/current/*/{id}/chunks/*.block")]
+
+    assert block_files(), "the imported replicas are packed already"
     cluster.down(*new)
     for name in new:
         cluster.configure(name, {PACKED: "true"})
     cluster.up(*new)
-    cluster.until("the blocks are packed", lambda: not any(any((cluster.root / "data" / name).rglob("*.block")) for name in new))
+    cluster.until("the blocks are packed", lambda: not block_files(), block_files)
     note(objects.verify())
 
 

@@ -53,7 +53,9 @@ def test_datanodes_that_are_down_are_critical(clusters, note):
         cluster.network.set_connected(name, False)
     silent = reports(cluster, "CRITICAL containers")
     cluster.crash("dn4", "dn5")
-    killed = reports(cluster, "RATIS/THREE", "2 UNREADABLE")
+    # The archive has written to one container, or to more if its pipeline failed.
+    archives = cluster.admin.containers(with_archive=True).keys() - cluster.admin.containers().keys()
+    killed = reports(cluster, "RATIS/THREE", f"{2 + sum(bool(cluster.admin.replicas(id)) for id in archives)} UNREADABLE")
     for container in cluster.status()["storage"]["availability"]["unreadableSamples"]:
         lines = json.loads(cluster.call("GET", f"/console/containers/{container}", port=PORTS["recon"]))["explanation"]
         assert "It is HEALTHY" not in lines and "UNREADABLE" in lines[-1], str(lines)

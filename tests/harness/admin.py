@@ -54,17 +54,21 @@ class Admin:
         listed = self.query("pipeline", "list", "--json", *(["--state", state] if state else []))
         return {row["id"]["id"]: sorted(map(self.name, row["nodes"])) for row in listed if len(row["nodes"]) == 3}
 
-    def containers(self) -> dict[int, str]:
-        """The state of each container of keys that is not deleted."""
+    def container_rows(self, with_archive: bool = False) -> list[dict[str, Any]]:
+        """Those that are not deleted. The archive opens a container whenever its last one closes, so a test cannot wait until all are closed."""
         rows = self.query("container", "list", "--all")
-        return {row["containerID"]: row["state"] for row in rows if row["state"] != "DELETED" and not row["owner"].endswith("#archive")}
+        return [row for row in rows if row["state"] != "DELETED" and (with_archive or not row["owner"].endswith("#archive"))]
+
+    def containers(self, with_archive: bool = False) -> dict[int, str]:
+        """The state of each of `container_rows`."""
+        return {row["containerID"]: row["state"] for row in self.container_rows(with_archive)}
 
     def replicas(self, container: int) -> dict[str, dict[str, Any]]:
         return {self.name(row["datanodeDetails"]): row for row in self.query("container", "info", "--json", container)["replicas"]}
 
-    def close_containers(self) -> None:
+    def close_containers(self, with_archive: bool = False) -> None:
         """Starts to close every open container; one that closes by itself meanwhile is no error."""
-        for container, state in self.containers().items():
+        for container, state in self.containers(with_archive).items():
             if state == "OPEN":
                 self.attempt("admin", "container", "close", container)
 

@@ -156,6 +156,7 @@ class Restorable(Machines):
             self.down("om1")
             self.up("om1")
             self.admin.run("admin", "archive", "delete", "omServiceIdDefault")
+            self.admin.close_containers(with_archive=True)
 
         def is_empty() -> bool:
             self.close_containers()
