@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Iterator
 
+from tests.harness import hosts
 from tests.harness.prerequisites import Unavailable
 from tests.harness.process import run
 
@@ -43,6 +44,7 @@ class Disks:
     """A file system in a file for each daemon, so that it can be full, read-only, broken or without power alone."""
 
     def __init__(self, root, names, size_bytes):
+        self.root, self.namespace = root, contextlib.ExitStack()
         # Sparse: an image takes the space that is used.
         self.size_bytes = size_bytes
         self.images = {name: root / "disks" / f"{name}.img" for name in names}
@@ -50,6 +52,8 @@ class Disks:
         self.ballast = {name: self.points[name] / "ballast" for name in names}
 
     def create(self):
+        # Any program that creates a mount namespace would copy the mounts, and keep a file system shut down after its power cut.
+        self.namespace.enter_context(hosts.private_mounts(self.root))
         for name, image in self.images.items():
             image.parent.mkdir(exist_ok=True)
             with image.open("wb") as file:
@@ -129,6 +133,7 @@ class Disks:
     def close(self):
         for name in self.images:
             run("umount", "-l", self.points[name], check=False)
+        self.namespace.close()
 
 
 @contextlib.contextmanager

@@ -25,6 +25,7 @@ SUBNET = "198.18.0"
 BRIDGE = "bridge0"
 NAMESPACES = ("net", "uts", "mnt")
 CLONE_FS, CLONE_NEWNS, CLONE_NEWNET = 0x200, 0x20000, 0x40000000
+INITIAL_MOUNTS = os.readlink("/proc/self/ns/mnt")
 
 
 class Network:
@@ -176,15 +177,26 @@ def network(directory: pathlib.Path, names: Iterable[str], domain: str = "exampl
 
 
 @contextlib.contextmanager
-def private_namespaces(directory: pathlib.Path) -> Iterator[None]:
-    """Gives the calling thread, and what it creates, its own mounts and a network with only loopback. `directory` stays mounted."""
+def _unshared(directory: pathlib.Path, further_flags: int = 0) -> Iterator[None]:
     with _namespaces_of("thread-self") as outside:
-        if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS | CLONE_NEWNET):
+        if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS | further_flags):
             raise Unavailable(f"mount and network namespaces are not available: {os.strerror(ctypes.get_errno())}")
         try:
             run("mount", "--make-rprivate", "/")
             _drop_inherited_images([], directory)
-            run("ip", "link", "set", "lo", "up")
             yield
         finally:
             _set_namespaces(outside)
+
+
+@contextlib.contextmanager
+def private_namespaces(directory: pathlib.Path) -> Iterator[None]:
+    """Gives the calling thread, and what it creates, its own mounts and a network with only loopback. `directory` stays mounted."""
+    with _unshared(directory, CLONE_NEWNET):
+        run("ip", "link", "set", "lo", "up")
+        yield
+
+
+def private_mounts(directory: pathlib.Path) -> contextlib.AbstractContextManager[None]:
+    """Gives the calling thread its own mounts, unless it has them already."""
+    return _unshared(directory) if os.readlink("/proc/thread-self/ns/mnt") == INITIAL_MOUNTS else contextlib.nullcontext()
