@@ -12,6 +12,7 @@ from tests.harness import clients
 from tests.harness.machines import Machines
 from tests.harness.options import Options
 from tests.harness.ports import HOST
+from tests.harness.settings import WITH_JAVA_DAEMONS
 
 KEY_BYTES = 300_000
 # Keys that are written before containers are closed.
@@ -23,9 +24,6 @@ class Racks(Machines):
     """The daemons whose names begin with one of `java` are Java Ozone's. Commands and load are always Ozonide's."""
 
     BASE_SETTINGS = {
-        "ozone.scm.container.size": "2MB",
-        "ozone.scm.block.size": "1MB",
-        "hdds.datanode.volume.min.free.space": "1GB",
         "ozone.scm.stale.node.interval": "6s",
         "ozone.scm.dead.node.interval": "10s",
         "ozone.scm.heartbeat.thread.interval": "1s",
@@ -54,6 +52,7 @@ class Racks(Machines):
     def __init__(self, options: Options, datanodes: int, racks: int, java: Collection[str], settings: dict[str, object]) -> None:
         if java:
             clients.require_java()
+            settings = WITH_JAVA_DAEMONS | settings
         self.racks, self.java, table = racks, tuple(java), options.root / "racks"
         if racks > 1:
             settings = settings | {
@@ -114,12 +113,12 @@ class Racks(Machines):
         return [id for id, names in replicas.items() if len(names) < 3 or len({racks[name] for name in names if name in racks}) < racks_min]
 
     def fill(self, containers: int) -> None:
-        """Containers exceed their size while many clients write, so they are closed after a few keys each."""
+        """Writes keys, and closes their containers after a few each."""
         keys = 0
 
         def are_closed() -> bool:
             # Some were allocated for writers that ended first, and hold nothing.
-            rows = [row for row in self.admin.query("container", "list", "--all") if row["state"] != "DELETED" and row["numberOfKeys"]]
+            rows = [row for row in self.admin.container_rows() if row["numberOfKeys"]]
             self.filled = [row["containerID"] for row in rows]
             return sum(row["numberOfKeys"] for row in rows) == keys and not self.unhealthy(self.filled)
 

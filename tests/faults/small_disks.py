@@ -17,6 +17,7 @@ from tests.harness.disks import mounted
 from tests.harness.machines import Machines
 from tests.harness.objects import S3_BUCKET, Objects, digest
 from tests.harness.options import Options
+from tests.harness.process import run
 from tests.harness.settings import DEFAULT_NODE_TIMEOUTS, FAST_DELETION
 
 MB = 1 << 20
@@ -25,14 +26,7 @@ MANAGERS = [f"{kind}{number}" for kind in ("om", "scm") for number in (1, 2, 3)]
 CLIENTS = 4
 # A write to a full cluster waits for space. After this time, the client asks `status` why.
 PUT_SECONDS = 4
-SETTINGS: dict[str, object] = {
-    # The disks have about 100 MB, so that they fill up within seconds.
-    "ozone.scm.container.size": "8MB",
-    "ozone.scm.block.size": "2MB",
-    "ozone.scm.datanode.ratis.volume.free-space.min": "8MB",
-    **DEFAULT_NODE_TIMEOUTS,
-    **FAST_DELETION,
-}
+SETTINGS = DEFAULT_NODE_TIMEOUTS | FAST_DELETION
 
 
 class SmallDisks(Machines):
@@ -69,6 +63,12 @@ class SmallDisks(Machines):
         self.objects.s3_objects[name], self.sizes[name] = digest(data), size
         return True
 
+    def leave_free(self, free_bytes: int) -> None:
+        """Other software takes the rest of every disk for good."""
+        for disk, point in self.disks.points.items():
+            if (excess := self.free(disk) - free_bytes) > 0:
+                run("fallocate", "--length", excess, point / "others")
+
     def take_all_space(self, *disks: str) -> None:
         """As other software would."""
         for disk in disks:
@@ -95,7 +95,7 @@ class SmallDisks(Machines):
 
     def fill(self, sizes: list[int], bytes_min: float) -> int:
         """Writes until at least `bytes_min` are stored and writes are rejected. Returns the stored bytes."""
-        # Containers fill within a heartbeat here, so SCM allocates by outdated reports, and datanodes reject the writes.
+        # Disks fill within a heartbeat here, so SCM allocates by outdated reports, and datanodes reject the writes.
         self.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
 
         def is_full() -> bool:

@@ -13,6 +13,7 @@ from tests.harness.archives import BUSY, KEYS_FILE, PAGE, await_complete, new_ke
 from tests.harness.configuration import read_site
 from tests.harness.machines import BUCKET
 from tests.harness.restorable import ARCHIVE, Restorable, restorable
+from tests.harness.settings import NO_ARCHIVE
 
 WINDOW = {"ozonide.om.archive.window": "10m"}
 SHORT_WINDOW_SECONDS = 20
@@ -117,7 +118,7 @@ def test_a_restored_om_may_start_after_the_window(clusters):
     cluster.verify(keys)
     cluster.release()
     await_complete(cluster)
-    cluster.configure("om1", {"ozonide.om.archive.enabled": "false"})
+    cluster.configure("om1", NO_ARCHIVE)
     cluster.down("om1")
     cluster.up("om1")
     cluster.until("a restore is rejected", lambda: "was disabled" in failure_of(cluster, "om1", *restore, "--dry-run"))
@@ -274,7 +275,7 @@ def test_a_rebuild_spares_another_om_service(clusters):
     second, site = cluster.spare_om(), read_site(cluster.root / "conf/om2")
     own = {f"ozone.om.{key}.second.om2": site[f"ozone.om.{key}"] for key in ("address", "http-address", "grpc.port", "ratis.port")}
     own |= {"ozone.om.service.ids": "second", "ozone.om.nodes.second": "om2", "ozone.om.node.id": "om2"}
-    cluster.configure("om2", {**own, "ozonide.om.archive.enabled": "false"})
+    cluster.configure("om2", own | NO_ARCHIVE)
     cluster.format_now("om2", "om")
     cluster.spawn("om2", *cluster.config("om2"), "om", "--empty")
     cluster.admin.run("sh", "volume", "create", f"o3://{second}/{BUCKET.split('/')[1]}")

@@ -16,8 +16,8 @@ from tests.harness.traffic import Client, JavaClient, LoadBalancer, S3Client, Wo
 
 pytestmark = pytest.mark.hosts
 
-# Containers fill and close during the outage.
-SMALL_CONTAINERS: dict[str, object] = {"ozone.scm.container.size": "32MB", "ozone.scm.block.size": "8MB"}
+# So often during the outage, the open containers are closed, and the writers need new ones.
+CLOSINGS = 3
 WARNING = "two replicas"
 
 
@@ -51,10 +51,12 @@ def await_rounds(cluster: Deployed, workers: list[Worker]) -> None:
 
 def require_equal_replicas(cluster: Deployed) -> int:
     def count_if_equal() -> int:
-        written = [rows for id in cluster.admin.containers() if (rows := cluster.admin.replicas(id).values())]
+        written = [rows for id in closed if (rows := cluster.admin.replicas(id).values())]
         are_equal = all(len(rows) == 3 and len({(row["state"], row["sequenceId"], row["dataChecksum"]) for row in rows}) == 1 for rows in written)
         return len(written) if are_equal else 0
 
+    closed = cluster.admin.containers(with_archive=True)
+    cluster.admin.close_containers(with_archive=True)
     cluster.close_containers()
     return cluster.until("each container has three equal replicas", count_if_equal, cluster.replica_states)
 
@@ -70,13 +72,15 @@ def require_equal_replicas(cluster: Deployed) -> int:
 def test_no_request_fails_while_a_machine_is_away(clusters, settings, seconds, restarted, note):
     """The daemons in `restarted` are killed and started meanwhile. Afterwards all replicas are equal."""
     step = "before"
-    cluster = deployed(clusters, SMALL_CONTAINERS | settings)
+    cluster = deployed(clusters, settings)
     cluster.options = dataclasses.replace(cluster.options, patience=max(clusters.options.patience, seconds))
     cluster.start_with_objects(secure=False)
     with traffic(cluster, lambda: step) as workers:
         step = "away"
         cluster.network.set_silent("m3", True)
-        time.sleep(seconds)
+        for _ in range(CLOSINGS):
+            time.sleep(seconds / CLOSINGS)
+            cluster.admin.close_containers(with_archive=True)
         cluster.objects.put(SIZES)
         cluster.await_problem(WARNING)
         for name in restarted:

@@ -50,6 +50,7 @@ def test_leaders_with_frozen_disks_are_replaced(clusters, note):
     cluster.serve()
     slowest = {}
     for name in sorted(cluster.leaders()):
+        cluster.admin.close_containers()
         with frozen(cluster.disks.points[name]):
             slowest[name] = round(cluster.slowest_write([MB, MB], 10), 1)
             assert name not in cluster.leaders(), f"{name} still leads"
@@ -66,7 +67,7 @@ def test_leaders_with_frozen_disks_are_replaced(clusters, note):
 )
 def test_a_pipeline_leader_with_a_failing_disk_is_replaced(clusters, directory, fault, errors, note):
     """Its disk freezes, with or without its Raft log, or the directory of its containers disappears. No write takes over 2 s."""
-    cluster = small_disks(clusters, of_datanodes(directory), 4096 * MB, settings={"ozone.scm.container.size": "256MB"})
+    cluster = small_disks(clusters, of_datanodes(directory), 4096 * MB)
     cluster.serve()
     cluster.slowest_write(MIXED, 2)
     leader = pipeline_leader(cluster)
@@ -82,7 +83,7 @@ def test_a_pipeline_leader_with_a_failing_disk_is_replaced(clusters, directory, 
 def test_erasure_coded_writes_avoid_a_frozen_disk(clusters, note):
     """Erasure-coded writes need every datanode of a block group. They avoid a frozen disk, and `status` reports when too few are left."""
     disks = of_datanodes("/hdds", 6)
-    cluster = small_disks(clusters, disks, 4096 * MB, len(disks), {"ozone.scm.container.size": "64MB"})
+    cluster = small_disks(clusters, disks, 4096 * MB, len(disks))
     cluster.serve(*EC)
     cluster.slowest_write([4 * MB], 1)
     (sample := cluster.root / "sample").write_bytes(cluster.random.randbytes(4 * MB))

@@ -6,6 +6,7 @@ from tests.faults.erasure_coded import EC
 from tests.faults.small_disks import MANAGERS, MB, MIXED, PUT_SECONDS, of_datanodes, small_disks
 from tests.harness.process import run
 from tests.harness.restorable import ARCHIVE
+from tests.harness.settings import RESERVING_ON_SMALL_DISKS
 
 pytestmark = pytest.mark.usefixtures("private_namespaces")
 
@@ -13,26 +14,25 @@ CYCLES = 5
 DISK_BYTES = 96 * MB
 SMALL = [60_000, 60_000, 45_000, 700]
 LARGE = [300_000, 1_000_000, 2_500_000]
-# Space is handed out in containers, each a tenth of a disk.
+# The archive and the block metadata grow, and packs keep some deleted blocks.
 REFILLED_SHARE_MIN = 0.85
 NO_SPACE = "No space left on device"
 
 
 @pytest.mark.parametrize(
-    ("sizes", "container_bytes", "per_disk", "bucket_options"),
+    ("sizes", "disk_bytes", "bucket_options"),
     [
-        pytest.param(SMALL, 4 * MB, 12, (), id="packed"),
-        pytest.param(LARGE, 8 * MB, 12, (), id="block-files"),
-        pytest.param([3 * MB, 3 * MB - 1000], 4 * MB, 12, EC, id="erasure-coded"),
+        pytest.param(SMALL, DISK_BYTES // 2, (), id="packed"),
+        pytest.param(LARGE, DISK_BYTES, (), id="block-files"),
+        pytest.param([3 * MB, 3 * MB - 1000], DISK_BYTES // 2, EC, id="erasure-coded"),
         # The small objects are replicated.
-        pytest.param([3 * MB, 60_000, 3 * MB - 1000, 700], 4 * MB, 48, EC, id="mixed"),
+        pytest.param([3 * MB, 60_000, 3 * MB - 1000, 700], 2 * DISK_BYTES, EC, id="mixed"),
     ],
 )
-def test_a_full_cluster_is_refilled_after_deletions(clusters, sizes, container_bytes, per_disk, bucket_options, note):
+def test_a_full_cluster_is_refilled_after_deletions(clusters, sizes, disk_bytes, bucket_options, note):
     """Fills the cluster; then deletes a third and fills it again, five times."""
-    disk_bytes, datanodes = per_disk * container_bytes, 5 if bucket_options else 3
-    settings: dict[str, object] = {"ozone.scm.container.size": f"{container_bytes}B", "ozone.scm.block.size": f"{container_bytes // 4}B"}
-    cluster = small_disks(clusters, of_datanodes("/hdds", datanodes), disk_bytes, datanodes, settings)
+    datanodes = 5 if bucket_options else 3
+    cluster = small_disks(clusters, of_datanodes("/hdds", datanodes), disk_bytes, datanodes)
     cluster.serve(*bucket_options)
     stored = [cluster.fill(sizes, disk_bytes / 2)]
     for _ in range(CYCLES):
@@ -44,7 +44,7 @@ def test_a_full_cluster_is_refilled_after_deletions(clusters, sizes, container_b
 def test_deletions_free_space_in_open_containers(clusters, note):
     """Other software takes the last byte while all containers are open. Deleting a third frees its space."""
     disks = of_datanodes("/hdds")
-    cluster = small_disks(clusters, disks, 300 * MB, settings={"ozone.scm.container.size": "32MB"})
+    cluster = small_disks(clusters, disks, 300 * MB)
     cluster.serve()
     while cluster.stored() < 24 * MB:
         assert cluster.put(60_000, cluster.options.patience), cluster.last_error
@@ -57,12 +57,10 @@ def test_deletions_free_space_in_open_containers(clusters, note):
 def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestconfig, note):
     """Datanodes start on disks without a free byte or a reserve, after failed compactions of the --previous release, if one is named."""
     previous, disks = pytestconfig.option.previous or ozone, of_datanodes("/hdds")
-    sizes: dict[str, object] = {"ozone.scm.container.size": "64MB", "ozone.scm.block.size": "8MB"}
-    cluster = small_disks(clusters, disks, 300 * MB, settings=sizes, binary=previous)
+    cluster = small_disks(clusters, disks, 300 * MB, settings=RESERVING_ON_SMALL_DISKS if previous != ozone else {}, binary=previous)
     cluster.serve()
     cluster.fill([60_000], 150 * MB)
-    for disk in disks:
-        (cluster.disks.points[disk] / "others").write_bytes(bytes(max(0, cluster.free(disk) - 20 * MB)))
+    cluster.leave_free(20 * MB)
     cluster.delete_a_third()
     cluster.until(
         "deletion has begun", lambda: all("failed to delete" in cluster.log(dn) or "blocks removed" in cluster.log(dn) for dn in cluster.datanodes)
@@ -92,9 +90,11 @@ def test_datanodes_recover_on_disks_without_a_free_byte(clusters, ozone, pytestc
 def test_a_full_cluster_with_the_archive_frees_space(clusters, note):
     """With the archive, a full cluster deletes its way out: without pipelines, and after other software has taken the last byte."""
     disks = of_datanodes("/hdds")
-    cluster = small_disks(clusters, disks, DISK_BYTES, settings=ARCHIVE)
+    # The free space that a disk keeps is a share of its size. On a smaller one, the writes in flight would take it and the reserve.
+    cluster = small_disks(clusters, disks, 2048 * MB, settings=ARCHIVE)
+    cluster.leave_free(256 * MB)
     cluster.serve()
-    stored = [cluster.fill(LARGE, DISK_BYTES / 2)]
+    stored = [cluster.fill(LARGE, 128 * MB)]
     for pipeline in cluster.admin.pipelines("OPEN"):
         cluster.admin.run("admin", "pipeline", "close", pipeline)
     cluster.down("om1")

@@ -177,9 +177,8 @@ def test_machines_change_their_addresses_in_turn(clusters, note):
 
 
 def test_writes_resume_soon_after_a_full_disk_has_room(clusters, note):
-    """In a cluster with space for few containers, a data disk is full for 80 s. Writes resume soon after space is freed."""
-    sizes = {"ozone.scm.container.size": "32MB", "ozone.scm.block.size": "4MB", "hdds.datanode.volume.min.free.space": "10MB"}
-    cluster = deployed(clusters, sizes | {"ozonide.scm.pipeline.degraded.enabled": "false"})
+    """A small data disk is full for 80 s. Writes resume soon after space is freed."""
+    cluster = deployed(clusters, {"ozonide.scm.pipeline.degraded.enabled": "false"})
     for name in daemons_of(*MACHINES):
         cluster.configure(name, {"ozone.metadata.dirs": cluster.root / "metadata" / machine_of(name)})
     cluster.mount_disks(clusters, 400 << 20)

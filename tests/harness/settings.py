@@ -1,7 +1,8 @@
 """Every size, timer and feature in which the harness departs from what users run, each with its reason.
 
 A changed default can hide a fault, so `test_settings.py` keeps them out of the other modules of the harness. `Deployed` has none of
-them. A suite whose subject needs another value, such as containers that fill up, sets that itself and says why.
+them. A suite whose subject needs another timer or block size sets that itself and says why. The container size and the archive
+are changed only here: a test that needs closed containers closes them by command.
 """
 
 Settings = dict[str, object]
@@ -64,6 +65,9 @@ FREQUENT_ARCHIVE_CHECKPOINTS: Settings = {"ozonide.om.archive.log.size": "32KB"}
 # For tests of clusters without one, such as migrated ones. The manual also turns it off before a Java SCM takes over.
 NO_ARCHIVE: Settings = {"ozonide.om.archive.enabled": "false"}
 
+# For one torture scenario. Datanodes close a full container themselves, which no command imitates, and 5 GB would not fill in its time.
+FILLING_CONTAINERS: Settings = {"ozone.scm.container.size": "64MB"}
+
 # For Java datanodes and those of earlier releases, on a machine that may have little space.
 RESERVING_DATANODES: Settings = {
     # They reserve the full size of each open container.
@@ -72,3 +76,10 @@ RESERVING_DATANODES: Settings = {
     "hdds.datanode.volume.min.free.space": "256MB",
 }
 WITH_JAVA_DAEMONS: Settings = RESERVING_DATANODES | NO_ARCHIVE
+# The same for disk images of 4 GB or less.
+RESERVING_ON_SMALL_DISKS: Settings = {
+    "ozone.scm.container.size": "64MB",
+    "ozone.scm.block.size": "8MB",
+    # A pipeline of such datanodes needs 1 GB for its Raft log.
+    "ozone.scm.datanode.ratis.volume.free-space.min": "8MB",
+}

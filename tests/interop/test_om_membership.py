@@ -48,7 +48,7 @@ def decommission(cluster: Separate, ours: Shell, name: str) -> None:
 
 
 def test_no_put_fails_while_all_oms_are_replaced(clusters: Clusters, note: Callable[[str], None]) -> None:
-    cluster = clusters.start(Separate(clusters.binary, clusters.root, {"hdds.datanode.volume.min.free.space": "500MB"}, oms=3))
+    cluster = clusters.start(Separate(clusters.binary, clusters.root, {}, oms=3))
     ours = connect(clusters, cluster, "ours")
     (ours.work / "file").write_text("hello\n")
     for line in ("sh volume create /grow", f"sh bucket create {BUCKET}", f"sh key put {BUCKET}/first file"):

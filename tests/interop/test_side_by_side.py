@@ -23,7 +23,7 @@ from tests.interop.shell import connect_as
 CRATE = REPOSITORY / "crates/om/om"
 READY_SECONDS_MAX = 240
 # Random runs leave their volumes and open keys behind.
-RANDOM_SETTINGS = {"ozone.om.user.max.volume": "1000000", "ozone.scm.container.size": "5GB"}
+RANDOM_SETTINGS = {"ozone.om.user.max.volume": "1000000", "ozone.scm.container.size": None}
 COUNTS = re.compile(r"^\w+: \d+ equal answers, \d+ explained differences, (\d+) others$", re.MULTILINE)
 
 
@@ -44,7 +44,7 @@ def program(pytestconfig: pytest.Config, ozone: pathlib.Path) -> pathlib.Path:
     return pathlib.Path(next(it["executable"] for it in artifacts if it.get("executable") and it["target"]["name"] == "answers"))
 
 
-def start_both(clusters: Clusters, request_set: str, more: dict[str, str]) -> dict[str, str]:
+def start_both(clusters: Clusters, request_set: str, more: dict[str, str | None]) -> dict[str, str]:
     """Returns the environment of `program`, once both clusters can allocate blocks with one replica."""
     rows = [line.split("\t") for line in (CRATE / "tests/answers/settings.tsv").read_text().splitlines() if not line.startswith("#")]
     settings = {key: value for name, key, value in rows if name in ("both", request_set)}

@@ -10,7 +10,7 @@ from tests.harness import archives, hosts, kerberos, tls
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import GATEWAY, HTTP_PORTS, S3_PORT, Deployed, machine_of
-from tests.harness.disks import DISK_BYTES, Disks
+from tests.harness.disks import Disks
 from tests.harness.machines import BUCKET
 from tests.harness.nbd import DISK
 from tests.harness.objects import HSYNC
@@ -25,6 +25,8 @@ USER = "alice"
 # Every interface reaches the first; only S3 the second.
 FILES, OBJECTS = "/s3v/files", "/s3v/objects"
 DISK_SIZE, BLOCK_BYTES = 32 << 20, 4 << 20
+# The images are sparse. Earlier releases reserve 5 GB for each open container.
+MACHINE_DISK_BYTES = 128 << 30
 LIFECYCLE_DAY_SECONDS = 10
 PREFIXES = SERVICES | {"hdfs": "ozonide.hdfs", NBD: "ozonide.nbd"}
 SETTINGS: dict[str, object] = {
@@ -33,8 +35,7 @@ SETTINGS: dict[str, object] = {
     "hadoop.security.authentication": "kerberos",
     "ozone.security.http.kerberos.enabled": "true",
     **{f"hadoop.proxyuser.{gateway}.{key}": value for gateway in ("hdfs", NBD) for key, value in (("hosts", "*"), ("users", USER))},
-    # What takes hours or terabytes by default has to happen many times. Deleted blocks stay until their container is closed.
-    "ozone.scm.container.size": "16MB",
+    # What takes hours or terabytes by default has to happen many times.
     "ozone.scm.block.size": f"{BLOCK_BYTES}B",
     "ozonide.om.archive.log.size": "2MB",
     "ozonide.om.conversion.grace.period": "2m",
@@ -61,7 +62,7 @@ class Site(Deployed):
         self.programs = dict.fromkeys([*self.scms, *self.datanodes, *self.oms, *S3_GATEWAYS, *HDFS_GATEWAYS, NBD], first)
         self.balancer = LoadBalancer({name: f"{self.host(name)}:{S3_PORT}" for name in S3_GATEWAYS})
         self.journals = self.root / "journals"
-        self.mount_disks(clusters, DISK_BYTES)
+        self.mount_disks(clusters, MACHINE_DISK_BYTES)
         self.realm = clusters.enter_context(kerberos.Realm(self.root / "realm", (), ("admin", USER), "EXAMPLE.COM", network.addresses[hosts.CLIENT]))
         os.environ.update(KRB5CCNAME=self.realm.of("admin")["KRB5CCNAME"])
         self.issue_credentials()

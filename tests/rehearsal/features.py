@@ -1,4 +1,4 @@
-"""Snapshots, lifecycle rules, conversions and backups, which run beside the load and have to show that they worked."""
+"""Snapshots, lifecycle rules, conversions, backups and container closing, which run beside the load and have to show that they worked."""
 
 import collections
 import dataclasses
@@ -151,6 +151,17 @@ class Conversions(Feature):
     def verify(self) -> None:
         if self.is_running and time.monotonic() > self.began + 2 * self.site.options.patience:
             self.timeline.violate("a conversion does not end", f"it began at {self.timeline.clock(self.began)}")
+
+
+class Closings(Feature):
+    """This load would take hours to fill a container, and only closed ones are replicated and lose their deleted blocks."""
+
+    PROOFS = ("containers closed",)
+    PAUSE_SECONDS = 60
+
+    def step(self) -> None:
+        self.site.admin.close_containers(with_archive=True)
+        self.counts["containers closed"] = [*self.site.admin.containers().values()].count("CLOSED")
 
 
 class Backups(Feature):

@@ -16,7 +16,7 @@ from tests.harness.prerequisites import require_programs
 from tests.rehearsal.clients import java_sleeps
 from tests.rehearsal.cluster import Site
 from tests.rehearsal.faults import Faults
-from tests.rehearsal.features import Backups, Conversions, Feature, Lifecycle, Snapshots
+from tests.rehearsal.features import Backups, Closings, Conversions, Feature, Lifecycle, Snapshots
 from tests.rehearsal.procedures import Operator
 from tests.rehearsal.resources import Resources
 from tests.rehearsal.timeline import Timeline
@@ -54,8 +54,8 @@ def test_a_cluster_survives_upgrade_faults_and_total_loss(clusters: Clusters, re
         with contextlib.ExitStack() as stack:
             stack.callback(timeline.starvation.stopped.set)
             load = Load(site, timeline, stack)
-            operator, snapshots = Operator(load), Snapshots(load)
-            load.start(*load.clients, snapshots)
+            operator, snapshots, closings = Operator(load), Snapshots(load), Closings(load)
+            load.start(*load.clients, snapshots, closings)
             load.await_progress(5)
             if "upgrade" not in skipped:
                 for step, program in (("upgrade", clusters.binary), ("rollback", first), ("second upgrade", clusters.binary)):
@@ -64,7 +64,7 @@ def test_a_cluster_survives_upgrade_faults_and_total_loss(clusters: Clusters, re
             snapshots.is_rotating = True
             load.start(*(features := [Lifecycle(load), Conversions(load), Backups(load)]))
             if "faults" not in skipped:
-                run_faults(load, [snapshots, *features], minutes, note)
+                run_faults(load, [snapshots, closings, *features], minutes, note)
                 operator.verify("after the faults")
             if "rebuild" not in skipped:
                 operator.rebuild()

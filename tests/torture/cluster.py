@@ -14,14 +14,14 @@ from tests.harness.clusters import Clusters
 from tests.harness.disks import Disks, sync
 from tests.harness.ports import HOST
 from tests.harness.preload import Clock, Errors, preloading
-from tests.harness.settings import NO_ARCHIVE
+from tests.harness.prerequisites import Unavailable
+from tests.harness.settings import NO_ARCHIVE, RESERVING_ON_SMALL_DISKS
 from tests.torture.scenario import Scenario
 
 Injector = TypeVar("Injector", Disks, Bridge, Clock, Errors)
 
-# Small, so that blocks, containers and log segments are begun and ended often.
+# Small, so that blocks and log segments are begun and ended often.
 SETTINGS = {
-    "ozone.scm.container.size": "64MB",
     "ozone.scm.block.size": "8MB",
     "hdds.container.ratis.segment.size": "4MB",
     "hdds.container.ratis.segment.preallocated.size": "256KB",
@@ -41,8 +41,6 @@ SETTINGS = {
     # A datanode that could not make its part of a pipeline blocks it for this long.
     "ozone.scm.pipeline.allocated.timeout": "20s",
     "ozone.scm.pipeline.scrub.interval": "5s",
-    # Java's default, 1 GB, is a third of a datanode's disk here.
-    "ozone.scm.datanode.ratis.volume.free-space.min": "64MB",
     "hdds.pipeline.report.interval": "5s",
     "hdds.node.report.interval": "5s",
     "hdds.container.report.interval": "30s",
@@ -59,7 +57,8 @@ SETTINGS = {
     "ozone.directory.deleting.service.interval": "2s",
 }
 
-ARCHIVE = {"ozonide.om.archive.enabled": "true", "ozonide.om.archive.log.size": "128KB", "ozonide.om.archive.check.interval": "10s"}
+# The archive writes checkpoints and frees its garbage during the faults.
+ARCHIVE = {"ozonide.om.archive.log.size": "128KB", "ozonide.om.archive.check.interval": "10s"}
 
 # A Java datanode does not start with segments smaller than its largest request, and keeps 20 GB of each disk free.
 JAVA_SETTINGS: dict[str, object] = {"hdds.container.ratis.segment.size": "64MB", "hdds.datanode.volume.min.free.space": "64MB"}
@@ -97,7 +96,7 @@ class TortureCluster(Separate):
         self.network = self.set_up(clusters, "network", Bridge(self.names)) if "network" in wanted else None
         self.clock = self.set_up(clusters, "clock", Clock(root, self.names)) if "clock" in wanted else None
         self.errors = self.set_up(clusters, "errors", Errors(root, self.names)) if "errors" in wanted else None
-        settings = SETTINGS | (SPARES if self.spares else {}) | (NO_ARCHIVE if self.java else {}) | settings
+        settings = SETTINGS | (SPARES if self.spares else {}) | (NO_ARCHIVE | RESERVING_ON_SMALL_DISKS if self.java else {}) | settings
         super().__init__(clusters.binary, root, settings, scenario.oms, scenario.scms, scenario.datanodes)
         for name in self.java:
             self.configure(name, JAVA_SETTINGS)
@@ -110,7 +109,7 @@ class TortureCluster(Separate):
         try:
             injector.create()
             injector.try_out()
-        except (RuntimeError, OSError, ValueError) as problem:
+        except (RuntimeError, OSError, ValueError, Unavailable) as problem:
             injector.close()
             self.missing[kind] = str(problem)
             return None

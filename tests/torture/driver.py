@@ -1,5 +1,6 @@
 """Injects faults in the order that the seed decides, and waits after each until the cluster works again."""
 
+import contextlib
 import random
 import time
 
@@ -10,6 +11,8 @@ from tests.torture import attribution, ending, faults
 CALM = (0.5, 4)
 # How often a second fault comes before the first is over.
 PAIRS = 0.25
+# How often the open containers begin to close just before a fault.
+CLOSINGS = 0.4
 # Seconds after which a daemon that ended itself is started again.
 SUPERVISOR_WAIT = 2
 
@@ -110,6 +113,10 @@ class Torture:
             chosen = [fault for fault in chosen if fault.takes_replicas][:1]
         if self.conversions:
             self.conversions.start()
+        if self.random.random() < CLOSINGS:
+            # The load can work again before SCM does.
+            with contextlib.suppress(RuntimeError):
+                self.cluster.admin.close_containers(with_archive=True)
         if self.status:
             self.status.learn_subjects()
             self.status.fault_began()

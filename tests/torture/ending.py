@@ -8,6 +8,7 @@ from typing import Any
 from tests.harness.admin import LIFECYCLE_STATES
 from tests.harness.cluster import SERVICE
 from tests.harness.process import run
+from tests.harness.settings import NO_ARCHIVE
 from tests.torture.cluster import TortureCluster
 
 # How long the replication manager may take until every container is whole, and the deletion until the space is free.
@@ -60,8 +61,8 @@ def all_close_whole(cluster: TortureCluster, pause: Pause) -> str | None:
     """A replica that lags or is unhealthy shows when its container closes."""
 
     def unclosed() -> str | None:
-        cluster.admin.close_containers()
-        left = {id: state for id, state in cluster.admin.containers().items() if state not in ("CLOSED", "DELETING")}
+        cluster.admin.close_containers(with_archive=True)
+        left = {id: state for id, state in cluster.admin.containers(with_archive=True).items() if state not in ("CLOSED", "DELETING")}
         for id in (id for id, state in left.items() if state == "QUASI_CLOSED"):
             replicas = cluster.admin.replicas(id).values()
             # Only a leader without a quorum wrote to it, so SCM waits for origins that never had a replica: the operator's case.
@@ -110,7 +111,7 @@ def verify_and_delete_archive(cluster: TortureCluster, pause: Pause) -> str | No
         return f"the test of the archive failed: {tested.stdout}{tested.stderr}"
     for name in cluster.oms:
         cluster.down(name)
-        cluster.configure(name, {"ozonide.om.archive.enabled": "false"})
+        cluster.configure(name, NO_ARCHIVE)
         cluster.start_daemon(name)
     service = SERVICE if len(cluster.oms) > 1 else "omServiceIdDefault"
     return until_none(lambda: cluster.admin.run("admin", "archive", "delete", service) and None, FSCK_SECONDS_MAX, pause)
@@ -128,7 +129,7 @@ def delete_everything(cluster: TortureCluster, written_bytes: int, pause: Pause)
         return None, f"failed to delete the volume: {deleted.stderr.strip()[-500:]}"
 
     def left() -> str | None:
-        cluster.admin.close_containers()
+        cluster.admin.close_containers(with_archive=True)
         if cluster.was_rebuilt:
             fsck(cluster, unreferenced=True)
         held = held_bytes(cluster)

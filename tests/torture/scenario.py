@@ -14,6 +14,7 @@ class Scenario:
     datanodes: int = 3
     erasure_coded: bool = False
     archive: bool = False
+    filling: bool = False
     fault: Sequence[str] = ()
     first: Sequence[str] = ()
     java: Sequence[str] = ()

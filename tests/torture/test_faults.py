@@ -12,6 +12,7 @@ from tests.harness.cluster import DATANODES
 from tests.harness.clusters import Clusters
 from tests.harness.latency import Starvation
 from tests.harness.prerequisites import Unavailable
+from tests.harness.settings import FILLING_CONTAINERS
 from tests.torture import attribution, conversions, faults, latency, report, status
 from tests.torture.cluster import ARCHIVE, TortureCluster
 from tests.torture.driver import Torture
@@ -23,6 +24,7 @@ SCENARIOS = {
     "replicated": Scenario(70, oms=3, scms=3, first=["power cut of all", "packing changed at a restart"]),
     "archive": Scenario(90, oms=3, archive=True, first=[attribution.TOTAL_LOSS]),
     "erasure_coded": Scenario(60, datanodes=7, erasure_coded=True),
+    "filling": Scenario(60, filling=True),
 }
 Kinds = list[type[faults.Fault]]
 
@@ -41,6 +43,7 @@ def settings_of(scenario: Scenario) -> dict[str, object]:
     return {
         **(conversions.SETTINGS if scenario.erasure_coded else {}),
         **(ARCHIVE if scenario.archive else {}),
+        **(FILLING_CONTAINERS if scenario.filling else {}),
         **(status.SETTINGS if scenario.status else {}),
     }
 
