@@ -9,6 +9,7 @@ use bytes::Bytes;
 use chunk_checksum::Algorithm;
 use hdds_proto::datanode::{BlockData, ChunkInfo, ChunkMerkleTree, ContainerMerkleTree};
 use ozone_db::{Batch, Durability};
+use rustc_hash::FxHashSet;
 
 use super::cells::index_fault;
 use super::tree::{self, Tree};
@@ -36,6 +37,23 @@ pub enum Scanned {
 struct Finds {
     tree: Tree,
     faults: Vec<String>,
+    /// The blocks whose deletion was pending when the scan last looked.
+    deleted: Option<FxHashSet<i64>>,
+}
+
+impl Finds {
+    /// Lists the pending deletions again only if the replica would otherwise get its first fault.
+    fn is_being_deleted(
+        &mut self,
+        container: &Container,
+        local_id: i64,
+    ) -> Result<bool, StoreError> {
+        let deleted = match self.deleted.take() {
+            Some(known) if known.contains(&local_id) || !self.faults.is_empty() => known,
+            _ => container.rows()?.pending_deletions()?,
+        };
+        Ok(self.deleted.insert(deleted).contains(&local_id))
+    }
 }
 
 /// The checksums as the rows have them; no data are read.
@@ -116,7 +134,7 @@ impl ContainerStore {
                 Ok(_) => chunks.push(tree::chunk(info, None)),
                 Err(error) if is_corruption(&error) => {
                     // A power cut may have come between the removal of its file and that of its row.
-                    if container.rows()?.pending_deletions()?.contains(&local_id) {
+                    if finds.is_being_deleted(container, local_id)? {
                         chunks = tree::stored(block);
                         break;
                     }
@@ -141,7 +159,7 @@ impl ContainerStore {
     }
 
     fn conclude(&self, container: &Arc<Container>, finds: Finds) -> Result<Scanned, StoreError> {
-        let Finds { tree, faults } = finds;
+        let Finds { tree, faults, .. } = finds;
         self.replace_tree(container, tree)?;
         self.note_scan(container)?;
         if faults.is_empty() {
