@@ -111,4 +111,4 @@ pub use schema::Schema;
 pub use settings::{OpenDatabase, StoreSettings, VolumeSettings};
 pub use state::{ReplicaEvent, ReplicaState};
 pub use store::{ContainerLog, ContainerStore, StateChanges};
-pub use volume::{ArchiveWrite, StorageType, Usage, Volume};
+pub use volume::{StorageType, Usage, Volume, WritePriority, WriteStage};

@@ -1,4 +1,4 @@
-//! Deletion on a full disk whose file system cannot punch holes.
+//! Deletions and imports on a full disk whose file system cannot punch holes.
 
 #[allow(dead_code, reason = "these tests open their store on another host")]
 mod common;
@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant, SystemTime};
 use std::{fs, io};
 
-use common::{ID, put};
+use common::{ID, Node, put};
 use container_store::{
-    ContainerStore, NewContainer, OpenDatabase, Scanned, StorageType, StoreSettings, VolumeSettings,
+    Code, ContainerStore, NewContainer, OpenDatabase, Scanned, StorageType, StoreSettings,
+    VolumeSettings,
 };
 use hdds_proto::hdds::DeletedBlocksTransaction;
-use ozone_db::{MemoryStore, Store};
+use ozone_db::{Batch, DbError, Durability, MemoryStore, Range, Store, Visitor};
 use ozone_host::{Capacity, Entry, File, FileHandle, Host, Kind, Metadata, OpenMode, Platform};
 
 const BLOCKS: i64 = 600;
@@ -28,6 +29,8 @@ struct Disk {
     /// The process is killed after this many changes.
     changes_left: AtomicI64,
     rows: Arc<MemoryStore>,
+    /// The scans of a range of rows so far.
+    visits: AtomicU64,
 }
 
 fn bytes_below(dir: &Path) -> u64 {
@@ -39,6 +42,12 @@ fn bytes_below(dir: &Path) -> u64 {
 }
 
 impl Disk {
+    fn new() -> Arc<Self> {
+        let (dir, changes_left) = (tempfile::tempdir().unwrap(), AtomicI64::new(-1));
+        let (others, rows, visits) = Default::default();
+        Arc::new(Self { dir, others, changes_left, rows, visits })
+    }
+
     fn free(&self) -> u64 {
         CAPACITY.saturating_sub(self.others.load(SeqCst) + bytes_below(self.dir.path()))
     }
@@ -54,7 +63,8 @@ impl Disk {
     }
 
     fn start(self: &Arc<Self>) -> ContainerStore {
-        let (root, rows) = (self.dir.path().join("d1"), self.rows.clone());
+        let root = self.dir.path().join("d1");
+        let rows = Arc::new(On(self.rows.clone(), self.clone()));
         let volume = VolumeSettings { root, storage_type: StorageType::Disk, reserved_bytes: None };
         let settings = StoreSettings {
             host: Host::new(Arc::new(On(Host::default(), self.clone()))),
@@ -71,7 +81,7 @@ impl Disk {
     }
 }
 
-/// A host or a file on a [`Disk`].
+/// A host, a file or a database on a [`Disk`].
 struct On<T>(T, Arc<Disk>);
 
 macro_rules! delegate {
@@ -140,14 +150,33 @@ impl FileHandle for On<File> {
     }
 }
 
+impl Store for On<Arc<MemoryStore>> {
+    delegate! {
+        get(table: &'static str, key: &[u8]) -> Result<Option<bytes::Bytes>, DbError>;
+        write(batch: Batch, durability: Durability) -> Result<(), DbError>;
+        flush() -> Result<(), DbError>;
+        checkpoint(target: &Path) -> Result<(), DbError>;
+        estimated_rows(table: &'static str) -> Result<u64, DbError>;
+    }
+
+    fn visit(
+        &self,
+        table: &'static str,
+        range: Range<'_>,
+        visitor: Visitor<'_>,
+    ) -> Result<(), DbError> {
+        self.1.visits.fetch_add(1, SeqCst);
+        self.0.visit(table, range, visitor)
+    }
+}
+
 fn content(local_id: i64) -> Vec<u8> {
     local_id.to_be_bytes().repeat(BLOCK_BYTES as usize / 8)
 }
 
 /// A store with a closed container, and the directory of its packs.
 fn filled() -> (Arc<Disk>, ContainerStore, PathBuf) {
-    let (dir, changes_left) = (tempfile::tempdir().unwrap(), AtomicI64::new(-1));
-    let disk = Arc::new(Disk { dir, others: 0.into(), changes_left, rows: Arc::default() });
+    let disk = Disk::new();
     let store = disk.start();
     let container = store.reserve(ID, &NewContainer::open("pipeline", 0)).unwrap().0;
     (1..=BLOCKS).for_each(|local_id| put(&store, &container, local_id, &content(local_id)));
@@ -267,4 +296,55 @@ fn a_failing_deletion_takes_no_space_and_is_reported_until_it_succeeds() {
     run_round(&store);
     assert_eq!(volume.deletion_error(), None);
     assert_compacted(&store, &chunks, 3);
+}
+
+#[test]
+fn a_scan_does_not_list_the_pending_deletions_for_each_missing_block() {
+    let (disk, store, chunks) = filled();
+    drop(store);
+    Host::default().entries(&chunks).iter().for_each(|pack| fs::write(&pack.path, "").unwrap());
+    let store = disk.start();
+    disk.visits.store(0, SeqCst);
+    let scanned = store.scan_data(&store.get(ID).unwrap(), &|_| true);
+    assert!(matches!(scanned, Ok(Scanned::Corrupt(_))), "{scanned:?}");
+    assert!(disk.visits.load(SeqCst) < 20, "{:?} scans of rows", disk.visits);
+}
+
+/// An archive that calls a function before each read.
+struct Watched<'a, F>(&'a [u8], F);
+
+impl<F: FnMut()> io::Read for Watched<'_, F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.1();
+        self.0.read(buffer)
+    }
+}
+
+#[test]
+fn an_import_stops_at_the_hard_limit_if_clients_take_its_space() {
+    const BYTES: usize = 2_000_000;
+    for block_bytes in [BYTES, 20_000] {
+        let (node, mut archive) = (Node::new(), Vec::new());
+        let source = node.start("source");
+        let container = source.reserve(ID, &NewContainer::open("pipeline", 0)).unwrap().0;
+        for (local_id, block) in (1..).zip(vec![7; BYTES].chunks(block_bytes)) {
+            put(&source, &container, local_id, block);
+        }
+        source.close_container(&container).unwrap();
+        source.export(&container, &mut archive).unwrap();
+
+        let (disk, mut least) = (Disk::new(), CAPACITY);
+        let store = disk.start();
+        let watch = || {
+            if least == CAPACITY {
+                disk.leave_free(1_500_000);
+                store.volumes()[0].space.forget_measurement();
+            }
+            least = least.min(disk.free());
+        };
+        let imported = store.import(ID, BYTES as u64, Watched(&archive, watch));
+        assert_eq!(imported.err().map(|error| error.code), Some(Code::DiskOutOfSpace));
+        assert!(least > CAPACITY / 80, "blocks of {block_bytes} bytes left {least}");
+        assert_eq!(store.volumes()[0].usage().unwrap().committed, 0);
+    }
 }

@@ -225,7 +225,7 @@ fn verify(
     request: &Request,
 ) -> Result<(), StoreError> {
     token.check(key, needed, now_ms()).map_err(token_error)?;
-    if crate::dispatch::archive_write(request).is_some() && token.owner() != archive::OWNER_SUFFIX {
+    if crate::dispatch::space::is_of_archive(request) && token.owner() != archive::OWNER_SUFFIX {
         return Err(token_error("only an Ozone Manager may write to an archive".to_owned()));
     }
     match needed {

@@ -28,7 +28,7 @@ use crate::packing::without_location;
 use crate::shared_sync::Epoch;
 use crate::{
     ChunkLayout, Code, Container, ContainerStore, ReplicaState, Schema, StoreError, Volume,
-    destroy, scan, tables, volume,
+    WritePriority, WriteStage, destroy, scan, tables, volume,
 };
 
 /// Maximum size of a descriptor in an archive, in bytes.
@@ -42,7 +42,7 @@ pub(super) struct IncomingReplica<'a> {
     id: ContainerId,
     volume: Arc<Volume>,
     dir: PathBuf,
-    /// Space reserved on the volume for the import, in bytes.
+    /// Space reserved on the volume for what has yet to arrive, in bytes.
     promised: i64,
     /// Pack locations of the small blocks received so far, by local id.
     packed: FxHashMap<i64, PackLocation>,
@@ -60,6 +60,7 @@ impl Drop for IncomingReplica<'_> {
         if let Err(error) = destroy::scratch(&self.volume, &self.dir) {
             tracing::warn!(path = %self.dir.display(), %error, "failed to remove temporary files; the next start retries");
         }
+        self.volume.space.forget_measurement();
         self.store.arriving.lock().remove(&self.id);
     }
 }
@@ -178,7 +179,7 @@ impl ContainerStore {
             Durability::Logged,
         )?;
         drop(descriptor);
-        container.volume().space.add_used(container.bytes_used().cast_signed());
+        container.volume().space.add_imported(container.bytes_used().cast_signed());
         self.containers.write().insert(container.id(), container.clone());
         Ok(())
     }
@@ -261,10 +262,6 @@ impl IncomingReplica<'_> {
                 .path_of(&name)
                 .ok_or_else(|| self.strange(&format!("an unexpected file {name:?}")))?;
             self.save(&mut entry, &path).map_err(fail)?;
-            if self.volume.usage().is_some_and(|usage| usage.is_full()) {
-                let message = format!("container {}: the disk is full", self.id);
-                return Err(StoreError::new(Code::DiskOutOfSpace, message));
-            }
         }
         if let Some(pack) = &mut self.pack {
             pack.sync().map_err(fail)?;
@@ -300,6 +297,7 @@ impl IncomingReplica<'_> {
         entry.read_to_end(&mut data)?;
         check_length(name, data.len() as u64, size)?;
         self.packed.insert(local_id, pack.append(local_id, &data)?);
+        self.take_space(data.len())?;
         Ok(true)
     }
 
@@ -326,11 +324,25 @@ impl IncomingReplica<'_> {
         }
     }
 
-    fn save(&self, entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
+    /// Turns reserved space into written bytes. Clients write without a reservation, so the volume may fill up all the same.
+    fn take_space(&mut self, bytes: usize) -> io::Result<()> {
+        let (space, written) = (&self.volume.space, (bytes as u64).cast_signed());
+        let reserved = written.min(self.promised);
+        self.promised -= reserved;
+        space.add_committed(-reserved);
+        space.add_written(written);
+        match self.volume.admits(WritePriority::Ordinary, WriteStage::Admission(bytes as u64)) {
+            true => Ok(()),
+            false => Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full")),
+        }
+    }
+
+    fn save(&mut self, entry: &mut Entry<'_, impl Read>, path: &Path) -> io::Result<()> {
         let file = self.store.host().open(path, OpenMode::Truncate)?;
         let (mut buffer, mut saved) =
             (Vec::with_capacity(entry.size().min(COPY_BYTES) as usize), 0);
         while entry.by_ref().take(COPY_BYTES).read_to_end(&mut buffer)? > 0 {
+            self.take_space(buffer.len())?;
             file.write_all_at(&buffer, saved)?;
             saved += buffer.len() as u64;
             buffer.clear();

@@ -8,6 +8,7 @@
 //!  <root>/hdds/<cluster>/tmp/{deleted-containers,disk-check,inodes,reserve}
 //! ```
 
+mod admission;
 mod choose;
 mod database;
 mod format;
@@ -31,12 +32,12 @@ use ozone_host::{File, Host, Kind};
 use ozone_metrics::{Counter, Record, Timer};
 use parking_lot::Mutex;
 
+pub use admission::{WritePriority, WriteStage};
 pub use choose::{Size, choose};
 pub(crate) use database::Database;
 pub use format::{FormatError, Version};
 pub(crate) use health::Health;
 pub use health::WriteProgress;
-pub use reserve::ArchiveWrite;
 pub use space::{Space, SpaceLimits, Usage};
 
 pub use crate::storage_type::StorageType;

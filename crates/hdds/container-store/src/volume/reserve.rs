@@ -16,10 +16,8 @@ use crate::destroy;
 const RESERVE_BYTES: u64 = 16 << 20;
 /// Its size once the disk is 90% full, unless that is over 0.25% of the disk: space for a large checksum tree and a flush.
 const LARGE_RESERVE_BYTES: u64 = 256 << 20;
-/// A write needs space for so many of its size, since others may be admitted before it shows in the free space.
-const CONCURRENT_WRITES: u64 = 4;
 
-fn small_bytes(fs: Capacity) -> u64 {
+pub(super) fn small_bytes(fs: Capacity) -> u64 {
     RESERVE_BYTES.min(fs.capacity / 100)
 }
 
@@ -28,34 +26,7 @@ fn wanted_bytes(fs: Capacity) -> u64 {
     small_bytes(fs).max(large.min(LARGE_RESERVE_BYTES))
 }
 
-/// A write to an OM's archive. It may use the free space at which other writes are rejected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ArchiveWrite {
-    /// Part of a checkpoint, which gets half of that space.
-    Bulk,
-    /// Deletions wait for it, so it also gets half of the reserve.
-    Urgent,
-}
-
 impl Volume {
-    /// Whether this volume, which is full, has space for a write to an archive. Blocks.
-    pub fn admits_archive(&self, write: ArchiveWrite) -> bool {
-        if write == ArchiveWrite::Bulk {
-            return self.usage().is_some_and(|usage| usage.available > usage.free_hard / 2);
-        }
-        self.make_room();
-        self.host.capacity(&self.root).is_ok_and(|fs| fs.available > small_bytes(fs) / 2)
-    }
-
-    /// Whether this volume, which is full, has space for a write by which a block volume frees space. It leaves some to the
-    /// archive, which must record the deletions that follow. Blocks.
-    pub fn admits_reclaiming(&self, bytes: u64) -> bool {
-        self.make_room();
-        let needed = bytes.saturating_mul(CONCURRENT_WRITES);
-        let capacity = self.host.capacity(&self.root);
-        capacity.is_ok_and(|fs| fs.available.saturating_sub(needed) > small_bytes(fs) / 4 * 3)
-    }
-
     /// Creates the reserve if there is space for it. Blocks.
     pub fn fill_space_reserve(&self) {
         let Ok(fs) = self.host.capacity(&self.root) else { return };

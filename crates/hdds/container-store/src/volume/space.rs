@@ -174,9 +174,19 @@ impl Space {
 
     /// Bytes written (positive) or removed.
     pub fn add_used(&self, delta: i64) {
+        self.add_imported(delta);
+        self.add_written(delta);
+    }
+
+    /// Counts bytes as used that the free space reflects already.
+    pub(crate) fn add_imported(&self, delta: i64) {
         let _ = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
             Some(used.saturating_add_signed(delta))
         });
+    }
+
+    /// Lowers the free space until the next measurement.
+    pub(crate) fn add_written(&self, delta: i64) {
         let mut measured = self.measured.lock();
         let available = measured.1.available.saturating_add_signed(-delta);
         measured.1.available = available.min(measured.1.capacity);

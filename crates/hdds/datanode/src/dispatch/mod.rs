@@ -19,7 +19,7 @@ pub mod replicas;
 pub mod reply;
 pub(crate) mod request;
 mod scans;
-mod space;
+pub(crate) mod space;
 pub mod stream;
 mod tombstones;
 pub mod write;
@@ -28,17 +28,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use container_store::{
-    ArchiveWrite, Code, Container, ContainerStore, NewContainer, ReplicaState, StoreError, planted,
+    Code, Container, ContainerStore, NewContainer, ReplicaState, StoreError, WritePriority, planted,
 };
 use hadoop_rpc::trace;
-use hdds_client::reserve::Reserve;
 use hdds_proto::datanode::{
-    ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response, KeyValue,
-    Type, container_data_proto::State,
+    ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response, Type,
+    container_data_proto::State,
 };
 use hdds_proto::hdds::container_action::Reason;
 use hdds_types::ContainerId;
-use hdds_types::archive;
 use ozone_daemon::audit::AuditLog;
 use parking_lot::Mutex;
 
@@ -287,7 +285,8 @@ impl Dispatcher {
                 match self.store.reserve(id, &new) {
                     // On a full volume, a block volume gets a container like that of an archive.
                     Err(error)
-                        if error.code == Code::DiskOutOfSpace && reserve_of(request).is_some() =>
+                        if error.code == Code::DiskOutOfSpace
+                            && space::priority(request) != WritePriority::Ordinary =>
                     {
                         self.store.reserve(id, &NewContainer { is_archive: true, ..new })?.0
                     }
@@ -364,29 +363,6 @@ impl Dispatcher {
     }
 }
 
-/// The metadata of the chunk and the block in a write.
-fn marks(request: &Request) -> impl Iterator<Item = &KeyValue> {
-    let write = request.write_chunk.as_deref();
-    let chunk = write.and_then(|write| write.chunk_data.as_ref()).map(|chunk| &chunk.metadata);
-    let small = request.put_small_file.as_deref().map(|small| &small.block);
-    let commits =
-        [write.and_then(|write| write.block.as_ref()), request.put_block.as_deref(), small];
-    let blocks = commits.into_iter().flatten().map(|put| &put.block_data.metadata);
-    chunk.into_iter().chain(blocks).flatten()
-}
-
-fn reserve_of(request: &Request) -> Option<Reserve> {
-    marks(request).find_map(Reserve::of_mark)
-}
-
-/// The kind of a write that is marked as part of an OM's archive.
-pub fn archive_write(request: &Request) -> Option<ArchiveWrite> {
-    let mark = marks(request).find(|it| it.key == archive::SERVICE_KEY)?;
-    // A PutBlock adds no data.
-    let is_urgent = request.put_block.is_some() || mark.value() == archive::URGENT;
-    Some(if is_urgent { ArchiveWrite::Urgent } else { ArchiveWrite::Bulk })
-}
-
 /// Whether a command changes nothing (`HddsUtils.isReadOnly`).
 pub fn is_read(kind: Type, request: &Request) -> bool {
     match kind {
@@ -412,7 +388,7 @@ pub fn is_read(kind: Type, request: &Request) -> bool {
 /// A required field is missing or invalid.
 fn new_container(kind: Type, request: &Request) -> Result<Option<NewContainer>, StoreError> {
     let pipeline = request.pipeline_id.clone().unwrap_or_default();
-    let is_archive = archive_write(request).is_some();
+    let is_archive = space::is_of_archive(request);
     let open = |index: Option<i32>| {
         let replica_index = u32::try_from(index.unwrap_or(0)).unwrap_or(0);
         Ok(Some(NewContainer { is_archive, ..NewContainer::open(pipeline.clone(), replica_index) }))

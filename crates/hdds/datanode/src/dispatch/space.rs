@@ -3,32 +3,55 @@
 //! 1. At the minimum, its containers are closed, so that new blocks go to other volumes.
 //! 2. At the hard limit, writes are rejected.
 //! 3. Somewhat below, so are the entries that a pipeline's leader has admitted. That fails the pipeline.
+//!
+//! Writes that lead to free space carry a mark, which gives them a [`WritePriority`] with lower limits.
 
 use std::sync::Arc;
 
-use container_store::{ArchiveWrite, Code, Container, ReplicaState, StoreError, Usage, Volume};
+use container_store::{
+    Code, Container, ReplicaState, StoreError, Volume, WritePriority, WriteStage,
+};
 use hdds_client::reserve::Reserve;
-use hdds_proto::datanode::{ContainerCommandRequestProto as Request, Type};
+use hdds_proto::datanode::{ContainerCommandRequestProto as Request, KeyValue, Type};
 use hdds_proto::hdds::container_action::Reason;
+use hdds_types::archive;
 
-use super::{Dispatcher, archive_write, reserve_of};
+use super::Dispatcher;
 
-/// When a write is checked.
-#[derive(Clone, Copy)]
-enum Stage {
-    Admission,
-    /// A rejection now fails the pipeline, so the limits are lower.
-    Append,
+/// The metadata of the chunk and the block in a write.
+fn marks(request: &Request) -> impl Iterator<Item = &KeyValue> {
+    let write = request.write_chunk.as_deref();
+    let chunk = write.and_then(|write| write.chunk_data.as_ref()).map(|chunk| &chunk.metadata);
+    let small = request.put_small_file.as_deref().map(|small| &small.block);
+    let commits =
+        [write.and_then(|write| write.block.as_ref()), request.put_block.as_deref(), small];
+    let blocks = commits.into_iter().flatten().map(|put| &put.block_data.metadata);
+    chunk.into_iter().chain(blocks).flatten()
 }
 
-/// Whether a full volume takes a write by which a block volume frees space.
-fn admits_reserve(volume: &Volume, request: &Request, reserve: Reserve, stage: Stage) -> bool {
-    let chunk = request.write_chunk.as_deref().and_then(|write| write.chunk_data.as_ref());
-    match (stage, reserve) {
-        (Stage::Append, _) => volume.admits_reclaiming(0),
-        (_, Reserve::Most) => volume.admits_reclaiming(chunk.map_or(0, |chunk| chunk.len)),
-        _ => volume.admits_archive(ArchiveWrite::Bulk),
+/// Whether a write is marked as part of an OM's archive.
+pub fn is_of_archive(request: &Request) -> bool {
+    marks(request).any(|mark| mark.key == archive::SERVICE_KEY)
+}
+
+/// The priority that the marks of a write ask for.
+pub(super) fn priority(request: &Request) -> WritePriority {
+    let of_archive = marks(request).find(|mark| mark.key == archive::SERVICE_KEY);
+    match (of_archive, marks(request).find_map(Reserve::of_mark)) {
+        // A PutBlock adds no data.
+        (Some(mark), _) if request.put_block.is_some() || mark.value() == archive::URGENT => {
+            WritePriority::Urgent
+        }
+        (None, Some(Reserve::Most)) => WritePriority::Reclaiming,
+        (None, None) => WritePriority::Ordinary,
+        _ => WritePriority::Deferrable,
     }
+}
+
+fn data_bytes(request: &Request) -> u64 {
+    let chunk = request.write_chunk.as_deref().and_then(|write| write.chunk_data.as_ref());
+    let small = request.put_small_file.as_deref().map(|small| &small.chunk_info);
+    chunk.or(small).map_or(0, |chunk| chunk.len)
 }
 
 impl Dispatcher {
@@ -40,7 +63,7 @@ impl Dispatcher {
     pub fn admit(&self, kind: Type, request: &Request) -> Result<Arc<Container>, StoreError> {
         let container = self.locate(kind, request)?;
         if matches!(kind, Type::WriteChunk | Type::PutBlock | Type::PutSmallFile) {
-            self.check_space(&container, request, Stage::Admission)?;
+            self.check_space(&container, request, WriteStage::Admission(data_bytes(request)))?;
         }
         Ok(container)
     }
@@ -48,7 +71,7 @@ impl Dispatcher {
     /// As [`Self::admit`], for a chunk whose entry is being appended to the Raft log.
     pub(crate) fn admit_appended(&self, request: &Request) -> Result<Arc<Container>, StoreError> {
         let container = self.locate(Type::WriteChunk, request)?;
-        self.check_space(&container, request, Stage::Append)?;
+        self.check_space(&container, request, WriteStage::Append)?;
         Ok(container)
     }
 
@@ -72,23 +95,20 @@ impl Dispatcher {
         &self,
         container: &Container,
         request: &Request,
-        stage: Stage,
+        stage: WriteStage,
     ) -> Result<(), StoreError> {
-        let volume = container.volume();
-        let Some(usage) = volume.usage().filter(Usage::is_full) else { return Ok(()) };
-        if container.state() != ReplicaState::Open
-            || archive_write(request).is_some_and(|write| volume.admits_archive(write))
+        let (volume, state) = (container.volume(), container.state());
+        if !matches!(state, ReplicaState::Open | ReplicaState::Recovering)
+            || volume.usage().is_none_or(|usage| !usage.is_full())
         {
             return Ok(());
         }
-        let is_admitted = if let Some(reserve) = reserve_of(request) {
-            // The container stays open, or SCM would create one for each retry.
-            admits_reserve(volume, request, reserve, stage)
-        } else {
+        let priority = priority(request);
+        // For other writes it stays open, or SCM would create a container for each retry.
+        if priority == WritePriority::Ordinary && state == ReplicaState::Open {
             self.ask_for_close(container, Reason::ContainerFull);
-            matches!(stage, Stage::Append) && !usage.is_exhausted()
-        };
-        if is_admitted {
+        }
+        if volume.admits(priority, stage) {
             return Ok(());
         }
         Err(StoreError::new(
