@@ -29,6 +29,7 @@ use ratis_proto::common::StateMachineLogEntryProto;
 use rustc_hash::FxHashMap;
 
 use super::first_chunk::{BlockKey, FirstChunk, FirstChunks, is_first_chunk};
+use super::rejected::RejectedChunks;
 use super::small::{CommandSummary, is_small_block};
 use super::{io, message, not_open, snapshot, to_ratis_error};
 use crate::dispatch::write::{self, Origin};
@@ -48,6 +49,7 @@ pub struct ContainerStateMachine {
     /// they have gone past it.
     behind: Mutex<FxHashMap<i64, StoreError>>,
     first_chunks: Arc<FirstChunks>,
+    rejected: Mutex<RejectedChunks>,
     /// Locked while a batch is applied: a snapshot must not pass a first chunk that is on its way into a pack.
     applying: Mutex<()>,
 }
@@ -89,6 +91,7 @@ impl ContainerStateMachine {
     ) -> Self {
         Self {
             first_chunks: dispatcher.held_chunks.add_pipeline(group.to_string()),
+            rejected: Mutex::default(),
             applying: Mutex::default(),
             group,
             directory,
@@ -415,7 +418,11 @@ impl StateMachine for ContainerStateMachine {
         message::address(&mut request, self.group).map_err(io)?;
         let kind = dispatch::kind(&request).map_err(|error| to_ratis_error(&error))?;
         message::restore_bulk(&mut request, bulk.clone());
-        self.check(kind, &request, &bulk)?;
+        let verdict = self.check(kind, &request, &bulk);
+        match written_block(&request) {
+            Some(block) => self.rejected.lock().review(block, &request, verdict)?,
+            None => verdict?,
+        }
         let log = Bytes::from(request.encode_to_vec());
         let bulk = (kind == Type::WriteChunk).then_some(bulk);
         Ok(Transaction { log, bulk, context: Some(Box::new(request)) })

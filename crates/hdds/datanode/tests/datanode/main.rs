@@ -10,6 +10,7 @@ mod gaps;
 mod identity;
 mod pipeline;
 mod reconfig;
+mod space;
 mod streams;
 mod support;
 mod upkeep;

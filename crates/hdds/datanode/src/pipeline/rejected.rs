@@ -1,0 +1,58 @@
+//! The chunks that a pipeline's leader has rejected.
+//!
+//! A client sends the chunks and the PutBlock of a block without waiting for replies. If the leader rejected one chunk for lack of space
+//! and admitted what follows, the log would commit a block with a hole, and every replica of its container would become UNHEALTHY.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use container_store::{Code, StoreError};
+use hdds_proto::datanode::ContainerCommandRequestProto as Request;
+use multiraft::StateMachineError;
+
+use super::first_chunk::BlockKey;
+use super::to_ratis_error;
+
+/// A rejection matters only until its client has seen it, so this is far more than are in flight.
+const CHUNKS_MAX: usize = 16_384;
+
+/// The rejected chunks that were not admitted since, by block and offset.
+#[derive(Default)]
+pub struct RejectedChunks {
+    chunks: BTreeSet<(BlockKey, u64)>,
+    /// The order in which they are forgotten.
+    oldest_first: VecDeque<(BlockKey, u64)>,
+}
+
+impl RejectedChunks {
+    /// Records the verdict on a write to `block`, and also rejects the write if it follows a rejected chunk.
+    pub fn review(
+        &mut self,
+        block: BlockKey,
+        request: &Request,
+        mut verdict: Result<(), StateMachineError>,
+    ) -> Result<(), StateMachineError> {
+        let chunk = request.write_chunk.as_deref().and_then(|write| write.chunk_data.as_ref());
+        let small = request.put_small_file.as_deref().map(|small| &small.chunk_info);
+        let offset = chunk.or(small).map(|chunk| chunk.offset);
+        let mut earlier = self.chunks.range((block, 0)..(block, offset.unwrap_or(u64::MAX)));
+        if let (Ok(()), Some(((container, local), hole))) = (&verdict, earlier.next()) {
+            let message = format!(
+                "failed to write block {local} of container {container}: its chunk at offset {hole} was rejected"
+            );
+            verdict = Err(to_ratis_error(&StoreError::new(Code::UnableToFindChunk, message)));
+        }
+        if let Some(offset) = offset {
+            if verdict.is_ok() {
+                self.chunks.remove(&(block, offset));
+            } else if self.chunks.insert((block, offset)) {
+                self.oldest_first.push_back((block, offset));
+            }
+        }
+        if self.oldest_first.len() > CHUNKS_MAX
+            && let Some(oldest) = self.oldest_first.pop_front()
+        {
+            self.chunks.remove(&oldest);
+        }
+        verdict
+    }
+}
