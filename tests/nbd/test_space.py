@@ -94,3 +94,53 @@ def test_a_guest_that_has_filled_the_datanodes_goes_on_after_a_trim(clusters: Cl
     assert client.reply() == client.write(0, piece, nbd.FUA) == 0, "the writes do not go on"
     assert client.request(nbd.READ, offset, len(piece)) == (0, piece), "the write that waited is lost"
     note(f"full after {offset // MB} MB")
+
+
+def test_reads_and_trims_pass_the_waiting_writes_of_their_connection(clusters: Clusters) -> None:
+    """The writes keep their order, and so does a trim of their range."""
+    it = served(clusters, on_images=True)
+    cluster = it.daemons
+    cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
+    it.disk("create", DISK, "--size", "32MB")
+    client = it.connect(DISK)
+    assert client.write(0, b"a" * (8 * MB), nbd.FUA) == 0, "the first write"
+    for datanode in cluster.datanodes:
+        cluster.disks.fill(datanode, 100 * MB)
+    wait_until("the datanodes are full", lambda: "out of space" in attempt(*it.ozone, "admin", "status").stdout)
+    # A server that starts on full datanodes buffers no write.
+    it.restart()
+    client = it.connect(DISK)
+    client.socket.settimeout(30)
+    client.send(nbd.WRITE, 0, 3, b"bbb")
+    client.send(nbd.TRIM, 1, 2)
+    client.send(nbd.WRITE, 2, 1, b"c")
+    assert client.request(nbd.READ, MB, 1) == (0, b"a"), "the read failed"
+    assert client.request(nbd.TRIM, 4 * MB, 4 * MB, flags=nbd.FUA)[0] == 0, "the trim failed"
+    wait_until("the trimmed keys are deleted", lambda: it.info(DISK)["storedBytes"] < 5 * MB)
+    for datanode in cluster.datanodes:
+        cluster.disks.empty(datanode)
+    assert [client.reply() for _ in range(3)] == [0] * 3, "the writes do not go on"
+    assert client.request(nbd.READ, 0, 4) == (0, b"b\0ca"), "the writes were reordered"
+
+
+def test_trims_that_exhaust_the_reserve_damage_no_container(clusters: Clusters) -> None:
+    """The writes before the trims of three disks do not fit. Datanodes reject some chunks of their blocks, and have space for others."""
+    it = served(clusters, on_images=True)
+    cluster, disks, data = it.daemons, [f"{DISK}{number}" for number in range(3)], b"b" * (28 * MB)
+    cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
+    for disk in disks:
+        it.disk("create", disk, "--size", "32MB")
+    clients = [it.connect(disk) for disk in disks]
+    assert all(client.write(0, b"a" * MB, nbd.FUA) == 0 for client in clients), "the first writes"
+    for datanode in cluster.datanodes:
+        cluster.disks.fill(datanode, 40 * MB)
+    wait_until("the datanodes are full", lambda: "out of space" in attempt(*it.ozone, "admin", "status").stdout)
+    for client in clients:
+        assert client.write(MB, data) == 0, "the journal takes no write"
+        client.send(nbd.TRIM, 0, MB, flags=nbd.FUA)
+    wait_until("the reserve is exhausted", lambda: "failed to store a batch" in (cluster.root / "nbd1.log").read_text())
+    for datanode in cluster.datanodes:
+        cluster.disks.empty(datanode)
+    for client in clients:
+        assert client.reply() == 0 and client.request(nbd.READ, 0, MB + len(data)) == (0, bytes(MB) + data), "the disk does not go on"
+    assert "UNHEALTHY" not in str(cluster.replica_states())

@@ -109,7 +109,7 @@ impl Attachment {
         &self.membership.slot.write_order
     }
 
-    /// The same for trims. They pass the writes of other connections, which may wait for the space that they free.
+    /// The same for trims. They pass writes, which may wait for the space that they free.
     pub fn trim_order(&self) -> &tokio::sync::Mutex<()> {
         &self.membership.slot.trim_order
     }

@@ -10,6 +10,7 @@
 //!
 //! Start reading at [`NbdServer`], then `transmission.rs`. `wire.rs` has the messages.
 
+mod backlog;
 mod exports;
 mod journals;
 mod memory;

@@ -1,7 +1,8 @@
 //! Serves the requests of one connection.
 //!
 //! Writes only go to memory, so they are done in the order of their arrival, without a task. Whatever waits for the
-//! cluster gets a task, and its reply may overtake others.
+//! cluster gets a task, and its reply may overtake others. Writes that have to wait, as on full datanodes, keep their order in a
+//! [`Backlog`]. Trims of other ranges pass them, since they may free the space.
 //!
 //! A client that abandons a connection sends its writes again on another one. So the unanswered writes of a closed connection are
 //! dropped, unless they end in a disconnect request: done late, they would overwrite newer data.
@@ -18,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::backlog::Backlog;
 use crate::exports::Attachment;
 use crate::memory::{ConnectionMemory, Reservation};
 use crate::metrics::Metrics;
@@ -32,6 +34,8 @@ const HANGUP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// A client may have abandoned a write that has waited this long. The end of its connection is then stuck behind its unsent
 /// requests, and shows only in the reset that the reply provokes.
 const LATE: Duration = Duration::from_secs(1);
+/// A write that takes longer goes to the backlog. This is less than [`LATE`], so that the requests behind it are not abandoned ones.
+const BACKLOG_AFTER: Duration = Duration::from_millis(250);
 const RESET_DELAY_MAX: Duration = Duration::from_millis(100);
 
 struct Reply {
@@ -59,11 +63,22 @@ struct PendingRequest {
 }
 
 /// The receiving side of a connection.
-struct Receiver<'a> {
+struct Receiver<'a, 'b> {
+    connection: Arc<Connection>,
+    writer: &'a Writer<'a>,
+    backlog: &'b Backlog<'a>,
+    input: BufReader<Box<dyn AsyncRead + Unpin + Send>>,
+}
+
+/// Does the writes and trims of a connection.
+struct Writer<'a> {
     connection: Arc<Connection>,
     attachment: &'a Attachment,
-    input: BufReader<Box<dyn AsyncRead + Unpin + Send>>,
     has_hung_up: HangupProbe,
+    /// Cancelled when a write has found the connection closed. It goes on only if the client `disconnects`.
+    closed: CancellationToken,
+    /// Cancelled when the receiver has found a disconnect request.
+    disconnects: CancellationToken,
 }
 
 /// Returns when the client has disconnected, or is to connect again, and the requests in progress are answered.
@@ -78,25 +93,26 @@ pub async fn serve(
     let (disk, metrics, ended) =
         (Arc::clone(&attachment.disk), Arc::clone(&service.metrics), CancellationToken::new());
     let (_guard, reconnect) = (ended.clone().drop_guard(), disk.reconnect_requested());
-    let receiver = Receiver {
-        connection: Arc::new(Connection {
-            ended,
-            disk,
-            metrics,
-            replies,
-            is_structured,
-            has_block_status,
-        }),
-        attachment: &attachment,
-        input: BufReader::with_capacity(SOCKET_BUFFER_BYTES, Box::new(input)),
-        has_hung_up,
-    };
+    let connection =
+        Arc::new(Connection { ended, disk, metrics, replies, is_structured, has_block_status });
+    // This owns the connection, since `send` ends only when that is dropped.
     let receive = async {
+        let (closed, disconnects) = Default::default();
+        let writer =
+            Writer { connection, attachment: &attachment, has_hung_up, closed, disconnects };
+        let backlog = Backlog::new(&service.budget);
+        let receiver = Receiver {
+            connection: Arc::clone(&writer.connection),
+            writer: &writer,
+            backlog: &backlog,
+            input: BufReader::with_capacity(SOCKET_BUFFER_BYTES, Box::new(input)),
+        };
         tokio::select! {
             biased;
             () = service.tasks.stop.cancelled() => Ok(()),
             () = reconnect => Ok(()),
             received = receiver.run(ConnectionMemory::new(&service.budget)) => received,
+            () = backlog.run() => Ok(()),
         }
     };
     tokio::try_join!(receive, send(output, outbox)).map(drop)
@@ -155,7 +171,7 @@ fn disconnects(mut requests: &[u8]) -> bool {
     false
 }
 
-impl Receiver<'_> {
+impl Receiver<'_, '_> {
     async fn run(mut self, memory: ConnectionMemory) -> io::Result<()> {
         loop {
             let mut head = [0; wire::REQUEST_BYTES];
@@ -163,6 +179,8 @@ impl Receiver<'_> {
             let request = Request::parse(&head)
                 .ok_or_else(|| violation("a request has a wrong magic number"))?;
             if request.command == Command::Disconnect {
+                self.writer.disconnects.cancel();
+                self.backlog.drained().await;
                 // Its next connection may go to another server. No error can be reported any more.
                 let _ = self.connection.disk.flush().await;
                 return Ok(());
@@ -173,16 +191,22 @@ impl Receiver<'_> {
             } else {
                 0
             };
-            let memory = memory.reserve(bytes).await.map_err(io::Error::other)?;
+            let payload = if fault.is_none() {
+                read_payload(&mut self.input, request.payload_bytes()).await?
+            } else {
+                let mut payload = (&mut self.input).take(request.payload_bytes().into());
+                tokio::io::copy(&mut payload, &mut tokio::io::sink()).await?;
+                Bytes::new()
+            };
+            let memory =
+                self.unless_closed(memory.reserve(bytes)).await?.map_err(io::Error::other)?;
             let call = PendingRequest { request, started: Instant::now(), memory };
             match (fault, request.command) {
                 (Some(fault), _) => {
-                    let mut payload = (&mut self.input).take(request.payload_bytes().into());
-                    tokio::io::copy(&mut payload, &mut tokio::io::sink()).await?;
                     self.connection.answer(call, Outcome::Failed(Errno::Invalid, fault.to_owned()));
                 }
                 (_, Command::Write | Command::Trim | Command::WriteZeroes) => {
-                    self.write(call).await?
+                    self.write(call, payload).await?
                 }
                 (_, Command::BlockStatus) => {
                     self.connection.finish(call, self.connection.block_status(&request))
@@ -195,34 +219,32 @@ impl Receiver<'_> {
         }
     }
 
-    async fn write(&mut self, call: PendingRequest) -> io::Result<()> {
-        let payload = read_payload(&mut self.input, call.request.payload_bytes()).await?;
-        let written = loop {
-            match write_unless_closed(
-                self.attachment,
-                &self.has_hung_up,
-                call.request,
-                payload.clone(),
-            )
-            .await
-            {
-                Some(written) => break written,
-                None => self.require_disconnect().await?,
+    async fn write(&mut self, call: PendingRequest, payload: Bytes) -> io::Result<()> {
+        let (request, writer, backlog) = (call.request, self.writer, self.backlog);
+        let range = request.offset..request.offset.saturating_add(request.length.into());
+        let mut write = Box::pin(writer.write(call, payload));
+        self.unless_closed(async move {
+            if request.command != Command::Write && !backlog.overlaps(&range) {
+                write.await;
+            } else if !backlog.is_empty() || timeout(BACKLOG_AFTER, &mut write).await.is_err() {
+                backlog.push(range, request.payload_bytes().into(), write).await;
             }
-        };
-        let is_late = call.started.elapsed() >= LATE;
-        match written {
-            Ok(Durability::Journaled) if !call.request.has(command_flag::FUA) => {
-                self.connection.answer(call, Outcome::Done)
-            }
-            Ok(_) if is_late => Arc::clone(&self.connection).flush(call).await,
-            Ok(_) => self.connection.spawn(Arc::clone(&self.connection).flush(call)),
-            Err(error) => self.connection.finish(call, Err(error)),
+        })
+        .await
+    }
+
+    /// Awaits something that may depend on a write. Fails if the client abandons the connection meanwhile.
+    async fn unless_closed<T>(&mut self, work: impl Future<Output = T>) -> io::Result<T> {
+        let (mut work, writer) = (pin!(work), self.writer);
+        tokio::select! {
+            biased;
+            done = &mut work => return Ok(done),
+            () = writer.closed.cancelled() => {}
         }
-        if is_late {
-            sleep(RESET_DELAY_MAX).await;
+        if !writer.disconnects.is_cancelled() {
+            self.require_disconnect().await?;
         }
-        Ok(())
+        Ok(work.await)
     }
 
     /// After a hangup, fails unless the client has asked to disconnect, which obliges the server to do its earlier requests.
@@ -234,14 +256,42 @@ impl Receiver<'_> {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         self.input = BufReader::new(Box::new(io::Cursor::new(unread)));
-        self.has_hung_up = Box::new(|| false);
+        self.writer.disconnects.cancel();
         Ok(())
+    }
+}
+
+impl Writer<'_> {
+    async fn write(&self, call: PendingRequest, payload: Bytes) {
+        let began = Instant::now();
+        let is_closed = || (self.has_hung_up)() && !self.disconnects.is_cancelled();
+        let written = loop {
+            let attempt =
+                write_unless_closed(self.attachment, &is_closed, call.request, payload.clone());
+            if let Some(written) = attempt.await {
+                break written;
+            }
+            self.closed.cancel();
+            self.disconnects.cancelled().await;
+        };
+        let is_late = began.elapsed() >= LATE;
+        match written {
+            Ok(Durability::Journaled) if !call.request.has(command_flag::FUA) => {
+                self.connection.answer(call, Outcome::Done)
+            }
+            Ok(_) if is_late => Arc::clone(&self.connection).flush(call).await,
+            Ok(_) => self.connection.spawn(Arc::clone(&self.connection).flush(call)),
+            Err(error) => self.connection.finish(call, Err(error)),
+        }
+        if is_late {
+            sleep(RESET_DELAY_MAX).await;
+        }
     }
 }
 
 async fn write_unless_closed(
     attachment: &Attachment,
-    has_hung_up: &HangupProbe,
+    has_hung_up: &(dyn Fn() -> bool + Sync),
     request: Request,
     payload: Bytes,
 ) -> Option<Result<Durability, DiskError>> {

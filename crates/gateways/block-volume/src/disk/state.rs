@@ -79,7 +79,7 @@ pub struct State {
 #[derive(Default)]
 pub struct Quota {
     pub is_exceeded: bool,
-    /// The bytes that are still accepted on full datanodes, since a write that waits holds up the reads and trims of its connection.
+    /// The bytes that are still accepted on full datanodes, since a client with too many waiting writes sends no reads and trims.
     pub grace_bytes: u64,
     /// The batches before this sequence number may use the reserve, because something that frees space is queued behind them.
     pub reserve_end: u64,
