@@ -344,7 +344,12 @@ impl FakeCluster {
             }),
         });
         let users = self.users();
-        let port = OwnPort::new(Arc::clone(&users), ADDRESS, &settings, in_datanode);
+        let port = OwnPort::new(
+            Arc::clone(&users),
+            crate::ports::BoundAddress::fixed(ADDRESS),
+            &settings,
+            in_datanode,
+        );
         Shared::new(&conf(), users, DataPorts::Own(Box::new(port))).unwrap()
     }
 }

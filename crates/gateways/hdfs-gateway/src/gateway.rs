@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use compile_once::compile_once;
 use hadoop_rpc::server::{Protocol, RpcServer, ServerSettings};
 use ozone_config::Configuration;
 use ozone_gateway::{Heartbeats, Kind};
@@ -21,7 +22,7 @@ use crate::leases::Leases;
 use crate::memory::Memory;
 use crate::namenode::{self, NameNode};
 use crate::open_file::{FileRef, OpenFile};
-use crate::ports::{DataPorts, DatanodePorts, OwnPort};
+use crate::ports::{BoundAddress, DataPorts, DatanodePorts, OwnPort};
 use crate::security::{self, Security};
 use crate::settings::{self, Hdfs, View};
 use crate::users::Users;
@@ -74,6 +75,7 @@ impl HdfsGateway {
     ///
     /// # Errors
     /// A setting is wrong, or a port is taken.
+    #[compile_once]
     pub async fn start_in(conf: &Configuration, host: Host) -> anyhow::Result<Self> {
         let (view, settings) = (View::read(conf)?, Hdfs::read(conf)?);
         let security = Security::read(conf, settings::PRINCIPAL, settings::KEYTAB)?;
@@ -99,6 +101,8 @@ impl HdfsGateway {
                 .with_context(|| cannot_listen((&settings.data_address, settings::DATA_ADDRESS)))?;
             let address = data.local_addr()?;
             let sasl = transfer::Sasl::read(conf, security.is_some(), address.port())?;
+            ozone_transport::follow_host(&settings.data_address, address.ip());
+            let address = BoundAddress::following(&settings.data_address, address);
             let port = OwnPort::new(Arc::clone(&users), address, &settings, in_datanode);
             (DataPorts::Own(Box::new(port)), Some((data, sasl)), None)
         };
@@ -134,7 +138,8 @@ impl HdfsGateway {
             let watch = Arc::clone(ports).watch(Arc::clone(&shared.users));
             tokio::spawn(stop.clone().run_until_cancelled_owned(watch));
         }
-        let heartbeats = Arc::clone(&shared).send_heartbeats(rpc.address(), stop.clone());
+        let bound = BoundAddress::following(rpc_address.0, rpc.address());
+        let heartbeats = Arc::clone(&shared).send_heartbeats(bound, stop.clone());
         let heartbeats = AbortOnDropHandle::new(tokio::spawn(heartbeats));
         Ok(Self { shared, rpc, web, heartbeats, stop })
     }
@@ -228,9 +233,10 @@ impl Shared {
         self.blocks.ports.own().map_or(0, OwnPort::id)
     }
 
-    async fn send_heartbeats(self: Arc<Self>, rpc: SocketAddr, stop: CancellationToken) {
+    async fn send_heartbeats(self: Arc<Self>, bound: BoundAddress, stop: CancellationToken) {
         let mut current: Option<(Vec<u8>, Heartbeats)> = None;
         while !stop.is_cancelled() {
+            let rpc = bound.get();
             let wanted = self.blocks.ports.advertisement(rpc);
             if let Some(wanted) =
                 wanted.filter(|it| current.as_ref().is_none_or(|(sent, _)| sent != it))

@@ -1,5 +1,6 @@
 //! The data ports that a gateway sends its clients to.
 
+mod bound;
 mod datanodes;
 mod own;
 mod peers;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use hdds_client::Pipeline;
 use prost::Message;
 
+pub use self::bound::BoundAddress;
 pub use self::datanodes::{DatanodePorts, Directory, Port, id_of};
 pub use self::own::OwnPort;
 use crate::exception::{Class, Result};

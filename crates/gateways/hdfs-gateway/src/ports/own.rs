@@ -8,7 +8,7 @@ use hdds_client::addresses::HostPort;
 
 use super::peers::Peers;
 use super::routes::Routes;
-use super::{datanode, id_of};
+use super::{BoundAddress, datanode, id_of};
 use crate::host::{InDatanode, Registration};
 use crate::proto::{Advertisement, Datanode};
 use crate::settings::Hdfs;
@@ -17,7 +17,7 @@ use crate::users::Users;
 pub struct OwnPort {
     pub peers: Peers,
     pub(super) is_colocated: bool,
-    address: SocketAddr,
+    address: BoundAddress,
     advertised_host: Option<String>,
     routes: Routes,
     uses_hostnames: bool,
@@ -28,7 +28,7 @@ pub struct OwnPort {
 impl OwnPort {
     pub fn new(
         users: Arc<Users>,
-        address: SocketAddr,
+        address: BoundAddress,
         settings: &Hdfs,
         in_datanode: Option<InDatanode>,
     ) -> Self {
@@ -54,9 +54,11 @@ impl OwnPort {
 
     pub(super) fn advertisement(&self, rpc: SocketAddr) -> Option<Vec<u8>> {
         let bound = |it: SocketAddr| (!it.ip().is_unspecified()).then(|| it.ip().to_string());
-        let host = self.advertised_host.clone().or_else(|| bound(self.address));
-        let mut own =
-            Advertisement { data_port: self.address.port().into(), ..Advertisement::default() };
+        let host = self.advertised_host.clone().or_else(|| bound(self.address.get()));
+        let mut own = Advertisement {
+            data_port: self.address.get().port().into(),
+            ..Advertisement::default()
+        };
         let Some(datanode) = &self.in_datanode else {
             own.host = host.unwrap_or_else(ozone_daemon::host_name);
             return Some(self.peers.advertise(own));
@@ -73,12 +75,12 @@ impl OwnPort {
 
     /// This gateway, at an address that `client` can reach.
     pub fn datanode_for(&self, client: SocketAddr) -> Datanode {
-        let mut ip = self.address.ip();
+        let mut ip = self.address.get().ip();
         if ip.is_unspecified() && self.advertised_host.is_none() {
             ip = self.routes.source_for(client.ip()).unwrap_or(ip);
         }
         let host = self.advertised_host.clone().unwrap_or_else(|| ip.to_string());
-        datanode(&host, &host, self.address.port().into(), self.uuid())
+        datanode(&host, &host, self.address.get().port().into(), self.uuid())
     }
 
     pub async fn peer_of(&self, own: &Datanode) -> Option<Datanode> {
@@ -100,7 +102,7 @@ impl OwnPort {
         nodes.sort_by_key(|node| node.ip != client);
         let beside = nodes.into_iter().map(|node| {
             let ip = if self.uses_hostnames { &node.host } else { &node.ip };
-            datanode(ip, &node.host, self.address.port().into(), None)
+            datanode(ip, &node.host, self.address.get().port().into(), None)
         });
         let mut datanodes: Vec<Datanode> = Vec::new();
         for node in beside.chain([own.clone()]) {
