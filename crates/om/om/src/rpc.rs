@@ -39,6 +39,8 @@ pub const PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProt
 
 /// A method that Java Ozone lacks. The response is the cluster id as text.
 const GET_CLUSTER_ID: &str = "getClusterId";
+/// Another such method. The response is the earliest and the latest cluster time, in milliseconds, as two big-endian 64-bit numbers.
+const GET_CLUSTER_TIME: &str = "getClusterTime";
 
 /// The RPC handler for the requests of Ozone clients.
 pub struct OzoneManagerProtocol(pub Arc<Service>);
@@ -106,6 +108,7 @@ impl Protocol for OzoneManagerProtocol {
             "submitRequest",
             extended::METHOD,
             GET_CLUSTER_ID,
+            GET_CLUSTER_TIME,
             gateways::HEARTBEAT,
             gateways::LIST,
             gateways::FORGET,
@@ -131,6 +134,12 @@ impl Protocol for OzoneManagerProtocol {
     ) -> Result<Bytes, RpcError> {
         if method == GET_CLUSTER_ID {
             return Ok(self.0.cluster_id.clone().into());
+        }
+        if method == GET_CLUSTER_TIME {
+            self.0.raft.check_leader()?;
+            self.0.settings.clock.catch_up().await;
+            let now = self.0.settings.clock.now();
+            return Ok([now.earliest_ms(), now.latest_ms()].map(u64::to_be_bytes).concat().into());
         }
         if matches!(method, gateways::HEARTBEAT | gateways::LIST | gateways::FORGET) {
             return Box::pin(self.0.serve_gateways(&context, method, request)).await;

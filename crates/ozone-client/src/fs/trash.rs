@@ -1,7 +1,7 @@
 //! The trash (`OzoneTrashPolicy`): `.Trash/USER/Current` in the bucket, with checkpoints beside it that
 //! are named after their time and deleted when they are old enough.
 
-use chrono::{Local, NaiveDateTime, TimeZone, Utc};
+use chrono::{DateTime, Local, NaiveDateTime, TimeZone, Utc};
 
 use super::{FsError, OzoneFileSystem, ResolvedPath};
 
@@ -129,6 +129,8 @@ impl<'a> Trash<'a> {
     /// In all of the user's buckets, deletes the checkpoints that are older than the trash interval and creates a new one.
     /// With `immediately`, it deletes everything. `report` is called with each path.
     ///
+    /// It goes by the cluster time, and creates no checkpoint while that is in doubt.
+    ///
     /// # Errors
     /// See [`FsError`].
     pub async fn expunge(
@@ -137,20 +139,21 @@ impl<'a> Trash<'a> {
         mut report: impl FnMut(Expunged, &str),
     ) -> Result<(), FsError> {
         let roots = Box::pin(self.fs.trash_roots()).await?;
+        let now = Box::pin(self.fs.client.om().cluster_time()).await?;
         if immediately {
             for root in &roots {
-                Box::pin(self.checkpoint(&root.path, &mut report)).await?;
+                Box::pin(self.checkpoint(&root.path, now.latest, &mut report)).await?;
             }
         }
         let expired =
-            Utc::now().timestamp_millis().saturating_sub(self.fs.settings.trash_interval_ms);
+            now.earliest.timestamp_millis().saturating_sub(self.fs.settings.trash_interval_ms);
         let before = if immediately { i64::MAX } else { expired };
         for root in &roots {
             Box::pin(self.delete_checkpoints(&root.path, before, &mut report)).await?;
         }
-        if !immediately {
+        if !immediately && now.earliest == now.latest {
             for root in &roots {
-                Box::pin(self.checkpoint(&root.path, &mut report)).await?;
+                Box::pin(self.checkpoint(&root.path, now.latest, &mut report)).await?;
             }
         }
         Ok(())
@@ -159,6 +162,7 @@ impl<'a> Trash<'a> {
     async fn checkpoint(
         &self,
         root: &str,
+        now: DateTime<Utc>,
         report: &mut impl FnMut(Expunged, &str),
     ) -> Result<(), FsError> {
         let Self { fs, uri } = self;
@@ -166,7 +170,7 @@ impl<'a> Trash<'a> {
         if !fs.exists(&current).await? {
             return Ok(());
         }
-        let name = Local::now().format(CHECKPOINT).to_string();
+        let name = now.with_timezone(&Local).format(CHECKPOINT).to_string();
         let mut target = format!("{root}/{name}");
         for attempt in 1..=ATTEMPTS_MAX {
             if !fs.exists(&target).await? {

@@ -5,7 +5,9 @@ mod failover;
 mod follower;
 mod gateways;
 mod targets;
+mod time;
 
+use compile_once::compile_once;
 use hadoop_rpc::trace;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -321,6 +323,7 @@ impl OmClient {
     ///
     /// # Errors
     /// [`ClientError::Om`] for another status, [`ClientError::Rpc`] if no leader answered.
+    #[compile_once]
     pub async fn submit(&self, request: OmRequest) -> Result<OmResponse, ClientError> {
         let response = self.exchange(request).await?;
         if response.status == i32::from(Status::Ok) {
@@ -355,6 +358,7 @@ impl OmClient {
     ///
     /// # Errors
     /// See [`Self::submit`].
+    #[compile_once]
     pub async fn submit_patiently(&self, request: OmRequest) -> Result<OmResponse, ClientError> {
         let mut waits_since = None;
         loop {
@@ -384,6 +388,7 @@ impl OmClient {
     ///
     /// # Errors
     /// [`ClientError::Rpc`] if no leader answered.
+    #[compile_once]
     pub async fn exchange(&self, request: OmRequest) -> Result<OmResponse, ClientError> {
         decode(self.ask(request).await?)
     }
@@ -460,6 +465,7 @@ impl OmClient {
     }
 
     /// Calls the given RPC method on the leader, with failover.
+    #[compile_once]
     pub(crate) async fn ask_leader_as(
         &self,
         method: Method,
@@ -482,6 +488,7 @@ impl OmClient {
     }
 
     /// Calls one specific Ozone Manager, whether or not it is the leader, without failover.
+    #[compile_once]
     pub(crate) async fn ask_member(
         &self,
         target: &OmTarget,

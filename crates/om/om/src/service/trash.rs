@@ -134,14 +134,15 @@ async fn scan<T: Send + 'static>(
 
 /// Empties one user's trash in one bucket. Failures are logged and retried in the next run.
 async fn empty(context: &Context, preparer: &Preparer, schedule: Schedule, root: &Root) {
-    let metrics = &context.metrics.trash;
+    // The name of a checkpoint has two digits for the year, so a time far ahead would read as one long past.
+    let Some(now) = context.now().certain_ms() else { return };
+    let (metrics, listed) = (&context.metrics.trash, root.clone());
     metrics.roots_processed.add(1);
-    let (now, listed) = (context.now(), root.clone());
     let planned = scan(context, move |ns| {
         let times = Times {
-            oldest_ms: now.earliest_ms().saturating_sub(schedule.deletion_ms),
+            oldest_ms: now.saturating_sub(schedule.deletion_ms),
             time_of: &time_of,
-            checkpoint: &name_of(now.latest_ms()),
+            checkpoint: &name_of(now),
         };
         trash::steps(ns, &listed, times)
     });
