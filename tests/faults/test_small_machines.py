@@ -10,6 +10,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.faults.small_disks import MB, PUT_SECONDS, SETTINGS, SmallDisks, of_datanodes, small_disks
+from tests.harness import logs
 from tests.harness.deployed import GATEWAY, MACHINES, Deployed, deployed
 from tests.harness.objects import S3_BUCKET
 from tests.harness.settings import FAST_DELETION, FAST_FAILURE_DETECTION
@@ -75,6 +76,26 @@ def test_a_disk_takes_writes_until_it_is_full(clusters):
         cluster.admin.run("admin", "pipeline", "close", pipeline)
     cluster.fill([4 * MB], cluster.stored() + 150 * MB)
     cluster.verify()
+
+
+@pytest.mark.usefixtures("private_namespaces")
+def test_a_follower_that_fills_up_during_an_upload_is_not_reported_as_unreachable(clusters):
+    cluster = small_disks(clusters, of_datanodes(""), 10 * GB, settings=DEFAULT_SIZES)
+    cluster.serve()
+    cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
+    with contextlib.closing(http.client.HTTPConnection(cluster.objects.s3_address, timeout=60)) as connection:
+        connection.request("PUT", f"{S3_BUCKET}/large", bytes(20 * MB), {"Authorization": "AWS tester:any", "Content-Length": str(30 * MB)})
+        cluster.until("the block is being written", lambda: any(cluster.replica_states().values()))
+        leaders = str([row["leaderId"] for row in cluster.admin.query("pipeline", "list", "--json") if len(row["nodes"]) == 3])
+        follower = next(name for name, row in cluster.admin.datanodes().items() if row["id"] not in leaders)
+        cluster.disks.fill(follower, 80 * MB)
+        cluster.until("its volume is full", lambda: "is full" in cluster.problems())
+        connection.send(bytes(10 * MB))
+        assert connection.getresponse().status == 200
+    cluster.until("its pipeline fails", lambda: cluster.admin.pipelines("CLOSED"))
+    for _ in range(5):
+        time.sleep(3)
+        assert "not reachable" not in cluster.problems()
 
 
 class LargeObjects(Worker):

@@ -75,6 +75,11 @@ pub(crate) fn from_exception(group: GroupId, exception: Exception) -> RaftError 
     }
 }
 
+/// What a member tells its peers once it has stopped a group.
+pub(crate) fn group_closed(id: GroupId) -> String {
+    format!("group {id} is closed or being closed")
+}
+
 impl Group {
     /// Waits until a written entry reaches `level`, for clients that require more than a majority.
     async fn replicated(
@@ -155,10 +160,7 @@ impl Engine {
         let (sink, reply) = oneshot::channel();
         group.send(Event::Request(Box::new(request(sink))));
         async move {
-            reply.await.unwrap_or_else(|_| {
-                let message = format!("group {} is closed or being closed", group.id);
-                Err(Exception::ServerNotReady(message))
-            })
+            reply.await.unwrap_or_else(|_| Err(Exception::ServerNotReady(group_closed(group.id))))
         }
         .boxed()
     }

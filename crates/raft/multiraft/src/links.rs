@@ -17,6 +17,7 @@ use rustc_hash::FxHashMap;
 
 use crate::error::RaftError;
 use crate::group::{Event, Group, PeerAnswer};
+use crate::handlers::group_closed;
 
 /// The initial back-off after an append stream fails, in milliseconds; it doubles with each
 /// failure.
@@ -45,7 +46,7 @@ struct Link {
     data: Option<(u64, AppendLane)>,
     heartbeat: Option<(u64, AppendLane)>,
     failures: u32,
-    /// The last stream ended with the peer's response that it does not have the group.
+    /// The last stream ended with the peer's response that it does not have the group, or has stopped it.
     lacks_group: bool,
 }
 
@@ -267,7 +268,8 @@ impl Links {
         link.heartbeat = None;
         let pause = BACKOFF_MIN_MS.saturating_mul(1 << link.failures.min(10)).min(BACKOFF_MAX_MS);
         link.failures += 1;
-        link.lacks_group = reason == RaftError::GroupMismatch(self.group.id).to_string();
+        link.lacks_group = reason == RaftError::GroupMismatch(self.group.id).to_string()
+            || reason == group_closed(self.group.id);
         if link.failures.is_multiple_of(FAILURES_PER_LOG_LINE) {
             tracing::warn!(
                 group = %self.group.id, %peer, reason, failures = link.failures,
@@ -277,7 +279,7 @@ impl Links {
         pause
     }
 
-    /// The peers that are reachable but do not have the group, as after the loss of their Raft logs.
+    /// The peers that are reachable but do not run the group, as after the loss of their Raft logs or with a full disk.
     pub fn peers_without_group(&self) -> Vec<PeerId> {
         self.links.iter().filter(|(_, link)| link.lacks_group).map(|(id, _)| id.clone()).collect()
     }
