@@ -49,6 +49,7 @@ OTHER_STEPS = [
     Step("seeds/block-layer", f"{HDDS_SIM} --runs 3000", 1, covers=BLOCK_LAYER),
     Step("seeds/erasure-coding", f"{HDDS_SIM} --runs 1000 --erasure-coded", 1, covers=BLOCK_LAYER),
     Step("seeds/outages", f"{HDDS_SIM} --runs 300 --outage", 1, covers=BLOCK_LAYER),
+    Step("seeds/small-disks", f"{HDDS_SIM} --runs 100 --small-disks", 1, covers=BLOCK_LAYER),
     Step("seeds/raft", f"RAFT_SIM_FIRST=$seed RAFT_SIM_RUNS=5000 {CARGO_TEST} -p ratis-core --lib groups_stay", covers=RAFT),
     Step("seeds/archive", f"ARCHIVE_SEEDS=$seed..$((seed + 300)) {CARGO_TEST} -p om-archive --lib seeded", covers=NAMESPACE),
     Step("seeds/om-model", f"OM_MODEL_SEED=$seed OM_MODEL_SECONDS=120 {CARGO_TEST} -p om-core --lib the_namespace_is_what", covers=NAMESPACE),

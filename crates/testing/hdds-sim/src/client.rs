@@ -9,7 +9,7 @@ use hdds_client::command::BlockCommands;
 use hdds_proto::convert;
 use hdds_proto::datanode::{
     ChunkInfo, ContainerCommandRequestProto as Request, ContainerCommandResponseProto as Response,
-    PutBlockRequestProto, PutSmallFileRequestProto, Result as Code, Type,
+    KeyValue, PutBlockRequestProto, PutSmallFileRequestProto, Result as Code, Type,
 };
 use hdds_types::{BlockId, ContainerId, LocalId, ReplicationConfig};
 use multiraft::GroupId;
@@ -50,7 +50,12 @@ pub struct Writer {
 }
 
 /// The requests that write `data` as a block.
-fn plan(block: BlockKey, data: &[u8], random: &mut Random) -> VecDeque<Step> {
+fn plan(
+    block: BlockKey,
+    data: &[u8],
+    mark: Option<&KeyValue>,
+    random: &mut Random,
+) -> VecDeque<Step> {
     let block = BlockId { container: block.0, local: LocalId(block.1.cast_unsigned()), bcsid: 0 };
     let commands = BlockCommands { block, replica_index: 0, node: String::new(), token: None };
     let chunk_bytes = if random.percent(60) { data.len() } else { data.len().div_ceil(3) };
@@ -61,6 +66,7 @@ fn plan(block: BlockKey, data: &[u8], random: &mut Random) -> VecDeque<Step> {
             offset: end as u64,
             len: data_of_chunk.len() as u64,
             checksum_data: chunk_checksum::compute(Algorithm::Crc32c, 512, data_of_chunk),
+            metadata: Vec::from_iter(mark.cloned()),
             ..ChunkInfo::default()
         };
         chunks.push(chunk.clone());
@@ -69,10 +75,9 @@ fn plan(block: BlockKey, data: &[u8], random: &mut Random) -> VecDeque<Step> {
         let (is_piggybacked, is_first) = (random.percent(40), chunks.len() == 1);
         // A block may even grow after a PutBlock that ended it.
         let is_ended_early = is_first && random.percent(30);
-        let put = PutBlockRequestProto {
-            block_data: commands.block_data(chunks.clone()),
-            eof: Some(is_last),
-        };
+        let mut block_data = commands.block_data(chunks.clone());
+        block_data.metadata.extend(mark.cloned());
+        let put = PutBlockRequestProto { block_data, eof: Some(is_last) };
         let mut push = |request: &Request, bulk: &[u8], commits| {
             steps.push_back(Step { message: message::encode(request, bulk), commits });
         };
@@ -103,7 +108,11 @@ fn plan(block: BlockKey, data: &[u8], random: &mut Random) -> VecDeque<Step> {
                 push(&commands.write_chunk(chunk.clone(), None), data_of_chunk, None);
                 if commits.is_some() {
                     let eof = is_last || is_ended_early;
-                    push(&commands.put_block(chunks.clone(), eof), &[], commits);
+                    let mut request = commands.put_block(chunks.clone(), eof);
+                    if let Some(put) = &mut request.put_block {
+                        put.block_data.metadata.extend(mark.cloned());
+                    }
+                    push(&request, &[], commits);
                 }
             }
         }
@@ -156,7 +165,7 @@ impl World {
         // An archive has containers of its own, also on full datanodes.
         let is_archive = replication == ReplicationConfig::DEFAULT && self.random.percent(10);
         let request = BlockRequest {
-            size: BLOCK_BYTES_MAX,
+            size: if self.reserve_mark.is_some() { 0 } else { BLOCK_BYTES_MAX },
             count: 1,
             replication,
             owner: if is_archive { hdds_types::archive::owner("om") } else { "om".to_owned() },
@@ -196,7 +205,7 @@ impl World {
         let leader = self.random.choose(leaders)?;
         let data = self.draw_data();
         let block = (allocated.container, allocated.local);
-        let unsent = plan(block, &data, &mut self.random);
+        let unsent = plan(block, &data, self.reserve_mark.as_ref(), &mut self.random);
         self.oracle.block_is_allocated(block, Content::Replicated(data));
         for member in &allocated.pipeline.members {
             self.missed.replica_is_written(block.0, node_number(member.uuid()));
@@ -223,6 +232,10 @@ impl World {
         };
         match member.propose(now, step.message) {
             Some(at) => writing.sent.push((at, step.commits)),
+            // The next requests are on their way before the client learns of a rejection.
+            None if self.reserve_mark.is_some() && member.core.check_leader().is_ok() => {
+                writing.unsent.iter_mut().for_each(|step| step.commits = None);
+            }
             None => writing.unsent.clear(),
         }
         self.follow_up(node);

@@ -24,6 +24,7 @@ use hdds_types::{BlockId, ContainerId};
 use multiraft::RaftError;
 
 use crate::process::CONTAINER_BYTES;
+use crate::small_disks::SlowArchive;
 use crate::world::{NodeEvent, World, node_number};
 
 fn number(details: &DatanodeDetailsProto) -> usize {
@@ -185,11 +186,13 @@ impl World {
 
     /// A datanode receives a replica.
     pub fn import(&mut self, node: usize, source: usize, id: ContainerId, archive: &[u8]) {
-        let imported = self.process(node).store.import(id, CONTAINER_BYTES, archive);
+        let store = &self.process(node).store;
+        let imported = store.import(id, CONTAINER_BYTES, SlowArchive(archive, store));
         if self.scms.core().rules.push_copies && imported.as_ref().is_err_and(is_corruption) {
             self.post(source, 1, NodeEvent::Scan(id));
         }
         if log_failure(imported).is_some() {
+            self.audit_free_space(node);
             self.missed.replica_is_imported(id, node);
             self.oracle.replica_is_copied(id, source, node);
         }

@@ -6,10 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 
+use ozone_host::Capacity;
+
 use crate::random::Random;
 
 /// Small, so that small writes span pages.
 const PAGE_BYTES: usize = 512;
+
+/// The size of a disk that is not small, in bytes.
+const CAPACITY_BYTES: u64 = 1 << 40;
 
 /// The number of a file or directory.
 pub type Inode = usize;
@@ -53,12 +58,22 @@ pub struct Disk {
     pub failing_syncs: u32,
     /// Nothing can grow.
     pub is_full: bool,
+    /// The space that a small disk has for block files and packs.
+    pub block_bytes_max: Option<u64>,
 }
 
 impl Default for Disk {
     fn default() -> Self {
         let (nodes, touched) = (vec![Node::Directory(Directory::default())], BTreeSet::new());
-        Self { nodes, journal: Vec::new(), touched, errors: 0, failing_syncs: 0, is_full: false }
+        Self {
+            nodes,
+            journal: Vec::new(),
+            touched,
+            errors: 0,
+            failing_syncs: 0,
+            is_full: false,
+            block_bytes_max: None,
+        }
     }
 }
 
@@ -131,6 +146,19 @@ impl Disk {
             }
         }
         files
+    }
+
+    /// Its size and free space.
+    pub fn capacity(&self) -> Capacity {
+        let Some(bytes_max) = self.block_bytes_max else {
+            let available = if self.is_full { 0 } else { CAPACITY_BYTES };
+            return Capacity { capacity: CAPACITY_BYTES, available };
+        };
+        let blocks = self.files().into_iter().filter(|(path, _)| path.contains("/chunks/"));
+        let used: usize =
+            blocks.filter_map(|(_, inode)| self.content(inode)).map(<[u8]>::len).sum();
+        let available = bytes_max.saturating_sub(used as u64);
+        Capacity { capacity: crate::small_disks::CAPACITY_BYTES, available }
     }
 
     fn change_names(&mut self, change: NameChange) {

@@ -33,7 +33,7 @@ impl World {
             let mut hardware = node.machine.hardware();
             hardware.fuse = None;
             for disk in &mut hardware.disks {
-                (disk.is_full, disk.failing_syncs) = (false, 0);
+                (disk.is_full, disk.block_bytes_max, disk.failing_syncs) = (false, None, 0);
                 disk.drop_cache(None);
             }
             drop(hardware);

@@ -33,6 +33,7 @@ mod progress;
 mod random;
 mod reclaim;
 mod scm;
+mod small_disks;
 mod striped;
 mod tasks;
 mod trace;
@@ -83,6 +84,17 @@ pub fn run_outage(seed: u64) -> Result<Summary, String> {
         0 => world.lose_one_of_three(),
         _ => world.decommission_beside_silent_node(),
     }
+    conclude(world)
+}
+
+/// Runs one seed in which clients fill small disks. Every third is erasure coded.
+///
+/// # Errors
+/// The violation that the oracle found.
+pub fn run_small_disks(seed: u64) -> Result<Summary, String> {
+    invariant::enable();
+    let mut world = World::new(seed, seed % 3 == 2, small_disks::rules);
+    world.fill_small_disks();
     conclude(world)
 }
 

@@ -20,8 +20,6 @@ use crate::random::Random;
 
 /// Where the disks are mounted: the first has the metadata and the Raft logs, the others containers.
 pub const MOUNTS: [&str; 3] = ["/meta", "/data1", "/data2"];
-/// Size of a disk, in bytes.
-const CAPACITY_BYTES: u64 = 1 << 40;
 
 /// What outlives a process.
 pub struct Hardware {
@@ -199,10 +197,7 @@ impl Platform for Machine {
     }
 
     fn capacity(&self, path: &Path) -> io::Result<Capacity> {
-        self.at(path, false, |disk, _| {
-            let available = if disk.is_full { 0 } else { CAPACITY_BYTES };
-            Ok(Capacity { capacity: CAPACITY_BYTES, available })
-        })
+        self.at(path, false, |disk, _| Ok(disk.capacity()))
     }
 
     fn now(&self) -> Instant {

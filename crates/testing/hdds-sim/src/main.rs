@@ -31,6 +31,9 @@ struct Options {
     /// Instead of random faults: one long outage, with time limits for writes and repairs.
     #[arg(long, conflicts_with = "erasure_coded")]
     outage: bool,
+    /// Instead of random faults: small disks that fill up, with time limits for getting the space back.
+    #[arg(long, conflicts_with_all = ["erasure_coded", "outage"])]
+    small_disks: bool,
     /// Plant a bug.
     #[cfg(feature = "planted-bugs")]
     #[arg(long)]
@@ -45,6 +48,7 @@ fn main() -> ExitCode {
     let [started, runs, blocks, reclaims, violations] = [0; 5].map(AtomicU64::new);
     let run = if options.erasure_coded { hdds_sim::run_erasure_coded } else { hdds_sim::run };
     let run = if options.outage { hdds_sim::run_outage } else { run };
+    let run = if options.small_disks { hdds_sim::run_small_disks } else { run };
     let work = || {
         #[cfg(feature = "planted-bugs")]
         options.bug.into_iter().for_each(hdds_sim::bugs::Bug::plant);

@@ -206,6 +206,7 @@ impl Process {
         unplanted.for_each(|container| drop(store.plant_tree(&container)));
         suspects.for_each(|container| drop(store.scan_data(&container, &|_| true)));
         self.dispatcher.verify_reported_chunks();
+        self.dispatcher.leave_full_volumes();
         self.dispatcher.repeat_close_requests();
         self.dispatcher.run_requested_scans(|container, _| store.scan_data(container, &|_| true));
         self.resume_removals(now);

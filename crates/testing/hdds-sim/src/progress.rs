@@ -14,13 +14,13 @@ use crate::process::Settings;
 use crate::random::Random;
 use crate::world::{Event, Outage, World};
 
-const SECOND: Millis = 1_000;
+pub const SECOND: Millis = 1_000;
 /// The longest time without an acknowledged block: two Raft elections, three heartbeats, and the pauses of the clients.
-const STALL_MAX: Millis = 22 * SECOND;
+pub const STALL_MAX: Millis = 22 * SECOND;
 /// The longest time to close and replicate containers once datanodes for them are available.
 const REPAIR_MAX: Millis = 45 * SECOND;
 /// The longest time until deleted blocks have left the disks.
-const DELETION_MAX: Millis = 60 * SECOND;
+pub const DELETION_MAX: Millis = 60 * SECOND;
 
 /// SCM's rules for these runs.
 pub fn rules(random: &mut Random) -> Rules {
@@ -99,14 +99,19 @@ impl World {
     }
 
     fn start_cluster(&mut self, count: usize) {
+        self.add_nodes_and_writers(count);
+        let duration = self.random.within(20 * SECOND..=35 * SECOND);
+        self.run(duration);
+    }
+
+    /// Prepares a run whose faults follow a script.
+    pub fn add_nodes_and_writers(&mut self, count: usize) {
         self.has_random_faults = false;
         (0..count).for_each(|_| self.add_syncing_node());
         for writer in 0..3 {
             self.writers.push(Writer::default());
             self.after(SECOND, Event::Writer(writer));
         }
-        let duration = self.random.within(20 * SECOND..=35 * SECOND);
-        self.run(duration);
     }
 
     fn add_syncing_node(&mut self) {
@@ -125,7 +130,8 @@ impl World {
         hardware.disks.iter_mut().skip(1).for_each(|disk| disk.is_full = is_full);
     }
 
-    fn cut_power_and_wait(&mut self, node: usize) {
+    /// Returns when the datanode starts again.
+    pub fn cut_power_and_wait(&mut self, node: usize) {
         let duration = self.random.within(SECOND..=80 * SECOND);
         self.blow_fuse(
             node,
@@ -194,7 +200,11 @@ impl World {
     }
 
     /// Runs until `check` holds, which it must within `limit`. Blocks must be acknowledged all the while.
-    fn keep_writing_until(&mut self, limit: Millis, mut check: impl FnMut(&mut Self) -> Pending) {
+    pub fn keep_writing_until(
+        &mut self,
+        limit: Millis,
+        mut check: impl FnMut(&mut Self) -> Pending,
+    ) {
         let began = self.now;
         while self.oracle.violation.is_none()
             && let Err(pending) = check(self)

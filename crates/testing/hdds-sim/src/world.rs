@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::FutureExt;
-use hdds_proto::datanode::ContainerCommandResponseProto;
+use hdds_proto::datanode::{ContainerCommandResponseProto, KeyValue};
 use hdds_types::{ContainerId, DatanodeId, OperationalState};
 use multiraft::GroupId;
 use ratis_core::{Millis, PeerId};
@@ -145,6 +145,8 @@ pub struct World {
     pub has_random_faults: bool,
     /// Most blocks are erasure coded.
     pub is_erasure_coded: bool,
+    /// The mark with which clients write to the reserve of full disks, while they do.
+    pub reserve_mark: Option<KeyValue>,
     /// Events so far.
     pub steps: u64,
     clock: Arc<AtomicU64>,
@@ -178,6 +180,7 @@ impl World {
             is_turbulent: true,
             has_random_faults: true,
             is_erasure_coded,
+            reserve_mark: None,
             steps: 0,
             clock: Arc::new(AtomicU64::new(START)),
             events: BTreeMap::new(),

@@ -48,6 +48,14 @@ fn a_silent_datanode_delays_neither_new_pipelines_nor_replication() {
 }
 
 #[test]
+fn small_disks_take_writes_until_they_are_full_and_again_after_deletions() {
+    for seed in 0..(SEEDS / 20).max(6) {
+        hdds_sim::run_small_disks(seed)
+            .unwrap_or_else(|error| panic!("--small-disks --seed {seed}: {error}"));
+    }
+}
+
+#[test]
 fn a_seed_decides_the_whole_run() {
     for seed in 0..SEEDS / 20 {
         assert_eq!(hdds_sim::run(seed), hdds_sim::run(seed), "seed {seed}");
