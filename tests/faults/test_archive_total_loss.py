@@ -16,8 +16,7 @@ from tests.harness.clusters import Clusters
 from tests.harness.deployed import GATEWAY
 from tests.harness.operated import Operated
 from tests.harness.prerequisites import require_programs
-from tests.harness.restorable import ARCHIVE
-from tests.harness.settings import FAST_EXPIRY
+from tests.harness.settings import FAST_ARCHIVE_CHECKS, FAST_EXPIRY
 
 NBD_PROXY = {f"hadoop.proxyuser.{user}.{what}": "*" for user in ("nbd", "admin") for what in ("users", "hosts")}
 LOAD_SECONDS = 4
@@ -87,7 +86,7 @@ def test_the_archive_rebuilds_a_secure_cluster(clusters, note):
 
 def test_followers_leave_changes_to_the_leader_until_it_fails(clusters):
     """Followers append rarely. The leader freezes with a write that it has not archived, and 2 s later all OMs are lost."""
-    settings = ARCHIVE | new_key(clusters.root) | {"hdds.prometheus.endpoint.token": METRICS_TOKEN}
+    settings = FAST_ARCHIVE_CHECKS | new_key(clusters.root) | {"hdds.prometheus.endpoint.token": METRICS_TOKEN}
     cluster = clusters.add(Operated(clusters.options, settings)).start_with_objects()
     cluster.objects.s3_credentials = [line.split("=", 1)[1] for line in cluster.admin.run("s3", "getsecret").splitlines() if line.startswith("aws")]
     cluster.objects.start_gateway()

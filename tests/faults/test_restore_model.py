@@ -8,7 +8,8 @@ from collections.abc import Callable
 import pytest
 
 from tests.harness.machines import BUCKET
-from tests.harness.restorable import ARCHIVE, ONE, THREE, Restorable, restorable
+from tests.harness.restorable import ONE, THREE, Restorable, restorable
+from tests.harness.settings import FAST_ARCHIVE_CHECKS
 
 STEPS = 45
 SNAPSHOTS_MAX = 2
@@ -159,7 +160,7 @@ class Model:
 @pytest.mark.parametrize("is_archived", [False, True], ids=["backups", "archive"])
 def test_every_promised_key_is_restored(clusters, is_archived, note):
     """No key returns wrong bytes, and no space is left over. With the archive, the loss of both the OM and SCM is among the steps."""
-    cluster = restorable(clusters, 5, ARCHIVE | {"ozonide.om.archive.log.size": "16KB"} if is_archived else {})
+    cluster = restorable(clusters, 5, FAST_ARCHIVE_CHECKS | {"ozonide.om.archive.log.size": "16KB"} if is_archived else {})
     model = Model(cluster)
     weights: dict[Callable[[], None], int] = {model.put: 12, model.delete: 3, model.convert: 1, model.back_up: 4, model.restore_om: 3}
     weights |= {model.restore_scm: 1, model.lose_scm: 1, model.recover_om: 1, model.recover_scm: 1, model.release: 2, model.reclaim: 1}

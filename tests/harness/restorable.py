@@ -15,9 +15,8 @@ from tests.harness.machines import BUCKET, Machines
 from tests.harness.operated import COMMAND_SECONDS_MAX
 from tests.harness.options import Options
 from tests.harness.ports import HOST, free_ports
-from tests.harness.settings import FAST_ARCHIVE_CHECKS, FAST_EXPIRY, NO_ARCHIVE
+from tests.harness.settings import FAST_EXPIRY, NO_ARCHIVE
 
-ARCHIVE = FAST_ARCHIVE_CHECKS
 # Several rounds of each service on the way from a deleted key to its datanodes.
 DELETION_SECONDS = 6
 THREE, ONE = ("RATIS", "THREE"), ("RATIS", "ONE")

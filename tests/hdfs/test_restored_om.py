@@ -10,14 +10,15 @@ from tests.harness.archives import await_complete
 from tests.harness.clusters import Clusters
 from tests.harness.machines import BUCKET
 from tests.harness.ozonide_hdfs import HSYNC
-from tests.harness.restorable import ARCHIVE, Restorable, restorable
+from tests.harness.restorable import Restorable, restorable
+from tests.harness.settings import FAST_ARCHIVE_CHECKS
 
 SETTINGS: dict[str, object] = {"ozonide.om.archive.window": "1h", "ozone.scm.block.size": "4MB", "ozone.om.open.key.expire.threshold": "7d"}
 HEARTBEAT_SECONDS = 5
 
 
 def test_hflush_fails_for_files_and_blocks_that_a_restore_has_lost(clusters: Clusters, client: Client) -> None:
-    cluster = clusters.add(Restorable(clusters.options, 3, ARCHIVE | HSYNC | SETTINGS))
+    cluster = clusters.add(Restorable(clusters.options, 3, FAST_ARCHIVE_CHECKS | HSYNC | SETTINGS))
     namenode = cluster.embed_hdfs()["om1"]
     cluster.begin()
     await_complete(cluster)
@@ -46,7 +47,7 @@ def test_hflush_fails_for_files_and_blocks_that_a_restore_has_lost(clusters: Clu
 
 
 def test_hsync_of_our_client_fails_only_for_a_file_that_a_restore_has_lost(clusters: Clusters) -> None:
-    cluster = restorable(clusters, settings=ARCHIVE | HSYNC | SETTINGS)
+    cluster = restorable(clusters, settings=FAST_ARCHIVE_CHECKS | HSYNC | SETTINGS)
     await_complete(cluster)
 
     def start_writer(name: str) -> subprocess.Popen[bytes]:
