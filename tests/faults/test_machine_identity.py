@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import socket
 import subprocess
 import time
 from collections.abc import Callable
@@ -20,6 +21,9 @@ pytestmark = pytest.mark.hosts
 
 ORIGINAL, CLONE = "dn3", "dn4"
 RAFT_PORT = 9856
+GRPC_PORTS = range(RAFT_PORT, 9860)
+# The preface of HTTP/2, and an empty SETTINGS frame.
+HTTP2_GREETING = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
 # Two heartbeats and a margin.
 SECONDS_MAX = 90
 
@@ -138,6 +142,18 @@ def test_a_running_machine_gets_another_address(clusters: Clusters, note: Callab
 
     cluster.until("new blocks get three replicas", has_third_replica, seconds=SECONDS_MAX)
     note(f"new pipelines after {seconds:.0f} s; {cluster.verify()}")
+
+
+def test_a_datanode_stops_cleanly_with_a_dead_connection_on_each_port(clusters: Clusters) -> None:
+    """A change of address leaves such connections."""
+    cluster = deployed(clusters).start_with_objects(secure=False)
+    for port in GRPC_PORTS:
+        connection = clusters.enter_context(socket.create_connection((cluster.host(ORIGINAL), port), SECONDS_MAX))
+        connection.sendall(HTTP2_GREETING)
+        assert connection.recv(1)
+    cluster.down(ORIGINAL)
+    assert "shutdown timed out" not in cluster.log(ORIGINAL)
+    cluster.start_missing()
 
 
 def test_a_local_cluster_keeps_its_datanodes_and_status_names_absent_ones(clusters: Clusters) -> None:

@@ -148,8 +148,10 @@ impl Services {
     /// Ends all streams and closes the ports.
     pub async fn stop(self) {
         self.stop.cancel();
+        // A silent machine may have a connection to each port, and the daemon still has to flush its disks.
+        let deadline = tokio::time::Instant::now() + STOP_TIMEOUT;
         for mut task in self.tasks {
-            if tokio::time::timeout(STOP_TIMEOUT, &mut task).await.is_err() {
+            if tokio::time::timeout_at(deadline, &mut task).await.is_err() {
                 task.abort();
             }
         }
