@@ -1,7 +1,7 @@
 //! The OpenID Connect providers that sign the tokens of all their customers as one issuer.
 //!
 //! Anybody can become a customer there, and choose most claims. So only a condition that names the customer keeps unknown users out. The
-//! table has the providers of "Identity-provider controls for shared OIDC providers" in AWS's IAM guide, and Google.
+//! table has the providers of "Identity-provider controls for shared OIDC providers" in AWS's IAM guide, and some that it lacks.
 
 #[cfg(test)]
 mod tests;
@@ -89,6 +89,7 @@ fn customer_keys(provider: &str) -> Option<CustomerKeys> {
             ("terraform_full_workspace", Segment(1)),
         ],
         "oidc.codefresh.io"
+        | "oidc.deno.com"
         | "proidc.upbound.io"
         | "scalr.io"
         | "studio.datachain.ai/api"
@@ -103,6 +104,10 @@ fn customer_keys(provider: &str) -> Option<CustomerKeys> {
             &[("sub", Segment(2))]
         }
         "api.pulumi.com/oidc" => &[("aud", Whole), ("sub", After(&["org"]))],
+        // At this issuer, whoever requests a token chooses the audience.
+        "api.pulumi.com/oidc/v2" => &[("sub", After(&["org"]))],
+        "oidc.modal.com" => &[("sub", Segment(2)), ("workspace_id", Whole)],
+        "login.app.env0.com" => &[("sub", Whole), ("organizationid", Whole)],
         "oidc.vercel.com" => &[("aud", Whole), ("sub", After(&["owner"])), ("owner_id", Whole)],
         "cognito-identity.amazonaws.com" | "sandboxes.cloud" => &[("aud", Whole)],
         // Microsoft Sentinel keeps its token, and names the session after the customer's workspace.
