@@ -126,6 +126,21 @@ fn a_lease_counts_from_its_holders_renewal_or_from_a_failover() {
 }
 
 #[test]
+fn a_lease_from_a_clock_that_was_ahead_counts_from_the_correction() {
+    let mut om = Om::with_hsync(TREE);
+    om.now = 365 * 86_400_000;
+    om.cache.renewals.lead(2, om.now);
+    om.ok(create_leased("log"));
+    om.now = 2_000;
+    om.cache.renewals.lead(2, om.now);
+    assert_eq!(om.rejected(keys::recover("log", false)).0, Status::KeyUnderLeaseSoftLimitPeriod);
+    om.now += HARD_LIMIT_MS;
+    let abandoned = |now| lease::abandoned(&om.ns(), now).unwrap().len();
+    assert_eq!([om.now - 1, om.now].map(abandoned), [0, 1]);
+    om.ok(keys::recover("log", false));
+}
+
+#[test]
 fn after_an_om_restore_renewals_keep_only_the_files_that_are_still_written() {
     let mut om = Om::with_hsync(TREE);
     let [_, flushed, grown] = ["closed", "flushed", "grown"]

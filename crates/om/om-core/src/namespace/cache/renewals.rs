@@ -9,6 +9,8 @@ use rustc_hash::FxHashMap;
 const CLIENTS_MAX: usize = 1 << 20;
 /// The longest time between two searches for abandoned files.
 const SEARCH_INTERVAL_MS_MAX: u64 = 300_000;
+/// A time that is further in the future comes from a clock that was ahead.
+const SKEW_MS_MAX: u64 = 30_000;
 
 /// All times are milliseconds since 1970. Apply must not read them.
 #[derive(Default)]
@@ -18,6 +20,8 @@ pub struct Renewals(Mutex<State>);
 struct State {
     term: u64,
     since: u64,
+    /// The latest time that the leader has seen since then.
+    latest: u64,
     next_search: u64,
     by_client: FxHashMap<[u8; 16], u64>,
 }
@@ -28,11 +32,19 @@ fn client_key(user: &str, client: &str) -> [u8; 16] {
 
 impl Renewals {
     /// Notes that this member leads in `term`. The leader calls it before it judges a lease.
+    /// If the clock was set back, all leases count from `now`, as in a new term.
     pub fn lead(&self, term: u64, now: u64) {
         let mut state = self.0.lock();
-        if state.term != term {
+        if state.term != term || state.latest > now.saturating_add(SKEW_MS_MAX) {
             *state = State { term, since: now, ..State::default() };
         }
+        state.latest = state.latest.max(now);
+    }
+
+    /// From when a lease counts whose file was written at `time`. A date from a clock that was ahead must not keep the file locked.
+    pub(crate) fn counted_from(&self, time: u64, now: u64) -> u64 {
+        let state = self.0.lock();
+        if time > state.latest.max(now).saturating_add(SKEW_MS_MAX) { state.since } else { time }
     }
 
     pub(crate) fn renew(&self, user: &str, client: &str, now: u64) {
@@ -40,6 +52,7 @@ impl Renewals {
         if state.by_client.len() >= CLIENTS_MAX {
             (state.since, state.by_client) = (now, FxHashMap::default());
         }
+        state.latest = state.latest.max(now);
         state.by_client.insert(client_key(user, client), now);
     }
 

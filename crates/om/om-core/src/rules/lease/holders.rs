@@ -46,13 +46,13 @@ pub(crate) fn confirm(
 }
 
 /// Only the leader knows this.
-fn last_renewal(ns: &Namespace<'_>, open: &KeyInfo) -> Result<u64, DbError> {
+fn last_renewal(ns: &Namespace<'_>, open: &KeyInfo, now: u64) -> Result<u64, DbError> {
     let renewed = match attributes::holder(open) {
         Some(_) if is_unconfirmed(ns, open)? => ns.cache().renewals.since(),
         Some(holder) => ns.cache().renewals.last(&holder),
         None => 0,
     };
-    Ok(renewed.max(open.modification_time))
+    Ok(renewed.max(ns.cache().renewals.counted_from(open.modification_time, now)))
 }
 
 /// Whether another client may recover the lease of an open key without force.
@@ -65,7 +65,7 @@ pub(crate) fn may_take_over(
         return Ok(true);
     }
     // A jump of the clock must neither end a lease from before it, nor prolong one from after it.
-    let renewed = last_renewal(ns, open)?;
+    let renewed = last_renewal(ns, open, caller.now)?;
     let now = if renewed > caller.earliest() { caller.now } else { caller.earliest() };
     Ok(renewed.saturating_add(caller.rules.lease_soft_limit_ms) <= now)
 }
@@ -115,7 +115,7 @@ pub fn abandoned(ns: &Namespace<'_>, now: u64) -> Result<Vec<ExpiredLease>, DbEr
         if let Some(limit) =
             attributes::holder(&open).filter(|_| !key::is_dead(&open)).map(|it| it.hard_limit_ms)
         {
-            let expiry = match last_renewal(ns, &open) {
+            let expiry = match last_renewal(ns, &open, now) {
                 Ok(renewed) => renewed.saturating_add(limit),
                 Err(error) => {
                     failed = Err(error);
