@@ -204,6 +204,9 @@ fn log(estimate: &Estimate) {
         Outcome::Outvoted => {
             tracing::warn!("clock skew: {cause}; using the time of the other machines");
         }
+        Outcome::Probation if estimate.has_peers => {
+            tracing::info!("expiry is suspended until another machine confirms the time: {cause}");
+        }
         Outcome::Probation => tracing::info!(
             "expiry is suspended for 10 minutes, or until another machine confirms the time: {cause}"
         ),

@@ -24,6 +24,7 @@ pub const ACCEPT_METHOD: &str = "acceptClock";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Now {
     earliest_ms: u64,
+    likely_ms: u64,
     latest_ms: u64,
 }
 
@@ -36,6 +37,11 @@ impl Now {
     /// The time that may have come. Use it to date something, and to reject expired credentials.
     pub fn latest_ms(self) -> u64 {
         self.latest_ms
+    }
+
+    /// The best guess within the interval. Use it for a history that is searched by time.
+    pub fn likely_ms(self) -> u64 {
+        self.likely_ms
     }
 
     /// The time, unless it is in doubt. Use it for work that both deletes and dates.

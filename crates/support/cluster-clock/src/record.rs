@@ -18,12 +18,20 @@ pub struct Record {
     uptime_ms: u64,
     time_ms: u64,
     basis: Basis,
+    #[serde(default)]
+    has_peers: bool,
 }
 
 impl Record {
     pub fn new(estimate: &Estimate, machine: &str, uptime_ms: u64) -> Self {
         let (time_ms, basis) = (estimate.reference.at(uptime_ms), estimate.basis);
-        Self { machine: machine.to_owned(), uptime_ms, time_ms, basis }
+        Self {
+            machine: machine.to_owned(),
+            uptime_ms,
+            time_ms,
+            basis,
+            has_peers: estimate.has_peers,
+        }
     }
 
     fn reference(&self) -> Offset {
@@ -32,16 +40,20 @@ impl Record {
 
     /// The estimate with which a daemon starts.
     pub fn resume(&self, machine: &str, local: Local) -> Estimate {
-        if self.machine == machine && !machine.is_empty() && self.uptime_ms <= local.uptime_ms {
+        let is_same_boot =
+            self.machine == machine && !machine.is_empty() && self.uptime_ms <= local.uptime_ms;
+        let mut estimate = if is_same_boot {
             Estimate::new(self.reference(), self.basis, local)
         } else {
             Estimate::new(Offset::new(self.time_ms, local.uptime_ms), Basis::Rebooted, local)
-        }
+        };
+        estimate.has_peers = self.has_peers;
+        estimate
     }
 
     /// Whether this record is worth writing over one that the same process has written.
     pub fn supersedes(&self, old: &Self) -> bool {
-        self.basis != old.basis
+        (self.basis, self.has_peers) != (old.basis, old.has_peers)
             || !self.reference().agrees(old.reference())
             || self.uptime_ms.saturating_sub(old.uptime_ms) >= AGE_MS_MAX
     }

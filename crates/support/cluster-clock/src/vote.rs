@@ -43,7 +43,7 @@ pub enum Outcome {
     Agreed,
     /// The time is known, and this machine's clock is wrong.
     Outvoted,
-    /// This machine's clock has made a plausible jump, which is accepted if it lasts.
+    /// This machine's clock has made a plausible jump. A lone machine accepts it if it lasts.
     Probation,
     /// This machine's clock has jumped, and no other machine confirms or contradicts it.
     Jumped,
@@ -58,8 +58,13 @@ pub struct Estimate {
     pub reference: Offset,
     pub basis: Basis,
     pub outcome: Outcome,
+    /// Whether a majority has confirmed the time, also before a reboot. The machine then does not count as lone when it is cut off.
+    pub has_peers: bool,
     earliest: Offset,
+    likely: Offset,
     latest: Offset,
+    /// The uptime up to which this machine's clock stays outvoted if no other machine responds.
+    outvoted_until_ms: u64,
     /// This machine's clock at the last vote.
     wall: Offset,
     /// The uptime since which that clock has not jumped.
@@ -73,8 +78,11 @@ impl Estimate {
             reference,
             basis,
             outcome: Outcome::Agreed,
+            has_peers: false,
             earliest: reference,
+            likely: reference,
             latest: reference,
+            outvoted_until_ms: 0,
             wall: local.wall,
             steady_since_ms: local.uptime_ms,
         };
@@ -87,7 +95,11 @@ impl Estimate {
         let read = |bound: Offset| {
             if bound.agrees(local.wall) { local.wall } else { bound }.at(local.uptime_ms)
         };
-        Now { earliest_ms: read(self.earliest), latest_ms: read(self.latest) }
+        Now {
+            earliest_ms: read(self.earliest),
+            likely_ms: read(self.likely),
+            latest_ms: read(self.latest),
+        }
     }
 
     /// Whether this machine's clock has jumped since the last vote.
@@ -98,7 +110,7 @@ impl Estimate {
     /// Updates the estimate from the daemons that have responded.
     pub fn vote(&mut self, local: Local, own_machine: &str, others: &[Sample]) {
         if self.is_outdated(local) {
-            self.steady_since_ms = local.uptime_ms;
+            (self.steady_since_ms, self.outvoted_until_ms) = (local.uptime_ms, 0);
         }
         self.wall = local.wall;
         let has_lasted = local.uptime_ms.saturating_sub(self.steady_since_ms) >= PROBATION_MS;
@@ -106,35 +118,39 @@ impl Estimate {
         let (leading, count) = self.most_common(&votes);
         let for_reference = count_agreeing(&votes, self.reference);
         let breaks_tie = self.basis == Basis::Majority && for_reference > 0;
+        let stays_outvoted = votes.len() == 1 && local.uptime_ms < self.outvoted_until_ms;
 
         if count >= 2 && 2 * count > votes.len() {
             if self.may_follow(leading) {
-                self.basis = Basis::Majority;
+                (self.basis, self.has_peers) = (Basis::Majority, true);
                 self.settle(leading);
             } else {
                 self.doubt(Outcome::Disputed, &[leading]);
+                self.likely = leading;
             }
-        } else if for_reference == votes.len() || breaks_tie {
+        } else if for_reference == votes.len() || breaks_tie || stays_outvoted {
             if has_lasted && self.basis == Basis::Rebooted {
                 self.basis = Basis::Local;
             }
             self.settle(self.reference);
         } else if count_agreeing(&votes, self.wall) < votes.len() {
             self.doubt(Outcome::Disputed, &votes);
-        } else if self.wall.distance_ms(self.reference) > CORRECTION_MS_MAX
-            && !self.is_downtime(self.wall)
-        {
+        } else if !self.is_plausible(self.wall) || has_lasted && self.has_peers {
             self.doubt(Outcome::Jumped, &votes);
         } else if has_lasted {
             self.accept();
         } else {
             self.doubt(Outcome::Probation, &votes);
         }
+        if votes.len() > 1 {
+            let is_outvoted = self.outcome == Outcome::Outvoted;
+            self.outvoted_until_ms = if is_outvoted { local.uptime_ms + PROBATION_MS } else { 0 };
+        }
     }
 
     /// Takes this machine's clock, as the last vote saw it, for the right one.
     pub fn accept(&mut self) {
-        self.basis = Basis::Local;
+        (self.basis, self.has_peers) = (Basis::Local, false);
         self.settle(self.wall);
     }
 
@@ -163,6 +179,10 @@ impl Estimate {
             || self.is_downtime(majority)
     }
 
+    fn is_plausible(&self, clock: Offset) -> bool {
+        clock.distance_ms(self.reference) <= CORRECTION_MS_MAX || self.is_downtime(clock)
+    }
+
     fn is_downtime(&self, clock: Offset) -> bool {
         self.basis == Basis::Rebooted
             && clock > self.reference
@@ -174,13 +194,15 @@ impl Estimate {
             true => (self.wall, Outcome::Agreed),
             false => (time, Outcome::Outvoted),
         };
-        (self.earliest, self.latest) = (self.reference, self.reference);
+        [self.earliest, self.likely, self.latest] = [self.reference; 3];
     }
 
     fn doubt(&mut self, outcome: Outcome, clocks: &[Offset]) {
         self.outcome = outcome;
         self.earliest = clocks.iter().copied().fold(self.reference, Offset::min);
         self.latest = clocks.iter().copied().fold(self.reference, Offset::max);
+        let plausible = clocks.iter().copied().filter(|clock| self.is_plausible(*clock));
+        self.likely = plausible.fold(self.reference, Offset::max);
     }
 }
 

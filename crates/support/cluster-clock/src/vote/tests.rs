@@ -1,4 +1,5 @@
 use super::*;
+use crate::record::Record;
 
 const MINUTE: i64 = 60_000;
 const WEEK: i64 = 7 * 86_400_000;
@@ -32,6 +33,12 @@ impl Daemon {
         self.local.wall = Offset(RIGHT + wall);
         self.estimate.vote(self.local, "a", &others.iter().map(sample).collect::<Vec<_>>());
         self.bounds()
+    }
+
+    fn restart(&mut self, wall: i64, reboots: bool) {
+        let record = Record::new(&self.estimate, "boot", self.local.uptime_ms);
+        self.local.wall = Offset(RIGHT + wall);
+        self.estimate = record.resume(if reboots { "next boot" } else { "boot" }, self.local);
     }
 
     fn wait(&mut self, ms: i64) {
@@ -134,5 +141,52 @@ fn the_right_time_stays_within_the_bounds_in_every_short_history_with_one_wrong_
     }
     for basis in [Basis::Local, Basis::Rebooted, Basis::Majority] {
         explore(Daemon::start(0, basis, 0), 3);
+    }
+}
+
+#[test]
+fn a_machine_of_several_never_believes_its_own_jump_through_restarts_and_partitions() {
+    fn explore(before: Daemon, steps: u32) {
+        for wall in [0, 50 * MINUTE, -50 * MINUTE, 3 * WEEK, YEAR] {
+            for reboots in [None, Some(false), Some(true)] {
+                for reachable in 0..=2 {
+                    let mut daemon = before;
+                    if let Some(reboots) = reboots {
+                        daemon.restart(wall, reboots);
+                    }
+                    for _ in 0..2 {
+                        let (earliest, latest) =
+                            daemon.vote(wall, &[("b", 0), ("c", 0)][..reachable]);
+                        assert!(earliest <= 0 && 0 <= latest, "{before:?} became {daemon:?}");
+                        daemon.wait(11 * MINUTE);
+                    }
+                    if steps > 1 {
+                        explore(daemon, steps - 1);
+                    }
+                }
+            }
+        }
+    }
+    let mut daemon = Daemon::start(0, Basis::Local, 0);
+    daemon.vote(0, &[("b", 0), ("c", 0)]);
+    explore(daemon, 3);
+}
+
+#[test]
+fn an_outvoted_clock_dates_nothing_while_the_others_are_briefly_silent() {
+    let mut daemon = Daemon::start(0, Basis::Local, 0);
+    daemon.vote(YEAR, &[("b", 0), ("c", 0)]);
+    daemon.wait(9 * MINUTE);
+    assert_eq!(daemon.vote(YEAR, &[]), (0, 0));
+    daemon.wait(MINUTE);
+    assert_eq!(daemon.vote(YEAR, &[]), (0, YEAR));
+    assert_eq!(daemon.estimate.outcome, Outcome::Jumped);
+}
+
+#[test]
+fn the_likely_time_follows_only_a_plausible_jump_forward() {
+    for (wall, expected) in [(0, 0), (YEAR, -WEEK), (-YEAR, -WEEK), (-WEEK - MINUTE, -WEEK)] {
+        let daemon = Daemon::start(-WEEK, Basis::Rebooted, wall);
+        assert_eq!(daemon.estimate.now(daemon.local).likely_ms().cast_signed() - RIGHT, expected);
     }
 }
