@@ -169,7 +169,7 @@ impl Core {
 
     /// Runs one step of the balancer. Returns true if more work is ready now.
     pub fn balance(&mut self, now: Millis) -> bool {
-        if !self.replicates(now) {
+        if !self.discards_replicas(now) {
             return false;
         }
         self.resume_balancer(now);

@@ -61,7 +61,12 @@ impl Core {
             }
             (None, _) => Err("the container is not in scm.db"),
         };
+        let relies_on_reports = matches!(
+            reason,
+            DeleteReason::Surplus(_) | DeleteReason::MakesRoom(_) | DeleteReason::Empty
+        );
         match checked {
+            Ok(_) if relies_on_reports && now < self.former_commands_due() => Outcome::Later,
             Ok(Permit::Event(event)) => {
                 let sequence = self.ledger.container(id).map_or(0, |container| container.sequence);
                 if event == ContainerEvent::Delete {

@@ -165,16 +165,21 @@ impl Core {
     /// Returns why the replication manager schedules no replications now; `None` if nothing blocks
     /// it.
     pub(crate) fn why_not_now(&self, now: Millis) -> Option<String> {
-        let wait = self.rules.wait_after_safe_mode_ms;
-        let rest = wait.saturating_sub(now.saturating_sub(self.awaits_reports_since())) / 1000;
+        let seconds_until = |time: Millis| time.saturating_sub(now) / 1000;
         let text = if !self.replication.running {
             "the replication manager is stopped; start it with `ozone admin replicationmanager start`".to_owned()
         } else if self.safe_mode.is_active() {
             "SCM is in safe mode".to_owned()
         } else if !self.replicates(now) {
+            let wait_ends =
+                self.safe_mode.exited_ms().unwrap_or(now) + self.rules.wait_after_safe_mode_ms;
+            let rest = seconds_until(self.reports_due().max(wait_ends));
             format!("replication starts in {rest} s, so that every datanode can report first")
         } else if self.replication.copies_under_way() >= self.copies_max() {
             "replication is throttled by the cluster's in-flight limit".to_owned()
+        } else if !self.discards_replicas(now) {
+            let rest = seconds_until(self.former_commands_due());
+            format!("this SCM is a new leader, and discards no replica for another {rest} s")
         } else {
             return None;
         };

@@ -125,7 +125,7 @@ impl Core {
                 state => rejected(format!("it is {state}, not QUASI_CLOSED")),
             };
         }
-        if !self.replicates(now) {
+        if !self.discards_replicas(now) {
             let reason = self.why_not_now(now).unwrap_or_default();
             return rejected(format!("replicas may still be unreported. {reason}"));
         }

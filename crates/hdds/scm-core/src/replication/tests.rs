@@ -276,6 +276,26 @@ fn nothing_is_replicated_before_all_datanodes_had_time_to_report() {
 }
 
 #[test]
+fn a_failover_every_minute_delays_only_the_deletion_of_replicas() {
+    let mut world = cluster(&["/a"; 5]);
+    closed(&mut world, 900, &[1, 2, 3, 4]);
+    for term in 2..10 {
+        world.core.become_follower();
+        world.core.become_leader(term, world.now);
+        let id = closed(&mut world, 900 + term, &[1, 2]);
+        world.pass(60_000);
+        beat_all(&mut world);
+        let commands = turn(&mut world);
+        assert!(deletions(&commands).is_empty());
+        let [(_, target)] = copies(&commands)[..] else { panic!("term {term}: {commands:?}") };
+        world.report(target, replica(id.0, State::Closed, SEQUENCE, 100));
+    }
+    world.pass(world.core.rules.wait_after_safe_mode_ms - 60_000);
+    beat_all(&mut world);
+    assert_eq!(deletions(&turn(&mut world)).len(), 1);
+}
+
+#[test]
 fn a_container_without_blocks_is_deleted_with_its_copies() {
     let mut world = cluster(&["/a"; 3]);
     let id = closed(&mut world, 900, &[1, 2, 3]);
