@@ -74,6 +74,11 @@ impl Candidate<'_> {
         &self.last.label.writer
     }
 
+    /// The oldest state of its chain.
+    pub(super) fn start(&self) -> Point {
+        self.chain.links[0].log.start
+    }
+
     pub(super) fn is_cut(&self) -> bool {
         self.next_ms.is_some()
     }
@@ -314,7 +319,7 @@ fn choose_epoch(candidates: &[Candidate<'_>], until_ms: u64) -> anyhow::Result<O
     for it in candidates {
         let unseen = Activity { first_ms: u64::MAX, last_ms: 0, current_ms: 0 };
         let seen = epochs.entry(it.writer().epoch).or_insert(unseen);
-        seen.first_ms = seen.first_ms.min(it.chain.links[0].log.start.time_ms);
+        seen.first_ms = seen.first_ms.min(it.start().time_ms);
         seen.last_ms = seen.last_ms.max(it.end.time_ms);
         for Link { label, log, .. } in
             it.chain.links.iter().filter(|it| it.label.time_ms <= until_ms)

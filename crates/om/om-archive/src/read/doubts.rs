@@ -25,8 +25,9 @@ impl Plan<'_> {
         self.doubts.extend(outside_window(catalog, chosen, wanted));
         self.doubts.extend(within_gap(catalog, candidates, chosen, wanted));
         self.doubts.extend(disabled(catalog, chosen));
-        self.doubts.extend(ahead_of_leader(candidates, chosen, wanted));
-        self.doubts.extend(begun_anew(candidates, chosen));
+        self.doubts.extend(before_postdated(catalog, chosen));
+        self.doubts.extend(ahead_of_leader(catalog, candidates, chosen, wanted));
+        self.doubts.extend(begun_anew(candidates, chosen, wanted));
         self.warnings.extend(self.unauthenticated(catalog));
     }
 
@@ -136,8 +137,22 @@ fn within_gap(
     })
 }
 
+/// When the clock was corrected, if it was ahead for the candidate's next frame. A later state of the writer then has an earlier time.
+fn correction_ms(catalog: &Catalog, candidate: &Candidate<'_>) -> Option<u64> {
+    let own = catalog.links().filter(|it| it.label.writer == *candidate.writer());
+    let later = own.map(|it| it.log.start).filter(|start| start.index > candidate.end.index);
+    let between = candidate.end.time_ms..candidate.next_ms?;
+    later.map(|start| start.time_ms).filter(|time_ms| between.contains(time_ms)).min()
+}
+
+fn before_postdated(catalog: &Catalog, chosen: &Candidate<'_>) -> Option<String> {
+    let (since, until) = (utc(chosen.end.time_ms), utc(correction_ms(catalog, chosen)?));
+    Some(format!("the changes between {since} and {until} were dated by a clock that was ahead"))
+}
+
 /// Each member stamps its frames itself, but the operator has the time from the leader.
 fn ahead_of_leader(
+    catalog: &Catalog,
     candidates: &[Candidate<'_>],
     chosen: &Candidate<'_>,
     wanted: &Wanted,
@@ -148,6 +163,7 @@ fn ahead_of_leader(
             && it.writer().epoch == chosen.writer().epoch
             && it.end.index < chosen.end.index
             && it.next_ms > Some(latest_ms)
+            && correction_ms(catalog, it).is_none()
     };
     let leader = candidates.iter().find(is_behind).filter(|_| !chosen.last.log.is_current)?;
     Some(format!(
@@ -159,11 +175,19 @@ fn ahead_of_leader(
 }
 
 /// After `ozone om --empty`, the log index says nothing about which stream is the later one.
-fn begun_anew(candidates: &[Candidate<'_>], chosen: &Candidate<'_>) -> Option<String> {
+fn begun_anew(
+    candidates: &[Candidate<'_>],
+    chosen: &Candidate<'_>,
+    wanted: &Wanted,
+) -> Option<String> {
     let is_later = |it: &&Candidate<'_>| {
+        // A stream that ends in the future was replaced by one that began in its past.
+        let is_postdated = it.end.time_ms > wanted.now_ms
+            && (it.start().time_ms..=wanted.now_ms).contains(&chosen.start().time_ms);
         it.writer() == chosen.writer()
             && it.end.index < chosen.end.index
             && it.end.time_ms > chosen.end.time_ms
+            && !is_postdated
     };
     let later = candidates.iter().find(is_later)?;
     Some(format!(

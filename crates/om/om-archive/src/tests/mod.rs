@@ -1,5 +1,6 @@
 //! The archive's behaviours, over blocks in memory and in virtual time.
 
+mod clocks;
 mod cluster;
 mod cost;
 mod format;

@@ -175,6 +175,8 @@ pub struct Service {
     pub cluster: Cluster,
     pub policy: Policy,
     pub keys: Arc<Keys>,
+    /// How far the clocks of the members are ahead.
+    pub clock_error: Arc<Mutex<Duration>>,
     began: Instant,
 }
 
@@ -201,7 +203,13 @@ impl Service {
             block_bytes: 1_500,
             check_interval,
         };
-        Self { cluster: Cluster::new(seed), policy, keys: keys(&["a"]), began: Instant::now() }
+        Self {
+            cluster: Cluster::new(seed),
+            policy,
+            keys: keys(&["a"]),
+            clock_error: Arc::default(),
+            began: Instant::now(),
+        }
     }
 
     pub fn now_ms(&self) -> u64 {
@@ -231,10 +239,11 @@ impl Service {
 
     fn open(&self, writer: Identity, disk: Arc<Mutex<Disk>>) -> Om {
         let (began, schema) = (self.began, Schema { is_archived: |_, _| true, index_of });
+        let error = self.clock_error.clone();
         let recorder = Arc::new(Recorder::new(
             schema,
             30_000,
-            Arc::new(move || began.elapsed().as_millis() as u64),
+            Arc::new(move || (began.elapsed() + *error.lock()).as_millis() as u64),
         ));
         {
             let Disk { directory, index, sequence, .. } = &*disk.lock();

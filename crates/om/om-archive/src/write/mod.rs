@@ -57,6 +57,11 @@ pub trait Member: Send + Sync {
         None
     }
 
+    /// Whether the recorder's clock is known to be right.
+    fn is_time_certain(&self) -> bool {
+        true
+    }
+
     /// Whether it knows another member as the leader.
     fn is_follower(&self) -> bool;
 

@@ -19,6 +19,8 @@ use crate::rows;
 const JOURNAL_SLACK_BYTES: usize = 8 << 20;
 /// The pause after a failed write of the journal.
 const JOURNAL_RETRY_MS: u64 = 10_000;
+/// If the clock is set back by no more than this, the times of a stream stand still until it has caught up.
+const SETBACK_MS_MAX: u64 = 30_000;
 
 /// What the archive knows of the database's tables.
 #[derive(Clone, Copy)]
@@ -149,6 +151,23 @@ impl Recorder {
     /// Begins a new stream, because files that belong to the database have changed. Blocks on the disk.
     pub fn interrupt(&self, reason: &str) {
         self.begin_stream(&mut self.disk.lock(), reason);
+    }
+
+    /// Whether the stream has a time from a clock that was ahead.
+    pub(super) fn is_postdated(&self) -> bool {
+        let queue = self.queue.lock();
+        let base_ms = queue.cursor.base.as_ref().map_or(0, |base| base.until.time_ms);
+        queue.end().time_ms.max(base_ms) > (self.clock)().saturating_add(SETBACK_MS_MAX)
+    }
+
+    /// Begins a stream at the present time, because the times within one never decrease. Blocks on the disk.
+    pub(super) fn rewind(&self) {
+        tracing::warn!("the clock was ahead, so the archive begins a new stream with a checkpoint");
+        let (mut disk, mut queue) = (self.disk.lock(), self.queue.lock());
+        let index = queue.end().index;
+        queue.begin_stream(index, (self.clock)());
+        drop(queue);
+        self.journal(&mut disk, 0, None);
     }
 
     /// Asks for a checkpoint, because files that belonged to the database were removed. The stream stays restorable meanwhile.

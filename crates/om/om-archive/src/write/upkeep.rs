@@ -143,7 +143,12 @@ impl<'a> Upkeep<'a> {
         let now = self.archiver.recorder.cursor();
         now.stream == before.stream
             && !self.is_checkpoint_due(&now)
+            && !self.needs_rewind()
             && self.archiver.member.role() == *role
+    }
+
+    fn needs_rewind(&self) -> bool {
+        self.archiver.member.is_time_certain() && self.archiver.recorder.is_postdated()
     }
 
     fn is_checkpoint_due(&self, cursor: &Cursor) -> bool {
@@ -165,6 +170,12 @@ impl<'a> Upkeep<'a> {
             }
         })?;
         self.listing = began.elapsed();
+        // This follows the listing, because the old stream goes on without SCM, and a new one could not begin.
+        if self.needs_rewind() {
+            let recorder = archiver.recorder.clone();
+            tokio::task::spawn_blocking(move || recorder.rewind()).await?;
+            return Ok(true);
+        }
         if self.stays_dormant(&catalog, cursor).await? {
             return Ok(false);
         }

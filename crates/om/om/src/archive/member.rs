@@ -38,7 +38,7 @@ impl Recording {
             recorder: Arc::new(Recorder::new(
                 Schema { is_archived, index_of },
                 QUEUE_BYTES_MAX,
-                Arc::new(move || clock.now().latest_ms()),
+                Arc::new(move || clock.now().likely_ms()),
             )),
             service: settings.service.clone(),
             node: settings.node.clone(),
@@ -114,6 +114,10 @@ impl om_archive::Member for OwnMember {
 
     fn earliest_ms(&self) -> Option<u64> {
         Some(self.settings.clock.now().earliest_ms())
+    }
+
+    fn is_time_certain(&self) -> bool {
+        self.settings.clock.now().certain_ms().is_some()
     }
 
     fn role(&self) -> Role {

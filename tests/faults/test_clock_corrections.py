@@ -1,0 +1,85 @@
+"""What was dated while a lone clock was ahead does no harm after the correction. Needs root and gcc."""
+
+import datetime
+import re
+import subprocess
+import time
+
+import pytest
+
+from tests.faults.clocked import DAY, YEAR, Clocked
+from tests.harness.archives import await_complete
+from tests.harness.clusters import Clusters
+from tests.harness.machines import BUCKET
+from tests.harness.preload import preloading
+
+# More than two rounds of the trash emptier.
+EMPTIER_SECONDS = 8
+
+
+def lone_machine(clusters: Clusters, om_settings: dict[str, object]) -> Clocked:
+    cluster = clusters.add(Clocked(clusters, {"a": ["om1", "scm1", "dn1", "dn2", "dn3"], "client": []}))
+    cluster.configure("om1", om_settings)
+    cluster.begin()
+    return cluster
+
+
+def run_on(cluster: Clocked, machine: str, *words: str) -> str:
+    command = [*preloading(machine, cluster.clock), cluster.binary, *cluster.config("om1"), *words]
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=cluster.options.patience, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def move_to_trash(cluster: Clocked, name: str) -> None:
+    cluster.admin.run("fs", "-touch", f"{BUCKET}/{name}")
+    cluster.until("the file is in the trash", lambda: cluster.admin.attempt("fs", "-rm", f"{BUCKET}/{name}").returncode == 0)
+
+
+def trash(cluster: Clocked) -> list[str]:
+    return sorted(re.findall(r"item-\d+", cluster.admin.run("fs", "-ls", "-R", BUCKET)))
+
+
+@pytest.mark.parametrize("error_seconds", [YEAR, DAY // 48], ids=["a-year", "half-an-hour"])
+def test_a_time_after_the_correction_can_be_restored(clusters: Clusters, error_seconds: int) -> None:
+    cluster = lone_machine(clusters, {"ozonide.om.archive.window": "1d"})
+    await_complete(cluster)
+    for name, seconds in (("during", error_seconds), ("after", 0)):
+        cluster.clock.jump("a", seconds)
+        cluster.admin.run("fs", "-touch", f"{BUCKET}/{name}")
+        time.sleep(EMPTIER_SECONDS)
+    before_deletion = datetime.datetime.now(datetime.UTC).isoformat()
+    cluster.admin.run("fs", "-rm", "-skipTrash", f"{BUCKET}/during", f"{BUCKET}/after")
+    cluster.down("om1")
+    print(run_on(cluster, "a", "repair", "restore", "--from-datanodes", "--om", "--at", before_deletion))
+    cluster.up("om1")
+    cluster.leader("ozoneManagers")
+    assert re.findall("during|after", cluster.admin.run("fs", "-ls", BUCKET)) == ["after", "during"]
+
+
+def test_the_trash_outlasts_a_year_that_two_digits_cannot_name(clusters: Clusters) -> None:
+    cluster = lone_machine(clusters, {})
+    cluster.clock.jump("a", 70 * YEAR)
+    move_to_trash(cluster, "item-0")
+    time.sleep(EMPTIER_SECONDS)
+    cluster.clock.jump("a", 0)
+    cluster.until("the trash has a checkpoint", lambda: "Current" not in cluster.admin.run("fs", "-ls", "-R", BUCKET))
+    assert trash(cluster) == ["item-0"]
+
+
+def test_expunge_goes_by_the_cluster_time(clusters: Clusters) -> None:
+    cluster = lone_machine(clusters, {"fs.trash.checkpoint.interval": 1440})
+    expunge = ("fs", "-expunge", "-fs", f"ofs://{cluster.om}/")
+    names: list[str] = []
+    for machine, error_seconds in (("client", 0), ("client", YEAR), ("client", -YEAR), ("a", YEAR), ("a", -YEAR), ("a", 70 * YEAR)):
+        names.append(f"item-{len(names)}")
+        move_to_trash(cluster, names[-1])
+        for seconds in (error_seconds, 0):
+            cluster.clock.jump(machine, seconds)
+            run_on(cluster, machine, *expunge)
+            assert trash(cluster) == names, f"the clock of {machine} was off by {error_seconds} s"
+    assert "Current" not in cluster.admin.run("fs", "-ls", "-R", BUCKET)
+    cluster.clock.jump("a", 2 * DAY)
+    cluster.admin.run("admin", "clock", "accept")
+    run_on(cluster, "a", *expunge)
+    assert not trash(cluster)
