@@ -30,11 +30,13 @@ COVERS = {
 }
 # These judge latencies, use short-lived tokens, listen on fixed ports, or compile.
 NEED_THE_MACHINE = (
-    *("faults/test_silence", "faults/test_degraded", "faults/test_leadership", "s3/test_crowd", "ceph/"),
+    *("faults/test_silence", "faults/test_degraded", "faults/test_leadership", "faults/test_frozen", "s3/test_crowd", "ceph/"),
     *("interop/test_kerberos", "interop/test_side_by_side", "released/"),
 )
 WITH_JAVA_DAEMONS = ("engines/", "hdfs_comparison/", "interop/test_mixed", "interop/test_swap", "faults/test_snapshots")
 OPTIONS = {
+    # Their logs show each fault as it happens, also if the step passes or hangs.
+    ("torture/", "rehearsal/"): " -s",
     ("faults/test_silence", "faults/test_degraded"): " --java",
     ("hdfs_comparison/test_random_calls.py::test_random_calls_match_hdfs[api",): " --hdfs-calls 20000",
 }
