@@ -14,7 +14,8 @@ use container_store::{
 use hdds_client::reserve::Reserve;
 use hdds_proto::datanode::{ContainerCommandRequestProto as Request, KeyValue, Type};
 use hdds_proto::hdds::container_action::Reason;
-use hdds_types::archive;
+use hdds_types::{ContainerId, archive};
+use prost::Message;
 
 use super::Dispatcher;
 
@@ -73,6 +74,19 @@ impl Dispatcher {
         let container = self.locate(Type::WriteChunk, request)?;
         self.check_space(&container, request, WriteStage::Append)?;
         Ok(container)
+    }
+
+    /// Whether [`Self::admit_appended`] rejects an encoded command for lack of space. Cheap unless a volume is full.
+    pub(crate) fn lacks_space_for(&self, container: i64, command: &[u8]) -> bool {
+        let is_full = |volume: &Volume| volume.usage().is_some_and(|usage| usage.is_full());
+        let may_be_full = match self.store.get(ContainerId(container.cast_unsigned())) {
+            Some(container) => is_full(container.volume()),
+            None => self.store.volumes().iter().all(|it| it.is_failed() || is_full(it)),
+        };
+        may_be_full
+            && Request::decode(command).is_ok_and(|request| {
+                self.admit_appended(&request).is_err_and(|error| error.code == Code::DiskOutOfSpace)
+            })
     }
 
     /// Asks SCM to close the open containers of the volumes that are at their minimum. If all are,

@@ -620,6 +620,10 @@ impl StateMachine for ContainerStateMachine {
             return false;
         }
         let Ok(request) = CommandSummary::decode(entry.log_data.as_ref()) else { return false };
+        // `write_bulk` rejects it. Once the entry is in the log, it must be applied however full the volume is.
+        if self.dispatcher.lacks_space_for(request.container_id, &entry.log_data) {
+            return false;
+        }
         // Without packs the chunk needs a file anyway, and Java Ozone can take over the log.
         let holds = || {
             let request = Request::decode(entry.log_data.as_ref()).ok()?;
