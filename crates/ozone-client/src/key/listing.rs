@@ -397,8 +397,8 @@ impl OzoneClient {
             set_delimiter(&mut request, query.delimiter);
             request
         };
-        let (response, extensions) = self.light_page(rows.max(2), request).await?;
-        let page = response.list_keys_light_response.unwrap_or_default();
+        let (mut response, extensions) = self.light_page(rows.max(2), &request).await?;
+        let page = response.list_keys_light_response.take().unwrap_or_default();
         let is_truncated = page.is_truncated.unwrap_or(true);
         let keys = page.basic_key_info.into_iter().zip(extensions).map(|(info, extension)| {
             ListedKey::new(KeySummary::from_basic(&bucket.volume, &bucket.name, info), extension)
@@ -408,10 +408,11 @@ impl OzoneClient {
 
     /// The response to a light listing, and the extension of each of its rows. Asks for fewer rows as long as the
     /// response is too long.
+    #[compile_once]
     pub(super) async fn light_page(
         &self,
         mut rows: u32,
-        request: impl Fn(u32) -> OmRequest,
+        request: &(dyn Fn(u32) -> OmRequest + Sync),
     ) -> Result<(Box<OmResponse>, Vec<RowExtension>), ClientError> {
         let encoded = loop {
             match self.om.ask(request(rows)).await {
@@ -421,9 +422,9 @@ impl OzoneClient {
                 other => break other?,
             }
         };
-        let response: Box<OmResponse> = decode(encoded.clone())?;
+        let mut response = Box::new(decode::<OmResponse>(encoded.clone())?);
         if response.status != i32::from(Status::Ok) {
-            return Err(status_error(response.status, response.message));
+            return Err(status_error(response.status, response.message.take()));
         }
         Ok((response, decode::<ResponseExtension>(encoded)?.into_rows()))
     }

@@ -281,11 +281,11 @@ impl OzoneClient {
             request
         };
         let mut children = Children::default();
-        let (response, extensions) = match self.light_page(rows, request).await {
+        let (mut response, extensions) = match self.light_page(rows, &request).await {
             Err(error) if error.status() == Some(Status::FileNotFound) => return Ok(children),
             other => other?,
         };
-        let statuses = response.list_status_light_response.unwrap_or_default().statuses;
+        let statuses = response.list_status_light_response.take().unwrap_or_default().statuses;
         for (status, extension) in statuses.into_iter().zip(extensions) {
             let is_file = !status.is_directory();
             let Some(info) = status.basic_key_info else { continue };
