@@ -390,6 +390,18 @@ async fn peers_are_asked_to_add_and_remove_a_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_rejects_a_group_of_the_former_node_at_its_address() {
+    let root = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(root.path(), |_| {}).await;
+    let (other, mut peers) = (Uuid::from_u128(33), cluster.peers());
+    peers[1].id = "former".into();
+    let added = cluster.nodes[0].raft.add_group_on_peer(&peers[1], other, &peers).await;
+    assert!(matches!(added, Err(RaftError::GroupMismatch(_))), "{added:?}");
+    assert_eq!(cluster.nodes[1].raft.groups(), [GROUP]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_handed_to_the_member_of_highest_priority() {
     let root = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(root.path(), |_| {}).await;
