@@ -46,6 +46,8 @@ class Clocked(Machines):
         if os.geteuid():
             raise Unavailable("only root can give a daemon another boot id")
         self.machine_of = {name: machine for machine, names in layout.items() for name in names}
+        # Seconds that are added to a machine's uptime, from the next start of its daemons.
+        self.extra_uptime: dict[str, int] = {}
         super().__init__(dataclasses.replace(clusters.options, ha="om3" in self.machine_of), 3, SETTINGS)
         self.clock = Clock(self.root, layout)
         self.clock.create()
@@ -59,7 +61,8 @@ class Clocked(Machines):
     def launcher(self, name: str) -> list[str]:
         machine = self.machine_of[name]
         script = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
-        return ["unshare", "--mount", "sh", "-c", script, str(self.root / f"{machine}.boot"), *preloading(machine, self.clock)]
+        uptime = ["--time", f"--boottime={self.extra_uptime[machine]}"] if machine in self.extra_uptime else []
+        return ["unshare", "--mount", *uptime, "sh", "-c", script, str(self.root / f"{machine}.boot"), *preloading(machine, self.clock)]
 
     def restart(self, machine: str, error_seconds: int, reboots: bool) -> None:
         names = [name for name in self.managers + self.datanodes if self.machine_of[name] == machine]

@@ -45,6 +45,33 @@ def test_datanodes_outvote_the_machine_of_the_only_om_and_scm(clusters: Clusters
     cluster.start_missing()
 
 
+def test_the_first_write_after_a_pause_gets_its_whole_retention(clusters: Clusters) -> None:
+    """The uptime of a virtual machine lacks the pause, so it sees all clocks jump."""
+    layout = {"a": ["om1", "scm1", "dn1", "s3g"], "b": ["dn2"], "c": ["dn3"]}
+    cluster, data = clocked(clusters, layout)
+    for years in (1, 2):
+        for machine in reversed(layout):
+            cluster.clock.jump(machine, years * YEAR)
+        version = data.s3("PUT", "/vault/record", b"data")[0]["x-amz-version-id"]
+        time.sleep(COMPARISON_SECONDS)
+        cluster.await_suspended(0)
+        data.s3("DELETE", f"/vault/record?versionId={version}", expected=403)
+
+
+def test_of_two_machines_the_one_that_was_paused_does_not_backdate(clusters: Clusters) -> None:
+    """Its clock and its uptime have both stood still, so it sees those of the other leap."""
+    cluster, data = clocked(clusters, {"a": ["om1", "scm1", "s3g"], "b": ["dn1", "dn2", "dn3"]})
+    cluster.extra_uptime["b"] = YEAR
+    cluster.restart("b", YEAR, reboots=False)
+    cluster.await_registration(*cluster.datanodes)
+    time.sleep(2 * COMPARISON_SECONDS)
+    version = data.s3("PUT", "/vault/record", b"data")[0]["x-amz-version-id"]
+    cluster.clock.jump("a", YEAR)
+    time.sleep(COMPARISON_SECONDS)
+    cluster.await_suspended(0)
+    data.s3("DELETE", f"/vault/record?versionId={version}", expected=403)
+
+
 def test_a_lone_machine_suspends_expiry_until_its_clock_is_corrected_or_accepted(clusters: Clusters) -> None:
     cluster, data = clocked(clusters, {"a": ["om1", "scm1", "dn1", "dn2", "dn3", "s3g"]})
 

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::Now;
 use crate::machine::{self, Local, Offset};
+use crate::pause::Uptimes;
 use crate::poll::{self, Peer};
 use crate::record::Record;
 use crate::vote::{Basis, Estimate, Outcome, Sample};
@@ -34,6 +35,7 @@ struct State {
     estimate: RwLock<Estimate>,
     /// The samples of the last vote.
     samples: Mutex<Vec<Sample>>,
+    uptimes: Mutex<Uptimes>,
     file: tokio::sync::Mutex<Option<File>>,
     vote_wanted: Notify,
     voted: Notify,
@@ -52,6 +54,7 @@ impl Default for ClusterClock {
         Self(Arc::new(State {
             estimate: RwLock::new(Estimate::new(local.wall, Basis::Local, local)),
             samples: Mutex::default(),
+            uptimes: Mutex::default(),
             file: Default::default(),
             vote_wanted: Notify::new(),
             voted: Notify::new(),
@@ -123,9 +126,20 @@ impl ClusterClock {
     }
 
     async fn vote(&self, client: &PageClient, peers: &[Peer]) {
-        let samples = Box::pin(poll::samples(&client.anonymous(), peers)).await;
+        // If the machine is paused during a poll, the samples from before would outvote the right time.
+        let (local, samples) = loop {
+            let before = Local::read();
+            let samples = Box::pin(poll::samples(&client.anonymous(), peers)).await;
+            let local = Local::read();
+            if local.wall.agrees(before.wall) {
+                break (local, samples);
+            }
+        };
         self.0.samples.lock().clone_from(&samples);
-        self.0.estimate.write().vote(Local::read(), machine::id(), &samples);
+        if self.0.uptimes.lock().show_pause(&samples) {
+            self.0.estimate.write().note_pause();
+        }
+        self.0.estimate.write().vote(local, machine::id(), &samples);
         self.0.voted.notify_waiters();
     }
 
@@ -171,14 +185,18 @@ impl ClusterClock {
     /// As [`crate::routes`], for a daemon that others use as a [`Peer::Relay`].
     pub fn relaying_routes(&self) -> Router {
         let clock = self.clone();
-        poll::relaying_routes(move || {
-            // The other daemons on this machine have jumped too, which their samples do not show yet.
-            let is_outdated = clock.estimate().is_outdated(Local::read());
-            let mut samples = clock.0.samples.lock().clone();
-            samples
-                .retain(|it| poll::may_relay(it) && !(is_outdated && it.machine == machine::id()));
-            samples
-        })
+        poll::relaying_routes(move || clock.clone().current_samples())
+    }
+
+    /// Samples from before a jump are worthless: the uptime that continues them lacks the pause of a virtual machine.
+    async fn current_samples(self) -> Vec<Sample> {
+        let _ = timeout(poll::TIMEOUT / 2, self.catch_up()).await;
+        if self.estimate().is_outdated(Local::read()) {
+            return Vec::new();
+        }
+        let mut samples = self.0.samples.lock().clone();
+        samples.retain(poll::may_relay);
+        samples
     }
 }
 

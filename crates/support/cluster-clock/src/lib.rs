@@ -3,6 +3,7 @@
 //! ```text
 //!  machine   this machine's clock and uptime ─┐
 //!  poll      the clocks of other daemons ─────┼─► vote ─► ClusterClock::now ─► Now { earliest, latest }
+//!  pause     the uptimes of other machines ───┤
 //!  record    the time before the restart ─────┘
 //! ```
 //! The time is an interval, which is a single point unless the clocks leave a doubt. Something new is dated by the interval's end, and
@@ -10,6 +11,7 @@
 
 mod clock;
 mod machine;
+mod pause;
 mod poll;
 mod record;
 mod vote;

@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{FutureExt, join_all};
 use http::{Request, header};
 use http_body_util::{BodyExt, Limited};
 use hyper_util::client::legacy::connect::HttpInfo;
@@ -39,6 +39,7 @@ pub enum Peer {
 struct Reading {
     machine: String,
     time_ms: u64,
+    uptime_ms: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -49,25 +50,34 @@ struct Page {
 
 /// Returns the route that shows this machine's clock.
 pub fn routes() -> Router {
-    relaying_routes(Vec::new)
+    relaying_routes(|| std::future::ready(Vec::new()))
 }
 
-pub(crate) fn relaying_routes(
-    samples: impl Fn() -> Vec<Sample> + Clone + Send + Sync + 'static,
+pub(crate) fn relaying_routes<Samples: Future<Output = Vec<Sample>> + Send + 'static>(
+    samples: impl Fn() -> Samples + Clone + Send + Sync + 'static,
 ) -> Router {
     let own_machine = machine::id();
-    let respond = move || {
+    let respond = move |samples: Vec<Sample>| {
         let uptime_ms = machine::uptime_ms();
-        let read = |Sample { machine, clock }| Reading { machine, time_ms: clock.at(uptime_ms) };
+        let read = |Sample { machine, clock, uptime }| Reading {
+            machine,
+            time_ms: clock.at(uptime_ms),
+            uptime_ms: uptime.map(|it| it.at(uptime_ms)),
+        };
         let page = Page {
-            own: Reading { machine: own_machine.to_owned(), time_ms: ozone_daemon::now_ms() },
-            others: samples().into_iter().map(read).collect(),
+            own: Reading {
+                machine: own_machine.to_owned(),
+                time_ms: ozone_daemon::now_ms(),
+                uptime_ms: Some(uptime_ms),
+            },
+            others: samples.into_iter().map(read).collect(),
         };
         let headers =
             [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
-        std::future::ready((headers, serde_json::to_string(&page).unwrap_or_default()))
+        (headers, serde_json::to_string(&page).unwrap_or_default())
     };
-    Router::new().route(PATH, get(respond))
+    let handler = move || samples().map(respond);
+    Router::new().route(PATH, get(handler))
 }
 
 struct Response {
@@ -75,6 +85,7 @@ struct Response {
     /// `None` for a daemon on another machine that lacks the route.
     machine: Option<String>,
     clock: Offset,
+    uptime: Option<Offset>,
     relayed: Vec<Sample>,
 }
 
@@ -83,11 +94,11 @@ pub(crate) async fn samples(client: &PageClient, peers: &[Peer]) -> Vec<Sample> 
     let requests = peers.iter().map(|peer| tokio::time::timeout(TIMEOUT, request(client, peer)));
     let responses: Vec<_> = join_all(requests).await.into_iter().flatten().flatten().collect();
     let mut samples = Vec::new();
-    for Response { address, machine, clock, relayed } in &responses {
+    for Response { address, machine, clock, uptime, relayed } in &responses {
         let mut neighbors = responses.iter().filter(|other| other.address == *address);
         let machine = machine.clone().or_else(|| neighbors.find_map(|it| it.machine.clone()));
         let machine = machine.unwrap_or_else(|| address.to_string());
-        samples.push(Sample { machine, clock: *clock });
+        samples.push(Sample { machine, clock: *clock, uptime: *uptime });
         samples.extend_from_slice(relayed);
     }
     samples.retain(|it| it.clock.at(machine::uptime_ms()) < TIME_MS_MAX);
@@ -114,15 +125,21 @@ async fn request(client: &PageClient, peer: &Peer) -> Option<Response> {
     let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.ok();
     if let Some(Ok(Page { own, others })) = body.map(|it| serde_json::from_slice(&it.to_bytes())) {
         let relayed = others.into_iter().filter(|_| matches!(peer, Peer::Relay(_)));
-        let relayed = relayed.map(|it| Sample { machine: it.machine, clock: clock(it.time_ms) });
+        let relayed = relayed.map(|other| Sample {
+            machine: other.machine,
+            clock: clock(other.time_ms),
+            uptime: other.uptime_ms.map(clock),
+        });
         let (machine, relayed) = (Some(own.machine), relayed.collect());
-        return Some(Response { address, machine, clock: clock(own.time_ms), relayed });
+        let uptime = own.uptime_ms.map(clock);
+        return Some(Response { address, machine, clock: clock(own.time_ms), uptime, relayed });
     }
     let date = head.headers.get(header::DATE)?.to_str().ok()?;
     let time_ms = chrono::DateTime::parse_from_rfc2822(date).ok()?.timestamp_millis();
     let is_local = address.is_loopback() || address == connection.local_addr().ip();
     let machine = is_local.then(|| machine::id().to_owned());
-    Some(Response { address, machine, clock: clock(time_ms.try_into().ok()?), relayed: Vec::new() })
+    let clock = clock(time_ms.try_into().ok()?);
+    Some(Response { address, machine, clock, uptime: None, relayed: Vec::new() })
 }
 
 #[cfg(test)]

@@ -22,6 +22,8 @@ const PROBATION_MS: u64 = 600_000;
 pub struct Sample {
     pub machine: String,
     pub clock: Offset,
+    /// The uptime of its machine, which Java Ozone and earlier releases do not report.
+    pub uptime: Option<Offset>,
 }
 
 /// What supports the reference time.
@@ -34,6 +36,8 @@ pub enum Basis {
     Rebooted,
     /// A majority has confirmed it since the boot.
     Majority,
+    /// A majority had confirmed it, but it may lack the time that the machine was paused since. It breaks no tie.
+    Paused,
 }
 
 /// How the last vote ended.
@@ -145,6 +149,13 @@ impl Estimate {
         if votes.len() > 1 {
             let is_outvoted = self.outcome == Outcome::Outvoted;
             self.outvoted_until_ms = if is_outvoted { local.uptime_ms + PROBATION_MS } else { 0 };
+        }
+    }
+
+    /// Notes that this machine's uptime has stood still.
+    pub fn note_pause(&mut self) {
+        if self.basis == Basis::Majority {
+            self.basis = Basis::Paused;
         }
     }
 

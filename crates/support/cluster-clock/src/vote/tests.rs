@@ -29,6 +29,7 @@ impl Daemon {
         let sample = |(machine, error): &(&str, i64)| Sample {
             machine: (*machine).to_owned(),
             clock: Offset(RIGHT + error),
+            uptime: None,
         };
         self.local.wall = Offset(RIGHT + wall);
         self.estimate.vote(self.local, "a", &others.iter().map(sample).collect::<Vec<_>>());
@@ -74,6 +75,17 @@ fn of_two_machines_the_one_that_has_not_jumped_is_right() {
     daemon.vote(0, &[("b", 0)]);
     assert_eq!(daemon.vote(YEAR, &[("b", 0)]), (0, 0));
     assert_eq!(daemon.vote(0, &[("b", -YEAR)]), (0, 0));
+}
+
+#[test]
+fn a_machine_that_was_paused_overrules_no_other_until_its_clock_is_corrected() {
+    let mut daemon = Daemon::start(-WEEK, Basis::Majority, -WEEK);
+    daemon.estimate.note_pause();
+    assert_eq!(daemon.vote(-WEEK, &[("b", 0)]), (-WEEK, 0));
+    daemon.restart(-WEEK, false);
+    assert_eq!(daemon.vote(-WEEK, &[("b", 0)]), (-WEEK, 0));
+    assert_eq!(daemon.vote(0, &[("b", 0)]), (0, 0));
+    assert_eq!(daemon.vote(0, &[("b", YEAR)]), (0, 0));
 }
 
 #[test]
@@ -139,7 +151,7 @@ fn the_right_time_stays_within_the_bounds_in_every_short_history_with_one_wrong_
             }
         }
     }
-    for basis in [Basis::Local, Basis::Rebooted, Basis::Majority] {
+    for basis in [Basis::Local, Basis::Rebooted, Basis::Majority, Basis::Paused] {
         explore(Daemon::start(0, basis, 0), 3);
     }
 }
