@@ -3,8 +3,9 @@
 //! The length of the last block comes from the datanodes. A file stays open for as long as that is uncertain.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use cluster_clock::Now;
 use futures_util::{StreamExt, stream};
 use om_core::lease::{self, ExpiredLease};
 use om_core::replication;
@@ -15,6 +16,8 @@ use super::{Context, Stopped};
 use crate::synced_lengths::{CONCURRENT_FILES, SyncedLengths};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// If the time gains more than this on the monotonic clock, the machine was asleep or paused, or the clocks were set.
+const SKIP_MAX: Duration = Duration::from_secs(30);
 
 /// Closes up to `limit` files whose writers have been silent since `before` (ms since 1970); returns how many.
 pub(super) async fn close(
@@ -33,8 +36,8 @@ pub async fn close_abandoned(
     lengths: Arc<SyncedLengths>,
     stop: CancellationToken,
 ) {
-    let round = async || {
-        let (tables, now) = (context.tables.current.get(), context.now());
+    let round = async |now: Now| {
+        let tables = context.tables.current.get();
         tables.renewals.lead(context.raft.term(), now.latest_ms());
         let now = now.earliest_ms();
         if !tables.renewals.is_search_due(now) {
@@ -44,8 +47,15 @@ pub async fn close_abandoned(
         let files = context.tables.plan(move |ns| lease::abandoned(ns, now)).await?;
         Ok::<_, Stopped>(close_all(&context, &lengths, files).await)
     };
+    let (mut last_round, mut last_ms) = (Instant::now(), context.now().earliest_ms());
     while context.next_round(CHECK_INTERVAL, &stop).await {
-        match stop.run_until_cancelled(round()).await {
+        let now = context.now();
+        let passed = Duration::from_millis(now.earliest_ms().saturating_sub(last_ms));
+        if passed > last_round.elapsed() + SKIP_MAX {
+            context.tables.current.get().renewals.renew_all(now.latest_ms());
+        }
+        (last_round, last_ms) = (Instant::now(), now.earliest_ms());
+        match stop.run_until_cancelled(round(now)).await {
             None | Some(Ok(0)) => {}
             Some(Ok(files)) => tracing::info!(
                 files,

@@ -41,6 +41,12 @@ impl Renewals {
         state.latest = state.latest.max(now);
     }
 
+    /// Counts all leases from `now`, after a time in which no client could renew one.
+    pub fn renew_all(&self, now: u64) {
+        let mut state = self.0.lock();
+        *state = State { term: state.term, since: now, latest: now, ..State::default() };
+    }
+
     /// From when a lease counts whose file was written at `time`. A date from a clock that was ahead must not keep the file locked.
     pub(crate) fn counted_from(&self, time: u64, now: u64) -> u64 {
         let state = self.0.lock();
