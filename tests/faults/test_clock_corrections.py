@@ -83,3 +83,45 @@ def test_expunge_goes_by_the_cluster_time(clusters: Clusters) -> None:
     cluster.admin.run("admin", "clock", "accept")
     run_on(cluster, "a", *expunge)
     assert not trash(cluster)
+
+
+@pytest.mark.parametrize("zone", ["JST-9", "PST8"])
+def test_expunge_goes_by_the_time_zone_of_the_ozone_manager(clusters: Clusters, monkeypatch: pytest.MonkeyPatch, zone: str) -> None:
+    monkeypatch.setenv("TZ", "CET-1")
+    cluster = lone_machine(clusters, {"fs.trash.interval": 360, "fs.trash.checkpoint.interval": 360})
+
+    def expunge(client_zone: str) -> list[str]:
+        monkeypatch.setenv("TZ", client_zone)
+        run_on(cluster, "client", "fs", "-expunge", "-fs", f"ofs://{cluster.om}/")
+        return trash(cluster)
+
+    for name, client_zone in (("item-0", "CET-1"), ("item-1", zone)):
+        move_to_trash(cluster, name)
+        expunge(client_zone)
+    assert expunge("CET-1") == ["item-0", "item-1"]
+    for minutes, kept in ((330, ["item-0", "item-1"]), (390, [])):
+        cluster.clock.jump("a", minutes * 60)
+        cluster.admin.run("admin", "clock", "accept")
+        assert expunge(zone) == kept
+
+
+def test_touch_goes_by_the_cluster_time(clusters: Clusters) -> None:
+    """Lifecycle rules count from the modification time, so a client that is behind would have the file deleted."""
+    cluster = lone_machine(clusters, {})
+    cluster.admin.run("fs", "-touch", f"{BUCKET}/kept")
+    cluster.clock.jump("client", -YEAR)
+    before_ms = int(time.time() * 1000)
+    run_on(cluster, "client", "fs", "-touch", f"ofs://{cluster.om}{BUCKET}/kept")
+    assert before_ms <= int(cluster.admin.run("fs", "-stat", "%Y", f"{BUCKET}/kept")) <= time.time() * 1000
+
+
+def test_the_trash_outlasts_the_end_of_daylight_saving_time(clusters: Clusters, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
+    cluster = lone_machine(clusters, {"fs.trash.interval": 30})
+    in_repeated_hour = datetime.datetime(2040, 10, 28, 1, 10, tzinfo=datetime.UTC)
+    cluster.clock.jump("a", int(in_repeated_hour.timestamp() - time.time()))
+    cluster.admin.run("admin", "clock", "accept")
+    move_to_trash(cluster, "item-0")
+    time.sleep(EMPTIER_SECONDS)
+    run_on(cluster, "a", "fs", "-expunge", "-fs", f"ofs://{cluster.om}/")
+    assert trash(cluster) == ["item-0"]

@@ -1,6 +1,6 @@
 //! `-mkdir`, `-touch`, `-touchz`, `-test`, `-stat`.
 
-use chrono::{Duration, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone, Utc};
+use chrono::{Duration, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone};
 use ozone_client::fs::ResolvedPath;
 
 use super::command_error::CommandError;
@@ -128,7 +128,7 @@ pub struct Touch {
 impl Touch {
     fn set(&self, item: &Item) -> Outcome {
         let time = match &self.time {
-            None => Utc::now().timestamp_millis(),
+            None => item.system.current_time()?,
             Some(text) => timestamp(text)
                 .and_then(|time| Local.from_local_datetime(&time).earliest())
                 .map(|time| time.timestamp_millis())

@@ -291,6 +291,17 @@ impl System {
         }
     }
 
+    /// The modification time of a file that is written now, in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// See [`FsError`].
+    pub fn current_time(&self) -> Result<i64, FsError> {
+        match &self.kind {
+            Kind::Local => Ok(chrono::Utc::now().timestamp_millis()),
+            Kind::Ozone { fs, runtime } => runtime.block_on(fs.current_time()),
+        }
+    }
+
     /// Sets the modification and access times, in milliseconds since 1970. A negative value leaves
     /// that time unchanged.
     ///

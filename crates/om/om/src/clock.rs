@@ -1,6 +1,9 @@
 //! Connects an Ozone Manager to the cluster time.
 
+use bytes::{Buf, Bytes};
+use chrono::{Local, TimeZone};
 use cluster_clock::Peer;
+use hadoop_rpc::server::RpcError;
 use hdds_client::addresses::{self, ScmPort};
 use ozone_config::Configuration;
 use ozone_http::PageClient;
@@ -24,4 +27,12 @@ pub(crate) fn peers(
         peers.push(Peer::Relay(address.to_string()));
     }
     Ok(peers)
+}
+
+/// Tells a client the time zone in which trash checkpoints are named. The request is a time in milliseconds since 1970, in 64 bits.
+/// The response is the seconds east of UTC at that time, in 32 bits. Both are big-endian.
+pub(crate) fn utc_offset(mut request: Bytes) -> Result<Bytes, RpcError> {
+    let time = request.try_get_i64().ok().and_then(|ms| Local.timestamp_millis_opt(ms).single());
+    let time = time.ok_or_else(|| RpcError::io("the time is missing or out of range"))?;
+    Ok(Bytes::copy_from_slice(&time.offset().local_minus_utc().to_be_bytes()))
 }

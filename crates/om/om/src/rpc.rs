@@ -41,6 +41,8 @@ pub const PROTOCOL: &str = "org.apache.hadoop.ozone.om.protocol.OzoneManagerProt
 const GET_CLUSTER_ID: &str = "getClusterId";
 /// Another such method. The response is the earliest and the latest cluster time, in milliseconds, as two big-endian 64-bit numbers.
 const GET_CLUSTER_TIME: &str = "getClusterTime";
+/// Another such method: see [`crate::clock::utc_offset`].
+const GET_UTC_OFFSET: &str = "getUtcOffset";
 
 /// The RPC handler for the requests of Ozone clients.
 pub struct OzoneManagerProtocol(pub Arc<Service>);
@@ -109,6 +111,7 @@ impl Protocol for OzoneManagerProtocol {
             extended::METHOD,
             GET_CLUSTER_ID,
             GET_CLUSTER_TIME,
+            GET_UTC_OFFSET,
             gateways::HEARTBEAT,
             gateways::LIST,
             gateways::FORGET,
@@ -140,6 +143,10 @@ impl Protocol for OzoneManagerProtocol {
             self.0.settings.clock.catch_up().await;
             let now = self.0.settings.clock.now();
             return Ok([now.earliest_ms(), now.latest_ms()].map(u64::to_be_bytes).concat().into());
+        }
+        if method == GET_UTC_OFFSET {
+            self.0.raft.check_leader()?;
+            return crate::clock::utc_offset(request);
         }
         if matches!(method, gateways::HEARTBEAT | gateways::LIST | gateways::FORGET) {
             return Box::pin(self.0.serve_gateways(&context, method, request)).await;

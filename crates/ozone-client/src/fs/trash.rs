@@ -1,7 +1,7 @@
 //! The trash (`OzoneTrashPolicy`): `.Trash/USER/Current` in the bucket, with checkpoints beside it that
 //! are named after their time and deleted when they are old enough.
 
-use chrono::{DateTime, Local, NaiveDateTime, TimeZone, Utc};
+use chrono::{DateTime, FixedOffset, NaiveDateTime, Utc};
 
 use super::{FsError, OzoneFileSystem, ResolvedPath};
 
@@ -13,6 +13,8 @@ const CURRENT: &str = "Current";
 const CHECKPOINT: &str = "%y%m%d%H%M%S";
 /// Older names of checkpoints, without seconds.
 const OLD_CHECKPOINT: &str = "%y%m%d%H%M";
+/// The local time that is repeated when daylight saving time ends.
+const REPEATED_MS: i64 = 3_600_000;
 /// How often another name is tried when one is taken.
 const ATTEMPTS_MAX: u32 = 1000;
 
@@ -129,7 +131,7 @@ impl<'a> Trash<'a> {
     /// In all of the user's buckets, deletes the checkpoints that are older than the trash interval and creates a new one.
     /// With `immediately`, it deletes everything. `report` is called with each path.
     ///
-    /// It goes by the cluster time, and creates no checkpoint while that is in doubt.
+    /// It goes by the cluster time and the Ozone Manager's time zone, and creates no checkpoint while the time is in doubt.
     ///
     /// # Errors
     /// See [`FsError`].
@@ -139,30 +141,39 @@ impl<'a> Trash<'a> {
         mut report: impl FnMut(Expunged, &str),
     ) -> Result<(), FsError> {
         let roots = Box::pin(self.fs.trash_roots()).await?;
-        let now = Box::pin(self.fs.client.om().cluster_time()).await?;
+        let om = self.fs.client.om();
+        let now = om.cluster_time().await?;
+        let local = now.latest.with_timezone(&om.utc_offset(now.latest.timestamp_millis()).await?);
         if immediately {
             for root in &roots {
-                Box::pin(self.checkpoint(&root.path, now.latest, &mut report)).await?;
+                Box::pin(self.checkpoint(&root.path, local, &mut report)).await?;
             }
         }
-        let expired =
-            now.earliest.timestamp_millis().saturating_sub(self.fs.settings.trash_interval_ms);
-        let before = if immediately { i64::MAX } else { expired };
+        let before = if immediately { i64::MAX } else { self.expired_before(now.earliest).await? };
         for root in &roots {
             Box::pin(self.delete_checkpoints(&root.path, before, &mut report)).await?;
         }
         if !immediately && now.earliest == now.latest {
             for root in &roots {
-                Box::pin(self.checkpoint(&root.path, now.latest, &mut report)).await?;
+                Box::pin(self.checkpoint(&root.path, local, &mut report)).await?;
             }
         }
         Ok(())
     }
 
+    /// The local time before which checkpoints have expired, as [`time_of`] counts it. An ambiguous name stands for the later time.
+    async fn expired_before(&self, now: DateTime<Utc>) -> Result<i64, FsError> {
+        let om = self.fs.client.om();
+        let time = now.timestamp_millis().saturating_sub(self.fs.settings.trash_interval_ms).max(0);
+        let offset = om.utc_offset(time).await?.local_minus_utc();
+        let next_offset = om.utc_offset(time.saturating_add(REPEATED_MS)).await?.local_minus_utc();
+        Ok(time.saturating_add(i64::from(offset.min(next_offset)) * 1000))
+    }
+
     async fn checkpoint(
         &self,
         root: &str,
-        now: DateTime<Utc>,
+        now: DateTime<FixedOffset>,
         report: &mut impl FnMut(Expunged, &str),
     ) -> Result<(), FsError> {
         let Self { fs, uri } = self;
@@ -170,7 +181,7 @@ impl<'a> Trash<'a> {
         if !fs.exists(&current).await? {
             return Ok(());
         }
-        let name = now.with_timezone(&Local).format(CHECKPOINT).to_string();
+        let name = now.format(CHECKPOINT).to_string();
         let mut target = format!("{root}/{name}");
         for attempt in 1..=ATTEMPTS_MAX {
             if !fs.exists(&target).await? {
@@ -206,13 +217,13 @@ impl<'a> Trash<'a> {
     }
 }
 
-/// The time that a checkpoint is named after, in milliseconds since 1970.
+/// The local time that a checkpoint is named after, in milliseconds since 1970 in the same time zone.
 fn time_of(name: &str) -> Option<i64> {
     let digits = name.split('-').next().unwrap_or(name);
     let time = NaiveDateTime::parse_from_str(digits, CHECKPOINT)
         .or_else(|_| NaiveDateTime::parse_from_str(digits, OLD_CHECKPOINT))
         .ok()?;
-    Some(Local.from_local_datetime(&time).earliest()?.timestamp_millis())
+    Some(time.and_utc().timestamp_millis())
 }
 
 #[cfg(test)]

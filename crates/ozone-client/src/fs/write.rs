@@ -145,6 +145,15 @@ impl OzoneFileSystem {
         })
     }
 
+    /// The modification time of a file that is written now, in milliseconds since 1970. It is the cluster time, or this machine's
+    /// with Java Ozone and earlier releases.
+    ///
+    /// # Errors
+    /// See [`FsError`].
+    pub async fn current_time(&self) -> Result<i64, FsError> {
+        Ok(self.client.om().cluster_time().await?.latest.timestamp_millis())
+    }
+
     /// Sets the modification time, in milliseconds since 1970; negative values leave it.
     ///
     /// # Errors

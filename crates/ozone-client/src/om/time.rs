@@ -1,14 +1,16 @@
-//! Reads the cluster time, so that a client's wrong clock deletes nothing early.
+//! Reads the cluster time, so that a client's clock or time zone deletes nothing early.
 
 use bytes::{Buf, Bytes};
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, FixedOffset, Local, Offset, TimeZone, Utc};
 use hadoop_rpc::client::CallError;
 
 use super::{Method, OmClient, SUBMIT};
 use crate::ClientError;
 
 /// The RPC method that returns both ends of a [`ClusterTime`], in milliseconds since 1970, as big-endian 64-bit numbers.
-const METHOD: &str = "getClusterTime";
+const CLUSTER_TIME: &str = "getClusterTime";
+/// The RPC method that takes one such time, and returns the leader's seconds east of UTC as a big-endian 32-bit number.
+const UTC_OFFSET: &str = "getUtcOffset";
 
 /// The interval that contains the right time. It is a single point unless the cluster's clocks leave a doubt.
 pub(crate) struct ClusterTime {
@@ -17,22 +19,42 @@ pub(crate) struct ClusterTime {
 }
 
 impl OmClient {
-    /// Java Ozone and earlier releases lack the method, so this machine's clock applies there.
+    /// This machine's clock applies if the Ozone Manager lacks the method.
     pub(crate) async fn cluster_time(&self) -> Result<ClusterTime, ClientError> {
-        let method = Method { name: METHOD, ..SUBMIT };
-        let mut response = match self.ask_leader_as(method, Bytes::new()).await {
-            Err(ClientError::Rpc(_, Some(CallError::Remote { class, .. })))
-                if class.ends_with("RpcNoSuchMethodException") =>
-            {
-                let now = Utc::now();
-                return Ok(ClusterTime { earliest: now, latest: now });
-            }
-            response => response?,
+        let Some(mut response) = self.call_if_supported(CLUSTER_TIME, Bytes::new()).await? else {
+            let now = Utc::now();
+            return Ok(ClusterTime { earliest: now, latest: now });
         };
         let mut next = || {
             let time = response.try_get_i64().ok().and_then(DateTime::from_timestamp_millis);
             time.ok_or(ClientError::Malformed("the cluster time"))
         };
         Ok(ClusterTime { earliest: next()?, latest: next()? })
+    }
+
+    /// The offset of the leader's time zone at a time. This machine's applies if the Ozone Manager lacks the method.
+    pub(crate) async fn utc_offset(&self, time_ms: i64) -> Result<FixedOffset, ClientError> {
+        let request = Bytes::copy_from_slice(&time_ms.to_be_bytes());
+        let offset = match self.call_if_supported(UTC_OFFSET, request).await? {
+            Some(mut response) => response.try_get_i32().ok().and_then(FixedOffset::east_opt),
+            None => Local.timestamp_millis_opt(time_ms).single().map(|time| time.offset().fix()),
+        };
+        offset.ok_or(ClientError::Malformed("the time zone"))
+    }
+
+    /// Returns `None` from Java Ozone and earlier releases, which lack these methods.
+    async fn call_if_supported(
+        &self,
+        name: &'static str,
+        request: Bytes,
+    ) -> Result<Option<Bytes>, ClientError> {
+        match Box::pin(self.ask_leader_as(Method { name, ..SUBMIT }, request)).await {
+            Err(ClientError::Rpc(_, Some(CallError::Remote { class, .. })))
+                if class.ends_with("RpcNoSuchMethodException") =>
+            {
+                Ok(None)
+            }
+            response => response.map(Some),
+        }
     }
 }
