@@ -13,7 +13,7 @@ from tests.faults.local_run import LocalRun
 from tests.harness import clients, hosts
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import read_site, write_site
-from tests.harness.deployed import Deployed, deployed, machine_of
+from tests.harness.deployed import Deployed, daemons_of, deployed, machine_of
 from tests.harness.operated import SIZES
 from tests.harness.ports import listens
 
@@ -142,6 +142,28 @@ def test_a_running_machine_gets_another_address(clusters: Clusters, note: Callab
 
     cluster.until("new blocks get three replicas", has_third_replica, seconds=SECONDS_MAX)
     note(f"new pipelines after {seconds:.0f} s; {cluster.verify()}")
+
+
+def test_two_machines_swap_their_addresses_while_they_run_and_while_they_are_off(clusters: Clusters, note: Callable[[str], None]) -> None:
+    cluster = deployed(clusters).start_with_objects(secure=False)
+
+    def has_followed() -> bool:
+        known = {name: details["ipAddress"] for name, details in cluster.admin.datanodes().items()}
+        return known == {name: cluster.network.addresses[machine_of(name)] for name in cluster.datanodes}
+
+    for stopped in ([], daemons_of("m2", "m3")):
+        cluster.down(*stopped)
+        cluster.network.swap_addresses("m2", "m3")
+        began = time.monotonic()
+        cluster.up(*stopped)
+        cluster.objects.put(SIZES)
+        written = time.monotonic() - began
+        cluster.objects.verify()
+        cluster.until("SCM has both addresses", has_followed, cluster.problems, SECONDS_MAX)
+        note(f"written after {written:.0f} s, followed after {time.monotonic() - began:.0f} s")
+        cluster.objects.put(SIZES)
+        assert not any("duplicate id" in problem for problem in cluster.problems())
+    note(cluster.verify())
 
 
 def test_a_datanode_stops_cleanly_with_a_dead_connection_on_each_port(clusters: Clusters) -> None:

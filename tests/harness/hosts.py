@@ -61,13 +61,20 @@ class Network:
         self.run(CLIENT, "ip", "link", "set", f"to-{name}", "master", BRIDGE, "up")
         self.change_address(name)
 
-    def change_address(self, name: str) -> str:
-        """Gives a machine an IP address that was never used. Its name stays."""
+    def change_address(self, name: str, address: str = "") -> str:
+        """Gives a machine an IP address, by default one that was never used. Its name stays."""
         device = BRIDGE if name == CLIENT else "eth0"
-        address = self.addresses[name] = next(self._free_addresses)
+        address = self.addresses[name] = address or next(self._free_addresses)
         self.run(name, "sh", "-ec", f"ip address flush dev {device}; ip address add {address}/24 dev {device}; ip link set {device} up")
         self.write_hosts()
         return address
+
+    def swap_addresses(self, first: str, second: str) -> None:
+        """The others notice at once, as after a gratuitous ARP."""
+        for name, address in ((first, self.addresses[second]), (second, self.addresses[first])):
+            self.change_address(name, address)
+        for name in self.addresses:
+            self.run(name, "ip", "neighbor", "flush", "all")
 
     def set_connected(self, name: str, connected: bool) -> None:
         """Packets to a disconnected machine get no response, as if it were switched off."""
