@@ -144,3 +144,31 @@ def test_trims_that_exhaust_the_reserve_damage_no_container(clusters: Clusters) 
     for client in clients:
         assert client.reply() == 0 and client.request(nbd.READ, 0, MB + len(data)) == (0, bytes(MB) + data), "the disk does not go on"
     assert "UNHEALTHY" not in str(cluster.replica_states())
+
+
+def test_reads_pass_a_trim_that_waits_for_the_reserve(clusters: Clusters) -> None:
+    """A later write to its range still comes after it."""
+    it = served(clusters, on_images=True)
+    cluster, piece = it.daemons, b"b" * (4 * MB)
+    cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
+    it.disk("create", DISK, "--size", "128MB")
+    writer, client = it.connect(DISK), it.connect(DISK)
+    assert writer.write(0, b"a" * (8 * MB), nbd.FUA) == 0, "the first write"
+    for datanode in cluster.datanodes:
+        cluster.disks.fill(datanode, 0)
+    wait_until("the datanodes are full", lambda: "out of space" in attempt(*it.ozone, "admin", "status").stdout)
+    for offset in range(8 * MB, 128 * MB, len(piece)):
+        writer.send(nbd.WRITE, offset, len(piece), piece)
+        if not select.select([writer.socket], [], [], 3)[0]:
+            break
+        assert writer.reply() == 0, "a write failed instead of waiting"
+    client.socket.settimeout(15)
+    client.send(nbd.TRIM, 0, 2)
+    client.send(nbd.TRIM, 3, 1)
+    assert client.request(nbd.READ, MB, 1) == (0, b"a"), "the read failed"
+    client.send(nbd.WRITE, 3, 1, b"c")
+    for datanode in cluster.datanodes:
+        cluster.disks.empty(datanode)
+    client.socket.settimeout(cluster.options.patience)
+    assert [client.reply() for _ in range(3)] == [0] * 3, "the trims do not go on"
+    assert client.request(nbd.READ, 0, 5) == (0, b"\0\0aca"), "the write has passed the trim"

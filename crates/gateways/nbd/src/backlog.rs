@@ -1,4 +1,4 @@
-//! The writes of a connection that wait for the cluster, so that its reads and trims need not. They are done one at a time, in order.
+//! The writes or trims of a connection that wait for the cluster, so that its other requests need not. They are done one at a time, in order.
 
 use std::collections::VecDeque;
 use std::ops::Range;

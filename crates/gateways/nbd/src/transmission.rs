@@ -2,7 +2,7 @@
 //!
 //! Writes only go to memory, so they are done in the order of their arrival, without a task. Whatever waits for the
 //! cluster gets a task, and its reply may overtake others. Writes that have to wait, as on full datanodes, keep their order in a
-//! [`Backlog`]. Trims of other ranges pass them, since they may free the space.
+//! [`Backlog`]. Trims of other ranges pass them, since they may free the space. Trims that have to wait get a backlog of their own.
 //!
 //! A client that abandons a connection sends its writes again on another one. So the unanswered writes of a closed connection are
 //! dropped, unless they end in a disconnect request: done late, they would overwrite newer data.
@@ -66,7 +66,10 @@ struct PendingRequest {
 struct Receiver<'a, 'b> {
     connection: Arc<Connection>,
     writer: &'a Writer<'a>,
+    /// The waiting writes, and the trims that overlap them.
     backlog: &'b Backlog<'a>,
+    /// The other waiting trims.
+    trims: &'b Backlog<'a>,
     input: BufReader<Box<dyn AsyncRead + Unpin + Send>>,
 }
 
@@ -101,10 +104,12 @@ pub async fn serve(
         let writer =
             Writer { connection, attachment: &attachment, has_hung_up, closed, disconnects };
         let backlog = Backlog::new(&service.budget);
+        let trims = Backlog::new(&service.budget);
         let receiver = Receiver {
             connection: Arc::clone(&writer.connection),
             writer: &writer,
             backlog: &backlog,
+            trims: &trims,
             input: BufReader::with_capacity(SOCKET_BUFFER_BYTES, Box::new(input)),
         };
         tokio::select! {
@@ -113,6 +118,7 @@ pub async fn serve(
             () = reconnect => Ok(()),
             received = receiver.run(ConnectionMemory::new(&service.budget)) => received,
             () = backlog.run() => Ok(()),
+            () = trims.run() => Ok(()),
         }
     };
     tokio::try_join!(receive, send(output, outbox)).map(drop)
@@ -181,6 +187,7 @@ impl Receiver<'_, '_> {
             if request.command == Command::Disconnect {
                 self.writer.disconnects.cancel();
                 self.backlog.drained().await;
+                self.trims.drained().await;
                 // Its next connection may go to another server. No error can be reported any more.
                 let _ = self.connection.disk.flush().await;
                 return Ok(());
@@ -220,14 +227,18 @@ impl Receiver<'_, '_> {
     }
 
     async fn write(&mut self, call: PendingRequest, payload: Bytes) -> io::Result<()> {
-        let (request, writer, backlog) = (call.request, self.writer, self.backlog);
+        let (request, writer, backlog, trims) =
+            (call.request, self.writer, self.backlog, self.trims);
         let range = request.offset..request.offset.saturating_add(request.length.into());
         let mut write = Box::pin(writer.write(call, payload));
         self.unless_closed(async move {
-            if request.command != Command::Write && !backlog.overlaps(&range) {
-                write.await;
-            } else if !backlog.is_empty() || timeout(BACKLOG_AFTER, &mut write).await.is_err() {
-                backlog.push(range, request.payload_bytes().into(), write).await;
+            let is_trim = request.command != Command::Write;
+            if !is_trim && trims.overlaps(&range) {
+                trims.drained().await;
+            }
+            let queue = if is_trim && !backlog.overlaps(&range) { trims } else { backlog };
+            if !queue.is_empty() || timeout(BACKLOG_AFTER, &mut write).await.is_err() {
+                queue.push(range, request.payload_bytes().into(), write).await;
             }
         })
         .await
