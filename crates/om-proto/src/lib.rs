@@ -3,6 +3,7 @@
 
 pub mod abort;
 pub mod archive;
+mod codec;
 pub mod conversion;
 pub mod disks;
 pub mod extended;

@@ -10,6 +10,7 @@ use container_store::Container;
 use hdds_proto::hdds::close_pipeline_info::Reason;
 use hdds_types::PipelineId;
 use ozone_daemon::stop;
+use ozone_daemon::tasks;
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval_at};
 
@@ -43,8 +44,8 @@ const ADDRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Starts all periodic services. They stop when the datanode does.
 pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     let settings = node.settings.clone();
-    node.tasks.spawn(crate::stalled_disks::watch(node.clone(), services.clone()));
-    node.tasks.spawn(delete_blocks(node.clone(), services.clone()));
+    tasks::spawn_tracked(&node.tasks, crate::stalled_disks::watch(node.clone(), services.clone()));
+    tasks::spawn_tracked(&node.tasks, delete_blocks(node.clone(), services.clone()));
     every(node, services, settings.block_deleting_interval, |node, services| {
         let files = services.store.sweep(&|| !node.stop.is_cancelled());
         if files > 0 {
@@ -94,7 +95,7 @@ async fn delete_blocks(node: Arc<Node>, services: Arc<Services>) {
     while node.stop.run_until_cancelled(node.block_deleting_interval.sleep()).await.is_some() {
         let (limit, services) =
             (node.block_deleting_limit.load(Ordering::Relaxed), services.clone());
-        let ran = tokio::task::spawn_blocking(move || {
+        let ran = tasks::spawn_blocking(move || {
             let round = services
                 .store
                 .delete_blocks_up_to(limit, &|container| may_delete(&services, container));
@@ -185,13 +186,13 @@ pub(crate) fn every(
     let (node, services, job) = (node.clone(), services.clone(), Arc::new(job));
     let stop = node.stop.clone();
     let tasks = node.tasks.clone();
-    tasks.spawn(async move {
+    tasks::spawn_tracked(&tasks, async move {
         let interval = interval.max(Duration::from_millis(1));
         let mut ticks = interval_at(tokio::time::Instant::now() + interval, interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             let (node, services, job) = (node.clone(), services.clone(), job.clone());
-            let ran = tokio::task::spawn_blocking(move || job(&node, &services));
+            let ran = tasks::spawn_blocking(move || job(&node, &services));
             if let Err(error) = ran.await {
                 tracing::error!(%error, "a background job failed");
             }

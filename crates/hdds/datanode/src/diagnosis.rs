@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use hdds_security::certificate;
 use multiraft::SilentFollower;
+use ozone_daemon::tasks;
 use ozone_http::axum::Router;
 use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
 use ratis_proto::common::RaftPeerProto;
@@ -17,7 +18,7 @@ pub fn routes(node: Arc<Node>) -> Router {
         let node = node.clone();
         async move {
             let raft = node.services().map(|services| services.raft.clone());
-            let seen = tokio::task::spawn_blocking(move || observe(&node));
+            let seen = tasks::spawn_blocking(move || observe(&node));
             let mut seen = seen.await.unwrap_or_default();
             if let Some(raft) = raft {
                 let silent = raft.silent_followers().await;

@@ -13,6 +13,7 @@ use anyhow::Context;
 use container_store::ReplicaState;
 pub use container_store::settings::LAYOUT_VERSION;
 use ozone_daemon::properties;
+use ozone_daemon::tasks;
 
 use crate::node::{Node, Services};
 
@@ -163,7 +164,7 @@ pub async fn finalize(node: &Arc<Node>, services: &Arc<Services>) {
         return;
     }
     let (metadata, held) = (node.settings.metadata.clone(), services.clone());
-    let done = tokio::task::spawn_blocking(move || {
+    let done = tasks::spawn_blocking(move || {
         held.store.finalize(&held.cluster_id, LAYOUT_VERSION)?;
         store(&metadata, &held.cluster_id, LAYOUT_VERSION)
     });

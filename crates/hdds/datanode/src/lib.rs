@@ -49,6 +49,7 @@ use hdds_client::scm::ScmDatanodeClient;
 use hdds_client::security::{SecuritySettings, Service as Daemon};
 use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
+use ozone_daemon::tasks;
 use ozone_http::{HttpServer, Ports};
 use tokio::net::{TcpListener, lookup_host};
 
@@ -108,9 +109,8 @@ impl Datanode {
         let ip = own_address(&settings.host_name).await;
         let (path, host_name) = (settings.id_dir.join("datanode.id"), settings.host_name.clone());
         let disks = settings.disks();
-        let identity = tokio::task::spawn_blocking(move || {
-            Identity::load_or_create(&path, &host_name, &ip, &disks)
-        });
+        let identity =
+            tasks::spawn_blocking(move || Identity::load_or_create(&path, &host_name, &ip, &disks));
         let identity = identity.await??;
         let address = SocketAddr::from((settings.bind_address, settings.ports.standalone));
         let listener = TcpListener::bind(address).await.with_context(|| {
@@ -142,15 +142,15 @@ impl Datanode {
         if let Some(security) = &node.security {
             security.run(&node);
         }
-        node.tasks.spawn(executor.run(node.clone(), node.stop.clone()));
+        tasks::spawn_tracked(&node.tasks, executor.run(node.clone(), node.stop.clone()));
         let scms = clients.iter().filter(|(.., passive)| !passive).map(|(scm, ..)| scm.clone());
         let claims = heartbeat::claims::run(node.clone(), scms.collect());
-        node.tasks.spawn(node.stop.clone().run_until_cancelled_owned(claims));
+        tasks::spawn_tracked(&node.tasks, node.stop.clone().run_until_cancelled_owned(claims));
         for ((client, interval, passive), mailbox) in
             clients.into_iter().zip(node.outbox.mailboxes())
         {
             let endpoint = Endpoint::new(node.clone(), client, mailbox.clone(), interval, passive);
-            node.tasks.spawn(endpoint.run(node.stop.clone()));
+            tasks::spawn_tracked(&node.tasks, endpoint.run(node.stop.clone()));
         }
         tracing::info!(datanode = %node.identity.lock().id, address = %node.address, "datanode started");
         let http = http::serve(http, &node, conf);
@@ -194,7 +194,7 @@ impl Datanode {
             tracing::warn!("timed out waiting for requests in progress; shutting down");
             if self.node.services().is_none() {
                 // Opening large volumes takes minutes, and nothing has been served yet.
-                tokio::spawn(self.node.close_services());
+                tasks::spawn(self.node.close_services());
                 return Ok(());
             }
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use multiraft::{GroupId, Leadership, MultiRaft, Role};
+use ozone_daemon::tasks;
 use ozone_http::suspension::Suspension;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -29,7 +30,7 @@ pub(crate) fn follow_leadership(
     let mut leadership = raft.leadership(group).context("the SCM Raft group has stopped")?;
     let (ready, result) = watch::channel(false);
     let (shared, stop) = (Arc::clone(shared), stop.clone());
-    tasks.spawn(async move {
+    tasks::spawn_tracked(tasks, async move {
         let mut leading = None;
         loop {
             let now = leadership.borrow_and_update().clone();

@@ -22,6 +22,7 @@ use multiraft::{GroupId, MultiRaft};
 use ozone_config::Configuration;
 use ozone_daemon::audit::AuditLog;
 use ozone_daemon::racks::ClientRacks;
+use ozone_daemon::tasks;
 use ozone_daemon::{durable, permissions};
 use ozone_http::{HttpServer, PageClient};
 use ozone_reconfig::Interval;
@@ -106,13 +107,16 @@ impl<'a> Parts<'a> {
         let replicator = Arc::new(RaftReplicator::new(raft.clone(), group));
         let (stop_services, stop_driver) = (CancellationToken::new(), CancellationToken::new());
         let driving = drive(Arc::clone(shared), replicator.clone(), proposals, stop_driver.clone());
-        let driver = tokio::spawn(driving);
+        let driver = tasks::spawn(driving);
         let tasks = TaskTracker::new();
         let checkpoints =
             Checkpoints { machine: machine.clone(), cluster_id: identity.cluster_id.clone() };
         let is_alone = settings.members.len() == 1;
         let stop = stop_services.clone();
-        tasks.spawn(checkpoint::serve(checkpoints, settings.grpc, for_scms, is_alone, stop).await?);
+        tasks::spawn_tracked(
+            &tasks,
+            checkpoint::serve(checkpoints, settings.grpc, for_scms, is_alone, stop).await?,
+        );
 
         let service = Service {
             shared: Arc::clone(shared),
@@ -151,7 +155,10 @@ impl<'a> Parts<'a> {
             let client = ScmBlockClient::from_conf(self.conf, &storage::process_user())?;
             client.expect_cluster(&state.identity.cluster_id);
             let (own, cluster) = (settings.own.clone(), state.identity.cluster_id.clone());
-            tasks.spawn(self.service.ha.clone().join(own, cluster, client, stop.clone()));
+            tasks::spawn_tracked(
+                tasks,
+                self.service.ha.clone().join(own, cluster, client, stop.clone()),
+            );
         }
         let suspension = settings.suspension.clone();
         let ready =
@@ -164,7 +171,7 @@ impl<'a> Parts<'a> {
     pub fn resume_finalization(&self) {
         if self.state.shared.read(|core| core.ledger.finalizing && core.leader_term.is_some()) {
             let service = self.service.clone();
-            self.tasks.spawn(async move {
+            tasks::spawn_tracked(&self.tasks, async move {
                 if let Err(error) = finalize::run(&service).await {
                     tracing::warn!(%error, "failed to finalize the upgrade; run the finalization again");
                 }
@@ -205,8 +212,14 @@ impl<'a> Parts<'a> {
         let Self { service, tasks, stop_services: stop, .. } = self;
         let Some(security) = &service.security else { return Ok(None) };
         let conf = self.conf.clone();
-        tasks.spawn(security::run(service.clone(), security.clone(), conf, stop.clone()));
-        tasks.spawn(security::renew(service.clone(), security.clone(), stop.clone()));
+        tasks::spawn_tracked(
+            tasks,
+            security::run(service.clone(), security.clone(), conf, stop.clone()),
+        );
+        tasks::spawn_tracked(
+            tasks,
+            security::renew(service.clone(), security.clone(), stop.clone()),
+        );
         let protocols = rpc::security::protocols(service, security, &self.state.machine);
         Ok(Some(RpcServer::start(self.settings.security, limits.clone(), protocols).await?))
     }
@@ -239,7 +252,10 @@ impl<'a> Parts<'a> {
         let comparing = self.settings.clock.clone().run(pages.clone(), move || {
             [scms.clone(), shared.read(|core| clock::datanodes(core, &pages))].concat()
         });
-        self.tasks.spawn(self.stop_services.clone().run_until_cancelled_owned(comparing));
+        tasks::spawn_tracked(
+            &self.tasks,
+            self.stop_services.clone().run_until_cancelled_owned(comparing),
+        );
     }
 
     /// Starts the background services.
@@ -249,12 +265,15 @@ impl<'a> Parts<'a> {
         let State { identity, shared, machine, .. } = &self.state;
         let interval = self.safe_mode_log_interval.clone();
         services::start(settings, interval, shared, machine, tasks, stop);
-        tasks.spawn(self.service.ha.clone().give_way_without_disk(machine.clone(), stop.clone()));
+        tasks::spawn_tracked(
+            tasks,
+            self.service.ha.clone().give_way_without_disk(machine.clone(), stop.clone()),
+        );
         let login = settings.http.guard.is_some().then(|| Login::shared(conf)).transpose()?;
         let page_client = PageClient::read(conf, login)?.of_cluster(&identity.cluster_id);
         self.compare_clocks(page_client.clone());
         let prompts = crate::prompts::send(shared.clone(), page_client.anonymous());
-        tasks.spawn(stop.clone().run_until_cancelled_owned(prompts));
+        tasks::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(prompts));
         let (own, members) = (settings.own.clone(), settings.members.clone());
         let (raft, group) = (self.raft.clone(), self.state.group);
         let has_followers = move || raft.info(group).is_some_and(|it| it.peers.len() > 1);
@@ -263,17 +282,20 @@ impl<'a> Parts<'a> {
             has_followers,
             settings.suspension.clone(),
         );
-        tasks.spawn(stop.clone().run_until_cancelled_owned(leaving));
+        tasks::spawn_tracked(tasks, stop.clone().run_until_cancelled_owned(leaving));
         let raft = self.raft.clone();
-        tasks.spawn(agreement::watch(
-            machine.clone(),
-            move || agreement::as_leader(&raft, group),
-            page_client,
-            own,
-            members,
-            settings.suspension.clone(),
-            stop.clone(),
-        ));
+        tasks::spawn_tracked(
+            tasks,
+            agreement::watch(
+                machine.clone(),
+                move || agreement::as_leader(&raft, group),
+                page_client,
+                own,
+                members,
+                settings.suspension.clone(),
+                stop.clone(),
+            ),
+        );
         Ok(())
     }
 }

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use hadoop_rpc::server::RpcServer;
 use hdds_client::security::{SecuritySettings, Service as Daemon};
 use ozone_config::Configuration;
+use ozone_daemon::tasks;
 use ozone_http::HttpServer;
 use scm_core::{Core, Identity};
 use tokio_util::sync::CancellationToken;
@@ -211,7 +212,7 @@ impl Scm {
         self.ha.raft().shutdown().await;
         let machine = self.machine;
         machine.leave();
-        tokio::task::spawn_blocking(move || machine.flush())
+        tasks::spawn_blocking(move || machine.flush())
             .await?
             .context("failed to flush scm.db at shutdown; the next start replays the Raft log")?;
         tracing::info!(scm = %self.identity.scm_id, "SCM stopped");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hdds_types::ReplicationConfig;
+use ozone_daemon::tasks;
 use ozone_reconfig::Interval;
 use scm_core::{Core, Millis};
 use tokio::time::{MissedTickBehavior, interval};
@@ -38,24 +39,33 @@ pub fn start(
     stop: &CancellationToken,
 ) {
     let every = |interval: Duration, turn: fn(&mut Core, Millis)| {
-        tasks.spawn(repeat(Arc::clone(shared), interval, stop.clone(), turn));
+        tasks::spawn_tracked(tasks, repeat(Arc::clone(shared), interval, stop.clone(), turn));
     };
     let in_steps = |interval: Duration, step: fn(&mut Core, Millis) -> bool| {
-        tasks.spawn(repeat_in_steps(Arc::clone(shared), interval, stop.clone(), step));
+        tasks::spawn_tracked(
+            tasks,
+            repeat_in_steps(Arc::clone(shared), interval, stop.clone(), step),
+        );
     };
     in_steps(REPLICATION_INTERVAL, Core::replicate);
     in_steps(REPLICATION_INTERVAL, Core::monitor_decommission);
     in_steps(REPLICATION_INTERVAL, Core::bury_some);
     in_steps(REPLICATION_INTERVAL, Core::balance);
-    tasks.spawn(check_nodes(Arc::clone(shared), settings.health_interval, stop.clone()));
+    tasks::spawn_tracked(
+        tasks,
+        check_nodes(Arc::clone(shared), settings.health_interval, stop.clone()),
+    );
     every(settings.creation_interval, Core::tend_pipelines);
     every(PIPELINE_INTERVAL, Core::push_pipelines);
     every(PIPELINE_INTERVAL, Core::remove_spent_ratis_pipelines);
     every(settings.scrub_interval, Core::scrub_pipelines);
     every(settings.deletion_interval, Core::delete_blocks);
     every(CLOSE_INTERVAL, Core::close_expired_containers);
-    tasks.spawn(log_safe_mode(Arc::clone(shared), safe_mode_log_interval, stop.clone()));
-    tasks.spawn(flush(Arc::clone(machine), settings.flush_interval, stop.clone()));
+    tasks::spawn_tracked(
+        tasks,
+        log_safe_mode(Arc::clone(shared), safe_mode_log_interval, stop.clone()),
+    );
+    tasks::spawn_tracked(tasks, flush(Arc::clone(machine), settings.flush_interval, stop.clone()));
 }
 
 async fn repeat(
@@ -118,7 +128,7 @@ async fn flush(machine: Arc<Machine>, every: Duration, stop: CancellationToken) 
             _ = look.tick() => if !machine.is_in_trouble() { continue },
         }
         let machine = Arc::clone(&machine);
-        match tokio::task::spawn_blocking(move || machine.flush()).await {
+        match tasks::spawn_blocking(move || machine.flush()).await {
             Ok(Ok(_)) => {}
             // `Machine::flush` has already logged the first failure as an error.
             Ok(Err(error)) => tracing::debug!(%error, "failed to flush scm.db"),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster_clock::ClusterClock;
+use ozone_daemon::tasks;
 use parking_lot::Mutex;
 use scm_core::log::Answer;
 use scm_core::{Core, Millis, ReplicatedCall};
@@ -144,7 +145,7 @@ pub async fn drive(
         let Some(call) = call else { break };
         let Ok(slot) = Arc::clone(&slots).acquire_owned().await else { break };
         let (shared, replicator) = (Arc::clone(&shared), Arc::clone(&replicator));
-        tasks.spawn(async move {
+        tasks::spawn_tracked(&tasks, async move {
             // `submit` logs errors and reports the outcome to the core.
             let _ = shared.submit(&*replicator, call).await;
             drop(slot);

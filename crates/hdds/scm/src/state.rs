@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use multiraft::GroupId;
 use ozone_config::Configuration;
+use ozone_daemon::tasks;
 use ozone_daemon::{diverged, recovery};
 use ozone_db::Store;
 use ozone_http::digests;
@@ -65,7 +66,7 @@ impl State {
         database::recover(&opening.database)?;
         let is_first = version.first_scm == identity.scm_id;
         let founds_group = is_first && !(version.has_run && opening.has_lost_log(settings)?);
-        let opened = tokio::task::spawn_blocking(move || opening.open()).await?;
+        let opened = tasks::spawn_blocking(move || opening.open()).await?;
         let (store, ledger) = opened.context("failed to load the state of SCM from disk")?;
         let voters = restore::voters(&settings.ratis_directory, group);
         if ledger.has_lost_history() && voters == [identity.scm_id.clone()] {

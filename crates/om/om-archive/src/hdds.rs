@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use async_trait::async_trait;
 use bytes::Bytes;
+use compile_once::compile_once;
 use futures_util::{StreamExt, stream};
 use hdds_client::archive::{Container, Contents, Locations, Mark, MarkedBlock};
 use hdds_client::block::sync_block;
@@ -112,6 +113,7 @@ impl Hdds {
     ///
     /// # Errors
     /// SCM failed. A container that cannot be listed stays without an owner.
+    #[compile_once]
     pub async fn describe_containers(&self) -> anyhow::Result<()> {
         let scm = &self.0.settings.scm;
         let Some(locations) = ask_scm(Locations::query(scm)).await? else { return Ok(()) };

@@ -5,7 +5,6 @@ use om_core::Operation;
 use om_proto::extended::Extended;
 use om_proto::{KeyArgs, OmRequest, OmResponse, Type};
 use ozone_daemon::audit::{self, Entry};
-use prost::Message;
 
 /// Request types whose action name in the audit log differs from the type's name.
 const ACTIONS: [(Type, &str); 20] = [
@@ -49,7 +48,7 @@ pub(crate) fn end(mut entry: Entry, answer: &Result<bytes::Bytes, RpcError>) -> 
     entry.failure = match answer {
         Err(error) => Some(error.to_string()),
         Ok(reply) if om_proto::partial::is_rejection(reply) => {
-            let reply = OmResponse::decode(reply.clone()).unwrap_or_default();
+            let reply = OmResponse::decoded(reply.clone()).unwrap_or_default();
             let message = reply.message.as_deref().unwrap_or_default();
             Some(format!("{} {message}", reply.status().as_str_name()))
         }

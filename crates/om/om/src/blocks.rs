@@ -25,6 +25,7 @@ use hdds_proto::hdds::{BlockId, ContainerBlockId, ExcludeListProto};
 use hdds_types::{DatanodeId, PipelineId, ReplicationConfig};
 use om_core::command::BlocksWanted;
 use om_proto::KeyLocation;
+use ozone_daemon::tasks;
 use parking_lot::Mutex;
 
 use crate::balance::SizeClass;
@@ -274,7 +275,7 @@ impl BlockPool {
             return;
         }
         let this = self.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             // A failure is only logged: the next create calls SCM itself and reports the error.
             if let Ok(_asking) = pool.asking.try_lock()
                 && let Err(error) = this.fetch(replication, pool.ahead(), &pool).await

@@ -11,6 +11,7 @@ use om_core::Failure;
 use om_core::quota::Amount;
 use om_core::quota::directories::Demand;
 use om_proto::Status;
+use ozone_daemon::tasks;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
@@ -81,7 +82,7 @@ impl DirectoryQuotas {
         let check = |unflushed| tables.look(|ns| demand.check(ns, unflushed));
         let flush = async {
             let buffer = tables.buffer.clone();
-            let flush = tokio::task::spawn_blocking(move || buffer.write_for_usage()).await;
+            let flush = tasks::spawn_blocking(move || buffer.write_for_usage()).await;
             Ok(flush.map_err(|error| Failure::new(Status::InternalError, error.to_string()))??)
         };
         self.admit_by(

@@ -13,6 +13,7 @@ use om_proto::{
     FileEncryptionInfoProto, OmRequest, Status,
 };
 use ozone_config::{ConfigError, Configuration, Unit};
+use ozone_daemon::tasks;
 use ozone_db::DbError;
 use tokio_util::sync::CancellationToken;
 
@@ -190,7 +191,7 @@ pub(crate) async fn warm_up(
         }
         wait = interval;
         let read = tables.clone();
-        let names = tokio::task::spawn_blocking(move || keys_of_buckets(&read)).await;
+        let names = tasks::spawn_blocking(move || keys_of_buckets(&read)).await;
         let error = match names {
             Ok(Ok(names)) => match provider.warm_up(&names).await {
                 Ok(()) => return,

@@ -13,9 +13,9 @@ use hadoop_rpc::sasl::Proof;
 use hadoop_rpc::server::{CallContext, Protocol};
 use om_proto::OmRequest;
 use ozone_config::{ConfigError, Configuration};
+use ozone_daemon::tasks;
 use ozone_transport::rustls::ServerConfig;
 use ozone_transport::{connections, protect};
-use prost::Message;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -117,7 +117,7 @@ impl GrpcServer {
                 protect(Box::pin(connections(listener)), tls),
                 stop.cancelled_owned(),
             );
-        let task = tokio::spawn(async move {
+        let task = tasks::spawn(async move {
             if let Err(error) = served.await {
                 tracing::error!(%error, "the gRPC server for S3 gateways failed");
             }
@@ -187,7 +187,7 @@ impl UnaryService<Bytes> for SubmitService {
 
 /// Derives the caller's claimed identity from the request, since gRPC has no authenticated session.
 fn context(request: &Request<Bytes>, call: usize) -> CallContext {
-    let body = OmRequest::decode(request.get_ref().clone()).unwrap_or_default();
+    let body = OmRequest::decoded(request.get_ref()).unwrap_or_default();
     let named = body.s3_authentication.and_then(|s3| s3.access_id);
     let named = named.or_else(|| body.user_info.and_then(|info| info.user_name));
     let user = named.filter(|name| !name.is_empty()).unwrap_or_else(users::process_user);

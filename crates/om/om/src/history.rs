@@ -13,6 +13,7 @@ use hdds_client::scm::{ScmClient, ScmClientSettings, ScmError};
 use hdds_proto::recovery::{Cause, Command, Epoch, METHOD, Request, Response, Retain, Standing};
 use om_core::epoch;
 use ozone_config::Configuration;
+use ozone_daemon::tasks;
 use ozone_daemon::{durable, removed};
 use ozone_db::{DbError, Store};
 use ozone_http::diagnosis::{Finding, Kind};
@@ -226,14 +227,14 @@ impl History {
 
     async fn was_released(&self, epoch: &Epoch) -> bool {
         let path = self.released_file();
-        let text = tokio::task::spawn_blocking(move || std::fs::read_to_string(path)).await;
+        let text = tasks::spawn_blocking(move || std::fs::read_to_string(path)).await;
         matches!(text, Ok(Ok(text)) if text.trim().parse() == Ok(epoch.number))
     }
 
     /// Ends the hold on this member, for an SCM that keeps no holds.
     pub async fn release_locally(&self) -> anyhow::Result<()> {
         let (path, text) = (self.released_file(), format!("{}\n", self.epoch()?.number));
-        let written = tokio::task::spawn_blocking(move || durable::replace(&path, text.as_bytes()));
+        let written = tasks::spawn_blocking(move || durable::replace(&path, text.as_bytes()));
         written.await?.with_context(|| format!("failed to write {RELEASED_FILE}"))
     }
 
@@ -244,7 +245,7 @@ impl History {
         );
         tracing::error!("this Ozone Manager stops: {reason}");
         let directory = self.settings.directory.clone();
-        let noted = tokio::task::spawn_blocking(move || removed::note(&directory, "om", &reason));
+        let noted = tasks::spawn_blocking(move || removed::note(&directory, "om", &reason));
         if let Ok(Err(error)) = noted.await {
             tracing::error!(%error, "failed to record that this member was removed");
         }

@@ -8,6 +8,7 @@ use hadoop_rpc::server::RpcServer;
 use hdds_security::certificate;
 use om_proto::ServiceInfo;
 use ozone_config::Configuration;
+use ozone_daemon::tasks;
 use ozone_http::axum::{Router, response::IntoResponse, routing::get};
 use ozone_http::diagnosis::{self, Check, Finding, Kind, Observation};
 use ozone_http::health::{self, Condition, Probe, Readiness};
@@ -82,7 +83,7 @@ fn diagnosis(service: &Service) -> Router {
             // Only a call to SCM clears a cluster id mismatch, and an idle OM makes none.
             let (scm, scm_blocks) = (scm.clone(), scm_blocks.clone());
             let calls = async move { tokio::join!(scm.get_scm_info(), scm_blocks.get_scm_info()) };
-            tokio::spawn(tokio::time::timeout(RECHECK_TIMEOUT, calls));
+            tasks::spawn(tokio::time::timeout(RECHECK_TIMEOUT, calls));
         }
         for (scm, error) in mismatches {
             findings.push(Finding::new(Kind::OtherCluster, scm.to_string()).because(error));

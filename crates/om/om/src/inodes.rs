@@ -8,6 +8,7 @@ use om_core::{Failure, Namespace, command};
 use om_proto::extended::{Extended, write_result};
 use om_proto::inode::{Action, Change, Query, Question};
 use om_proto::{OmRequest, fields, partial};
+use ozone_daemon::tasks;
 use prost::encoding::{decode_key, decode_varint};
 
 use crate::parts::Service;
@@ -72,7 +73,7 @@ impl Service {
         if !is_slow {
             return answer();
         }
-        tokio::task::spawn_blocking(answer)
+        tasks::spawn_blocking(answer)
             .await
             .map_err(|error| RpcError::io(format!("failed to read an inode: {error}")))?
     }

@@ -7,7 +7,6 @@ use hadoop_rpc::server::RpcError;
 use om_core::command::key::new_blocks::NewBlocks;
 use om_proto::gateways::{log_index, with_log_index};
 use om_proto::{KeyLocation, OmRequest, OmResponse};
-use prost::Message;
 
 use crate::locations::Known;
 use crate::parts::Service;
@@ -52,7 +51,7 @@ impl Service {
 /// The writer allocates what it lacks, and its commit frees the rest. A second open key would leave the first to expire, and that
 /// cannot be aborted, since another attempt of the call may have reached the client.
 fn with_writable_blocks(located: &Bytes) -> Option<Bytes> {
-    let mut response = OmResponse::decode(located.clone()).ok()?;
+    let mut response = OmResponse::decoded(located.clone()).ok()?;
     let key = match &mut response.create_key_response {
         Some(created) => &mut created.key_info,
         None => &mut response.create_file_response.as_mut()?.key_info,

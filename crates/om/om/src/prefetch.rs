@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use om_core::{Agreed, Namespace, command};
+use ozone_daemon::tasks;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -60,7 +61,7 @@ impl Prefetcher {
     fn spawn(self: &Arc<Self>, work: impl FnOnce(&Self) + Send + 'static) {
         if let Ok(thread) = self.threads.clone().try_acquire_owned() {
             let this = self.clone();
-            tokio::task::spawn_blocking(move || {
+            tasks::spawn_blocking(move || {
                 work(&this);
                 drop(thread);
             });

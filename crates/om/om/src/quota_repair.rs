@@ -10,6 +10,7 @@ use om_core::command::server::quota_repair;
 use om_core::{Agreed, Namespace, OmError, TableCache, tables};
 use om_proto::{OmRequest, QuotaRepairRequest, Status, Type};
 use ozone_daemon::discard::{Reason, discard};
+use ozone_daemon::tasks;
 use ozone_db::Store;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use parking_lot::Mutex;
@@ -86,7 +87,7 @@ impl QuotaRepair {
             };
         }
         let repair = self.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let outcome = repair.run(buckets).await;
             let mut state = repair.state.lock();
             state.is_running = false;
@@ -114,7 +115,7 @@ impl QuotaRepair {
         let (buffer, tables) = (tables.buffer.clone(), tables.current.get());
         let agreed = settings.rules.agreed;
         let directory = settings.directory.clone();
-        let counted = tokio::task::spawn_blocking(move || {
+        let counted = tasks::spawn_blocking(move || {
             // Flush first, so that every write acknowledged before the call is counted.
             buffer.flush_all()?;
             count(tables.store(), &agreed, &directory, &buckets)

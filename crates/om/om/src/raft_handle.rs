@@ -15,7 +15,6 @@ use om_core::{OmError, command};
 use om_proto::{LayoutVersion, OmRequest, OmResponse, Status, Type};
 use ozone_http::rivals::Leader;
 use ozone_http::suspension::Suspension;
-use prost::Message;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -202,7 +201,7 @@ impl RaftHandle {
         request.client_id = format!("om-{}", self.own_client);
         stamp_layout_version(&mut request);
         let bytes = self.propose(self.own_call(), Box::new(request)).await?;
-        OmResponse::decode(bytes).map_err(|error| {
+        OmResponse::decoded(bytes).map_err(|error| {
             RpcError::new(
                 "java.io.IOException",
                 format!("failed to decode the response to an internal request: {error}"),
@@ -258,7 +257,7 @@ impl RaftHandle {
             Some(extension) => [&stamp[..], &extension[..]].concat().into(),
             None => stamp,
         });
-        let message = Bytes::from(request.encode_to_vec());
+        let message = Bytes::from(request.encoded());
         let context: multiraft::Context = request;
         ClientRequest { client, call, message, context: Some(context) }
     }

@@ -20,6 +20,7 @@ use om_core::{Agreed, Failure, Namespace, TableCache, tables};
 use om_proto::fsck::{
     Inconsistency, Referrer, ScanRequest, ScanResponse, ScanState, Scope, ServiceInfo,
 };
+use ozone_daemon::tasks;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use parking_lot::Mutex;
 use prost::Message;
@@ -102,8 +103,7 @@ impl ReferenceScans {
         let slot = self.slots.clone().try_acquire_owned();
         let slot = slot.with_context(|| format!("{SCANS_MAX} scans are running; retry later"))?;
         let starting = self.context.clone();
-        let (info, pages) =
-            tokio::task::spawn_blocking(move || spawn(&starting, scope, slot)).await??;
+        let (info, pages) = tasks::spawn_blocking(move || spawn(&starting, scope, slot)).await??;
         let id = self.access.ids.next();
         self.running.lock().insert(id, Running { pages, sent: 1, asked: Instant::now() });
         let state = ScanState::Running.into();
@@ -112,7 +112,7 @@ impl ReferenceScans {
 
     async fn next_page(&self, id: u64, running: Running) -> ScanResponse {
         let pages = running.pages.clone();
-        let page = match tokio::task::spawn_blocking(move || pages.recv_timeout(PAGE_WAIT)).await {
+        let page = match tasks::spawn_blocking(move || pages.recv_timeout(PAGE_WAIT)).await {
             Ok(Ok(page)) => page,
             Ok(Err(RecvTimeoutError::Timeout)) => ended(ScanState::Running, ""),
             _ => ended(ScanState::Expired, ""),

@@ -24,7 +24,6 @@ use om_proto::{
     ReadConsistencyProto, RefetchSecretKeyResponse, SafeMode, SetSafeModeResponse, Status, Type,
     gateways, partial,
 };
-use prost::Message;
 use uuid::Uuid;
 
 use crate::ids::random_bytes;
@@ -275,7 +274,7 @@ fn parse(bytes: Bytes) -> Result<Box<OmRequest>, RpcError> {
         RpcError::new("com.google.protobuf.InvalidProtocolBufferException", message)
     };
     let mut request = Box::<OmRequest>::default();
-    request.merge(&*bytes).map_err(|error| malformed(error.to_string()))?;
+    request.merge_from(&bytes).map_err(|error| malformed(error.to_string()))?;
     let mut missing = Vec::new();
     if Type::try_from(request.cmd_type).is_err() {
         missing.push("cmdType");
@@ -618,6 +617,8 @@ fn wants_nearest_first(request: &OmRequest) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message;
+
     use super::*;
 
     #[test]

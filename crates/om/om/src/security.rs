@@ -20,6 +20,7 @@ use hdds_security::certificate::{Files, Store};
 use ozone_config::{Configuration, Unit};
 use ozone_daemon::directories::security_directory;
 use ozone_daemon::properties;
+use ozone_daemon::tasks;
 use ozone_transport::Credentials;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -154,8 +155,8 @@ impl Security {
             }
         };
         [
-            tokio::spawn(self.secrets.clone().run(stop.clone())),
-            tokio::spawn(renew_certificates(
+            tasks::spawn(self.secrets.clone().run(stop.clone())),
+            tasks::spawn(renew_certificates(
                 self.holder.clone(),
                 self.serial.clone(),
                 changed,

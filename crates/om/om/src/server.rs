@@ -14,6 +14,7 @@ use hdds_client::scm::ScmBlockClient;
 use hdds_client::security::{SecuritySettings, Service as Daemon};
 use hdds_client::{BlockSettings, Datanodes};
 use ozone_config::Configuration;
+use ozone_daemon::tasks;
 use ozone_http::{HttpServer, PageClient, Ports, digests};
 use ozone_transport::{Credentials, Dialer, Peers};
 use tokio::task::JoinHandle;
@@ -175,7 +176,7 @@ impl Om {
         let pool = service.blocks.pool.clone();
         let locations = service.locations.clone().watch(datanodes.clone(), pool, stop.clone());
         let mut background = spawn_leader_services(&service, scm_blocks, datanodes, stop);
-        background.push(tokio::spawn(locations));
+        background.push(tasks::spawn(locations));
         background.push(spawn_clock(conf, settings, pages, stop)?);
         background.extend(spawn_member_services(&service, stop));
         match start {
@@ -183,13 +184,13 @@ impl Om {
             Start::Bootstrap { .. } => Bootstrapper::of(conf, settings)?.join(pages).await?,
             Start::Replacement => {
                 let rejoin = empty::rejoin(service.membership.clone(), stop.clone());
-                background.push(tokio::spawn(rejoin));
+                background.push(tasks::spawn(rejoin));
             }
         }
         let stop_archive = CancellationToken::new();
         let archiving = (
             stop_archive.clone().drop_guard(),
-            tokio::spawn(service.archive.clone().run(stop_archive)),
+            tasks::spawn(service.archive.clone().run(stop_archive)),
         );
         let (machine, stop) = (storage.machine.clone(), stop.clone());
         Ok(Self { service, machine, rpc, grpc, http, stop, background, archiving })
@@ -272,7 +273,7 @@ impl Om {
         let tables = self.service.tables.clone();
         let (buffer, tables) = (tables.buffer.clone(), tables.current.get());
         let stop = move || buffer.stop().and_then(|()| om_core::parts::export(&**tables.store()));
-        tokio::task::spawn_blocking(stop).await??;
+        tasks::spawn_blocking(stop).await??;
         Ok(())
     }
 }
@@ -394,33 +395,33 @@ fn spawn_leader_services(
     let reserved = service.blocks.reserved.clone();
     let signals = || service.snapshot_signals.clone();
     let mut tasks = vec![
-        tokio::spawn(key_deleting::run(context(), scm.clone(), stop())),
-        tokio::spawn(directory_deleting::run(context(), stop())),
-        tokio::spawn(open_key_cleanup::run(context(), service.preparer.lengths.clone(), stop())),
-        tokio::spawn(expired_leases::close_abandoned(
+        tasks::spawn(key_deleting::run(context(), scm.clone(), stop())),
+        tasks::spawn(directory_deleting::run(context(), stop())),
+        tasks::spawn(open_key_cleanup::run(context(), service.preparer.lengths.clone(), stop())),
+        tasks::spawn(expired_leases::close_abandoned(
             context(),
             service.preparer.lengths.clone(),
             stop(),
         )),
-        tokio::spawn(reserved_block_cleanup::run(context(), scm, reserved, stop())),
-        tokio::spawn(upload_cleanup::run(context(), stop())),
-        tokio::spawn(lifecycle::run(context(), stop())),
-        tokio::spawn(conversion::run(converter, service.conversions_changed.clone(), stop())),
-        tokio::spawn(trash::run(context(), service.preparer.clone(), stop())),
-        tokio::spawn(snapshots::purge(context(), signals(), stop())),
-        tokio::spawn(snapshots::follow_schedules(
+        tasks::spawn(reserved_block_cleanup::run(context(), scm, reserved, stop())),
+        tasks::spawn(upload_cleanup::run(context(), stop())),
+        tasks::spawn(lifecycle::run(context(), stop())),
+        tasks::spawn(conversion::run(converter, service.conversions_changed.clone(), stop())),
+        tasks::spawn(trash::run(context(), service.preparer.clone(), stop())),
+        tasks::spawn(snapshots::purge(context(), signals(), stop())),
+        tasks::spawn(snapshots::follow_schedules(
             context(),
             service.preparer.clone(),
             signals(),
             stop(),
         )),
-        tokio::spawn(service.history.clone().watch(service.raft.clone(), stop())),
-        tokio::spawn(container_descriptions::run(context(), stop())),
-        tokio::spawn(snapshots::update_sizes(context(), stop())),
+        tasks::spawn(service.history.clone().watch(service.raft.clone(), stop())),
+        tasks::spawn(container_descriptions::run(context(), stop())),
+        tasks::spawn(snapshots::update_sizes(context(), stop())),
     ];
     if let Some(secured) = &service.access.secured {
         let interval = secured.security.removal_interval;
-        tasks.push(tokio::spawn(token_removal::run(context(), interval, stop())));
+        tasks.push(tasks::spawn(token_removal::run(context(), interval, stop())));
     }
     tasks
 }
@@ -434,24 +435,24 @@ fn spawn_clock(
 ) -> anyhow::Result<JoinHandle<()>> {
     let peers = clock::peers(conf, settings, pages)?;
     let comparing = settings.clock.clone().run(pages.clone(), move || peers.clone());
-    Ok(tokio::spawn(stop.clone().run_until_cancelled_owned(comparing).map(|_| ())))
+    Ok(tasks::spawn(stop.clone().run_until_cancelled_owned(comparing).map(|_| ())))
 }
 
 /// Starts the services that work on every member.
 fn spawn_member_services(service: &Service, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
     let Service { membership, tables, raft, .. } = service;
     let mut tasks = vec![
-        tokio::spawn(feature_level::watch(membership.clone(), stop.clone())),
-        tokio::spawn(agreement::watch(
+        tasks::spawn(feature_level::watch(membership.clone(), stop.clone())),
+        tasks::spawn(agreement::watch(
             membership.clone(),
             tables.clone(),
             service.archive.clone(),
             stop.clone(),
         )),
-        tokio::spawn(raft.clone().give_way_without_disk(tables.current.clone(), stop.clone())),
+        tasks::spawn(raft.clone().give_way_without_disk(tables.current.clone(), stop.clone())),
     ];
     if let Some(provider) = service.preparer.key_provider.clone() {
-        tasks.push(tokio::spawn(encryption::warm_up(provider, tables.clone(), stop.clone())));
+        tasks.push(tasks::spawn(encryption::warm_up(provider, tables.clone(), stop.clone())));
     }
     if let Some(secured) = &service.access.secured {
         tasks.extend(secured.security.run(&service.settings.directory, stop));

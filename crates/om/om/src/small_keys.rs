@@ -155,7 +155,7 @@ impl Service {
             return committed;
         }
         let rejected =
-            OmResponse::decode(created).map_err(|error| RpcError::io(error.to_string()))?;
+            OmResponse::decoded(created).map_err(|error| RpcError::io(error.to_string()))?;
         Ok(encode(&OmResponse { cmd_type: Type::CommitKey.into(), ..rejected }))
     }
 
@@ -196,7 +196,7 @@ impl Service {
 
     /// Aborts the open key of a commit that was rejected: the client does not know its id. It expires if this fails.
     async fn abort_created(&self, user: &str, created: Bytes) {
-        let created = OmResponse::decode(created).ok().and_then(|reply| reply.create_key_response);
+        let created = OmResponse::decoded(created).ok().and_then(|reply| reply.create_key_response);
         let id = created.and_then(|open| Some(OpenKeyId::new(open.key_info.as_ref()?, open.id?)));
         let Some(id) = id else { return };
         if let Ok(Some(plan)) = self.tables.look(|ns| abort::plan(ns, &id, user, Some(user)))

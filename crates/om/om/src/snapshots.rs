@@ -17,6 +17,7 @@ use om_core::snapshots::View;
 use om_core::{Failure, Namespace, TableCache, command};
 use om_proto::snapshot::PlanRestore;
 use om_proto::{OmRequest, Status};
+use ozone_daemon::tasks;
 
 pub(crate) use checkpoints::{FOLDER, SnapshotCheckpoints};
 pub(crate) use diff_jobs::{DiffJobs, DiffSettings};
@@ -57,7 +58,7 @@ impl Service {
         }
         let (service, user, principal) =
             (self.clone(), context.user.clone(), context.principal.clone());
-        let planned = tokio::task::spawn_blocking(move || {
+        let planned = tasks::spawn_blocking(move || {
             let Service { tables, access, raft, .. } = &*service;
             let flushed = match tables.look(|ns| restore::needs_flush(&query, ns)) {
                 true => tables.buffer.write_for_usage().map_err(Failure::Store),
@@ -92,8 +93,7 @@ impl Service {
         let checkpoints = self.tables.checkpoints.clone();
         let is_checkpoint = inside.snapshot.is_checkpoint;
         let open = move || Ok((inside.snapshot.view(&|id| checkpoints.open(id))?, inside));
-        let opened =
-            if is_checkpoint { tokio::task::spawn_blocking(open).await } else { Ok(open()) };
+        let opened = if is_checkpoint { tasks::spawn_blocking(open).await } else { Ok(open()) };
         let opened: Result<_, Failure> =
             opened.map_err(|error| Failure::new(Status::InternalError, error.to_string()))?;
         opened.map(|(view, inside)| Some((inside, view)))

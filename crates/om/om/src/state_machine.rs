@@ -15,7 +15,6 @@ use om_core::snapshots::checkpoints::CheckpointEffect;
 use om_core::{Agreed, Applied, Namespace, TableCache, command};
 use om_proto::{OmRequest, Type};
 use ozone_db::DbError;
-use prost::Message;
 use tokio::sync::watch;
 
 use crate::current::CurrentTables;
@@ -101,9 +100,9 @@ impl OmStateMachine {
             // The reply is not persisted: a retry after a restart must run the request again.
             tables.apply(applied, changes);
             self.upgrade.carry_out(&effect, applied, &self.buffer, &mut reply);
-            return Ok(Bytes::from(reply.encode_to_vec()));
+            return Ok(Bytes::from(reply.encoded()));
         }
-        let reply = Bytes::from(reply.encode_to_vec());
+        let reply = Bytes::from(reply.encoded());
         let apply = || {
             if is_kept {
                 self.buffer.replies().add(&client, call, at.index, &reply);

@@ -14,7 +14,6 @@ use om_proto::extended::Extended;
 use om_proto::inode::{Action, CallOrigin};
 use om_proto::partial::is_rejection;
 use om_proto::{OmRequest, OmResponse, Status, UserInfo, conversion};
-use prost::Message;
 
 use crate::allocator::{session_that_ends, session_that_opens};
 use crate::new_blocks::{self, Located};
@@ -184,7 +183,7 @@ impl Service {
     /// Adds pipelines and tokens to the last blocks in a lease recovery response. If the lookup
     /// fails, the client gets an error and may retry.
     async fn with_pipelines(&self, context: &CallContext, bytes: Bytes) -> Bytes {
-        let Ok(mut reply) = OmResponse::decode(bytes.clone()) else { return bytes };
+        let Ok(mut reply) = OmResponse::decoded(bytes.clone()) else { return bytes };
         let Some(recovery) = &mut reply.recover_lease_response else { return bytes };
         Box::pin(self.locations.omit_unwritten(recovery)).await;
         let blocks = command::blocks_under_recovery(&mut reply);
@@ -248,5 +247,5 @@ pub(crate) fn error_response(request: &OmRequest, error: OmError) -> Bytes {
 }
 
 pub(crate) fn encode(reply: &OmResponse) -> Bytes {
-    Bytes::from(reply.encode_to_vec())
+    Bytes::from(reply.encoded())
 }

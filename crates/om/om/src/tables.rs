@@ -6,6 +6,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use om_core::{Agreed, Namespace};
 use ozone_daemon::archive::Copy;
+use ozone_daemon::tasks;
 use ozone_db::DbError;
 
 use crate::current::CurrentTables;
@@ -42,7 +43,7 @@ impl Tables {
         look: impl FnOnce(&Namespace<'_>) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Stopped> {
         let tables = self.clone();
-        Ok(tokio::task::spawn_blocking(move || tables.look(look)).await??)
+        Ok(tasks::spawn_blocking(move || tables.look(look)).await??)
     }
 
     /// A checkpoint of `om.db` with every write that was acknowledged before the call. Blocks on the disk.

@@ -3,6 +3,7 @@
 
 use om_core::OmError;
 use om_proto::{DbUpdatesRequest, DbUpdatesResponse, OmRequest, Status};
+use ozone_daemon::tasks;
 use ozone_db::{Updates, UpdatesError};
 
 use crate::tables::Tables;
@@ -30,7 +31,7 @@ impl Tables {
         let sequence = request.sequence_number;
         let tables = self.current.get();
         let read = move || tables.store().updates_since(sequence, count, ANSWER_BYTES_MAX);
-        match tokio::task::spawn_blocking(read).await {
+        match tasks::spawn_blocking(read).await {
             Ok(result) => answer(result),
             Err(error) => Err(OmError::new(Status::InternalError, error.to_string())),
         }

@@ -11,6 +11,7 @@ use om_core::{Namespace, command};
 use om_proto::OmRequest;
 use om_proto::extended::Extended;
 use om_proto::usage::{Capacity, Response};
+use ozone_daemon::tasks;
 
 use crate::parts::Service;
 use crate::submit::{encode, error_response};
@@ -36,7 +37,7 @@ impl Service {
         }
         let (service, user, principal) =
             (self.clone(), context.user.clone(), context.principal.clone());
-        let answered = tokio::task::spawn_blocking(move || {
+        let answered = tasks::spawn_blocking(move || {
             let Service { tables, access, raft, .. } = &*service;
             // Flush first, because usage totals cover only flushed rows.
             let flushed = tables.buffer.write_for_usage();

@@ -12,7 +12,6 @@ use om_core::rules::{Rules, Vault};
 use om_proto::{OmRequest, OmResponse, Type};
 use ozone_config::Configuration;
 use ozone_daemon::master_keys::MasterKeys;
-use prost::Message;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 
 use crate::ids::random_bytes;
@@ -90,7 +89,7 @@ pub(crate) fn seal(rules: &Rules, request: &mut OmRequest) -> Result<(), OmError
 
 /// Decrypts the S3 secret in an encoded response, for the client.
 pub(crate) fn open(rules: &Rules, bytes: Bytes) -> Bytes {
-    let Ok(mut reply) = OmResponse::decode(bytes.clone()) else { return bytes };
+    let Ok(mut reply) = OmResponse::decoded(bytes.clone()) else { return bytes };
     let made = reply.get_s3_secret_response.as_deref_mut().map(|it| &mut it.s3_secret);
     let assigned = reply
         .tenant_assign_user_access_id_response

@@ -422,7 +422,7 @@ impl OzoneClient {
                 other => break other?,
             }
         };
-        let mut response = Box::new(decode::<OmResponse>(encoded.clone())?);
+        let mut response = Box::new(crate::om::decode_response(encoded.clone())?);
         if response.status != i32::from(Status::Ok) {
             return Err(status_error(response.status, response.message.take()));
         }

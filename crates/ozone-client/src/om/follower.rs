@@ -14,7 +14,6 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 use hadoop_rpc::client::{CallError, CallId};
 use om_proto::{InfoVolumeRequest, OmRequest, ReadConsistencyProto, Type};
-use prost::Message;
 use tokio::time::{sleep, timeout};
 
 use super::failover::{self, Outcome};
@@ -131,9 +130,9 @@ impl OmClient {
 
     /// Another follower must reject the read, because it would wait for a silent leader as well.
     async fn read_at_leader(&self, id: CallId, body: Bytes) -> Result<Bytes, ClientError> {
-        let mut request: OmRequest = super::decode(body)?;
+        let mut request = OmRequest::decoded(&body).map_err(|error| super::undecodable(&error))?;
         request.read_consistency_hint = hint(ReadConsistencyProto::Default);
-        self.call(SUBMIT, id.again(), request.encode_to_vec().into()).await
+        self.call(SUBMIT, id.again(), request.encoded().into()).await
     }
 
     fn follower_failed(&self, error: &CallError) {
@@ -188,7 +187,7 @@ impl OmClient {
             read_consistency_hint: hint(ReadConsistencyProto::LinearizableAllowFollower),
             ..OmRequest::default()
         };
-        let (id, body) = (inner.rpc.next_call(), request.encode_to_vec().into());
+        let (id, body) = (inner.rpc.next_call(), request.encoded().into());
         match timeout(PROBE_TIMEOUT, self.call_one(&inner.targets[0], SUBMIT, id, body)).await {
             Ok(Err(error)) => failover::classify(&error, &inner.targets) == Outcome::Denied,
             response => response.is_ok(),

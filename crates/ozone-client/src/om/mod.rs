@@ -390,7 +390,7 @@ impl OmClient {
     /// [`ClientError::Rpc`] if no leader answered.
     #[compile_once]
     pub async fn exchange(&self, request: OmRequest) -> Result<OmResponse, ClientError> {
-        decode(self.ask(request).await?)
+        decode_response(self.ask(request).await?)
     }
 
     /// Sends a request and returns the undecoded response. The future is boxed so that it is
@@ -423,9 +423,9 @@ impl OmClient {
         request.read_consistency_hint = hint(consistency);
         if Extended::from_request(&request).is_some() {
             request.set_cmd_type(Type::UnknownCommand);
-            return Box::pin(self.ask_extended(request.encode_to_vec().into()));
+            return Box::pin(self.ask_extended(request.encoded().into()));
         }
-        let body = Bytes::from(request.encode_to_vec());
+        let body = Bytes::from(request.encoded());
         let method = match request.cmd_type() {
             Type::TransferLeadership => Method { search_delay: ADMIN_SEARCH_DELAY, ..SUBMIT },
             _ => SUBMIT,
@@ -658,9 +658,15 @@ fn hint(consistency: ReadConsistencyProto) -> Option<Box<ReadConsistencyHint>> {
 
 /// Decodes an OM response, or the subset of its fields that `T` declares.
 pub(crate) fn decode<T: Message + Default>(answer: Bytes) -> Result<T, ClientError> {
-    T::decode(answer).map_err(|error| {
-        ClientError::Rpc(format!("failed to decode the Ozone Manager's response: {error}"), None)
-    })
+    T::decode(answer).map_err(|error| undecodable(&error))
+}
+
+pub(crate) fn decode_response(response: Bytes) -> Result<OmResponse, ClientError> {
+    OmResponse::decoded(response).map_err(|error| undecodable(&error))
+}
+
+fn undecodable(error: &prost::DecodeError) -> ClientError {
+    ClientError::Rpc(format!("failed to decode the Ozone Manager's response: {error}"), None)
 }
 
 /// Converts a status other than OK and its message into an error.

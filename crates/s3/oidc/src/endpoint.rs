@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
+use compile_once::compile_once;
 use http::{Request, Response, header};
 use http_body_util::{BodyExt, Full, Limited};
 use ozone_http::{HttpClient, http_client_with};
@@ -58,6 +59,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// The provider does not respond, or the URL is less secure than the issuer's.
+    #[compile_once]
     pub async fn send(&self, mut request: Request<Full<Bytes>>) -> anyhow::Result<Response<Bytes>> {
         let url = request.uri().clone();
         ensure!(
@@ -99,6 +101,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// The provider does not respond, or calls itself by another URL.
+    #[compile_once]
     pub async fn discover(&self) -> anyhow::Result<Discovery> {
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
         let found: Discovery = serde_json::from_slice(&self.get(&url).await?)

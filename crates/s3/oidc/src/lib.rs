@@ -18,6 +18,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use compile_once::compile_once;
 use jsonwebtoken::errors::ErrorKind;
 use serde_json::{Map, Value};
 
@@ -162,6 +163,7 @@ impl Issuer {
     ///
     /// # Errors
     /// See [`TokenError`].
+    #[compile_once]
     pub async fn verify(&self, token: &str, audiences: &[String]) -> Result<Claims, TokenError> {
         let claims = match &self.keys {
             Keys::Given(keys) => keys.verify(token)?,
@@ -190,6 +192,7 @@ impl Issuer {
     ///
     /// # Errors
     /// See [`TokenError`].
+    #[compile_once]
     pub async fn verify_id_token(
         &self,
         token: &str,

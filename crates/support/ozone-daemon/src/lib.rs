@@ -38,6 +38,7 @@ pub mod recovery;
 pub mod release;
 pub mod removed;
 pub mod stop;
+pub mod tasks;
 pub mod topology_schema;
 
 pub use clock::now_ms;

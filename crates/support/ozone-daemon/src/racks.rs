@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use compile_once::compile_once;
 use ozone_config::{Configuration, decode_text};
 use tokio::process::Command;
 
@@ -74,6 +75,7 @@ impl Racks {
     }
 
     /// Returns the host's rack, if found, and warnings for the operator.
+    #[compile_once]
     async fn resolve(&self, address: &str, host: &str) -> (Option<String>, Vec<String>) {
         let found = match self {
             Self::One => Ok((None, Vec::new())),

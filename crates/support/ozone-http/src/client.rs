@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
+use compile_once::compile_once;
 use hadoop_auth::Login;
 use hadoop_auth::http::Audience;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
@@ -142,6 +143,7 @@ impl PageClient {
     ///
     /// # Errors
     /// The daemon is unreachable, or the login has expired.
+    #[compile_once]
     pub async fn send(
         &self,
         address: &str,

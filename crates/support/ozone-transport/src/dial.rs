@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use compile_once::compile_once;
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
@@ -125,6 +126,7 @@ impl Dialer {
     ///
     /// # Errors
     /// The connection fails, or the server's certificate is not trusted.
+    #[compile_once]
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
         Ok(self.wrap(match &self.tls {
             None => endpoint.connect().await?,

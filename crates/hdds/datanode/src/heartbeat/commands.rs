@@ -16,6 +16,7 @@ use hdds_proto::hdds::{
 use hdds_types::ContainerId;
 use multiraft::{ClientRequest, GroupId, MultiRaft, RaftError, Role};
 use ozone_daemon::now_ms;
+use ozone_daemon::tasks;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 use tokio_util::sync::CancellationToken;
 
@@ -137,7 +138,7 @@ async fn execute(node: &Arc<Node>, queued: QueuedCommand, new_pipelines: &mut Ne
             }
         }
         Type::RefreshVolumeUsageInfo => {
-            let measured = tokio::task::spawn_blocking(move || {
+            let measured = tasks::spawn_blocking(move || {
                 services.store.volumes().iter().for_each(|volume| volume.measure_used());
             });
             // A panic there is logged by the runtime.
@@ -182,7 +183,7 @@ async fn create_pipeline(
         Ok(()) => tracing::info!(pipeline = %id, peers = peers.len(), "pipeline created"),
         Err(RaftError::AlreadyExists(_)) => {
             let (raft, peers) = (services.raft.clone(), peers.clone());
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 if let Err(error) = hand_over(&raft, id.0, &peers).await {
                     tracing::warn!(pipeline = %id, %error, "failed to transfer pipeline leadership");
                 }
@@ -195,7 +196,7 @@ async fn create_pipeline(
             // with full disks again.
             node.outbox.report_node_now();
             let (node, detail) = (node.clone(), error.to_string());
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 tokio::time::sleep(PIPELINE_FAILED_PAUSE).await;
                 let reason = close_pipeline_info::Reason::PipelineFailed;
                 node.outbox.close_pipeline(id, reason, detail);
@@ -211,7 +212,7 @@ async fn create_pipeline(
     for peer in peers.clone() {
         if peer.id != own.as_bytes() {
             let (raft, peers) = (services.raft.clone(), peers.clone());
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 if let Err(error) = raft.add_group_on_peer(&peer, id.0, &peers).await {
                     tracing::debug!(pipeline = %id, peer = peer.address, %error, "failed to notify a pipeline member");
                 }
@@ -280,7 +281,7 @@ async fn close_pipeline(
     let peers = info.map(|info| info.peers).unwrap_or_default();
     for peer in peers.into_iter().filter(|peer| peer.id != own.as_bytes()) {
         let raft = services.raft.clone();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             if let Err(error) = raft.remove_group_on_peer(&peer, id.0).await {
                 tracing::debug!(pipeline = %id, peer = peer.address, %error, "failed to notify a pipeline member");
             }
@@ -319,7 +320,7 @@ async fn close_container(
     if let (Some(Closing::ThroughPipeline), Some(group)) = (closing.await, group) {
         let (node, services) = (node.clone(), services.clone());
         // Every member submits the close, but only the leader's submission takes effect.
-        tokio::spawn(async move { submit_close(&node, &services, group, id, token).await });
+        tasks::spawn(async move { submit_close(&node, &services, group, id, token).await });
     }
 }
 
@@ -410,8 +411,7 @@ async fn delete_blocks(
     services: Arc<Services>,
     command: DeleteBlocksCommandProto,
 ) {
-    let accepted =
-        tokio::task::spawn_blocking(move || services.dispatcher.accept_deletions(&command));
+    let accepted = tasks::spawn_blocking(move || services.dispatcher.accept_deletions(&command));
     // A panic there is logged by the runtime; SCM repeats what is not acknowledged.
     if let Ok(status) = accepted.await {
         node.outbox.command_done(&status);
@@ -429,7 +429,7 @@ async fn set_state(node: &Arc<Node>, command: &SetNodeOperationalStateCommandPro
     };
     tracing::info!(%state, expiry, "operational state set");
     let path = node.id_path();
-    let written = tokio::task::spawn_blocking(move || identity.write(&path)).await;
+    let written = tasks::spawn_blocking(move || identity.write(&path)).await;
     if let Ok(Err(error)) = written {
         tracing::error!("failed to save the operational state: {error:#}");
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hdds_types::PipelineId;
+use ozone_daemon::tasks;
 use tokio::time::{Instant, sleep};
 
 use super::Outbox;
@@ -45,7 +46,7 @@ impl NewPipelines {
         let first_close = pipeline.first_close.get_or_insert_with(|| {
             tracing::info!(pipeline = %id, "deferred the close of a new pipeline until SCM repeats it");
             let outbox = outbox.clone();
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 for _ in 0..2 {
                     sleep(REPORT_DELAY).await;
                     outbox.report_pipelines_now();

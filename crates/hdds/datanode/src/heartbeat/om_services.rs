@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use hdds_types::container::OM_SERVICES_REMEMBERED_MAX;
 use ozone_daemon::durable;
+use ozone_daemon::tasks;
 use tokio::sync::Mutex;
 
 const FILE: &str = "ozonide-om-services";
@@ -54,7 +55,7 @@ impl OmServices {
         };
         if !stored.as_ref().is_some_and(is_complete) {
             let path = self.path.clone();
-            *stored = Some(tokio::task::spawn_blocking(move || extend(&path, named)).await??);
+            *stored = Some(tasks::spawn_blocking(move || extend(&path, named)).await??);
         }
         Ok(stored.iter().flatten().cloned().collect())
     }

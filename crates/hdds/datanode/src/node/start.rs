@@ -13,6 +13,7 @@ use anyhow::Context;
 use container_store::{ContainerStore, StoreSettings};
 use multiraft::MultiRaft;
 use ozone_daemon::permissions;
+use ozone_daemon::tasks;
 use ozone_transport::{Addressee, Peers};
 use tokio::net::TcpListener;
 
@@ -41,7 +42,10 @@ impl Node {
     ) -> anyhow::Result<Arc<Services>> {
         // In a task, because a start that is cancelled half way would leave Raft running and the disks open.
         let (node, cluster_id) = (self.clone(), cluster_id.to_owned());
-        self.tasks.spawn(async move { node.start_once(&cluster_id, cluster_layout).await }).await?
+        tasks::spawn_tracked(&self.tasks, async move {
+            node.start_once(&cluster_id, cluster_layout).await
+        })
+        .await?
     }
 
     async fn start_once(
@@ -106,30 +110,30 @@ impl Node {
         if let Some(listener) = streams {
             let handler = Arc::new(Streams { own, services: services.clone() });
             let (tls, stop) = (for_clients.clone(), self.stop.clone());
-            self.tasks.spawn(ratis::data_stream::serve(
-                listener,
-                tls,
-                self.dialer()?,
-                handler,
-                stop,
-            ));
+            tasks::spawn_tracked(
+                &self.tasks,
+                ratis::data_stream::serve(listener, tls, self.dialer()?, handler, stop),
+            );
         }
         if let Some(listener) = self.listener.lock().take() {
             let dispatcher = services.dispatcher.clone();
             let own = Addressee::datanode(&own.to_string());
             let served = grpc::serve(listener, for_clients, own, dispatcher, self.stop.clone());
-            self.tasks.spawn(served);
+            tasks::spawn_tracked(&self.tasks, served);
         }
         let settings = &self.settings;
-        self.tasks.spawn(replication::serve(
-            replication,
-            for_replication,
-            Addressee::cluster(cluster_id),
-            services.store.clone(),
-            &self.replication,
-            settings.store.container_bytes_max,
-            self.stop.clone(),
-        ));
+        tasks::spawn_tracked(
+            &self.tasks,
+            replication::serve(
+                replication,
+                for_replication,
+                Addressee::cluster(cluster_id),
+                services.store.clone(),
+                &self.replication,
+                settings.store.container_bytes_max,
+                self.stop.clone(),
+            ),
+        );
         background::start(self, &services);
         scanner::start(self, &services);
         let _ = services.operators.set(disk_balancer::start(self, &services).await?);
@@ -142,7 +146,7 @@ impl Node {
         drop(self.starting.lock().await);
         let Some(services) = self.services() else { return Ok(()) };
         services.raft.shutdown().await;
-        Ok(tokio::task::spawn_blocking(move || services.store.close()).await??)
+        Ok(tasks::spawn_blocking(move || services.store.close()).await??)
     }
 
     async fn restrict_directories(&self) -> anyhow::Result<()> {
@@ -152,7 +156,7 @@ impl Node {
             disks.map(|disk| disk.join("hdds")).chain(settings.ratis_storage.clone()).collect();
         directories.retain(|it| !self.absent_volumes.lock().contains(it));
         let restrict = move || directories.iter().for_each(|it| permissions::restrict(it, mode));
-        Ok(tokio::task::spawn_blocking(restrict).await?)
+        Ok(tasks::spawn_blocking(restrict).await?)
     }
 
     async fn listen_for_streams(&self) -> anyhow::Result<Option<TcpListener>> {
@@ -196,7 +200,7 @@ impl Node {
 
     async fn check_volumes(&self) -> anyhow::Result<KnownVolumes> {
         let settings = self.settings.clone();
-        let volumes = tokio::task::spawn_blocking(move || KnownVolumes::check(&settings)).await??;
+        let volumes = tasks::spawn_blocking(move || KnownVolumes::check(&settings)).await??;
         let before = std::mem::replace(&mut *self.absent_volumes.lock(), volumes.absent().to_vec());
         for directory in volumes.absent().iter().filter(|it| !before.contains(it)) {
             tracing::error!("{}", known_volumes::describe(directory));
@@ -214,7 +218,7 @@ impl Node {
         let cluster = cluster_id.to_owned();
         let datanode = self.identity.lock().id.to_string();
         let (outbox, open_database) = (self.outbox.clone(), self.open_database.clone());
-        let opened = tokio::task::spawn_blocking(move || {
+        let opened = tasks::spawn_blocking(move || {
             let around = LayoutHints {
                 datanode: &datanode,
                 disks: &settings.disks(),

@@ -15,6 +15,7 @@ use hdds_proto::hdds::DatanodeDetailsProto;
 use hdds_types::ContainerId;
 use ozone_daemon::archive::{self, PIECES_MAX, Pieces};
 use ozone_daemon::pace::Pace;
+use ozone_daemon::tasks;
 use ozone_transport::{Channel, Dialer};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -40,7 +41,7 @@ pub(super) fn pack(
     compression: Compression,
 ) -> mpsc::Receiver<Piece> {
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
-    tokio::task::spawn_blocking(move || {
+    tasks::spawn_blocking(move || {
         let out = archive::sender(sender.clone());
         let packed =
             compression.pack(out, |out| store.export(&container, out).map_err(Failed::from));
@@ -228,7 +229,7 @@ pub(super) async fn take_in(
 ) -> Result<(), StoreError> {
     let (sender, receiver) = mpsc::channel(PIECES_MAX);
     let store = store.clone();
-    let importing = tokio::task::spawn_blocking(move || {
+    let importing = tasks::spawn_blocking(move || {
         let archive = compression.unpack(Pieces::new(receiver));
         let archive = archive
             .map_err(|error| StoreError::io("failed to read the container archive", &error))?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hdds_client::security::{Holder, Member, follow_authority, keep_certificate};
+use ozone_daemon::tasks;
 
 use super::Security;
 use crate::heartbeat::reports;
@@ -15,7 +16,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 impl Security {
     /// Gets and renews certificate and keys until the datanode stops.
     pub fn run(self: &Arc<Self>, node: &Arc<Node>) {
-        node.tasks.spawn(self.secrets.clone().run(node.stop.clone()));
+        tasks::spawn_tracked(&node.tasks, self.secrets.clone().run(node.stop.clone()));
         let (this, node) = (self.clone(), node.clone());
         let stop = node.stop.clone();
         node.clone().tasks.spawn(async move {

@@ -15,6 +15,7 @@ use hdds_types::{
     ReplicationConfig,
 };
 use ozone_config::{Configuration, Unit};
+use ozone_daemon::tasks;
 use ozone_metrics::Registry;
 use scm_core::ledger::Container;
 use scm_core::node::{Duplicate, Node};
@@ -53,7 +54,7 @@ pub fn start(
 ) -> anyhow::Result<()> {
     let heartbeat =
         conf.duration("hdds.heartbeat.interval", Duration::from_secs(30), Unit::Milliseconds)?;
-    tokio::spawn(watch(Arc::downgrade(shared), (heartbeat.as_millis() * 3 / 2) as Millis + 1_000));
+    tasks::spawn(watch(Arc::downgrade(shared), (heartbeat.as_millis() * 3 / 2) as Millis + 1_000));
     let shared = Arc::clone(shared);
     registry.register(move |records| {
         let found = shared.availability.lock().clone();

@@ -15,6 +15,7 @@ use hdds_proto::scm_log::inter_scm_protocol_service_server::{
 };
 use hdds_proto::scm_log::{CopyDbCheckpointRequestProto, CopyDbCheckpointResponseProto};
 use ozone_daemon::archive::{Copy, Outgoing, PIECES_MAX};
+use ozone_daemon::tasks;
 use ozone_http::checkpoint::Source;
 use ozone_transport::rustls::ServerConfig;
 use ozone_transport::{connections, protect};
@@ -44,13 +45,13 @@ impl InterScmProtocolService for Checkpoints {
         _: Request<CopyDbCheckpointRequestProto>,
     ) -> Result<Response<Parts>, Status> {
         let machine = self.machine.clone();
-        let copied = tokio::task::spawn_blocking(move || checkpoint(&machine));
+        let copied = tasks::spawn_blocking(move || checkpoint(&machine));
         let copy = copied.await.map_err(anyhow::Error::from).flatten();
         let copy = copy.map_err(|error| {
             Status::internal(format!("failed to create a checkpoint of scm.db: {error:#}"))
         })?;
         let (pieces, rest) = mpsc::channel(PIECES_MAX);
-        tokio::task::spawn_blocking(move || {
+        tasks::spawn_blocking(move || {
             let failed = pieces.clone();
             if let Err(error) = send(copy.path(), Outgoing::new(pieces)) {
                 tracing::warn!(%error, "failed to send a checkpoint of scm.db");

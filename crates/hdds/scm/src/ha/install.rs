@@ -16,6 +16,7 @@ use multiraft::{PeerId, TermIndex};
 use ozone_daemon::archive::{COMPLETE, PIECES_MAX, Pieces, file_name, save};
 use ozone_daemon::discard::{Reason, discard};
 use ozone_daemon::exchange::sync_directory;
+use ozone_daemon::tasks;
 use ozone_transport::Dialer;
 use scm_core::{Ledger, Millis, tables};
 use tar::Archive;
@@ -66,7 +67,7 @@ async fn try_install(
     let folder = machine.directory().join(FOLDER);
     discard(&folder, Reason::Download, &machine.database())?;
     fetch(&source, &folder, &machine.dialer()).await?;
-    let at = tokio::task::spawn_blocking(move || {
+    let at = tasks::spawn_blocking(move || {
         let at = machine.exchange(&folder)?;
         discard(&folder, Reason::Download, &machine.database())?;
         anyhow::Ok(at)
@@ -109,7 +110,7 @@ async fn fetch(source: &HostPort, folder: &Path, dialer: &Dialer) -> anyhow::Res
         .into_inner();
     let (pieces, rest) = mpsc::channel(PIECES_MAX);
     let target = folder.to_owned();
-    let unpacking = tokio::task::spawn_blocking(move || unpack(Pieces::new(rest), &target));
+    let unpacking = tasks::spawn_blocking(move || unpack(Pieces::new(rest), &target));
     loop {
         let part = match timeout(SILENCE_TIMEOUT, parts.message()).await {
             Ok(Ok(None)) => break,

@@ -4,6 +4,7 @@ use hadoop_rpc::server::RpcError;
 use hdds_proto::container::*;
 use hdds_proto::hdds::{GetScmInfoResponseProto, TokenProto};
 use hdds_types::{ContainerId, DatanodeId};
+use ozone_daemon::tasks;
 use scm_core::container::NotComparable;
 use scm_core::convert;
 use serde_json::json;
@@ -30,7 +31,7 @@ impl LocationProtocol {
         }
         let pages = self.0.pages.lock().clone();
         let pages = pages.ok_or_else(|| permanent_error("SCM is still starting"))?;
-        let found = tokio::task::spawn_blocking(move || pages.beans_like(&query).to_string());
+        let found = tasks::spawn_blocking(move || pages.beans_like(&query).to_string());
         found.await.map_err(|error| permanent_error(error.to_string()))
     }
 

@@ -6,6 +6,7 @@ use futures_util::{StreamExt, stream};
 use hadoop_rpc::server::{CallContext, RpcError};
 use hdds_client::addresses::ScmPort;
 use hdds_proto::recovery::{Command, Request, Response};
+use ozone_daemon::tasks;
 
 use super::{Service, class, scm_error};
 use crate::authorization;
@@ -52,7 +53,7 @@ async fn execute_detached(
     user: &str,
     command: Command,
 ) -> Result<Option<Response>, RpcError> {
-    let done = tokio::spawn(execute(service.clone(), user.to_owned(), command)).await;
+    let done = tasks::spawn(execute(service.clone(), user.to_owned(), command)).await;
     done.map_err(|error| RpcError::new(class::RETRY_HERE, error.to_string()))?
 }
 

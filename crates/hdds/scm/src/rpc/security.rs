@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ozone_daemon::tasks;
 
 use hadoop_rpc::server::{CallContext, Protocol, RpcError};
 use hdds_client::addresses::ScmPort;
@@ -295,7 +296,7 @@ impl CertificateProtocol {
     /// Flushes applied entries to `scm.db`, because certificates are read from the tables.
     async fn flush(&self) -> Result<(), RpcError> {
         let machine = self.machine.clone();
-        let flushed = tokio::task::spawn_blocking(move || machine.flush()).await;
+        let flushed = tasks::spawn_blocking(move || machine.flush()).await;
         let flushed = flushed.map_err(|error| RpcError::io(error.to_string()))?;
         flushed.map(drop).map_err(|error| RpcError::io(error.to_string()))
     }

@@ -14,6 +14,7 @@ use hdds_proto::hdds::NodeType;
 use hdds_security::certificate::{Authority, KeyPair, first_end};
 use hdds_security::rotation::Announcement;
 use ozone_config::Configuration;
+use ozone_daemon::tasks;
 use tokio::time::timeout;
 
 use super::Security;
@@ -161,6 +162,6 @@ impl Rotation<'_> {
         work: impl FnOnce(&Signers) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
         let security = self.security.clone();
-        tokio::task::spawn_blocking(move || work(&security.signers)).await?
+        tasks::spawn_blocking(move || work(&security.signers)).await?
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, anyhow, bail, ensure};
+use compile_once::compile_once;
 
 use super::Reader;
 use crate::catalog::{Catalog, Chain, Link};
@@ -117,6 +118,7 @@ impl Reader {
     ///
     /// # Errors
     /// SCM failed.
+    #[compile_once]
     pub async fn streams(&self) -> anyhow::Result<(Vec<StreamSummary>, Vec<String>)> {
         let first = self.list_streams().await?;
         // A listing is not atomic, and may have a new block without all that was written before it.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use compile_once::compile_once;
 use futures_util::{StreamExt, stream};
 use ozone_daemon::durable;
 use ozone_daemon::exchange::sync_directory;
@@ -80,6 +81,7 @@ impl Reader {
     ///
     /// # Errors
     /// The archive is missing, incomplete or in doubt, or the disk failed. The call can be repeated.
+    #[compile_once]
     pub async fn fetch(&self, wanted: &Wanted, target: &Target<'_>) -> anyhow::Result<Fetched> {
         let (began, mut unreadable) = (Instant::now(), BTreeMap::<BlockRef, String>::new());
         let mut relistings = 0..2;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use bytes::Bytes;
+use ozone_daemon::tasks;
 use prost::Message;
 
 pub use choice::{StreamSummary, Wanted};
@@ -40,14 +41,14 @@ pub(crate) struct Unreadable {
 impl Reader {
     pub(crate) async fn catalog(&self) -> anyhow::Result<Catalog> {
         let (listing, Self { service, keys, .. }) = (self.blocks.list().await?, self.clone());
-        Ok(tokio::task::spawn_blocking(move || Catalog::new(listing, &service, &keys)).await?)
+        Ok(tasks::spawn_blocking(move || Catalog::new(listing, &service, &keys)).await?)
     }
 
     async fn records(&self, catalog: &Catalog, extent: Extent) -> anyhow::Result<Vec<Bytes>> {
         let stored = &catalog.find(extent)?.stored;
         let cipher = self.keys.open(&stored.label).context("a label is corrupt")?.1?.cipher;
         let records = match self.blocks.read(stored, extent.bytes).await {
-            Ok(data) => tokio::task::spawn_blocking(move || cipher.open(data)).await?,
+            Ok(data) => tasks::spawn_blocking(move || cipher.open(data)).await?,
             Err(error) => Err(error),
         };
         Ok(records
@@ -80,7 +81,7 @@ impl Reader {
         for piece in &base.manifest {
             records.extend(self.records(catalog, *piece).await?);
         }
-        let manifest = tokio::task::spawn_blocking(move || decompress(&records.concat())).await?;
+        let manifest = tasks::spawn_blocking(move || decompress(&records.concat())).await?;
         manifest.context("the manifest of a checkpoint is corrupt")
     }
 }

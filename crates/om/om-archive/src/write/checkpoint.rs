@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use tokio::task::spawn_blocking;
+use ozone_daemon::tasks::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::journal::Cursor;

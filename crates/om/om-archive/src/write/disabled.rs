@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use compile_once::compile_once;
+use ozone_daemon::tasks::spawn_blocking;
 use prost::Message;
-use tokio::task::spawn_blocking;
 
 use super::journal::Journal;
 use crate::format::{Entry, Label, LogLabel};
@@ -15,6 +16,7 @@ impl Reader {
     ///
     /// # Errors
     /// SCM, the datanodes or the disk failed. The call can be repeated.
+    #[compile_once]
     pub async fn mark_disabled(&self, database: &Path, now_ms: u64) -> anyhow::Result<()> {
         let database = database.to_owned();
         let (journal, records) = spawn_blocking(move || Journal::open(&database)).await?;

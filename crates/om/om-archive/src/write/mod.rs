@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use compile_once::compile_once;
 use tokio::sync::{Notify, watch};
 
 pub use recorder::{Opened, Recorder, Schema};
@@ -213,6 +214,7 @@ impl Archiver {
     }
 
     /// Never returns; it can be dropped at any time.
+    #[compile_once]
     pub async fn run(&self) {
         tokio::join!(Box::pin(log::run(self)), Box::pin(upkeep::run(self)));
     }
@@ -249,6 +251,7 @@ impl Archiver {
     ///
     /// # Errors
     /// The block was not written.
+    #[compile_once]
     pub async fn mark_diverged(&self) -> anyhow::Result<()> {
         log::mark_diverged(self).await
     }

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use ozone_daemon::tasks;
 use tokio::time::{Instant, sleep};
 
 use super::checkpoint::{self, Uploaded};
@@ -173,7 +174,7 @@ impl<'a> Upkeep<'a> {
         // This follows the listing, because the old stream goes on without SCM, and a new one could not begin.
         if self.needs_rewind() {
             let recorder = archiver.recorder.clone();
-            tokio::task::spawn_blocking(move || recorder.rewind()).await?;
+            tasks::spawn_blocking(move || recorder.rewind()).await?;
             return Ok(true);
         }
         if self.stays_dormant(&catalog, cursor).await? {
@@ -257,7 +258,7 @@ impl<'a> Upkeep<'a> {
 
     async fn interrupt(&self, reason: &'static str) -> anyhow::Result<()> {
         let recorder = self.archiver.recorder.clone();
-        Ok(tokio::task::spawn_blocking(move || recorder.interrupt(reason)).await?)
+        Ok(tasks::spawn_blocking(move || recorder.interrupt(reason)).await?)
     }
 
     fn take_note(&mut self, catalog: &Catalog, cursor: &Cursor) {
@@ -432,7 +433,7 @@ impl<'a> Upkeep<'a> {
 
     async fn save(&self) -> anyhow::Result<()> {
         let recorder = self.archiver.recorder.clone();
-        Ok(tokio::task::spawn_blocking(move || recorder.save()).await?)
+        Ok(tasks::spawn_blocking(move || recorder.save()).await?)
     }
 
     async fn collect<'c>(

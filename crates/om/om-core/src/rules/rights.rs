@@ -149,7 +149,7 @@ pub fn check_dry_run(
     ns: &Namespace<'_>,
     caller: &Caller<'_>,
 ) -> Result<(), Failure> {
-    let request = <OmRequest as prost::Message>::decode(query.request.clone()).ok();
+    let request = OmRequest::decoded(&query.request).ok();
     let Some(mut request) = request.filter(|it| guard(it.cmd_type()) == Guard::Acls) else {
         return Err(Failure::new(
             Status::InvalidRequest,

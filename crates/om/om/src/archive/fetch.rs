@@ -17,6 +17,7 @@ use om_core::{Agreed, tables};
 use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
 use ozone_daemon::recovery::lock_private_directory;
+use ozone_daemon::tasks;
 use ozone_db_rocks::{RocksSettings, RocksStore};
 use ozone_transport::{Credentials, Dialer, Peers};
 use tokio::time::Instant;
@@ -232,7 +233,7 @@ async fn connect(
             credentials.set_roots(scm.roots().await?);
             dialer = Dialer::secure(credentials.client(Peers::Anybody)?);
         }
-        renewal = Some(AbortOnDropHandle::new(tokio::spawn(
+        renewal = Some(AbortOnDropHandle::new(tasks::spawn(
             secrets.clone().run(CancellationToken::new()),
         )));
         tokens = Some(Arc::new(ArchiveTokens::new(secrets, &security, Default::default())) as _);

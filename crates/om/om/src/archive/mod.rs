@@ -23,6 +23,7 @@ use hdds_client::scm::ScmClient;
 use hdds_proto::recovery::Sender;
 use om_archive::{Archiver, Hdds, HddsSettings, Keys, Reader, Status};
 use ozone_config::Configuration;
+use ozone_daemon::tasks;
 use prost::Message;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -146,7 +147,7 @@ impl Archive {
         let flush =
             move || tables.buffer.write_applied().and_then(|()| tables.current.get().flushed());
         let waiting = async {
-            let applied = tokio::task::spawn_blocking(flush).await??.ok_or(Stopped::NotArchived)?;
+            let applied = tasks::spawn_blocking(flush).await??.ok_or(Stopped::NotArchived)?;
             archiver.await_archived(applied.index).await;
             Ok(())
         };

@@ -18,6 +18,7 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use om_core::{Agreed, FeatureLevel};
 use ozone_daemon::durable;
+use ozone_daemon::tasks;
 use ozone_http::PageClient;
 use ozone_http::axum::{Router, routing::get};
 use ozone_http::health::Readiness;
@@ -279,14 +280,14 @@ impl FeatureLevels {
         };
         if let Some(level) = needed {
             let upgrade = self.upgrade.clone();
-            tokio::task::spawn_blocking(move || upgrade.finalization.hold.hold(level)).await??;
+            tasks::spawn_blocking(move || upgrade.finalization.hold.hold(level)).await??;
         }
         Ok(())
     }
 
     async fn save(&self, reports: &Reports) -> anyhow::Result<()> {
         let (file, text) = (self.file.clone(), encode(reports));
-        Ok(tokio::task::spawn_blocking(move || durable::replace(&file, &text)).await??)
+        Ok(tasks::spawn_blocking(move || durable::replace(&file, &text)).await??)
     }
 }
 
@@ -379,8 +380,7 @@ async fn ask_all<T, F: Future<Output = Option<T>>>(
         // A member that joined after the start has its address in the site file only.
         let (conf, name) = (membership.conf.clone(), settings.service.clone());
         let reloaded = move || members(&conf.reloaded().ok()?, &name).ok();
-        known
-            .extend(tokio::task::spawn_blocking(reloaded).await.ok().flatten().unwrap_or_default());
+        known.extend(tasks::spawn_blocking(reloaded).await.ok().flatten().unwrap_or_default());
     }
     let asked = nodes.iter().filter_map(|node| known.iter().find(|member| member.node == *node));
     let reports = join_all(asked.map(|member| async {

@@ -19,6 +19,7 @@ use om_core::Applied;
 use ozone_daemon::discard::{Reason, discard};
 use ozone_daemon::durable;
 use ozone_daemon::exchange::{Exchanged, await_readers, exchange, sync_directory};
+use ozone_daemon::tasks;
 use ozone_http::PageClient;
 use ozone_http::checkpoint::{self, Fetched, FileMap, SOURCE};
 use ozone_http::digests::{self, Other};
@@ -88,8 +89,7 @@ impl Installer {
         let Fetched { file_map, received } =
             checkpoint::fetch(&self.pages, &source, &folder, false).await?;
         let at =
-            tokio::task::spawn_blocking(move || self.exchange(&file_map, &source, may_be_java))
-                .await??;
+            tasks::spawn_blocking(move || self.exchange(&file_map, &source, may_be_java)).await??;
         let took = begun.elapsed();
         tracing::info!(leader, %at, ?took, received, "installed a Raft snapshot from the leader");
         Ok(at)

@@ -5,7 +5,6 @@ use hdds_security::token::{self, Access};
 use hdds_types::{BlockId, ContainerId, LocalId};
 use om_core::command;
 use om_proto::{KeyLocation, OmResponse, Type};
-use prost::Message;
 
 use super::Security;
 
@@ -54,7 +53,7 @@ impl Security {
         if !self.settings.block_tokens {
             return answer;
         }
-        let Ok(mut reply) = OmResponse::decode(answer.clone()) else { return answer };
+        let Ok(mut reply) = OmResponse::decoded(answer.clone()) else { return answer };
         let names_blocks = matches!(
             Type::try_from(reply.cmd_type),
             Ok(Type::LookupKey | Type::GetKeyInfo | Type::LookupFile | Type::GetFileStatus)
@@ -66,7 +65,7 @@ impl Security {
         let blocks = keys.into_iter().flat_map(|key| &mut key.key_location_list);
         let blocks = blocks.flat_map(|list| &mut list.key_locations);
         self.grant(owner, blocks, &[Access::Read]);
-        reply.encode_to_vec().into()
+        reply.encoded().into()
     }
 
     /// Adds write tokens to the last blocks of a file under lease recovery.

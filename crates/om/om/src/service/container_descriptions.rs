@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hdds_proto::recovery::{Command, Describe, Description};
 use om_proto::fsck::Referrer;
+use ozone_daemon::tasks;
 use tokio_util::sync::CancellationToken;
 
 use super::Context;
@@ -36,7 +37,7 @@ pub async fn run(context: Context, stop: CancellationToken) {
 async fn round(context: &Context, stop: CancellationToken) -> anyhow::Result<()> {
     tracing::info!("scanning the namespace for containers that SCM does not know");
     let tables = context.tables.clone();
-    let scanning = tokio::task::spawn_blocking(move || {
+    let scanning = tasks::spawn_blocking(move || {
         let (checkpoint, mut configs) = (tables.checkpoint()?, HashMap::<u64, String>::new());
         let mut visit = |referrer: Referrer| {
             for block in referrer.blocks.iter().filter(|_| !referrer.replication.is_empty()) {

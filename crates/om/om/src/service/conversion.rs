@@ -17,6 +17,7 @@ use hdds_types::{Ec, EcCodec, ReplicationConfig};
 use om_core::conversion::{self, Candidate, Selection, Step, Work};
 use om_core::lifecycle::{self, LifecycleBucket};
 use om_proto::conversion::Count;
+use ozone_daemon::tasks;
 use parking_lot::Mutex;
 use s3_lifecycle::Rules;
 use tokio::sync::Notify;
@@ -118,7 +119,7 @@ async fn update_tasks(
     let wanted = converter.scan(conversion::work).await?;
     tasks.retain(|_, task| !task.is_finished());
     for work in reconcile(tasks, wanted).await? {
-        let task = tokio::spawn(perform(converter.clone(), work.clone()));
+        let task = tasks::spawn(perform(converter.clone(), work.clone()));
         tasks.insert(work, AbortOnDropHandle::new(task));
         tokio::task::yield_now().await;
     }

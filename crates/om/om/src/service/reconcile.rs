@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use ozone_daemon::tasks;
+
 use super::Stopped;
 
 /// Removes the entries of `known` that are not `wanted`, and returns the wanted keys that it lacks. It leaves room for those.
@@ -17,7 +19,7 @@ where
     V: Send + 'static,
 {
     let mut before = std::mem::take(known);
-    let comparing = tokio::task::spawn_blocking(move || {
+    let comparing = tasks::spawn_blocking(move || {
         let (mut kept, mut missing) = (HashMap::with_capacity(wanted.len()), Vec::new());
         for key in wanted {
             match before.remove(&key) {

@@ -13,6 +13,7 @@ use om_core::{Failure, Namespace};
 use om_proto::extended::Extended;
 use om_proto::snapshot::SCHEDULE_PROPERTY;
 use om_proto::{OmRequest, SetSnapshotPropertyRequest, SnapshotInfo, SnapshotSize, Status, Type};
+use ozone_daemon::tasks;
 use ozone_http::diagnosis::{Finding, Kind};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -133,7 +134,7 @@ impl Plan {
     /// Logs the next step. Returns the plan unless the bucket has no work left.
     async fn step(mut self, context: &Context) -> Result<Option<Self>, Stopped> {
         let (begun, tables) = (Instant::now(), context.tables.clone());
-        let planned = tokio::task::spawn_blocking(move || {
+        let planned = tasks::spawn_blocking(move || {
             let step = tables.look(|ns| self.next(ns, &|id| tables.checkpoints.open(id)));
             step.map(|step| step.map(|step| (self, step)))
         });

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use hdds_proto::common::{CancelDelegationTokenRequestProto, TokenProto};
 use om_core::{TableCache, tables};
 use om_proto::{OmRequest, Type};
+use ozone_daemon::tasks;
 use ozone_db::{DbError, Range};
 use tokio_util::sync::CancellationToken;
 
@@ -30,7 +31,7 @@ pub async fn run(context: Context, interval: Duration, stop: CancellationToken) 
 
 async fn round(context: &Context) -> Result<usize, Stopped> {
     let (tables, now) = (context.tables.current.get(), context.now().earliest_ms());
-    let expired = tokio::task::spawn_blocking(move || expired(&tables, now)).await??;
+    let expired = tasks::spawn_blocking(move || expired(&tables, now)).await??;
     let count = expired.len();
     for identifier in expired {
         let token = TokenProto {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use om_core::snapshots::diff::{self, Entry, Limits, Pair};
 use ozone_config::{Configuration, Unit};
+use ozone_daemon::tasks;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
@@ -194,7 +195,7 @@ impl DiffJobs {
             Arc::new(Job { pair, created: now_ms(), state, is_cancelled: AtomicBool::new(false) });
         jobs.insert(key, job.clone());
         if !is_full {
-            tokio::spawn(run(
+            tasks::spawn(run(
                 job.clone(),
                 self.tables.clone(),
                 self.threads.clone(),
@@ -224,7 +225,7 @@ impl DiffJobs {
 async fn run(job: Arc<Job>, tables: Arc<Tables>, threads: Arc<Semaphore>, changes_max: usize) {
     let _thread = threads.acquire().await;
     let running = job.clone();
-    let state = tokio::task::spawn_blocking(move || running.run(&tables, changes_max)).await;
+    let state = tasks::spawn_blocking(move || running.run(&tables, changes_max)).await;
     let state = state.unwrap_or_else(|error| State::Failed(error.to_string()));
     if job.end(state.clone())
         && let State::Failed(reason) = state

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use hdds_proto::hdds::{DatanodeDetailsProto, ReconstructEcContainersCommandProto};
 use hdds_types::{ContainerId, OperationalState};
+use ozone_daemon::tasks;
 use rand::seq::SliceRandom;
 
 use super::{ReplicationCommand, ReplicationSupervisor, Task};
@@ -150,7 +151,7 @@ impl ReplicationSupervisor {
                     let (node, services) = (node.clone(), services.clone());
                     let scan = move || scanner::scan(&node, &services, &container, 0);
                     // A panic there is logged by the runtime.
-                    let _ = tokio::task::spawn_blocking(scan).await;
+                    let _ = tasks::spawn_blocking(scan).await;
                 }
             }
         }

@@ -96,7 +96,7 @@ pub type Pipelines<'a> = &'a dyn Fn(i64) -> Option<Bytes>;
 impl StatusPage {
     /// An empty page.
     pub(crate) fn new(reply: &OmResponse, form: Form, block_bytes: u64) -> Self {
-        let reply = reply.encode_to_vec();
+        let reply = reply.encoded();
         let (bytes, entries, containers) = Default::default();
         Self { form, block_bytes, reply, bytes, entries, containers }
     }

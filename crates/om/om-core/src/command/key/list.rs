@@ -8,7 +8,6 @@ use std::ops::ControlFlow;
 
 use om_proto::fields::om_response;
 use om_proto::{ListKeysRequest, OmResponse, Status};
-use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
 use super::grouped_scan::GroupedScan;
@@ -119,8 +118,7 @@ pub(crate) fn read(
     encode_key(truncated_field, WireType::Varint, &mut page);
     page.push(u8::from(seen > max || is_cut));
     let mut encoded = Vec::with_capacity(page.len() + 128);
-    // Writing to a Vec does not fail.
-    let _ = reply.encode(&mut encoded);
+    encoded.extend_from_slice(&reply.encoded());
     put_bytes(&mut encoded, form.reply_field(), &page);
     Ok(Read::Encoded(encoded.into()))
 }

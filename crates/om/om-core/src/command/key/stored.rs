@@ -81,7 +81,7 @@ impl StoredKey {
         }
         Ok(Some(Box::new(Self {
             reply_field,
-            reply: reply.encode_to_vec(),
+            reply: reply.encoded(),
             response: response.encode_to_vec(),
             name: name.to_owned(),
             needs_is_file: as_file && !seen.is_file,

@@ -12,7 +12,6 @@ use om_proto::fields::{basic_key_info, key_info};
 use om_proto::ozone_obj::ObjectType;
 use om_proto::snapshot::{DIRECTORY, split};
 use om_proto::{KeyArgs, KeyInfo, OmRequest, OmResponse, Status};
-use prost::Message;
 
 use crate::FeatureLevel;
 use crate::command::Caller;
@@ -196,7 +195,7 @@ impl Inside {
     /// root has no key.
     fn with_root(&self, reply: &[u8]) -> Option<Vec<u8>> {
         self.request.get_file_status_request.as_ref()?;
-        let mut reply = OmResponse::decode(reply).ok()?;
+        let mut reply = OmResponse::decoded(reply.to_vec().into()).ok()?;
         let response =
             reply.get_file_status_response.as_mut().filter(|it| it.status.key_info.is_none())?;
         let info = &self.snapshot.info;
@@ -209,7 +208,7 @@ impl Inside {
             ..KeyInfo::default()
         });
         replication::write_to(hdds_types::ReplicationConfig::DEFAULT, root);
-        Some(reply.encode_to_vec())
+        Some(reply.encoded())
     }
 }
 
