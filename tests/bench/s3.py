@@ -23,6 +23,14 @@ from tests.harness.prerequisites import REPOSITORY, virtual_environment
 USER = "bench"
 
 
+def gateway_settings(port: int) -> dict[str, str]:
+    return {
+        "ozone.s3g.http-address": f"{HOST}:{port}",
+        "ozone.s3g.webadmin.http-address": f"{HOST}:{port + 1}",
+        "ozonide.s3.access.control": "true",
+    }
+
+
 def start_gateway(cluster: Bench, address: str) -> str:
     """Returns the secret of the user."""
     cluster.wait_for("the gateway", lambda: listens(address), cluster.spawn("s3g", *cluster.config("client"), "s3g"))
@@ -66,15 +74,10 @@ def main() -> None:
     for server in filter(None, [options.ozone, options.minio, options.java and JAVA]):
         port = free_ports(2)
         address = f"{HOST}:{port}"
-        settings = {
-            "ozone.s3g.http-address": address,
-            "ozone.s3g.webadmin.http-address": f"{HOST}:{port + 1}",
-            "ozonide.s3.access.control": "true",
-        }
         if server is options.minio:
             with temporary_clusters(server) as clusters:
                 minio = clusters.add(Cluster(server, clusters.root, {}))
                 load(server, minio, start_minio(minio, address))
         else:
-            with running(options.ozone, settings, program=server) as cluster:
+            with running(options.ozone, gateway_settings(port), program=server) as cluster:
                 load(server, cluster, start_gateway(cluster, address))
