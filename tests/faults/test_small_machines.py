@@ -13,6 +13,7 @@ from tests.faults.small_disks import MB, PUT_SECONDS, SETTINGS, SmallDisks, of_d
 from tests.harness import logs
 from tests.harness.deployed import GATEWAY, MACHINES, Deployed, deployed
 from tests.harness.objects import S3_BUCKET
+from tests.harness.process import run
 from tests.harness.settings import FAST_DELETION, FAST_FAILURE_DETECTION
 from tests.harness.traffic import LoadBalancer, S3Client, Worker
 
@@ -96,6 +97,33 @@ def test_a_follower_that_fills_up_during_an_upload_is_not_reported_as_unreachabl
     for _ in range(5):
         time.sleep(3)
         assert "not reachable" not in cluster.problems()
+
+
+@pytest.mark.usefixtures("private_namespaces")
+def test_uploads_that_queue_for_a_slow_disk_do_not_overfill_it(clusters):
+    cluster = small_disks(clusters, of_datanodes(""), 10 * GB, settings=DEFAULT_SIZES)
+    cluster.serve()
+    cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
+    assert all(cluster.put(200_000, cluster.options.patience) for _ in range(12)), cluster.last_error
+    uploads = [http.client.HTTPConnection(cluster.objects.s3_address, timeout=60) for _ in range(64)]
+    for number, upload in enumerate(uploads):
+        clusters.callback(upload.close)
+        upload.request("PUT", f"{S3_BUCKET}/{number}", bytes(4 * MB - 1), {"Authorization": "AWS tester:any", "Content-Length": str(4 * MB)})
+    for disk in cluster.disks.points:
+        cluster.disks.fill(disk, 210 * MB)
+    # Datanodes measure their disks once a second.
+    time.sleep(2)
+    with contextlib.ExitStack() as frozen:
+        for point in cluster.disks.points.values():
+            run("fsfreeze", "--freeze", point)
+            frozen.callback(run, "fsfreeze", "--unfreeze", point)
+        for upload in uploads:
+            upload.send(b"x")
+        time.sleep(3)
+    time.sleep(8)
+    # Writes stop at 105 MB. The last chunks, the growing reserve and new Raft logs take some more.
+    assert min(map(cluster.free, cluster.disks.points)) > 80 * MB, cluster.describe()
+    cluster.verify()
 
 
 class LargeObjects(Worker):

@@ -32,7 +32,7 @@ use ozone_host::{File, Host, Kind};
 use ozone_metrics::{Counter, Record, Timer};
 use parking_lot::Mutex;
 
-pub use admission::{WritePriority, WriteStage};
+pub use admission::{QueuedWrite, WritePriority, WriteStage};
 pub use choose::{Size, choose};
 pub(crate) use database::Database;
 pub use format::{FormatError, Version};

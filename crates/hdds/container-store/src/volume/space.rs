@@ -31,7 +31,7 @@ pub struct Usage {
     pub capacity: u64,
     /// Used by containers and their tables.
     pub used: u64,
-    /// Free and not reserved; 0 without spare inodes.
+    /// Free once the queued chunks are written, and not reserved; 0 without spare inodes.
     pub available: u64,
     /// Space set aside for the imports in progress.
     pub committed: u64,
@@ -98,6 +98,8 @@ pub struct Space {
     /// The number of spare inodes at the last measurement.
     spare_inodes: AtomicU64,
     used: AtomicU64,
+    /// The bytes of the chunks that wait for a disk thread.
+    pub(super) queued: AtomicU64,
     committed: AtomicI64,
     unfilled: AtomicI64,
     open_containers: AtomicI64,
@@ -112,6 +114,7 @@ impl Space {
             measured,
             spare_inodes: AtomicU64::new(u64::MAX),
             used: AtomicU64::new(0),
+            queued: AtomicU64::new(0),
             committed: AtomicI64::new(0),
             unfilled: AtomicI64::new(0),
             open_containers: AtomicI64::new(0),
@@ -156,7 +159,8 @@ impl Space {
         let capacity = fs.capacity - reserved;
         let available = capacity
             .saturating_sub(used)
-            .min(fs.available.saturating_sub(reserved.saturating_sub(others)));
+            .min(fs.available.saturating_sub(reserved.saturating_sub(others)))
+            .saturating_sub(self.queued.load(Ordering::Relaxed));
         Usage {
             capacity,
             used,

@@ -72,7 +72,7 @@ impl Dispatcher {
     /// As [`Self::admit`], for a chunk whose entry is being appended to the Raft log.
     pub(crate) fn admit_appended(&self, request: &Request) -> Result<Arc<Container>, StoreError> {
         let container = self.locate(Type::WriteChunk, request)?;
-        self.check_space(&container, request, WriteStage::Append)?;
+        self.check_space(&container, request, WriteStage::Append(data_bytes(request)))?;
         Ok(container)
     }
 

@@ -462,6 +462,7 @@ impl StateMachine for ContainerStateMachine {
             let dispatcher = self.dispatcher.clone();
             let volume = container.volume().clone();
             let earlier = self.first_chunks.up_to((request.container_id, chunk.local_id), at.index);
+            let queued = volume.count_queued(chunk.data.len() as u64);
             Ok(volume.threads.write(chunk.local_id.cast_unsigned(), move || {
                 let _traced = trace::enter(request.trace_id.as_deref(), "WriteChunk");
                 tracing::debug!(container = %container.id(), bytes = chunk.info.len, "writing chunk");
@@ -470,6 +471,7 @@ impl StateMachine for ContainerStateMachine {
                 let written = earlier.iter().try_for_each(|it| it.spill(store, &container))
                     .and_then(|()| store.unpack_before(&container, &chunk))
                     .and_then(|()| store.write_chunk(&container, &chunk));
+                drop(queued);
                 let (took, failed) = (begun.elapsed(), written.is_err());
                 dispatcher.metrics.done(Type::WriteChunk, took, bytes, failed);
                 written.inspect_err(|error| {

@@ -72,3 +72,14 @@ async fn what_follows_a_rejected_chunk_is_rejected_until_that_is_repeated() {
         assert_eq!(run(&machine, &mut log, request.clone()).await.result(), Code::Success);
     }
 }
+
+#[tokio::test]
+async fn chunks_that_wait_for_the_disk_count_as_written() {
+    let disks = Disks::new();
+    let dn = start(&disks);
+    let volume = &dn.store.volumes()[0];
+    let queued = volume.count_queued(volume.usage().unwrap().capacity);
+    assert_eq!(dn.serve(write_chunk(1, 0, b"x")).await.result(), Code::DiskOutOfSpace);
+    drop(queued);
+    assert_eq!(dn.serve(write_chunk(1, 0, b"x")).await.result(), Code::Success);
+}
