@@ -2,6 +2,7 @@
 
 import random
 import select
+import time
 from collections.abc import Callable
 
 import pytest
@@ -10,7 +11,7 @@ from tests.harness import logs, nbd
 from tests.harness.clusters import Clusters
 from tests.harness.machines import BUCKET
 from tests.harness.nbd import BLOCK, DISK, MB, attempt, run, served, wait_until
-from tests.harness.settings import FAST_DELETION
+from tests.harness.settings import FAST_DELETION, FAST_FAILURE_DETECTION
 
 
 def test_a_rolling_snapshot_takes_at_most_twice_the_data(clusters: Clusters, seed: int, note: Callable[[str], None]) -> None:
@@ -172,3 +173,31 @@ def test_reads_pass_a_trim_that_waits_for_the_reserve(clusters: Clusters) -> Non
     client.socket.settimeout(cluster.options.patience)
     assert [client.reply() for _ in range(3)] == [0] * 3, "the trims do not go on"
     assert client.request(nbd.READ, 0, 5) == (0, b"\0\0aca"), "the write has passed the trim"
+
+
+def test_a_follower_without_space_for_large_writes_still_takes_trims(clusters: Clusters, note: Callable[[str], None]) -> None:
+    """Otherwise each trim fails a pipeline, and the new ones use up the follower's reserve."""
+    it = served(clusters, dict.fromkeys(FAST_FAILURE_DETECTION), on_images=True)
+    cluster = it.daemons
+    cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
+    it.disk("create", DISK, "--size", "128MB")
+    client = it.connect(DISK)
+    client.socket.settimeout(cluster.options.patience)
+    assert client.write(0, b"a" * (32 * MB), nbd.FUA) == 0, "the first write"
+    leaders = str([row["leaderId"] for row in cluster.admin.query("pipeline", "list", "--json") if len(row["nodes"]) == 3])
+    follower = next(name for name, row in cluster.admin.datanodes().items() if row["id"] not in leaders)
+    for datanode in set(cluster.datanodes) - {follower}:
+        cluster.disks.fill(datanode, 200 * MB)
+    # If the follower were full first, the others would get a degraded pipeline.
+    time.sleep(3)
+    cluster.disks.fill(follower, 2 * MB)
+    wait_until("the datanodes are full", lambda: attempt(*it.ozone, "admin", "status").stdout.count("is full") == 3)
+    assert client.write(32 * MB, b"b" * (12 * MB)) == 0, "the journal takes no write"
+    for number in range(8):
+        assert client.request(nbd.TRIM, number * 4 * MB, 4 * MB, flags=nbd.FUA)[0] == 0, "the trim failed"
+        # SCM learns of a failed pipeline with a heartbeat.
+        time.sleep(2)
+    failures = (cluster.root / f"{follower}.log").read_text().count("raft group failed")
+    note(f"{failures} pipelines failed")
+    assert failures <= 4, "the trims have failed pipelines"
+    assert client.request(nbd.READ, 31 * MB, 13 * MB) == (0, bytes(MB) + b"b" * (12 * MB)), "wrong data"

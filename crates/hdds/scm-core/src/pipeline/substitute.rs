@@ -73,9 +73,11 @@ impl Core {
             return true;
         }
         self.find_stragglers(now);
-        let members = self.choose_substitute(replication, |node| {
+        let mut members = self.choose_substitute(replication, |node| {
             node.takes_work() && node.healthy_volumes() > 0 && node.healthy_log_volumes() > 0
         });
+        // The emptiest one leads. A leader without space would reject the trims that a majority can still store.
+        members.sort_by_key(|member| self.nodes.at(*member).map(Node::fullness));
         let suffices = members.len() == replication.required_nodes()
             || members.len() == degraded::MEMBERS
                 && self.rules.degraded_pipelines
