@@ -11,6 +11,7 @@ import pytest
 
 from tests.faults.small_disks import MB, PUT_SECONDS, SETTINGS, SmallDisks, of_datanodes, small_disks
 from tests.harness import logs
+from tests.harness.configuration import read_site, write_site
 from tests.harness.deployed import GATEWAY, MACHINES, Deployed, deployed
 from tests.harness.objects import S3_BUCKET
 from tests.harness.process import run
@@ -197,3 +198,21 @@ def test_three_small_machines_need_no_setting(clusters, gigabytes, note):
     note(f"the fullest disk went from {(before - empty) // MB} to {(max(used()) - empty) // MB} MB in {time.monotonic() - began:.0f} s")
     assert max(used()) - empty < OVERHEAD_BYTES_MAX
     assert max(worker.slowest[0] for worker in workers) < REQUEST_SECONDS_MAX
+
+
+@pytest.mark.parametrize("left", [120 * MB, 0])
+def test_writes_move_on_when_other_software_fills_one_of_two_disks(clusters, left):
+    """The Raft logs are on the data disks, as they are by default."""
+    cluster = small_disks(clusters, of_datanodes("/a") + of_datanodes("/b"), 10 * GB, settings=DEFAULT_SIZES)
+    for name in cluster.datanodes:
+        site = read_site(cluster.root / "conf" / name)
+        del site["hdds.container.ratis.datanode.storage.dir"]
+        volumes = ",".join(str(cluster.disks.points[f"{name}/{disk}"]) for disk in "ab")
+        write_site(cluster.root / "conf" / name, site | {"hdds.datanode.dir": volumes})
+    cluster.serve()
+    cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
+    assert all(cluster.put(200_000, 30) for _ in range(12))
+    for disk in ("dn1/a", "dn2/b", "dn3/a"):
+        cluster.disks.fill(disk, left)
+    assert cluster.slowest_write([60_000, 200_000], 12) < REQUEST_SECONDS_MAX
+    cluster.verify()

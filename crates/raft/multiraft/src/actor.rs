@@ -26,6 +26,7 @@ use crate::durability::Durability;
 use crate::error::RaftError;
 use crate::gate::Gathering;
 use crate::group::{ChangeWaiter, Event, Group, PeerAnswer, PeerRequest, PendingWrite, Sink};
+use crate::handlers::group_closed;
 use crate::linger::{Kind, Linger};
 use crate::links::Links;
 use crate::settings::RaftSettings;
@@ -385,7 +386,7 @@ impl Actor {
                     tracing::debug!(group = %self.group.id, %peer, reason, "AppendEntries stream failed");
                     let pause = self.links.broken(&peer, &reason);
                     self.core.stream_failed(now, &peer, call, now + pause);
-                    if reason.contains(DISK_UNAVAILABLE) {
+                    if reason.contains(DISK_UNAVAILABLE) || reason == group_closed(self.group.id) {
                         self.core.follower_gone(now, &peer);
                         self.serve_hopeless_watches();
                     } else if self.links.is_first_failure(&peer) {

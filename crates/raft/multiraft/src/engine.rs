@@ -469,7 +469,7 @@ impl Engine {
             let has = |disk: &&Disk| disk.path().join(id.to_string()).exists();
             let is_slow = |disk: &Disk| disk.workload().delay >= SLOW;
             let mut disks = self.disks.clone();
-            disks.sort_by_cached_key(|disk| (is_slow(disk), used(disk)));
+            disks.sort_by_cached_key(|disk| (disk.is_nearly_full(), is_slow(disk), used(disk)));
             // If the group has a directory that failed to open at startup, retry it instead of
             // creating a second one.
             match self.disks.iter().find(has) {

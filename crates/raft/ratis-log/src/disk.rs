@@ -144,6 +144,12 @@ impl Disk {
         self.space().set_low(self.path(), fs.is_some_and(|fs| fs.available < free_bytes_min));
     }
 
+    /// Whether at most 2 % and at most 1 GB are free, so that a new log should go to another disk.
+    pub fn is_nearly_full(&self) -> bool {
+        let fs = self.inner.host.capacity(self.path());
+        fs.is_ok_and(|fs| fs.capacity > 0 && fs.available <= (fs.capacity / 50).min(1 << 30))
+    }
+
     pub(crate) fn metrics(&self) -> &DiskMetrics {
         &self.inner.metrics
     }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, FutureExt, OptionFuture, select_all};
+use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
 use parking_lot::Mutex;
 use ratis_proto::common::{
     ClientMessageEntryProto, RaftClientReplyProto, RaftClientRequestProto, RaftPeerProto,
@@ -132,8 +132,8 @@ pub(crate) struct Driver {
     liveness_probe: Option<BoxFuture<'static, Unreachable>>,
     /// The checks since the target last replied or was chosen.
     quiet_checks: u32,
-    /// Yields the id of another member that leads.
-    successor: Option<BoxFuture<'static, Bytes>>,
+    /// The search for another member that leads.
+    successor: Option<BoxFuture<'static, successor::Found>>,
 }
 
 impl Driver {
@@ -201,7 +201,10 @@ impl Driver {
                 () = tokio::time::sleep_until(pause.unwrap_or_else(tokio::time::Instant::now)),
                     if pause.is_some() => {}
                 Some(absent) = OptionFuture::from(self.liveness_probe.as_mut()) => self.called(absent),
-                Some(leader) = OptionFuture::from(self.successor.as_mut()), if busy => self.follow(&leader),
+                Some(found) = OptionFuture::from(self.successor.as_mut()), if busy => match found {
+                    Ok(leader) => self.follow(&leader),
+                    Err(failure) => self.fail_all(&ClientError::Rejected(failure)),
+                },
                 _ = check.tick(), if busy => self.check(Instant::now()),
             }
             // Drain queued commands and events, so that one pass over the window covers them all.
@@ -525,10 +528,8 @@ impl Driver {
             ..Default::default()
         };
         let others = self.peers.iter().enumerate().filter(|(at, _)| *at != self.target);
-        let asked = others.map(|(_, peer)| {
-            successor::until_leads(self.channels.clone(), peer.clone(), header.clone()).boxed()
-        });
-        self.successor = Some(select_all(asked).map(|(leader, ..)| leader).boxed());
+        let others = others.map(|(_, peer)| peer.clone()).collect();
+        self.successor = Some(successor::find(self.channels.clone(), others, header).boxed());
     }
 
     fn follow(&mut self, leader: &Bytes) {
