@@ -321,7 +321,8 @@ mod tests {
         for (place, is_prompt) in [(Place::InDatanode, true), (Place::Alone, false)] {
             let (cluster, stop) = (FakeCluster::default(), CancellationToken::new());
             cluster.lock().lacks_heartbeats = true;
-            let heartbeats = Arc::new(cluster.gateway(place)).send_heartbeats(ADDRESS, stop);
+            let heartbeats = Arc::new(cluster.gateway(place))
+                .send_heartbeats(BoundAddress::fixed(ADDRESS), stop);
             let _running = AbortOnDropHandle::new(tokio::spawn(heartbeats));
             sleep(Duration::from_secs(31)).await;
             cluster.lock().lacks_heartbeats = false;
