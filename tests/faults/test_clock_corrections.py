@@ -40,7 +40,7 @@ def trash(cluster: Clocked) -> list[str]:
     return sorted(re.findall(r"item-\d+", cluster.admin.run("fs", "-ls", "-R", BUCKET)))
 
 
-@pytest.mark.parametrize("error_seconds", [YEAR, DAY // 48], ids=["a-year", "half-an-hour"])
+@pytest.mark.parametrize("error_seconds", [YEAR, DAY // 3, DAY // 48], ids=["a-year", "a-night", "half-an-hour"])
 def test_a_time_after_the_correction_can_be_restored(clusters: Clusters, error_seconds: int) -> None:
     cluster = lone_machine(clusters, {"ozonide.om.archive.window": "1d"})
     await_complete(cluster)
