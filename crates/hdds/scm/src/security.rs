@@ -189,10 +189,14 @@ pub async fn run(
                 PAUSE
             }
         };
-        // Wake up on a leadership change, so that a new leader checks the keys at once.
+        // A new leader checks the keys at once, and so does one whose timer has missed a sleep or a pause.
+        let check_ms = service.shared.clock().now().latest_ms() + wait.as_millis() as u64;
         let changed = async {
             while service.shared.read(|core| core.leader_term.is_some()) == leads {
                 tokio::time::sleep(PAUSE / 4).await;
+                if service.shared.clock().now().latest_ms() > check_ms {
+                    break;
+                }
             }
         };
         tokio::select! {

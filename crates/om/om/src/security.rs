@@ -3,6 +3,7 @@
 mod access_control;
 mod block_tokens;
 mod delegation;
+mod overdue_key;
 
 use std::time::Duration;
 
@@ -142,7 +143,7 @@ impl Security {
         &self,
         directory: &std::path::Path,
         stop: &CancellationToken,
-    ) -> [JoinHandle<()>; 2] {
+    ) -> [JoinHandle<()>; 3] {
         let path = init::version_path(directory);
         let changed = move |serial: &str| {
             let written =
@@ -156,6 +157,12 @@ impl Security {
         };
         [
             tasks::spawn(self.secrets.clone().run(stop.clone())),
+            tasks::spawn(overdue_key::watch(
+                self.secrets.clone(),
+                self.settings.key_rotation(),
+                self.clock.clone(),
+                stop.clone(),
+            )),
             tasks::spawn(renew_certificates(
                 self.holder.clone(),
                 self.serial.clone(),
