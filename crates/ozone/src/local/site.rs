@@ -12,6 +12,8 @@ use crate::local::secure::Secure;
 
 /// What a datanode leaves free; below it nothing is written.
 pub const MIN_FREE_BYTES: u64 = 256 << 20;
+/// The free space for a new pipeline. It is below [`MIN_FREE_BYTES`], so that one can be replaced for as long as the disk takes writes.
+const LOG_FREE_MIN: &str = "128MB";
 
 /// One configuration per daemon.
 pub struct Sites {
@@ -60,7 +62,8 @@ pub fn prepare(
     let daemon = |own: Vec<(&str, String)>| {
         let keys = secure.iter().flat_map(|secure| &secure.daemons);
         let keys = keys.map(|(key, value)| (key.as_str(), value.clone()));
-        with(own.into_iter().chain(keys).collect())
+        let log = ("ozone.scm.datanode.ratis.volume.free-space.min", LOG_FREE_MIN.to_owned());
+        with(own.into_iter().chain(keys).chain([log]).collect())
     };
     // Without these the daemons listen on every interface.
     let host = plan.host.to_string();
