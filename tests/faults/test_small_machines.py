@@ -216,3 +216,19 @@ def test_writes_move_on_when_other_software_fills_one_of_two_disks(clusters, lef
         cluster.disks.fill(disk, left)
     assert cluster.slowest_write([60_000, 200_000], 12) < REQUEST_SECONDS_MAX
     cluster.verify()
+
+
+def test_scm_leaves_safe_mode_on_full_datanodes_without_a_pipeline(clusters):
+    cluster = small_disks(clusters, of_datanodes(""), 10 * GB, settings=DEFAULT_SIZES)
+    cluster.serve()
+    assert cluster.put(200_000, 30)
+    # Its archive would ask for another pipeline.
+    cluster.down("om1")
+    for disk in cluster.disks.points:
+        cluster.disks.fill(disk, 100 * MB)
+    cluster.wait_for("full datanodes", lambda: "out of space" in cluster.admin.attempt("admin", "status").stdout)
+    for pipeline in cluster.admin.pipelines("OPEN"):
+        cluster.admin.run("admin", "pipeline", "close", pipeline)
+    cluster.down("scm1")
+    cluster.up("scm1")
+    cluster.admin.run("admin", "safemode", "wait", "-t", 30)

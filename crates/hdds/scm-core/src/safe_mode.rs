@@ -255,7 +255,10 @@ impl Core {
         let open = open_three(&self.ledger).count();
         let count = open_three(&self.ledger).filter(healthy).count();
         let share = fraction_of(open, self.rules.safe_mode_healthy_pipelines);
-        let least = self.rules.safe_mode_datanodes_min / ReplicationFactor::Three.count();
+        let least = match open == 0 && self.needs_deletions_for_a_pipeline() {
+            true => 0,
+            false => self.rules.safe_mode_datanodes_min / ReplicationFactor::Three.count(),
+        };
         // The pipelines of the absent datanode are closed only after safe mode, and get a single substitute.
         let required = if self.safe_mode.is_degraded { least } else { share.max(least) };
         RuleStatus {
@@ -268,6 +271,15 @@ impl Core {
                  (={required})"
             ),
         }
+    }
+
+    /// Whether the datanodes have data and are too full for a pipeline. Safe mode must not wait for one then, since it also stops
+    /// the deletions that would free the space.
+    fn needs_deletions_for_a_pipeline(&self) -> bool {
+        let reported = || self.nodes.iter().filter(|node| node.healthy_volumes() > 0);
+        let with_space = reported().filter(|node| node.has_space_for_pipeline(&self.rules)).count();
+        with_space < reported().count().min(THREE.required_nodes())
+            && self.ledger.containers_from(ContainerId(0)).next().is_some()
     }
 
     fn reported_pipeline_rule(&self) -> RuleStatus {
