@@ -30,6 +30,7 @@ mod health;
 mod life_cycle;
 mod manager;
 mod pending;
+mod readiness;
 mod reconstruction;
 mod repair;
 mod retry;
