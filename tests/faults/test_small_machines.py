@@ -232,3 +232,4 @@ def test_scm_leaves_safe_mode_on_full_datanodes_without_a_pipeline(clusters):
     cluster.down("scm1")
     cluster.up("scm1")
     cluster.admin.run("admin", "safemode", "wait", "-t", 30)
+    cluster.up("om1")
