@@ -438,14 +438,26 @@ impl OmClient {
     }
 
     async fn ask_extended(&self, body: Bytes) -> Result<Bytes, ClientError> {
-        match self.ask_leader_as(SUBMIT_EXTENDED, body).await {
+        self.call_if_supported(SUBMIT_EXTENDED, body).await?.ok_or_else(|| {
+            let message =
+                "The Ozone Manager is Java Ozone or an earlier release, which lacks this operation";
+            status_error(Status::NotSupportedOperation.into(), Some(message.to_owned()))
+        })
+    }
+
+    /// Returns `None` if the leader lacks the method, as Java Ozone and earlier releases may.
+    async fn call_if_supported(
+        &self,
+        method: Method,
+        body: Bytes,
+    ) -> Result<Option<Bytes>, ClientError> {
+        match Box::pin(self.ask_leader_as(method, body)).await {
             Err(ClientError::Rpc(_, Some(CallError::Remote { class, .. })))
                 if class.ends_with("RpcNoSuchMethodException") =>
             {
-                let message = "The Ozone Manager is Java Ozone or an earlier release, which lacks this operation";
-                Err(status_error(Status::NotSupportedOperation.into(), Some(message.to_owned())))
+                Ok(None)
             }
-            answer => answer,
+            response => response.map(Some),
         }
     }
 

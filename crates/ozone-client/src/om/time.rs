@@ -2,15 +2,14 @@
 
 use bytes::{Buf, Bytes};
 use chrono::{DateTime, FixedOffset, Local, Offset, TimeZone, Utc};
-use hadoop_rpc::client::CallError;
 
 use super::{Method, OmClient, SUBMIT};
 use crate::ClientError;
 
 /// The RPC method that returns both ends of a [`ClusterTime`], in milliseconds since 1970, as big-endian 64-bit numbers.
-const CLUSTER_TIME: &str = "getClusterTime";
+const CLUSTER_TIME: Method = Method { name: "getClusterTime", ..SUBMIT };
 /// The RPC method that takes one such time, and returns the leader's seconds east of UTC as a big-endian 32-bit number.
-const UTC_OFFSET: &str = "getUtcOffset";
+const UTC_OFFSET: Method = Method { name: "getUtcOffset", ..SUBMIT };
 
 /// The interval that contains the right time. It is a single point unless the cluster's clocks leave a doubt.
 pub(crate) struct ClusterTime {
@@ -40,21 +39,5 @@ impl OmClient {
             None => Local.timestamp_millis_opt(time_ms).single().map(|time| time.offset().fix()),
         };
         offset.ok_or(ClientError::Malformed("the time zone"))
-    }
-
-    /// Returns `None` from Java Ozone and earlier releases, which lack these methods.
-    async fn call_if_supported(
-        &self,
-        name: &'static str,
-        request: Bytes,
-    ) -> Result<Option<Bytes>, ClientError> {
-        match Box::pin(self.ask_leader_as(Method { name, ..SUBMIT }, request)).await {
-            Err(ClientError::Rpc(_, Some(CallError::Remote { class, .. })))
-                if class.ends_with("RpcNoSuchMethodException") =>
-            {
-                Ok(None)
-            }
-            response => response.map(Some),
-        }
     }
 }
