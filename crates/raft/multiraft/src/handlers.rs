@@ -321,7 +321,7 @@ impl AdminHandler for Engine {
 
     fn add_group(&self, group: Uuid, peers: Vec<RaftPeerProto>) -> AdminReply<()> {
         let (engine, server) = (self.shared(), self.server());
-        // A replacement at the address of a lost member would be told by SCM to close the group,
+        // A replacement at the address of a lost member would get SCM's command to close the group,
         // and would then remove it from the real members.
         if !peers.is_empty() && peers.iter().all(|peer| peer.id != server) {
             let message = format!("{} is not a member of group {group}", self.settings.id);

@@ -104,7 +104,7 @@ fn customer_keys(provider: &str) -> Option<CustomerKeys> {
             &[("sub", Segment(2))]
         }
         "api.pulumi.com/oidc" => &[("aud", Whole), ("sub", After(&["org"]))],
-        // At this issuer, whoever requests a token chooses the audience.
+        // At this issuer, the client that requests a token chooses the audience.
         "api.pulumi.com/oidc/v2" => &[("sub", After(&["org"]))],
         "oidc.modal.com" => &[("sub", Segment(2)), ("workspace_id", Whole)],
         "login.app.env0.com" => &[("sub", Whole), ("organizationid", Whole)],
