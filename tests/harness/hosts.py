@@ -18,6 +18,7 @@ from collections.abc import Iterable, Iterator
 
 from tests.harness.prerequisites import Unavailable
 from tests.harness.process import run
+from tests.lockstep.control import is_virtual
 
 CLIENT = "client"
 # Part of 198.18.0.0/15, which is reserved for tests.
@@ -30,6 +31,9 @@ INITIAL_MOUNTS = os.readlink("/proc/self/ns/mnt")
 
 class Network:
     """`hostname` prints a machine's name, and `hostname -f` adds the domain. A name has at most 12 characters."""
+
+    # Further commands that set up a new machine.
+    SETUP = ":"
 
     def __init__(self, directory: pathlib.Path, domain: str) -> None:
         self.directory = directory.resolve()
@@ -138,7 +142,7 @@ class Network:
         """Starts the process that holds a machine's namespaces. It ends with this program, which holds its input."""
         hosts = self.directory / f"{name}.hosts"
         hosts.touch()
-        script = 'hostname "$0"; mount --bind "$1" /etc/hosts; ip link set lo up; echo; exec cat'
+        script = f'hostname "$0"; mount --bind "$1" /etc/hosts; {self.SETUP}; ip link set lo up; echo; exec cat'
         command = [*parent, "unshare", "--net", "--uts", "--mount", "--propagation=slave", "sh", "-ec", script, name, str(hosts)]
         holder = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True)
         if not holder.stdout.readline():
@@ -170,7 +174,10 @@ def _set_namespaces(descriptors: list[int]) -> None:
 @contextlib.contextmanager
 def network(directory: pathlib.Path, names: Iterable[str], domain: str = "example.com") -> Iterator[Network]:
     """The machines `names`, and `CLIENT`. `directory` takes their hosts files."""
-    made = Network(directory, domain)
+    # It extends `Network`.
+    from tests.lockstep.network import VirtualNetwork
+
+    made = (VirtualNetwork if is_virtual() else Network)(directory, domain)
     try:
         try:
             made.open()

@@ -1,0 +1,115 @@
+"""The machines of `tests.harness.hosts` in virtual time, where their links, clocks and power can fail in more ways."""
+
+import contextlib
+import os
+import pathlib
+import signal
+import time
+from collections.abc import Iterable
+
+from tests.harness import hosts
+from tests.lockstep.control import command, nanoseconds
+from tests.lockstep.disk import Disk
+
+LATENCY_SECONDS = 0.0002
+BYTES_PER_SECOND = 10**9
+
+
+class VirtualNetwork(hosts.Network):
+    """Names, interfaces and UDP are the kernel's. The faults of links concern only TCP, and add up."""
+
+    # The kernel would derive an IPv6 address from a random MAC address.
+    SETUP = "echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6 || true; mount --make-private /dev/shm; mount -t tmpfs none /dev/shm"
+
+    def __init__(self, directory: pathlib.Path, domain: str) -> None:
+        super().__init__(directory, domain)
+        self._disconnected: set[str] = set()
+        self._silent: set[str] = set()
+        self._cuts: set[tuple[str, str]] = set()
+        self._paused_since: dict[str, float] = {}
+
+    def _id(self, name: str) -> str:
+        return command("machine-of", self._holders[name].pid)
+
+    def change_address(self, name: str, address: str = "") -> str:
+        address = super().change_address(name, address)
+        command("machine", self._id(name), "address", address)
+        self._update_links()
+        return address
+
+    def set_connected(self, name: str, connected: bool) -> None:
+        (self._disconnected.discard if connected else self._disconnected.add)(name)
+        self._update_links()
+
+    def set_silent(self, name: str, silent: bool) -> None:
+        (self._silent.add if silent else self._silent.discard)(name)
+        self._update_links()
+
+    def set_cut(self, sender: str, receiver: str, cut: bool) -> None:
+        """Drops the packets of one direction. Bytes in the other still arrive until their first retransmission, so a response is lost."""
+        (self._cuts.add if cut else self._cuts.discard)((sender, receiver))
+        self._update_links()
+
+    def set_speed(self, name: str, latency_seconds: float = LATENCY_SECONDS, bytes_per_second: int = BYTES_PER_SECOND) -> None:
+        """Of each connection from and to a machine, in each direction."""
+        for other in self._holders:
+            for ends in ((name, other), (other, name)):
+                command("link", *map(self._id, ends), "speed", nanoseconds(latency_seconds), bytes_per_second)
+
+    def _update_links(self) -> None:
+        ids = {name: self._id(name) for name in self._holders}
+        for sender in ids:
+            for receiver in ids:
+                is_silent = {sender, receiver} & {*self._silent, *self._paused_since} or (sender, receiver) in self._cuts
+                loss = "silent" if is_silent else "unreachable" if {sender, receiver} & self._disconnected else "none"
+                command("link", ids[sender], ids[receiver], "loss", loss)
+
+    def set_cores(self, name: str, count: int) -> None:
+        """What programs see from their next start on. The default is 2."""
+        command("machine", self._id(name), "cores", count)
+
+    def shift_clock(self, name: str, seconds: float) -> None:
+        """Moves the time of day of a machine. Shifts add up."""
+        command("machine", self._id(name), "shift-clocks", nanoseconds(seconds))
+
+    def pause(self, name: str) -> None:
+        """Stops all processes of a machine, which goes silent."""
+        self._paused_since[name] = time.monotonic()
+        self._signal(name, signal.SIGSTOP)
+        self._update_links()
+
+    def resume(self, name: str, was_suspended: bool = True) -> float:
+        """After a suspension, only the monotonic clock lacks the time. After the pause of a VM, all clocks do.
+
+        Returns by how many seconds the time of day has fallen behind.
+        """
+        missed = time.monotonic() - self._paused_since.pop(name)
+        behind = 0 if was_suspended else missed
+        command("machine", self._id(name), "shift-clocks", *(nanoseconds(-seconds) for seconds in (behind, missed, behind)))
+        self._update_links()
+        self._signal(name, signal.SIGCONT)
+        return behind
+
+    def cut_power(self, names: Iterable[str], disks: Iterable[Disk] = ()) -> None:
+        """Kills the processes of the machines at one moment, and without a reset of their connections. `set_connected` switches one on.
+
+        Each then has a new boot id and an empty /dev/shm. The caller still waits for the processes that it has started.
+        """
+        names = list(names)
+        for name in names:
+            self._signal(name, signal.SIGSTOP)
+        for name in names:
+            self._paused_since.pop(name, None)
+            self.set_connected(name, False)
+            command("machine", self._id(name), "reboot")
+            self._signal(name, signal.SIGKILL)
+        for disk in disks:
+            disk.cut_power()
+        for name in names:
+            self.run(name, "find", "/dev/shm", "-mindepth", 1, "-delete")
+
+    def _signal(self, name: str, number: int) -> None:
+        for pid in map(int, command("processes-on", self._id(name)).split()):
+            if pid not in (self._holders[name].pid, os.getpid()):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, number)
