@@ -50,14 +50,20 @@ class Deployed(Operated):
         self.admin = AdminByHost(self)
 
     def write_configuration(self) -> None:
-        common = dict(self.settings)
-        for kind, service, members in (("om", SERVICE, self.oms), ("scm", SCM_SERVICE, self.scms)):
-            common |= {f"ozone.{kind}.service.ids": service, f"ozone.{kind}.nodes.{service}": ",".join(members)}
-            common |= {f"ozone.{kind}.address.{service}.{name}": self.host(name) for name in members}
+        common = self.settings | self.ha_settings()
         write_site(self.conf, common)
         for name in [*self.scms, *self.oms, *self.datanodes, GATEWAY]:
-            own = {"ozone.metadata.dirs": self.metadata(name), "hdds.datanode.dir": self.metadata(name).with_name("hdds")}
-            write_site(self.root / "conf" / name, common | own)
+            write_site(self.root / "conf" / name, common | self.directory_settings(name))
+
+    def ha_settings(self) -> dict[str, object]:
+        settings: dict[str, object] = {}
+        for kind, service, members in (("om", SERVICE, self.oms), ("scm", SCM_SERVICE, self.scms)):
+            settings |= {f"ozone.{kind}.service.ids": service, f"ozone.{kind}.nodes.{service}": ",".join(members)}
+            settings |= {f"ozone.{kind}.address.{service}.{name}": self.host(name) for name in members}
+        return settings
+
+    def directory_settings(self, name: str) -> dict[str, object]:
+        return {"ozone.metadata.dirs": self.metadata(name), "hdds.datanode.dir": self.metadata(name).with_name("hdds")}
 
     def host(self, name: str) -> str:
         return self.network.fqdn(machine_of(name))

@@ -29,6 +29,7 @@ SECURE = dict.fromkeys(GUARDS, "true") | {
     "ozone.acl.authorizer.class": "org.apache.hadoop.ozone.security.acl.OzoneNativeAuthorizer",
     "ozone.administrators": "admin,om,scm,s3g",
 }
+DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def seconds_of(action: Callable[[], object]) -> float:
@@ -48,9 +49,10 @@ def remove(paths: list[pathlib.Path]) -> None:
 class Operated(Machines):
     BASE_SETTINGS = Machines.BASE_SETTINGS | FAST_PIPELINE_REPORTS
     DATANODES = 3
+    IS_HA = True
 
     def __init__(self, options: Options, settings: dict[str, object] | None = None) -> None:
-        super().__init__(dataclasses.replace(options, ha=True), self.DATANODES, settings or {})
+        super().__init__(dataclasses.replace(options, ha=self.IS_HA), self.DATANODES, settings or {})
         self.objects = Objects(self)
         self.backup = self.root / "backup"
         self.key_file = self.root / "cluster.keys"
@@ -125,7 +127,7 @@ class Operated(Machines):
         """Without credentials, as a probe asks."""
         url = f"http://{self.http_address(name)}/health/ready"
         try:
-            return json.load(urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=5))
+            return json.load(DIRECT.open(url, timeout=5))
         except urllib.error.HTTPError as response:
             assert response.code == 503, f"{url}: {response.code}"
             return json.load(response)

@@ -6,13 +6,15 @@ import hmac
 import http.client
 import ssl
 import urllib.parse
+from collections.abc import Mapping
 
 REGION = "us-east-1"
 SECONDS_MAX = 30
 
 
-def request(address, method, path, access_key, secret, body=b"", trusted=None, seconds=SECONDS_MAX, headers=None):
-    """Status and body of the answer. `trusted`: the certificate of a server that speaks HTTPS."""
+def signed_headers(
+    address: str, method: str, path: str, access_key: str, secret: str, body: bytes, headers: Mapping[str, str] | None
+) -> dict[str, str]:
     now = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
     digest = hashlib.sha256(body).hexdigest()
     headers = dict(sorted({"host": address, "x-amz-content-sha256": digest, "x-amz-date": now, **(headers or {})}.items()))
@@ -27,6 +29,12 @@ def request(address, method, path, access_key, secret, body=b"", trusted=None, s
     for part in (*scope.split("/"), text):
         key = hmac.digest(key, part.encode(), "sha256")
     headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={access_key}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
+    return headers
+
+
+def request(address, method, path, access_key, secret, body=b"", trusted=None, seconds=SECONDS_MAX, headers=None):
+    """Status and body of the answer. `trusted`: the certificate of a server that speaks HTTPS."""
+    headers = signed_headers(address, method, path, access_key, secret, body, headers)
     connection = http.client.HTTPConnection(address, timeout=seconds)
     if trusted:
         context = ssl.create_default_context(cafile=str(trusted))

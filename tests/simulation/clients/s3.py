@@ -1,0 +1,56 @@
+"""S3 requests, without the retries with which an SDK would hide a failure."""
+
+import http.client
+from collections.abc import Collection, Mapping
+from typing import NamedTuple
+
+from tests.harness import sigv4
+from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
+from tests.simulation.outcomes import Failed, Violation
+from tests.simulation.run import Run
+
+# That of botocore.
+TIMEOUT_SECONDS = 60
+
+
+class Response(NamedTuple):
+    status: int
+    headers: http.client.HTTPMessage
+    body: bytes
+    # When the request has begun, for `History.check`.
+    began: float
+
+
+class S3:
+    def __init__(self, run: Run, credentials: tuple[str, str] | None = None) -> None:
+        """By default it acts as the administrator."""
+        self.run, self.credentials = run, credentials
+
+    def call(
+        self,
+        method: str,
+        path: str,
+        body: bytes = b"",
+        headers: Mapping[str, str] | None = None,
+        refusals: Collection[int] = (),
+        seconds: float = UNDISTURBED_SECONDS_MAX,
+    ) -> Response:
+        """A status from 500 on is `Failed`, and one from 400 on is a `Violation` unless it is among `refusals`."""
+        address, what = self.run.site.s3_address, f"{method} {path}"
+        signed = sigv4.signed_headers(address, method, path, *(self.credentials or self.run.site.s3_credentials), body, headers)
+        connection = http.client.HTTPConnection(address, timeout=TIMEOUT_SECONDS)
+        with self.run.request(what, seconds) as began:
+            try:
+                connection.request(method, path, body, signed)
+                response = connection.getresponse()
+                content = response.read()
+            except (OSError, http.client.HTTPException) as error:
+                raise Failed(f"{what}: {error!r}") from None
+            finally:
+                connection.close()
+            self.run.log(f"{what} with {len(body)} bytes: {response.status} with {len(content)}")
+            if response.status >= 500:
+                raise Failed(f"{what}: {response.status} {content[:400]!r}")
+        if response.status >= 400 and response.status not in refusals:
+            raise Violation("bytes: a valid request is refused", f"{what}: {response.status} {content[:400]!r}")
+        return Response(response.status, response.headers, content, began)

@@ -1,0 +1,201 @@
+"""Tries seeds on the real cluster in virtual time, shrinks a failure, and prints how to replay it.
+
+Exit code: 0 if every run was clean, 1 if not, and 69 if this machine cannot run the simulation.
+"""
+
+import argparse
+import collections
+import concurrent.futures
+import dataclasses
+import itertools
+import math
+import os
+import pathlib
+import random
+import shlex
+import shutil
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+
+from tests.harness.prerequisites import TARGET, UNAVAILABLE, Unavailable
+from tests.lockstep import launch
+from tests.simulation import catalog
+from tests.simulation.layouts import LAYOUTS
+from tests.simulation.plan import STEPS, Plan, Scope, generate
+from tests.simulation.shrink import shrink
+from tests.simulation.trial import Trials, Verdict, programs_beside
+
+# An action that has never succeeded in so many attempts tests nothing.
+FUTILE_ATTEMPTS_MAX = 50
+
+
+def feature_names(text: str) -> list[str]:
+    names = text.replace(",", " ").split()
+    if unknown := set(names) - catalog.features().keys():
+        raise argparse.ArgumentTypeError(f"no such feature: {', '.join(sorted(unknown))}; there are {', '.join(catalog.features())}")
+    return names
+
+
+def plan_file(text: str) -> Plan:
+    try:
+        return Plan.load(pathlib.Path(text))
+    except (OSError, ValueError, TypeError, KeyError) as error:
+        raise argparse.ArgumentTypeError(f"{text} is not a plan: {error}") from None
+
+
+def program(text: str) -> pathlib.Path:
+    if not (os.path.isfile(text) and os.access(text, os.X_OK)):
+        raise argparse.ArgumentTypeError(f"{text} is not a program; `cargo build --release` builds the default one")
+    return pathlib.Path(text).resolve()
+
+
+def natural(text: str) -> int:
+    if not 0 <= int(text) < 1 << 63:
+        raise argparse.ArgumentTypeError(f"{text} is negative or too large")
+    return int(text)
+
+
+def parser() -> argparse.ArgumentParser:
+    made = argparse.ArgumentParser("tests/simulation/search", description=__doc__, allow_abbrev=False)
+    add = made.add_argument
+    add("--ozone", type=program, default=str(TARGET / "release/ozone"), metavar="PROGRAM", help="default: the release build")
+    add("--previous", type=program, default=os.environ.get("OZONIDE_PREVIOUS") or None, metavar="PROGRAM", help="the last release, for upgrades")
+    add("--seed", type=natural, metavar="N", help="the first seed; default: random")
+    add("--runs", type=natural, metavar="N", help="default: 1, or as many as fit into --minutes")
+    add("--minutes", type=float, help="begin no run after this time")
+    add("--jobs", type=natural, default=len(os.sched_getaffinity(0)), metavar="N", help="runs at a time; default: one for each core")
+    add("--replay", type=plan_file, metavar="FILE", help="run this plan; further runs try it under other schedules")
+    add("--twice", action="store_true", help="repeat each run, and fail unless schedule, traffic and logs are equal")
+    add("--layout", choices=LAYOUTS, action="append")
+    add("--with", type=feature_names, default=[], dest="required", metavar="FEATURES", help="every plan has these")
+    add("--without", type=feature_names, default=[], metavar="FEATURES", help="no plan has these")
+    add("--only", type=feature_names, metavar="FEATURES", help="every plan has these, what they need, and no others")
+    add("--steps", type=natural, default=STEPS, metavar="N")
+    add("--strict", action="store_true", help="also fail for the cases of known.py")
+    add("--keep-going", action="store_true", help="go on after a failure")
+    add("--shrink-minutes", type=float, metavar="MINUTES", help="for the first failure; default: 5 with --minutes, else 0")
+    add("--afterwards", default="", metavar="COMMAND", help="a shell command that inspects the cluster after the verdict, into steps.txt")
+    add("--keep", action="store_true", help="also keep the logs of clean runs")
+    add("--results", type=pathlib.Path, metavar="DIRECTORY", help="default: a new temporary one")
+    return made
+
+
+class Search:
+    def __init__(self, given: argparse.Namespace) -> None:
+        self.given = given
+        self.trials = Trials(programs_beside(given.ozone, given.previous), given.strict, given.afterwards)
+        self.results = given.results or pathlib.Path(tempfile.mkdtemp(prefix="ozonide-simulation-"))
+        self.began = time.monotonic()
+        self.verdicts: list[Verdict] = []
+        self.failures: list[tuple[Plan, Verdict]] = []
+        self.is_interrupted = False
+        first = given.seed if given.seed is not None else given.replay.schedule if given.replay else random.randrange(10**9)
+        self.seeds: Iterator[int] = itertools.islice(itertools.count(first), given.runs or (None if given.minutes else 1))
+
+    def plan(self, seed: int) -> Plan:
+        given = self.given
+        excluded = given.without if given.only is None else catalog.features()
+        scope = Scope(self.trials.programs, given.layout or list(LAYOUTS), given.required + (given.only or []), excluded, given.steps)
+        plan = dataclasses.replace(given.replay, schedule=seed) if given.replay else generate(seed, scope)
+        if missing := {it for name in plan.features for it in catalog.features()[name].PROGRAMS} - self.trials.programs.keys():
+            raise ValueError(f"the plan needs {'--previous' if 'previous' in missing else 'simulation-client beside --ozone'}")
+        return plan
+
+    def run(self) -> None:
+        with concurrent.futures.ThreadPoolExecutor(jobs := max(1, self.given.jobs)) as pool:
+            try:
+                for worker in [pool.submit(self.work) for _ in range(jobs)]:
+                    worker.result()
+            finally:
+                self.is_interrupted = True
+
+    def work(self) -> None:
+        for seed in self.seeds:
+            is_over = time.monotonic() - self.began > 60 * (self.given.minutes or math.inf)
+            if is_over or self.is_interrupted or self.failures and not self.given.keep_going:
+                return
+            self.try_plan(self.plan(seed))
+
+    def try_plan(self, plan: Plan) -> None:
+        directory, began = self.results / str(plan.schedule), time.monotonic()
+        verdict = self.trials.run(plan, directory)
+        if self.given.twice and (again := self.trials.run(plan, directory / "again")).digests != verdict.digests:
+            verdict = dataclasses.replace(verdict, rule="the replay differs", details=f"{verdict.digests} and {again.digests}")
+        if self.is_interrupted:
+            return
+        self.verdicts.append(verdict)
+        lines = [f"seed {plan.schedule}: {verdict.rule or 'clean'} ({verdict.seconds:.0f} s in {time.monotonic() - began:.0f}; {plan.describe()})"]
+        if verdict.rule:
+            self.failures.append((plan, verdict))
+            lines += [*verdict.details.splitlines(), self.replay_command(directory)]
+        elif self.given.keep or self.given.afterwards:
+            lines.append(f"kept {directory}")
+        else:
+            shutil.rmtree(directory)
+        print("\n    ".join(lines), flush=True)
+
+    def replay_command(self, directory: pathlib.Path) -> str:
+        options = [f"--{name}={path}" for name, path in self.trials.programs.items() if name != "client"] + ["--strict"] * self.given.strict
+        return shlex.join(["tests/simulation/search", *options, f"--replay={directory / 'plan.json'}"])
+
+    def shrink(self, plan: Plan, verdict: Verdict, minutes: float) -> None:
+        end, directory = time.monotonic() + 60 * minutes, self.results / str(plan.schedule)
+
+        def fails(shorter: Plan) -> bool:
+            if time.monotonic() > end or self.trials.run(shorter, directory / "attempt").rule != verdict.rule:
+                return False
+            shutil.rmtree(directory / "shrunk", ignore_errors=True)
+            (directory / "attempt").rename(directory / "shrunk")
+            return True
+
+        print(f"shrinking seed {plan.schedule} for up to {minutes:g} minutes", flush=True)
+        shortest = shrink(plan, fails)
+        shutil.rmtree(directory / "attempt", ignore_errors=True)
+        print(f"    {shortest.describe()}\n    {self.replay_command(directory if shortest == plan else directory / 'shrunk')}")
+
+    def summarize(self) -> bool:
+        """Returns whether the search was clean."""
+        outcomes: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)
+        cases: collections.Counter[str] = collections.Counter()
+        for verdict in self.verdicts:
+            cases.update(verdict.known_cases.keys())
+            for action, counts in verdict.outcomes.items():
+                outcomes[action].update(counts)
+        futile = [action for action, counts in sorted(outcomes.items()) if not counts["succeeded"] and counts.total() >= FUTILE_ATTEMPTS_MAX]
+        for action in futile:
+            print(f"{action} has never succeeded: {dict(outcomes[action])}")
+        for case, count in cases.most_common():
+            print(f"known case in {count} runs: {case}")
+        virtual, real = sum(verdict.seconds for verdict in self.verdicts), time.monotonic() - self.began
+        print(f"{len(self.failures)} of {len(self.verdicts)} runs failed; {virtual / 60:.0f} virtual minutes in {real / 60:.1f}")
+        return not self.failures and not futile
+
+
+def main() -> int:
+    given = parser().parse_args()
+    search = Search(given)
+    try:
+        launch.library()
+        search.run()
+        is_clean = search.summarize()
+        minutes = given.shrink_minutes if given.shrink_minutes is not None else 5 if given.minutes else 0
+        if search.failures and minutes:
+            search.shrink(*search.failures[0], minutes)
+    except Unavailable as reason:
+        print(reason, file=sys.stderr)
+        return UNAVAILABLE
+    except (ValueError, OSError) as error:
+        parser().exit(2, f"{error}\n")
+    except KeyboardInterrupt:
+        search.summarize()
+        return 130
+    finally:
+        if not given.results and not any(search.results.iterdir()):
+            search.results.rmdir()
+    return 0 if is_clean else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

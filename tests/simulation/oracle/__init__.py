@@ -1,0 +1,1 @@
+"""What must hold, judged only by what clients and operators see."""

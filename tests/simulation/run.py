@@ -1,0 +1,134 @@
+"""What the features of one run share."""
+
+import collections
+import contextlib
+import datetime
+import pathlib
+import random
+import threading
+import time
+import traceback
+from collections.abc import Callable, Collection, Iterator
+from typing import TypeVar, cast
+
+from tests.simulation import known
+from tests.simulation.catalog import Feature
+from tests.simulation.oracle.latency import RECOVERY_SECONDS, UNDISTURBED_SECONDS_MAX, Disturbance, Latency
+from tests.simulation.outcomes import Failed, Inapplicable, Violation
+from tests.simulation.plan import Plan
+from tests.simulation.site import Site
+
+F = TypeVar("F", bound=Feature)
+
+
+class Run:
+    def __init__(self, plan: Plan, site: Site, programs: dict[str, pathlib.Path], tolerates_known: bool) -> None:
+        self.plan, self.site, self.programs = plan, site, programs
+        self.features: dict[str, Feature] = {}
+        self.latency = Latency()
+        # What stays on each disk after `Feature.delete_all`, such as locked objects.
+        self.kept_bytes = 0
+        self.threads: list[threading.Thread] = []
+        self.steps_have_ended = threading.Event()
+        # The first one ends the run.
+        self.violation: Violation | None = None
+        self.has_ended = threading.Event()
+        self.known_cases: collections.Counter[str] = collections.Counter()
+        self._tolerates_known = tolerates_known
+
+    def log(self, text: str) -> None:
+        """Its times are those of the daemons' logs."""
+        print(f"{datetime.datetime.now(datetime.UTC):%H:%M:%S.%f} [{threading.current_thread().name}] {text}")
+
+    def feature(self, kind: type[F]) -> F:
+        """One that the caller needs."""
+        return cast(F, self.features[kind.NAME])
+
+    def report(self, violation: Violation) -> None:
+        """Ends the run, unless it is a known case."""
+        if self._tolerates_known and (case := known.case_of(violation)):
+            self.known_cases[case] += 1
+            self.log(f"known case: {case}: {violation}")
+        elif not self.violation:
+            self.log(f"VIOLATION {violation}")
+            self.violation = violation
+            self.has_ended.set()
+
+    def attempt(self, work: Callable[[], object]) -> str:
+        """Returns how it has ended."""
+        try:
+            work()
+        except Inapplicable:
+            return "inapplicable"
+        except Failed as failure:
+            self.log(f"failed: {failure}")
+        except Violation as violation:
+            self.report(violation)
+        except Exception as error:
+            self.report(Violation(f"unexpected {type(error).__name__}", traceback.format_exc(limit=-4)))
+        else:
+            return "succeeded"
+        return "failed"
+
+    def spawn(self, name: str, work: Callable[[], object]) -> threading.Thread:
+        """The final checks wait for it."""
+        thread = threading.Thread(target=self.attempt, args=[work], name=name, daemon=True)
+        thread.start()
+        self.threads.append(thread)
+        return thread
+
+    def repeat(self, name: str, mean_seconds: float, work: Callable[[random.Random], object]) -> None:
+        """Background load until the steps end, so that every fault meets requests."""
+        choice = random.Random(f"{self.plan.schedule} {name}")
+
+        def loop() -> None:
+            while not self.steps_have_ended.wait(choice.uniform(0, 2 * mean_seconds)):
+                self.attempt(lambda: work(choice))
+
+        self.spawn(name, loop)
+
+    @contextlib.contextmanager
+    def request(self, what: str, seconds: float = UNDISTURBED_SECONDS_MAX) -> Iterator[float]:
+        """Judges the latency of the block, and a `Failed` from it. Yields when it has begun. `seconds` is its limit without a fault."""
+        began, failure = time.monotonic(), None
+        try:
+            yield began
+        except Failed as error:
+            failure = error
+        try:
+            self.latency.judge(what, began, seconds, failure)
+        except Violation as violation:
+            self.report(violation)
+        if failure:
+            raise failure
+
+    def ozone(self, *words: object, seconds: float = UNDISTURBED_SECONDS_MAX, user: str | None = None, input: bytes = b"") -> bytes:
+        """A command as a request that has to succeed. For one that may be refused, use `request` and `site.command`."""
+        what = " ".join(map(str, ["ozone", *words]))
+        self.log(what)
+        with self.request(what, seconds):
+            done = self.site.command(*words, user=user, input=input)
+            if done.returncode:
+                raise Failed(f"exit code {done.returncode}: {(done.stderr or done.stdout).decode(errors='replace').strip()[-500:]}")
+        return done.stdout
+
+    @contextlib.contextmanager
+    def disturbance(self, what: str, stall: float, machines: Collection[str] = (), recovery: float = RECOVERY_SECONDS) -> Iterator[Disturbance]:
+        """Declares what the manual lets the block do to clients."""
+        self.latency.disturbances.append(disturbance := Disturbance(what, stall, machines, recovery))
+        self.log(f"begin: {what}")
+        try:
+            yield disturbance
+        finally:
+            disturbance.ended = time.monotonic()
+            self.log(f"end: {what}")
+
+    def await_recovery(self) -> None:
+        """Waits until no disturbance may have an effect."""
+        while self.latency.since(time.monotonic()):
+            time.sleep(1)
+
+    def roll_back(self, since: float) -> None:
+        """A procedure calls this when the old OMs are gone, and before the restored ones serve."""
+        for feature in self.features.values():
+            feature.roll_back(since)

@@ -1,0 +1,100 @@
+"""The machines, disks and daemons of a run, set up as in docs/deploy/daemons.md."""
+
+import dataclasses
+import pathlib
+import subprocess
+
+from tests.harness import hosts
+from tests.harness.clusters import Clusters
+from tests.harness.configuration import write_site
+from tests.harness.deployed import HTTP_PORTS, S3_PORT, Deployed, machine_of
+from tests.harness.process import Process
+from tests.lockstep.disk import Disk
+from tests.lockstep.network import VirtualNetwork
+from tests.simulation.layouts import LAYOUTS
+from tests.simulation.plan import Plan
+
+# The gateways have a machine of their own.
+GATEWAY_DIGIT = 7
+PORTS = HTTP_PORTS | {"hdfs": 19870, "nbd": 19809}
+COMMAND_SECONDS_MAX = 900
+
+
+def kind(name: str) -> str:
+    """`om`, `scm`, `dn`, `s3g`, `hdfs` or `nbd`."""
+    return name[:-1]
+
+
+class Site(Deployed):
+    """Its creator, and the threads that this starts, are on the clients' machine from then on."""
+
+    POLL_SECONDS = 2
+    network: VirtualNetwork
+
+    def __init__(self, clusters: Clusters, plan: Plan, gateways: list[str], settings: dict[str, object]) -> None:
+        self.layout = LAYOUTS[plan.layout]
+        self.DATANODES, self.IS_HA = self.layout.datanodes, self.layout.is_ha
+        self.gateways = [f"{gateway}{GATEWAY_DIGIT}" for gateway in gateways]
+        self.disk_bytes, self.cores = plan.disk_gigabytes << 30, plan.cores
+        # The administrator's. A cluster without security takes any secret.
+        self.s3_credentials = ("root", "any")
+        # By machine.
+        self.drives: dict[str, Disk] = {}
+        # The daemons that run another program than the one under test.
+        self.programs: dict[str, pathlib.Path] = {}
+        network = clusters.enter_context(hosts.network(clusters.root / "hosts", []))
+        clusters.enter_context(network.entered())
+        super().__init__(dataclasses.replace(clusters.options, on_hosts=True), network, self.layout.settings | settings)
+        for machine in sorted({machine_of(name) for name in self.daemons}):
+            self.add_machine(machine)
+
+    @property
+    def daemons(self) -> list[str]:
+        return [*self.scms, *self.oms, *self.datanodes, *self.gateways]
+
+    @property
+    def gateway_host(self) -> str:
+        return self.network.fqdn(f"m{GATEWAY_DIGIT}")
+
+    @property
+    def s3_address(self) -> str:
+        return f"{self.gateway_host}:{S3_PORT}"
+
+    def add_machine(self, machine: str) -> None:
+        self.network.add(machine)
+        self.network.set_cores(machine, self.cores)
+        self.drives[machine] = Disk(self.root / "data" / machine, self.disk_bytes)
+
+    def daemons_on(self, *machines: str) -> list[str]:
+        return [name for name in self.daemons if machine_of(name) in machines]
+
+    def write_configuration(self) -> None:
+        single = {"ozone.scm.names": self.host("scm1"), "ozone.om.address": self.host("om1")}
+        common = self.settings | (self.ha_settings() if self.layout.is_ha else single)
+        write_site(self.conf, common)
+        for name in self.daemons:
+            write_site(self.root / "conf" / name, common | self.directory_settings(name))
+
+    def http_address(self, name: str) -> str:
+        return f"{self.host(name)}:{PORTS[kind(name)]}"
+
+    def program(self, name: str) -> pathlib.Path | str:
+        return self.programs.get(name, self.binary)
+
+    def start_daemon(self, name: str) -> Process:
+        return self.spawn(name, *self.config(name), "datanode" if kind(name) == "dn" else kind(name))
+
+    def start(self) -> None:
+        self.start_new(len(self.datanodes))
+        self.until("SCM leaves safe mode", self.is_out_of_safe_mode)
+        self.await_ready(*self.managers, *self.datanodes)
+
+    def command(self, *words: object, user: str | None = None, input: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+        """Runs `ozone` on the clients' machine, by default as the administrator. A command that hangs ends with 124."""
+        login = ["-D", f"ozonide.login.principal={user}"] if user and self.key_file.exists() else []
+        environment = {**self.admin_environment(), **({"HADOOP_USER_NAME": user} if user and not login else {})}
+        command = [self.binary, "--config", str(self.conf), *login, *map(str, words)]
+        try:
+            return subprocess.run(command, env=environment, input=input, capture_output=True, timeout=COMMAND_SECONDS_MAX, check=False)
+        except subprocess.TimeoutExpired:
+            return subprocess.CompletedProcess(command, 124, b"", f"timed out after {COMMAND_SECONDS_MAX} s".encode())
