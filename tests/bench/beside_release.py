@@ -7,51 +7,31 @@ percent, so the ratios are medians over several pairs of clusters.
 """
 
 import contextlib
-import os
+import math
 import pathlib
 import site
 import statistics
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 
 from tests.bench.arguments import Parser, program
 from tests.bench.cluster import running
 from tests.bench.measure import cpu_clock, daemons
 from tests.bench.s3 import USER, gateway_settings, start_gateway
+from tests.bench.s3_requests import ROWS, Client, Row
 from tests.harness.ports import HOST, free_ports
 from tests.harness.prerequisites import REPOSITORY, virtual_environment
 
-SMALL, LARGE = os.urandom(10 << 10), os.urandom(32 << 20)
-# Each row's request, how often a batch repeats it, and with how many threads.
-ROWS = {
-    "PUT 10 KB": (lambda s3, key: s3.put_object(Bucket="bench", Key=f"small/{key}", Body=SMALL), 125, 8),
-    "GET 10 KB": (lambda s3, key: s3.get_object(Bucket="bench", Key=f"small/{key}")["Body"].read(), 125, 8),
-    "HEAD": (lambda s3, key: s3.head_object(Bucket="bench", Key=f"small/{key}"), 125, 8),
-    "list 1,000 objects": (lambda s3, _: s3.list_objects_v2(Bucket="bench", Prefix="small/"), 2, 1),
-    "PUT 32 MB": (lambda s3, key: s3.put_object(Bucket="bench", Key=f"large/{key}", Body=LARGE), 2, 2),
-    "GET 32 MB": (lambda s3, key: s3.get_object(Bucket="bench", Key=f"large/{key}")["Body"].read(), 2, 2),
-}
 BATCHES = 8
 
 
 class Store:
     def __init__(self, address: str, secret: str, pids: list[int]) -> None:
-        # They are in the environment that `main` adds.
-        import boto3
-        from botocore.config import Config
+        self.client, self.pids = Client(f"http://{address}", USER, secret), pids
 
-        config = Config(s3={"addressing_style": "path"}, request_checksum_calculation="when_required")
-        self.s3 = boto3.client(
-            "s3", "us-east-1", endpoint_url=f"http://{address}", aws_access_key_id=USER, aws_secret_access_key=secret, config=config
-        )
-        self.s3.create_bucket(Bucket="bench")
-        self.pids = pids
-
-    def cost(self, row: str, batch: int) -> float:
-        request, count, threads = ROWS[row]
+    def cost(self, row: Row, batch: int) -> float:
+        count = math.ceil(row.count / BATCHES)
         before = sum(map(cpu_clock, self.pids))
-        with ThreadPoolExecutor(threads) as pool:
-            list(pool.map(lambda number: request(self.s3, f"{batch}/{number}"), range(count)))
+        row.run(self.client, "measured", range(batch * count, (batch + 1) * count))
         return sum(map(cpu_clock, self.pids)) - before
 
 
@@ -70,7 +50,7 @@ def main() -> None:
     options = parser.parse_args()
     environment = virtual_environment(REPOSITORY / "tests/requirements.txt").parents[1]
     site.addsitedir(str(next(environment.glob("lib/*/site-packages"))))
-    ratios: dict[str, list[float]] = {row: [] for row in ROWS}
+    ratios: dict[Row, list[float]] = {row: [] for row in ROWS}
     for _ in range(options.pairs):
         with store(options.ozone) as ours, store(options.other) as other:
             for row, values in ratios.items():
@@ -80,4 +60,4 @@ def main() -> None:
     print("| Request | Ratio | Quartiles |\n|---|--:|--:|")
     for row, values in ratios.items():
         low, median, high = statistics.quantiles(values)
-        print(f"| {row} | {median:.3f} | {low:.2f} to {high:.2f} |")
+        print(f"| {row.name} | {median:.3f} | {low:.2f} to {high:.2f} |")
