@@ -40,6 +40,8 @@ class Feature:
     CHANCE: ClassVar[float] = 0.3
     # Features that it brings along. They are configured and started before it.
     NEEDS: ClassVar[tuple[str, ...]] = ()
+    # Features with a lower one are configured and started first. It must not be below that of a feature that it needs.
+    ORDER: ClassVar[int] = 0
     # Features that it cannot be combined with.
     EXCLUDES: ClassVar[tuple[str, ...]] = ()
     # Of `s3g`, `hdfs` and `nbd`.
@@ -55,6 +57,10 @@ class Feature:
     @staticmethod
     def fits(layout: Layout) -> bool:
         return True
+
+    @classmethod
+    def excludes(cls, other: type["Feature"]) -> bool:
+        return other.NAME in cls.EXCLUDES
 
     def configure(self) -> None:
         """Before any daemon runs."""

@@ -49,7 +49,7 @@ class Execution:
 
     def start(self) -> None:
         run, site = self.run, self.run.site
-        for name in run.plan.features:
+        for name in sorted(run.plan.features, key=lambda it: catalog.features()[it].ORDER):
             run.features[name] = catalog.features()[name](run)
             run.features[name].configure()
         site.start()

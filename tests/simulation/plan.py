@@ -91,7 +91,7 @@ def generate(seed: int, scope: Scope) -> Plan:
     for name in sorted(draws, key=draws.__getitem__):
         extended = catalog.with_needs([*features, name])
         is_first_client = _with_role([name], "client") and not _with_role(features, "client")
-        conflicts = any(other in extended for it in extended for other in known[it].EXCLUDES)
+        conflicts = any(known[it].excludes(known[other]) for it in extended for other in extended)
         if (draws[name] < 1 or is_first_client) and all(map(is_possible, extended[len(features) :])) and not conflicts:
             features = extended
     return Plan(
