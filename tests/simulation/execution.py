@@ -35,8 +35,9 @@ class Execution:
     def __init__(self, run: Run) -> None:
         self.run = run
         self.outcomes: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)
-        # The last fault and the last procedure, for which the next ones wait.
-        self.last: dict[catalog.Role, threading.Thread] = {}
+        # The faults, or the procedure, from which the cluster may not have recovered yet.
+        self.disturbers: list[threading.Thread] = []
+        self.last_role: catalog.Role = "client"
 
     def execute(self) -> None:
         try:
@@ -61,7 +62,9 @@ class Execution:
     def begin_step(self, number: int, step: Step) -> None:
         name, method = step.action.split(".")
         feature = self.run.features[name]
-        time.sleep(step.pause)
+        for thread in self.disturbers if step.pause is None else ():
+            self.join(thread)
+        time.sleep(step.pause or 0)
         if feature.ROLE != "client":
             self.await_turn(feature.ROLE)
 
@@ -75,14 +78,22 @@ class Execution:
 
         thread = self.run.spawn(f"{number} {step.action}", perform)
         if feature.ROLE != "client":
-            self.last[feature.ROLE] = thread
+            self.disturbers.append(thread)
         if not step.is_concurrent:
             self.join(thread)
 
     def await_turn(self, role: catalog.Role) -> None:
-        for thread in self.last.values():
-            self.join(thread)
+        follows_fault, self.last_role = self.last_role == "fault", role
+        overlaps = self.run.plan.faults_overlap and follows_fault and role == "fault"
+        while len(self.disturbers) > overlaps:
+            self.join(self.disturbers.pop(0))
+        if overlaps:
+            return
+        if follows_fault or role == "fault":
+            self.run.await_recovery()
         ending.check_daemons(self.run)
+        if follows_fault:
+            ending.check_readiness(self.run)
 
     def join(self, thread: threading.Thread) -> None:
         thread.join(STEP_SECONDS_MAX)

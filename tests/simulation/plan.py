@@ -12,16 +12,16 @@ from tests.simulation.layouts import CORES, DISK_GIGABYTES, LAYOUTS
 
 STEPS = 100
 # Of the steps that draw no fault and no operator.
-CLIENT_SHARE = 0.88
+CLIENT_SHARE = 0.92
 # Most steps follow at once, so that they meet a failover or a restart. The long pauses let the services run.
-PAUSE_WEIGHTS = {0: 50, 0.01: 15, 0.2: 15, 2: 15, 15: 4, 70: 1}
+PAUSE_WEIGHTS = {0: 50, 0.01: 15, 0.2: 15, 2: 10, 15: 3, 70: 0.7, None: 10}
 
 
 class Step(NamedTuple):
     action: str
     seed: int
-    # In seconds, before it.
-    pause: float
+    # In seconds, before it. `None` waits for the end of the faults.
+    pause: float | None
     # Otherwise the next step waits for its end.
     is_concurrent: bool
 
@@ -33,7 +33,7 @@ class Plan:
     layout: str
     disk_gigabytes: int
     cores: int
-    # Whether a fault can begin during another fault or a procedure.
+    # Whether a fault can begin during another one, or before the cluster has recovered.
     faults_overlap: bool
     features: list[str]
     steps: list[Step]

@@ -26,6 +26,7 @@ class Run:
         self.plan, self.site, self.programs = plan, site, programs
         self.features: dict[str, Feature] = {}
         self.latency = Latency()
+        self.faulty_machines: set[str] = set()
         # What stays on each disk after `Feature.delete_all`, such as locked objects.
         self.kept_bytes = 0
         self.threads: list[threading.Thread] = []

@@ -21,6 +21,18 @@ def check_daemons(run: Run) -> None:
         raise Violation("end: a daemon has exited", death) from None
 
 
+def check_readiness(run: Run) -> None:
+    """When the recovery time of the faults has passed, the cluster must be able to take the next one."""
+    for name in [name for name in run.site.daemons if name in run.site.processes]:
+        try:
+            readiness = run.site.readiness(name)
+        except RuntimeError as error:
+            readiness = {"ready": False, "error": error}
+        if not readiness["ready"]:
+            last = run.latency.disturbances[-1].what if run.latency.disturbances else "no fault"
+            run.report(Violation("time: a daemon does not recover", f"{name} after {last}: {readiness}"))
+
+
 def check_logs(run: Run) -> None:
     if defects := logs.defects(run.site.root):
         raise Violation("end: a panic or a diverged replica", logs.summarize(defects))

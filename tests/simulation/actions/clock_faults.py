@@ -1,0 +1,30 @@
+"""A wrong time of day on one machine."""
+
+import random
+import time
+
+from tests.harness.deployed import machine_of
+from tests.simulation.catalog import action
+from tests.simulation.fault import Fault, duration
+from tests.simulation.outcomes import Inapplicable
+
+ERRORS_IN_SECONDS = (30, 3600, 86400, 366 * 86400, 366 * 86400)
+
+
+class Clocks(Fault):
+    NAME, CHANCE = "clocks", 0.2
+    # Two wrong clocks could be a majority.
+    is_one_wrong = False
+
+    @action()
+    def jump(self, choice: random.Random) -> None:
+        """In a secure cluster, the machine may reject certificates and tokens."""
+        name, error = self.choose_storage_daemon(choice), choice.choice([-1, 1]) * choice.choice(ERRORS_IN_SECONDS)
+        if self.is_one_wrong:
+            raise Inapplicable
+        with self.hitting(f"clock off by {error} s", self.neighbors(name), None if self.site.key_file.exists() else 0):
+            self.is_one_wrong = True
+            self.site.network.shift_clock(machine_of(name), error)
+            time.sleep(max(duration(choice), choice.choice([0, 70])))
+            self.site.network.shift_clock(machine_of(name), -error)
+            self.is_one_wrong = False

@@ -1,0 +1,147 @@
+"""Disks that are slow, frozen, full, failing or corrupt."""
+
+import contextlib
+import errno
+import os
+import pathlib
+import random
+import re
+import time
+
+from tests.harness import logs
+from tests.harness.deployed import machine_of
+from tests.lockstep.disk import Disk
+from tests.simulation.catalog import action
+from tests.simulation.fault import RESTART_SECONDS, Fault, duration
+from tests.simulation.layouts import Layout
+from tests.simulation.outcomes import Inapplicable
+
+IO_ERRORS = ("Input/output error", "Read-only file system", "unrecoverable write error in om.db", "container unhealthy", *logs.VOLUME_FAILED)
+HEARTBEAT_SECONDS = 30
+# Of one slow or frozen disk.
+SLOW_DISK_SECONDS = 5
+# An election and a request take at most so many syncs, one after the other.
+SYNCS_PER_REQUEST_MAX = 40
+
+
+class Disks(Fault):
+    NAME, CHANCE = "disks", 0.35
+
+    def choose_disk(self, choice: random.Random) -> tuple[Disk, list[str]]:
+        name = self.choose_storage_daemon(choice)
+        return self.site.drives[machine_of(name)], self.neighbors(name)
+
+    @action()
+    def slow_down(self, choice: random.Random) -> None:
+        (disk, names), seconds = self.choose_disk(choice), choice.choice([0.03, 0.15, 0.6, 3])
+        with self.hitting(f"syncs of {seconds} s", names, self.stall_without(names) + SLOW_DISK_SECONDS):
+            disk.slow(seconds)
+            time.sleep(duration(choice))
+            disk.heal()
+
+    @action()
+    def slow_down_all(self, choice: random.Random) -> None:
+        """As on shared storage. Meanwhile the daemons of one machine crash."""
+        (_, crashed), seconds = self.choose_disk(choice), choice.choice([0.03, 0.15, 0.3])
+        names = [name for name in self.site.processes if name not in self.site.gateways]
+        with self.hitting(f"syncs of {seconds} s", names, self.stall_without(crashed) + SYNCS_PER_REQUEST_MAX * seconds):
+            for disk in self.site.drives.values():
+                disk.slow(seconds)
+            time.sleep(choice.uniform(0, 10))
+            self.run.log(f"killing {' '.join(crashed)}")
+            self.site.crash(*crashed)
+            time.sleep(choice.uniform(5, 40))
+            for disk in self.site.drives.values():
+                disk.heal()
+            self.start_again(crashed, choice)
+
+    @action()
+    def freeze(self, choice: random.Random) -> None:
+        disk, names = self.choose_disk(choice)
+        self.expect_errors(names, logs.VOLUME_FAILED)
+        with self.hitting("frozen disk", names, self.stall_without(names) + SLOW_DISK_SECONDS):
+            with self.aimed_at(choice.choice(names), choice):
+                disk.freeze(reads_too=choice.random() < 0.5)
+            time.sleep(duration(choice))
+            disk.heal()
+            self.supervise(names, RESTART_SECONDS)
+
+    @action()
+    def fill(self, choice: random.Random) -> None:
+        (disk, names), left = self.choose_disk(choice), choice.choice([0, 4096, 300_000, 5 << 20, 200 << 20])
+        self.expect_errors(names, logs.DISK_FULL)
+        with self.hitting(f"full disk with {left} bytes left", names, self.stall_without(names) + HEARTBEAT_SECONDS):
+            disk.fill(left)
+            time.sleep(duration(choice))
+            disk.empty()
+            # SCM learns of the space with the next report.
+            time.sleep(HEARTBEAT_SECONDS)
+
+
+class Damage(Fault):
+    """It stays on one machine of several, since three replicas promise no more."""
+
+    NAME, CHANCE = "damage", 0.2
+
+    @staticmethod
+    def fits(layout: Layout) -> bool:
+        return layout.datanodes >= 3
+
+    def start(self) -> None:
+        self.machine = f"m{self.run.plan.schedule % 3 + 1}"
+
+    def victims(self, choice: random.Random) -> list[str]:
+        if not (names := self.site.daemons_on(self.machine)):
+            raise Inapplicable
+        return self.neighbors(self.choose_daemon(choice, names))
+
+    @action(weight=3)
+    def fail(self, choice: random.Random) -> None:
+        """Whoever repairs a disk after a long failure restarts its daemons."""
+        names, disk, seconds = self.victims(choice), self.site.drives[self.machine], duration(choice)
+        errors = choice.choice([(0, 0, errno.EIO), (0, errno.EIO, 0), (errno.EIO,) * 3, (0, errno.EROFS, errno.EROFS)])
+        self.expect_errors(names, IO_ERRORS)
+        with self.hitting(f"errors {errors} of reads, writes and syncs", names, self.stall_without(names) + HEARTBEAT_SECONDS):
+            with self.aimed_at(choice.choice(names), choice):
+                disk.fail(*errors)
+            self.supervise(names, seconds)
+            disk.heal()
+            if seconds > 15 or errno.EROFS in errors:
+                self.site.crash(*names)
+                self.site.up(*names)
+            self.supervise(names, 2 * RESTART_SECONDS)
+
+    @action(weight=2)
+    def corrupt_block(self, choice: random.Random) -> None:
+        names = [name for name in self.victims(choice) if name in self.site.datanodes]
+        self.expect_errors(names, logs.CORRUPT_BLOCK)
+        with self.hitting("corrupt block", names), contextlib.suppress(FileNotFoundError):
+            if not (files := [file for file in sorted(self.site.drives[self.machine].point.rglob("chunks/*")) if file.stat().st_size]):
+                raise Inapplicable
+            file = choice.choice(files)
+            self.flip(file, choice.randrange(8 * file.stat().st_size))
+
+    @action()
+    def corrupt_metadata(self, choice: random.Random) -> None:
+        """The daemons start with a flipped bit in a Raft log or a RocksDB table, and must not use it. Then the file is repaired."""
+        names, point = self.victims(choice), self.site.drives[self.machine].point
+        with self.hitting("corrupt metadata", names):
+            self.site.crash(*names)
+            # A damaged last entry of an open segment looks like one that was never finished.
+            files = [file for file in sorted(point.rglob("*")) if re.fullmatch(r"log_\d+-\d+|\d+\.sst", file.name) and file.stat().st_size]
+            if files:
+                file = choice.choice(files)
+                self.flip(file, bit := choice.randrange(8 * file.stat().st_size))
+                self.expect_errors(names, [re.escape(file.name), *logs.VOLUME_FAILED])
+                self.site.up(*names)
+                time.sleep(choice.uniform(3, 9))
+                self.site.crash(*names)
+                with contextlib.suppress(FileNotFoundError):
+                    self.flip(file, bit)
+            self.start_again(names, choice)
+
+    def flip(self, file: pathlib.Path, bit: int) -> None:
+        self.run.log(f"flipping bit {bit} of {file}")
+        with file.open("r+b", buffering=0) as data:
+            os.pwrite(data.fileno(), bytes(byte ^ 1 << bit % 8 for byte in os.pread(data.fileno(), 1, bit // 8)), bit // 8)
+            os.fsync(data)

@@ -1,0 +1,83 @@
+"""Faults of links, addresses and names."""
+
+import random
+import time
+
+from tests.harness import hosts
+from tests.harness.deployed import machine_of
+from tests.simulation.catalog import action
+from tests.simulation.fault import Fault, duration
+from tests.simulation.oracle.latency import OUTAGE
+
+# Until SCM has replaced the pipelines.
+NEW_ADDRESS_SECONDS = 14
+
+
+class Links(Fault):
+    NAME, CHANCE = "network", 0.4
+
+    @action(weight=3)
+    def silence(self, choice: random.Random) -> None:
+        name = self.choose_storage_daemon(choice)
+        with self.hitting("silence", self.neighbors(name)):
+            with self.aimed_at(name, choice):
+                self.site.network.set_silent(machine_of(name), True)
+            time.sleep(duration(choice))
+            self.site.network.set_silent(machine_of(name), False)
+
+    @action(weight=2)
+    def lose_responses(self, choice: random.Random) -> None:
+        """Requests still reach the machine."""
+        name = self.choose_storage_daemon(choice)
+        with self.hitting("lost responses", self.neighbors(name)):
+            self.cut(name, [(machine_of(name), other) for other in self.site.network.addresses], choice)
+
+    @action(weight=2)
+    def partition(self, choice: random.Random) -> None:
+        """Some others still reach the machine. The manual lets clients wait."""
+        name = self.choose_storage_daemon(choice)
+        others = [other for other in self.site.network.addresses if other not in (machine_of(name), hosts.CLIENT)] or [hosts.CLIENT]
+        chosen, directions = choice.sample(others, choice.randint(1, len(others))), choice.choice([[1], [-1], [1, -1]])
+        links = [(machine_of(name), other) if direction == 1 else (other, machine_of(name)) for other in chosen for direction in directions]
+        with self.hitting(f"partition of {' '.join(map('>'.join, links))}", self.neighbors(name), OUTAGE):
+            self.cut(name, links, choice)
+
+    def cut(self, name: str, links: list[tuple[str, str]], choice: random.Random) -> None:
+        with self.aimed_at(name, choice):
+            for link in links:
+                self.site.network.set_cut(*link, True)
+        time.sleep(duration(choice))
+        for link in links:
+            self.site.network.set_cut(*link, False)
+
+    @action()
+    def slow_down(self, choice: random.Random) -> None:
+        name = self.choose_storage_daemon(choice)
+        latency, rate = choice.choice([(0.02, 10**7), (0.3, 10**7), (0.001, 500_000), (0.05, 8000)])
+        with self.hitting(f"slow link with {latency} s and {rate} B/s", self.neighbors(name), OUTAGE):
+            self.site.network.set_speed(machine_of(name), latency, rate)
+            time.sleep(duration(choice))
+            self.site.network.set_speed(machine_of(name))
+
+
+class Names(Fault):
+    NAME, CHANCE = "names", 0.12
+
+    @action()
+    def change_address(self, choice: random.Random) -> None:
+        name = self.choose_storage_daemon(choice)
+        with self.hitting("new address", self.neighbors(name)):
+            self.site.network.change_address(machine_of(name))
+            time.sleep(NEW_ADDRESS_SECONDS)
+
+    @action()
+    def lose_name(self, choice: random.Random) -> None:
+        """As that of a pod does while it restarts."""
+        names = self.neighbors(name := self.choose_storage_daemon(choice))
+        with self.hitting("lost name", names):
+            self.site.network.write_hosts(without=[machine_of(name)])
+            if choice.random() < 0.5:
+                self.site.crash(name)
+                self.start_again([name], choice)
+            time.sleep(duration(choice))
+            self.site.network.write_hosts()

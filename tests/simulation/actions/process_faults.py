@@ -1,0 +1,150 @@
+"""Daemons that crash or hang, and machines that lose power or are paused."""
+
+import random
+import signal
+import time
+
+from tests.harness.deployed import machine_of
+from tests.simulation.catalog import action
+from tests.simulation.fault import Fault, duration
+from tests.simulation.layouts import Layout
+from tests.simulation.outcomes import Inapplicable
+
+FAILOVER_INTERVAL_SECONDS = 120
+
+
+class Crashes(Fault):
+    NAME = "crashes"
+
+    @action(weight=4)
+    def kill(self, choice: random.Random) -> None:
+        name = self.choose_daemon(choice)
+        with self.hitting("crash", [name]):
+            for _ in range(choice.choice([1, 1, 1, 3])):
+                with self.aimed_at(name, choice):
+                    self.site.crash(name)
+                time.sleep(duration(choice))
+                self.start_again([name], choice)
+
+    @action()
+    def terminate(self, choice: random.Random) -> None:
+        name = self.choose_daemon(choice)
+        with self.hitting("stop", [name]):
+            self.site.down(name)
+            time.sleep(duration(choice))
+            self.start_again([name], choice)
+
+
+class Failovers(Fault):
+    """Whatever takes longer than a leader lasts has to finish nevertheless."""
+
+    NAME, CHANCE = "failovers", 0.1
+
+    @staticmethod
+    def fits(layout: Layout) -> bool:
+        return layout.is_ha
+
+    def start(self) -> None:
+        self.service = "scms" if self.run.plan.schedule % 3 else "ozoneManagers"
+
+    @action()
+    def kill_leader(self, choice: random.Random) -> None:
+        leader = self.choose_daemon(choice, [self.site.leader(self.service)])
+        with self.hitting("crash of the leader", [leader]):
+            self.site.crash(leader)
+            time.sleep(choice.uniform(1, 5))
+            self.start_again([leader], choice)
+        time.sleep(FAILOVER_INTERVAL_SECONDS * choice.uniform(0.3, 1))
+
+
+class Hangs(Fault):
+    NAME = "hangs"
+
+    @action(weight=3)
+    def stop_process(self, choice: random.Random) -> None:
+        name = self.choose_daemon(choice)
+        with self.hitting("hang", [name]), self.aimed_at(name, choice):
+            self.site.processes[name].child.send_signal(signal.SIGSTOP)
+            time.sleep(duration(choice))
+
+    @action()
+    def pause_machine(self, choice: random.Random) -> None:
+        """After the pause of a virtual machine, NTP takes a while to correct the clock."""
+        name, is_suspended = self.choose_daemon(choice), choice.random() < 0.5
+        machine, network = machine_of(name), self.site.network
+        with self.hitting("suspension" if is_suspended else "pause", self.neighbors(name)):
+            network.pause(machine)
+            time.sleep(duration(choice))
+            if behind := network.resume(machine, is_suspended):
+                time.sleep(choice.choice([0, 3, 20]))
+                network.shift_clock(machine, behind)
+
+
+class Power(Fault):
+    NAME = "power"
+
+    def cut(self, names: list[str], choice: random.Random) -> None:
+        site, machines = self.site, sorted({machine_of(name) for name in names})
+        with self.aimed_at(choice.choice(names), choice):
+            self.run.log(f"cutting the power of {' '.join(machines)}")
+            site.network.cut_power(machines, [site.drives[machine] for machine in machines])
+            site.crash(*names)
+        time.sleep(duration(choice))
+        for machine in machines:
+            site.network.set_connected(machine, True)
+        self.start_again(names, choice)
+
+    @action(weight=2)
+    def of_machine(self, choice: random.Random) -> None:
+        names = self.neighbors(self.choose_daemon(choice))
+        with self.hitting("power cut", names):
+            self.cut(names, choice)
+
+    @action()
+    def after_crash(self, choice: random.Random) -> None:
+        """A restarted daemon finds in the page cache what it has never synced, and must not take that for durable."""
+        names = self.neighbors(name := self.choose_storage_daemon(choice))
+        with self.hitting("crash and power cut", names):
+            with self.aimed_at(name, choice):
+                self.site.crash(*names)
+            self.site.up(*names)
+            time.sleep(choice.choice([0, 0.03, 2]))
+            self.cut(names, choice)
+
+    @action(weight=2)
+    def of_several_machines(self, choice: random.Random) -> None:
+        machines = sorted({machine_of(name) for name in self.site.processes if name not in self.site.gateways})
+        chosen = choice.sample(machines, choice.choice([len(machines), min(2, len(machines))]))
+        names = [name for name in self.site.daemons_on(*chosen) if name in self.site.processes]
+        if not names:
+            raise Inapplicable
+        with self.hitting("power cut", names):
+            self.cut(names, choice)
+
+
+class Outages(Fault):
+    NAME, CHANCE = "outages", 0.15
+
+    def choose_group(self, choice: random.Random) -> list[str]:
+        site = self.site
+        group = choice.choice([site.datanodes, site.datanodes[:2], site.oms, site.scms, [*site.scms, *site.oms, *site.datanodes]])
+        if self.run.faulty_machines or not (running := [name for name in group if name in site.processes]):
+            raise Inapplicable
+        return running
+
+    @action(weight=2)
+    def kill(self, choice: random.Random) -> None:
+        with self.hitting("crash", names := self.choose_group(choice)):
+            with self.aimed_at(choice.choice(names), choice):
+                self.site.crash(*names)
+            time.sleep(max(duration(choice), duration(choice)))
+            self.start_again(names, choice)
+
+    @action()
+    def hang(self, choice: random.Random) -> None:
+        with self.hitting("hang", names := self.choose_group(choice)):
+            for name in names:
+                self.site.processes[name].child.send_signal(signal.SIGSTOP)
+            time.sleep(duration(choice))
+            for name in names:
+                self.site.processes[name].child.send_signal(signal.SIGCONT)

@@ -1,0 +1,100 @@
+"""What the faults in `actions` share: choosing and aiming at a target, and what docs/operate/failures.md lets its absence cost."""
+
+import contextlib
+import random
+import signal
+import time
+from collections.abc import Iterable, Iterator
+from typing import Literal
+
+from tests.harness import latency
+from tests.harness.deployed import machine_of
+from tests.lockstep import control
+from tests.simulation.catalog import Feature
+from tests.simulation.oracle.latency import OUTAGE, RECOVERY_SECONDS
+from tests.simulation.outcomes import Inapplicable
+
+# Around the timeouts of elections, connections and heartbeats, and those after which a datanode is stale and dead.
+DURATION_WEIGHTS = {0.05: 10, 1.5: 20, 7: 35, 35: 15, 100: 3, 400: 1.5, 700: 0.5}
+# From the return of all datanodes until requests are served.
+DATANODE_RECOVERY_SECONDS = 16
+AIM_SECONDS_MAX = 5
+# As in deploy/systemd.
+RESTART_SECONDS = 5
+
+
+def duration(choice: random.Random) -> float:
+    return choice.choices(list(DURATION_WEIGHTS), list(DURATION_WEIGHTS.values()))[0] * choice.uniform(0.7, 1.3)
+
+
+class Fault(Feature):
+    """An action ends as soon as the daemons are started again, so that the next steps meet their recovery."""
+
+    ROLE = "fault"
+
+    def choose_daemon(self, choice: random.Random, among: Iterable[str] | None = None) -> str:
+        """One that runs, on a machine without a fault. The loss of a gateway excuses much, so it is rare."""
+        names = [name for name in among or self.site.daemons if name in self.site.processes and machine_of(name) not in self.run.faulty_machines]
+        if not names:
+            raise Inapplicable
+        return choice.choices(names, [0.3 if name in self.site.gateways else 1 for name in names])[0]
+
+    def choose_storage_daemon(self, choice: random.Random) -> str:
+        return self.choose_daemon(choice, [*self.site.scms, *self.site.oms, *self.site.datanodes])
+
+    def neighbors(self, name: str) -> list[str]:
+        """The running daemons of its machine, with itself."""
+        return [other for other in self.site.daemons_on(machine_of(name)) if other in self.site.processes]
+
+    def stall_without(self, names: list[str]) -> float:
+        site = self.site
+        lacks_majority = any(2 * len(set(ring) & set(names)) >= len(ring) for ring in (site.oms, site.scms, site.datanodes))
+        if lacks_majority or set(names) & set(site.gateways) or len({machine_of(name) for name in names}) > 1:
+            return OUTAGE
+        has_manager, has_datanode = (any(name in names for name in group) for group in (site.oms + site.scms, site.datanodes))
+        return latency.FAILOVER_SECONDS * has_manager + latency.WRITE_SECONDS * has_datanode
+
+    @contextlib.contextmanager
+    def hitting(self, what: str, names: list[str], stall: float | None = None) -> Iterator[None]:
+        """By default it may cost as much as the absence of these daemons."""
+        machines = {machine_of(name) for name in names}
+        if machines & self.run.faulty_machines:
+            raise Inapplicable
+        recovery = RECOVERY_SECONDS if 2 * len(set(self.site.scms) & set(names)) >= len(self.site.scms) else DATANODE_RECOVERY_SECONDS
+        self.run.faulty_machines |= machines
+        try:
+            with self.run.disturbance(f"{what} ({' '.join(names)})", self.stall_without(names) if stall is None else stall, machines, recovery):
+                yield
+        finally:
+            self.run.faulty_machines -= machines
+
+    @contextlib.contextmanager
+    def aimed_at(self, name: str, choice: random.Random) -> Iterator[None]:
+        """Runs the block while the daemon stands at one of its next sends, syncs or log lines."""
+        events: dict[Literal["send", "sync", "output"], int] = {"send": 30, "sync": 8, "output": 4}
+        event = choice.choice(list(events))
+        count, child = choice.randint(1, events[event]), self.site.processes[name].child
+        if control.stop_at(child.pid, event, count, timeout=AIM_SECONDS_MAX):
+            self.run.log(f"{name} is at {event} {count}")
+        yield
+        child.send_signal(signal.SIGCONT)
+
+    def start_again(self, names: list[str], choice: random.Random) -> None:
+        gap = choice.choice([0, 0, 0.3, 6])
+        for turn, name in enumerate(choice.sample(names, len(names))):
+            time.sleep(gap if turn else 0)
+            self.run.log(f"starting {name}")
+            self.site.up(name)
+
+    def supervise(self, names: list[str], seconds: float) -> None:
+        """Waits, and restarts those that exit, as a service manager does."""
+        end = time.monotonic() + seconds
+        while (left := end - time.monotonic()) > 0:
+            time.sleep(min(left, RESTART_SECONDS))
+            for name in names:
+                if not self.site.processes[name].alive():
+                    self.run.log(f"restarting {name}, which has exited")
+                    self.site.up(name)
+
+    def expect_errors(self, names: list[str], patterns: Iterable[str]) -> None:
+        self.site.expect_errors(*(f"^{name}: .*({pattern})" for pattern in patterns for name in names))
