@@ -44,7 +44,7 @@ class Feature:
     ORDER: ClassVar[int] = 0
     # Features that it cannot be combined with.
     EXCLUDES: ClassVar[tuple[str, ...]] = ()
-    # Of `s3g`, `hdfs` and `nbd`.
+    # Of `s3g`, `hdfs`, `httpfs` and `nbd`.
     GATEWAYS: ClassVar[tuple[str, ...]] = ()
     # With any of these, it is in none of the seeds that change no setting.
     SETTINGS: ClassVar[dict[str, object]] = {}

@@ -16,12 +16,12 @@ from tests.simulation.plan import Plan
 
 # The gateways have a machine of their own.
 GATEWAY_DIGIT = 7
-PORTS = HTTP_PORTS | {"hdfs": 19870, "nbd": 19809}
+PORTS = HTTP_PORTS | {"hdfs": 19870, "httpfs": 14000, "nbd": 19809}
 COMMAND_SECONDS_MAX = 900
 
 
 def kind(name: str) -> str:
-    """`om`, `scm`, `dn`, `s3g`, `hdfs` or `nbd`."""
+    """`om`, `scm`, `dn`, `s3g`, `hdfs`, `httpfs` or `nbd`."""
     return name[:-1]
 
 
