@@ -384,7 +384,7 @@ fn runtime(workers: Option<usize>) -> std::io::Result<tokio::runtime::Runtime> {
     {
         builder.worker_threads(workers);
     }
-    builder.enable_all().build()
+    aligned_timers::build_runtime(builder.enable_all())
 }
 
 /// How long work that was left on the way may hold up the end of the process.
@@ -393,6 +393,7 @@ pub const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Names the settings that do not do what their writer expects.
 fn report(conf: &Configuration) {
     logging::report_unknown_keys(conf);
+    crate::timeouts::report(conf);
     for setting in conf.not_yet() {
         tracing::warn!("{setting}");
     }

@@ -11,6 +11,7 @@ use ozone_config::Configuration;
 use ozone_gateway::{Heartbeats, Kind};
 use ozone_http::{HttpServer, Ports};
 use ozone_metrics::{Counter, Records};
+use ozone_transport::{BoundAddress, Listener};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -22,7 +23,7 @@ use crate::leases::Leases;
 use crate::memory::Memory;
 use crate::namenode::{self, NameNode};
 use crate::open_file::{FileRef, OpenFile};
-use crate::ports::{BoundAddress, DataPorts, DatanodePorts, OwnPort};
+use crate::ports::{DataPorts, DatanodePorts, OwnPort};
 use crate::security::{self, Security};
 use crate::settings::{self, Hdfs, View};
 use crate::users::Users;
@@ -102,7 +103,8 @@ impl HdfsGateway {
             let address = data.local_addr()?;
             let sasl = transfer::Sasl::read(conf, security.is_some(), address.port())?;
             ozone_transport::follow_host(&settings.data_address, address.ip());
-            let address = BoundAddress::following(&settings.data_address, address);
+            let address = BoundAddress::new(address);
+            let data = Listener::new(data).publishing(address.clone());
             let port = OwnPort::new(Arc::clone(&users), address, &settings, in_datanode);
             (DataPorts::Own(Box::new(port)), Some((data, sasl)), None)
         };
@@ -138,8 +140,7 @@ impl HdfsGateway {
             let watch = Arc::clone(ports).watch(Arc::clone(&shared.users));
             tokio::spawn(stop.clone().run_until_cancelled_owned(watch));
         }
-        let bound = BoundAddress::following(rpc_address.0, rpc.address());
-        let heartbeats = Arc::clone(&shared).send_heartbeats(bound, stop.clone());
+        let heartbeats = Arc::clone(&shared).send_heartbeats(rpc.bound_address(), stop.clone());
         let heartbeats = AbortOnDropHandle::new(tokio::spawn(heartbeats));
         Ok(Self { shared, rpc, web, heartbeats, stop })
     }
@@ -247,7 +248,7 @@ impl Shared {
                     Heartbeats::advertising(om, Kind::Hdfs, rpc, wanted, self.id() != 0),
                 ));
             }
-            stop.run_until_cancelled(tokio::time::sleep(ADVERTISEMENT_CHECK_INTERVAL)).await;
+            stop.run_until_cancelled(aligned_timers::tick(ADVERTISEMENT_CHECK_INTERVAL)).await;
         }
         if let Some((_, heartbeats)) = current {
             heartbeats.stop().await;
@@ -263,7 +264,7 @@ impl Shared {
 
     async fn expire_leases(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
+            aligned_timers::tick(LEASE_CHECK_INTERVAL).await;
             let is_expired = |age| age >= self.users.view.lease_hard_limit;
             // A data connection holds another reference.
             let is_unused = |file: &Arc<OpenFile>, age| {
@@ -289,7 +290,7 @@ impl Shared {
 
     async fn release_idle_memory(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
+            aligned_timers::tick(IDLE_CHECK_INTERVAL).await;
             for file in self.leases.matching(|file, _| file.is_idle_with_memory()) {
                 tokio::spawn(async move { file.release_memory().await });
             }
@@ -321,8 +322,8 @@ mod tests {
         for (place, is_prompt) in [(Place::InDatanode, true), (Place::Alone, false)] {
             let (cluster, stop) = (FakeCluster::default(), CancellationToken::new());
             cluster.lock().lacks_heartbeats = true;
-            let heartbeats = Arc::new(cluster.gateway(place))
-                .send_heartbeats(BoundAddress::fixed(ADDRESS), stop);
+            let heartbeats =
+                Arc::new(cluster.gateway(place)).send_heartbeats(BoundAddress::new(ADDRESS), stop);
             let _running = AbortOnDropHandle::new(tokio::spawn(heartbeats));
             sleep(Duration::from_secs(31)).await;
             cluster.lock().lacks_heartbeats = false;

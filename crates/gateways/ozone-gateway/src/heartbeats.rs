@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use om_proto::Status;
 use om_proto::gateways::{Gateway, HEARTBEAT_INTERVAL, Kind};
 use ozone_client::om::OmClient;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -74,7 +74,7 @@ async fn run_all(om: OmClient, gateway: Gateway, unsupported_interval: Duration)
         running.extend(
             (running.len()..known).map(|member| run(&om, member, &gateway, unsupported_interval)),
         );
-        let _ = timeout(RETRY_INTERVAL, running.next()).await;
+        let _ = timeout_at(aligned_timers::next_tick(RETRY_INTERVAL), running.next()).await;
     }
 }
 

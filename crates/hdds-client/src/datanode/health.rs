@@ -17,7 +17,8 @@ use futures_util::future::{BoxFuture, FutureExt};
 use hdds_proto::datanode::ContainerCommandRequestProto as Request;
 use ozone_transport::Channel;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::Inner;
 use crate::{BlockSettings, Datanodes, Node};
@@ -66,6 +67,8 @@ struct State {
     silent_since: Option<Instant>,
     /// For a slow datanode, the next test read and its time.
     test_read: Option<(Request, Instant)>,
+    /// Wakes the [`Watcher`].
+    wake: watch::Sender<()>,
 }
 
 impl State {
@@ -172,18 +175,20 @@ impl Datanodes {
         let mut watched = self.health().watched.lock();
         if let Some(state) = watched.get_mut(&key) {
             state.used = used;
+            state.wake.send_replace(());
             return change(state);
         }
         if watched.len() >= WATCHED_MAX {
             return;
         }
         let (wants_probe, was_heard, silent_since, test_read) = Default::default();
-        let state = State { used, wants_probe, was_heard, silent_since, test_read };
+        let (wake, woken) = watch::channel(());
+        let state = State { used, wants_probe, was_heard, silent_since, test_read, wake };
         change(watched.entry(key.clone()).or_insert(state));
         self.health().count.store(watched.len(), Ordering::Relaxed);
         drop(watched);
         let (pool, settings) = (Arc::downgrade(self.root()), self.settings.clone());
-        Watcher { pool, settings, node: node.clone(), key, channel: None }.spawn();
+        Watcher { pool, settings, node: node.clone(), key, channel: None, woken }.spawn();
     }
 }
 
@@ -194,6 +199,7 @@ struct Watcher {
     node: Node,
     key: Key,
     channel: Option<Channel>,
+    woken: watch::Receiver<()>,
 }
 
 impl Watcher {
@@ -210,11 +216,16 @@ impl Watcher {
             if self.update(|it| std::mem::take(&mut it.wants_probe) || it.silent_since.is_some())?
                 && !self.probe().await?
             {
-                tokio::time::sleep_until(began + SILENT_INTERVAL).await;
+                sleep_until(began + SILENT_INTERVAL).await;
                 continue;
             }
             self.test_read().await?;
-            sleep(PROBE_AFTER).await;
+            let rested = Instant::now() + PROBE_AFTER;
+            if let Some(used) = self.update(|it| (!it.is_avoided()).then_some(it.used))? {
+                // A healthy datanode needs nothing until a caller asks, or it is forgotten.
+                let _ = timeout_at(used + HEALTHY_IDLE_MAX, self.woken.changed()).await;
+            }
+            sleep_until(rested).await;
         }
         None
     }

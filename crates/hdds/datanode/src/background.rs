@@ -7,12 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use container_store::Container;
+use futures_util::future::OptionFuture;
 use hdds_proto::hdds::close_pipeline_info::Reason;
 use hdds_types::PipelineId;
 use ozone_daemon::stop;
 use ozone_daemon::tasks;
+use ozone_reconfig::Rounds;
 use parking_lot::Mutex;
-use tokio::time::{MissedTickBehavior, interval_at};
 
 use crate::heartbeat::capacity::{Capacity, Thresholds};
 use crate::heartbeat::reports;
@@ -34,6 +35,9 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Interval at which the removal of a pipeline is retried if its Raft log had to be kept.
 const REMOVAL_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Interval at which Raft logs are purged whatever their size. They hold small blocks, which must not outlive their deletion for long.
+const LOG_PURGE_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Interval at which requests to close a container or pipeline are queued again, for the next heartbeat.
 const CLOSE_REQUEST_INTERVAL: Duration = Duration::from_secs(10);
@@ -57,12 +61,18 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
             report_volume_failure(node, services, &lost);
         }
     });
-    every(node, services, LOSS_INTERVAL, |node, services| {
+    let has_failure =
+        |services: &Services| services.store.volumes().iter().any(|it| it.is_failed());
+    every_if(node, services, LOSS_INTERVAL, has_failure, |node, services| {
         if let Some(lost) = services.store.drop_lost() {
             report_volume_failure(node, services, &lost);
         }
     });
-    every(node, services, LOSS_INTERVAL, |_, services| services.store.check_suspect_volumes());
+    let has_suspect =
+        |services: &Services| services.store.volumes().iter().any(|it| it.is_check_requested());
+    every_if(node, services, LOSS_INTERVAL, has_suspect, |_, services| {
+        services.store.check_suspect_volumes()
+    });
     every(node, services, CAPACITY_INTERVAL, |_, services| {
         services.store.volumes().iter().for_each(|volume| volume.manage_inode_reserve());
         services.store.volumes().iter().for_each(|volume| volume.fill_space_reserve());
@@ -71,11 +81,12 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     every(node, services, REMOVAL_RETRY_INTERVAL, |_, services| {
         tokio::runtime::Handle::current().block_on(services.raft.resume_removals());
     });
+    every(node, services, LOG_PURGE_INTERVAL, purge_logs);
     every(node, services, CLOSE_REQUEST_INTERVAL, |_, services| {
         services.dispatcher.repeat_close_requests();
     });
     let slow = settings.peers.slow_write();
-    every(node, services, LOSS_INTERVAL, move |node, services| {
+    every_if(node, services, LOSS_INTERVAL, is_writing_logs, move |node, services| {
         leave_slow_logs(node, services, slow)
     });
     report_capacity_changes(node, services);
@@ -106,6 +117,15 @@ async fn delete_blocks(node: Arc<Node>, services: Arc<Services>) {
         });
         if let Err(error) = ran.await {
             tracing::error!(%error, "block deletion failed");
+        }
+    }
+}
+
+fn purge_logs(node: &Node, services: &Services) {
+    for group in services.raft.groups() {
+        let purge = node.stop.run_until_cancelled(services.raft.purge(group));
+        if let Some(Err(error)) = tokio::runtime::Handle::current().block_on(purge) {
+            tracing::warn!(%group, %error, "failed to purge a Raft log");
         }
     }
 }
@@ -161,6 +181,10 @@ fn report_volume_failure(node: &Node, services: &Services, lost: &[Arc<Container
     }
 }
 
+fn is_writing_logs(Services { raft, .. }: &Services) -> bool {
+    raft.groups().into_iter().filter_map(|id| raft.workload(id)).any(|it| !it.under_way.is_zero())
+}
+
 /// Asks SCM to close pipelines whose writes have waited `slow` for the Raft log, before their
 /// clients time out.
 fn leave_slow_logs(node: &Node, services: &Services, slow: Duration) {
@@ -183,18 +207,36 @@ pub(crate) fn every(
     interval: Duration,
     job: impl Fn(&Node, &Services) + Send + Sync + 'static,
 ) {
+    every_if(node, services, interval, |_| true, job);
+}
+
+/// Like [`every`], but after the first run it wakes no thread unless `has_work`, which must not block.
+pub(crate) fn every_if(
+    node: &Arc<Node>,
+    services: &Arc<Services>,
+    interval: Duration,
+    has_work: fn(&Services) -> bool,
+    job: impl Fn(&Node, &Services) + Send + Sync + 'static,
+) {
     let (node, services, job) = (node.clone(), services.clone(), Arc::new(job));
     let stop = node.stop.clone();
     let tasks = node.tasks.clone();
     tasks::spawn_tracked(&tasks, async move {
         let interval = interval.max(Duration::from_millis(1));
-        let mut ticks = interval_at(tokio::time::Instant::now() + interval, interval);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-            let (node, services, job) = (node.clone(), services.clone(), job.clone());
-            let ran = tasks::spawn_blocking(move || job(&node, &services));
-            if let Err(error) = ran.await {
+        let mut running = None;
+        for round in 0..u64::MAX {
+            let period = if round == 0 { Rounds::hastened(interval) } else { interval };
+            stop.run_until_cancelled(aligned_timers::tick(period)).await;
+            // The last run is awaited only now, so that its end does not wake the runtime.
+            if let Some(Err(error)) = OptionFuture::from(running.take()).await {
                 tracing::error!(%error, "a background job failed");
+            }
+            if stop.is_cancelled() {
+                return;
+            }
+            if round == 0 || has_work(&services) {
+                let (node, services, job) = (node.clone(), services.clone(), job.clone());
+                running = Some(tasks::spawn_blocking(move || job(&node, &services)));
             }
         }
     });

@@ -152,7 +152,7 @@ const LOG_BYTES_MAX: u64 = 32 << 20;
 /// per small block. Until then, readers of the block are sent to another replica.
 const COMMIT_NEWS_DELAY: Duration = Duration::from_millis(10);
 /// The heartbeat interval of an idle pipeline. Followers replace a silent leader after five intervals.
-const PIPELINE_HEARTBEAT: Duration = Duration::from_millis(200);
+pub(crate) const PIPELINE_HEARTBEAT: Duration = Duration::from_millis(200);
 /// The difference between the minimum and maximum election timeout.
 const ELECTION_TIMEOUT_SPREAD: Duration = Duration::from_millis(200);
 /// What a message may hold beside its payload, in bytes.
@@ -272,6 +272,7 @@ impl DatanodeSettings {
             pending_requests_max: tuning.pending_requests_max,
             pending_bytes_max: usize::try_from(tuning.pending_bytes_max).unwrap_or(usize::MAX),
             snapshot_after_entries: Some(tuning.snapshot_after_entries),
+            new_log_free_bytes_min: hdds_types::space::log_free_bytes_min,
             log_bytes_max: Some(LOG_BYTES_MAX),
             purge_gap: Some(tuning.purge_gap),
             purge_up_to_snapshot: false,

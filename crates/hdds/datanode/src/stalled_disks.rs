@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 use crate::node::{Node, Services};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+/// The same while nothing is written. These samples share their wake-ups with the heartbeats.
+const IDLE_SAMPLE_INTERVAL: Duration = crate::settings::PIPELINE_HEARTBEAT;
 /// A stall is reported to `status` and SCM once it has lasted this long.
 pub(crate) const LASTING: Duration = Duration::from_secs(5);
 
@@ -47,17 +49,22 @@ pub(crate) async fn watch(node: Arc<Node>, services: Arc<Services>) {
     let mut volumes: Vec<_> =
         store.volumes().iter().map(|it| (it, <[StallDetector; 2]>::default())).collect();
     let mut logs = BTreeMap::<GroupId, StallDetector>::new();
-    while node.stop.run_until_cancelled(tokio::time::sleep(SAMPLE_INTERVAL)).await.is_some() {
+    let (mut interval, mut last_finished) = (SAMPLE_INTERVAL, 0);
+    while node.stop.run_until_cancelled(aligned_timers::tick(interval)).await.is_some() {
+        let (mut is_writing, mut all_finished) = (false, 0);
         let (now, groups, mut stalled) = (Instant::now(), raft.groups(), BTreeSet::new());
         logs.retain(|group, _| groups.contains(group));
         for group in groups {
             let wait = raft.workload(group).map_or(Duration::ZERO, |work| work.under_way);
+            is_writing |= !wait.is_zero();
             stalled.extend(logs.entry(group).or_default().sample_wait(wait, now).then_some(group));
         }
         let mut has_working_volume = false;
         for (volume, detectors) in &mut volumes {
             let mut is_stalled = false;
             for (detector, writes) in detectors.iter_mut().zip(volume.write_progress()) {
+                is_writing |= writes.is_writing;
+                all_finished += writes.finished;
                 let finished = writes.is_writing.then_some(writes.finished);
                 is_stalled |= detector.sample_count(finished, now) || writes.is_failing;
             }
@@ -69,6 +76,8 @@ pub(crate) async fn watch(node: Arc<Node>, services: Arc<Services>) {
                 stalled.extend(here.filter_map(|it| it.origin_pipeline().parse::<GroupId>().ok()));
             }
         }
+        let has_written = std::mem::replace(&mut last_finished, all_finished) != all_finished;
+        interval = if is_writing || has_written { SAMPLE_INTERVAL } else { IDLE_SAMPLE_INTERVAL };
         let since = node.stalls.all_volumes.lock().unwrap_or(now);
         *node.stalls.all_volumes.lock() = (!has_working_volume).then_some(since);
         let before = node.stalls.replace(&stalled, now);

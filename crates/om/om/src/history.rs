@@ -274,7 +274,7 @@ impl History {
                     && self.announce().await.is_ok()
                     && self.state_window().await.is_ok();
                 let interval = if is_answered { ANNOUNCE_INTERVAL } else { RETRY_INTERVAL };
-                tokio::time::sleep(interval).await;
+                aligned_timers::tick(interval).await;
             }
         };
         stop.run_until_cancelled(watching).await;

@@ -59,6 +59,7 @@ impl LocalCluster {
         let mut plan = Plan::new(args, Directory::claim(args)?)?;
         let secure = secure::prepare(plan.directory(), args.secure)?;
         let sites = site::prepare(&mut plan, secure.as_ref(), args.nbd, overrides)?;
+        crate::timeouts::report(&sites.gateway);
         free_space::check(plan.directory(), &sites.client)?;
         site::save(&plan, &sites.client)?;
         let s3 = Gateway::start(&sites.gateway).await.context("failed to start the S3 gateway")?;
@@ -160,7 +161,7 @@ impl LocalCluster {
                     return format!("{} failed: {reason}", member.name);
                 }
             }
-            tokio::time::sleep(FAILURE_POLL).await;
+            aligned_timers::tick(FAILURE_POLL).await;
         }
     }
 

@@ -131,7 +131,8 @@ pub fn run(global: &GlobalArgs, args: LocalArgs) -> anyhow::Result<ExitCode> {
     limits::raise();
     crate::memory::tend();
     let started = Instant::now();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime =
+        aligned_timers::build_runtime(tokio::runtime::Builder::new_multi_thread().enable_all())?;
     let ended = runtime.block_on(async {
         let mut stop = Stop::listen()?;
         let overrides: Vec<_> =

@@ -292,12 +292,16 @@ impl Actor {
                 self.applied_to(now, index);
             }
             Event::SnapshotTaken(at) => self.snapshot_taken(at),
+            Event::Purge(index) => {
+                self.log.roll();
+                self.log.purge(index);
+            }
             Event::Installed(at) => self.core.snapshot_installed(now, at),
-            Event::Tick => {
+            Event::Tick { is_early } => {
                 self.group.ticking.store(false, Ordering::Release);
                 self.expire_watches(now);
                 self.serve_hopeless_watches();
-                self.core.tick(now);
+                if is_early { self.core.tick_early(now) } else { self.core.tick(now) }
             }
             Event::LeaderStreamEnded(peer) => {
                 if self.core.leadership().leader.as_ref() == Some(&peer) {

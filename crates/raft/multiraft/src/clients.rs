@@ -229,7 +229,7 @@ impl Actor {
             Event::Read(waiter) | Event::ReadAt(_, waiter) => {
                 let _ = waiter.send(Err(self.gone()));
             }
-            Event::Tick => self.group.ticking.store(false, Ordering::Release),
+            Event::Tick { .. } => self.group.ticking.store(false, Ordering::Release),
             _ => {}
         }
     }

@@ -5,12 +5,10 @@ use std::time::{Duration, Instant};
 
 use ratis_core::Millis;
 use tokio::sync::Notify;
+use tokio::time;
 
 /// The ticker's shortest sleep between two scans of the groups' deadlines.
 const SLEEP_MIN: Duration = Duration::from_millis(5);
-/// The ticker's longest sleep. It is long because each wake-up of an idle process costs about 50
-/// µs.
-const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// The value of `wake_at` while the ticker scans the groups, so that any new deadline notifies it.
 const LOOKING: Millis = Millis::MAX;
 
@@ -55,14 +53,17 @@ impl Clock {
         self.wake_at.store(LOOKING, Ordering::SeqCst);
     }
 
-    /// Sleeps until `deadline`, within the sleep limits, or until a group sets an earlier one.
-    pub async fn sleep_until(&self, deadline: Millis) {
-        let now = self.now();
-        let pause = Duration::from_millis(deadline.saturating_sub(now)).clamp(SLEEP_MIN, SLEEP_MAX);
+    /// Ends the scan at once. The future sleeps until `deadline` or `latest`, or until a group sets an earlier deadline.
+    pub fn sleep_until(&self, deadline: Millis, latest: time::Instant) -> impl Future<Output = ()> {
+        let (began, now) = (time::Instant::now(), self.now());
+        let pause = Duration::from_millis(deadline.saturating_sub(now)).max(SLEEP_MIN);
+        let pause = pause.min(latest.saturating_duration_since(began));
         self.wake_at.store(now + pause.as_millis() as Millis, Ordering::SeqCst);
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            () = self.earlier.notified() => tokio::time::sleep(SLEEP_MIN).await,
+        async move {
+            tokio::select! {
+                () = time::sleep_until(began + pause) => {}
+                () = self.earlier.notified() => time::sleep(SLEEP_MIN).await,
+            }
         }
     }
 }
@@ -75,8 +76,8 @@ mod tests {
 
     /// How long a sleep until [`FAR`] takes, in the time of the runtime.
     async fn slept(clock: &Clock) -> Duration {
-        let begin = tokio::time::Instant::now();
-        clock.sleep_until(clock.now() + FAR).await;
+        let begin = time::Instant::now();
+        clock.sleep_until(clock.now() + FAR, begin + Duration::from_secs(1)).await;
         begin.elapsed()
     }
 
@@ -91,5 +92,16 @@ mod tests {
         assert!(whole > SLEEP_MIN, "nobody wished: {whole:?}");
         clock.wish(&group, clock.now() + 10 * FAR);
         assert!(slept(&clock).await > SLEEP_MIN, "a later wish wakes nobody");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deadline_beyond_the_period_causes_no_wake_up_even_before_the_sleep_is_polled() {
+        let (clock, group) = (Clock::new(), AtomicU64::new(0));
+        let period_end = time::Instant::now() + Duration::from_millis(192);
+        clock.look();
+        let sleep = clock.sleep_until(Millis::MAX, period_end);
+        clock.wish(&group, clock.now() + 200);
+        sleep.await;
+        assert_eq!(time::Instant::now(), period_end);
     }
 }

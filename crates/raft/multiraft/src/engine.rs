@@ -14,7 +14,7 @@ use parking_lot::{Mutex, RwLock};
 use ratis::Channels;
 use ratis::peer::AdminClient;
 use ratis::server::{Addresses, Limits, Services};
-use ratis_core::{Millis, PeerId, TermIndex};
+use ratis_core::{Millis, PeerId, Role, TermIndex};
 use ratis_log::{Disk, Workload};
 use ratis_proto::common::{RaftPeerProto, ReplicationLevel};
 use rustc_hash::FxHashMap;
@@ -23,12 +23,16 @@ use tokio::task::JoinHandle;
 
 use crate::actor::Actor;
 use crate::clock::Clock;
+use crate::durability::Durability;
 use crate::error::{RaftError, StartError};
 use crate::group::{Event, Group};
 use crate::removal;
 use crate::settings::RaftSettings;
 use crate::state_machine::StateMachines;
 use crate::types::{ClientRequest, GroupId, GroupInfo, Leadership, LogProgress, Reply};
+
+/// The period of early ticks if no heartbeat interval is promised.
+const TICK_PERIOD: Duration = Duration::from_secs(1);
 
 /// How long a membership change or leadership transfer waits for the previous one to end.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -167,8 +171,9 @@ impl MultiRaft {
             };
         let addresses = services.addresses;
         *engine.services.lock() = Some(services);
+        let period = engine.settings.promised_heartbeat.unwrap_or(TICK_PERIOD);
         *engine.ticker.lock() =
-            Some(tokio::spawn(tick(Arc::downgrade(&engine), engine.clock.clone())));
+            Some(tokio::spawn(tick(Arc::downgrade(&engine), engine.clock.clone(), period)));
         Ok(Self { engine, addresses })
     }
 
@@ -310,6 +315,22 @@ impl MultiRaft {
     pub async fn snapshot(&self, id: GroupId) -> Result<Option<TermIndex>, RaftError> {
         let group = self.engine.group(id)?;
         Ok(group.ask(|waiter| Event::Snapshot(0, waiter)).await??)
+    }
+
+    /// Takes a snapshot and purges what all members have committed, however small the log is. Entries that share a segment
+    /// with later ones are left to the next call.
+    ///
+    /// # Errors
+    /// As [`Self::snapshot`].
+    pub async fn purge(&self, id: GroupId) -> Result<(), RaftError> {
+        // A follower lists only the members that it has heard of.
+        if let Some(snapshot) = self.snapshot(id).await?
+            && let Some(info) = self.info(id).filter(|it| it.commits.len() >= it.peers.len())
+            && let limit @ 1.. = Durability::purge_limit(snapshot, &info.commits)
+        {
+            self.engine.group(id)?.send(Event::Purge(limit));
+        }
+        Ok(())
     }
 
     /// Hands leadership to a member, which must have the highest priority; `None` only steps down.
@@ -468,8 +489,9 @@ impl Engine {
                 |disk: &Disk| groups.values().filter(|r| r.disk.path() == disk.path()).count();
             let has = |disk: &&Disk| disk.path().join(id.to_string()).exists();
             let is_slow = |disk: &Disk| disk.workload().delay >= SLOW;
+            let is_full = |disk: &Disk| disk.is_nearly_full(self.settings.new_log_free_bytes_min);
             let mut disks = self.disks.clone();
-            disks.sort_by_cached_key(|disk| (disk.is_nearly_full(), is_slow(disk), used(disk)));
+            disks.sort_by_cached_key(|disk| (is_full(disk), is_slow(disk), used(disk)));
             // If the group has a directory that failed to open at startup, retry it instead of
             // creating a second one.
             match self.disks.iter().find(has) {
@@ -618,25 +640,35 @@ fn run_on_thread(id: GroupId, actor: Actor) -> Result<JoinHandle<()>, RaftError>
     }))
 }
 
-/// The ticker task: sends a tick to each group whose deadline has passed.
-async fn tick(engine: Weak<Engine>, clock: Arc<Clock>) {
+/// The ticker task: sends a tick to each group whose deadline has passed, and once per `period` an early one to each leader.
+/// Heartbeats keep the deadlines of idle groups beyond the next period, so that they cause no other wake-up.
+async fn tick(engine: Weak<Engine>, clock: Arc<Clock>, period: Duration) {
+    let (mut period_end, mut due) = (aligned_timers::next_tick(period), Vec::new());
     loop {
+        let is_new_period = tokio::time::Instant::now() >= period_end;
+        if is_new_period {
+            period_end = aligned_timers::next_tick(period);
+        }
         let mut next = Millis::MAX;
         {
             let Some(engine) = engine.upgrade() else { return };
             clock.look();
             let now = clock.now();
-            for running in engine.groups.read().values() {
-                let group = &running.group;
+            for Running { group, .. } in engine.groups.read().values() {
                 let deadline = group.deadline.load(Ordering::SeqCst);
-                if deadline > now {
+                let is_early =
+                    is_new_period && matches!(group.leadership.borrow().role, Role::Leader { .. });
+                if deadline > now && !is_early {
                     next = next.min(deadline);
                 } else if !group.ticking.swap(true, Ordering::AcqRel) {
-                    group.send(Event::Tick);
+                    due.push((group.clone(), is_early));
                 }
             }
         }
-        clock.sleep_until(next).await;
+        // The scan ends first, or a group on another thread would cut the sleep short with its next deadline.
+        let sleep = clock.sleep_until(next, period_end);
+        due.drain(..).for_each(|(group, is_early)| group.send(Event::Tick { is_early }));
+        sleep.await;
     }
 }
 

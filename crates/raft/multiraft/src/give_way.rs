@@ -5,10 +5,14 @@ use std::time::{Duration, Instant};
 
 use ratis_proto::common::RaftPeerRole;
 
-use crate::{GroupId, MultiRaft, PeerId, RaftError, Role, StallDetector};
+use crate::{GroupId, MultiRaft, PeerId, RaftError, RaftSettings, Role, StallDetector};
 
 /// The interval between checks whether this member is fit to be the leader.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// The same while its log is not written. These checks share their wake-ups with the heartbeats.
+const IDLE_LOOK_INTERVAL: Duration = RaftSettings::HEARTBEAT;
+/// The free space of an idle log is measured at one in this many checks, because that wakes another thread.
+const IDLE_LOOKS_PER_MEASUREMENT: usize = 4;
 /// The timeout of a leadership transfer that an unfit leader starts by itself.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a leadership transfer that an operator requested.
@@ -16,6 +20,26 @@ const ASKED_TIMEOUT: Duration = Duration::from_secs(60);
 /// The initial and maximum back-off between transfers, so that leadership settles if all members
 /// are unfit.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+
+/// Paces a periodic check by whether the log of a group is being written.
+struct Looks<'a> {
+    raft: &'a MultiRaft,
+    id: GroupId,
+    worked: Option<Duration>,
+    is_busy: bool,
+}
+
+impl<'a> Looks<'a> {
+    fn new(raft: &'a MultiRaft, id: GroupId) -> Self {
+        Self { raft, id, worked: None, is_busy: true }
+    }
+
+    async fn wait(&mut self) {
+        aligned_timers::tick(if self.is_busy { LOOK_INTERVAL } else { IDLE_LOOK_INTERVAL }).await;
+        let worked = self.raft.workload(self.id).map(|work| work.worked);
+        self.is_busy = std::mem::replace(&mut self.worked, worked) != worked;
+    }
+}
 
 impl MultiRaft {
     /// Transfers leadership to the voter with id `to`, or to any other reachable voter if `to` is
@@ -62,17 +86,21 @@ impl MultiRaft {
     /// Transfers leadership away whenever this member is the leader and `is_unfit` returns true,
     /// or the disk of its log is full or has stalled. Never returns.
     pub async fn give_way_while(&self, id: GroupId, is_unfit: impl Fn() -> bool + Sync) {
-        let measure = async {
-            loop {
-                self.measure_log_space().await;
-                tokio::time::sleep(LOOK_INTERVAL).await;
-            }
-        };
         tokio::join!(
-            measure,
+            self.watch_log_space(id),
             self.report_stalls(id),
             self.transfer_while(id, || is_unfit() || self.check_log_space().is_err())
         );
+    }
+
+    async fn watch_log_space(&self, id: GroupId) {
+        let mut looks = Looks::new(self, id);
+        for look in (0..IDLE_LOOKS_PER_MEASUREMENT).cycle() {
+            if look == 0 || looks.is_busy || self.check_log_space().is_err() {
+                self.measure_log_space().await;
+            }
+            looks.wait().await;
+        }
     }
 
     /// A group with its own thread needs no reports: its heartbeats stop with its log.
@@ -81,8 +109,9 @@ impl MultiRaft {
             return;
         }
         let (mut detector, mut was_stalled) = (StallDetector::default(), false);
+        let mut looks = Looks::new(self, id);
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            looks.wait().await;
             let wait = self.workload(id).map_or(Duration::ZERO, |work| work.under_way);
             let is_stalled = detector.sample_wait(wait, Instant::now());
             if is_stalled && !was_stalled {
@@ -96,8 +125,9 @@ impl MultiRaft {
 
     async fn transfer_while(&self, id: GroupId, is_unfit: impl Fn() -> bool) {
         let (mut attempts, mut pause) = (0, PAUSE.0);
+        let mut looks = Looks::new(self, id);
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            looks.wait().await;
             if !is_unfit() {
                 (attempts, pause) = (0, PAUSE.0);
                 continue;

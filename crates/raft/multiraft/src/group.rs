@@ -69,14 +69,16 @@ pub(crate) enum Event {
     Applied(u64, Option<Box<LogEntryProto>>),
     /// The state machine's state is durable up to and including this entry.
     SnapshotTaken(TermIndex),
+    /// The entries up to this index are no longer needed, including those of the open segment.
+    Purge(u64),
     /// The leader's snapshot was installed up to this entry; `None` if the installation failed.
     Installed(Option<TermIndex>),
     /// A stream of append requests ended, which this peer had opened.
     LeaderStreamEnded(PeerId),
     /// This peer's port rejects connections, so its process is assumed to be down.
     PeerGone(PeerId),
-    /// The group's timer deadline has passed.
-    Tick,
+    /// The group's timer deadline has passed, or it is a leader's turn to send its heartbeats early.
+    Tick { is_early: bool },
     /// A fatal error, with its description, stops the group on this node.
     Broken(String),
     /// Take a final snapshot, close the log and end the event loop.

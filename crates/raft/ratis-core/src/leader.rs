@@ -46,6 +46,8 @@ pub(crate) struct Leading {
     pub(crate) transfer: Option<Transfer>,
     /// The earliest time to yield to a higher-priority follower again after a failed transfer.
     pub(crate) yield_not_before: Millis,
+    /// After an early tick, the periodic checks need no tick before this time.
+    pub(crate) check_not_before: Millis,
     pub(crate) reads: Vec<WaitingRead>,
 }
 
@@ -97,6 +99,7 @@ impl Core {
             conf_request: None,
             transfer: None,
             yield_not_before: 0,
+            check_not_before: 0,
             reads: Vec::new(),
         }));
         self.leader = Some(self.settings.id.clone());
@@ -235,12 +238,9 @@ impl Core {
     pub(crate) fn leader_deadline(&self, leading: &Leading) -> Millis {
         let settings = &self.settings;
         let check = self.now.saturating_add(settings.heartbeat_interval());
-        let check = check.min(self.transfer_deadline(leading));
+        let check = check.max(leading.check_not_before).min(self.transfer_deadline(leading));
         leading.progress.iter().fold(check, |deadline, (id, peer)| {
-            let heartbeat = peer.last_reply.saturating_add(settings.heartbeat_after_reply()).max(
-                peer.last_heartbeat
-                    .map_or(0, |at| at.saturating_add(settings.heartbeat_interval())),
-            );
+            let heartbeat = self.periodic_heartbeat_at(peer);
             let retry = if peer.retry_at > self.now { peer.retry_at } else { Millis::MAX };
             // Do not schedule a commit update while a heartbeat awaits its reply.
             let news = self.commit_news_at(peer).filter(|_| peer.heartbeat.is_none());
@@ -248,6 +248,14 @@ impl Core {
             let entries = self.entries_due(leading, id).unwrap_or(Millis::MAX);
             deadline.min(heartbeat.max(peer.retry_at)).min(retry).min(news).min(entries)
         })
+    }
+
+    fn periodic_heartbeat_at(&self, peer: &Progress) -> Millis {
+        let settings = &self.settings;
+        let silent = peer.last_reply.saturating_add(settings.heartbeat_after_reply());
+        let rested =
+            peer.last_heartbeat.map_or(0, |at| at.saturating_add(settings.heartbeat_interval()));
+        silent.max(rested).max(peer.heartbeat_not_before)
     }
 
     /// When to send an idle follower the new commit index in a heartbeat; `None` if there is no
@@ -410,12 +418,10 @@ impl Core {
     fn heartbeat_is_due(&self, id: &PeerId) -> bool {
         let Some(leading) = self.leading() else { return false };
         let Some(peer) = leading.progress.get(id) else { return false };
-        let silent =
-            self.now.saturating_sub(peer.last_reply) >= self.settings.heartbeat_after_reply();
         let rested = peer
             .last_heartbeat
             .is_none_or(|at| self.now.saturating_sub(at) >= self.settings.heartbeat_interval());
-        if silent && rested || leading.must_probe(id, peer) {
+        if self.now >= self.periodic_heartbeat_at(peer) || leading.must_probe(id, peer) {
             return true;
         }
         if peer.heartbeat.is_some() && !rested {
@@ -427,7 +433,7 @@ impl Core {
         commit_unsent || unread || news
     }
 
-    fn send_heartbeat(&mut self, id: &PeerId) {
+    pub(crate) fn send_heartbeat(&mut self, id: &PeerId) {
         let now = self.now;
         let gossip_interval = self.settings.heartbeat_interval();
         let Some(peer) = self.peer(id) else { return };

@@ -43,7 +43,8 @@ macro_rules! planted {
 mod commit;
 mod conf;
 mod core;
-pub mod effect;
+pub mod early_tick;
+mod effect;
 mod election;
 mod follower;
 mod invariants;

@@ -57,6 +57,8 @@ pub(crate) struct Progress {
     pub(crate) sent_at: Millis,
     pub(crate) last_reply: Millis,
     pub(crate) last_heartbeat: Option<Millis>,
+    /// After a heartbeat was sent early, no periodic one is due before this time.
+    pub(crate) heartbeat_not_before: Millis,
     pub(crate) gossiped_at: Option<Millis>,
     /// The latest call id sent to the follower; `acked_call` is the latest it answered as a
     /// follower of this leader.
@@ -92,6 +94,7 @@ impl Progress {
             sent_at: 0,
             last_reply,
             last_heartbeat: None,
+            heartbeat_not_before: 0,
             gossiped_at: None,
             sent_call: 0,
             acked_call: 0,
@@ -123,6 +126,7 @@ impl Progress {
         }
         self.in_flight.clear();
         self.heartbeat = None;
+        self.heartbeat_not_before = 0;
         self.loading = None;
         self.notified_at = None;
         self.established = false;

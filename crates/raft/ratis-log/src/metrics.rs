@@ -5,6 +5,9 @@ use std::time::{Duration, Instant};
 use ozone_metrics::{Counter, Rate, Record, Timer};
 use parking_lot::Mutex;
 
+/// How long the average duration of rounds is reused while there is no new round.
+const AVERAGE_AGE_MAX: Duration = Duration::from_secs(1);
+
 /// The metrics of one disk's log writer. They cover all groups on the disk, which share its write
 /// rounds.
 #[derive(Debug, Default)]
@@ -24,6 +27,16 @@ pub struct DiskMetrics {
     held: Counter,
     /// When the current write round began; `None` between rounds.
     begun: Mutex<Option<Instant>>,
+    /// The workload is sampled many times a second, and summarizing a timer is expensive.
+    summarized: Mutex<Option<RoundSummary>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct RoundSummary {
+    at: Instant,
+    count: u64,
+    sum: Duration,
+    average: Duration,
 }
 
 /// The busy time and write latency of a disk's log writer.
@@ -68,10 +81,19 @@ impl DiskMetrics {
     pub(crate) fn workload(&self) -> Workload {
         let begun = *self.begun.lock();
         let under_way = begun.map_or(Duration::ZERO, |begun| begun.elapsed());
-        let rounds = self.round.summary();
+        let rounds = self.round_summary();
         let delay = rounds.average.max(under_way);
         let held = Duration::from_micros(self.held.get());
         Workload { worked: rounds.sum + under_way + held, delay, under_way }
+    }
+
+    fn round_summary(&self) -> RoundSummary {
+        let (mut summarized, count) = (self.summarized.lock(), self.operations.count());
+        summarized.take_if(|it| it.count != count || it.at.elapsed() >= AVERAGE_AGE_MAX);
+        *summarized.get_or_insert_with(|| {
+            let rounds = self.round.summary();
+            RoundSummary { at: Instant::now(), count, sum: rounds.sum, average: rounds.average }
+        })
     }
 
     /// Adds the metrics to `worker`, under Ratis' names where Ratis has them.

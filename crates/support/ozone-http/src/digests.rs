@@ -14,7 +14,7 @@ use axum::routing::get;
 use http::StatusCode;
 use ozone_db::digest::{self, Digests, evaluate};
 use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::client::NotShown;
 use crate::suspension::Suspension;
@@ -130,7 +130,7 @@ impl Comparison {
         };
         let comparing = async {
             loop {
-                sleep(INTERVAL).await;
+                aligned_timers::tick(INTERVAL).await;
                 if let Some(reason) = self.compare(&own).await {
                     return reason;
                 }

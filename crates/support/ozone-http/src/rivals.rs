@@ -9,7 +9,7 @@ use axum::Router;
 use axum::routing::get;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::PageClient;
 use crate::digests::Other;
@@ -88,7 +88,7 @@ pub async fn watch(
                 return suspension.suspend_for_rival(&cause);
             }
         }
-        sleep(INTERVAL).await;
+        aligned_timers::tick(INTERVAL).await;
     }
 }
 

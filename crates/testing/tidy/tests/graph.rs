@@ -13,6 +13,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("tidy", &[]),
     ("workspace-features", &[]),
     ("benches", &[]),
+    ("lockstep", &[]),
+    ("simulation-client", &["ozone-client", "ozone-config"]),
     ("torture", &["hdds-types", "ozone-client", "hdds-client", "om-proto", "ozone-config"]),
     // frame
     ("ozone-config", &[]),
@@ -21,6 +23,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone-http",
         &[
+            "aligned-timers",
             "hadoop-groups",
             "hadoop-keystore",
             "hadoop-auth",
@@ -31,8 +34,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "ozone-transport",
         ],
     ),
-    ("cluster-clock", &["ozone-daemon", "ozone-http"]),
+    ("cluster-clock", &["aligned-timers", "ozone-daemon", "ozone-http"]),
     ("chunk-checksum", &["hdds-proto"]),
+    ("aligned-timers", &[]),
     ("bulk-buffers", &[]),
     ("hash-lanes", &[]),
     ("ozone-host", &[]),
@@ -49,6 +53,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "hadoop-rpc",
         &[
+            "aligned-timers",
             "hadoop-groups",
             "hadoop-auth",
             "proto-build",
@@ -64,6 +69,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "multiraft",
         &[
+            "aligned-timers",
             "invariant",
             "ratis-proto",
             "ratis-core",
@@ -81,11 +87,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "hdds-security",
         &["hadoop-auth", "hdds-proto", "hdds-types", "ozone-config", "ozone-transport"],
     ),
-    ("ozone-reconfig", &["hadoop-rpc", "hdds-proto", "ozone-config"]),
+    ("ozone-reconfig", &["aligned-timers", "hadoop-rpc", "hdds-proto", "ozone-config"]),
     ("scm-core", &["invariant", "hdds-proto", "hdds-types", "ozone-db"]),
     (
         "scm",
         &[
+            "aligned-timers",
             "cluster-clock",
             "hadoop-groups",
             "ozone-reconfig",
@@ -145,6 +152,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "datanode",
         &[
+            "aligned-timers",
             "cluster-clock",
             "invariant",
             "erasure-code",
@@ -209,6 +217,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "om",
         &[
+            "aligned-timers",
             "cluster-clock",
             "om-archive",
             "hadoop-groups",
@@ -253,6 +262,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone-gateway",
         &[
+            "aligned-timers",
             "hdds-client",
             "hdds-types",
             "om-proto",
@@ -313,7 +323,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "om-archive",
-        &["hdds-client", "hdds-proto", "hdds-types", "ozone-daemon", "ozone-db", "proto-build"],
+        &[
+            "aligned-timers",
+            "hdds-client",
+            "hdds-proto",
+            "hdds-types",
+            "ozone-daemon",
+            "ozone-db",
+            "proto-build",
+        ],
     ),
     ("backup", &["ozone-daemon", "ozone-db", "ozone-db-rocks", "ozone-http"]),
     (
@@ -357,11 +375,20 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("test-support", &["invariant"]),
     (
         "block-volume",
-        &["hdds-client", "hdds-proto", "hdds-types", "om-proto", "ozone-client", "proto-build"],
+        &[
+            "hdds-client",
+            "hdds-proto",
+            "hdds-types",
+            "om-proto",
+            "ozone-client",
+            "ozone-gateway",
+            "proto-build",
+        ],
     ),
     (
         "hdfs-gateway",
         &[
+            "aligned-timers",
             "ozone-transport",
             "ozone-gateway",
             "hadoop-auth",
@@ -539,6 +566,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "ozone",
         &[
+            "aligned-timers",
             "ozone-gateway",
             "s3-identities",
             "invariant",

@@ -11,7 +11,7 @@ use hdds_client::addresses::HostPort;
 use md5::{Digest, Md5};
 use rand::seq::IndexedRandom;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{datanode, peers};
 use crate::exception::{Class, Result};
@@ -151,7 +151,7 @@ impl DatanodePorts {
                 let directory = Directory::new(ports.into_iter().flatten().collect());
                 self.directory.send_replace(Arc::new(directory));
             }
-            sleep(REFRESH_INTERVAL).await;
+            aligned_timers::tick(REFRESH_INTERVAL).await;
         }
     }
 }

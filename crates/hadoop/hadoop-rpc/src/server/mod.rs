@@ -28,8 +28,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ozone_transport::{BoundAddress, Listener};
 use parking_lot::Mutex;
-use rand::random;
 use socket2::{SockRef, TcpKeepalive};
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -214,6 +214,7 @@ impl Shared {
 pub struct RpcServer {
     shared: Arc<Shared>,
     address: SocketAddr,
+    bound: BoundAddress,
     background: Mutex<Vec<JoinHandle<()>>>,
     /// Keeps the I/O threads alive until the server is dropped.
     _reactors: Arc<Reactors>,
@@ -252,16 +253,23 @@ impl RpcServer {
             settings,
         });
         let reactors = Arc::new(Reactors::start(shared.settings.io_threads)?);
+        let bound = BoundAddress::new(address);
+        let listener = Listener::new(listener).publishing(bound.clone());
         let background = vec![
             tokio::spawn(accept(listener, shared.clone(), reactors.clone())),
             tokio::spawn(sweep(shared.clone())),
         ];
-        Ok(Self { shared, address, background: Mutex::new(background), _reactors: reactors })
+        Ok(Self { shared, address, bound, background: Mutex::new(background), _reactors: reactors })
     }
 
     /// Returns the bound listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns the address to advertise, which follows the machine's host name.
+    pub fn bound_address(&self) -> BoundAddress {
+        self.bound.clone()
     }
 
     /// Returns the current connection and call counts.
@@ -312,8 +320,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(LISTEN_BACKLOG)
 }
 
-async fn accept(listener: TcpListener, shared: Arc<Shared>, reactors: Arc<Reactors>) {
-    let mut listener = ozone_transport::Listener::new(listener);
+async fn accept(mut listener: Listener, shared: Arc<Shared>, reactors: Arc<Reactors>) {
     loop {
         match listener.accept().await {
             Ok((stream, remote)) => admit(&shared, &reactors, stream, remote),
@@ -361,12 +368,8 @@ fn admit(shared: &Arc<Shared>, reactors: &Reactors, stream: TcpStream, remote: S
 }
 
 async fn sweep(shared: Arc<Shared>) {
-    // A random offset keeps the servers of one process from sweeping simultaneously.
-    tokio::time::sleep(SWEEP_PERIOD.mul_f64(random())).await;
-    let mut ticks = tokio::time::interval(SWEEP_PERIOD);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
+        aligned_timers::tick(SWEEP_PERIOD).await;
         shared.lines.sweep(&shared.settings);
     }
 }

@@ -311,6 +311,11 @@ impl Volume {
         self.check_requested.store(true, Ordering::Release);
     }
 
+    /// Whether a check of the disk was requested, and has not begun.
+    pub fn is_check_requested(&self) -> bool {
+        self.check_requested.load(Ordering::Acquire)
+    }
+
     pub(crate) fn take_check_request(&self) -> bool {
         self.check_requested.swap(false, Ordering::AcqRel)
     }

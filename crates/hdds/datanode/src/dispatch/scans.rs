@@ -114,6 +114,12 @@ impl Dispatcher {
         described.metadata.extend(pairs.map(pair));
     }
 
+    /// Whether a reported chunk or a requested scan is waiting.
+    pub fn has_scan_work(&self) -> bool {
+        let scans = self.scans.lock();
+        !scans.reports.is_empty() || scans.requested.values().any(|it| matches!(it, Scan::Queued))
+    }
+
     /// Verifies the next few chunks that readers have reported as corrupt. Blocks on the disks.
     pub fn verify_reported_chunks(&self) {
         for _ in 0..REPORTS_PER_ROUND_MAX {

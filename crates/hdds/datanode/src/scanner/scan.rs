@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use container_store::{Container, ReplicaState, Scanned, StoreError, Volume};
 
 use super::ScannerMetrics;
-use crate::background::every;
+use crate::background::{every, every_if};
 use crate::node::{Node, Services};
 use crate::throttle::DiskThrottle;
 
@@ -32,8 +32,9 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
             }
         }
     });
+    let has_work = |services: &Services| services.dispatcher.has_scan_work();
     let is_verified = AtomicBool::new(false);
-    every(node, services, REQUESTS, move |node, services| {
+    every_if(node, services, REQUESTS, has_work, move |node, services| {
         if !is_verified.swap(true, Ordering::Relaxed) {
             verify_replica_indexes(node, services);
         }
@@ -45,7 +46,9 @@ pub fn start(node: &Arc<Node>, services: &Arc<Services>) {
     if !settings.is_on {
         return;
     }
-    every(node, services, REQUESTS, |_, services| services.dispatcher.verify_reported_chunks());
+    every_if(node, services, REQUESTS, has_work, |_, services| {
+        services.dispatcher.verify_reported_chunks()
+    });
     let gap = settings.gap;
     every(node, services, ERRANDS, move |node, services| {
         let rate = node.settings.scanner.asked_bytes_per_second;

@@ -71,7 +71,7 @@ async fn watch(scm: Weak<Shared>, overdue_ms: Millis) {
     let (mut histories, mut next_assessment) =
         (HashMap::<DatanodeId, History>::new(), Instant::now());
     loop {
-        tokio::time::sleep(ROUND_INTERVAL).await;
+        aligned_timers::tick(ROUND_INTERVAL).await;
         let Some(shared) = scm.upgrade() else { return };
         let (mut unreachable, mut probes) = (BTreeSet::new(), Vec::new());
         shared.with(|core, now| {

@@ -85,7 +85,7 @@ async fn observe(archiver: &Archiver) {
                 logged = Instant::now();
             }
         }
-        sleep(TICK).await;
+        aligned_timers::tick(TICK).await;
     }
 }
 
@@ -135,7 +135,7 @@ impl<'a> Upkeep<'a> {
             }
             let due = Instant::now() + interval.max(self.listing * LISTING_SHARE);
             while Instant::now() < due && self.is_unchanged(&cursor, &role) {
-                sleep(TICK).await;
+                aligned_timers::tick(TICK).await;
             }
         }
     }

@@ -11,7 +11,6 @@ use hdds_client::scm::ScmError;
 use hdds_client::{Datanodes, Node};
 use hdds_types::{ContainerId, DatanodeId};
 use parking_lot::Mutex;
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::cache::OUTDATED_MAX;
@@ -45,7 +44,7 @@ impl Locations {
     async fn follow_scm(&self, pool: &BlockPool, live: &Mutex<Vec<Node>>) {
         loop {
             let count = self.nodes().listed.len() as u32;
-            sleep(LIST_INTERVAL_MIN.max(LIST_INTERVAL_PER_NODE * count)).await;
+            aligned_timers::tick(LIST_INTERVAL_MIN.max(LIST_INTERVAL_PER_NODE * count)).await;
             if !pool.was_used() && self.cache.lock().entries.is_empty() {
                 continue;
             }
@@ -94,7 +93,7 @@ impl Locations {
     async fn probe(&self, datanodes: &Datanodes, pool: &BlockPool, live: &Mutex<Vec<Node>>) {
         let mut next = 0;
         loop {
-            sleep(PROBE_INTERVAL).await;
+            aligned_timers::tick(PROBE_INTERVAL).await;
             let live = live.lock();
             let silent = live.iter().filter(|node| datanodes.is_silent(node));
             let mut silent: BTreeSet<DatanodeId> =

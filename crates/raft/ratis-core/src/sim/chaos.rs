@@ -100,6 +100,11 @@ impl Plan {
         Self { promised_heartbeat: plan.duration.is_multiple_of(2).then_some(18), ..plan }
     }
 
+    /// Whether leaders use every tick to send heartbeats early.
+    pub(crate) fn ticks_early(&self) -> bool {
+        self.promised_heartbeat.is_some() && self.duration.is_multiple_of(8)
+    }
+
     /// Whether a node neither promises heartbeats nor grants leases.
     pub(crate) fn is_java(&self, node: usize) -> bool {
         self.mixed && node + 1 == self.nodes

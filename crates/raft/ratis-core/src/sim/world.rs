@@ -296,7 +296,10 @@ impl World {
                     return Ok(());
                 }
                 self.nodes[node].tick_at = None;
-                self.with_core(node, |core, now| core.tick(now))
+                self.with_core(
+                    node,
+                    if self.plan.ticks_early() { Core::tick_early } else { Core::tick },
+                )
             }
             Event::Write { node, life } => {
                 if self.alive(node, life) {

@@ -87,7 +87,7 @@ struct Monitor {
 
 async fn sample(monitor: Weak<Monitor>) {
     loop {
-        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        aligned_timers::tick(SAMPLE_INTERVAL).await;
         let Some(monitor) = monitor.upgrade() else { return };
         let Observation { findings, checks, .. } = (monitor.observe)().await;
         let mut history = monitor.history.lock();
