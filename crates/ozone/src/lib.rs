@@ -42,6 +42,8 @@ mod memory;
 pub mod s3;
 pub mod sh;
 pub mod tenant;
+#[cfg(feature = "daemons")]
+mod timeouts;
 pub mod version;
 
 use cli::{Cli, Command};
