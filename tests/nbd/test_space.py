@@ -147,6 +147,36 @@ def test_trims_that_exhaust_the_reserve_damage_no_container(clusters: Clusters) 
     assert "UNHEALTHY" not in str(cluster.replica_states())
 
 
+def test_writers_on_full_datanodes_stay_within_the_memory_budget(clusters: Clusters, note: Callable[[str], None]) -> None:
+    """Each of five disks gets a part of it, and goes on when there is space."""
+    it = served(clusters, {"ozonide.nbd.memory.max": "64MB"}, on_images=True)
+    cluster, disks, piece = it.daemons, [f"{DISK}{number}" for number in range(5)], b"b" * MB
+    cluster.expect_errors(*(f"^dn[0-9]+: .*{error}" for error in logs.DISK_FULL))
+    for disk in disks:
+        it.disk("create", disk, "--size", "128MB")
+    clients = [it.connect(disk) for disk in disks]
+    assert all(client.write(127 * MB, b"a", nbd.FUA) == 0 for client in clients), "the first writes"
+    for datanode in cluster.datanodes:
+        cluster.disks.fill(datanode, 100 * MB)
+    wait_until("the datanodes are full", lambda: "out of space" in attempt(*it.ozone, "admin", "status").stdout)
+    accepted_mb = []
+    for client in clients:
+        for count in range(127):
+            client.send(nbd.WRITE, count * MB, MB, piece)
+            if not select.select([client.socket], [], [], 2)[0]:
+                break
+            assert client.reply() == 0, "a write failed instead of waiting"
+        accepted_mb.append(count)
+    journals_mb = sum(file.stat().st_blocks * 512 for file in it.journals.rglob("*.journal")) // MB
+    note(f"{accepted_mb} MB of writes, {journals_mb} MB of journals")
+    assert min(accepted_mb) > 0 and 0 < journals_mb <= 64 - sum(accepted_mb), f"{accepted_mb} MB of writes, {journals_mb} MB of journals"
+    for datanode in cluster.datanodes:
+        cluster.disks.empty(datanode)
+    for client, count in zip(clients, accepted_mb, strict=True):
+        assert client.reply() == client.request(nbd.FLUSH)[0] == 0, "the disk does not go on"
+        assert client.request(nbd.READ, 0, (count + 1) * MB) == (0, piece * (count + 1)), "wrong data"
+
+
 def test_reads_pass_a_trim_that_waits_for_the_reserve(clusters: Clusters) -> None:
     """A later write to its range still comes after it."""
     it = served(clusters, on_images=True)

@@ -48,6 +48,8 @@ pub struct Batch {
     pub event: Option<Event>,
     /// The bytes of committed data that its clients have overwritten.
     pub overwritten_bytes: u64,
+    /// The bytes that its clients have written. The others come from compaction.
+    pub written_bytes: u64,
     buffers: Vec<Buffer>,
     bytes: usize,
     requests: usize,
@@ -62,7 +64,15 @@ impl Batch {
         self.bytes >= BYTES_MAX || self.requests >= REQUESTS_MAX
     }
 
+    /// The size of its buffers, including what later writes have replaced.
+    pub fn bytes(&self) -> u64 {
+        self.bytes as u64
+    }
+
     pub fn add(&mut self, change: Change) {
+        if let Change::Write(_, data) = &change {
+            self.written_bytes += data.len() as u64;
+        }
         self.add_with_age(change, 0);
     }
 

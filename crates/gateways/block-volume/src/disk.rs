@@ -2,6 +2,7 @@
 
 mod log;
 mod maintenance;
+mod memory;
 mod retention;
 mod retry;
 mod session;
@@ -14,6 +15,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ozone_gateway::MemoryBudget;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -45,6 +47,8 @@ pub struct OpenOptions {
     pub token: Option<Token>,
     /// Without it, every write is [`Durability::NeedsFlush`].
     pub journal: Option<JournalFile>,
+    /// The budget that its pending writes and its journal share with other disks.
+    pub budget: Option<MemoryBudget>,
     /// What it counts into.
     pub metrics: Arc<DiskMetrics>,
     /// A command may write a detached disk without a token.
@@ -225,14 +229,23 @@ impl Disk {
     /// The range ends past the disk, the disk is fenced or read-only, a permission is missing, or a quota is full of live data.
     pub async fn write(&self, offset: u64, mut data: Bytes) -> Result<Durability> {
         let Range { start: mut at, end } = self.range_to_write(offset, data.len() as u64)?;
-        let mut durability = Durability::Journaled;
+        let mut changes = Vec::new();
         while at < end {
             let next = (at + 1).next_multiple_of(PIECE_BYTES).min(end);
             let piece = data.split_to((next - at) as usize);
             let change =
                 if is_zero(&piece) { Change::Trim(at..next) } else { Change::Write(at, piece) };
-            durability = durability.min(self.change(change).await?);
+            changes.push(change);
             at = next;
+        }
+        let is_sparse = changes.iter().any(|change| matches!(change, Change::Trim(_)));
+        let mut durability = Durability::Journaled;
+        for mut change in changes {
+            if is_sparse && let Change::Write(_, piece) = &mut change {
+                // A slice would keep the zeroes in memory, where no limit counts them.
+                *piece = Bytes::copy_from_slice(piece);
+            }
+            durability = durability.min(self.change(change).await?);
         }
         Ok(durability)
     }
@@ -296,7 +309,7 @@ impl Disk {
         let closed = async {
             let was_writer = self.session.release(may_return).await?;
             match self.log.lock()?.journal.take() {
-                Some(journal) if may_return => journal.shrink(),
+                Some(mut journal) if may_return => journal.shrink(),
                 journal => journal.into_iter().for_each(Journal::remove),
             }
             if was_writer && let Err(error) = self.session.finish(hurry).await {

@@ -8,11 +8,13 @@
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut};
 use prost::Message;
+use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::batch::Change;
 use crate::format::{self, JournalPosition};
@@ -135,8 +137,7 @@ impl JournalFile {
             locked => locked?,
         }
         let opened = read_head(&file).and_then(|(label, bounds)| {
-            let journal =
-                Journal { file, path: self.path.clone(), id: label.id, bounds, is_removed: false };
+            let journal = Journal::new(file, &self.path, label.id, bounds);
             if label.boot_id != fs::read_to_string(BOOT_ID)? {
                 journal.remove();
                 return Ok(None);
@@ -171,8 +172,7 @@ impl JournalFile {
         page.resize(RING_AT as usize, 0);
         self.path.parent().map_or(Ok(()), restore_directory)?;
         let file = File::options().write(true).create_new(true).mode(0o600).open(&self.path)?;
-        let journal =
-            Journal { file, path: self.path.clone(), id: label.id, bounds, is_removed: false };
+        let journal = Journal::new(file, &self.path, label.id, bounds);
         match journal
             .file
             .try_lock()
@@ -195,9 +195,23 @@ pub struct Journal {
     path: PathBuf,
     bounds: Bounds,
     is_removed: bool,
+    file_bytes: u64,
+    /// What the ring had when it last shrank, and all entries since.
+    written_bytes: u64,
 }
 
 impl Journal {
+    fn new(file: File, path: &Path, id: u64, bounds: Bounds) -> Self {
+        let file_bytes = file.metadata().map_or(RING_AT + RING_BYTES, |it| it.len()).max(RING_AT);
+        let (path, written_bytes) = (path.to_owned(), file_bytes - RING_AT);
+        Self { id, file, path, bounds, is_removed: false, file_bytes, written_bytes }
+    }
+
+    /// About the most memory that its ring takes.
+    pub fn resident_bytes(&self) -> u64 {
+        self.written_bytes.min(self.file_bytes - RING_AT)
+    }
+
     fn offset_of(&self, position: u64) -> u64 {
         RING_AT + (position - self.bounds.origin) % RING_BYTES
     }
@@ -231,6 +245,8 @@ impl Journal {
             &[&head[..], data].map(IoSlice::new),
             self.offset_of(position),
         )?;
+        self.written_bytes += written as u64;
+        self.file_bytes = self.file_bytes.max(self.offset_of(position) + written as u64);
         if written as u64 != end - position {
             return Err(ErrorKind::StorageFull.into());
         }
@@ -297,13 +313,38 @@ impl Journal {
         self.is_removed
     }
 
-    /// Returns the memory of an empty ring.
-    pub fn shrink(&self) {
-        if self.is_empty()
-            && let Err(error) = self.file.set_len(RING_AT)
-        {
-            tracing::warn!(path = ?self.path, %error, "failed to shrink a journal");
+    /// Returns the memory of the entries that the log has.
+    pub fn shrink(&mut self) {
+        let live_bytes = self.bounds.end - self.bounds.start;
+        if std::mem::replace(&mut self.written_bytes, live_bytes) == live_bytes {
+            return;
         }
+        let (start, end) = (self.offset_of(self.bounds.start), self.offset_of(self.bounds.end));
+        let shrunk = if self.is_empty() {
+            self.truncate(RING_AT)
+        } else if start < end {
+            self.truncate(end).and_then(|()| self.punch_hole(RING_AT..start))
+        } else {
+            self.punch_hole(end..start)
+        };
+        if let Err(error) = shrunk {
+            // A file system that has no holes or is read-only is on a disk, so the kernel can drop the pages.
+            tracing::debug!(path = ?self.path, %error, "failed to shrink a journal");
+        }
+    }
+
+    fn truncate(&mut self, bytes: u64) -> io::Result<()> {
+        self.file.set_len(bytes)?;
+        self.file_bytes = bytes;
+        Ok(())
+    }
+
+    fn punch_hole(&self, range: Range<u64>) -> io::Result<()> {
+        if range.is_empty() {
+            return Ok(());
+        }
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        Ok(fallocate(&self.file, flags, range.start, range.end - range.start)?)
     }
 
     pub fn remove(self) {
@@ -337,6 +378,26 @@ mod tests {
         drop(journal);
         let (_, entries) = file.open().unwrap().unwrap();
         assert!(entries.into_iter().map(|(_, change)| change).eq((71..=120).map(change)));
+    }
+
+    #[test]
+    fn a_ring_that_shrinks_keeps_only_its_uncommitted_entries_wherever_they_lie() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = JournalFile::new(directory.path(), "id", JournalOwner::default());
+        let mut journal = file.create().unwrap();
+        let mut positions = vec![journal.append(&change(0)).unwrap()];
+        for number in 1..60 {
+            positions.push(journal.append(&change(number)).unwrap());
+            let journaled = positions.iter().copied().nth_back(2);
+            journal.note_commit(&Head { journaled, ..Head::default() }).unwrap();
+            journal.shrink();
+            assert!(journal.resident_bytes() < 2 << 20, "entry {number}");
+            assert!(journal.file.metadata().unwrap().blocks() * 512 < 3 << 20, "entry {number}");
+            drop(journal);
+            let entries;
+            (journal, entries) = file.open().unwrap().unwrap();
+            assert!(entries.into_iter().map(|it| it.1).eq([number - 1, number].map(change)));
+        }
     }
 
     #[test]

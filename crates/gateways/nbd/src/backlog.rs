@@ -11,8 +11,8 @@ use tokio::sync::watch;
 /// The queue depth of Linux's client. It leaves half of a connection's requests to the others.
 const WRITES_MAX: usize = 128;
 const BYTES_MAX: u64 = 64 << 20;
-/// The rest of the server's budget stays for reads.
-const BUDGET_PERCENT_MAX: u64 = 50;
+/// Writes wait when the disks are stuck, whose windows then hold half of the server's budget. The rest stays for reads and other disks.
+const BUDGET_PERCENT_MAX: u64 = 80;
 
 /// Does a write or a trim, and answers it.
 pub type Write<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;

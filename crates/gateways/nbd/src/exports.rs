@@ -16,6 +16,7 @@ use block_volume::{
 use ozone_client::volume::VolumeScope;
 use ozone_client::{ClientError, OzoneClient};
 use ozone_daemon::audit::{AuditLog, Entry};
+use ozone_gateway::MemoryBudget;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -87,6 +88,7 @@ pub struct Exports {
     metrics: Arc<DiskMetrics>,
     slots: Mutex<HashMap<SlotKey, Arc<Slot>>>,
     journals: Option<PathBuf>,
+    budget: MemoryBudget,
     tasks: Tasks,
 }
 
@@ -137,9 +139,10 @@ impl Exports {
         audit: Option<Arc<AuditLog>>,
         metrics: Arc<DiskMetrics>,
         journals: Option<PathBuf>,
+        budget: MemoryBudget,
         tasks: Tasks,
     ) -> Arc<Self> {
-        Arc::new(Self { client, audit, metrics, slots: Mutex::default(), journals, tasks })
+        Arc::new(Self { client, audit, metrics, slots: Mutex::default(), journals, budget, tasks })
     }
 
     pub fn count(&self) -> usize {
@@ -252,6 +255,7 @@ impl Exports {
             let Some(disk) = open.clone() else {
                 let mut options = OpenOptions::default();
                 (options.token, options.metrics) = (token, Arc::clone(&self.metrics));
+                options.budget = Some(self.budget.clone());
                 options.journal =
                     self.journals.as_ref().map(|it| JournalFile::new(it, &key.1, key.0));
                 let disk = Arc::clone(open.insert(Arc::new(volume.open(options).await?)));

@@ -70,10 +70,11 @@ impl Service {
         audit: Option<Arc<AuditLog>>,
     ) -> io::Result<Arc<Self>> {
         let (metrics, tasks) = (Arc::new(Metrics::default()), Tasks::default());
-        let exports =
-            Exports::new(client, audit, Arc::clone(&metrics.disks), journals, tasks.clone());
-        exports.recover_journals()?;
         let budget = MemoryBudget::new(memory_bytes, settings::MEMORY, Duration::ZERO);
+        let counters = Arc::clone(&metrics.disks);
+        let exports =
+            Exports::new(client, audit, counters, journals, budget.clone(), tasks.clone());
+        exports.recover_journals()?;
         Ok(Arc::new(Self { exports, metrics, budget, tls, tasks }))
     }
 

@@ -74,7 +74,8 @@ impl MemoryBudget {
         self.0.waiting.get() > 0
     }
 
-    pub(crate) fn is_used_above(&self, percent: u64) -> bool {
+    /// Whether the shares take more than `percent` of it.
+    pub fn is_used_above(&self, percent: u64) -> bool {
         self.used_bytes() * 100 > self.limit_bytes() * percent
     }
 
@@ -146,7 +147,7 @@ impl Share {
     }
 
     /// Releases what it has beyond `bytes`.
-    pub(crate) fn shrink(&mut self, bytes: u64) {
+    pub fn shrink(&mut self, bytes: u64) {
         let spare = self.units.saturating_sub(self.budget.units(bytes));
         self.units -= spare;
         self.budget.0.free.add_permits(spare as usize);

@@ -19,6 +19,7 @@ use super::{DiskMetrics, Durability};
 use crate::batch::{self, Change};
 use crate::error::{DiskError, Result};
 use crate::format::{self, RecordId};
+use crate::journal::Journal;
 use crate::layout::Directory;
 use crate::store::Put;
 use crate::takeover::put_log_key;
@@ -148,7 +149,7 @@ impl Log {
                 self.pressure.notify_one();
                 return None;
             }
-            let change = change.take_if(|_| !state.open.is_full())?;
+            let change = change.take_if(|change| self.make_room(state, change))?;
             if let Change::Write(_, data) = &change {
                 state.quota.grace_bytes = state.quota.grace_bytes.saturating_sub(data.len() as u64);
             }
@@ -171,6 +172,19 @@ impl Log {
         .await
     }
 
+    /// Whether the open batch can take a client's change. If not, a batch is on its way, whose commit wakes the client.
+    fn make_room(self: &Arc<Self>, state: &mut State, change: &Change) -> bool {
+        let fits = !state.open.is_full()
+            && match change {
+                Change::Write(_, data) => state.reserve_write(data.len() as u64),
+                Change::Trim(_) => true,
+            };
+        if !fits && state.sealed.is_empty() {
+            self.seal_soon(state);
+        }
+        fits
+    }
+
     fn await_space<T>(&self, state: &State, rounds: u64) -> Option<Result<T>> {
         let rejection = state.quota.rejection_after(rounds);
         if rejection.is_none() {
@@ -179,12 +193,19 @@ impl Log {
         rejection.map(Err)
     }
 
-    /// Lets `change` add to the open batch, once that has space. Neither compaction nor a quota holds it back.
-    pub async fn append(self: &Arc<Self>, change: impl FnOnce(&mut State)) -> Result<()> {
+    /// Lets `change` add to the open batch, once that has space and there is memory for `moved_bytes`.
+    /// Neither compaction nor a quota holds it back.
+    pub async fn append(
+        self: &Arc<Self>,
+        moved_bytes: u64,
+        change: impl FnOnce(&mut State),
+    ) -> Result<()> {
         let mut change = Some(change);
         self.request(|state| {
             self.allow_reserve(state);
-            change.take_if(|_| !state.open.is_full())?(state);
+            let fits =
+                !state.open.is_full() && (moved_bytes == 0 || state.reserve_move(moved_bytes));
+            change.take_if(|_| fits)?(state);
             self.seal_if_due(state);
             Some(Ok(()))
         })
@@ -244,7 +265,8 @@ impl Log {
             self.seal_soon(&mut state);
             let is_idle = std::mem::replace(&mut journaled, state.journaled) == state.journaled;
             idle = if is_idle && state.sealed.is_empty() { idle.saturating_add(1) } else { 0 };
-            state.journal.iter().filter(|_| idle == IDLE_INTERVALS).for_each(|it| it.shrink());
+            state.journal.iter_mut().filter(|_| idle == IDLE_INTERVALS).for_each(Journal::shrink);
+            state.release_memory();
         }
     }
 

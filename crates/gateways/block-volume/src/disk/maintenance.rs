@@ -27,7 +27,6 @@ use crate::off_runtime;
 use crate::reading::{self, StoredExtent};
 use crate::store::{Condition, Put};
 
-const READS_IN_FLIGHT: usize = 4;
 const INTERVAL: Duration = Duration::from_millis(500);
 const FAILURE_PAUSE: Duration = Duration::from_secs(10);
 /// How soon compaction notices that a snapshot is gone, or that a key is readable again.
@@ -332,8 +331,8 @@ impl<'a> Maintenance<'a> {
         let read = |(victim, (usage, extents))| async move {
             (victim, usage, reading::read_segment(&log.directory, extents).await)
         };
-        let mut reads =
-            stream::iter(self.extents_of(victims).await?).map(read).buffered(READS_IN_FLIGHT);
+        let (in_flight, _memory) = log.lock()?.reserve_reads();
+        let mut reads = stream::iter(self.extents_of(victims).await?).map(read).buffered(in_flight);
         while let Some((victim, usage, pieces)) = reads.next().await {
             let pieces = match pieces {
                 Err(error @ (DiskError::Corrupt(_) | DiskError::Unavailable(_))) => {
@@ -346,7 +345,7 @@ impl<'a> Maintenance<'a> {
             };
             for (offset, data) in pieces {
                 let mut moved = 0;
-                log.append(|state| {
+                log.append(data.len() as u64, |state| {
                     moved = append_live(state, &self.retention, victim, offset, &data)
                 })
                 .await?;

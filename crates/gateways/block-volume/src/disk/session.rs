@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ozone_gateway::MemoryBudget;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -128,7 +129,8 @@ impl Session {
         }
         journal.take_if(|it| !is_current(it)).into_iter().for_each(Journal::remove);
         entries.take_if(|_| journal.is_none());
-        let mut state = State { size: image.head.size, image, journal, ..State::default() };
+        let memory = options.budget.as_ref().map(MemoryBudget::share);
+        let mut state = State { size: image.head.size, image, journal, memory, ..State::default() };
         state.observe(&key, None)?;
         let session = Self::new(directory, state, options, None);
         session.reconnects.send_replace(key.control.reconnects);
@@ -185,7 +187,8 @@ impl Session {
                 state.open.add(change);
                 state.journaled = Some(JournalPosition { journal, position });
             };
-            self.log.append(add).await?;
+            // The entry is in memory already, so a wait would free none.
+            self.log.append(0, add).await?;
         }
         Ok(())
     }
@@ -445,7 +448,7 @@ impl Session {
     /// Compacts a released disk until that is done or `hurry` is cancelled, and ends its log.
     pub async fn finish(&self, hurry: &CancellationToken) -> Result<()> {
         hurry.run_until_cancelled(Box::pin(maintenance::finish(&self.log))).await;
-        self.log.append(|state| state.open.event = Some(Event::Close)).await?;
+        self.log.append(0, |state| state.open.event = Some(Event::Close)).await?;
         self.log.flush().await
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ozone_gateway::Share;
 use tokio::time::Instant;
 
 use crate::WINDOW;
@@ -54,6 +55,8 @@ pub struct State {
     pub must_seal: bool,
     pub journal: Option<Journal>,
     pub journal_use: JournalUse,
+    /// Its share of the budget, if it has one; see `memory.rs`.
+    pub memory: Option<Share>,
     /// When a client last wrote or trimmed.
     pub last_write: Option<Instant>,
     /// How much of the journal the batches have.
@@ -173,6 +176,7 @@ impl State {
         if let Some(Err(error)) = self.journal.as_mut().map(|it| it.note_commit(&self.image.head)) {
             tracing::warn!(%error, "failed to update the journal of a disk");
         }
+        self.release_memory();
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! Disks on a simulated bucket, in virtual time.
 
+mod budget;
 mod disks;
 mod integrity;
 mod memory_store;
