@@ -346,7 +346,7 @@ impl FakeCluster {
         let users = self.users();
         let port = OwnPort::new(
             Arc::clone(&users),
-            crate::ports::BoundAddress::fixed(ADDRESS),
+            ozone_transport::BoundAddress::new(ADDRESS),
             &settings,
             in_datanode,
         );

@@ -25,7 +25,7 @@ pub use addressee::Addressee;
 pub use channel::{Channel, forget_details};
 pub use credentials::{Credentials, Peers, certificates};
 pub use dial::{Dialer, Duplex, Trust};
-pub use listener::{Listener, connections_max, follow_host};
+pub use listener::{BoundAddress, Listener, connections_max, follow_host};
 pub use rustls;
 pub use server::server;
 pub use yielding::FRAME_BYTES_MAX;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
@@ -39,14 +39,34 @@ pub fn connections_max() -> usize {
     limit.unwrap_or(usize::MAX) / 4 * 3
 }
 
+/// The address at which clients find a port now. A [`Listener`] updates it and its clones.
+#[derive(Clone, Debug)]
+pub struct BoundAddress(Arc<Mutex<SocketAddr>>);
+
+impl BoundAddress {
+    /// It stays at `address` until a listener [publishes](Listener::publishing) another.
+    pub fn new(address: SocketAddr) -> Self {
+        Self(Arc::new(Mutex::new(address)))
+    }
+
+    /// The current address.
+    pub fn get(&self) -> SocketAddr {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A new address of a port, and its socket unless that is the first one.
+type Move = (SocketAddr, Option<TcpListener>);
+
 /// Accepts the connections of one port.
 pub struct Listener {
     /// This socket stays open, because the machine may keep its address or get it back.
     first: TcpListener,
-    /// The socket at the latest other address of the host name.
+    /// The socket at the address of the host name, while that is another one.
     moved: Option<TcpListener>,
     host: Option<String>,
-    next_move: BoxFuture<'static, TcpListener>,
+    next_move: BoxFuture<'static, Move>,
+    published: Option<BoundAddress>,
     /// A connection whose descriptor is a reserved one. Further ones wait in the kernel.
     waiting: Option<(std::net::TcpStream, SocketAddr)>,
     warned: Option<Instant>,
@@ -57,8 +77,14 @@ impl Listener {
     pub fn new(first: TcpListener) -> Self {
         let hosts = HOSTS.lock().unwrap_or_else(PoisonError::into_inner);
         let host = first.local_addr().ok().and_then(|address| hosts.get(&address.ip()).cloned());
-        let next_move = next_move(host.clone(), &first);
-        Self { first, moved: None, host, next_move, waiting: None, warned: None }
+        let next_move = next_move(host.clone(), &first, None);
+        Self { first, moved: None, host, next_move, published: None, waiting: None, warned: None }
+    }
+
+    /// Makes it store each new address in `address`.
+    #[must_use]
+    pub fn publishing(self, address: BoundAddress) -> Self {
+        Self { published: Some(address), ..self }
     }
 
     /// Returns the next connection, once it fits into [`connections_max`]. It is cancel safe.
@@ -91,13 +117,16 @@ impl Listener {
     async fn accept_anywhere(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
         loop {
             let moved = self.moved.as_ref();
-            let socket = tokio::select! {
+            let (address, socket) = tokio::select! {
                 accepted = self.first.accept() => return accepted,
                 Some(accepted) = async move { Some(moved?.accept().await) } => return accepted,
-                socket = &mut self.next_move => socket,
+                next = &mut self.next_move => next,
             };
-            self.next_move = next_move(self.host.clone(), &socket);
-            self.moved = Some(socket);
+            self.next_move = next_move(self.host.clone(), &self.first, Some(address));
+            self.moved = socket;
+            if let Some(published) = &self.published {
+                *published.0.lock().unwrap_or_else(PoisonError::into_inner) = address;
+            }
         }
     }
 }
@@ -107,9 +136,14 @@ fn is_unreserved(socket: &impl AsRawFd) -> bool {
     usize::try_from(socket.as_raw_fd()).is_ok_and(|descriptor| descriptor < connections_max())
 }
 
-/// Completes with a new socket once `host` has left the address of `current` for another one of this machine.
-fn next_move(host: Option<String>, current: &TcpListener) -> BoxFuture<'static, TcpListener> {
-    let (Some(host), Ok(old)) = (host, current.local_addr()) else { return Box::pin(pending()) };
+/// Completes once `host` has left the address that it has `moved` to, or else that of `first`, for another one of this machine.
+fn next_move(
+    host: Option<String>,
+    first: &TcpListener,
+    moved: Option<SocketAddr>,
+) -> BoxFuture<'static, Move> {
+    let (Some(host), Ok(first)) = (host, first.local_addr()) else { return Box::pin(pending()) };
+    let old = moved.unwrap_or(first);
     Box::pin(async move {
         loop {
             sleep(RESOLVE_INTERVAL).await;
@@ -119,10 +153,14 @@ fn next_move(host: Option<String>, current: &TcpListener) -> BoxFuture<'static, 
                 continue;
             }
             for new in found {
-                // This fails until the machine has the address, and for that of the first socket.
-                if let Ok(socket) = TcpListener::bind(new).await {
+                // Both fail until the machine has the address.
+                let bound = match new == first {
+                    true => UdpSocket::bind((new.ip(), 0)).map(|_| None),
+                    false => TcpListener::bind(new).await.map(Some),
+                };
+                if let Ok(socket) = bound {
                     tracing::info!(host, %old, %new, "the address of this machine has changed; listening on the new one");
-                    return socket;
+                    return (new, socket);
                 }
             }
         }

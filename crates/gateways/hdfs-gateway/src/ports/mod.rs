@@ -1,6 +1,5 @@
 //! The data ports that a gateway sends its clients to.
 
-mod bound;
 mod datanodes;
 mod own;
 mod peers;
@@ -12,7 +11,6 @@ use std::sync::Arc;
 use hdds_client::Pipeline;
 use prost::Message;
 
-pub use self::bound::BoundAddress;
 pub use self::datanodes::{DatanodePorts, Directory, Port, id_of};
 pub use self::own::OwnPort;
 use crate::exception::{Class, Result};

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use hdds_client::Pipeline;
 use hdds_client::addresses::HostPort;
+use ozone_transport::BoundAddress;
 
 use super::peers::Peers;
 use super::routes::Routes;
-use super::{BoundAddress, datanode, id_of};
+use super::{datanode, id_of};
 use crate::host::{InDatanode, Registration};
 use crate::proto::{Advertisement, Datanode};
 use crate::settings::Hdfs;

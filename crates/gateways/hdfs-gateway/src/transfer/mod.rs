@@ -14,8 +14,9 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ozone_transport::Listener;
 use tokio::io::{AsyncBufReadExt, BufReader, DuplexStream};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
@@ -59,13 +60,12 @@ async fn reject(socket: &mut Socket, error: Exception) -> io::Error {
 
 pub async fn accept(
     shared: Arc<Shared>,
-    listener: TcpListener,
+    mut listener: Listener,
     sasl: Sasl,
     connections_max: usize,
     stop: CancellationToken,
 ) {
     let slots = Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)));
-    let mut listener = ozone_transport::Listener::new(listener);
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
         let (stream, client) = match accepted {
             Ok(accepted) => accepted,
