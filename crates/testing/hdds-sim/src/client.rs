@@ -18,6 +18,7 @@ use ratis_core::TermIndex;
 use scm_core::block::{AllocatedBlock, Allocation, BlockRequest, DeletedKeyBlock};
 
 use crate::oracle::{BlockKey, Content};
+use crate::progress::STALL_MAX;
 use crate::random::Random;
 use crate::world::{Event, World, node_number};
 
@@ -131,6 +132,7 @@ impl World {
         let writing = match writing {
             Some(writing) => self.continue_block(writing),
             None if !self.is_turbulent => return,
+            None if self.must_replicate(writer) => self.begin_block(),
             None if self.random.percent(12) => {
                 let block = self.random.choose(self.oracle.finished_blocks());
                 self.delete_blocks(block.as_slice());
@@ -160,6 +162,15 @@ impl World {
         self.after(pause, Event::Writer(writer));
     }
 
+    /// Scripted runs limit the time between replicated blocks, so clients that mostly write erasure-coded ones must not leave
+    /// those to chance. The first client goes on as before, also while the disks are full.
+    fn must_replicate(&self, writer: usize) -> bool {
+        self.is_erasure_coded
+            && !self.has_random_faults
+            && writer > 0
+            && self.now - self.oracle.progress_at > STALL_MAX / 2
+    }
+
     /// A new block, if SCM has one now.
     pub fn allocate(&mut self, replication: ReplicationConfig) -> Option<AllocatedBlock> {
         // An archive has containers of its own, also on full datanodes.
@@ -178,7 +189,10 @@ impl World {
         let (mut blocks, now) = (Vec::new(), self.now);
         let allocation =
             self.scms.lead(now, |core| core.allocate_blocks(&request, &mut blocks, now));
-        blocks.pop().filter(|_| matches!(allocation, Allocation::Done))
+        let block = blocks.pop().filter(|_| matches!(allocation, Allocation::Done));
+        let key = block.as_ref().map(|it| (it.container, it.local));
+        tracing::info!(%replication, ?key, "allocated");
+        block
     }
 
     /// The content of a block.

@@ -210,8 +210,9 @@ impl World {
             && let Err(pending) = check(self)
         {
             if self.now - self.oracle.progress_at > STALL_MAX {
-                self.oracle
-                    .object(format!("no block was acknowledged for {STALL_MAX} ms: {pending}"));
+                self.oracle.object(format!(
+                    "no replicated block was acknowledged for {STALL_MAX} ms: {pending}"
+                ));
             } else if self.now - began > limit {
                 self.oracle.object(format!("not done within {limit} ms: {pending}"));
             }
