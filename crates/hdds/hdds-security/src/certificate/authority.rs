@@ -1,6 +1,7 @@
 //! Certificate authorities (CAs). The root CA signs the certificates of SCMs, and each SCM signs
 //! those of the other daemons.
 
+use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ozone_transport::rustls::pki_types::CertificateDer;
@@ -99,6 +100,24 @@ impl Authority {
         bits_min: usize,
         life: Duration,
     ) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
+        let now = SystemTime::now();
+        self.sign_at(&(now..=now), pem, serial, role, bits_min, life)
+    }
+
+    /// As [`Self::sign`], with a validity that also includes the `cluster_time`. Otherwise a wrong clock on this machine would date
+    /// certificates that only its own daemons accept.
+    ///
+    /// # Errors
+    /// As [`Self::sign`].
+    pub fn sign_at(
+        &self,
+        cluster_time: &RangeInclusive<SystemTime>,
+        pem: &str,
+        serial: u64,
+        role: Role,
+        bits_min: usize,
+        life: Duration,
+    ) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
         let mut request = CertificateSigningRequestParams::from_pem(pem)?;
         let asked = &request.params;
         let text = |kind: DnType| match asked.distinguished_name.get(&kind) {
@@ -130,6 +149,8 @@ impl Authority {
         let cluster_id = Some(self.cluster_id.clone());
         let subject = Subject { common_name, scm_id: Some(scm_id), cluster_id };
         let mut granted = params(&subject, serial, &asked.subject_alt_names, life)?;
+        granted.not_before = granted.not_before.min((*cluster_time.start() - BEGINS_BEFORE).into());
+        granted.not_after = granted.not_after.max((*cluster_time.end() + life).into());
         granted.key_usages = DAEMON_USES.to_vec();
         if role == Role::Scm {
             make_authority(&mut granted, life);

@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use ozone_config::Configuration;
 
@@ -118,4 +118,16 @@ fn after_a_clock_was_ahead_only_the_certificates_of_daemons_are_not_valid_yet() 
     assert!(why_invalid(&chain, corrected).unwrap().contains("3 is not valid before"));
     assert_eq!(why_invalid(&sign(Role::Scm), corrected), None);
     assert_eq!(cluster_id(&chain[0]).as_deref(), Some("CID-1"));
+}
+
+#[test]
+fn a_certificate_is_valid_by_the_cluster_time_and_by_the_wrong_clock_of_its_signer() {
+    let (root, day_ms) = (root(), 86_400_000);
+    let asked = request(&key(), &subject("dn@host"), &own_names("host"), false).unwrap();
+    let own_ms = first_end(root.chain()) - day_ms / 2;
+    for cluster_ms in [own_ms - 400 * day_ms, own_ms + 400 * day_ms] {
+        let time = UNIX_EPOCH + Duration::from_millis(cluster_ms);
+        let chain = root.sign_at(&(time..=time), &asked, 3, Role::Daemon, BITS, DAY).unwrap();
+        assert_eq!([own_ms, cluster_ms].map(|now| why_invalid(&chain[..1], now)), [None, None]);
+    }
 }

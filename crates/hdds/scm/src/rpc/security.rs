@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -256,10 +257,14 @@ impl CertificateProtocol {
             true => self.service.next_serial().await?,
             false => rand::random_range(UNLOGGED_SERIALS),
         };
-        let chain = match authority.sign(csr, serial, role, security.settings.key_bits, life) {
-            Ok(chain) => chain,
-            Err(error) => return Ok(Err((Status::InvalidCsr, error.to_string()))),
-        };
+        let (now, at) =
+            (self.service.shared.clock().now(), |ms| UNIX_EPOCH + Duration::from_millis(ms));
+        let time = at(now.earliest_ms())..=at(now.latest_ms());
+        let chain =
+            match authority.sign_at(&time, csr, serial, role, security.settings.key_bits, life) {
+                Ok(chain) => chain,
+                Err(error) => return Ok(Err((Status::InvalidCsr, error.to_string()))),
+            };
         if let Some(own) = chain.first() {
             if is_logged {
                 self.service.note_certificate(serial, own, kind).await?;
