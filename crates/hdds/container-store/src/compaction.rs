@@ -11,11 +11,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::Ordering;
+use std::time::UNIX_EPOCH;
 
 use ozone_db::{Batch, Durability};
 use ozone_host::OpenMode;
 
-use crate::pack::{Pack, PackLocation};
+use crate::pack::{self, Pack, PackLocation};
 use crate::pack_usage::{PackUsage, pack_sizes};
 use crate::packing::{Moving, read_location};
 use crate::rows::Rows;
@@ -23,6 +24,11 @@ use crate::{ChunkLayout, Code, Container, ContainerStore, StoreError, destroy, t
 
 /// A step takes the free space divided by this. The rest is for the database and for open containers.
 const STEP_DIVISOR: u64 = 4;
+/// Packs of this age are compacted for a single dead record. That limits both how long deleted data stay and how often live data
+/// are copied for them, also across restarts. A wrong clock costs only a compaction.
+const PACK_AGE_MAX_MS: u64 = 7 * 24 * 3_600_000;
+/// The pause after such a compaction has failed, in which the other containers get their turn.
+const RETRY_PAUSE_MS: u64 = 3_600_000;
 
 /// Whether `dead` bytes are worth copying `live` ones.
 fn is_worthwhile(dead: u64, live: u64, is_short_of_space: bool) -> bool {
@@ -46,9 +52,36 @@ impl ContainerStore {
             || is_worthwhile(dead, live, self.is_short_of_space(container.volume()));
         let is_deferred = !is_due && is_worthwhile(dead, live, true);
         container.repack_deferred.store(is_deferred, Ordering::Release);
-        if !is_due {
-            return Ok(());
+        if is_due {
+            return self.compact(container, rows);
         }
+        if let Some(newest) = sizes.keys().next_back().filter(|_| dead > 0) {
+            let deadline_ms = written_ms(container, *newest).saturating_add(PACK_AGE_MAX_MS);
+            container.repack_deadline_ms.fetch_min(deadline_ms, Ordering::AcqRel);
+        }
+        Ok(())
+    }
+
+    /// Compacts the container that is furthest past its deadline. It takes only one, so that deletions do not wait for long.
+    pub(crate) fn repack_overdue(&self, is_allowed: &dyn Fn(&Container) -> bool) {
+        let deadline_ms = |it: &Container| it.repack_deadline_ms.load(Ordering::Acquire);
+        let (now_ms, mut overdue) = (self.host().wall_millis(), self.containers());
+        overdue.retain(|container| deadline_ms(container) <= now_ms);
+        overdue.sort_by_cached_key(|container| deadline_ms(container));
+        for container in &overdue {
+            let Some(_content) = container.content.try_write() else { continue };
+            if container.layout() != ChunkLayout::Packed || !is_allowed(container) {
+                continue;
+            }
+            if let Err(error) = container.rows().and_then(|rows| self.compact(container, &rows)) {
+                tracing::warn!(container = %container.id(), %error, "failed to compact packs");
+                container.repack_deadline_ms.store(now_ms + RETRY_PAUSE_MS, Ordering::Release);
+            }
+            return container.volume().space.forget_measurement();
+        }
+    }
+
+    fn compact(&self, container: &Container, rows: &Rows<'_>) -> Result<(), StoreError> {
         sync_locations(container, rows)?;
         let mut packs = destroy::pack_tails(container, rows)?;
         // A resumed compaction goes on with the newest pack, which then has no dead record.
@@ -63,7 +96,9 @@ impl ContainerStore {
         }
         let left = packs.values().map(|it| it.live).fold(0, u64::saturating_add);
         container.counters.packed_bytes.store(left.cast_signed(), Ordering::Release);
-        tracing::debug!(container = %container.id(), live, dead, "pack files compacted");
+        container.repack_deferred.store(false, Ordering::Release);
+        container.repack_deadline_ms.store(u64::MAX, Ordering::Release);
+        tracing::debug!(container = %container.id(), left, "pack files compacted");
         sync_locations(container, rows)
     }
 
@@ -111,6 +146,14 @@ impl ContainerStore {
         destroy::pack_tails(container, &rows)?;
         destroy::pack_pages(container, &rows)
     }
+}
+
+/// When a pack was last written, in milliseconds since 1970. An unknown or future time counts as now.
+fn written_ms(container: &Container, number: u32) -> u64 {
+    let (host, path) = (container.host(), pack::path(&container.chunks_dir(), number));
+    let written =
+        host.metadata(&path).ok().and_then(|it| it.modified?.duration_since(UNIX_EPOCH).ok());
+    written.map_or(u64::MAX, |it| it.as_millis() as u64).min(host.wall_millis())
 }
 
 /// The pack below `target` with the greatest share of dead bytes, if any has some.

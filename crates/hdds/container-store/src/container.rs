@@ -111,6 +111,8 @@ pub struct Container {
     pub(crate) repack_due: AtomicBool,
     /// Its packs have dead records that are worth a compaction only when space is short.
     pub(crate) repack_deferred: AtomicBool,
+    /// When its packs are compacted however few records are dead, in milliseconds since 1970; `u64::MAX` if none is.
+    pub(crate) repack_deadline_ms: AtomicU64,
     /// A write of rows that point into the newest pack has failed, and may yet take effect.
     pub(crate) newest_pack_in_doubt: AtomicBool,
     /// Raised before any part of a pack is removed, for readers that have an outdated row.
@@ -166,6 +168,7 @@ impl Container {
             tree_update: Mutex::new(()),
             repack_due: AtomicBool::new(layout == ChunkLayout::Packed),
             repack_deferred: AtomicBool::new(false),
+            repack_deadline_ms: AtomicU64::new(u64::MAX),
             newest_pack_in_doubt: AtomicBool::new(false),
             pack_removals: AtomicU64::new(0),
             log_end: Mutex::default(),

@@ -233,6 +233,7 @@ impl ContainerStore {
                 self.changed(&container);
             }
         }
+        self.repack_overdue(&|container| takes_deletions(container) && may_delete(container));
         round
     }
 

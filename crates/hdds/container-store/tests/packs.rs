@@ -5,6 +5,7 @@ mod common;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use common::{BLOCKS, ID, Node, block_id, content, filled, put};
@@ -133,6 +134,31 @@ fn what_removed_blocks_held_is_given_back() {
     delete(&store, &container, 3, (61..=100).collect());
     assert!(names(&container).is_empty());
     store.delete_container(&container, ReplicaDeletion::Empty).unwrap();
+}
+
+#[test]
+fn a_single_deleted_block_leaves_its_pack_within_a_week_despite_restarts() {
+    let node = Node::new();
+    let pack = {
+        let store = start(&node);
+        let container = filled(&store, ID);
+        delete(&store, &container, 1, vec![1]);
+        store.flush().unwrap();
+        files(&container).remove(0)
+    };
+    for (days, expected) in [(6, "0.pack"), (8, "1.pack")] {
+        let written = SystemTime::now() - Duration::from_secs(days * 86_400);
+        fs::File::open(&pack).unwrap().set_modified(written).unwrap();
+        let store = start(&node);
+        let container = store.get(ID).unwrap();
+        store.delete_blocks(&|_| true);
+        assert_eq!(names(&container), [expected], "after {days} days");
+        assert_whole(&store, &container, 2..=BLOCKS);
+    }
+    let store = start(&node);
+    let container = store.get(ID).unwrap();
+    delete(&store, &container, 2, vec![2]);
+    assert_eq!(names(&container), ["1.pack"], "the next block waits for another week");
 }
 
 #[test]

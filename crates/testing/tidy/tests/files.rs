@@ -52,6 +52,7 @@ const MACHINE_CLOCK_READERS: [(&str, &[&str]); 5] = [
     (
         "hdds/container-store",
         &[
+            "compaction.rs",
             "inventory.rs",
             "scanner/scan.rs",
             "scanner/tree.rs",
