@@ -27,6 +27,8 @@ pub struct RaftSettings {
     pub admin_address: Option<SocketAddr>,
     /// Log directories; new groups go to the one with the fewest. Each has one writer thread.
     pub storage: Vec<PathBuf>,
+    /// The free bytes that a new log needs, by the capacity of its disk. Disks that lack them are tried last.
+    pub new_log_free_bytes_min: fn(u64) -> u64,
     /// Shortest election timeout.
     pub election_timeout_min: Duration,
     /// Longest election timeout.
@@ -117,6 +119,7 @@ impl RaftSettings {
             client_address: None,
             admin_address: None,
             storage,
+            new_log_free_bytes_min: |_| 0,
             election_timeout_min: Duration::from_secs(5),
             election_timeout_max: Duration::from_millis(5_200),
             promised_heartbeat: None,

@@ -144,10 +144,10 @@ impl Disk {
         self.space().set_low(self.path(), fs.is_some_and(|fs| fs.available < free_bytes_min));
     }
 
-    /// Whether at most 2 % and at most 1 GB are free, so that a new log should go to another disk.
-    pub fn is_nearly_full(&self) -> bool {
+    /// Whether no more is free than `free_bytes_min` returns for the disk's capacity.
+    pub fn is_nearly_full(&self, free_bytes_min: fn(u64) -> u64) -> bool {
         let fs = self.inner.host.capacity(self.path());
-        fs.is_ok_and(|fs| fs.capacity > 0 && fs.available <= (fs.capacity / 50).min(1 << 30))
+        fs.is_ok_and(|fs| fs.capacity > 0 && fs.available <= free_bytes_min(fs.capacity))
     }
 
     pub(crate) fn metrics(&self) -> &DiskMetrics {
