@@ -74,6 +74,8 @@ pub enum Change {
     Truncate(u64),
     /// Remove all entries; the next entry will have this index.
     Reset(u64),
+    /// Begin a new segment, so that all entries so far are in closed ones.
+    Roll,
     /// Delete the closed segments that hold no entry after this index.
     Purge(u64),
     /// Replace the term and vote in `raft-meta`.
@@ -154,6 +156,7 @@ impl LogFiles {
             Change::Append(frames) => self.append(&frames),
             Change::Truncate(index) => self.truncate(index),
             Change::Reset(next) => self.reset(next),
+            Change::Roll => self.roll(),
             Change::Purge(index) => self.purge(index),
             Change::Metadata(metadata) => {
                 self.dir.replace(meta::META, metadata.to_properties().as_bytes())
@@ -333,6 +336,17 @@ impl LogFiles {
             self.dir.remove(&segment.name())?;
         }
         self.dir.sync()
+    }
+
+    fn roll(&mut self) -> Result<(), LogError> {
+        if self.segments.lock().open().is_some_and(|segment| segment.is_empty()) {
+            return Ok(());
+        }
+        self.close_segment()?;
+        // After a purge of all entries, only this segment shows where the log ends, and thus whether a snapshot is missing.
+        self.create_segment(self.next())?;
+        self.unsynced = true;
+        self.sync()
     }
 
     fn purge(&mut self, up_to: u64) -> Result<(), LogError> {

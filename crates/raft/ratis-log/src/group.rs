@@ -139,6 +139,11 @@ impl GroupLog {
         self.submit(Change::Reset(next))
     }
 
+    /// Begins a new segment, so that [`Self::purge`] can remove all entries so far.
+    pub fn roll(&mut self) -> Ticket {
+        self.submit(Change::Roll)
+    }
+
     /// Removes closed segments that hold nothing after `index`.
     pub fn purge(&mut self, index: u64) -> Ticket {
         self.submit(Change::Purge(index))

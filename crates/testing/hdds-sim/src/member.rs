@@ -323,6 +323,10 @@ impl Member {
         self.snapshot_next = self.durability.apply_next() + self.snapshot_gap;
         let Ok(Some(at)) = self.state.take_snapshot() else { return };
         self.core.snapshot_taken(at);
+        // Some snapshots are those of the hourly purge.
+        if at.index.is_multiple_of(4) {
+            self.log.roll();
+        }
         self.log.purge(Durability::purge_limit(at, &self.core.commit_infos()));
         if self.sync_log() {
             self.core.purged(self.log.reader().first());

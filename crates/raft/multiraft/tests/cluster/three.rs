@@ -94,6 +94,43 @@ async fn every_member_learns_at_rest_how_far_the_others_are() {
     cluster.stop().await;
 }
 
+fn has_logged(node: &Node, message: &str) -> bool {
+    let files = std::fs::read_dir(node.directory.join(format!("{GROUP}/current"))).unwrap();
+    let mut contents = files.filter_map(|file| std::fs::read(file.ok()?.path()).ok());
+    contents.any(|content| String::from_utf8_lossy(&content).contains(message))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quiet_group_empties_its_logs_once_all_have_the_entries_and_goes_on() {
+    let root = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(root.path(), |_| {}).await;
+    let expected = messages("message", 0..3);
+    for (round, message) in expected.iter().enumerate() {
+        let absent = (cluster.leader().await + 1) % 3;
+        cluster.nodes[absent].raft.shutdown().await;
+        let last = cluster.write(message).await.index;
+        let leader = cluster.leader().await;
+        cluster.nodes[leader].raft.purge(GROUP).await.unwrap();
+        cluster.nodes[absent].start_again().await;
+        cluster.agree(&expected[..=round]).await;
+        for node in &cluster.nodes {
+            assert!(has_logged(node, message), "{} has purged too early", node.name);
+            let purged = async {
+                while has_logged(node, message) {
+                    node.raft.purge(GROUP).await.unwrap();
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            };
+            let purged = tokio::time::timeout(Duration::from_secs(30), purged).await;
+            assert!(purged.is_ok(), "{} keeps entry {last}", node.name);
+        }
+        if round == 1 {
+            join_all(cluster.nodes.iter_mut().map(Node::restart)).await;
+        }
+    }
+    cluster.stop().await;
+}
+
 fn messages(prefix: &str, range: std::ops::Range<usize>) -> Vec<String> {
     range.map(|i| format!("{prefix}{i}")).collect()
 }
