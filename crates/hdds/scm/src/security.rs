@@ -189,19 +189,15 @@ pub async fn run(
                 PAUSE
             }
         };
-        // A new leader checks the keys at once, and so does one whose timer has missed a sleep or a pause.
-        let check_ms = service.shared.clock().now().latest_ms() + wait.as_millis() as u64;
+        // A new leader checks the keys at once.
         let changed = async {
             while service.shared.read(|core| core.leader_term.is_some()) == leads {
-                tokio::time::sleep(PAUSE / 4).await;
-                if service.shared.clock().now().latest_ms() > check_ms {
-                    break;
-                }
+                aligned_timers::tick(PAUSE / 4).await;
             }
         };
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(wait.max(Duration::from_millis(100))) => {}
+            () = service.shared.clock().sleep(wait.max(Duration::from_millis(100))) => {}
             () = changed => {}
         }
     }

@@ -12,13 +12,14 @@ use ozone_http::diagnosis::{Finding, Kind};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::Now;
 use crate::machine::{self, Local, Offset};
-use crate::pause::Uptimes;
+use crate::pause;
 use crate::poll::{self, Peer};
 use crate::record::Record;
+use crate::uptimes::Uptimes;
 use crate::vote::{Basis, Estimate, Outcome, Sample};
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -83,6 +84,11 @@ impl ClusterClock {
         }
     }
 
+    /// Sleeps for `duration`, and counts the time in which the machine is asleep or paused. Use it to renew something that expires.
+    pub async fn sleep(&self, duration: Duration) {
+        pause::sleep(duration, || self.now().latest_ms()).await;
+    }
+
     fn estimate(&self) -> Estimate {
         *self.0.estimate.read()
     }
@@ -119,7 +125,8 @@ impl ClusterClock {
                 tracing::warn!("failed to save the cluster time; will retry: {error:#}");
             }
             let interval = if started.elapsed() < STARTUP { STARTUP_INTERVAL } else { INTERVAL };
-            let _ = timeout(interval, self.0.vote_wanted.notified()).await;
+            let _ = timeout_at(aligned_timers::next_tick(interval), self.0.vote_wanted.notified())
+                .await;
             let peers = peers();
             self.vote(&client, &peers).await;
         }

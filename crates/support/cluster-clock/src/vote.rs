@@ -12,8 +12,8 @@ use crate::machine::{Local, Offset};
 
 /// The largest jump that counts as an ordinary correction.
 const CORRECTION_MS_MAX: u64 = 3_600_000;
-/// The longest time for which a machine is assumed to have been switched off.
-const DOWNTIME_MS_MAX: u64 = 30 * 86_400_000;
+/// The longest time for which a machine is assumed to have been switched off or paused.
+pub const DOWNTIME_MS_MAX: u64 = 30 * 86_400_000;
 /// How long such a jump must last if no other machine confirms it. NTP can undo it meanwhile.
 const PROBATION_MS: u64 = 600_000;
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use async_trait::async_trait;
-use cluster_clock::Now;
 use hdds_proto::recovery::Cause;
 use om_archive::{Checkpoint, Identity, Notes, Opened, Recorder, Role, Schema};
 use om_core::{Applied, FeatureLevel, epoch, tables, usage};
@@ -23,8 +22,6 @@ use crate::{database, init, snapshots};
 
 /// The compressed changes that may wait for the datanodes, in memory and in the journal: about a million keys.
 const QUEUE_BYTES_MAX: usize = 128 << 20;
-/// The longest jump forward that is taken for the pause of a virtual machine.
-const PAUSE_MS_MAX: u64 = 30 * 86_400_000;
 
 /// Records the writes to whichever `om.db` is open.
 pub(crate) struct Recording {
@@ -41,7 +38,7 @@ impl Recording {
             recorder: Arc::new(Recorder::new(
                 Schema { is_archived, index_of },
                 QUEUE_BYTES_MAX,
-                Arc::new(move || recorded_ms(clock.now())),
+                Arc::new(move || clock.now().recorded_ms()),
             )),
             service: settings.service.clone(),
             node: settings.node.clone(),
@@ -66,12 +63,6 @@ impl Recording {
         }
         Ok(())
     }
-}
-
-/// The time of a change. A restore detects a time that was too late, but one that lacks a pause would silently give it a later state.
-fn recorded_ms(now: Now) -> u64 {
-    let may_be_pause = now.latest_ms().saturating_sub(now.likely_ms()) <= PAUSE_MS_MAX;
-    if may_be_pause { now.latest_ms() } else { now.likely_ms() }
 }
 
 /// A restore derives the usage tables again. The retry cache is archived, since clients wait through a rebuild.

@@ -9,7 +9,7 @@ use hdds_client::security::SecretKeySource;
 use hdds_security::rotation::KeyRotation;
 use tokio_util::sync::CancellationToken;
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Fetches SCM's current key whenever the regular fetch is late, until `stop`.
 pub(super) async fn watch(
@@ -20,10 +20,13 @@ pub(super) async fn watch(
 ) {
     // SCM's rotation and the regular fetch each take up to one check interval.
     let age_max = rotation.interval.saturating_add(rotation.check.saturating_mul(2));
-    while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
-        let Some(key) = secrets.known().current() else { continue };
-        let age = Duration::from_millis(clock.now().latest_ms().saturating_sub(key.created_ms));
-        if age > age_max
+    let time_left = || {
+        let age_ms = clock.now().latest_ms().saturating_sub(secrets.known().current()?.created_ms);
+        Some(age_max.saturating_sub(Duration::from_millis(age_ms)))
+    };
+    let next_check = || clock.sleep(time_left().unwrap_or_default().max(RETRY_INTERVAL));
+    while stop.run_until_cancelled(next_check()).await.is_some() {
+        if time_left() == Some(Duration::ZERO)
             && let Some(Err(error)) = stop.run_until_cancelled(Box::pin(secrets.refetch())).await
         {
             tracing::debug!(%error, "failed to replace an overdue secret key; will retry");

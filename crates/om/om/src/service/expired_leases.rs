@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster_clock::Now;
+use cluster_clock::{Now, PauseDetector};
 use futures_util::{StreamExt, stream};
 use om_core::lease::{self, ExpiredLease};
 use om_core::replication;
@@ -16,8 +16,8 @@ use super::{Context, Stopped};
 use crate::synced_lengths::{CONCURRENT_FILES, SyncedLengths};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// If the time gains more than this on the monotonic clock, the machine was asleep or paused, or the clocks were set.
-const SKIP_MAX: Duration = Duration::from_secs(30);
+/// Clients renew after half of the soft limit, so their leases survive a pause of the OM up to the other half.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Closes up to `limit` files whose writers have been silent since `before` (ms since 1970); returns how many.
 pub(super) async fn close(
@@ -47,14 +47,16 @@ pub async fn close_abandoned(
         let files = context.tables.plan(move |ns| lease::abandoned(ns, now)).await?;
         Ok::<_, Stopped>(close_all(&context, &lengths, files).await)
     };
-    let (mut last_round, mut last_ms) = (Instant::now(), context.now().earliest_ms());
-    while context.next_round(CHECK_INTERVAL, &stop).await {
-        let now = context.now();
-        let passed = Duration::from_millis(now.earliest_ms().saturating_sub(last_ms));
-        if passed > last_round.elapsed() + SKIP_MAX {
-            context.tables.current.get().renewals.renew_all(now.latest_ms());
+    let (mut pauses, mut busy) = (PauseDetector::new(context.now().earliest_ms()), Duration::ZERO);
+    while stop.run_until_cancelled(aligned_timers::tick(CHECK_INTERVAL)).await.is_some() {
+        let (begun, now) = (Instant::now(), context.now());
+        let expected = CHECK_INTERVAL + std::mem::take(&mut busy);
+        if pauses.check(expected, now.earliest_ms()).total() > PAUSE_MAX {
+            context.tables.current.get().renewals.renew_all(context.now().latest_ms());
         }
-        (last_round, last_ms) = (Instant::now(), now.earliest_ms());
+        if !context.may_work() {
+            continue;
+        }
         match stop.run_until_cancelled(round(now)).await {
             None | Some(Ok(0)) => {}
             Some(Ok(files)) => tracing::info!(
@@ -63,6 +65,7 @@ pub async fn close_abandoned(
             ),
             Some(Err(error)) => tracing::warn!(%error, "failed to find expired leases; will retry"),
         }
+        busy = begun.elapsed();
     }
 }
 
