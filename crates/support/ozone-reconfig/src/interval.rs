@@ -18,6 +18,10 @@ impl Interval {
         Self(watch::Sender::new(length))
     }
 
+    pub(crate) fn length(&self) -> Duration {
+        *self.0.borrow()
+    }
+
     /// Changes the length, also of a pause that has already begun.
     pub fn set(&self, length: Duration) {
         self.0.send_replace(length);

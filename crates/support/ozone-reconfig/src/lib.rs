@@ -8,6 +8,7 @@
 
 mod client;
 mod interval;
+mod rounds;
 mod server;
 mod task;
 
@@ -16,6 +17,7 @@ use ozone_config::Configuration;
 
 pub use client::Client;
 pub use interval::Interval;
+pub use rounds::Rounds;
 pub use server::Server;
 
 /// Name of the protocol in RPC headers.

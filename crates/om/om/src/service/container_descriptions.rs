@@ -21,7 +21,7 @@ const CONTAINERS_PER_REQUEST_MAX: usize = 2_000;
 pub async fn run(context: Context, stop: CancellationToken) {
     let working = async {
         loop {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            aligned_timers::tick(LOOK_INTERVAL).await;
             if context.raft.check_leader().is_ok()
                 && context.history.has_undescribed_containers()
                 && let Err(error) = round(&context, stop.clone()).await

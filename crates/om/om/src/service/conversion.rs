@@ -56,7 +56,8 @@ pub async fn run(converter: Converter, changed: Arc<Notify>, stop: CancellationT
     let mut looked: Option<(u64, Instant)> = None;
     // The term in which all jobs were marked as on hold.
     let mut marked = None;
-    let next_round = || tokio::time::timeout(ROUND, changed.notified());
+    let next_round =
+        || tokio::time::timeout_at(aligned_timers::next_tick(ROUND), changed.notified());
     while let Some(woken) = stop.run_until_cancelled(next_round()).await {
         let (term, interval) = (context.raft.term(), look_interval(context.settings.lifecycle_day));
         let is_supported = || context.tables.look(|ns| ns.has_object_model());

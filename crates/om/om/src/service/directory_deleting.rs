@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use om_core::deletion::TreeWalk;
 use om_proto::{OmRequest, Type};
+use ozone_reconfig::Rounds;
 use tokio_util::sync::CancellationToken;
 
 use super::deleting_metrics::DirectoryRound;
@@ -18,11 +19,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Purges deleted directories periodically on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, stop: CancellationToken) {
     let mut walk = TreeWalk::default();
-    let interval = &context.settings.live.directory_deleting_interval;
-    while stop.run_until_cancelled(interval.sleep()).await.is_some() {
-        if !context.may_work() {
-            continue;
-        }
+    let mut rounds = Rounds::new(context.settings.live.directory_deleting_interval.clone());
+    while context.next_round(&mut rounds, &stop).await {
         context.metrics.deleting.directories_begin();
         match round(&context, &mut walk, &stop).await {
             Ok(0) => {}

@@ -11,6 +11,7 @@ use hdds_proto::recovery::Sender;
 use om_core::deleted_keys::{Deleted, next_rows, purge};
 use om_core::{key, replication};
 use om_proto::{KeyInfo, OmRequest, Type};
+use ozone_reconfig::Rounds;
 use prost::Message;
 use tokio_util::sync::CancellationToken;
 
@@ -29,7 +30,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Purges deleted keys periodically on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, scm: ScmBlockClient, stop: CancellationToken) {
     let mut start = Vec::new();
-    while context.next_round(context.settings.key_deleting_interval, &stop).await {
+    let mut rounds = Rounds::every(context.settings.key_deleting_interval);
+    while context.next_round(&mut rounds, &stop).await {
         context.metrics.deleting.keys_begin();
         match round(&context, &scm, &mut start, &stop).await {
             Ok(0) => {}

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use om_core::lifecycle::{self, LifecycleBucket};
 use om_proto::{DeleteVersionsRequest, ExpiredVersion, OmRequest, Type};
+use ozone_reconfig::Rounds;
 use s3_lifecycle::Rules;
 use tokio_util::sync::CancellationToken;
 
@@ -30,7 +31,8 @@ pub(super) fn look_interval(day: Duration) -> Duration {
 pub async fn run(context: Context, stop: CancellationToken) {
     let day = context.settings.lifecycle_day;
     let mut scanned = Scanned::default();
-    while context.next_round(look_interval(day), &stop).await {
+    let mut rounds = Rounds::every(look_interval(day));
+    while context.next_round(&mut rounds, &stop).await {
         match stop.run_until_cancelled(scan_due(&context, &mut scanned)).await {
             None | Some(Ok(()) | Err(Stopped::TimeInDoubt)) => {}
             Some(Err(error)) => {

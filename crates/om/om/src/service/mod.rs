@@ -16,11 +16,11 @@ pub mod trash;
 pub mod upload_cleanup;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use hadoop_rpc::server::RpcError;
 use om_proto::{OmRequest, OmResponse, UserInfo};
 use ozone_db::DbError;
+use ozone_reconfig::Rounds;
 use tokio_util::sync::CancellationToken;
 
 use crate::archive::Archive;
@@ -105,12 +105,7 @@ impl Context {
     }
 
     /// Waits for the next round of a service in which it [may work](Self::may_work); false once it must end.
-    async fn next_round(&self, interval: Duration, stop: &CancellationToken) -> bool {
-        while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
-            if self.may_work() {
-                return true;
-            }
-        }
-        false
+    async fn next_round(&self, rounds: &mut Rounds, stop: &CancellationToken) -> bool {
+        stop.run_until_cancelled(rounds.wait(|| self.may_work())).await.is_some()
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use om_core::deletion;
 use om_proto::{OmRequest, Type};
+use ozone_reconfig::Rounds;
 use tokio_util::sync::CancellationToken;
 
 use super::expired_leases;
@@ -13,7 +14,9 @@ use crate::synced_lengths::SyncedLengths;
 
 /// Cleans up expired open keys and leases on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, lengths: Arc<SyncedLengths>, stop: CancellationToken) {
-    while context.next_round(context.settings.open_key_cleanup_interval, &stop).await {
+    let mut rounds = Rounds::every(context.settings.open_key_cleanup_interval);
+    rounds.hasten();
+    while context.next_round(&mut rounds, &stop).await {
         let begun = Instant::now();
         // Datanodes that do not answer must not hold up a shutdown.
         let Some(outcome) = stop.run_until_cancelled(round(&context, &lengths)).await else {
@@ -21,10 +24,12 @@ pub async fn run(context: Context, lengths: Arc<SyncedLengths>, stop: Cancellati
         };
         context.metrics.open_keys.last_round_ms.set(begun.elapsed().as_millis() as i64);
         match outcome {
-            Ok(0) => {}
+            Ok(0) => continue,
             Ok(keys) => tracing::info!(keys, "deleted expired open keys"),
             Err(error) => tracing::warn!(%error, "failed to delete expired open keys; will retry"),
         }
+        // The round has failed, or may have reached its limit.
+        rounds.hasten();
     }
 }
 

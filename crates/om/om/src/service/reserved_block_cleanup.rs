@@ -9,6 +9,7 @@ use hdds_client::scm::ScmBlockClient;
 use hdds_proto::block::KeyBlocks;
 use hdds_proto::hdds::BlockId;
 use om_core::reserved::{self, Reservation};
+use ozone_reconfig::Rounds;
 use tokio_util::sync::CancellationToken;
 
 use super::key_deleting::{self, ReclaimReason};
@@ -26,7 +27,8 @@ pub async fn run(
     held: ReservedBlocks,
     stop: CancellationToken,
 ) {
-    while context.next_round(context.settings.key_deleting_interval, &stop).await {
+    let mut rounds = Rounds::every(context.settings.key_deleting_interval);
+    while context.next_round(&mut rounds, &stop).await {
         while !stop.is_cancelled() {
             match delete_some(&context, &scm, held.clone()).await {
                 Ok(BLOCKS_PER_REQUEST_MAX) => continue,

@@ -15,6 +15,7 @@ use om_proto::snapshot::SCHEDULE_PROPERTY;
 use om_proto::{OmRequest, SetSnapshotPropertyRequest, SnapshotInfo, SnapshotSize, Status, Type};
 use ozone_daemon::tasks;
 use ozone_http::diagnosis::{Finding, Kind};
+use ozone_reconfig::Rounds;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -66,7 +67,7 @@ async fn next_round(
     let waiting = async {
         let _ = tokio::time::timeout(timeout, signal.notified()).await;
         while !may_work() {
-            tokio::time::sleep(LEADERSHIP_POLL).await;
+            aligned_timers::tick(LEADERSHIP_POLL).await;
         }
     };
     stop.run_until_cancelled(waiting).await.is_some()
@@ -247,7 +248,8 @@ async fn follow(
 /// Stores what deleting each snapshot would free, for listings, until stopped.
 pub(crate) async fn update_sizes(context: Context, stop: CancellationToken) {
     let mut known = HashMap::new();
-    while context.next_round(context.settings.snapshot_deleting_interval, &stop).await {
+    let mut rounds = Rounds::every(context.settings.snapshot_deleting_interval);
+    while context.next_round(&mut rounds, &stop).await {
         if let Some(Err(error)) = stop.run_until_cancelled(sizes_round(&context, &mut known)).await
         {
             tracing::warn!(%error, "failed to update the sizes of snapshots; will retry");

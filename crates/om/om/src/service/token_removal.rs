@@ -9,6 +9,7 @@ use om_core::{TableCache, tables};
 use om_proto::{OmRequest, Type};
 use ozone_daemon::tasks;
 use ozone_db::{DbError, Range};
+use ozone_reconfig::Rounds;
 use tokio_util::sync::CancellationToken;
 
 use super::{Context, Stopped};
@@ -18,14 +19,18 @@ const LIMIT: usize = 10_000;
 
 /// Removes expired delegation tokens every `interval` on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, interval: Duration, stop: CancellationToken) {
-    while context.next_round(interval, &stop).await {
+    let mut rounds = Rounds::every(interval);
+    rounds.hasten();
+    while context.next_round(&mut rounds, &stop).await {
         match round(&context).await {
-            Ok(0) => {}
+            Ok(0) => continue,
             Ok(tokens) => tracing::info!(tokens, "removed expired delegation tokens"),
             Err(error) => {
                 tracing::warn!(%error, "failed to remove expired delegation tokens; will retry")
             }
         }
+        // The round has failed, or may have reached its limit.
+        rounds.hasten();
     }
 }
 

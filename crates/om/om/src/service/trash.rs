@@ -8,6 +8,7 @@ use om_core::trash::{self, Root, Step, Times};
 use om_core::{Failure, Namespace};
 use om_proto::{OmRequest, Status};
 use ozone_config::Configuration;
+use ozone_reconfig::Rounds;
 use tokio_util::sync::CancellationToken;
 
 use super::{Context, Stopped};
@@ -75,20 +76,19 @@ pub async fn run(context: Context, preparer: Arc<Preparer>, stop: CancellationTo
         turn_minutes = schedule.turn_ms as f64 / MINUTE_MS,
         "trash emptier started"
     );
-    loop {
-        let wait = Duration::from_millis(schedule.wait_ms(context.now().latest_ms()));
-        tokio::select! {
-            () = tokio::time::sleep(wait) => {}
-            () = stop.cancelled() => return,
-        }
-        if context.raft.check_leader().is_err() || context.history.is_on_hold() {
-            continue;
-        }
+    let next_turn =
+        || Rounds::every(Duration::from_millis(schedule.wait_ms(context.now().latest_ms())));
+    let may_work = || context.may_work() && context.now().certain_ms().is_some();
+    let mut rounds = next_turn();
+    // A machine that is off at night would miss every daily turn.
+    rounds.hasten();
+    while stop.run_until_cancelled(rounds.wait(may_work)).await.is_some() {
         context.metrics.trash.active_cycles.add(1);
         if let Err(error) = turn(&context, &preparer, schedule, &stop).await {
             context.metrics.trash.fails.add(1);
             tracing::warn!(%error, "trash emptier failed; will retry");
         }
+        rounds = next_turn();
     }
 }
 

@@ -3,20 +3,25 @@
 
 use om_core::deletion;
 use om_proto::{OmRequest, Type};
+use ozone_reconfig::Rounds;
 use tokio_util::sync::CancellationToken;
 
 use super::{Context, Stopped};
 
 /// Aborts expired multipart uploads periodically on the leader, until `stop` is cancelled.
 pub async fn run(context: Context, stop: CancellationToken) {
-    while context.next_round(context.settings.upload_cleanup_interval, &stop).await {
+    let mut rounds = Rounds::every(context.settings.upload_cleanup_interval);
+    rounds.hasten();
+    while context.next_round(&mut rounds, &stop).await {
         match round(&context).await {
-            Ok(0) => {}
+            Ok(0) => continue,
             Ok(uploads) => tracing::info!(uploads, "aborted expired multipart uploads"),
             Err(error) => {
                 tracing::warn!(%error, "failed to abort expired multipart uploads; will retry")
             }
         }
+        // The round has failed, or may have reached its limit.
+        rounds.hasten();
     }
 }
 
