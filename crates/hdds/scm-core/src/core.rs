@@ -20,6 +20,7 @@ use crate::replication::Manager;
 use crate::rng::Rng;
 use crate::rules::Rules;
 use crate::safe_mode::SafeMode;
+use crate::waiting::Waits;
 use crate::{Millis, ReplicatedCall, convert};
 
 /// The maximum log messages buffered in one step. Further ones are dropped.
@@ -71,8 +72,7 @@ pub struct Core {
     pub(crate) owners: crate::node::Owners,
     /// The replicas of dead datanodes that have yet to be removed from SCM's records.
     pub(crate) burials: Vec<(NodeIndex, Vec<ContainerId>)>,
-    /// When this SCM became the leader, or else when it started.
-    pub(crate) leads_since: Millis,
+    pub(crate) waits: Waits,
     pub(crate) adoption: Adoption,
     pub(crate) announcements: Announcements,
     /// The OM services that datanodes have named.
@@ -149,6 +149,7 @@ impl Core {
     ) -> Self {
         let safe_mode = SafeMode::new(&rules, &ledger, now);
         ledger.deleted_now = safe_mode.is_active().then(Vec::new);
+        let waits = Waits::new(&ledger, now);
         let mut ids = IdStock::default();
         ids.pass_container(ledger.last_container().unwrap_or_default());
         Self {
@@ -173,7 +174,7 @@ impl Core {
             bytes_sent: 0,
             owners: Default::default(),
             burials: Vec::new(),
-            leads_since: now,
+            waits,
             adoption: Adoption::default(),
             announcements: Announcements::default(),
             remembered_services: BTreeSet::new(),
@@ -220,7 +221,7 @@ impl Core {
     /// leadership are discarded.
     pub fn become_leader(&mut self, term: u64, now: Millis) {
         self.leader_term = Some(term);
-        self.leads_since = now;
+        self.waits.become_leader(now);
         self.drop_leader_state();
         self.nodes.count_all();
         // A grace period goes on where it was, or frequent failovers would keep containers from closing, and their space from being freed.
@@ -235,7 +236,7 @@ impl Core {
         for node in std::mem::take(&mut self.early) {
             // The datanode's earlier reports were dropped, and registering again brings a full
             // report.
-            self.send(node, Command::Reregister);
+            self.require_registration(node, now);
         }
         self.activity += 1;
         self.begin_tuning();

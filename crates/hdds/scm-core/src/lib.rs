@@ -51,6 +51,7 @@ pub mod tables;
 #[cfg(test)]
 mod test_world;
 pub mod topology;
+mod waiting;
 
 pub use crate::core::{Core, Identity};
 pub use ledger::{Ledger, Rejection};

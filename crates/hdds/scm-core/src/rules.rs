@@ -131,6 +131,8 @@ pub struct Rules {
     pub safe_mode_reported_pipelines: f64,
     /// Services wait this long after safe mode (`hdds.scm.wait.time.after.safemode.exit`).
     pub wait_after_safe_mode_ms: Millis,
+    /// Whether replication and block deletion start sooner if all datanodes have reported. They do unless that wait is configured.
+    pub wait_ends_with_reports: bool,
     /// This SCM runs only during a repair, whose result may never be used. Datanodes do not learn its term, which would fence an
     /// SCM that was rebuilt before it.
     pub is_provisional: bool,
@@ -201,6 +203,7 @@ impl Default for Rules {
             safe_mode_healthy_pipelines: 0.10,
             safe_mode_reported_pipelines: 0.90,
             wait_after_safe_mode_ms: 5 * MINUTE,
+            wait_ends_with_reports: true,
             is_provisional: false,
             deletion_blocks_max: 500_000,
             deletion_queue_max: 5,

@@ -2,11 +2,12 @@
 //! work.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use cluster_clock::PauseDetector;
 use hdds_types::ReplicationConfig;
 use ozone_daemon::tasks;
-use ozone_reconfig::Interval;
+use ozone_reconfig::{Interval, Rounds};
 use scm_core::{Core, Millis};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -24,8 +25,6 @@ const PIPELINE_INTERVAL: Duration = Duration::from_secs(1);
 const REPLICATION_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before a failed flush of `scm.db` is retried.
 const FLUSH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// A health check that is at least this late indicates a pause of the process, not just load.
-const HELD_UP_MIN: Duration = Duration::from_secs(5);
 /// The lower bound on task intervals, because an interval of zero would spin.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
@@ -47,6 +46,13 @@ pub fn start(
             repeat_in_steps(Arc::clone(shared), interval, stop.clone(), step),
         );
     };
+    let when =
+        |may_work: fn(&Core, Millis) -> bool, interval: Duration, turn: fn(&mut Core, Millis)| {
+            tasks::spawn_tracked(
+                tasks,
+                repeat_when(may_work, Arc::clone(shared), interval, stop.clone(), turn),
+            );
+        };
     in_steps(REPLICATION_INTERVAL, Core::replicate);
     in_steps(REPLICATION_INTERVAL, Core::monitor_decommission);
     in_steps(REPLICATION_INTERVAL, Core::bury_some);
@@ -58,8 +64,8 @@ pub fn start(
     every(settings.creation_interval, Core::tend_pipelines);
     every(PIPELINE_INTERVAL, Core::push_pipelines);
     every(PIPELINE_INTERVAL, Core::remove_spent_ratis_pipelines);
-    every(settings.scrub_interval, Core::scrub_pipelines);
-    every(settings.deletion_interval, Core::delete_blocks);
+    when(Core::is_informed_leader, settings.scrub_interval, Core::scrub_pipelines);
+    when(Core::deletes_blocks, settings.deletion_interval, Core::delete_blocks);
     every(CLOSE_INTERVAL, Core::close_expired_containers);
     tasks::spawn_tracked(
         tasks,
@@ -74,8 +80,23 @@ async fn repeat(
     stop: CancellationToken,
     turn: fn(&mut Core, Millis),
 ) {
-    let mut ticks = ticker(every);
-    while !stopped(&stop, &mut ticks).await {
+    shared.with(turn);
+    while !stopped(&stop, every).await {
+        shared.with(turn);
+    }
+}
+
+/// Repeats a turn that is too rare to be missed: one that is due waits until this SCM `may_work`.
+async fn repeat_when(
+    may_work: fn(&Core, Millis) -> bool,
+    shared: Arc<Shared>,
+    every: Duration,
+    stop: CancellationToken,
+    turn: fn(&mut Core, Millis),
+) {
+    let mut rounds = Rounds::every(every.max(INTERVAL_MIN));
+    let may_work = || shared.with(|core, now| may_work(core, now));
+    while stop.run_until_cancelled(rounds.wait(may_work)).await.is_some() {
         shared.with(turn);
     }
 }
@@ -87,8 +108,7 @@ async fn repeat_in_steps(
     stop: CancellationToken,
     step: fn(&mut Core, Millis) -> bool,
 ) {
-    let mut ticks = ticker(every);
-    while !stopped(&stop, &mut ticks).await {
+    while !stopped(&stop, every).await {
         while shared.with(step) && !stop.is_cancelled() {
             tokio::task::yield_now().await;
         }
@@ -120,12 +140,13 @@ pub(crate) fn missing_to_leave_safe_mode(core: &Core) -> Option<String> {
 
 /// Flushes `scm.db` periodically, and retries sooner after a failure.
 async fn flush(machine: Arc<Machine>, every: Duration, stop: CancellationToken) {
-    let (mut ticks, mut look) = (ticker(every), ticker(FLUSH_RETRY_INTERVAL));
+    let mut ticks = interval(every.max(INTERVAL_MIN));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
             _ = ticks.tick() => {}
-            _ = look.tick() => if !machine.is_in_trouble() { continue },
+            () = aligned_timers::tick(FLUSH_RETRY_INTERVAL) => if !machine.is_in_trouble() { continue },
         }
         let machine = Arc::clone(&machine);
         match tasks::spawn_blocking(move || machine.flush()).await {
@@ -140,13 +161,13 @@ async fn flush(machine: Arc<Machine>, every: Duration, stop: CancellationToken) 
 /// Checks datanode health periodically. A pause of this process delays heartbeats too, so it does
 /// not count towards their timeouts.
 async fn check_nodes(shared: Arc<Shared>, every: Duration, stop: CancellationToken) {
-    let mut ticks = ticker(every);
-    let mut last = Instant::now();
-    while !stopped(&stop, &mut ticks).await {
-        let late = last.elapsed().saturating_sub(every.max(INTERVAL_MIN));
-        last = Instant::now();
+    let now_ms = || shared.clock().now().latest_ms();
+    let mut pauses = PauseDetector::new(now_ms());
+    while !stopped(&stop, every).await {
+        // Heartbeats are timed by the monotonic clock, which lacks the other part of a pause.
+        let late = pauses.check(every, now_ms()).stopped;
         let mut has_more = shared.with(|core, now| {
-            if late >= HELD_UP_MIN {
+            if !late.is_zero() {
                 core.forgive_silence(late.as_millis() as Millis, now);
             }
             core.check_nodes(now)
@@ -155,7 +176,7 @@ async fn check_nodes(shared: Arc<Shared>, every: Duration, stop: CancellationTok
             tokio::task::yield_now().await;
             has_more = shared.with(Core::check_nodes);
         }
-        if late >= HELD_UP_MIN {
+        if !late.is_zero() {
             let seconds = late.as_secs();
             tracing::warn!(
                 seconds,
@@ -165,16 +186,7 @@ async fn check_nodes(shared: Arc<Shared>, every: Duration, stop: CancellationTok
     }
 }
 
-fn ticker(every: Duration) -> tokio::time::Interval {
-    let mut ticks = interval(every.max(INTERVAL_MIN));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
-}
-
 /// Waits for the next tick. Returns true if `stop` was cancelled instead.
-async fn stopped(stop: &CancellationToken, ticks: &mut tokio::time::Interval) -> bool {
-    tokio::select! {
-        () = stop.cancelled() => true,
-        _ = ticks.tick() => false,
-    }
+async fn stopped(stop: &CancellationToken, every: Duration) -> bool {
+    stop.run_until_cancelled(aligned_timers::tick(every.max(INTERVAL_MIN))).await.is_none()
 }

@@ -434,7 +434,9 @@ fn safe_mode_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::Result<()
         "hdds.scm.safemode.atleast.one.node.reported.pipeline.pct",
         rules.safe_mode_reported_pipelines,
     )?;
-    millis(conf, "hdds.scm.wait.time.after.safemode.exit", &mut rules.wait_after_safe_mode_ms)
+    let key = "hdds.scm.wait.time.after.safemode.exit";
+    rules.wait_ends_with_reports = !conf.is_set(key);
+    millis(conf, key, &mut rules.wait_after_safe_mode_ms)
 }
 
 fn deletion_rules(conf: &Configuration, rules: &mut Rules) -> anyhow::Result<()> {

@@ -218,9 +218,8 @@ impl Core {
     /// Runs one round of block deletion: sends transactions to the datanodes that can accept them,
     /// and removes those that are finished or obsolete.
     pub fn delete_blocks(&mut self, now: Millis) {
-        let waiting = self.safe_mode.waits_after_exit(now, self.rules.wait_after_safe_mode_ms);
         let recovery = self.ledger.recovery(now);
-        if self.leader_term.is_none() || waiting || !recovery.holds.is_empty() {
+        if !self.deletes_blocks(now) || !recovery.holds.is_empty() {
             return;
         }
         // At the limit on tracked acknowledgements, only partly acknowledged transactions proceed;

@@ -182,9 +182,10 @@ impl Core {
         if self.is_space_scarce(container, gain) {
             return Some("a datanode needs the space");
         }
+        // Only the leader sees allocations. Under frequent failovers, the other reasons still apply.
+        let observed = self.time_as_leader(now);
         let reclaim = &mut self.deletion.reclaim;
-        let is_quiet =
-            now.saturating_sub(reclaim.last_allocation.max(self.leads_since)) >= QUIET_AFTER_MS;
+        let is_quiet = now.saturating_sub(reclaim.last_allocation).min(observed) >= QUIET_AFTER_MS;
         let is_due = gain.share >= self.rules.close_deleted_share
             && (gain.bytes >= self.rules.container_bytes / SMALL_SHARE
                 || gain.bytes >= DELETED_BYTES_MIN && is_quiet

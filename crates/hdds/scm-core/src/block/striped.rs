@@ -38,7 +38,7 @@ impl Core {
         }
         // A cluster that is too small does not grow by waiting.
         if self.nodes.len() < replication.required_nodes()
-            && !self.safe_mode.waits_after_exit(now, self.rules.wait_after_safe_mode_ms)
+            && !self.awaits_reports(now)
             && let Some(shortage) = self.datanode_shortage(replication, now)
         {
             let text =

@@ -3,7 +3,7 @@
 use hdds_types::{ContainerId, ContainerState, DatanodeId, NodeHealth, OperationalState};
 use smallvec::SmallVec;
 
-use super::{Command, Node};
+use super::Node;
 use crate::{Core, Millis};
 
 /// The maximum replicas of a dead datanode that are removed while SCM's lock is held.
@@ -39,6 +39,7 @@ impl Core {
     /// Updates the health states of the datanodes; called periodically
     /// (`ozone.scm.heartbeat.thread.interval`). Returns true if more datanodes may need an update.
     pub fn check_nodes(&mut self, now: Millis) -> bool {
+        self.check_reports_complete(now);
         let layout = self.ledger.layout_version();
         let has_changed =
             |node: &&Node| self.times_of(node, layout, now).next(node.health) != node.health;
@@ -127,7 +128,7 @@ impl Core {
             if resurrected {
                 // The datanode's replicas were removed when it was declared dead. Registering again
                 // brings a full report.
-                self.send(id, Command::Reregister);
+                self.require_registration(id, now);
             }
             match next {
                 NodeHealth::Stale => self.close_pipelines_of(id, now),

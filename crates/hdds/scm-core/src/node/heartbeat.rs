@@ -34,6 +34,7 @@ impl Core {
         if !self.touch(id, request, now) {
             return false;
         }
+        self.repeat_registration_request(id, now);
         // The datanode may have registered its new address while no SCM was the leader.
         let moved = self.nodes.get(id).filter(|node| node.has_moved);
         if let Some(details) = moved.map(|node| node.details.clone()) {

@@ -76,6 +76,8 @@ pub struct Node {
     pub is_silent: bool,
     /// When the datanode last registered, or ended a silence.
     pub(crate) returned_at: Millis,
+    /// When the datanode was last told to register again, until it has done so.
+    pub(crate) registration_required_at: Option<Millis>,
     /// Since when the datanode has reported that no replication is queued or running.
     pub(crate) idle_since: Option<Millis>,
     /// The latest reports of the datanode's data volumes.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hdds_proto::hdds::scm_command_proto::Type;
 use hdds_proto::hdds::scm_registered_response_proto::ErrorCode;
 use hdds_proto::hdds::{ScmRegisterRequestProto, ScmRegisteredResponseProto};
 use hdds_types::{DatanodeId, NodeHealth, OperationalState};
@@ -75,6 +76,23 @@ impl Core {
         Some(Registration { response, rejection: None })
     }
 
+    /// Tells a datanode to register again, which brings a full report.
+    pub(crate) fn require_registration(&mut self, id: DatanodeId, now: Millis) {
+        let Some(node) = self.nodes.get_mut(id) else { return };
+        node.registration_required_at = Some(now);
+        if node.queue.waiting(Type::ReregisterCommand) == 0 {
+            self.send(id, Command::Reregister);
+        }
+    }
+
+    /// Repeats that command if its heartbeat response was lost. The next regular full report may be an hour away.
+    pub(super) fn repeat_registration_request(&mut self, id: DatanodeId, now: Millis) {
+        let required_at = self.nodes.get(id).and_then(|node| node.registration_required_at);
+        if required_at.is_some_and(|then| now.saturating_sub(then) >= self.rules.silent_after_ms) {
+            self.require_registration(id, now);
+        }
+    }
+
     fn admit(
         &mut self,
         id: DatanodeId,
@@ -111,6 +129,7 @@ impl Core {
             node.last_heartbeat = now;
             (node.is_silent, node.returned_at) = (false, now);
             node.health = health;
+            node.registration_required_at = None;
             let index = node.index;
             let (kept, kept_expiry) = (node.operational, node.operational_expiry);
             if (reported, expiry) != (kept, kept_expiry) {
@@ -127,6 +146,7 @@ impl Core {
             id,
             details,
             has_moved: false,
+            registration_required_at: None,
             health,
             operational: reported,
             operational_expiry: expiry,

@@ -115,7 +115,7 @@ impl Core {
     }
 
     /// Removes the closed Ratis pipelines that are past their timeout. Their members hold Raft logs
-    /// and caches for them, and the scrubber misses its turn whenever this SCM is a follower.
+    /// and caches for them, and the scrubber runs only every few minutes.
     pub fn remove_spent_ratis_pipelines(&mut self, now: Millis) {
         if self.leader_term.is_none() {
             return;
@@ -126,13 +126,13 @@ impl Core {
         }
     }
 
-    /// Whether an open pipeline has a member that has not registered with this leader within the
+    /// Whether an open pipeline has a member that has not registered with this SCM within the
     /// stale interval. Such a datanode never becomes stale, and Raft logs would grow for it.
     fn lacks_member(&self, pipeline: &Pipeline, now: Millis) -> bool {
         let is_erasure_coded = matches!(pipeline.replication, ReplicationConfig::Ec(_));
         pipeline.state == PipelineState::Open
             && (is_erasure_coded || pipeline.members.len() > 1 && !self.safe_mode.is_active())
-            && now.saturating_sub(self.leads_since) >= self.rules.stale_after_ms
+            && self.time_observed(now) >= self.rules.stale_after_ms
             && pipeline.members.iter().any(|member| self.nodes.get(*member).is_none())
     }
 
@@ -155,8 +155,7 @@ impl Core {
         let needed = self.pipelines_to_close_through();
         let had_time = |pipeline: &Pipeline| {
             // The grace period of its containers runs across failovers. A new leader only needs time to repeat the commands.
-            age(pipeline) >= timeout + close_wait_ms
-                && now.saturating_sub(self.leads_since) >= timeout
+            age(pipeline) >= timeout + close_wait_ms && self.time_as_leader(now) >= timeout
         };
         let spent = old.into_iter().filter(|p| had_time(p) || !needed.contains(&p.id));
         spent.map(|pipeline| pipeline.id).collect()

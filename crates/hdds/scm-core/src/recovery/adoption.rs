@@ -23,7 +23,6 @@ use smallvec::SmallVec;
 use super::OWN_HOLD;
 use crate::ledger::load::local_id_start;
 use crate::ledger::{Container, sequence};
-use crate::node::Command;
 use crate::{Core, Ledger, Millis, Rejection, ReplicatedCall, convert};
 
 /// The service configuration key for the range of container ids to adopt; the value is
@@ -60,6 +59,11 @@ pub struct Adoption {
 }
 
 impl Adoption {
+    /// Whether no container is unknown, and none has been adopted since the start.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.unknown.is_empty() && self.last_ms == 0
+    }
+
     /// Removes a datanode's replicas of unknown containers, except for the containers that `kept`
     /// accepts.
     pub(crate) fn retain_replicas(&mut self, node: DatanodeId, kept: impl Fn(ContainerId) -> bool) {
@@ -245,7 +249,7 @@ impl Core {
         self.leader.closing.insert(id, now + self.rules.close_wait_ms);
         if self.adoption.proposed.is_empty() {
             for node in std::mem::take(&mut self.early) {
-                self.send(node, Command::Reregister);
+                self.require_registration(node, now);
             }
         }
     }

@@ -145,7 +145,8 @@ impl Core {
         if standing(state, epoch) == Standing::Superseded {
             return Err(superseded(epoch));
         }
-        let observes_since = self.announcements.contact(now).max(self.leads_since);
+        // Only the leader gets announcements.
+        let observes_since = self.announcements.contact(now).max(now - self.time_as_leader(now));
         let heard = |number| self.announcements.heard.get(&(epoch.service.clone(), number));
         let began = heard(epoch.number).map_or(0, |(first, _)| *first);
         // The service that clients use may itself be a restored one whose hold has not been released.

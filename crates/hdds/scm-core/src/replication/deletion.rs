@@ -66,7 +66,7 @@ impl Core {
             DeleteReason::Surplus(_) | DeleteReason::MakesRoom(_) | DeleteReason::Empty
         );
         match checked {
-            Ok(_) if relies_on_reports && now < self.former_commands_due() => Outcome::Later,
+            Ok(_) if relies_on_reports && now < self.discards_due() => Outcome::Later,
             Ok(Permit::Event(event)) => {
                 let sequence = self.ledger.container(id).map_or(0, |container| container.sequence);
                 if event == ContainerEvent::Delete {

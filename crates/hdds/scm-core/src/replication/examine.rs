@@ -207,13 +207,6 @@ impl Core {
             .then_some(pipeline.id)
     }
 
-    /// Returns how long this leader has known the container in its current state. A wrong clock may
-    /// have dated the state change in the future.
-    pub(crate) fn time_in_state(&self, container: &Container, now: Millis) -> Millis {
-        let age = self.ledger.wall(now).abs_diff(container.state_entered_ms);
-        age.min(now.saturating_sub(self.leads_since))
-    }
-
     /// Whether every datanode has had time to report since the container entered its current state.
     fn had_time_to_report(&self, container: &Container, now: Millis) -> bool {
         self.time_in_state(container, now) >= self.rules.close_resend_ms

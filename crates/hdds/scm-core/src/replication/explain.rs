@@ -171,14 +171,12 @@ impl Core {
         } else if self.safe_mode.is_active() {
             "SCM is in safe mode".to_owned()
         } else if !self.replicates(now) {
-            let wait_ends =
-                self.safe_mode.exited_ms().unwrap_or(now) + self.rules.wait_after_safe_mode_ms;
-            let rest = seconds_until(self.reports_due().max(wait_ends));
+            let rest = seconds_until(self.reports_due());
             format!("replication starts in {rest} s, so that every datanode can report first")
         } else if self.replication.copies_under_way() >= self.copies_max() {
             "replication is throttled by the cluster's in-flight limit".to_owned()
         } else if !self.discards_replicas(now) {
-            let rest = seconds_until(self.former_commands_due());
+            let rest = seconds_until(self.discards_due());
             format!("this SCM is a new leader, and discards no replica for another {rest} s")
         } else {
             return None;

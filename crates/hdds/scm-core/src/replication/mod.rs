@@ -30,7 +30,6 @@ mod health;
 mod life_cycle;
 mod manager;
 mod pending;
-mod readiness;
 mod reconstruction;
 mod repair;
 mod retry;
