@@ -17,6 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "archive_admin",
             "epoch",
             "extended",
+            "feature_level",
             "fsck",
             "gateways",
             "hdfs_peers",

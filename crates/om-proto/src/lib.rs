@@ -7,6 +7,7 @@ mod codec;
 pub mod conversion;
 pub mod disks;
 pub mod extended;
+pub mod feature_level;
 pub mod fields;
 pub mod fsck;
 pub mod gateways;

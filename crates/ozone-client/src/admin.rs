@@ -5,6 +5,7 @@ use bytes::Bytes;
 use hdds_proto::convert;
 use hdds_proto::hdds::TransferLeadershipRequestProto;
 use hdds_types::ReplicationConfig;
+use om_proto::feature_level::{LOWER_METHOD, LowerRequest, LowerResponse};
 use om_proto::prepare_status_response::PrepareStatus;
 use om_proto::{
     CancelPrepareRequest, DecommissionOmRequest, DecommissionOmResponse,
@@ -165,6 +166,18 @@ impl OzoneClient {
         let request = request!(FinalizeUpgradeProgress, finalize_upgrade_progress_request, body);
         let answer = self.om.submit(request).await?.finalize_upgrade_progress_response.take();
         Ok(answer.ok_or(ClientError::Malformed("finalizeUpgradeProgressResponse"))?.status)
+    }
+
+    /// Lowers the feature level of the Ozone Managers, so that an older release or Java Ozone can be a member. It stays there until
+    /// [`Self::finalize_upgrade`].
+    ///
+    /// # Errors
+    /// The level is above the present one or lacks a feature in use, the caller is no administrator, or see [`ClientError`].
+    pub async fn lower_feature_level(&self, level: u32) -> Result<(), ClientError> {
+        let body = LowerRequest { level }.encode_to_vec().into();
+        let answer = LowerResponse::decode(self.om.call_admin(LOWER_METHOD, body).await?)
+            .map_err(|_| ClientError::Malformed("LowerResponse"))?;
+        answer.rejection.map_or(Ok(()), |it| Err(OmError::new(Status::InvalidRequest, it).into()))
     }
 
     /// Returns the members of the OM Raft group with their roles.

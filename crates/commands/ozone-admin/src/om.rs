@@ -38,6 +38,9 @@ pub enum OmAdminCommand {
     /// Show whether an upgrade needs to be finalized
     #[command(name = "finalizationstatus")]
     FinalizationStatus(ServiceOrHost),
+    /// Disable newer features, so that an older release or Java Ozone can be a member
+    #[command(name = "lower-feature-level")]
+    LowerFeatureLevel(LowerLevelArgs),
     /// List the Ozone Managers with their Raft roles
     #[command(visible_alias = "getserviceroles")]
     Roles(RolesArgs),
@@ -103,6 +106,15 @@ pub struct FinalizeArgs {
     takeover: bool,
 }
 
+/// Options of `lower-feature-level`.
+#[derive(Args, Debug)]
+pub struct LowerLevelArgs {
+    #[command(flatten)]
+    service: Service,
+    /// The new feature level; 1 for Java Ozone
+    level: u32,
+}
+
 /// Options of `roles`.
 #[derive(Args, Debug)]
 pub struct RolesArgs {
@@ -162,6 +174,13 @@ pub fn run(session: &Session, command: OmAdminCommand) -> Result<(), Failure> {
             let client = session.client_of(&om.address(session)?)?;
             let look = async { Ok(client.finalization(&upgrade::client(), false, true).await?) };
             session.print(session.block_on(look)?.status().as_str_name())
+        }
+        OmAdminCommand::LowerFeatureLevel(LowerLevelArgs { service, level }) => {
+            let client = session.client_of(&service.address(session)?)?;
+            session.block_on(async { Ok(client.lower_feature_level(level).await?) })?;
+            session.print(&format!(
+                "The feature level is {level} until `ozone admin om finalizeupgrade`."
+            ))
         }
         OmAdminCommand::Roles(args) => {
             let client = session.client_of(&args.service.address(session)?)?;

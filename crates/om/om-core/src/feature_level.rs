@@ -1,6 +1,6 @@
 //! Feature levels: what every member of the OM Raft group can apply.
 //!
-//! The leader stamps the lowest level of all members on each log entry, and apply follows the stamp. An entry therefore
+//! The leader stamps the level of the group on each log entry, and apply follows the stamp. An entry therefore
 //! has the same effect on an older member, and on a member that replays it after an upgrade.
 
 use std::fmt;

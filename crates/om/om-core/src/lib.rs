@@ -29,6 +29,7 @@ pub use feature_level::FeatureLevel;
 pub use namespace::cache::{Applied, TableCache};
 pub use namespace::{At, Namespace, cache, layout};
 pub use rows::agreed::Agreed;
+pub use rows::group_level::{Decision, GroupLevel};
 pub use rows::{acl, epoch, key, names, replication, tables};
 pub use rules::operation::Operation;
 pub use rules::{

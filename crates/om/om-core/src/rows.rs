@@ -5,6 +5,7 @@ pub(crate) mod agreed;
 pub(crate) mod amount;
 pub(crate) mod attributes;
 pub mod epoch;
+pub(crate) mod group_level;
 pub mod key;
 pub mod names;
 pub(crate) mod records;

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_clock::ACCEPT_METHOD as ACCEPT_CLOCK;
 use hadoop_rpc::server::{CallContext, Placement, Protocol, RpcError};
+use om_proto::feature_level::{LOWER_METHOD as LOWER_LEVEL, LowerRequest, LowerResponse};
 use om_proto::recovery::{self, EpochRequest, EpochResponse};
 use om_proto::{
     CompactRequest, CompactResponse, DecommissionOmResponse, TriggerSnapshotDefragResponse,
@@ -18,6 +19,7 @@ use prost::Message;
 use crate::archive::{ARCHIVED_INDEX, Archive};
 use crate::compaction::Compactions;
 use crate::ha::change::Membership;
+use crate::ha::feature_level::review;
 use crate::reference_scan::ReferenceScans;
 use crate::security::AccessControl;
 use crate::service::Context;
@@ -82,12 +84,15 @@ impl Protocol for OmAdminProtocol {
             recovery::METHOD,
             archive::METHOD,
             ACCEPT_CLOCK,
+            LOWER_LEVEL,
         ]
     }
 
     fn placement(&self, method: &str, _: &Bytes) -> Placement {
         match method {
-            fsck::METHOD | recovery::METHOD | archive::METHOD | ACCEPT_CLOCK => Placement::Task,
+            fsck::METHOD | recovery::METHOD | archive::METHOD | ACCEPT_CLOCK | LOWER_LEVEL => {
+                Placement::Task
+            }
             _ => Placement::Connection,
         }
     }
@@ -124,6 +129,25 @@ impl Protocol for OmAdminProtocol {
                 accepted.map_err(|error| RpcError::io(format!("{error:#}")))?;
                 Bytes::new()
             }
+            LOWER_LEVEL => {
+                self.access
+                    .check_known_admin(&context, "lower the feature level")
+                    .map_err(denied)?;
+                let LowerRequest { level } = parse(request)?;
+                let rejection = match self.context.history.is_read_only {
+                    true => {
+                        Some("An Ozone Manager restored with --inspect is read-only".to_owned())
+                    }
+                    false => review::lower(&self.membership, level).await?.err(),
+                };
+                tracing::info!(
+                    level,
+                    user = &*context.user,
+                    rejection,
+                    "request to lower the feature level"
+                );
+                encode(&LowerResponse { rejection })
+            }
             "compactDB" => {
                 let CompactRequest { column_family } = parse(request)?;
                 let error_msg = match self.access.check_admin(&context, "compact om.db") {
@@ -157,7 +181,9 @@ impl Protocol for OmInterServiceProtocol {
     async fn call(&self, _: CallContext, method: &str, request: Bytes) -> Result<Bytes, RpcError> {
         Ok(match method {
             ARCHIVED_INDEX => encode(&self.archive.archived_index()),
-            _ => encode(&self.membership.add_member(parse(request)?).await?),
+            _ => {
+                encode(&self.membership.add_member(parse(request.clone())?, parse(request)?).await?)
+            }
         })
     }
 }

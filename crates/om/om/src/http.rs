@@ -116,6 +116,7 @@ fn readiness(service: &Service) -> Probe {
         let log = raft.server.check_log_space();
         let database = database.and(log.map_err(|_| "the disk of its Raft log is full".to_owned()));
         let state = raft.suspension.check().and(database).and_then(|()| info.readiness(&node));
+        let state = state.and_then(|it| raft.levels.check_members().map(|()| it));
         let condition = upgrade.finalization.is_required().then_some(Condition::NotFinalized);
         Readiness::from(state)
             .of_member(info.applied, info.without_leader)
@@ -140,7 +141,7 @@ fn own_routes(service: &Service) -> Router {
             tables: service.tables.clone(),
         }))
         .merge(diagnosis(service))
-        .merge(feature_level::routes(service.raft.levels.clone()))
+        .merge(feature_level::probe::routes(service.raft.clone()))
         .merge(rivals::page(move || raft.as_leader()))
         .merge(digests::page(move || tables.get().digests()))
 }

@@ -68,9 +68,10 @@ impl RaftHandle {
         let (upgrade, tables) = (installer.upgrade.clone(), installer.tables.clone());
         let configured: Vec<_> = settings.members.iter().map(|it| it.node.clone()).collect();
         let others = other_members(&settings.node, &configured, peer_ids(&server, group));
+        let leadership = server.leadership(group).context("the OM's Raft group is not open")?;
         Ok(Self {
-            leadership: server.leadership(group).context("the OM's Raft group is not open")?,
-            levels: Arc::new(FeatureLevels::restore(settings, others, upgrade.clone())),
+            levels: Arc::new(FeatureLevels::new(settings, installer, leadership.clone(), others)),
+            leadership,
             node: settings.node.clone(),
             configured,
             tables,
@@ -148,9 +149,12 @@ impl RaftHandle {
         }
     }
 
-    /// Whether background services may write: this OM is the ready leader, and not prepared for an upgrade.
+    /// Whether background services may write: this OM is the ready leader, has a level that all members apply, and is not
+    /// prepared for an upgrade.
     pub fn accepts_writes(&self) -> bool {
-        self.check_leader().is_ok() && self.upgrade.prepared.check(Type::UnknownCommand).is_ok()
+        self.check_leader().is_ok()
+            && self.levels.check().is_ok()
+            && self.upgrade.prepared.check(Type::UnknownCommand).is_ok()
     }
 
     /// Waits on the leader until everything that was committed before the call is applied.
@@ -224,6 +228,7 @@ impl RaftHandle {
         call: RetryKey,
         request: Box<OmRequest>,
     ) -> Result<Bytes, RpcError> {
+        self.check_level()?;
         let (kind, is_s3) = (kind_of(&request), request.s3_authentication.is_some());
         let entries = [self.entry(call, request)];
         match self.upgrade.prepared.pass(kind, || self.server.propose_all(self.group, entries)) {
@@ -237,6 +242,9 @@ impl RaftHandle {
         &self,
         writes: [(RetryKey, Box<OmRequest>); 2],
     ) -> [Result<Bytes, RpcError>; 2] {
+        if let Err(error) = self.check_level() {
+            return [Err(error.clone()), Err(error)];
+        }
         let kinds = writes.each_ref().map(|(_, request)| kind_of(request));
         let is_s3 = writes[1].1.s3_authentication.is_some();
         let entries = writes.map(|(call, request)| self.entry(call, request));
@@ -250,9 +258,17 @@ impl RaftHandle {
         }
     }
 
+    /// Makes clients wait while a member could not apply their entries.
+    fn check_level(&self) -> Result<(), RpcError> {
+        self.levels.check().or_else(|reason| {
+            self.check_leader()?;
+            Err(RpcError::new(NOT_READY, format!("{} cannot write: {reason}", self.node)))
+        })
+    }
+
     /// The log entry of a request, with the leader's stamp.
     fn entry(&self, (client, call): RetryKey, mut request: Box<OmRequest>) -> ClientRequest {
-        let stamp = self.levels.stamp();
+        let stamp = self.levels.agreed().stamp();
         request.agreed = Some(match &request.agreed {
             Some(extension) => [&stamp[..], &extension[..]].concat().into(),
             None => stamp,

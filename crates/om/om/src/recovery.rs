@@ -9,7 +9,7 @@ use hdds_types::lost_ids;
 use multiraft::{Committed, StateMachine, TermIndex};
 pub use om_archive::Progress;
 use om_core::epoch;
-use om_core::{Agreed, Applied, FeatureLevel, deletion, tables};
+use om_core::{Agreed, Applied, FeatureLevel, GroupLevel, deletion, tables};
 use om_proto::fsck::Referrer;
 use ozone_config::Configuration;
 use ozone_daemon::recovery::{Backup, Repair, require_stopped};
@@ -376,6 +376,7 @@ fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<
     let cache = database::open(directory, database::CACHE_BYTES_SMALL, None)?;
     let (store, now) = (&**cache.store(), now_ms());
     let at = Applied::in_store(store)?.context("om.db has no transaction info")?;
+    let old_index = at.index;
     let at = Applied {
         term: lost_ids::skip(at.term, 0, TERMS_PER_SECOND_MAX, now),
         index: lost_ids::skip(at.index, 0, lost_ids::OM_ENTRIES_PER_SECOND_MAX, now),
@@ -385,6 +386,7 @@ fn begin_epoch(directory: &Path, service: &str, cause: Cause) -> anyhow::Result<
     if cause != Cause::Recover {
         deletion::forget_open_keys(store, &mut batch)?;
     }
+    GroupLevel::keep_valid(store, old_index, at.index, &mut batch);
     om_core::usage::invalidate(&mut batch);
     om_core::snapshots::keep_valid(store, at.index, &mut batch)?;
     let service = epoch::read(store, service)?.service;

@@ -26,6 +26,7 @@ use om_proto::{
 };
 use uuid::Uuid;
 
+use crate::ha::feature_level::review;
 use crate::ids::random_bytes;
 use crate::locations::ClientLocation;
 use crate::parts::Service;
@@ -168,7 +169,7 @@ impl Protocol for OzoneManagerProtocol {
             self.0.access.resolve_groups(&context.user).await;
         }
         if !self.0.raft.levels.is_settled() && self.0.raft.check_leader().is_ok() {
-            Box::pin(self.0.raft.levels.settle()).await;
+            Box::pin(review::settle(&self.0.membership)).await;
         }
         let begun = Instant::now();
         if let Err(error) = self.identify(&mut context, &operation, &mut request) {

@@ -169,6 +169,10 @@ impl Om {
             http_ports: &http_ports,
         };
         let service = Arc::new(Service::new(conf, &opened)?);
+        if raft.check_leader().is_ok() && raft.other_members().is_empty() {
+            // The background services of a single OM write from their first round.
+            feature_level::review::settle(&service.membership).await;
+        }
 
         let rpc = serve_rpc(conf, &service, address).await?;
         let grpc = serve_grpc(&service, rpc.address(), tls, stop).await?;
@@ -442,7 +446,7 @@ fn spawn_clock(
 fn spawn_member_services(service: &Service, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
     let Service { membership, tables, raft, .. } = service;
     let mut tasks = vec![
-        tasks::spawn(feature_level::watch(membership.clone(), stop.clone())),
+        tasks::spawn(feature_level::review::watch(membership.clone(), stop.clone())),
         tasks::spawn(agreement::watch(
             membership.clone(),
             tables.clone(),

@@ -89,6 +89,10 @@ impl OmStateMachine {
                 Err(what) => self.stop_before(committed.at, &what),
             },
         };
+        if let Some(row) = tables.follow_level(at.term, request.cmd_type(), &agreed) {
+            tracing::info!(level = %row.level, is_held = row.decision.is_held, "OM feature level changed");
+            self.upgrade.finalization.hold.follow(row);
+        }
         // Opening a key twice is harmless, and the responses are long.
         let is_kept = !matches!(request.cmd_type(), Type::CreateKey | Type::CreateFile);
         let Outcome { mut reply, changes, effect } = self.run(tables, request, at, &agreed)?;

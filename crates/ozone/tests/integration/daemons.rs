@@ -273,6 +273,7 @@ fn a_running_cluster_is_reconfigured_by_its_administrators_only() {
     om_deletion_follows_its_new_settings(&mut host);
     certificates_are_listed_and_keys_rotated(&host);
     check_data(|words| host.run("admin", words));
+    only_administrators_lower_the_feature_level(&host);
 }
 
 fn scm_follows_its_new_settings(host: &mut Host) {
@@ -400,6 +401,15 @@ fn certificates_are_listed_and_keys_rotated(host: &Host) {
     assert_ne!(host.ok("admin", "admin om fetch-key"), before);
 }
 
+fn only_administrators_lower_the_feature_level(host: &Host) {
+    host.error("alice", "admin om lower-feature-level 3");
+    assert!(
+        host.ok("admin", "admin om lower-feature-level 3").starts_with("The feature level is 3")
+    );
+    assert!(host.error("admin", "admin om lower-feature-level 4").contains("must be from 1 to 3"));
+    assert_eq!(host.ok("admin", "admin om finalizationstatus").trim(), "FINALIZATION_REQUIRED");
+}
+
 #[test]
 fn admin_commands_need_a_service_id_if_several_are_configured() {
     let mut host = Host::new();
@@ -410,6 +420,7 @@ fn admin_commands_need_a_service_id_if_several_are_configured() {
         "cancelprepare",
         "fetch-key",
         "list-open-files",
+        "lower-feature-level 1",
         "transfer -r",
     ] {
         let error = host.error("admin", &format!("admin om {verb}"));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::ensure;
 use clap::{Args, value_parser};
-use om_core::Applied;
+use om_core::{Applied, GroupLevel};
 use ozone_cli::Session;
 use ozone_cli::failure::Failure;
 use ozone_daemon::recovery::Repair;
@@ -86,6 +86,9 @@ fn update(daemon: &Daemon, args: &UpdateArgs, repair: &mut Repair<'_>) -> anyhow
             && store.estimated_rows(om_core::usage::USAGE_TABLE).is_ok()
         {
             om_core::usage::invalidate(&mut batch);
+        }
+        if let Some(old) = old.filter(|_| table == om_core::tables::TRANSACTION_INFO) {
+            GroupLevel::keep_valid(&store, old.index, new.index, &mut batch);
         }
         batch.put(table, key, new.to_row());
         Ok(store.write(batch, Durability::Synced)?)

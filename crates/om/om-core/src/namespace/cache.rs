@@ -19,14 +19,16 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use invariant::invariant;
 use om_proto::inode::property::PREFIX;
-use om_proto::{BucketInfo, DirectoryInfo, VolumeInfo};
+use om_proto::{BucketInfo, DirectoryInfo, Type, VolumeInfo};
 use ozone_db::digest::Digests;
 use ozone_db::{Batch, DbError, Range, Store};
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 
 use crate::namespace::catalog::SharedCatalog;
+use crate::rows::agreed::Agreed;
 use crate::rows::attributes;
+use crate::rows::group_level::GroupLevel;
 use crate::rows::tables;
 use crate::rows::tracking::Tracking;
 
@@ -141,6 +143,8 @@ struct Generation {
     applied: Mutex<Option<Applied>>,
     /// The digests of all changes up to the end of this generation; set when a flush begins.
     digests: OnceLock<String>,
+    /// The feature level at the end of this generation; set when a flush begins.
+    group_level: OnceLock<Option<GroupLevel>>,
     /// Whether [`TableCache::derive`] has been called for this generation.
     was_derived: AtomicBool,
     /// Cached results of store lookups. Most record an absent row, because creating a key looks it
@@ -218,6 +222,7 @@ pub struct TableCache {
     last_index: AtomicU64,
     /// Digests of all changes, for comparison with the other members of the Raft group.
     digests: Mutex<Digests>,
+    group_level: RwLock<Option<GroupLevel>>,
     /// Decoded volumes (and buckets, below), since every request reads one of each.
     pub(crate) volumes: Resident<VolumeInfo>,
     pub(crate) buckets: Resident<BucketInfo>,
@@ -256,6 +261,7 @@ impl TableCache {
         let tracked = |table| Tracking::restore(&*store, table, flushed.index);
         Self {
             digests: Mutex::new(Digests::restore(counted.as_deref(), flushed.index)),
+            group_level: RwLock::new(GroupLevel::read(&*store, flushed.index)),
             prefixes: AtomicBool::new(has_row(tables::PREFIX.slot, |_| true)),
             inode_settings: AtomicBool::new(has_row(tables::BUCKET.slot, |it| {
                 attributes::may_have(it, PREFIX)
@@ -305,6 +311,21 @@ impl TableCache {
     /// The digests of all changes applied so far.
     pub fn digests(&self) -> Digests {
         self.digests.lock().clone()
+    }
+
+    /// The feature level of the Raft group; `None` until this release has applied an entry.
+    pub fn group_level(&self) -> Option<GroupLevel> {
+        *self.group_level.read()
+    }
+
+    /// Takes the feature level from an entry of `term`, before [`Self::apply`]. Returns the new row if it has changed. A flush
+    /// between the two calls is harmless, since a replay of the entry gives the same row.
+    pub fn follow_level(&self, term: u64, kind: Type, agreed: &Agreed) -> Option<GroupLevel> {
+        let stamped = GroupLevel { level: agreed.level, decision: agreed.decision, term };
+        let mut row = self.group_level.write();
+        let new = GroupLevel::after(*row, stamped, kind == Type::FinalizeUpgrade);
+        let old = row.replace(new).map(|old| GroupLevel { term, ..old });
+        (old != Some(new)).then_some(new)
     }
 
     /// The position of the last flushed transaction.
@@ -505,6 +526,7 @@ impl TableCache {
                     // The write lock on the generations keeps apply from changing the digests
                     // meanwhile.
                     closed.digests.get_or_init(|| self.digests.lock().to_text());
+                    closed.group_level.get_or_init(|| self.group_level());
                     generations.flushing = Some(closed.clone());
                     closed
                 }
@@ -526,6 +548,9 @@ impl TableCache {
         }
         if let Some(digests) = generation.digests.get() {
             batch.put(tables::ALL[tables::META_SLOT], tables::DIGESTS_KEY, digests.clone());
+        }
+        if let Some(Some(level)) = generation.group_level.get() {
+            level.put(applied.index, &mut batch);
         }
         self.reservations_tracked.store(tables::RESERVED_BLOCK.def.name, applied.index, &mut batch);
         if self.has_snapshots() {

@@ -8,6 +8,7 @@ use om_proto::BucketLayoutProto;
 use prost::Message;
 
 use crate::FeatureLevel;
+use crate::rows::group_level::Decision;
 use crate::rows::replication;
 use crate::rows::schemas::om_log::Stamp;
 
@@ -28,8 +29,10 @@ pub struct Agreed {
     /// Whether S3 versioning is in effect. It is unset in entries from leaders that lack it, such
     /// as Java Ozone.
     pub versions: bool,
-    /// The lowest feature level among the members when the entry was logged.
+    /// The feature level of the group when the entry was logged.
     pub level: FeatureLevel,
+    /// How the leader has set that level.
+    pub decision: Decision,
 }
 
 impl Default for Agreed {
@@ -42,6 +45,7 @@ impl Default for Agreed {
             volumes_per_user_max: 1024,
             versions: true,
             level: FeatureLevel::CURRENT,
+            decision: Decision::default(),
         }
     }
 }
@@ -60,6 +64,8 @@ impl Agreed {
             volumes_per_user_max: self.volumes_per_user_max as u64,
             versions: self.versions,
             level: self.level.number(),
+            level_serial: self.decision.serial,
+            is_level_held: self.decision.is_held,
         };
         stamp.encode_to_vec().into()
     }
@@ -76,6 +82,7 @@ impl Agreed {
             versions: stamp.versions,
             level: Some(FeatureLevel::from_number(stamp.level))
                 .filter(|level| *level <= FeatureLevel::CURRENT)?,
+            decision: Decision { serial: stamp.level_serial, is_held: stamp.is_level_held },
         })
     }
 }
@@ -94,6 +101,7 @@ mod tests {
             volumes_per_user_max: 7,
             versions: false,
             level: FeatureLevel::BASE,
+            decision: Decision { serial: 3, is_held: true },
         };
         for agreed in [agreed, Agreed::default()] {
             assert_eq!(Agreed::from_stamp(&agreed.stamp()), Some(agreed));

@@ -129,6 +129,8 @@ pub const META_SLOT: usize = 16;
 /// The key in `metaTable` of the epoch that a restore or recovery of the OM began: `NUMBER CAUSE SERVICE`, where the number is its
 /// first log index. The service name stays the same after a restore under another id.
 pub const EPOCH_KEY: &[u8] = b"#EPOCH";
+/// The key in `metaTable` of the group's feature level: `LEVEL IS_HELD SERIAL TERM INDEX`.
+pub const FEATURE_LEVEL_KEY: &[u8] = b"#FEATURELEVEL";
 /// The key in `metaTable` of the layout version that the last finalization set.
 pub const LAYOUT_VERSION_KEY: &[u8] = b"#LAYOUTVERSION";
 /// The key in `metaTable` of the digests of all changes, which are stored as text like all values

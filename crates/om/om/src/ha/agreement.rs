@@ -71,7 +71,7 @@ pub(crate) async fn check_members(
     tables: &Tables,
     request: &OmRequest,
 ) -> Result<(), OmError> {
-    // No member has reported Java Ozone's level. So a member that is down does not keep anyone from revoking a permission.
+    // Above its level, Java Ozone is not a member. So a member that is down does not keep anyone from revoking a permission.
     if tables.agreed().level > FeatureLevel::BASE {
         return Ok(());
     }

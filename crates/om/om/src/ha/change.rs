@@ -9,7 +9,8 @@ use bytes::Bytes;
 use hadoop_rpc::client::{CallError, ClientSettings, RpcClient};
 use hadoop_rpc::server::RpcError;
 use hdds_client::addresses::HostPort;
-use om_core::OmError;
+use om_core::{FeatureLevel, OmError};
+use om_proto::feature_level::Newcomer;
 use om_proto::{
     BootstrapOmRequest, BootstrapOmResponse, DecommissionOmRequest, DecommissionOmResponse,
     ErrorCode, NodeState, OmConfigurationResponse, OmNodeInfo, Status, gateways,
@@ -20,7 +21,8 @@ use parking_lot::Mutex;
 use prost::Message;
 use ratis_proto::common::{RaftPeerProto, RaftPeerRole};
 
-use super::{Member, feature_level, members};
+use super::feature_level::review;
+use super::{Member, members};
 use crate::admin::{ADMIN, INTER_SERVICE};
 use crate::raft_handle::RaftHandle;
 use crate::settings::Settings;
@@ -42,7 +44,7 @@ pub(crate) struct Membership {
     pub pages: PageClient,
     /// The members that are known to run Ozonide.
     pub ours: digests::OzonideMembers,
-    /// Serializes membership changes, so that each starts from the result of the previous one.
+    /// Serializes changes of the members and of the feature level, so that each starts from the result of the previous one.
     pub changing: tokio::sync::Mutex<()>,
     /// The members of the reloaded configuration, and when it was read.
     pub reloaded: Mutex<Option<(Instant, Vec<Member>)>>,
@@ -89,6 +91,17 @@ impl Membership {
         })
     }
 
+    /// Waits until the feature level is known and no other change is running.
+    ///
+    /// # Errors
+    /// This OM is not the ready leader.
+    pub(crate) async fn begin_change(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, RpcError> {
+        self.raft.check_leader()?;
+        Box::pin(review::settle(self)).await;
+        let changing = self.changing.lock().await;
+        self.raft.check_leader().map(|()| changing)
+    }
+
     /// Adds an OM that was started with `--bootstrap` to the Raft group.
     ///
     /// # Errors
@@ -96,9 +109,9 @@ impl Membership {
     pub(crate) async fn add_member(
         &self,
         request: BootstrapOmRequest,
+        newcomer: Newcomer,
     ) -> Result<BootstrapOmResponse, RpcError> {
-        let _changing = self.changing.lock().await;
-        self.raft.check_leader()?;
+        let _changing = self.begin_change().await?;
         let host = request.host_address.clone();
         let port = u16::try_from(request.ratis_port).unwrap_or_default();
         let role =
@@ -114,12 +127,13 @@ impl Membership {
         listeners.retain(|peer| peer.id != new.id);
         if request.is_listener() { &mut listeners } else { &mut voters }.push(new);
         tracing::info!(node = request.node_id, ?role, "adding an Ozone Manager to the Raft group");
-        let done = match feature_level::joining(self, &request.node_id).await {
-            Some(_joining) => {
+        let release = newcomer.feature_level.map(FeatureLevel::from_number);
+        let done = match review::admit(self, &request.node_id, release).await {
+            Ok(()) => {
                 let done = self.raft.server.set_configuration(self.raft.group, voters, listeners);
                 done.await.map_err(|error| error.to_string())
             }
-            None => Err("buckets enforce modes or have directory quotas, and it runs an older release or its web port is unreachable".to_owned()),
+            rejected => rejected,
         };
         Ok(match done {
             Ok(()) => BootstrapOmResponse { success: true, error_code: None, error_msg: None },
@@ -142,8 +156,7 @@ impl Membership {
         &self,
         request: DecommissionOmRequest,
     ) -> Result<DecommissionOmResponse, RpcError> {
-        let _changing = self.changing.lock().await;
-        self.raft.check_leader()?;
+        let _changing = self.begin_change().await?;
         let node = request.node_id;
         let rejected =
             |message: String| DecommissionOmResponse { success: false, error_msg: Some(message) };
@@ -295,6 +308,8 @@ impl<'a> Bootstrapper<'a> {
             ratis_port: self.own.ratis_port.into(),
             is_listener: Some(self.own.is_listener),
         };
+        let newcomer = Newcomer { feature_level: Some(FeatureLevel::CURRENT.number()) };
+        let request = [request.encode_to_vec(), newcomer.encode_to_vec()].concat();
         let mut last = None;
         for _ in 0..JOIN_TRIES {
             for member in &self.others {
@@ -306,8 +321,7 @@ impl<'a> Bootstrapper<'a> {
                         member.rpc
                     );
                 }
-                let asked =
-                    call(&rpc, member, INTER_SERVICE, "bootstrap", request.encode_to_vec()).await;
+                let asked = call(&rpc, member, INTER_SERVICE, "bootstrap", request.clone()).await;
                 match asked {
                     Ok(answer) => {
                         let answer = BootstrapOmResponse::decode(answer)?;

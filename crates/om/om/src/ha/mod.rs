@@ -6,7 +6,7 @@
 //!  install        replaces om.db with the leader's checkpoint
 //!  empty          starts a member that has no state
 //!  agreement      detects divergence between members
-//!  feature_level  finds the rules that all members can apply
+//!  feature_level  the rules that all members apply
 //!  change         adds and removes members
 //!  tuning         settings of the log and of elections
 //! ```

@@ -1,13 +1,17 @@
-//! Keeps the way back from a rolling upgrade open. An OM that has run beside an older member stays at that member's feature
-//! level until the upgrade is finalized, so the log has no entry that the older release would apply differently.
+//! The marker file with which a member keeps the feature level from rising, so that an upgrade can be rolled back.
+//!
+//! The hold of the group is in its row. The marker stands in for it while an older release leads, and tells that release of the hold
+//! after a rollback. It never lowers the level of the row.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use om_core::FeatureLevel;
+use om_core::{FeatureLevel, GroupLevel};
 use ozone_daemon::durable;
 use parking_lot::Mutex;
+
+use crate::ha::feature_level::migration;
 
 /// The marker file beside `om.db` that exists while the level is held at [`FeatureLevel::BASE`].
 const BASE_FILE: &str = "om.not-finalized";
@@ -66,6 +70,22 @@ impl LevelHold {
         self.level.fetch_min(level.number(), Ordering::AcqRel);
         let file = files(&self.directory).find(|(of_file, _)| *of_file == level);
         file.map_or(Ok(()), |(_, file)| durable::replace(&file, EXPLANATION))
+    }
+
+    /// Brings the files that older releases read in line with the row. A failure is only logged, since the row is what counts.
+    pub fn follow(&self, row: GroupLevel) {
+        let update = || {
+            if self.level() < row.level && row.is_decided() {
+                self.release()?;
+            }
+            if self.level() > row.level && row.decision.is_held {
+                self.hold(row.level)?;
+            }
+            migration::remove_outdated(&self.directory, row.level)
+        };
+        if let Err(error) = update() {
+            tracing::warn!(%error, "failed to update the files of the feature level");
+        }
     }
 
     /// Releases the hold on the feature level, and returns whether the group was awaiting

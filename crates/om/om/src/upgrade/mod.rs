@@ -8,7 +8,7 @@ mod prepared;
 
 use anyhow::ensure;
 use om_core::command::Effect;
-use om_core::{Applied, OmError, command};
+use om_core::{Applied, FeatureLevel, GroupLevel, OmError, command};
 use om_proto::{OmRequest, OmResponse, Status};
 
 pub use prepared::cancel_prepare;
@@ -40,10 +40,11 @@ impl Upgrade {
         version: &init::Version,
         store: &dyn ozone_db::Store,
     ) -> anyhow::Result<Self> {
-        Ok(Self {
-            prepared: Prepared::restore(&settings.metadata_directory, store)?,
-            finalization: Finalization::new(&settings.directory, version.layout),
-        })
+        let finalization = Finalization::new(&settings.directory, version.layout);
+        if let Some(row) = level_of(store)? {
+            finalization.hold.follow(row);
+        }
+        Ok(Self { prepared: Prepared::restore(&settings.metadata_directory, store)?, finalization })
     }
 
     /// Records what `store`, the leader's database, has left behind, before it is installed: a power cut right after
@@ -52,6 +53,10 @@ impl Upgrade {
     /// # Errors
     /// It cannot be read, or a file not be written.
     pub fn before_install(&self, store: &dyn ozone_db::Store) -> anyhow::Result<()> {
+        // The checkpoint may contain a finalization that this member has missed.
+        if level_of(store)?.is_some_and(|row| row.is_decided() && !row.decision.is_held) {
+            self.finalization.hold.release()?;
+        }
         self.prepared.cancel_unless_prepared(store)?;
         if init::layout_of(store)? == Some(LAYOUT_VERSION)
             && self.finalization.old_layout().is_some()
@@ -61,11 +66,14 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Adopts the prepare state of `store`, a newly installed checkpoint of the leader.
+    /// Adopts the prepare state and the feature level of `store`, a newly installed checkpoint of the leader.
     ///
     /// # Errors
     /// The database cannot be read, or the marker cannot be written.
     pub fn follow(&self, store: &dyn ozone_db::Store) -> anyhow::Result<()> {
+        if let Some(row) = level_of(store)? {
+            self.finalization.hold.follow(row);
+        }
         self.prepared.follow(store)
     }
 
@@ -124,4 +132,15 @@ impl Upgrade {
         }
         prepared
     }
+}
+
+/// Reads the feature level of `store`, and rejects one that this release cannot apply.
+fn level_of(store: &dyn ozone_db::Store) -> anyhow::Result<Option<GroupLevel>> {
+    let row = Applied::in_store(store)?.and_then(|at| GroupLevel::read(store, at.index));
+    let (level, highest) = (row.map_or(FeatureLevel::BASE, |it| it.level), FeatureLevel::CURRENT);
+    ensure!(
+        level <= highest,
+        "om.db is at feature level {level}, but this release supports only {highest}; start the newer release"
+    );
+    Ok(row)
 }

@@ -10,7 +10,7 @@ use ozone_http::{PageClient, checkpoint};
 use super::*;
 
 /// Takes a backup, stops all members, and starts the first from that backup.
-async fn restore_alone(cluster: &mut HaCluster, leader: usize) {
+pub(super) async fn restore_alone(cluster: &mut HaCluster, leader: usize) {
     let address = cluster.nodes[leader].om.as_ref().unwrap().http_address().unwrap().to_string();
     let pages = PageClient::read(&cluster.conf(leader), None).unwrap();
     let folder = tempfile::tempdir().unwrap();

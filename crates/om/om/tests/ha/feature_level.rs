@@ -1,4 +1,4 @@
-//! The feature level of the group follows its members' releases, and nothing else.
+//! The feature level of the group rises when all members accept it, and only a command lowers it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,11 +7,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::task::JoinHandle;
 
 use om_proto::extended::Extended;
+use om_proto::feature_level::{LOWER_METHOD, LowerRequest, LowerResponse};
 use om_proto::inode::{Action, Change};
 use om_proto::{BootstrapOmRequest, BootstrapOmResponse};
 
 use super::*;
 
+const NOT_FOUND: &str = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 const UNAUTHORIZED: &str =
     "HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
 
@@ -32,6 +34,49 @@ async fn impersonate(
     })
 }
 
+fn web_address(cluster: &HaCluster, node: usize) -> SocketAddr {
+    let key = format!("ozone.om.http-address.ring.{}", cluster.nodes[node].id);
+    cluster.settings.iter().find(|(name, _)| *name == key).unwrap().1.parse().unwrap()
+}
+
+async fn leader_of(cluster: &HaCluster) -> usize {
+    let body = om_proto::EchoRpcRequest { read_only: Some(false), ..Default::default() };
+    cluster.ok(OmRequest { echo_rpc_request: Some(Box::new(body)), ..kind(Type::EchoRpc) }).await.0
+}
+
+async fn lower(cluster: &HaCluster, leader: usize, level: u32) -> Result<(), String> {
+    let address = cluster.nodes[leader].om.as_ref().unwrap().rpc_address();
+    let protocol = "org.apache.hadoop.ozone.om.protocol.OMAdminProtocol";
+    let (id, bytes) =
+        (cluster.rpc.next_call(), Bytes::from(LowerRequest { level }.encode_to_vec()));
+    let reply = cluster.rpc.call(address, protocol, LOWER_METHOD, id, bytes).await;
+    LowerResponse::decode(reply.unwrap()).unwrap().rejection.map_or(Ok(()), Err)
+}
+
+async fn finalize(cluster: &HaCluster) {
+    let body = om_proto::FinalizeUpgradeRequest { upgrade_client_id: "operator".to_owned() };
+    let request =
+        OmRequest { finalize_upgrade_request: Some(Box::new(body)), ..kind(Type::FinalizeUpgrade) };
+    let status = cluster.ok(request).await.1.finalize_upgrade_response.unwrap().status;
+    assert_eq!(status.status().as_str_name(), "STARTING_FINALIZATION");
+}
+
+async fn await_readiness(cluster: &HaCluster, node: usize, text: &str) {
+    let end = Instant::now() + DEADLINE;
+    while !cluster.page(node, "/health/ready").await.contains(text) {
+        assert!(Instant::now() < end, "om{} does not report {text}", node + 1);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+async fn stop_all(mut cluster: HaCluster) {
+    for node in 0..cluster.nodes.len() {
+        if cluster.nodes[node].om.is_some() {
+            cluster.stop(node).await;
+        }
+    }
+}
+
 async fn at_the_current_level() -> HaCluster {
     let mut cluster = HaCluster::of(3, &[]).await;
     for node in 0..3 {
@@ -46,8 +91,7 @@ async fn at_the_current_level() -> HaCluster {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_feature_level_is_the_lowest_of_all_members_and_rises_after_an_upgrade_only_by_finalization()
  {
-    let without_page = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-    upgrade_from(without_page, FeatureLevel::BASE).await;
+    upgrade_from(NOT_FOUND, FeatureLevel::BASE).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -72,18 +116,17 @@ async fn upgrade_from(response: &'static str, level: FeatureLevel) {
     cluster.start(0).await;
     cluster.start(1).await;
     assert_eq!(cluster.level(0).await, FeatureLevel::BASE, "om3 has never reported");
-    cluster.start(2).await;
-    cluster.await_level(0, FeatureLevel::CURRENT).await;
-    let address = cluster.nodes[2].om.as_ref().unwrap().http_address().unwrap();
-    cluster.stop(2).await;
-    cluster.stop(0).await;
-    cluster.start(0).await;
-    assert_eq!(cluster.level(0).await, FeatureLevel::CURRENT);
 
-    // An older release takes the place of om3.
-    let older = impersonate(address, move |_| response.to_owned()).await;
-    cluster.await_level(0, level).await;
-    cluster.await_level(1, level).await;
+    // It starts as an older release.
+    let older = impersonate(web_address(&cluster, 2), move |_| response.to_owned()).await;
+    for node in 0..2 {
+        let end = Instant::now() + DEADLINE;
+        while cluster.page(node, "/featureLevel").await != level.to_string() {
+            assert!(Instant::now() < end, "om{} does not hold the level", node + 1);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        cluster.await_level(node, level).await;
+    }
 
     // It is upgraded. The way back stays open, also after a restart, until the operator finalizes.
     older.abort();
@@ -91,70 +134,105 @@ async fn upgrade_from(response: &'static str, level: FeatureLevel) {
     cluster.start(2).await;
     cluster.stop(0).await;
     cluster.start(0).await;
-    let end = Instant::now() + DEADLINE;
     for node in 0..3 {
-        while !cluster.page(node, "/health/ready").await.contains("NOT_FINALIZED") {
-            assert!(Instant::now() < end, "om{} does not ask for finalization", node + 1);
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        assert_eq!(cluster.level(node).await, level);
+        await_readiness(&cluster, node, "NOT_FINALIZED").await;
+        cluster.await_level(node, level).await;
     }
-    let body = om_proto::FinalizeUpgradeRequest { upgrade_client_id: "operator".to_owned() };
-    let finalize = OmRequest {
-        cmd_type: Type::FinalizeUpgrade.into(),
-        finalize_upgrade_request: Some(Box::new(body)),
-        ..HaCluster::look("")
-    };
-    let status = cluster.ok(finalize).await.1.finalize_upgrade_response.unwrap().status;
-    assert_eq!(status.status().as_str_name(), "STARTING_FINALIZATION");
+    finalize(&cluster).await;
     for node in 0..3 {
         cluster.await_level(node, FeatureLevel::CURRENT).await;
     }
-    for node in 0..3 {
-        cluster.stop(node).await;
-    }
+    stop_all(cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_om_without_a_report_of_a_dead_member_takes_that_of_the_others() {
-    let mut cluster = at_the_current_level().await;
-    cluster.stop(2).await;
-    cluster.stop(0).await;
-    cluster.forget_reports(0);
+async fn the_reports_of_an_older_release_become_the_row_while_a_member_is_dead() {
+    let mut cluster = HaCluster::of(3, &[]).await;
+    om::init(&cluster.conf(0)).await.unwrap();
+    let file = cluster.nodes[0].directory.path().join("om.feature-levels");
+    std::fs::write(&file, r#"{"om2":5,"om3":5}"#).unwrap();
     cluster.start(0).await;
-    cluster.await_level(0, FeatureLevel::CURRENT).await;
-    for node in 0..2 {
-        cluster.stop(node).await;
-    }
+    cluster.start(1).await;
+    let leader = leader_of(&cluster).await;
+    assert_eq!(cluster.level(leader).await, FeatureLevel::IDENTITIES);
+
+    cluster.stop(0).await;
+    cluster.stop(1).await;
+    std::fs::remove_file(file).unwrap();
+    cluster.start(leader).await;
+    assert_eq!(cluster.level(leader).await, FeatureLevel::IDENTITIES);
+    stop_all(cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_rejects_the_poll_lowers_the_level_only_if_it_may_be_java() {
+async fn no_response_at_the_address_of_a_dead_member_lowers_the_level() {
     let mut cluster = at_the_current_level().await;
-    let address = cluster.nodes[2].om.as_ref().unwrap().http_address().unwrap();
-    let readiness = cluster.page(2, "/health/ready").await;
     cluster.stop(2).await;
-    cluster.stop(1).await;
+    for response in [NOT_FOUND, UNAUTHORIZED] {
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counter = requests.clone();
+        let other = impersonate(web_address(&cluster, 2), move |head| {
+            counter.fetch_add(head.starts_with("GET /featureLevel ").into(), Ordering::Relaxed);
+            response.to_owned()
+        })
+        .await;
+        wait_until("the third probe", || requests.load(Ordering::Relaxed) > 2).await;
+        let leader = leader_of(&cluster).await;
+        assert_eq!(cluster.level(leader).await, FeatureLevel::CURRENT);
+        other.abort();
+        let _ = other.await;
+    }
+    stop_all(cluster).await;
+}
 
-    let rejections = Arc::new(AtomicUsize::new(0));
-    let counter = rejections.clone();
-    let ozonide = impersonate(address, move |head| {
-        if head.starts_with("GET /health/ready") {
-            return format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{readiness}");
-        }
-        counter.fetch_add(1, Ordering::Relaxed);
-        UNAUTHORIZED.to_owned()
-    })
-    .await;
-    wait_until("the second poll", || rejections.load(Ordering::Relaxed) > 1).await;
-    assert_eq!(cluster.level(0).await, FeatureLevel::CURRENT);
-    ozonide.abort();
-    let _ = ozonide.await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_downgraded_follower_suspends_writes_until_the_level_is_lowered() {
+    let mut cluster = at_the_current_level().await;
+    cluster.stop(2).await;
+    let leader = leader_of(&cluster).await;
+    // om3 follows the log, and its web address responds as Java Ozone does.
+    let java = impersonate(web_address(&cluster, 2), |_| NOT_FOUND.to_owned()).await;
+    let mut conf = cluster.conf(2);
+    conf.set("ozone.om.http-address.ring.om3", format!("127.0.0.1:{}", reserve_port()).as_str());
+    cluster.nodes[2].om = Some(Om::start(&conf).await.unwrap());
 
-    let java = impersonate(address, |_| UNAUTHORIZED.to_owned()).await;
-    cluster.await_level(0, FeatureLevel::BASE).await;
+    await_readiness(&cluster, leader, "lower-feature-level 1").await;
+    let error = cluster.ask(leader, &create_volume("vol")).await.unwrap_err();
+    assert!(format!("{error:?}").contains("om3 supports feature level 1"), "{error:?}");
+    assert_eq!(cluster.level(leader).await, FeatureLevel::CURRENT);
+
+    lower(&cluster, leader, 1).await.unwrap();
+    cluster.ok(create_volume("vol")).await;
+    cluster.await_level(2, FeatureLevel::BASE).await;
     java.abort();
-    cluster.stop(0).await;
+    stop_all(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lowered_level_outlasts_a_restore_and_reaches_a_new_member_with_the_raft_snapshot() {
+    let (mut cluster, level) = (at_the_current_level().await, FeatureLevel::SNAPSHOTS);
+    let leader = leader_of(&cluster).await;
+    lower(&cluster, leader, level.number()).await.unwrap();
+    for number in [0, level.number() + 1] {
+        let error = lower(&cluster, leader, number).await.unwrap_err();
+        assert!(error.contains("must be from 1 to 3"), "{error}");
+    }
+    // The backup has only the row.
+    std::fs::remove_file(cluster.nodes[leader].directory.path().join("om.not-finalized.3"))
+        .unwrap();
+    backup::restore_alone(&mut cluster, leader).await;
+    cluster.nodes[1].directory = tempfile::tempdir().unwrap();
+    let new = Om::start_as(&cluster.conf(1), Start::Bootstrap { force: true }).await;
+    cluster.nodes[1].om = Some(new.unwrap());
+    for node in 0..2 {
+        await_readiness(&cluster, node, "NOT_FINALIZED").await;
+        assert_eq!(cluster.level(node).await, level);
+        assert_eq!(cluster.page(node, "/featureLevel").await, "3");
+    }
+
+    finalize(&cluster).await;
+    cluster.await_level(1, FeatureLevel::CURRENT).await;
+    stop_all(cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -201,7 +279,9 @@ async fn no_member_of_an_unknown_release_joins_while_modes_are_enforced() {
     let (id, bytes) = (cluster.rpc.next_call(), Bytes::from(request.encode_to_vec()));
     let reply = cluster.rpc.call(address, protocol, "bootstrap", id, bytes).await.unwrap();
     let reply = BootstrapOmResponse::decode(reply).unwrap();
-    assert!(reply.error_msg().contains("enforce modes"), "{reply:?}");
+    assert!(reply.error_msg().contains("lower-feature-level 1"), "{reply:?}");
+    let error = lower(&cluster, 0, 1).await.unwrap_err();
+    assert!(error.contains("enforce modes"), "{error}");
     assert_eq!(cluster.level(0).await, FeatureLevel::CURRENT);
 
     let current = Om::start_as(&cluster.conf(1), Start::Bootstrap { force: true }).await;

@@ -205,11 +205,6 @@ impl HaCluster {
         FeatureLevel::from_number(number.try_into().unwrap())
     }
 
-    /// A stopped node loses what it knew of the other members' feature levels.
-    fn forget_reports(&self, node: usize) {
-        std::fs::write(self.nodes[node].directory.path().join("om.feature-levels"), "{}").unwrap();
-    }
-
     async fn await_level(&self, node: usize, level: FeatureLevel) {
         let end = Instant::now() + DEADLINE;
         while self.level(node).await != level {
@@ -277,19 +272,11 @@ async fn three_go_on_when_their_leader_stops_and_hold_the_same_rows() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_that_only_we_know_stay_out_of_the_log_until_every_member_was_seen_to_be_ours() {
     let mut cluster = HaCluster::of(3, &[]).await;
-    for node in 0..3 {
+    for node in 0..2 {
         cluster.start(node).await;
     }
     cluster.ok(create_volume("vol")).await;
     cluster.ok(create_bucket(BucketLayoutProto::ObjectStore)).await;
-    cluster.put("key").await;
-    for node in 0..3 {
-        cluster.await_key(node, "key").await;
-    }
-    for node in 0..3 {
-        cluster.stop(node).await;
-        cluster.forget_reports(node);
-    }
     let (volume_name, bucket_name) = ("vol".to_owned(), "buck".to_owned());
     let delete = om_proto::DeleteVersionsRequest { volume_name, bucket_name, ..Default::default() };
     let change = om_proto::SetKeyPropertiesRequest { key_args: args("key"), ..Default::default() };
@@ -301,8 +288,6 @@ async fn requests_that_only_we_know_stay_out_of_the_log_until_every_member_was_s
         },
     ];
 
-    cluster.start(0).await;
-    cluster.start(1).await;
     let leader = cluster.put("key").await;
     for request in &own {
         let rejected = cluster.ask(leader, request).await.unwrap();

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use om_core::command::Effect;
 use om_core::snapshots::checkpoints::CheckpointEffect;
 use om_core::{
-    Agreed, Applied, At, Namespace, TableCache, command, deletion, snapshots, tables, usage,
+    Agreed, Applied, At, Decision, GroupLevel, Namespace, TableCache, command, deletion, snapshots,
+    tables, usage,
 };
 use om_proto::{OmRequest, OmResponse};
 use ozone_db::{Batch, Durability, MemoryStore, Range, Store};
@@ -56,7 +57,7 @@ impl Members {
             archives: Default::default(),
             followed: 0,
             log: Vec::new(),
-            agreed,
+            agreed: Agreed { decision: Decision { serial: 1, is_held: false }, ..agreed },
         }
     }
 
@@ -82,7 +83,10 @@ impl Members {
         at: At,
         request: OmRequest,
     ) -> (OmResponse, Option<Effect>) {
-        let ns = Namespace::new(member, &self.agreed);
+        let agreed =
+            request.agreed.as_deref().and_then(Agreed::from_stamp).expect("it was stamped here");
+        member.follow_level(at.term, request.cmd_type(), &agreed);
+        let ns = Namespace::new(member, &agreed);
         let outcome = command::apply(Box::new(request), at, ns).expect(IN_MEMORY);
         member.apply(Applied { term: at.term, index: at.index }, outcome.changes);
         (*outcome.reply, outcome.effect)
@@ -104,6 +108,10 @@ impl Members {
             if rows(&self.leader, slot) != rows(&self.follower, slot) {
                 self.divergence = Some(format!("{table} differs at index {}", self.last.index));
             }
+        }
+        if self.leader.group_level() != self.follower.group_level() {
+            self.divergence =
+                Some(format!("the feature level differs at index {}", self.last.index));
         }
         let restarted = TableCache::new(self.leader.store().clone());
         self.followed = restarted.flushed().expect(IN_MEMORY).map_or(0, |at| at.index);
@@ -140,6 +148,9 @@ impl Members {
             tables::EPOCH_KEY,
             format!("{index} 1 om").into_bytes(),
         );
+        if let Some(at) = Applied::in_store(&backup.store).expect(IN_MEMORY) {
+            GroupLevel::keep_valid(&backup.store, at.index, index, &mut batch);
+        }
         usage::invalidate(&mut batch);
         snapshots::keep_valid(&backup.store, index, &mut batch).expect(IN_MEMORY);
         batch.put(
@@ -148,6 +159,9 @@ impl Members {
             Applied { term, index }.to_row(),
         );
         self.restart(backup, batch);
+        if self.leader.group_level().map(|it| it.level) != Some(self.agreed.level) {
+            self.divergence = Some(format!("the restore at index {index} lost the feature level"));
+        }
     }
 
     /// Starts both members from a database that a repair command has changed.
