@@ -8,4 +8,4 @@ import pathlib
 
 _SUITES_WITH_OPTIONS = sorted({path.parent.name for path in pathlib.Path(__file__).parent.glob("*/options.py")} - {"harness"})
 
-pytest_plugins = ["tests.harness.plugin", *(f"tests.{suite}.options" for suite in _SUITES_WITH_OPTIONS)]
+pytest_plugins = ["tests.harness.plugin", "tests.lockstep.plugin", *(f"tests.{suite}.options" for suite in _SUITES_WITH_OPTIONS)]

@@ -19,6 +19,7 @@ from tests.harness import clients, hosts, invariants, logs
 from tests.harness.clusters import Clusters
 from tests.harness.options import Options
 from tests.harness.prerequisites import REPOSITORY, TARGET, UNAVAILABLE, Unavailable
+from tests.lockstep.control import is_virtual
 
 TESTS = REPOSITORY / "tests"
 # The path of a Unix socket below a work directory has at most 107 bytes.
@@ -99,6 +100,11 @@ class Termination:
         raise KeyboardInterrupt
 
 
+def new_work_directory(test: str) -> pathlib.Path:
+    name = re.sub(r"[\W_]+", "-", test.removeprefix("test_").removesuffix(".py"))[:DIRECTORY_NAME_LENGTH_MAX].strip("-")
+    return pathlib.Path(tempfile.mkdtemp(prefix=f"ozonide-{name}-"))
+
+
 @dataclass
 class WorkDirectory:
     """The directory of one `Clusters`, and the outcomes of the tests that have run since it was created."""
@@ -120,8 +126,7 @@ class Outcomes:
         self.violations = stack.enter_context(invariants.enabled())
 
     def new_directory(self, test: str) -> WorkDirectory:
-        name = re.sub(r"[\W_]+", "-", test.removeprefix("test_").removesuffix(".py"))[:DIRECTORY_NAME_LENGTH_MAX].strip("-")
-        self.directories.append(WorkDirectory(pathlib.Path(tempfile.mkdtemp(prefix=f"ozonide-{name}-"))))
+        self.directories.append(WorkDirectory(new_work_directory(test)))
         return self.directories[-1]
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -138,7 +143,8 @@ class Outcomes:
         if report.failed:
             kept = [f"kept {directory.path}" for directory in self.directories]
             report.sections.append(("to reproduce", "\n".join([f"--seed {self.config.option.seed}", *kept])))
-        if call.when == "teardown":
+        # In virtual time, the pytest outside decides what is kept.
+        if call.when == "teardown" and not is_virtual():
             self.remove_unused_directories(report)
         return report
 
