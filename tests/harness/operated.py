@@ -69,10 +69,18 @@ class Operated(Machines):
         assert bool(done.returncode) == fails, f"{' '.join(command)} ended with {done.returncode}: {done.stdout}{done.stderr}"
         return done.stdout + done.stderr
 
-    def follow(self, heading: str, *names: str, block: int = 0, page: str = "recover/recovery.md", **values: object) -> None:
+    def follow(
+        self,
+        heading: str,
+        *names: str,
+        block: int = 0,
+        page: str = "recover/recovery.md",
+        execute: Callable[..., object] | None = None,
+        **values: object,
+    ) -> None:
         """Runs a block of a page in docs/ on the machine of each daemon, without the commands for other kinds of daemons.
 
-        `values` are for its placeholders.
+        `values` are for its placeholders. `execute` takes the place of `on`.
         """
         values[manual.BACKUP] = self.backup
         for name in names:
@@ -85,7 +93,7 @@ class Operated(Machines):
                 if words in ([kind], ["om", "--bootstrap"]):
                     self.spawn(name, *self.config(name), *words)
                 else:
-                    self.on(name, *(values.get(word, word) for word in words))
+                    (execute or self.on)(name, *(values.get(word, word) for word in words))
 
     def replace(self, *names: str) -> None:
         self.follow("Replace a member", *names, block=1)

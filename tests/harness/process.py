@@ -36,6 +36,7 @@ class Process:
 
     def __init__(self, command: list[str], log: pathlib.Path) -> None:
         with log.open("ab") as out:
+            self.log_start = out.tell()
             self.child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True)
         self.command = command
         self.log = log

@@ -19,6 +19,8 @@ DURATION_WEIGHTS = {0.05: 10, 1.5: 20, 7: 35, 35: 15, 100: 3, 400: 1.5, 700: 0.5
 # From the return of all datanodes until requests are served.
 DATANODE_RECOVERY_SECONDS = 16
 AIM_SECONDS_MAX = 5
+# Until `status` names a daemon that is away, which takes "about 15 s", and one whose disk has a fault, which takes two heartbeats.
+NOTICE_SECONDS, DISK_NOTICE_SECONDS = 20, 60
 # As in deploy/systemd.
 RESTART_SECONDS = 5
 
@@ -63,7 +65,8 @@ class Fault(Feature):
         recovery = RECOVERY_SECONDS if 2 * len(set(self.site.scms) & set(names)) >= len(self.site.scms) else DATANODE_RECOVERY_SECONDS
         self.run.faulty_machines |= machines
         try:
-            with self.run.disturbance(f"{what} ({' '.join(names)})", self.stall_without(names) if stall is None else stall, machines, recovery):
+            with self.run.disturbance(f"{what} ({' '.join(names)})", self.stall_without(names) if stall is None else stall, machines, recovery) as it:
+                it.daemons = names
                 yield
         finally:
             self.run.faulty_machines -= machines
@@ -78,6 +81,18 @@ class Fault(Feature):
             self.run.log(f"{name} is at {event} {count}")
         yield
         child.send_signal(signal.SIGCONT)
+
+    @contextlib.contextmanager
+    def impairing(self, names: list[str], notice: float = NOTICE_SECONDS) -> Iterator[None]:
+        """The fault of these daemons is in place throughout the block."""
+        self.run.impaired |= dict.fromkeys(names, time.monotonic() + notice)
+        yield
+        for name in names:
+            del self.run.impaired[name]
+
+    def hold(self, names: list[str], seconds: float, notice: float = NOTICE_SECONDS) -> None:
+        with self.impairing(names, notice):
+            time.sleep(seconds)
 
     def start_again(self, names: list[str], choice: random.Random) -> None:
         gap = choice.choice([0, 0, 0.3, 6])

@@ -27,6 +27,8 @@ class Run:
         self.features: dict[str, Feature] = {}
         self.latency = Latency()
         self.faulty_machines: set[str] = set()
+        # The daemons that do not work, and from when on `status` must name each.
+        self.impaired: dict[str, float] = {}
         # What stays on each disk after `Feature.delete_all`, such as locked objects.
         self.kept_bytes = 0
         self.threads: list[threading.Thread] = []

@@ -12,7 +12,7 @@ from tests.harness import logs
 from tests.harness.deployed import machine_of
 from tests.lockstep.disk import Disk
 from tests.simulation.catalog import action
-from tests.simulation.fault import RESTART_SECONDS, Fault, duration
+from tests.simulation.fault import DISK_NOTICE_SECONDS, RESTART_SECONDS, Fault, duration
 from tests.simulation.layouts import Layout
 from tests.simulation.outcomes import Inapplicable
 
@@ -62,7 +62,7 @@ class Disks(Fault):
         with self.hitting("frozen disk", names, self.stall_without(names) + SLOW_DISK_SECONDS):
             with self.aimed_at(choice.choice(names), choice):
                 disk.freeze(reads_too=choice.random() < 0.5)
-            time.sleep(duration(choice))
+            self.hold(names, duration(choice), DISK_NOTICE_SECONDS)
             disk.heal()
             self.supervise(names, RESTART_SECONDS)
 
@@ -72,7 +72,7 @@ class Disks(Fault):
         self.expect_errors(names, logs.DISK_FULL)
         with self.hitting(f"full disk with {left} bytes left", names, self.stall_without(names) + HEARTBEAT_SECONDS):
             disk.fill(left)
-            time.sleep(duration(choice))
+            self.hold(names if left < 64 << 20 else [], duration(choice), DISK_NOTICE_SECONDS)
             disk.empty()
             # SCM learns of the space with the next report.
             time.sleep(HEARTBEAT_SECONDS)
@@ -104,7 +104,8 @@ class Damage(Fault):
         with self.hitting(f"errors {errors} of reads, writes and syncs", names, self.stall_without(names) + HEARTBEAT_SECONDS):
             with self.aimed_at(choice.choice(names), choice):
                 disk.fail(*errors)
-            self.supervise(names, seconds)
+            with self.impairing(names, DISK_NOTICE_SECONDS):
+                self.supervise(names, seconds)
             disk.heal()
             if seconds > 15 or errno.EROFS in errors:
                 self.site.crash(*names)

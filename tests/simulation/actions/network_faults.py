@@ -22,7 +22,7 @@ class Links(Fault):
         with self.hitting("silence", self.neighbors(name)):
             with self.aimed_at(name, choice):
                 self.site.network.set_silent(machine_of(name), True)
-            time.sleep(duration(choice))
+            self.hold(self.neighbors(name), duration(choice))
             self.site.network.set_silent(machine_of(name), False)
 
     @action(weight=2)

@@ -23,7 +23,7 @@ class Crashes(Fault):
             for _ in range(choice.choice([1, 1, 1, 3])):
                 with self.aimed_at(name, choice):
                     self.site.crash(name)
-                time.sleep(duration(choice))
+                self.hold([name], duration(choice))
                 self.start_again([name], choice)
 
     @action()
@@ -31,7 +31,7 @@ class Crashes(Fault):
         name = self.choose_daemon(choice)
         with self.hitting("stop", [name]):
             self.site.down(name)
-            time.sleep(duration(choice))
+            self.hold([name], duration(choice))
             self.start_again([name], choice)
 
 
@@ -65,7 +65,7 @@ class Hangs(Fault):
         name = self.choose_daemon(choice)
         with self.hitting("hang", [name]), self.aimed_at(name, choice):
             self.site.processes[name].child.send_signal(signal.SIGSTOP)
-            time.sleep(duration(choice))
+            self.hold([name], duration(choice))
 
     @action()
     def pause_machine(self, choice: random.Random) -> None:
@@ -74,7 +74,7 @@ class Hangs(Fault):
         machine, network = machine_of(name), self.site.network
         with self.hitting("suspension" if is_suspended else "pause", self.neighbors(name)):
             network.pause(machine)
-            time.sleep(duration(choice))
+            self.hold(self.neighbors(name), duration(choice))
             if behind := network.resume(machine, is_suspended):
                 time.sleep(choice.choice([0, 3, 20]))
                 network.shift_clock(machine, behind)
@@ -89,7 +89,7 @@ class Power(Fault):
             self.run.log(f"cutting the power of {' '.join(machines)}")
             site.network.cut_power(machines, [site.drives[machine] for machine in machines])
             site.crash(*names)
-        time.sleep(duration(choice))
+        self.hold(names, duration(choice))
         for machine in machines:
             site.network.set_connected(machine, True)
         self.start_again(names, choice)
@@ -137,7 +137,7 @@ class Outages(Fault):
         with self.hitting("crash", names := self.choose_group(choice)):
             with self.aimed_at(choice.choice(names), choice):
                 self.site.crash(*names)
-            time.sleep(max(duration(choice), duration(choice)))
+            self.hold(names, max(duration(choice), duration(choice)))
             self.start_again(names, choice)
 
     @action()
@@ -145,6 +145,6 @@ class Outages(Fault):
         with self.hitting("hang", names := self.choose_group(choice)):
             for name in names:
                 self.site.processes[name].child.send_signal(signal.SIGSTOP)
-            time.sleep(duration(choice))
+            self.hold(names, duration(choice))
             for name in names:
                 self.site.processes[name].child.send_signal(signal.SIGCONT)

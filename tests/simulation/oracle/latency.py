@@ -27,6 +27,8 @@ class Disturbance:
     recovery: float = RECOVERY_SECONDS
     began: float = field(default_factory=time.monotonic)
     ended: float = math.inf
+    # Those that it hits, if it names them.
+    daemons: Collection[str] = ()
 
 
 class Latency:
