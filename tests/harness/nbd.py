@@ -156,8 +156,8 @@ class Qemu:
 class Client:
     """One request at a time, with simple replies."""
 
-    def __init__(self, port: int) -> None:
-        self.socket = socket.create_connection((HOST, port), timeout=COMMAND_SECONDS_MAX)
+    def __init__(self, port: int, host: str = HOST, seconds: float = COMMAND_SECONDS_MAX) -> None:
+        self.socket = socket.create_connection((host, port), timeout=seconds)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input = self.socket.makefile("rb")
         assert self.receive(18)[:16] == b"NBDMAGICIHAVEOPT", "wrong greeting"

@@ -31,6 +31,7 @@ class Run:
         self.impaired: dict[str, float] = {}
         # What stays on each disk after `Feature.delete_all`, such as locked objects.
         self.kept_bytes = 0
+        self.roll_backs = 0
         self.threads: list[threading.Thread] = []
         self.steps_have_ended = threading.Event()
         # The first one ends the run.
@@ -131,7 +132,20 @@ class Run:
         while self.latency.since(time.monotonic()):
             time.sleep(1)
 
+    @contextlib.contextmanager
+    def within_one_history(self) -> Iterator[None]:
+        """For requests that build on each other. If a restore comes between them, the block is `Failed`, whatever it has seen."""
+        before = self.roll_backs
+        try:
+            yield
+        except Violation:
+            if self.roll_backs == before:
+                raise
+        if self.roll_backs != before:
+            raise Failed("a restore may have undone the earlier requests")
+
     def roll_back(self, since: float) -> None:
         """A procedure calls this when the old OMs are gone, and before the restored ones serve."""
+        self.roll_backs += 1
         for feature in self.features.values():
             feature.roll_back(since)

@@ -1,8 +1,10 @@
 """How long a request may take, and when it may fail: the limits of docs/operate/failures.md, with no allowance for load."""
 
+import contextlib
 import math
+import threading
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
 from tests.simulation.outcomes import Violation
@@ -34,6 +36,16 @@ class Disturbance:
 class Latency:
     def __init__(self) -> None:
         self.disturbances: list[Disturbance] = []
+        self._without_spare: set[threading.Thread] = set()
+
+    @contextlib.contextmanager
+    def needing_every_machine(self) -> Iterator[None]:
+        """For the requests of the block, such as erasure-coded writes without a spare datanode, one failure is an outage."""
+        self._without_spare.add(threading.current_thread())
+        try:
+            yield
+        finally:
+            self._without_spare.remove(threading.current_thread())
 
     def since(self, began: float) -> list[Disturbance]:
         """Those that a request can have met which ends now."""
@@ -41,6 +53,8 @@ class Latency:
 
     def is_outage(self, began: float) -> bool:
         met = self.since(began)
+        if threading.current_thread() in self._without_spare and any(it.stall for it in met):
+            return True
         machines = {frozenset(it.machines) for it in met if it.machines}
         return any(it.stall == OUTAGE for it in met) or len(machines) > 1
 
