@@ -28,6 +28,9 @@ use crate::trap::shared::world;
 use crate::world::Errno;
 use crate::{control, start, turn};
 
+/// The crate `libc` lacks it on x86-64.
+const SYS_CACHESTAT: c_long = 451;
+
 pub fn serve(mut call: Call) {
     if call.number() == SYS_rt_sigreturn {
         return call.return_from_signal();
@@ -118,7 +121,7 @@ fn execute(call: &mut Call) -> Outcome {
 
         // Programs fall back on calls above, as on an older kernel or another file system.
         SYS_clone3 | SYS_rseq | SYS_copy_file_range | SYS_openat2 | SYS_epoll_pwait2
-        | SYS_io_uring_setup | SYS_pidfd_open | SYS_getcpu => Err(ENOSYS),
+        | SYS_io_uring_setup | SYS_pidfd_open | SYS_getcpu | SYS_CACHESTAT => Err(ENOSYS),
         SYS_sendfile | SYS_splice => Err(EINVAL),
 
         control::SYSTEM_CALL => control::serve(call),
