@@ -12,6 +12,14 @@ REGION = "us-east-1"
 SECONDS_MAX = 30
 
 
+def signature(secret: str, now: str, scope: str, canonical_request: str) -> str:
+    text = "\n".join(("AWS4-HMAC-SHA256", now, scope, hashlib.sha256(canonical_request.encode()).hexdigest()))
+    key = f"AWS4{secret}".encode()
+    for part in (*scope.split("/"), text):
+        key = hmac.digest(key, part.encode(), "sha256")
+    return key.hex()
+
+
 def signed_headers(
     address: str, method: str, path: str, access_key: str, secret: str, body: bytes, headers: Mapping[str, str] | None
 ) -> dict[str, str]:
@@ -24,11 +32,8 @@ def signed_headers(
     query = "&".join(sorted(part if "=" in part else f"{part}=" for part in query.split("&"))) if query else ""
     canonical = "\n".join((method, urllib.parse.quote(place), query, lines, names, digest))
     scope = f"{now[:8]}/{REGION}/s3/aws4_request"
-    text = "\n".join(("AWS4-HMAC-SHA256", now, scope, hashlib.sha256(canonical.encode()).hexdigest()))
-    key = f"AWS4{secret}".encode()
-    for part in (*scope.split("/"), text):
-        key = hmac.digest(key, part.encode(), "sha256")
-    headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={access_key}/{scope}, SignedHeaders={names}, Signature={key.hex()}"
+    signed = signature(secret, now, scope, canonical)
+    headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={access_key}/{scope}, SignedHeaders={names}, Signature={signed}"
     return headers
 
 

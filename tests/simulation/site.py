@@ -89,11 +89,15 @@ class Site(Deployed):
         self.until("SCM leaves safe mode", self.is_out_of_safe_mode)
         self.await_ready(*self.managers, *self.datanodes)
 
-    def command(self, *words: object, user: str | None = None, input: bytes = b"") -> subprocess.CompletedProcess[bytes]:
-        """Runs `ozone` on the clients' machine, by default as the administrator. A command that hangs ends with 124."""
+    def command_line(self, *words: object, user: str | None = None) -> tuple[list[str], dict[str, str]]:
+        """With its environment."""
         login = ["-D", f"ozonide.login.principal={user}"] if user and self.key_file.exists() else []
         environment = {**self.admin_environment(), **({"HADOOP_USER_NAME": user} if user and not login else {})}
-        command = [self.binary, "--config", str(self.conf), *login, *map(str, words)]
+        return [self.binary, "--config", str(self.conf), *login, *map(str, words)], environment
+
+    def command(self, *words: object, user: str | None = None, input: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+        """Runs `ozone` on the clients' machine, by default as the administrator. A command that hangs ends with 124."""
+        command, environment = self.command_line(*words, user=user)
         try:
             return subprocess.run(command, env=environment, input=input, capture_output=True, timeout=COMMAND_SECONDS_MAX, check=False)
         except subprocess.TimeoutExpired:

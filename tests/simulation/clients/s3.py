@@ -26,6 +26,9 @@ class S3:
         """By default it acts as the administrator."""
         self.run, self.credentials = run, credentials
 
+    def sign(self, method: str, path: str, body: bytes, headers: Mapping[str, str]) -> Mapping[str, str]:
+        return sigv4.signed_headers(self.run.site.s3_address, method, path, *(self.credentials or self.run.site.s3_credentials), body, headers)
+
     def call(
         self,
         method: str,
@@ -37,7 +40,7 @@ class S3:
     ) -> Response:
         """A status from 500 on is `Failed`, and one from 400 on is a `Violation` unless it is among `refusals`."""
         address, what = self.run.site.s3_address, f"{method} {path}"
-        signed = sigv4.signed_headers(address, method, path, *(self.credentials or self.run.site.s3_credentials), body, headers)
+        signed = self.sign(method, path, body, headers or {})
         connection = http.client.HTTPConnection(address, timeout=TIMEOUT_SECONDS)
         with self.run.request(what, seconds) as began:
             try:
