@@ -5,7 +5,9 @@ import re
 from tests.simulation.outcomes import Violation
 
 # By their names. A pattern is searched in `RULE: DETAILS`, and must match no other fault.
-CASES: dict[str, str] = {}
+CASES: dict[str, str] = {
+    "the restore of a backup ignores a newer archive": r"gives up a newer state without naming it: the backup lacks",
+}
 
 
 def case_of(violation: Violation) -> str | None:
