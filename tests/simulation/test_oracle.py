@@ -1,0 +1,70 @@
+"""The oracle rejects what is wrong, and the generator keeps its promises. No cluster runs here."""
+
+import contextlib
+import dataclasses
+import time
+
+import pytest
+
+from tests.simulation import catalog
+from tests.simulation.layouts import LAYOUTS
+from tests.simulation.oracle.history import History
+from tests.simulation.oracle.latency import OUTAGE, Disturbance, Latency
+from tests.simulation.outcomes import Failed, Violation
+from tests.simulation.plan import Plan, Scope, generate
+from tests.simulation.shrink import shrink
+
+
+def allowed(history):
+    return set(history.possible(time.monotonic()))
+
+
+def test_an_acknowledged_write_replaces_the_old_value_until_a_restore():
+    history, before = History("key", "old"), time.monotonic()
+    with history.writing("new"):
+        assert allowed(history) == {"old", "new"}
+    with pytest.raises(Violation, match="lost"):
+        history.check(time.monotonic(), "old")
+    history.roll_back(time.monotonic())
+    assert allowed(history) == {"new"}
+    history.roll_back(before)
+    assert allowed(history) == {"old", "new"}
+
+
+def test_a_failed_write_takes_effect_at_any_time_but_once():
+    history = History("key", "old")
+    with contextlib.suppress(Failed), history.writing("failed"):
+        raise Failed
+    history.check(time.monotonic(), "old")
+    history.check(time.monotonic(), "failed")
+    assert allowed(history) == {"failed"}
+    with history.writing("new"), history.writing("refused") as write:
+        write.reject()
+    assert allowed(history) == {"new"}
+
+
+def test_only_an_outage_excuses_a_failure():
+    latency, began = Latency(), time.monotonic() - 100
+    latency.disturbances.append(Disturbance("crash", 3, ["m1"]))
+    with pytest.raises(Violation, match="stalls"):
+        latency.judge("PUT", began, 1, None)
+    with pytest.raises(Violation, match="fails"):
+        latency.judge("PUT", time.monotonic(), 1, Failed())
+    latency.disturbances.append(Disturbance("blackout", OUTAGE))
+    latency.judge("PUT", began, 1, Failed())
+
+
+def test_half_of_the_seeds_change_no_setting_and_every_action_is_drawn():
+    plans = [generate(seed, Scope(programs=("client", "previous"))) for seed in range(1000)]
+    for plan in plans[::2]:
+        assert not LAYOUTS[plan.layout].settings and not any(catalog.features()[name].SETTINGS for name in plan.features)
+    drawn = {step.action for plan in plans for step in plan.steps}
+    assert drawn == {action for name in catalog.features() for action in catalog.actions(name)}
+
+
+def test_shrinking_leaves_the_steps_that_the_failure_needs(tmp_path):
+    plan = generate(1, Scope())
+    needed = [plan.steps[7], plan.steps[60]]
+    shortest = shrink(plan, lambda shorter: set(needed) <= set(shorter.steps))
+    shortest.save(tmp_path / "plan.json")
+    assert Plan.load(tmp_path / "plan.json") == dataclasses.replace(plan, steps=needed, features=shortest.features)
