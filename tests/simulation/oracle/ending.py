@@ -4,13 +4,13 @@ import time
 
 from tests.harness import logs
 from tests.harness.clusters import fsck_problem
+from tests.simulation.oracle import space
+from tests.simulation.oracle.latency import RECOVERY_SECONDS
 from tests.simulation.outcomes import Violation
 from tests.simulation.run import Run
 
 # A datanode is dead after ten minutes, a container closes in 150 s, and the replication manager runs every five minutes.
 REPAIR_SECONDS_MAX = 1200
-# docs/operate/disks.md gives ten minutes, and a restarted SCM deletes nothing for five.
-SPACE_SECONDS_MAX = 900
 POLL_SECONDS = 15
 
 
@@ -22,15 +22,22 @@ def check_daemons(run: Run) -> None:
 
 
 def check_readiness(run: Run) -> None:
-    """When the recovery time of the faults has passed, the cluster must be able to take the next one."""
-    for name in [name for name in run.site.daemons if name in run.site.processes]:
+    """When the longest recovery time has passed, the cluster must be able to take the next fault."""
+
+    def unready(name: str) -> object:
         try:
             readiness = run.site.readiness(name)
         except RuntimeError as error:
-            readiness = {"ready": False, "error": error}
-        if not readiness["ready"]:
-            last = run.latency.disturbances[-1].what if run.latency.disturbances else "no fault"
-            run.report(Violation("time: a daemon does not recover", f"{name} after {last}: {readiness}"))
+            return error
+        return None if readiness["ready"] else readiness
+
+    last = max(run.latency.disturbances, key=lambda it: it.ended, default=None)
+    for name in [name for name in run.site.daemons if name in run.site.processes]:
+        while last and (reason := unready(name)):
+            if time.monotonic() > last.ended + RECOVERY_SECONDS:
+                run.report(Violation("time: a daemon does not recover", f"{name} after {last.what}: {reason}"))
+                break
+            time.sleep(1)
 
 
 def check_logs(run: Run) -> None:
@@ -52,3 +59,4 @@ def check_replicas(run: Run) -> None:
 
 def check_space(run: Run) -> None:
     """After everything has been deleted."""
+    space.check(run)

@@ -1,0 +1,81 @@
+"""An NBD client that behaves like QEMU with `reconnect-delay`: when its connection breaks, it connects again and repeats the request."""
+
+import contextlib
+import socket
+import time
+
+from tests.harness import nbd
+from tests.simulation.oracle.latency import UNDISTURBED_SECONDS_MAX
+from tests.simulation.outcomes import Failed, Violation
+from tests.simulation.run import Run
+
+PORT = 10809
+RECONNECT_SECONDS = 1
+# A server waits so long for the one that had the disk before.
+HANDOVER_SECONDS = 5
+# Requests may wait for as long as the cluster is down, so only TCP shows that the server's machine is gone.
+KEEPALIVE = {socket.TCP_KEEPIDLE: 4, socket.TCP_KEEPINTVL: 2, socket.TCP_KEEPCNT: 3, socket.TCP_USER_TIMEOUT: 10_000}
+
+
+class Rejected(Violation):
+    """The server has rejected the export or the request. A guest would see an I/O error."""
+
+    def __init__(self, details: str) -> None:
+        super().__init__("bytes: a block volume fails", details)
+
+
+class Guest:
+    def __init__(self, run: Run, export: str) -> None:
+        self.run, self.export = run, export
+        self.client: nbd.Client | None = None
+        # When this connection last had a reply.
+        self.used: float | None = None
+
+    def request(self, command: int, offset: int = 0, length: int = 0, data: bytes = b"", flags: int = 0) -> bytes:
+        what = f"NBD command {command} with flags {flags} for {length} bytes at {offset} of {self.export}"
+        while True:
+            try:
+                with self.run.request(what, UNDISTURBED_SECONDS_MAX + (0 if self.client else HANDOVER_SECONDS)):
+                    try:
+                        error, read = (self.client or self._connect()).request(command, offset, length, data, flags)
+                    except OSError as broken:
+                        if self.used and self.run.latency.is_outage(self.used):
+                            # It may have broken while it was idle.
+                            self.close()
+                            continue
+                        raise Failed(repr(broken)) from None
+            except Failed as failure:
+                self.run.log(f"{what}: {failure}")
+                self.close()
+                time.sleep(RECONNECT_SECONDS)
+                continue
+            self.run.log(f"{what}: {error}")
+            self.used = time.monotonic()
+            if error:
+                raise Rejected(f"{what}: error {error}")
+            return read
+
+    def _connect(self) -> nbd.Client:
+        self.client = client = nbd.Client(PORT, self.run.site.gateway_host, seconds=10)
+        client.socket.settimeout(None)
+        client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for option, value in KEEPALIVE.items():
+            client.socket.setsockopt(socket.IPPROTO_TCP, option, value)
+        began, (kind, message) = time.monotonic(), client.go(self.export)
+        if kind == nbd.ACK:
+            return client
+        self.close()
+        if self.run.latency.is_outage(began):
+            raise Failed(repr(message))
+        raise Rejected(f"{self.export}: {message!r}")
+
+    def close(self) -> None:
+        if self.client:
+            self.client.close()
+        self.client = self.used = None
+
+    def disconnect(self) -> None:
+        with contextlib.suppress(OSError):
+            if self.client:
+                self.client.disconnect()
+        self.close()

@@ -1,0 +1,57 @@
+"""What each sector of a block volume may contain (docs/clients/block-volumes.md, "Durability")."""
+
+import math
+import time
+from dataclasses import dataclass
+
+from tests.simulation.outcomes import Violation
+
+SECTOR = 512
+
+
+@dataclass
+class Overwritten:
+    offset: int
+    data: bytes
+    # When the write that replaces it has become durable.
+    flushed: float = math.inf
+
+
+class Sectors:
+    def __init__(self, name: str, data: bytes) -> None:
+        self.name, self.data = name, bytearray(data)
+        self.overwritten: list[Overwritten] = []
+
+    def write(self, offset: int, data: bytes) -> Overwritten:
+        """Call this before the request is sent."""
+        start, end = offset & -SECTOR, (offset + len(data) + SECTOR - 1) & -SECTOR
+        self.overwritten.append(Overwritten(start, bytes(self.data[start:end])))
+        self.data[offset : offset + len(data)] = data
+        return self.overwritten[-1]
+
+    def flush(self) -> None:
+        now = time.monotonic()
+        for old in self.overwritten:
+            old.flushed = min(old.flushed, now)
+
+    def check(self, offset: int, data: bytes, since: float | None = None) -> None:
+        """With `since`, the reader may lack any write that was not durable by then."""
+        if data == self.data[offset : offset + len(data)]:
+            return
+        earlier = [old for old in self.overwritten if since is not None and old.flushed >= since]
+        for at in range(offset, offset + len(data), SECTOR):
+            sector = data[at - offset : at - offset + SECTOR]
+            if not self.data.startswith(sector, at) and not self._had(earlier, at, sector):
+                is_known = self._had(self.overwritten, at, sector)
+                rule = "bytes: an acknowledged write is lost or undone" if is_known else "bytes: a read returns what was never written"
+                raise Violation(rule, f"{self.name} has {sector[:8].hex()} instead of {self.data[at : at + 8].hex()} in the sector at {at}")
+
+    @staticmethod
+    def _had(earlier: list[Overwritten], at: int, sector: bytes) -> bool:
+        return any(old.offset <= at and old.data.startswith(sector, at - old.offset) for old in earlier)
+
+    def frozen(self) -> "Sectors":
+        """A copy that later writes do not change."""
+        copy = Sectors(self.name, self.data)
+        copy.overwritten = list(self.overwritten)
+        return copy

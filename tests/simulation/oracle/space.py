@@ -1,0 +1,100 @@
+"""Deleted data leave the disks in the time of docs/operate/disks.md.
+
+Where the manual allows an hour or more, the check does what an impatient operator would: it closes the containers that hold too
+little to close by themselves, and shortens the expiry of open keys and of the old blocks of converted keys. It reclaims no
+unreferenced block: only a restore may leave one, and that procedure does so itself.
+"""
+
+import collections
+import contextlib
+import shutil
+import time
+
+from tests.harness.deployed import machine_of
+from tests.simulation.oracle.latency import OUTAGE
+from tests.simulation.outcomes import Violation
+from tests.simulation.run import Run
+from tests.simulation.site import Site
+
+MB = 1 << 20
+SECONDS_MAX = 600
+# A restarted SCM deletes nothing for so long.
+SCM_WAIT_SECONDS = 300
+POLL_SECONDS = 15
+# With fewer deleted bytes, a container stays open for a day, and a pack with live blocks stays for a week.
+DELETED_BYTES_MIN = MB
+# A new machine has 100 MB of databases. The reserve of a disk that was full, the Raft logs and the archive add to that.
+OVERHEAD_BYTES_MAX = 700 * MB
+SHORT_EXPIRY = dict.fromkeys(
+    ["ozone.om.open.key.expire.threshold", "ozone.om.open.key.cleanup.service.interval", "ozonide.om.conversion.grace.period"], "10s"
+)
+
+
+def running_datanodes(site: Site) -> list[str]:
+    return [name for name in site.datanodes if name in site.processes]
+
+
+def block_bytes(site: Site, name: str, pack_slack: int = 0) -> collections.Counter[int]:
+    """Of each replica on a datanode, by its container."""
+    held: collections.Counter[int] = collections.Counter()
+    for file in site.drives[machine_of(name)].point.glob("*/hdds/CID-*/**/chunks/*"):
+        with contextlib.suppress(FileNotFoundError):
+            size = file.stat().st_size - pack_slack * (file.suffix == ".pack")
+            held[int(file.parts[-3]) if file.parts[-3].isdigit() else 0] += max(0, size)
+    return held
+
+
+def shorten_expiry(run: Run) -> None:
+    site = run.site
+    if site.admin.query("om", "list-open-files", "--json")["openKeys"] or "erasure-coding" in run.features:
+        with run.disturbance("restart with a short expiry", OUTAGE):
+            site.down(*(oms := [name for name in site.oms if name in site.processes]))
+            site.configure_all(SHORT_EXPIRY)
+            site.up(*oms)
+            site.await_ready(*oms)
+
+
+def close_small_containers(run: Run) -> set[int]:
+    """Returns all containers that have data."""
+    replicas = [block_bytes(run.site, name) for name in running_datanodes(run.site)]
+    written = {id for held in replicas for id in held}
+    for row in run.site.admin.container_rows(with_archive=True):
+        id = row["containerID"]
+        mean = sum(held[id] for held in replicas) / row["replicationConfig"]["requiredNodes"]
+        if row["state"] == "OPEN" and id in written and (mean < 2 * max(DELETED_BYTES_MIN, run.kept_bytes) or row["owner"].endswith("#archive")):
+            run.site.admin.attempt("admin", "container", "close", id)
+    return written
+
+
+def problem(run: Run, written: set[int]) -> Violation | None:
+    site = run.site
+    rows = {row["containerID"]: row for row in site.admin.query("container", "list", "--all")}
+    states = {id: row["state"] for id, row in rows.items()}
+    for name in running_datanodes(site):
+        held = block_bytes(site, name, DELETED_BYTES_MIN if run.kept_bytes else 0)
+        left = {
+            f"#{id} {states.get(id)}": size
+            for id, size in sorted(held.items())
+            if size and not rows.get(id, {}).get("owner", "").endswith("#archive")
+        }
+        if sum(left.values()) > run.kept_bytes:
+            return Violation("space: deleted data stay on a disk", f"{name} has {left}, of which {run.kept_bytes} may stay")
+        if (used := shutil.disk_usage(site.drives[machine_of(name)].point).used) > run.kept_bytes + OVERHEAD_BYTES_MAX:
+            return Violation("space: a disk stays full", f"{name} uses {used // MB} MB")
+    # A replica that lags or is unhealthy shows when its container closes.
+    if unclosed := {id: states[id] for id in sorted(written) if states.get(id) in ("OPEN", "CLOSING", "QUASI_CLOSED")}:
+        return Violation("end: a container does not close", unclosed)
+    if (report := site.fsck())["status"] != "HEALTHY":
+        return Violation("end: fsck finds damage after the deletions", {key: value for key, value in report.items() if value})
+    return None
+
+
+def check(run: Run) -> None:
+    limit = SECONDS_MAX + SCM_WAIT_SECONDS * bool(run.latency.since(time.monotonic() - SCM_WAIT_SECONDS))
+    shorten_expiry(run)
+    began, written = time.monotonic(), close_small_containers(run)
+    while found := problem(run, written):
+        if time.monotonic() > began + limit:
+            raise Violation(found.rule, f"after {limit} s, {found.details}; fsck: {run.site.fsck()['summary']}")
+        time.sleep(POLL_SECONDS)
+    run.log(f"the space has returned after {time.monotonic() - began:.0f} s")
