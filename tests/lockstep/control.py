@@ -54,6 +54,6 @@ def wakeups(pid: int) -> collections.Counter[str]:
 def stop_at(pid: int, event: Literal["send", "sync", "output"], count: int = 1, text: str = "", timeout: float = 60) -> bool:
     """Waits until a process is about to send or sync for the `count`th time, or has printed `text`, and stops it there as SIGSTOP does.
 
-    The caller then injects a fault, and kills the process or sends SIGCONT. Returns False if it ends or the time is over first.
+    The caller then injects a fault, and kills the process or sends SIGCONT. Returns False if it ends or the time is over first, and in real time.
     """
-    return command("stop-at", pid, event, text, count, nanoseconds(timeout)) == "true"
+    return is_virtual() and command("stop-at", pid, event, text, count, nanoseconds(timeout)) == "true"

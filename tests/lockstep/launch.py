@@ -36,6 +36,8 @@ ENVIRONMENT = {
     "PYTHONHASHSEED": "0",
     "PYTHONDONTWRITEBYTECODE": "1",
     "PYTHONUNBUFFERED": "1",
+}
+PRELOAD = {
     "GLIBC_TUNABLES": "glibc.pthread.rseq=0",
     "LOCKSTEP_WORLD": str(HOME / "world"),
     "LOCKSTEP_LIBRARY": LIBRARY,
@@ -78,6 +80,7 @@ def run(
     shared: Mapping[str, pathlib.Path] | None = None,
     environment: Mapping[str, str] | None = None,
     timeout: float | None = None,
+    is_virtual: bool = True,
 ) -> int:
     """Returns the command's exit code, and appends what it prints to `output`. No process survives it. `timeout` is in real seconds.
 
@@ -96,10 +99,10 @@ def run(
             script += [["mkdir" if path.is_dir() else "touch", point], ["mount", "--bind", path.resolve(), point]]
         script += [["mount", "--rbind", staging, HOME], ["mount", "-t", "tmpfs", "none", "/dev/shm"], ["cd", WORK]]
         script += [["ip", "link", "set", "lo", "up"], ["hostname", "localhost"]]
-        variables = ENVIRONMENT | {"LOCKSTEP_SEED": str(seed), **(environment or {})}
+        variables = ENVIRONMENT | (PRELOAD if is_virtual else {}) | {"LOCKSTEP_SEED": str(seed), **(environment or {})}
         # With the batch policy, a woken thread does not preempt the one that is about to sleep.
         scheduling = ["taskset", "--cpu-list", stack.enter_context(_least_used_core()), "chrt", "--batch", 0, "setarch", "--addr-no-randomize"]
-        start = ["exec", *scheduling, "env", "-i", *(f"{name}={value}" for name, value in variables.items()), *command]
+        start = ["exec", *(scheduling if is_virtual else []), "env", "-i", *(f"{name}={value}" for name, value in variables.items()), *command]
         lines = [shlex.join(map(str, words)) for words in script]
         lines += ["umask 022", "echo 99 >/proc/sys/kernel/ns_last_pid || true", shlex.join(map(str, start))]
         namespaces = ["setpriv", "--pdeathsig=KILL", "unshare", "--net", "--uts", "--ipc", "--pid", "--mount-proc", "--kill-child"]

@@ -128,8 +128,9 @@ class Execution:
             shutil.copy(log, RESULTS)
         violation = self.run.violation
         verdict = {"rule": violation.rule, "details": violation.details} if violation else {}
-        progress = control.progress()
-        verdict |= {"seconds": progress.seconds, "digests": [progress.schedule, progress.traffic, digest.hexdigest()[:16]]}
+        if control.is_virtual():
+            progress = control.progress()
+            verdict |= {"seconds": progress.seconds, "digests": [progress.schedule, progress.traffic, digest.hexdigest()[:16]]}
         (RESULTS / "verdict.json").write_text(json.dumps(verdict | {"outcomes": self.outcomes, "known_cases": self.run.known_cases}))
 
 
@@ -138,7 +139,8 @@ def main() -> None:
     features = [catalog.features()[name] for name in plan.features]
     gateways = sorted({gateway for feature in features for gateway in feature.GATEWAYS})
     settings = {key: value for feature in features for key, value in feature.SETTINGS.items()}
-    disk.adopt(WORK, WORK_BYTES)
+    if control.is_virtual():
+        disk.adopt(WORK, WORK_BYTES)
     clusters = Clusters(Options(SHARED / "ozone", WORK, patience=PATIENCE_SECONDS))
     clusters.enter_context(invariants.enabled())
     programs = {name: SHARED / name for feature in features for name in feature.PROGRAMS}

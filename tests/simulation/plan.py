@@ -11,6 +11,8 @@ from tests.simulation import catalog
 from tests.simulation.layouts import CORES, DISK_GIGABYTES, LAYOUTS
 
 STEPS = 100
+# The feature with which a plan runs without the library.
+REAL_TIME = "real-time"
 # Of the steps that draw no fault and no operator.
 CLIENT_SHARE = 0.92
 # Most steps follow at once, so that they meet a failover or a restart. The long pauses let the services run.

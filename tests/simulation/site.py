@@ -8,7 +8,9 @@ from tests.harness import hosts
 from tests.harness.clusters import Clusters
 from tests.harness.configuration import write_site
 from tests.harness.deployed import HTTP_PORTS, S3_PORT, Deployed, machine_of
+from tests.harness.disks import Disks
 from tests.harness.process import Process
+from tests.lockstep.control import is_virtual
 from tests.lockstep.disk import Disk
 from tests.lockstep.network import VirtualNetwork
 from tests.simulation.layouts import LAYOUTS
@@ -38,8 +40,9 @@ class Site(Deployed):
         self.disk_bytes, self.cores = plan.disk_gigabytes << 30, plan.cores
         # The administrator's. A cluster without security takes any secret.
         self.s3_credentials = ("root", "any")
-        # By machine.
+        # By machine, in virtual time and in real time.
         self.drives: dict[str, Disk] = {}
+        self.images: dict[str, Disks] = {}
         # The daemons that run another program than the one under test.
         self.programs: dict[str, pathlib.Path] = {}
         network = clusters.enter_context(hosts.network(clusters.root / "hosts", []))
@@ -62,8 +65,12 @@ class Site(Deployed):
 
     def add_machine(self, machine: str) -> None:
         self.network.add(machine)
-        self.network.set_cores(machine, self.cores)
-        self.drives[machine] = Disk(self.root / "data" / machine, self.disk_bytes)
+        if is_virtual():
+            self.network.set_cores(machine, self.cores)
+            self.drives[machine] = Disk(self.root / "data" / machine, self.disk_bytes)
+        else:
+            self.images[machine] = Disks(self.root, [machine], self.disk_bytes)
+            self.images[machine].create()
 
     def daemons_on(self, *machines: str) -> list[str]:
         return [name for name in self.daemons if machine_of(name) in machines]

@@ -11,7 +11,7 @@ from tests.simulation.layouts import LAYOUTS
 from tests.simulation.oracle.history import History
 from tests.simulation.oracle.latency import OUTAGE, Disturbance, Latency
 from tests.simulation.outcomes import Failed, Violation
-from tests.simulation.plan import Plan, Scope, generate
+from tests.simulation.plan import REAL_TIME, Plan, Scope, generate
 from tests.simulation.shrink import shrink
 
 
@@ -59,7 +59,7 @@ def test_half_of_the_seeds_change_no_setting_and_every_action_is_drawn():
     for plan in plans[::2]:
         assert not LAYOUTS[plan.layout].settings and not any(catalog.features()[name].SETTINGS for name in plan.features)
     drawn = {step.action for plan in plans for step in plan.steps}
-    assert drawn == {action for name in catalog.features() for action in catalog.actions(name)}
+    assert drawn == {action for name in catalog.features().keys() - {REAL_TIME} for action in catalog.actions(name)}
 
 
 def test_shrinking_leaves_the_steps_that_the_failure_needs(tmp_path):

@@ -36,6 +36,8 @@ class Disturbance:
 class Latency:
     def __init__(self) -> None:
         self.disturbances: list[Disturbance] = []
+        # In seconds, for runs in real time.
+        self.allowance = 0.0
         self._without_spare: set[threading.Thread] = set()
 
     @contextlib.contextmanager
@@ -67,5 +69,5 @@ class Latency:
             raise Violation("time: a request fails", f"{what} after {now - began:.2f} s, during {during}: {failure}")
         else:
             deadline = began + seconds + sum(it.stall for it in met)
-        if now > deadline:
+        if now > deadline + self.allowance:
             raise Violation("time: a request stalls", f"{what} takes {now - began:.2f} s instead of {deadline - began:.2f}, during {during}")
