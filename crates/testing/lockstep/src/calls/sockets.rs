@@ -97,6 +97,7 @@ fn set_option(call: &Call, network: &mut Network, socket: SocketId) -> Result<()
     let value = || call.pointer(3).read::<u32>().map_or(0, u64::from);
     network.configure(socket, |options| match (call.int(1), call.int(2)) {
         (SOL_SOCKET, SO_KEEPALIVE) => options.keepalive = value() != 0,
+        (SOL_SOCKET, SO_REUSEADDR) => options.reuses_address = value() != 0,
         (SOL_SOCKET, SO_LINGER) => {
             options.resets_on_close =
                 matches!(call.pointer(3).read(), Ok(linger { l_onoff: 1.., l_linger: 0 }))

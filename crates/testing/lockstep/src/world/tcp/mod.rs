@@ -26,7 +26,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 const EPHEMERAL_PORTS: Range<u16> = 32768..61000;
 const UNBOUND: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
 
-/// The options of tcp(7) and socket(7) that decide when a connection fails.
+/// The options of tcp(7) and socket(7) that decide when a connection or a `bind` fails.
 #[derive(Clone, Copy)]
 pub struct Options {
     pub keepalive: bool,
@@ -35,6 +35,7 @@ pub struct Options {
     pub keepalive_probes: u64,
     pub user_timeout: Option<Nanos>,
     pub resets_on_close: bool,
+    pub reuses_address: bool,
 }
 
 impl Default for Options {
@@ -46,6 +47,7 @@ impl Default for Options {
             keepalive_probes: 9,
             user_timeout: None,
             resets_on_close: false,
+            reuses_address: false,
         }
     }
 }
@@ -97,7 +99,7 @@ pub struct Network {
     /// Of every byte that was sent.
     pub digest: Digest,
     sockets: BTreeMap<SocketId, Box<Socket>>,
-    bound: BTreeMap<(MachineId, u16, Ipv4Addr), SocketId>,
+    bound: BTreeMap<(MachineId, u16, SocketId), Ipv4Addr>,
     timers: BTreeSet<(Nanos, SocketId, Timer)>,
     last_id: SocketId,
     random: Random,
@@ -133,24 +135,42 @@ impl Network {
         if !ip.is_unspecified() && self.owner(machine, ip) != Some(machine) {
             return Err(EADDRNOTAVAIL);
         }
-        let is_free = |port: &u16| {
-            let mut users = self.bound.range(
-                (machine, *port, Ipv4Addr::UNSPECIFIED)..=(machine, *port, Ipv4Addr::BROADCAST),
-            );
-            !users
-                .any(|((.., used), _)| *used == ip || used.is_unspecified() || ip.is_unspecified())
-        };
         let port = if address.port() == 0 {
             let first =
                 EPHEMERAL_PORTS.start + self.random.below(EPHEMERAL_PORTS.len() as u64) as u16;
-            (first..EPHEMERAL_PORTS.end).chain(EPHEMERAL_PORTS).find(is_free)
+            (first..EPHEMERAL_PORTS.end)
+                .chain(EPHEMERAL_PORTS)
+                .find(|port| self.bound_to(machine, *port, ip).next().is_none())
         } else {
-            Some(address.port()).filter(is_free)
+            Some(address.port()).filter(|port| self.may_share(id, *port, ip))
         };
         address.set_port(port.ok_or(EADDRINUSE)?);
-        self.bound.insert((machine, address.port(), ip), id);
+        self.bound.insert((machine, address.port(), id), ip);
         self.socket(id).local = Some(address);
         Ok(())
+    }
+
+    fn bound_to(
+        &self,
+        machine: MachineId,
+        port: u16,
+        ip: Ipv4Addr,
+    ) -> impl Iterator<Item = SocketId> {
+        let on_port = self.bound.range((machine, port, 0)..=(machine, port, SocketId::MAX));
+        on_port
+            .filter(move |(_, used)| **used == ip || used.is_unspecified() || ip.is_unspecified())
+            .map(|((.., id), _)| *id)
+    }
+
+    /// Sockets with `SO_REUSEADDR` share an address until one of them listens.
+    fn may_share(&self, id: SocketId, port: u16, ip: Ipv4Addr) -> bool {
+        let socket = &self.sockets[&id];
+        self.bound_to(socket.machine, port, ip).filter(|other| *other != id).all(|other| {
+            let other = &self.sockets[&other];
+            socket.options.reuses_address
+                && other.options.reuses_address
+                && other.state != State::Listening
+        })
     }
 
     pub fn listen(&mut self, id: SocketId) -> Result<(), Errno> {
@@ -159,6 +179,10 @@ impl Network {
         }
         if self.socket(id).local.is_none() {
             self.bind(id, UNBOUND)?;
+        }
+        let local = self.local_address(id);
+        if !self.may_share(id, local.port(), *local.ip()) {
+            return Err(EADDRINUSE);
         }
         self.socket(id).state = State::Listening;
         Ok(())
@@ -360,11 +384,7 @@ impl Network {
     fn remove(&mut self, id: SocketId) {
         self.cancel_timers(id);
         let (machine, local) = (self.socket(id).machine, self.local_address(id));
-        for key in [*local.ip(), Ipv4Addr::UNSPECIFIED].map(|ip| (machine, local.port(), ip)) {
-            if self.bound.get(&key) == Some(&id) {
-                self.bound.remove(&key);
-            }
-        }
+        self.bound.remove(&(machine, local.port(), id));
         self.sockets.remove(&id);
     }
 }

@@ -2,8 +2,6 @@
 //!
 //! A transmission moves the bytes and brings their acknowledgment in one step, after the latency of the link.
 
-use std::net::Ipv4Addr;
-
 use libc::{ECONNREFUSED, ECONNRESET, EHOSTUNREACH, EPIPE, ETIMEDOUT};
 
 use super::{BUFFER_BYTES, Network, SocketId, State};
@@ -184,10 +182,10 @@ impl Network {
             };
             return self.back_off(id, SYN_TIMEOUT, limit, error);
         };
-        let bound_to = |ip| self.bound.get(&(machine, address.port(), ip)).copied();
-        let listener = bound_to(*address.ip()).or(bound_to(Ipv4Addr::UNSPECIFIED));
-        let Some(listener) = listener.filter(|id| self.sockets[id].state == State::Listening)
-        else {
+        let listener = self
+            .bound_to(machine, address.port(), *address.ip())
+            .find(|id| self.sockets[id].state == State::Listening);
+        let Some(listener) = listener else {
             return self.fail(id, ECONNREFUSED);
         };
         let (accepted, options) = (self.create(machine), self.socket(listener).options);
